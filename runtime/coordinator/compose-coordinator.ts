@@ -42,7 +42,7 @@ import {
   coordinatorName,
 } from './coordinator-identity.ts';
 import type { CoordinatorView } from './coordinator-view.ts';
-import { createFront, type issueMeshCert } from './front.ts';
+import { createFront, type CoordinatorFront, type issueMeshCert } from './front.ts';
 import { createEtcdHistory, type EtcdHistoryOptions } from './history/history.etcd.ts';
 import { createSqliteHistory } from './history/history.sqlite.ts';
 import { createMinimumGenerationFile } from './history/minimum-generation.fs.ts';
@@ -190,7 +190,7 @@ export function composeWith(
   { key, name, history, minimum, peers }: CoordinatorStores,
   options: CoordinatorOptions,
   place: CoordinatorPlace,
-): CoordinatorParts {
+): CoordinatorParts & Pick<CoordinatorFront, 'issue'> {
   const { clock = systemClock, random = systemRandom, logger } = options;
   const paths = coordinatorPaths(options.folder);
   const collateral = createCollateral({
@@ -262,7 +262,7 @@ export function composeWith(
   };
   const logic = createCoordinatorFrontLogic({ ...ports, front: { open }, register: peers });
   const spec = coordinatorTree(ports, path.split('/').at(-1), [coordinatorFrontChildSpec(logic)]);
-  return { name, ports, view, spec, nodeKey, close: () => history.close() };
+  return { name, ports, view, spec, nodeKey, issue: front.issue, close: () => history.close() };
 }
 
 /**

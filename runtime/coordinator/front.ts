@@ -27,6 +27,7 @@ import {
 import { refuse, type AttestedPeer } from './attested-tls/exchange.ts';
 import { createTlsIdentity, pemOf } from './attested-tls/tls-identity.ts';
 import { authoritiesAt } from './x509/certificate-authority.ts';
+import type { IssuedIdentity } from './client/identity-files.ts';
 import type { CoordinatorView } from './coordinator-view.ts';
 import { createAnswerer } from './rpc/answerer.ts';
 import { rpcError } from './rpc/errors.ts';
@@ -60,11 +61,14 @@ interface Connection {
   readonly expect: (step: string) => void;
   /** `reason`: an error code, `slow_STEP`, `state_changed`, or `closed`. Only the first one counts. */
   readonly end: (reason: string) => void;
-  issued?: ReturnType<typeof issueMeshCert> & {
-    readonly authorities: Record<'meshCaCert' | 'rootCaCert', Uint8Array> & {
-      readonly otherRootCaCerts: Uint8Array[];
-    };
-  };
+  issued?: IssuedIdentity;
+}
+
+/** A port that is not open yet. */
+export interface CoordinatorFront extends Front {
+  /** For a caller in this process, which has nothing to prove over a connection. What `issueMeshCert` throws. */
+  readonly issue: (state: CoordinatorState, to: ProvenIdentity, key: Uint8Array) => IssuedIdentity;
+  counts(): CoordinatorView['connections'];
 }
 
 /** For the handshake, the request and the reply each: ten round trips, and a slow verifier. */
@@ -73,9 +77,7 @@ const STEP_TIMEOUT_MS = 10_000;
 const REASON = /^(?:MESH_ERR_[A-Z0-9_]{1,64}|slow_[a-z]{1,16}|state_changed)$/;
 
 /** Opens nothing yet. The TLS key is this process's own; a certificate is shown for it later. */
-export function createFront(
-  options: FrontOptions,
-): Front & { counts(): CoordinatorView['connections'] } {
+export function createFront(options: FrontOptions): CoordinatorFront {
   const { ports, issuer, userApi, proven } = options;
   const { cell, clock, validators } = ports;
   const limits = { ...RPC_LIMITS, ...options.rpcLimits };
@@ -173,17 +175,7 @@ export function createFront(
     try {
       ended.throwIfAborted();
       if (connection.issued === undefined) {
-        const [authority = state.authority, ...others] = authoritiesAt(state, clock.now());
-        connection.issued = {
-          ...issueMeshCert({ ...state, authority }, peer, peer.publicKey),
-          authorities: {
-            meshCaCert: authority.meshCertificate,
-            rootCaCert: authority.rootCertificate,
-            otherRootCaCerts: others.map(({ rootCertificate }) => rootCertificate),
-          },
-        };
-        options.onIssued?.(connection.issued, peer);
-        issued++;
+        connection.issued = issue(state, peer, peer.publicKey);
         expect('reply');
         session.close();
       }
@@ -191,11 +183,27 @@ export function createFront(
       end(reasonOf(error));
       throw refusalOf(error);
     }
-    const { chain, secret, authorities } = connection.issued;
+    const { chain, meshAuthority, root, otherRoots = [], secret } = connection.issued;
     return {
-      certChain: chain,
-      ...authorities,
-      ...(secret && { workloadSecret: secret.reveal() }),
+      certChain: [...chain],
+      meshCaCert: meshAuthority,
+      rootCaCert: root,
+      otherRootCaCerts: [...otherRoots],
+      ...(secret && { workloadSecret: secret }),
+    };
+  }
+
+  function issue(state: CoordinatorState, to: ProvenIdentity, key: Uint8Array): IssuedIdentity {
+    const [authority = state.authority, ...others] = authoritiesAt(state, clock.now());
+    const leaf = issueMeshCert({ ...state, authority }, to, key);
+    options.onIssued?.(leaf, to);
+    issued++;
+    return {
+      chain: leaf.chain,
+      meshAuthority: authority.meshCertificate,
+      root: authority.rootCertificate,
+      otherRoots: others.map(({ rootCertificate }) => rootCertificate),
+      secret: leaf.secret?.reveal(),
     };
   }
 
@@ -229,6 +237,7 @@ export function createFront(
 
   return {
     open,
+    issue,
     counts: () => ({
       pending: 0,
       open: 0,

@@ -124,12 +124,16 @@ export function verifyProcessEvidence(bytes: Uint8Array): VerifiedProcessEvidenc
   const signature = Buffer.from(sig, 'base64');
   if (!verifyEd25519(publicKey, preAuthEncoding(PAYLOAD_TYPE, payload), signature))
     throw processError('MESH_ERR_ATTEST_SIGNATURE', 'its node key did not sign it');
+  return { claims: claimsOf(statement), reportData: Buffer.from(statement.reportData, 'hex') };
+}
+
+/** What a manifest is asked about. */
+export function claimsOf(
+  statement: ProcessFacts & Pick<ProcessClaims, 'nodeKey' | 'issuedAtMs'>,
+): ProcessClaims {
   const { nodeKey, spore, binary, instance, issuedAtMs, app, signer } = statement;
   const claims = { nodeKey, spore, binary, instance, issuedAtMs, ...(signer && { signer }) };
-  return {
-    claims: app === undefined ? claims : { ...claims, appIdentity: appIdentity(app) },
-    reportData: Buffer.from(statement.reportData, 'hex'),
-  };
+  return app === undefined ? claims : { ...claims, appIdentity: appIdentity(app) };
 }
 
 /** One form for one content: a signature over bytes that could also be written otherwise is refused. */

@@ -36,7 +36,6 @@ export class BuiltInCoordinator implements Certifier {
   readonly #apps = new Map<string, readonly string[]>();
   readonly #needed = new AbortController();
   readonly #due: Promise<unknown>;
-  readonly #underWay = new Set<Promise<unknown>>();
   #running: MemoryCoordinator | undefined;
   #planned: Promise<void> | undefined;
   #turn: Promise<unknown> = Promise.resolve();
@@ -57,7 +56,7 @@ export class BuiltInCoordinator implements Certifier {
     await this.#due;
     const isNamed = (running: MemoryCoordinator): boolean =>
       app === undefined || signer === undefined || running.allows(app, signer);
-    return this.#use((running) => running.ask(facts, key, signal), isNamed, signal);
+    return this.#use((running) => running.issue(facts, key), isNamed, signal);
   };
 
   readonly standing: Certifier['standing'] = async () => {
@@ -65,7 +64,7 @@ export class BuiltInCoordinator implements Certifier {
     const atMs = this.#options.clock.now();
     if (this.#seen === undefined || Math.abs(atMs - this.#seen.atMs) >= STANDING_KEPT_MS) {
       // Whoever asks for a certificate is told why there is no Coordinator.
-      const standing = this.#use(async (running) => running.standing()).catch(() => undefined);
+      const standing = this.#use((running) => running.standing()).catch(() => undefined);
       this.#seen = { atMs, standing };
     }
     return this.#seen.standing;
@@ -108,7 +107,6 @@ export class BuiltInCoordinator implements Certifier {
     this.#isClosed = true;
     this.#needed.abort();
     await this.#turn;
-    await Promise.allSettled(this.#underWay);
     await this.#running?.stop();
     this.#running = undefined;
   }
@@ -138,29 +136,22 @@ export class BuiltInCoordinator implements Certifier {
     if (this.#apps.size > APPS_MAX) this.#apps.delete(oldest);
   }
 
-  /** Questions go on side by side. `isNamed`: whether the manifest in force does for this one. */
+  /** One at a time. `isNamed`: whether the manifest in force does for this one. */
   async #use<Value>(
-    work: (running: MemoryCoordinator) => Promise<Value>,
+    work: (running: MemoryCoordinator) => Value | Promise<Value>,
     isNamed: (running: MemoryCoordinator) => boolean = () => false,
     signal?: AbortSignal,
   ): Promise<Value> {
-    const begun = this.#turn.then(async () => {
+    const answer = this.#turn.then(async () => {
       signal?.throwIfAborted();
-      const answer = work(await this.#current(isNamed));
-      const end = (): boolean => this.#underWay.delete(answer);
-      this.#underWay.add(answer);
-      answer.then(end, end);
-      return { answer };
+      return work(await this.#current(isNamed));
     });
     // The caller is told.
-    this.#turn = begun.catch(() => undefined);
-    return (await begun).answer;
+    this.#turn = answer.catch(() => undefined);
+    return answer;
   }
 
-  /**
-   * Running, with the roots of this moment. A new manifest names all apps that wait. It ends the connections that were
-   * made under the last one, so these are answered first.
-   */
+  /** Running, with the roots of this moment. A new manifest names all apps that wait. */
   async #current(isNamed: (running: MemoryCoordinator) => boolean): Promise<MemoryCoordinator> {
     if (this.#isClosed)
       throw certificateError('MESH_ERR_CERTIFICATE_UNAVAILABLE', 'The mesh is ending.');
@@ -168,13 +159,11 @@ export class BuiltInCoordinator implements Certifier {
     const kept = await this.#roots();
     let running = this.#running;
     if (running?.isUsable() !== true || !isDeepStrictEqual(running.kept, kept)) {
-      await Promise.allSettled(this.#underWay);
       this.#running = undefined;
       await running?.stop();
       const { startMemoryCoordinator } = await import('./memory-coordinator.ts');
       running = this.#running = await startMemoryCoordinator(this.#options, kept);
     } else if (isNamed(running)) return running;
-    await Promise.allSettled(this.#underWay);
     await running.name(this.#apps);
     return running;
   }

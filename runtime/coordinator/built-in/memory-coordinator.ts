@@ -1,11 +1,18 @@
 /** One run of the built-in Coordinator: a whole one, on a free port of the loopback, that writes nothing to disk. */
-import { X509Certificate, generateKeyPairSync, randomBytes } from 'node:crypto';
+import {
+  X509Certificate,
+  createPublicKey,
+  generateKeyPairSync,
+  randomBytes,
+  type KeyObject,
+} from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { SEED_BYTES } from '../../../actors/coordinator/ports/keys.ts';
 import { Secret } from '../../../actors/coordinator/secret.ts';
 import { setManifest } from '../../../actors/coordinator/set-manifest.ts';
 import type { StateCell } from '../../../actors/coordinator/state-cell.ts';
 import type { Warn } from '../../../actors/workload/ports/instance.ts';
+import { appraise } from '../../../machines/coordinator/appraisal.ts';
 import type { MeshManifest } from '../../../machines/coordinator/mesh-manifest.schema.ts';
 import { pause, type Clock } from '../../../machines/kernel/clock.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
@@ -14,8 +21,10 @@ import { nodeAttribution } from '../../system/attribution.node.ts';
 import { createTreeReference } from '../../system/tree-reference.ts';
 import { keyId, type KeyFile } from '../../workload/spore/signing.ts';
 import { appIdentity } from '../app-identity.ts';
-import { askCoordinator } from '../client/ask-coordinator.ts';
-import type { Certifier, Standing } from '../client/certifier.ts';
+import { claimsOf, type ProcessFacts } from '../attest/process-evidence.ts';
+import { explained } from '../client/ask-coordinator.ts';
+import type { Standing } from '../client/certifier.ts';
+import type { IssuedIdentity } from '../client/identity-files.ts';
 import { composeWith, type CoordinatorStores } from '../compose-coordinator.ts';
 import { BUILT_IN_NAME, type CoordinatorView } from '../coordinator-view.ts';
 import { createMemoryHistory, createMemoryMinimum } from '../history/memory-history.ts';
@@ -32,8 +41,13 @@ export interface MemoryCoordinatorOptions {
   readonly warn: Warn;
 }
 
-export interface MemoryCoordinator extends Pick<Certifier, 'ask'> {
+export interface MemoryCoordinator {
   readonly kept: KeptRoots;
+  /**
+   * The manifest judges the facts as it would judge evidence. None is made: who would sign it and who would verify it
+   * are one process. Throws as `askCoordinator`.
+   */
+  issue(facts: ProcessFacts, key: KeyObject): IssuedIdentity;
   /** Sets a manifest with these apps and their signers, unless that is the one in force. */
   name(apps: ReadonlyMap<string, readonly string[]>): Promise<void>;
   /** Whether the manifest in force has that app with that signer. */
@@ -155,11 +169,8 @@ export async function startMemoryCoordinator(
   let hasEnded = false;
   void tree.ended.then(() => (hasEnded = true));
   const { cell } = parts.ports;
-  const nodeKey = passingKey('node');
-  const keys = { coordinatorKey: parts.nodeKey, nodeKey: hexOf(nodeKey) };
+  const keys = { coordinatorKey: parts.nodeKey, nodeKey: hexOf(passingKey('node')) };
   const owner = randomBytes(KEY_BYTES);
-  const { address } = await parts.view();
-  const addresses = async () => (address === null ? [] : [address]);
   let named: Named['apps'] | undefined;
   return {
     kept,
@@ -179,8 +190,19 @@ export async function startMemoryCoordinator(
       named = apps;
     },
     allows: (app, signer) => named?.get(app)?.includes(signer) === true,
-    ask: (...question) =>
-      askCoordinator({ addresses, keys: [parts.nodeKey], nodeKey, clock }, ...question),
+    issue: (facts, key) => {
+      const issuedAtMs = clock.now();
+      const claims = claimsOf({ ...facts, nodeKey: keys.nodeKey, issuedAtMs });
+      const publicKey = createPublicKey(key).export({ type: 'spki', format: 'der' });
+      try {
+        const state = cell.take();
+        const { referenceValues } = state.manifest;
+        const proven = appraise({ kind: 'process', claims }, referenceValues, issuedAtMs);
+        return parts.issue(state, proven, publicKey);
+      } catch (error) {
+        throw explained(error, 'the built-in Coordinator', true);
+      }
+    },
     standing: () => ({
       trustDomain: TRUST_DOMAIN,
       roots: rootsOf(cell.take(), clock.now()),

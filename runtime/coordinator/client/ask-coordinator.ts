@@ -37,9 +37,9 @@ function refusalIn(error: CodedError): string {
   return typeof code === 'string' && code !== '' ? code : error.code;
 }
 
-/** What a try at one address came to, in the words of certificates. */
-function explained(error: unknown, where: string, isAttested: boolean): CodedError {
-  const about = `Asking the Coordinator at ${where} for a certificate`;
+/** What one try came to, in the words of certificates. */
+export function explained(error: unknown, whom: string, isAttested: boolean): CodedError {
+  const about = `Asking ${whom} for a certificate`;
   if (!(error instanceof CodedError))
     return certificateError('MESH_ERR_CERTIFICATE_UNAVAILABLE', `${about}: ${String(error)}`, {
       cause: error,
@@ -100,7 +100,7 @@ export async function askCoordinator(
       return await newMeshCert(client, signal);
     } catch (error) {
       const found = isRefusedForClock(error) ? await clockFault({ ...options, host, port }) : null;
-      last = explained(found ?? error, `${host}:${port}`, isAttested);
+      last = explained(found ?? error, `the Coordinator at ${host}:${port}`, isAttested);
       if (codeOf(last) === 'MESH_ERR_CERTIFICATE_REFUSED') break;
     }
   }

@@ -119,10 +119,14 @@ function aboveOf({
   root,
   otherRoots = [],
 }: Omit<IssuedIdentity, 'meshAuthority' | 'secret'>) {
-  const ends = [...chain.slice(1), root].map((der) => new X509Certificate(der).validToDate);
+  const roots = [root, ...otherRoots].map((der) => readCertificate(der, 'root'));
+  const above = [
+    ...chain.slice(1).map((der) => readCertificate(der, 'mesh')),
+    ...roots.slice(0, 1),
+  ];
   return {
-    roots: [root, ...otherRoots].map((der) => new X509Certificate(der).serialNumber.toLowerCase()),
-    authorityNotAfterMs: Math.min(...ends.map(Number)),
+    roots: roots.map(({ serialNumber }) => serialNumber.toLowerCase()),
+    authorityNotAfterMs: Math.min(...above.map(({ validToDate }) => Number(validToDate))),
   };
 }
 
@@ -151,7 +155,6 @@ export function checkIssued(
   try {
     const leaf = verifyLeaf(chain, { certificate: root, kind: 'root' }, nowMs);
     verifyLeaf(chain.slice(0, 1), { certificate: meshAuthority, kind: 'mesh' }, nowMs);
-    for (const other of issued.otherRoots ?? []) readCertificate(other, 'root');
     if (!new X509Certificate(chain[0] ?? Buffer.of()).checkPrivateKey(key))
       throw new TypeError('it is for another key');
     const { spiffeId, serialNumber, notAfterMs } = leaf;

@@ -3,7 +3,7 @@
  * OpenSSL, through Node, checks signatures. What is not exactly what `certificate-authority.ts`
  * writes is no certificate of a mesh, whatever else RFC 5280 allows.
  */
-import { X509Certificate } from 'node:crypto';
+import { X509Certificate, createHash } from 'node:crypto';
 import { coordinatorError } from '../../../machines/coordinator/errors.ts';
 import {
   OIDS,
@@ -66,8 +66,22 @@ function rowsOf(kind: CertificateKind): readonly ExtensionRow[] {
   return made;
 }
 
+/** All leaves come with the same few authorities, and to read and verify these costs more than the leaf. */
+const authorities = new Map<string, X509Certificate>();
+const AUTHORITIES_KEPT_MAX = 32;
+const verifiedIssuers = new WeakMap<X509Certificate, X509Certificate>();
+
 /** A certificate of that kind; MESH_ERR_COORDINATOR_CERTIFICATE_REFUSED for anything else. */
 export function readCertificate(der: Uint8Array, kind: CertificateKind): X509Certificate {
+  if (kind === 'leaf') return parseCertificate(der, kind);
+  const key = `${kind} ${createHash('sha256').update(der).digest('base64')}`;
+  const certificate = authorities.get(key) ?? parseCertificate(der, kind);
+  if (authorities.size >= AUTHORITIES_KEPT_MAX) authorities.clear();
+  authorities.set(key, certificate);
+  return certificate;
+}
+
+function parseCertificate(der: Uint8Array, kind: CertificateKind): X509Certificate {
   try {
     if (der.length > CERTIFICATE_BYTES_MAX) throw new RangeError(`it has ${der.length} bytes`);
     const certificate = new X509Certificate(der);
@@ -102,7 +116,7 @@ export function verifyLeaf(
   path.push(readCertificate(anchor.certificate, anchor.kind));
   for (const [at, certificate] of path.entries()) {
     const issuer = path[at + 1] ?? certificate;
-    if (!certificate.checkIssued(issuer) || !certificate.verify(issuer.publicKey))
+    if (!isIssuedBy(certificate, issuer))
       throw refused(`${certificate.subject} is not issued by ${issuer.subject}`);
     if (nowMs < certificate.validFromDate.getTime() || nowMs > certificate.validToDate.getTime())
       throw refused(`${certificate.subject} is not valid at ${new Date(nowMs).toISOString()}`);
@@ -114,6 +128,13 @@ export function verifyLeaf(
     serialNumber: leaf.serialNumber.toLowerCase(),
     notAfterMs: leaf.validToDate.getTime(),
   };
+}
+
+function isIssuedBy(certificate: X509Certificate, issuer: X509Certificate): boolean {
+  if (verifiedIssuers.get(certificate) === issuer) return true;
+  if (!certificate.checkIssued(issuer) || !certificate.verify(issuer.publicKey)) return false;
+  verifiedIssuers.set(certificate, issuer);
+  return true;
 }
 
 const refused = (found: string): Error =>

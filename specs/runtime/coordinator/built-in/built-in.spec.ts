@@ -64,7 +64,7 @@ describe('BuiltInCoordinator', { tags: ['slow'] }, () => {
     expect(await at.coordinator.view()).toMatchObject({ generation: 2 });
   });
 
-  it('issues over an attested connection each, to apps of any name, and to no other node', async () => {
+  it('issues to apps of any name, and at its port to no node', async () => {
     using home = scratch();
     await using at = builtIn(home.path);
     const apps = ['shop', 'edge', 'localhost', '2048'];
