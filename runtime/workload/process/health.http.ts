@@ -15,6 +15,8 @@ const HEALTH_HEADER_BYTES_MAX = 16 * 1024;
 /** Between two connects to a port where nobody listens yet, as a share of the wait until then. */
 const CONNECT_PAUSE_SHARE = 0.02;
 const CONNECT_PAUSE_MS_MAX = 10;
+/** Probes that wait together take turns, up to so many: connects take the processors from the programs that start. */
+const TURNS_MAX = 8;
 
 const REFUSED = 'connection refused';
 /** What this machine or this process has run out of; it says nothing about the service. */
@@ -56,11 +58,12 @@ export interface HealthProbeOptions {
  * `/` any status below 500.
  */
 export function createHealthProbe({ clock, tls }: HealthProbeOptions): HealthProbe {
+  const waiting = new Set<Attempt>();
   return {
     probe: (request, signal) =>
       new Promise<ProbeResult>((resolve, reject) => {
         signal.throwIfAborted();
-        const attempt = new Attempt(request, { clock, tls }, (result) => {
+        const attempt = new Attempt(request, { clock, tls, waiting }, (result) => {
           signal.removeEventListener('abort', abort);
           resolve(result);
         });
@@ -82,6 +85,7 @@ class Attempt {
   readonly #probe: ProbeRequest;
   readonly #clock: Clock;
   readonly #tls: UpstreamTls | undefined;
+  readonly #waiting: Set<Attempt>;
   readonly #onResult: (result: ProbeResult) => void;
   readonly #startedAtMs: number;
   readonly #deadline: TimerId;
@@ -94,11 +98,12 @@ class Attempt {
 
   constructor(
     probe: ProbeRequest,
-    { clock, tls }: HealthProbeOptions,
+    { clock, tls, waiting }: HealthProbeOptions & { readonly waiting: Set<Attempt> },
     onResult: (result: ProbeResult) => void,
   ) {
     this.#probe = probe;
     this.#tls = tls;
+    this.#waiting = waiting;
     this.#clock = clock;
     this.#onResult = onResult;
     this.#startedAtMs = clock.monotonicNow();
@@ -108,6 +113,7 @@ class Attempt {
 
   abandon(): void {
     this.#isOver = true;
+    this.#waiting.delete(this);
     this.#clock.clearTimeout(this.#deadline);
     this.#clock.clearTimeout(this.#retry);
     this.#socket.destroy();
@@ -192,7 +198,8 @@ class Attempt {
     if (waitedMs >= connectWithinMs) return this.#conclude(NOBODY);
     const pauseMs = Math.min(CONNECT_PAUSE_MS_MAX, Math.max(1, waitedMs * CONNECT_PAUSE_SHARE));
     this.#isRefused = true;
-    this.#retry = this.#clock.setTimeout(() => (this.#socket = this.#connect()), pauseMs);
+    const turns = Math.min(TURNS_MAX, this.#waiting.add(this).size);
+    this.#retry = this.#clock.setTimeout(() => (this.#socket = this.#connect()), turns * pauseMs);
   }
 
   #answered(response: IncomingMessage): void {
