@@ -1,4 +1,5 @@
 /** A mesh in this process, from its start to the last of its instances. */
+import { AGENTS, instancesPath } from '../../actors/workload/paths.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { systemClock } from '../system/clock.system.ts';
 import { createProcesses } from '../workload/process/processes.execa.ts';
@@ -63,7 +64,6 @@ const FREE_PAUSE_MS = 20;
 export async function serve(options: ServeOptions): Promise<ExitCode> {
   // Apps are other users where this one is root, and have to read their files. What is private has a mode that says so.
   process.umask(process.umask() & 0o022);
-  using _memory = giveBackMemoryWhenIdle();
   const signals = onSignals();
   try {
     await options.predecessor?.takeTurn();
@@ -142,6 +142,7 @@ async function serveOnce(
     edge,
     ...(drained && { predecessorDrained: drained }),
   }).catch(throwWithPort);
+  using _memory = giveBackMemoryWhenIdle(() => UPKEEP_SHARE * instancesIn(mesh.tree));
   try {
     const ended = await serveMesh(mesh, options, signals);
     if (typeof ended !== 'number') return { successor: ended, edge: await mesh.handOver() };
@@ -162,6 +163,15 @@ async function serveOnce(
   }
 }
 
+/** Of a core, to check and measure one instance. */
+const UPKEEP_SHARE = 0.001;
+
+const instancesIn = (tree: Mesh['tree']): number =>
+  (tree.supervisor(AGENTS)?.whichChildren() ?? []).reduce(
+    (sum, { id }) => sum + (tree.supervisor(instancesPath(id))?.countChildren().active ?? 0),
+    0,
+  );
+
 /** Closes an edge whose clients connect again, to another one. */
 async function drain(edge: Edge | undefined, deadlineMs: number, idleMs: number): Promise<void> {
   const closed = edge?.close(deadlineMs, idleMs);
@@ -171,6 +181,7 @@ async function drain(edge: Edge | undefined, deadlineMs: number, idleMs: number)
 
 /** Rejects where the successor does not serve; then the edge still goes on. */
 async function replaceBy({ successor, edge }: Replaced, signals: Signals): Promise<ExitCode> {
+  using _memory = giveBackMemoryWhenIdle();
   await successor.go();
   const drained = drain(edge, DRAIN_MS, IDLE_MS).then(() => successor.drained());
   signals.passOn((name) => successor.signal(name));

@@ -20,8 +20,11 @@ const CREDIT_MS = 500;
 
 type Collect = (options: { type: 'major'; execution: 'sync'; flavor: 'last-resort' }) => void;
 
-/** Until the result is disposed of. It keeps no process alive. */
-export function giveBackMemoryWhenIdle(): Disposable {
+/**
+ * Until the result is disposed of. It keeps no process alive. `upkeep`: the part of a core that the thread uses while
+ * nobody wants anything of it.
+ */
+export function giveBackMemoryWhenIdle(upkeep: () => number = () => 0): Disposable {
   // Bun has neither V8 nor a measure of its event loop.
   if ('bun' in process.versions) return { [Symbol.dispose]: () => undefined };
   let keptBytes = 0;
@@ -30,7 +33,8 @@ export function giveBackMemoryWhenIdle(): Disposable {
   let loop = performance.eventLoopUtilization();
   const timer = setInterval(() => {
     const { utilization } = performance.eventLoopUtilization(loop);
-    const isIdle = cpuMs() - lookedMs < IDLE_SHARE * LOOK_MS && utilization < ACTIVE_SHARE;
+    const share = (cpuMs() - lookedMs) / LOOK_MS;
+    const isIdle = share < IDLE_SHARE + upkeep() && utilization < ACTIVE_SHARE + upkeep();
     creditMs = Math.min(CREDIT_MS, creditMs + PAUSED_SHARE * LOOK_MS);
     keptBytes = Math.min(keptBytes, heldBytes());
     if (isIdle && creditMs > 0 && heldBytes() - keptBytes > GROWTH_BYTES) {
