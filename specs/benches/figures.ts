@@ -27,23 +27,35 @@ function linesOf(name: string, row: RowResult): string[] {
 
 const machineOf = ({ machine }: BenchResult): string =>
   `On ${machine.cores} × ${machine.cpu}, Linux ${machine.kernel.split('-')[0]}, ` +
-  `Node ${machine.node}, OpenSSL ${machine.openssl}:`;
+  `Node ${machine.node}, OpenSSL ${machine.openssl}`;
+
+/** A line for each machine, with the benches whose rows are from there. */
+function machineLines(before: readonly string[], results: readonly BenchResult[]): string[] {
+  const machines = new Map<string, string>();
+  for (const line of before) {
+    const [, machine, names = ''] = /^(On .+): (.+)\.$/.exec(line) ?? [];
+    for (const name of names.split(', ')) machines.set(name, machine);
+  }
+  for (const result of results) machines.set(result.name, machineOf(result));
+  const measured = benchNames.filter((name) => machines.has(name));
+  return [...Map.groupBy(measured, (name) => machines.get(name))].map(
+    ([machine, names]) => `${machine}: ${names.join(', ')}.`,
+  );
+}
 
 function write(results: readonly BenchResult[]): void {
   const readme = readFileSync(README, 'utf8');
   const [from, to] = [readme.indexOf(BEGIN) + BEGIN.length, readme.indexOf(END)];
   const renewed = new Set(results.map(({ name }) => name));
-  const kept = readme
-    .slice(from, to)
-    .split('\n')
+  const before = readme.slice(from, to).split('\n');
+  const kept = before
     .filter((line) => line.startsWith('| ') && !HEAD.includes(line))
     .filter((line) => !renewed.has(line.split(' ')[1] ?? ''));
   const lines = results.flatMap(({ name, rows }) => rows.flatMap((row) => linesOf(name, row)));
   const ordered = benchNames.flatMap((name) =>
     [...kept, ...lines].filter((line) => line.startsWith(`| ${name} |`)),
   );
-  const [first] = results;
-  const table = [first === undefined ? '' : machineOf(first), '', ...HEAD, ...ordered].join('\n');
+  const table = [...machineLines(before, results), '', ...HEAD, ...ordered].join('\n');
   writeFileSync(README, `${readme.slice(0, from)}\n\n${table}\n\n${readme.slice(to)}`);
 }
 
