@@ -206,6 +206,20 @@ function specify(create: MakePeerStoreWorld): void {
   });
 
   describe('feeds', () => {
+    it('finds messages of one kind behind any number of others, unverified ones too', async () => {
+      const direct = (author: typeof ann) =>
+        metaMessage(author, samplePeer(3), 9, { kind: 'direct' });
+      const [mine, strange] = [direct(ann), direct(bob)];
+      await store.settle(settlement({ verified: messages(3).map((one) => item(one)) }));
+      await store.settle(settlement({ quarantined: [item(publicMessage(bob))] }));
+      await store.settle(settlement({ verified: [item(mine)], quarantined: [item(strange)] }));
+      await store.settle(settlement({ verified: [item(publicMessage(ann, 4))] }));
+      const both = [{ envelope: mine }, { envelope: strange }];
+      expect(await store.feed(0, 2, [], 'direct')).toMatchObject(both);
+      expect(await store.feedTail(2, undefined, 'direct')).toMatchObject(both);
+      expect(await store.feed(0, 10, [], 'group')).toEqual([]);
+    });
+
     it('gives each message a row that only grows, and a verified one a new row', async () => {
       const told: number[] = [];
       const stop = store.onFeed((row) => told.push(row));

@@ -162,14 +162,16 @@ export class MemoryPeerStore extends MemoryMail implements PeerStore {
     afterRow: number,
     limit: number,
     notOf: readonly string[] = [],
+    kind?: string,
   ): Promise<readonly FeedItem[]> {
     return this.#feed()
+      .filter(({ envelope: { header } }) => header.kind === (kind ?? header.kind))
       .filter(({ row, envelope }) => row > afterRow && !notOf.includes(envelope.header.sender_id))
       .slice(0, limit);
   }
 
-  async feedTail(limit: number): Promise<readonly FeedItem[]> {
-    return this.#feed().slice(-limit);
+  async feedTail(limit: number, before = Infinity, kind?: string): Promise<readonly FeedItem[]> {
+    return (await this.feed(0, Infinity, [], kind)).filter(({ row }) => row < before).slice(-limit);
   }
 
   onFeed(listener: (row: number) => void): () => void {

@@ -54,9 +54,14 @@ export interface PeerStore {
   publicSet(nowMs: number): Promise<readonly (readonly [id: string, createdAtMs: number])[]>;
 
   /** Messages of the feed after that row, oldest first, unverified ones as well; none of the authors in `notOf`. */
-  feed(afterRow: number, limit: number, notOf?: readonly string[]): Promise<readonly FeedItem[]>;
+  feed(
+    afterRow: number,
+    limit: number,
+    notOf?: readonly string[],
+    kind?: FeedKind,
+  ): Promise<readonly FeedItem[]>;
   /** The newest messages of the feed, or before that row; at most `limit`, oldest first: where a reader begins. */
-  feedTail(limit: number, beforeRow?: number): Promise<readonly FeedItem[]>;
+  feedTail(limit: number, beforeRow?: number, kind?: FeedKind): Promise<readonly FeedItem[]>;
   /**
    * Tells, after its commit, the newest row of the feed; several commits may be told once. Returns how to
    * stop. A listener must not throw.
@@ -285,3 +290,6 @@ export interface PeerStoreCounts {
   /** Messages that the relay refused for good, one per recipient. */
   readonly deadLetters: number;
 }
+
+/** Of the messages that a reader wants; without it, all. */
+export type FeedKind = 'public' | 'direct' | 'group';

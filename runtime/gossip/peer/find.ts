@@ -77,7 +77,9 @@ export async function findMessages(
   const after = query.isUnread ? Math.max(query.after ?? 0, await store.mark('read')) : query.after;
   const notOf = query.isUnread ? own.keys.map(({ id }) => id) : [];
   const page = (size: number, from: number | undefined): Promise<readonly FeedItem[]> =>
-    after === undefined ? store.feedTail(size, from) : store.feed(from ?? after, size, notOf);
+    after === undefined
+      ? store.feedTail(size, from, query.kind)
+      : store.feed(from ?? after, size, notOf, query.kind);
   if (!isSearch(query) && !existsSync(parts.paths.announcing)) return page(count, undefined);
   // What a mesh had noted for itself before it began to announce is history.
   const withoutNotes = async (items: readonly FeedItem[]): Promise<readonly FeedItem[]> =>
@@ -100,15 +102,14 @@ export const isSearch = ({ search, from, kind, group }: MessageQuery): boolean =
 
 const folded = (text: string): string => text.normalize('NFKC').toLowerCase();
 
-async function filterOf(parts: RowParts, { search = '', from, kind, group }: MessageQuery) {
+async function filterOf(parts: RowParts, { search = '', from, group }: MessageQuery) {
   const { store, own, paths } = parts;
   const words = folded(search).split(/\s+/).filter(Boolean);
   const authors = from === undefined ? undefined : await idsOf(parts, from);
   const groups = group === undefined ? groupsIn(paths.groups) : [readGroup(paths.groups, group)];
   return async (items: readonly FeedItem[]): Promise<readonly FeedItem[]> => {
     const fitting = items.filter(
-      ({ envelope: { header } }) =>
-        header.kind === (kind ?? header.kind) && (authors?.includes(header.sender_id) ?? true),
+      ({ envelope: { header } }) => authors?.includes(header.sender_id) ?? true,
     );
     if (words.length === 0 && group === undefined) return fitting;
     const keys = await keysFor(store, fitting);

@@ -1,5 +1,5 @@
 /** What a peer has, and what of it others and the feed may see. */
-import type { FeedItem, PeerStore } from '../../../actors/gossip/ports/peer-store.ts';
+import type { FeedItem, FeedKind, PeerStore } from '../../../actors/gossip/ports/peer-store.ts';
 import type { Envelope } from '../../../machines/gossip/envelope.ts';
 import { gossipError } from '../../../machines/gossip/gossip-errors.ts';
 import { FUTURE_SKEW_MS } from '../../../machines/gossip/limits.ts';
@@ -30,9 +30,12 @@ const HIDDEN = '(SELECT peer_id FROM rules UNION ALL SELECT unhex(value) FROM js
 const FEED =
   'SELECT messages.row AS row, text, stored_at, 1 AS verified FROM messages ' +
   'JOIN envelopes ON envelopes.row = messages.row WHERE messages.row > :after AND messages.row < :before ' +
-  `AND sender NOT IN ${HIDDEN} ` +
+  `AND (:kind IS NULL OR kind = :kindAt) AND sender NOT IN ${HIDDEN} ` +
   'UNION ALL SELECT row, text, stored_at, 0 FROM quarantine WHERE row > :after AND row < :before ' +
-  `AND sender NOT IN ${HIDDEN} `;
+  `AND (:kind IS NULL OR text ->> '$.header.kind' = :kind) AND sender NOT IN ${HIDDEN} `;
+
+const ofKind = (kind: FeedKind | undefined) =>
+  kind === undefined ? { kind: null, kindAt: null } : { kind, kindAt: KINDS.indexOf(kind) };
 
 /** `epoch` is that of this file: a cursor of another one leads nowhere. */
 export const queriesOf = (db: GroupDatabase, epoch: string) =>
@@ -136,18 +139,24 @@ export const queriesOf = (db: GroupDatabase, epoch: string) =>
         });
       }
     },
-    feed: async (after, limit, notOf = []) =>
+    feed: async (after, limit, notOf = [], kind?) =>
       db.read(() =>
         db
           .statement(`${FEED} ORDER BY row LIMIT :limit`)
-          .all({ after, before: Number.MAX_SAFE_INTEGER, limit, notOf: JSON.stringify(notOf) })
+          .all({
+            after,
+            before: Number.MAX_SAFE_INTEGER,
+            limit,
+            notOf: JSON.stringify(notOf),
+            ...ofKind(kind),
+          })
           .map(feedItemOf),
       ),
-    feedTail: async (limit, before = Number.MAX_SAFE_INTEGER) =>
+    feedTail: async (limit, before = Number.MAX_SAFE_INTEGER, kind?) =>
       db.read(() =>
         db
           .statement(`${FEED} ORDER BY row DESC LIMIT :limit`)
-          .all({ after: 0, before, limit, notOf: '[]' })
+          .all({ after: 0, before, limit, notOf: '[]', ...ofKind(kind) })
           .map(feedItemOf)
           .toReversed(),
       ),
