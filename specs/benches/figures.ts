@@ -21,7 +21,7 @@ function linesOf(name: string, row: RowResult): string[] {
   if (peers.length === 0) return [`${start} | | |`];
   return peers.map(
     ([peer, value]) =>
-      `${start} | ${peer}: ${figure(value)} | ${(row.ratio[peer] ?? Number.NaN).toFixed(2)} |`,
+      `${start} | ${peer}: ${figure(value)} | ${value === 0 ? '' : row.ratio[peer].toFixed(2)} |`,
   );
 }
 
