@@ -201,7 +201,7 @@ describe('a mesh on three machines', need, () => {
     // It comes back, and takes part again.
     victim?.plug(true);
     await eventually(() => {
-      expect(machinesOn(other).every(({ state }) => state === 'alive')).toBe(true);
+      expect([...new Set(machinesOn(other).map(({ state }) => state))]).toEqual(['alive']);
       expect(victim?.get('/hello/')).toMatch(/^two /);
       expect(victim?.get('/hello/')).not.toBe(`two ${lost}`);
     });

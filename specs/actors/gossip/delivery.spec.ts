@@ -112,9 +112,8 @@ describe('the sync loop', () => {
     expect(await world.timeUntil(() => ann.disk.messages.has(id), HOUR_MS)).toBeLessThan(
       15 * MINUTE_MS,
     );
-    expect([...ann.disk.peers.values()].every(({ queriedAtMs }) => queriedAtMs !== null)).toBe(
-      true,
-    );
+    const queried = [...ann.disk.peers.values()].filter(({ queriedAtMs }) => queriedAtMs !== null);
+    expect(queried).toHaveLength(away.length + 1);
   });
 
   it('asks a silent contact as soon as it is heard from', async () => {

@@ -288,9 +288,8 @@ describe('a tree with a child in a thread', () => {
     world.send({ type: 'block' });
     await until(() => !world.send({ type: 'count' }));
     const { count } = world.tree.deadLetters;
-    expect(world.tree.deadLetters.recent().every(({ reason }) => reason === 'mailbox_full')).toBe(
-      true,
-    );
+    const reasons = world.tree.deadLetters.recent().map(({ reason }) => reason);
+    expect([...new Set(reasons)]).toEqual(['mailbox_full']);
     expect(count).toBeGreaterThan(0);
     await until(() => world.incarnation === 2 && (world.count() ?? 0) > 0);
     expect(world.count()).toBeLessThanOrEqual(3);

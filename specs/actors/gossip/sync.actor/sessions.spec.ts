@@ -63,7 +63,7 @@ describe('a session', () => {
     const world = new PuppetWorld();
     // Its session is noted, and its first snapshot is not.
     await world.runFor(10);
-    expect(world.record?.open).not.toBeNull();
+    expect(world.record?.open).toEqual(expect.anything());
     world.peer.crash();
     world.peer.start();
     await world.runFor(30 * SECOND);

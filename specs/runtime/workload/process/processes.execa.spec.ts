@@ -43,7 +43,6 @@ import { until } from '../../../support/until.ts';
 type World = Awaited<ReturnType<typeof createRealWorld>>;
 
 const hasSetpriv = programOnPath('setpriv') !== undefined;
-const isRoot = process.getuid?.() === 0;
 const MODES = hasSetpriv ? (['keep', 'kill'] as const) : (['keep'] as const);
 
 const ARGUMENTS_REFUSED = 'MESH_ERR_PROCESS_ARGUMENTS_REFUSED';
@@ -187,11 +186,10 @@ describe('Processes by execa', () => {
     process.env['PATH'] = path;
   });
 
-  it('reports what it may not signal', async () => {
+  it('reports what it may not signal', needs('root'), async () => {
     // As nobody, this process itself cannot be signalled; it must first be readable at all.
     const { processes } = world;
     const spec = program('sleep', '1000');
-    if (!isRoot || !hasSetpriv) return;
     const identity = await processes.spawn(spec);
     const moduleUrl = new URL(
       '../../../../runtime/workload/process/process-group.ts',

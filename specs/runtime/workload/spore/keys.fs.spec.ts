@@ -7,7 +7,7 @@ import { verifyEd25519 } from '../../../../runtime/system/ed25519.ts';
 import { generateKey, readKey, readPublicKey } from '../../../../runtime/workload/spore/keys.fs.ts';
 import { needs } from '../../../support/needs.ts';
 import { SAVED_WAYS } from '../../../support/saved-ways.ts';
-import { expectRefusal, codeThrownBy } from '../../../support/thrown-code.ts';
+import { codeThrownBy, expectRefusal, thrownBy } from '../../../support/thrown-code.ts';
 import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
 
 const folder = scratchPerSpec();
@@ -95,7 +95,7 @@ describe('readKey', () => {
     expect(readKey(keyPath).id).toBe(id);
   });
 
-  it('reads an Ed25519 key of OpenSSH, and none that has a passphrase', () => {
+  it('reads an Ed25519 key of OpenSSH, and none that has a passphrase', needs('ssh-keygen'), () => {
     const make = (name: string, type: string, passphrase: string): string => {
       const path = folder.file(name);
       execFileSync('ssh-keygen', ['-q', '-t', type, '-N', passphrase, '-f', path]);
@@ -118,14 +118,11 @@ describe('readKey', () => {
   it('never puts key material into an error', async () => {
     const { keyPath } = await generateKey('ci', folder.path);
     const pem = readFileSync(keyPath, 'utf8');
-    writeFileSync(keyPath, `x${pem}`);
+    writeFileSync(keyPath, pem + pem);
     const seed = pem.split('\n')[1] ?? '';
-    try {
-      readKey(keyPath);
-      expect.unreachable();
-    } catch (error) {
-      expect(JSON.stringify(error)).not.toContain(seed.slice(-20));
-    }
+    const error = thrownBy(() => readKey(keyPath));
+    expect(error).toMatchObject({ code: 'MESH_ERR_KEY_MALFORMED' });
+    expect(JSON.stringify(error)).not.toContain(seed.slice(-20));
   });
 
   it.each(['none', '.'])('refuses the path %s', (name) => {
