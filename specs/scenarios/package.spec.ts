@@ -3,7 +3,7 @@ import { cpSync, existsSync, globSync, readFileSync, readdirSync, statSync } fro
 import { mkdir, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { execa } from 'execa';
-import { beforeAll, describe, expect, it, type TestContext } from 'vitest';
+import { beforeAll, describe, expect, it } from 'vitest';
 import { ROOT, builtPackage, needsRegistry } from '../support/built-package.ts';
 import { blocksOf, linksOf } from '../support/docs/markdown.ts';
 import { runDocument } from '../support/docs/run-document.ts';
@@ -192,9 +192,8 @@ describe('mycelium-actors', registry, () => {
   });
 });
 
-/** A project with `mycelium-actors` and these packages from npm. Skips where they cannot be had. */
-async function projectWith(skip: TestContext['skip'], ...packages: string[]): Promise<Scratch> {
-  skip(packages.length > 0 && registry.skip === true, 'the npm registry does not answer');
+/** A project with `mycelium-actors` and these packages from npm. */
+async function projectWith(...packages: string[]): Promise<Scratch> {
   const made = scratch();
   await writeFile(made.file('package.json'), '{ "type": "module", "private": true }');
   const args = ['install', '--no-audit', '--no-fund', ...packages];
@@ -204,7 +203,7 @@ async function projectWith(skip: TestContext['skip'], ...packages: string[]): Pr
     timeout: 240_000,
   });
   if (failed) made[Symbol.dispose]();
-  skip(failed, `npm did not install ${packages.join(' ')}: ${stderr.split('\n')[0]}`);
+  expect(failed, `npm install ${packages.join(' ')} failed: ${stderr}`).toBe(false);
   cpSync(built.actors, made.file('node_modules/mycelium-actors'), {
     recursive: true,
   });
@@ -245,15 +244,15 @@ async function follow({ path, file }: Scratch, page: string): Promise<void> {
 }
 
 describe('what is supported', () => {
-  it('Node 26 runs actors, and an app behind the edge', async ({ skip }) => {
-    using made = await projectWith(skip, `node-linux-${process.arch}@26`);
+  it('Node 26 runs actors, and an app behind the edge', registry, async () => {
+    using made = await projectWith(`node-linux-${process.arch}@26`);
     const program = made.file(`node_modules/node-linux-${process.arch}/bin/node`);
     await runActors(made, program);
     await runSpore(program);
   });
 
-  it('the newest XState 5 passes the specs of plans and of the adapter', async ({ skip }) => {
-    using made = await projectWith(skip, 'xstate@5');
+  it('the newest XState 5 passes the specs of plans and of the adapter', registry, async () => {
+    using made = await projectWith('xstate@5');
     await runActors(made, process.execPath);
     const config = {
       root: ROOT,
@@ -276,8 +275,8 @@ describe('what is supported', () => {
     ]);
   });
 
-  it('XState 6 is refused by name, by every entry', async ({ skip }) => {
-    using made = await projectWith(skip, 'xstate@6.0.0-alpha.52');
+  it('XState 6 is refused by name, by every entry', registry, async () => {
+    using made = await projectWith('xstate@6.0.0-alpha.52');
     cpSync(installed, made.file('node_modules/mycelium-mesh'), { recursive: true });
     for (const entry of ['actors', 'actors/testing', 'mesh', 'mesh/supervisor']) {
       const args = ['--eval', `import 'mycelium-${entry}'`];
@@ -286,10 +285,8 @@ describe('what is supported', () => {
     }
   });
 
-  it('esbuild bundles a program, which says so if it needs the files of the package', async ({
-    skip,
-  }) => {
-    using made = await projectWith(skip, 'esbuild@0.28.2');
+  it('esbuild bundles a program, which reports missing package files', registry, async () => {
+    using made = await projectWith('esbuild@0.28.2');
     await follow(made, 'esbuild');
     const run = execa({ cwd: made.path, preferLocal: true });
     const flags = [
@@ -309,21 +306,21 @@ describe('what is supported', () => {
     }
   });
 
-  it('Vite builds and reloads a server entry', async ({ skip }) => {
-    using made = await projectWith(skip);
+  it('Vite builds and reloads a server entry', async () => {
+    using made = await projectWith();
     await mkdir(made.file('node_modules/.bin'));
     for (const name of ['node_modules/vite', 'node_modules/.bin/vite'])
       await symlink(join(ROOT, name), made.file(name));
     await follow(made, 'vite');
   });
 
-  it('Next.js serves a route handler', needs('curl'), async ({ skip }) => {
-    using made = await projectWith(skip, 'next@16.5.3', 'react@19.3.1', 'react-dom@19.3.1');
+  it('Next.js serves a route handler', { ...registry, ...needs('curl') }, async () => {
+    using made = await projectWith('next@16.5.3', 'react@19.3.1', 'react-dom@19.3.1');
     await follow(made, 'nextjs');
   });
 
-  it('Bun runs actors', async ({ skip }) => {
-    using made = await projectWith(skip, 'bun@1.5.0');
+  it('Bun runs actors', registry, async () => {
+    using made = await projectWith('bun@1.5.0');
     await follow(made, 'bun');
     await runActors(made, made.file('node_modules/.bin/bun'));
   });

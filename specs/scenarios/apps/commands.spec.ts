@@ -88,8 +88,7 @@ describe('a folder', () => {
 });
 
 describe('where new files are private', () => {
-  it('apps can read their own all the same', async ({ skip }) => {
-    if (process.getuid?.() !== 0) skip('only root gives apps users of their own');
+  it('apps can read their own all the same', needs('root'), async () => {
     using folder = scratch();
     const start = (...args: readonly string[]) =>
       spawn('sh', ['-c', 'umask 077; exec "$@"', 'sh', process.execPath, MESH_MAIN, ...args], {

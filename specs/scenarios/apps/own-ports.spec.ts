@@ -1,17 +1,25 @@
 /** Programs that listen at a port of their own, whatever PORT says. */
+import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { whyNoOwnNetwork } from '../../../runtime/workload/process/own-ports.ts';
 import { listeningPorts } from '../../../runtime/workload/process/tcp-listeners.ts';
 import { appWorld, type AppWorld } from '../../support/apps/app-world.ts';
 import { freePort } from '../../support/mesh/free-port.ts';
 import { needs } from '../../support/needs.ts';
 import { until } from '../../support/until.ts';
 
-const why = await whyNoOwnNetwork();
+// Probe without our own code, so that a bug in it fails these specs instead of skipping them.
+const user = process.getuid?.() === 0 ? '' : '--user --map-current-user';
+const probe = spawnSync('sh', [
+  '-c',
+  `command -v pasta && unshare --net ${user} test -w /dev/net/tun`,
+]);
+const missing = 'pasta cannot run (apt-get install passt; allow namespaces and /dev/net/tun)';
 const NEEDS_NETWORK =
-  why === null ? {} : { skip: true, meta: { needs: `${why} (apt-get install passt)` } };
+  probe.status === 0
+    ? needs('prlimit', 'a raisable limit')
+    : { skip: true, meta: { needs: missing } };
 
 /** It answers `/PORT` with what that port of its loopback says. */
 const program = (says: string, listen: string, manifest = {}) => ({

@@ -3,9 +3,11 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, existsSync, mkdirSync, symlinkSync } from 'node:fs';
 import { basename, join } from 'node:path';
+import { execa } from 'execa';
 import { describe, expect, it } from 'vitest';
 import { WebSocket } from 'ws';
 import { appWorld, type AppWorld } from '../../support/apps/app-world.ts';
+import { needsRegistry } from '../../support/built-package.ts';
 import { eventually } from '../../support/until.ts';
 
 interface Program {
@@ -16,8 +18,7 @@ interface Program {
   /** Whether this machine has what it takes; how to get it. */
   readonly isHere?: () => boolean;
   readonly install?: string;
-  /** False where something is missing. */
-  readonly prepare?: (world: AppWorld, folder: string) => void | boolean | Promise<void>;
+  readonly prepare?: (world: AppWorld, folder: string) => void | Promise<void>;
   /** What it answers, also after it was killed, deployed in a new version, and the mesh restarted. */
   readonly answers?: Readonly<Record<string, string>>;
   /** What its deployment says. */
@@ -26,6 +27,7 @@ interface Program {
   readonly check?: (world: AppWorld, version: string) => Promise<void>;
 }
 
+const hasRegistry = (await needsRegistry()).skip !== true;
 const has = (program: string, ...args: string[]) => spawnSync(program, args).status === 0;
 
 const FLASK = ['flask', 'werkzeug', 'jinja2', 'click', 'itsdangerous', 'blinker', 'markupsafe'];
@@ -142,7 +144,8 @@ app.run(host='127.0.0.1', port=int(os.environ['PORT']))`,
     answers: { '/': '/VERSION' },
   },
   chat: {
-    install: 'npm install --prefix $(mktemp -d) express@4 ws@8',
+    isHere: () => hasRegistry,
+    install: 'npm needs access to a registry for express and ws',
     files: {
       'package.json':
         '{"scripts":{"start":"node server.js"},"dependencies":{"express":"^4","ws":"^8"}}',
@@ -152,9 +155,11 @@ const server = app.listen(process.env.PORT);
 const { clients } = new (require('ws').WebSocketServer)({ server, path: '/ws' })
   .on('connection', (one) => one.on('message', (text) => clients.forEach((all) => all.send('VERSION ' + text))));`,
     },
-    // Only what this machine has already: a spec asks no registry.
-    prepare: (_, folder) =>
-      spawnSync('npm', ['install', '--offline', '--ignore-scripts'], { cwd: folder }).status === 0,
+    prepare: async (_, cwd) => {
+      await execa('npm', ['install', '--prefer-offline', '--ignore-scripts', '--no-audit'], {
+        cwd,
+      });
+    },
     answers: { '/': 'chat VERSION' },
     note: 'chat listens at all addresses',
     check: chat,
@@ -283,19 +288,17 @@ require('http').createServer((q, r) => r.end(words)).listen(process.env.PORT, '1
 // Side by side: most of the time each watches whether a new version holds.
 describe('a program that runs by one command', () => {
   it.concurrent.for(Object.entries(PROGRAMS))('%s', async ([name, program], { skip }) => {
-    const missing = `it is not installed (${program.install})`;
-    if (program.isHere?.() === false) skip(missing);
+    skip(program.isHere?.() === false, `the ${name} sample cannot run (${program.install})`);
     await using world = await appWorld();
     const { answers = {}, check } = program;
-    const deploy = async (version: string): Promise<boolean> => {
+    const deploy = async (version: string): Promise<void> => {
       const write = (text: string) => text.replaceAll('VERSION', version);
       const files = Object.entries(program.files).map(([path, text]) => [path, write(text)]);
       world.put(name, Object.fromEntries(files) as Record<string, string>);
-      if ((await program.prepare?.(world, world.file(name))) === false) return false;
+      await program.prepare?.(world, world.file(name));
       const { exitCode, stderr } = await world.run('run', name, join(name, program.source ?? ''));
       expect(exitCode, stderr).toBe(0);
       expect(stderr).toContain(program.note ?? '');
-      return true;
     };
     const works = (version: string) =>
       eventually(async () => {
@@ -304,7 +307,7 @@ describe('a program that runs by one command', () => {
         expect(await world.pidOf(name)).toBeGreaterThan(0);
         await check?.(world, version);
       });
-    if (!(await deploy('one'))) skip(missing);
+    await deploy('one');
     if (name === 'notes') await world.ask(name, '/', 'kept');
     await works('one');
     process.kill(await world.pidOf(name), 'SIGKILL');

@@ -1,4 +1,4 @@
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { programOnPath } from '../../../../runtime/workload/process/program.ts';
@@ -22,7 +22,9 @@ function withoutOption(folder: string, option: string): void {
 
 describe('findSandbox', needs('bwrap'), () => {
   it('uses bubblewrap 0.4, which has no --perms', async ({ skip }) => {
-    if ((await findSandbox()).bwrap === null) skip();
+    // Probe without findSandbox, so that a bug in it fails this spec instead of skipping it.
+    const probe = spawnSync('bwrap', '--unshare-pid --ro-bind / / --proc /proc true'.split(' '));
+    skip(probe.status !== 0, 'bwrap cannot create namespaces (allow user namespaces for it)');
     using dir = scratch();
     withoutOption(dir.path, '--perms');
     const { bwrap, hasPerms } = await findSandbox();
