@@ -144,7 +144,9 @@ function specify(make: MakeFabricWorld): void {
       const budget = { maxInstances: 2, cpuMilli: 0, memoryMb: 0 };
       await publish({ min: 2, budget });
       const smaller = { ...budget, maxInstances: 1 };
-      await expect(publish({ min: 2, budget: smaller })).rejects.toThrow();
+      await expect(publish({ min: 2, budget: smaller })).rejects.toMatchObject({
+        code: 'MESH_ERR_FABRIC_BUDGET_EXCEEDED',
+      });
       expect(await fabric.budget('hello')).toEqual({ app: 'hello', ...budget });
     });
 
@@ -946,7 +948,7 @@ function specify(make: MakeFabricWorld): void {
       const refusal = { code: 'MESH_ERR_FABRIC_UNAVAILABLE' };
       await expect(fabric.apps()).rejects.toMatchObject(refusal);
       await expect(fabric.stopApp('hello')).rejects.toMatchObject(refusal);
-      expect(() => fabric.watchPlans(() => calls++)).toThrow('after its end');
+      expect(() => fabric.watchPlans(() => calls++)).toThrow(expect.objectContaining(refusal));
       expect(clock.pending).toBe(0);
       expect(calls).toBe(1);
     });

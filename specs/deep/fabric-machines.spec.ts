@@ -9,6 +9,7 @@ import { createFabric } from '../../runtime/workload/fabric/fabric.sqlite.ts';
 import { startEtcd, type EtcdCluster } from '../support/etcd.ts';
 import { endpointOf, planRequest, slotReport } from '../support/fabric-world.ts';
 import { needs } from '../support/needs.ts';
+import { errorWith } from '../support/thrown-code.ts';
 import { eventually } from '../support/until.ts';
 import { instanceRecord } from '../support/workload-samples.ts';
 
@@ -246,7 +247,7 @@ describe('machines that share a control plane', needs('etcd'), () => {
     expect(await nodesOf('shop')).toEqual([]);
     await expect(
       beta.fabric.publishPlan(planRequest({ app: 'shop', dataOn: 'beta' })),
-    ).rejects.toThrow('its data is being moved from alpha to beta');
+    ).rejects.toThrow(errorWith('MESH_ERR_FABRIC_CAPACITY_EXCEEDED', /alpha.*beta/));
     await beta.fabric.putDataHome(moving, { ...home, machine: 'beta' });
     expect(await nodesOf('shop')).toEqual(['beta']);
     // Somebody else was first.

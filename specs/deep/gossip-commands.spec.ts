@@ -191,7 +191,7 @@ describe('messages from the shell', () => {
     const { exitCode, stdout } = await at.mesh(...line);
     const { error } = JSON.parse(stdout) as { error: { code: string; message: string } };
     expect([exitCode, error.code]).toEqual([1, 'MESH_ERR_PEER_SYNC']);
-    expect(error.message).toContain('away: has not answered yet');
+    expect(error.message).toMatch(/away: .*answer/);
   });
 });
 

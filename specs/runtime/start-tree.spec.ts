@@ -43,7 +43,7 @@ describe('startTree', () => {
       await tree.stop();
       print(0);
     `);
-    expect(err).toContain('nothing of them is kept');
+    expect(err).toMatch(/SupervisorWarning.*`resume`.*`journal`/);
   });
 
   it('rejects a bad spec by code', async () => {

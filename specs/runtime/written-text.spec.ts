@@ -12,6 +12,7 @@ import { meshCommand } from '../../runtime/cli/remote/ssh.ts';
 import { serviceUnit } from '../../runtime/cli/service/units.ts';
 import { OwnResponses } from '../../runtime/edge/own-response.ts';
 import { postOf } from '../../runtime/mesh/notices/webhook.ts';
+import { errorWith } from '../support/thrown-code.ts';
 
 /** Each means something in one of the formats. */
 const TEXTS = [
@@ -89,7 +90,7 @@ describe('the text of a user', () => {
 
   it.each(TEXTS)('stays text in authorized_keys, or is refused for its line end: %j', (home) => {
     const read = () => keyLinesIn(lineFor(['mesh'], { home, name: 'alice', key: KEY }));
-    if (/[\r\n]/.test(home)) expect(read).toThrow('line end');
+    if (/[\r\n]/.test(home)) expect(read).toThrow(errorWith('MESH_ERR_ACCESS_FILE', 'line'));
     else expect(read().map(({ ours }) => ours)).toEqual([{ home, name: 'alice' }]);
   });
 

@@ -61,15 +61,15 @@ describe('a mesh on three machines', need, () => {
     };
     const end = alpha.load('/hello/');
     const used = await join(beta, 'beta');
-    expect(() => gamma.mesh(...used)).toThrow('The invitation was used before');
+    expect(() => gamma.mesh(...used)).toThrow(/invitation.* used[^]*MESH_ERR_MACHINE_JOIN/);
     const [, ...command] = alpha.mesh('invite').trim().split(' ');
     expect(() => gamma.mesh(...command, '--name', 'beta')).toThrow(
-      'There is a machine called beta',
+      /beta.*already[^]*MESH_ERR_MACHINE_JOIN/,
     );
     // Where nobody else finds it.
     gamma.run('ip', 'addr', 'add', '10.99.0.3/24', 'dev', 'eth0');
     expect(() => gamma.mesh(...command, '--name', 'gamma', '--address', '10.99.0.3')).toThrow(
-      'cannot connect to gamma at 10.99.0.3:7400',
+      /10\.99\.0\.3:7400[^]*MESH_ERR_MACHINE_JOIN/,
     );
     await join(gamma, 'gamma');
     await eventually(() =>

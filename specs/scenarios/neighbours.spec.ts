@@ -123,7 +123,7 @@ describe('a neighbour', () => {
     const manifest = { security: { root: true } };
     const other = await world.spore({ name: 'other', version: '1.0.0', manifest });
     const refused = await deploy(mesh, other, { ...ONE, app: 'other' });
-    expect(JSON.stringify(refused)).toContain('security.root is not allowed here');
+    expect(JSON.stringify(refused)).toMatch(/security\.root.*allow_root/);
     const silent = await world.spore({ name: 'backup', version: '1.0.0' });
     const asks = await world.spore({ name: 'backup', version: '1.0.1', manifest });
     const userOf = async (): Promise<unknown> => {

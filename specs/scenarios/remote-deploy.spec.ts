@@ -235,12 +235,10 @@ Host keyless
       'mesh',
       '[ "$1" = --version ] && echo 0.0.9 && exit; echo "error: unknown command" >&2; exit 2',
     );
-    expect(await refused('--host', 'server', 'run', 'shop', './shop')).toMatch(
-      /server has mesh 0\.0\.9, which takes no files from here; this is /,
-    );
+    expect(await refused('--host', 'server', 'run', 'shop', './shop')).toMatch(/server.* 0\.0\.9/);
     server.put('mesh', 'exit 127');
-    expect(await refused('--host', 'server', 'run', 'shop', './shop')).toContain(
-      'does not find the program `mesh`',
+    expect(await refused('--host', 'server', 'run', 'shop', './shop')).toMatch(
+      /server.*program `mesh`/,
     );
   });
 });

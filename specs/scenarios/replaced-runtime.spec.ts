@@ -291,7 +291,7 @@ describe('mesh upgrade', () => {
     await eventually(() => expect(readFileSync(started, 'utf8')).not.toBe(''));
     expect(await mesh(['upgrade'], at)).toMatchObject({
       exitCode: 1,
-      stderr: expect.stringMatching(/Another upgrade is under way[^]*Try again when/) as string,
+      stderr: expect.stringMatching(/another upgrade[^]*MESH_ERR_CLI_UPGRADE/i) as string,
     });
     process.kill(Number(readFileSync(started, 'utf8')));
     await refused;

@@ -275,7 +275,7 @@ describe('mesh doctor, explain', () => {
     holder.close();
     expect(sick.exitCode).toBe(1);
     expect(JSON.parse(sick.stdout)).toMatchObject({
-      error: { code: 'MESH_ERR_CLI_UNHEALTHY', message: 'Problems found: edge port.' },
+      error: { code: 'MESH_ERR_CLI_UNHEALTHY', message: expect.stringMatching(/: edge port\.$/) },
     });
     const unknown = await at.type('explain', 'MESH_ERR_CLI_USAG', '--json');
     expect(unknown.exitCode).toBe(3);

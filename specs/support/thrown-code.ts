@@ -24,6 +24,13 @@ export function thrownBy(act: () => unknown): unknown {
 export const expectRefusal = (work: Promise<unknown>, code: string): Promise<void> =>
   expect(work).rejects.toMatchObject({ code });
 
-/** Matches an error of that code whose message has that text in it. */
-export const errorWith = (code: string, text: string) =>
-  expect.objectContaining({ code, message: expect.stringContaining(text) });
+/** Matches an error by its code and by a value or key term in its message. Do not pass a sentence. */
+export const errorWith = (code: string, term: string | RegExp) =>
+  expect.objectContaining({
+    code,
+    message: typeof term === 'string' ? expect.stringContaining(term) : expect.stringMatching(term),
+  });
+
+/** Matches an error by its code and by a subset of its `details`. */
+export const errorWithDetails = (code: string, details: object) =>
+  expect.objectContaining({ code, details: expect.objectContaining(details) });

@@ -395,7 +395,7 @@ describe('a program that goes into the background', () => {
     await world.clock.advance(2_000);
     const [deployment] = await world.ports.fabric.history('hello');
     expect(deployment?.outcome).toBe('failed');
-    expect(deployment?.reason?.message).toContain('it went into the background');
+    expect(deployment?.reason?.message).toContain('background');
     expect(world.machine.running).toEqual([]);
   });
 });

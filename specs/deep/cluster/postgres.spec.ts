@@ -234,7 +234,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       });
     expect(await run()).toMatchObject({ stdout: 'Actors imported: 1.\n', stderr: '' });
     expect(await sql('SELECT wake_at FROM @.mesh_actor')).toEqual([{ wake_at: wakeAtMs }]);
-    expect((await run()).stderr).toContain('has actors');
+    expect((await run()).stderr).toMatch(/actors, mail[^]*MESH_ERR_CLUSTER_SETUP/);
     const tree = await start();
     await tree.sendDurably(ORDER, add(1), { id: 'a', timeoutMs: HOUR });
     expect(await itemsOf(tree, ORDER)).toEqual([1, 2, 3]);
@@ -258,7 +258,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     using folder = scratch();
     const ls = (...args) =>
       mesh(['cluster', 'ls', server.url, '--schema', schema, ...args], { cwd: folder.path });
-    expect((await ls()).stderr).toContain('has no tables');
+    expect((await ls()).stderr).toMatch(/tables[^]*MESH_ERR_CLUSTER_SETUP/);
     const tree = await start({ name: 'web-0' });
     for (const type of ['wait', 'crash']) tree.send(ORDER, { type });
     await itemsOf(tree, ORDER);

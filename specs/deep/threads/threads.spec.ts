@@ -11,6 +11,7 @@ import {
 } from '../../../supervisor/index.ts';
 import { scratch } from '../../support/scratch.ts';
 import { World, module, placed, threadsOf } from '../../support/threads/thread-world.ts';
+import { errorWith } from '../../support/thrown-code.ts';
 import { until } from '../../support/until.ts';
 
 describe('a child in a thread', () => {
@@ -229,7 +230,7 @@ describe('refusals', () => {
   it('come with the start: input that is made then', async () => {
     const error = await start(placed({ input: () => ({ start: Symbol('one') }) }));
     expect(codeOf(inner(error))).toBe('MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE');
-    expect((inner(error) as Error).message).toContain('start is a symbol');
+    expect((inner(error) as Error).message).toMatch(/start.*symbol/);
   });
 
   it('come with the start: a tree without threads, or without a further one', async () => {
@@ -242,14 +243,10 @@ describe('refusals', () => {
   it('come when it is sent: an event that cannot cross', async () => {
     await using world = await World.of([placed()]);
     const send = (by: unknown) => () => world.send({ type: 'count', by });
-    const refused = (found: string) =>
-      expect.objectContaining({
-        code: 'MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE',
-        message: expect.stringContaining(found),
-      });
-    expect(send(() => 1)).toThrow(refused('by is a function'));
-    expect(send({ deep: [Promise.resolve()] })).toThrow(refused('by.deep.0 cannot be cloned'));
-    expect(send(new Map([[1, () => 1]]))).toThrow(refused('by cannot be cloned'));
+    const refused = (term: RegExp) => errorWith('MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE', term);
+    expect(send(() => 1)).toThrow(refused(/\bby .*function/));
+    expect(send({ deep: [Promise.resolve()] })).toThrow(refused(/\bby\.deep\.0 /));
+    expect(send(new Map([[1, () => 1]]))).toThrow(refused(/\bby .*clone/));
     expect(send(new Map([[1, new Date(0)]]))()).toBe(true);
   });
 

@@ -2,6 +2,7 @@ import { createMachine } from 'xstate';
 import { describe, expect, it } from 'vitest';
 import { chartOf } from '../../../runtime/charts/chart.ts';
 import { checkRelease, readChart } from '../../../runtime/charts/check-release.ts';
+import { errorWith } from '../../support/thrown-code.ts';
 
 const order = (packed: string, unpaid = 'draft') =>
   createMachine({
@@ -59,6 +60,6 @@ describe('checkRelease', () => {
   });
 
   it('refuses what is no chart', () => {
-    expect(() => readChart('a.json', '{}')).toThrow('Reading the chart a.json failed.');
+    expect(() => readChart('a.json', '{}')).toThrow(errorWith('MESH_ERR_CHART_OLD', 'a.json'));
   });
 });

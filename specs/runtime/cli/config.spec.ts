@@ -130,32 +130,29 @@ describe('parseProjectFile', () => {
   });
 
   it.each([
-    ['prot = 1', 'unknown key prot (did you mean port?)'],
-    ['colour = "red"', 'unknown key colour (known are host, home, port, listen, acme_email,'],
-    [
-      '[node_capacity]\ncpu_mili = 1',
-      'unknown key node_capacity.cpu_mili (did you mean cpu_milli?)',
-    ],
-    ['host = "-oProxyCommand=x"', 'host: is not USER@MACHINE'],
-    ['page_host = "https://mesh.example.com"', 'page_host: is not a host name'],
-    ['page_host = "*.example.com"', 'page_host: is not a host name'],
-    ['page_host = "10.0.0.1"', 'page_host: is not a host name'],
-    ['port = "http"', 'port: is not a whole number from 0 to 65535'],
-    ['port = "80"', 'port: is not a whole number from 0 to 65535: leave out the quotes'],
-    ['port = 70000', 'port: is not a whole number from 0 to 65535'],
-    ['listen = 80', 'listen: is not text in quotes, or a list of it'],
-    ['listen = [80]', 'listen: is not text in quotes, or a list of it'],
-    ['allowed_hosts = "http://mesh.example"', 'allowed_hosts.0: is not a host name'],
-    ['nodes = 0', 'nodes: is not a whole number from 1 to 64'],
-    ['trusted_proxies = "10.0.0.0/33"', 'trusted_proxies.0: is no IP address or range'],
-    ['nodes = 1.5', 'nodes: is not a whole number from 1 to 64'],
+    ['prot = 1', /prot\b.*port\?/],
+    ['colour = "red"', /colour.*host, home, port, listen, acme_email,/],
+    ['[node_capacity]\ncpu_mili = 1', /node_capacity\.cpu_mili.*cpu_milli\?/],
+    ['host = "-oProxyCommand=x"', /host: .*USER@/],
+    ['page_host = "https://mesh.example.com"', 'page_host: '],
+    ['page_host = "*.example.com"', 'page_host: '],
+    ['page_host = "10.0.0.1"', 'page_host: '],
+    ['port = "http"', /port: .* 0 to 65535/],
+    ['port = "80"', /port: .*65535.*quotes/],
+    ['port = 70000', /port: .* 0 to 65535/],
+    ['listen = 80', /listen: .*quotes/],
+    ['listen = [80]', /listen: .*quotes/],
+    ['allowed_hosts = "http://mesh.example"', 'allowed_hosts.0: '],
+    ['nodes = 0', /nodes: .* 1 to 64/],
+    ['trusted_proxies = "10.0.0.0/33"', 'trusted_proxies.0: '],
+    ['nodes = 1.5', /nodes: .* 1 to 64/],
     ['log = "loud"', 'log: '],
-    ['relay = "somewhere"', 'relay.0: is not http://HOST:PORT'],
-    ['mesh_id = "My Mesh"', 'mesh_id: is not a DNS label'],
+    ['relay = "somewhere"', 'relay.0: '],
+    ['mesh_id = "My Mesh"', 'mesh_id: '],
     ['announce = 1', 'announce: '],
-    ['coordinator = "localhost"', 'coordinator.0: is not HOST:PORT'],
-    ['coordinator_key = "ab"', 'coordinator_key.0: is not 64 lower-case hex digits'],
-    ['port = ', 'Invalid TOML document'],
+    ['coordinator = "localhost"', 'coordinator.0: '],
+    ['coordinator_key = "ab"', 'coordinator_key.0: '],
+    ['port = ', 'TOML'],
   ])('refuses %j and says where', (text, message) => {
     expect(() => parseProjectFile(text, 'mesh.toml')).toThrow(
       errorWith('MESH_ERR_CLI_CONFIG_INVALID', message),
@@ -214,7 +211,7 @@ describe('mergeSettings', () => {
       { cert: '/b.pem', key: '/b.key' },
     ]);
     expect(() => merge({ flags: { certificate: 'a.pem' } })).toThrow(
-      '--certificate cannot be "a.pem": is not CERT:KEY, two PEM files.',
+      errorWith('MESH_ERR_CLI_USAGE', /--certificate.*"a.pem".*CERT:KEY/),
     );
   });
 
@@ -244,18 +241,12 @@ describe('mergeSettings', () => {
   });
 
   it.each([
-    [{ flags: { port: '70000' } }, '--port cannot be "70000"'],
-    [
-      { flags: { adminPort: 'x' } },
-      '--admin-port cannot be "x": is not a whole number from 0 to 65535.',
-    ],
-    [
-      { environment: { MESH_NODES: '-1' } },
-      'MESH_NODES cannot be "-1": is not a whole number from 1 to 64.',
-    ],
-    [{ environment: { MESH_LOG: 'loud' } }, 'MESH_LOG cannot be "loud"'],
-    [{ flags: { coordinator: 'c:1' } }, 'coordinator is set without coordinator_key'],
-    [{ environment: { MESH_COORDINATOR_KEY: KEY } }, 'coordinator_key is set without coordinator'],
+    [{ flags: { port: '70000' } }, /--port.*"70000"/],
+    [{ flags: { adminPort: 'x' } }, /--admin-port.*"x".* 0 to 65535/],
+    [{ environment: { MESH_NODES: '-1' } }, /MESH_NODES.*"-1".* 1 to 64/],
+    [{ environment: { MESH_LOG: 'loud' } }, /MESH_LOG.*"loud"/],
+    [{ flags: { coordinator: 'c:1' } }, /coordinator\b.*coordinator_key/],
+    [{ environment: { MESH_COORDINATOR_KEY: KEY } }, /coordinator_key.*coordinator\b/],
   ])('names what cannot be used in %j', (inputs, message) => {
     expect(() => merge(inputs)).toThrow(errorWith('MESH_ERR_CLI_USAGE', message));
   });

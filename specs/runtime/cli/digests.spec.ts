@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { wholeDigest } from '../../../runtime/cli/digests.ts';
+import { errorWith } from '../../support/thrown-code.ts';
 
 const [first, second, other] = ['abcd1', 'abcd2', 'ef'].map((start) => start.padEnd(64, '0'));
 const known = [first, second, other] as string[];
@@ -13,7 +14,7 @@ describe('wholeDigest', () => {
 
   it('lists the candidates where there are several', async () => {
     await expect(wholeDigest('abcd', known, (digest) => `(${digest.slice(4, 5)})`)).rejects.toThrow(
-      `abcd is the beginning of several: ${first} (1), ${second} (2).`,
+      errorWith('MESH_ERR_CLI_USAGE', `${first} (1), ${second} (2)`),
     );
   });
 });

@@ -112,14 +112,14 @@ Options:
     expect(command).toEqual(flag);
     const unknown = await mesh(['help', 'trust', 'ad'], { cwd: dir.path });
     expect(unknown.exitCode).toBe(2);
-    expect(unknown.stderr).toContain('There is no command trust ad. Did you mean add?');
+    expect(unknown.stderr).toMatch(/trust ad\b.*\badd\b/);
   });
 
   it('takes a mistyped command for the nearest one', async () => {
     using dir = scratch();
     const { exitCode, stderr } = await mesh(['histroy'], { cwd: dir.path });
     expect(exitCode).toBe(2);
-    expect(stderr).toContain("unknown command 'histroy' (Did you mean history?)");
+    expect(stderr).toMatch(/histroy.*history/);
   });
 });
 

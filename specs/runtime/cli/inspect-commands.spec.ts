@@ -51,14 +51,14 @@ describe('mesh access link', () => {
     await using at = await world();
     const { exitCode, stderr } = await at.run(['link', 'bob'], ALICE);
     expect(exitCode).toBe(2);
-    expect(stderr).toContain('alice may have a link for himself only.');
+    expect(stderr).toMatch(/alice[^]*MESH_ERR_CLI_USAGE/);
     expect(at.asked).toEqual([]);
   });
 
   it('says why the page cannot be opened yet', async () => {
     await using at = await world('Its certificate is being ordered.');
     const { stderr } = await at.run(['link']);
-    expect(stderr).toContain('The page cannot be opened yet. Its certificate is being ordered.\n');
+    expect(stderr).toContain('Its certificate is being ordered.');
   });
 });
 

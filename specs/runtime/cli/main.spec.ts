@@ -23,7 +23,7 @@ it.each(['18.0.0', '24.18.9'])('names the Node that is needed where %s runs', as
   const { exitCode, stdout, stderr } = await runAs(version);
   expect([exitCode, stdout]).toEqual([1, '']);
   expect(stderr).toMatch(/^error: [^\n]+$/);
-  expect(stderr).toContain(`needs Node ${needed} or newer, and this is ${version}`);
+  expect(stderr).toMatch(new RegExp(`Node ${needed}.* ${version}`));
 });
 
 it.each([`${needed}.0`, '25.0.0'])('runs with %s', async (version) => {

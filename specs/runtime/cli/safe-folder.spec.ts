@@ -5,6 +5,7 @@ import { EXIT } from '../../../runtime/cli/exit-code.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { needs } from '../../support/needs.ts';
 import { scratchPerSpec } from '../../support/scratch-per-spec.ts';
+import { errorWith, errorWithDetails } from '../../support/thrown-code.ts';
 
 const NOBODY = 65_534;
 
@@ -17,7 +18,8 @@ beforeEach(() => {
 });
 
 const check = (path: string) => (): void => checkIsOurs(path, 'The state folder');
-const refusal = { code: 'MESH_ERR_CLI_UNSAFE_FOLDER' };
+const UNSAFE = 'MESH_ERR_CLI_UNSAFE_FOLDER';
+const refusal = { code: UNSAFE };
 
 describe('checkIsOurs', () => {
   afterEach(() => {
@@ -34,7 +36,7 @@ describe('checkIsOurs', () => {
   it('refuses what others can write to, or replace', () => {
     chmodSync(folder, 0o777);
     for (const path of [home, dir.file('project/new')])
-      expect(check(path)).toThrow(`${path} is in ${folder}, which can be written by others`);
+      expect(check(path)).toThrow(errorWithDetails(UNSAFE, { path, part: folder }));
     chmodSync(folder, 0o755);
     writeFileSync(dir.file('project/mesh.toml'), '');
     chmodSync(dir.file('project/mesh.toml'), 0o666);
@@ -46,7 +48,7 @@ describe('checkIsOurs', () => {
     mkdirSync(dir.file('open/home'));
     chmodSync(dir.file('open'), 0o777);
     symlinkSync(dir.file('open/home'), dir.file('link'));
-    expect(check(dir.file('link'))).toThrow(`${dir.file('open')}, which can be written by others`);
+    expect(check(dir.file('link'))).toThrow(errorWithDetails(UNSAFE, { part: dir.file('open') }));
   });
 
   it('allows what MESH_SAFE_HOME names, and what is below it', () => {
@@ -61,16 +63,16 @@ describe('checkIsOurs', () => {
 
   it('refuses what belongs to somebody else, and links of theirs', needs('root'), () => {
     chownSync(home, NOBODY, NOBODY);
-    expect(check(home)).toThrow('(uid 65534)');
+    expect(check(home)).toThrow(errorWith(UNSAFE, 'uid 65534'));
     chownSync(home, 0, 0);
     chownSync(folder, NOBODY, NOBODY);
-    expect(check(home)).toThrow('which belongs to');
+    expect(check(home)).toThrow(errorWithDetails(UNSAFE, { part: folder }));
   });
 
   it('refuses a group with other members', needs('root'), () => {
     chownSync(folder, 0, NOBODY);
     chmodSync(folder, 0o775);
-    expect(check(home)).toThrow('can be written by others (mode 775)');
+    expect(check(home)).toThrow(errorWith(UNSAFE, 'mode 775'));
     chownSync(folder, 0, 0);
     expect(check(home)).not.toThrow();
   });
@@ -82,6 +84,6 @@ describe('checkIsOurs', () => {
     const env = { MESH_APPS_DIR: apps };
     const { exitCode, stderr } = await mesh(['--home', home, 'ps'], { cwd: folder, env });
     expect(exitCode).toBe(EXIT.verification);
-    expect(stderr).toContain(`is in ${apps}, which belongs to`);
+    expect(stderr).toMatch(new RegExp(`${apps}[^/].*uid 65534[^]*${UNSAFE}`));
   });
 });

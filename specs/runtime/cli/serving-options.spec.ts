@@ -1,13 +1,16 @@
 import { describe, expect, it } from 'vitest';
 import type { Settings } from '../../../runtime/cli/config.ts';
 import { checkListen } from '../../../runtime/cli/serving-options.ts';
+import { errorWith } from '../../support/thrown-code.ts';
 
 describe('checkListen', () => {
   it.each([
-    [{ acme: { email: 'me@a.test', directoryUrl: 'https://a.test' } }, 'add --listen :80'],
-    [{ proxyProtocol: true, trustedProxies: [] }, 'set --trusted-proxies'],
+    [{ acme: { email: 'me@a.test', directoryUrl: 'https://a.test' } }, '--listen :80'],
+    [{ proxyProtocol: true, trustedProxies: [] }, '--trusted-proxies'],
   ])('refuses %j', (edge, message) => {
-    expect(() => checkListen({ edge } as Settings)).toThrow(message);
+    expect(() => checkListen({ edge } as Settings)).toThrow(
+      errorWith('MESH_ERR_CLI_USAGE', message),
+    );
   });
 
   it('allows the PROXY protocol for proxies on this machine, which are believed by default', () => {

@@ -35,7 +35,10 @@ describe('mesh secret set', () => {
       screen += piece;
     });
     const [exitCode] = await once(child, 'close');
-    expect([exitCode, screen]).toEqual([5, expect.stringContaining('No mesh')]);
+    expect([exitCode, screen]).toEqual([
+      5,
+      expect.stringContaining('MESH_ERR_CONTROL_UNREACHABLE'),
+    ]);
     expect(screen).not.toContain('swordfish');
   });
 });

@@ -35,6 +35,8 @@ describe('settings as people type them', () => {
 
   it('are refused before anything is done', { tags: ['slow'] }, async () => {
     const args = ['restart', 'shop', '--timeout', '5x', '--home', folder.file('home')];
-    expect((await mesh(args, { cwd: folder.path })).stderr).toContain('a time such as 30s');
+    expect((await mesh(args, { cwd: folder.path })).stderr).toMatch(
+      /--timeout.*"5x"[^]*MESH_ERR_CLI_USAGE/,
+    );
   });
 });

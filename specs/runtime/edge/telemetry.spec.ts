@@ -76,7 +76,7 @@ describe('the access log', () => {
       size: answer.length - answer.indexOf('\r\n\r\n') - 4,
       error: {
         code: 'MESH_ERR_EDGE_RESPONSE_MALFORMED',
-        message: expect.stringContaining('a Content-Length that is no number') as string,
+        message: expect.stringContaining('Content-Length') as string,
       },
     });
   });
@@ -109,13 +109,16 @@ describe('the access log', () => {
     expect((await entries(world, 2))[1]).toMatchObject({
       status: 499,
       size: 0,
-      error: { message: expect.stringContaining('client left') as string },
+      error: { message: expect.stringContaining('client') as string },
     });
     await world.ask(get('/app/half'));
     expect((await entries(world, 3))[2]).toMatchObject({
       status: 200,
       size: 3,
-      error: { message: expect.stringContaining('in the middle') as string },
+      error: {
+        code: 'MESH_ERR_EDGE_RESPONSE_MALFORMED',
+        message: expect.stringContaining('closed'),
+      },
     });
   });
 });

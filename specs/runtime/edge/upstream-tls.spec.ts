@@ -182,7 +182,7 @@ describe('createHealthProbe', () => {
     expect(await probe(undefined, own.port)).toMatchObject({
       ok: false,
       fault: 'own_identity',
-      message: expect.stringContaining('no valid mesh certificate'),
+      message: expect.stringContaining('certificate'),
     });
     for (const { server } of [own, other]) {
       server.closeAllConnections();

@@ -97,7 +97,7 @@ describe('requests to an app without an instance', () => {
     const large = getAt('a', '/app/', `Cookie: ${'c'.repeat(10_000)}\r\n`);
     const [first] = [world.client().send(large), world.client().send(large)];
     await waiting(world, 2);
-    expect(await world.ask(large)).toMatch(/^HTTP\/1.1 503 .*too many requests wait/s);
+    expect(await world.ask(large)).toMatch(/^HTTP\/1.1 503 .*too many/s);
     first.socket.destroy();
     await waiting(world, 1);
     world.client().send(large);

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { rangeOf, refuseMissing } from '../../../runtime/mesh/mesh-commands.ts';
+import { errorWithDetails } from '../../support/thrown-code.ts';
 
 const range = (min: number, max = min) => ({ min, max });
 
@@ -25,10 +26,7 @@ describe('refuseMissing', () => {
   it('names the variables that are set nowhere', () => {
     const settings = { env: {}, secrets: { C: 'sealed' } };
     expect(() => refuseMissing('shop', manifest, settings)).toThrow(
-      expect.objectContaining({
-        code: 'MESH_ERR_FABRIC_NEEDS',
-        message: 'Running shop: it needs B.',
-      }),
+      errorWithDetails('MESH_ERR_FABRIC_NEEDS', { app: 'shop', missing: ['B'] }),
     );
   });
 

@@ -89,7 +89,7 @@ describe('mesh.send', () => {
     const request = { path: AGENT, event: SEEN };
     await expect(mesh.send(request)).rejects.toMatchObject({
       code: 'MESH_ERR_INSPECT_READ_ONLY',
-      hint: 'Start the mesh or the inspector with --allow-send.',
+      hint: expect.stringContaining('--allow-send'),
     });
     const pageDir = page.folder;
     await mesh.inspect({ pageDir });

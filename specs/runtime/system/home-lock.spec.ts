@@ -5,6 +5,7 @@ import { statSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { lockHome } from '../../../runtime/system/home-lock.ts';
 import { scratch } from '../../support/scratch.ts';
+import { errorWithDetails } from '../../support/thrown-code.ts';
 
 const MODULE = new URL('../../../runtime/system/home-lock.ts', import.meta.url).href;
 /** Says `held` or the code of the refusal, then stays. */
@@ -33,7 +34,9 @@ describe('lockHome', () => {
       'held',
     ]);
     const held = starters.find((starter) => starter.said === 'held');
-    expect(() => lockHome(dir.path)).toThrow(`as process ${String(held?.child.pid)}`);
+    expect(() => lockHome(dir.path)).toThrow(
+      errorWithDetails('MESH_ERR_CONTROL_ALREADY_RUNNING', { pid: held?.child.pid }),
+    );
     for (const { child } of starters) child.kill('SIGKILL');
     await Promise.all(starters.map((starter) => starter.ended));
   });
@@ -50,7 +53,9 @@ describe('lockHome', () => {
   it('holds against the same process, and stays held after such a refusal', async () => {
     using dir = scratch();
     const lock = lockHome(dir.path);
-    expect(() => lockHome(dir.path)).toThrow('A mesh already runs in');
+    expect(() => lockHome(dir.path)).toThrow(
+      errorWithDetails('MESH_ERR_CONTROL_ALREADY_RUNNING', { home: dir.path }),
+    );
     expect((await holder(dir.path)).said).toBe('MESH_ERR_CONTROL_ALREADY_RUNNING');
     lock.release();
     lock.release();

@@ -11,7 +11,7 @@ import { checkHome, formerPlace, takePlace } from '../../../runtime/system/home-
 import { tryLock } from '../../../runtime/system/sqlite/file-lock.sqlite.ts';
 import { deploy, meshWorld } from '../../support/mesh/world.ts';
 import { scratch } from '../../support/scratch.ts';
-import { codeThrownBy } from '../../support/thrown-code.ts';
+import { codeThrownBy, errorWith } from '../../support/thrown-code.ts';
 import { until } from '../../support/until.ts';
 
 const pidOf = async (mesh) => (await mesh.ps()).find(({ state }) => state === 'healthy')?.pid;
@@ -78,7 +78,7 @@ it('a copy does not speak for a machine that runs', () => {
   mkdirSync(copy.machine);
   writeFileSync(join(copy.machine, 'machine.json'), '{}');
   const running = tryLock(paths.lock);
-  expect(() => checkHome(copy)).toThrow('one of several machines');
+  expect(() => checkHome(copy)).toThrow(errorWith('MESH_ERR_CONTROL_COPY', 'several'));
   running.release();
 });
 
@@ -86,5 +86,5 @@ it('a release says that a later one wrote the folder', () => {
   using folder = scratch();
   const paths = homePaths(folder.path);
   writeFileSync(folder.file('home.json'), '{"version":2,"path":"/","release":"9.0.0"}');
-  expect(() => checkHome(paths)).toThrow('a later release, 9.0.0');
+  expect(() => checkHome(paths)).toThrow(errorWith('MESH_ERR_CONTROL_HOME_UNUSABLE', '9.0.0'));
 });

@@ -13,6 +13,7 @@ import { dirname, join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { ensureDataFolder, moveDataOutside } from '../../../runtime/workload/data-folder.fs.ts';
 import { scratch } from '../../support/scratch.ts';
+import { errorWith } from '../../support/thrown-code.ts';
 
 /** Not in /tmp: folders there may be emptied, so that no data is put there. */
 function folders() {
@@ -41,7 +42,7 @@ describe('the folder for data of apps', () => {
     using paths = folders();
     ensureDataFolder(paths);
     rmSync(realpathSync(paths.data), { recursive: true });
-    expect(() => ensureDataFolder(paths)).toThrow('which is not there');
+    expect(() => ensureDataFolder(paths)).toThrow(errorWith('MESH_ERR_DATA_MISSING', '@data-'));
   });
 
   it('takes what an earlier release put into the state folder', () => {

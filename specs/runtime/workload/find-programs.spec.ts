@@ -10,6 +10,7 @@ import {
 import { findStart } from '../../../runtime/workload/start-command.ts';
 import { startedIn } from '../../../runtime/workload/workspace.ts';
 import { scratchPerSpec } from '../../support/scratch-per-spec.ts';
+import { errorWith, errorWithDetails } from '../../support/thrown-code.ts';
 
 const folder = scratchPerSpec();
 
@@ -42,7 +43,9 @@ describe('withPrograms', () => {
     put('app/Procfile', 'web: sh serve.sh');
     expect(pathOf()).toBe(USUAL);
     put('app/Procfile', 'web: no-such-tool');
-    expect(() => start()).toThrow('there is no program "no-such-tool"');
+    expect(() => start()).toThrow(
+      errorWithDetails('MESH_ERR_PROCESS_PROGRAM_MISSING', { command: 'no-such-tool' }),
+    );
   });
 
   it('names the tool of the project where its script start lacks a program', () => {
@@ -76,7 +79,7 @@ describe('withPrograms', () => {
     put('app/package.json', '{"engines":{"node":">=99"},"scripts":{"start":"node a.js"}}');
     put('app/venv/pyvenv.cfg', `home = ${folder.file('app/bin')}\n`);
     put('app/bin/node', node, 0o755);
-    expect(() => start()).toThrow('asks for Node >=99');
+    expect(() => start()).toThrow(errorWith('MESH_ERR_PROCESS_NOT_EXECUTABLE', '>=99'));
     put('app/node_modules/.bin/node', node, 0o755);
     expect(pathOf()).toBe(USUAL);
     expect(existsSync(folder.file('ran'))).toBe(false);
@@ -85,7 +88,7 @@ describe('withPrograms', () => {
   it('takes the Python that a virtual environment was made with', () => {
     put('app/app.py', '');
     put('app/.venv/lib/python3.99/site-packages/a.py', '');
-    expect(() => start()).toThrow('there is no program "python3.99"');
+    expect(() => start()).toThrow(errorWith('MESH_ERR_PROCESS_PROGRAM_MISSING', 'python3.99'));
     put('python/python3.99', '#!/bin/sh\n', 0o755);
     put('app/.venv/pyvenv.cfg', `home = ${folder.file('python')}\nversion = 3.99.1\n`);
     expect(pathOf()).toBe(`${folder.file('python')}:/usr/local/bin:/usr/bin:/bin`);
@@ -99,7 +102,7 @@ describe('withPrograms', () => {
     packageWith('>=1');
     expect(pathOf()).toBe(USUAL);
     packageWith('98.x');
-    expect(() => start()).toThrow(/asks for Node 98\.x, and this machine has v\d/);
+    expect(() => start()).toThrow(errorWith('MESH_ERR_PROCESS_NOT_EXECUTABLE', /98\.x.* v\d/));
     put('nodes/node', '#!/bin/sh\necho v98.1.0\n', 0o755);
     vi.stubEnv('PATH', folder.file('nodes'));
     expect(pathOf()).toBe(`${folder.file('nodes')}:${USUAL}`);
@@ -141,7 +144,7 @@ describe('the Node of an app', () => {
       expect(found().from).toContain(folder.file('v98'));
       expect(found().notes).toEqual([expect.stringMatching(/Node 97\.x.*v98\.1\.0 is tried/)]);
       packageWith({ engines: { node: '100' } });
-      expect(found).toThrow('asks for Node 100');
+      expect(found).toThrow(errorWith('MESH_ERR_PROCESS_NOT_EXECUTABLE', 'Node 100'));
     },
   );
 

@@ -5,6 +5,7 @@ import { appNameOf } from '../../../runtime/workload/folder-manifest.ts';
 import { findStart, findStartOfFile } from '../../../runtime/workload/start-command.ts';
 import { put } from '../../support/scratch.ts';
 import { scratchPerSpec } from '../../support/scratch-per-spec.ts';
+import { errorWith, errorWithDetails } from '../../support/thrown-code.ts';
 
 const folder = scratchPerSpec();
 const PATH = '{dir}/node_modules/.bin:/usr/local/bin:/usr/bin:/bin';
@@ -36,6 +37,10 @@ const ruby = (command, ...args) => ({ command, args, env: RUBY });
 const onPath = (command, ...args) => ({ command, args, env: { PATH } });
 
 const SESSIONS = ['-d', 'session.save_path='];
+
+const UNREADABLE = 'MESH_ERR_SPORE_UNREADABLE';
+const notInstalled = (command: string) =>
+  errorWithDetails(UNREADABLE, { install: expect.stringContaining(command) });
 
 describe('findStart', () => {
   it.each([
@@ -252,40 +257,52 @@ describe('findStart', () => {
   });
 
   it.each([
-    ['nothing to start', { 'notes.txt': '' }, /no mesh\.json with a command, Procfile/],
-    ['gems that are not installed', { 'config.ru': '', Gemfile: '' }, /Gemfile are not installed/],
+    ['nothing to start', { 'notes.txt': '' }, errorWith(UNREADABLE, /mesh\.json.*Procfile/)],
+    [
+      'gems that are not installed',
+      { 'config.ru': '', Gemfile: '' },
+      notInstalled('bundle install'),
+    ],
     [
       'packages of PHP that are not installed',
       { 'index.php': '', 'composer.lock': '' },
-      /composer\.lock are not installed/,
+      notInstalled('composer install'),
     ],
     [
       'packages that are not installed',
       { 'package.json': '{"dependencies":{"a":"1"}}' },
-      /not installed/,
+      notInstalled('npm install'),
     ],
     [
       'requirements that are not installed',
       { 'a.py': '', 'requirements.txt': 'flask' },
-      /not installed/,
+      notInstalled('pip install'),
     ],
     [
       'a site that is not built',
       { 'index.html': '<script type="module" src="/src/main.ts"></script>' },
-      /its site is not built/,
+      notInstalled('npm run build'),
     ],
-    ['a project of uv that was not synced', { 'a.py': '', 'uv.lock': '' }, /uv\.lock are not/],
-    ['a Procfile without web', { Procfile: 'a: b\nc: d' }, /no line "web: COMMAND"/],
-    ['a mesh.json that is no JSON', { 'mesh.json': '{' }, /mesh\.json at line 1, column 2/],
+    ['a project of uv that was not synced', { 'a.py': '', 'uv.lock': '' }, notInstalled('uv sync')],
+    ['a Procfile without web', { Procfile: 'a: b\nc: d' }, errorWith(UNREADABLE, 'web: COMMAND')],
+    [
+      'a mesh.json that is no JSON',
+      { 'mesh.json': '{' },
+      errorWithDetails('MESH_ERR_SPORE_JSON', { line: 1, column: 2 }),
+    ],
     [
       'a mesh.json with an unknown field',
       { 'mesh.json': '{"runtme":1}', 'a.js': '' },
-      /mesh\.json: .*"runtme"/,
+      errorWith('MESH_ERR_SPORE_MANIFEST', /mesh\.json.*"runtme"/),
     ],
-    ['a package.json that is no JSON', { 'package.json': '{' }, /it is no JSON/],
-  ])('says what is wrong with %s', (_, files, message) => {
+    [
+      'a package.json that is no JSON',
+      { 'package.json': '{' },
+      errorWith('MESH_ERR_SPORE_JSON', 'package.json'),
+    ],
+  ])('says what is wrong with %s', (_, files, error) => {
     put(folder.path, files as Record<string, string>);
-    expect(() => findStart(folder.path, 'shop')).toThrowError(message);
+    expect(() => findStart(folder.path, 'shop')).toThrow(error);
   });
 });
 
@@ -313,7 +330,9 @@ describe('a Procfile', () => {
       type: 'worker',
       runtime: { command: 'sh', args: ['-c', 'exec ./mails $A'] },
     });
-    expect(() => findStart(folder.path, 'shop', 'cron')).toThrow('no line "cron: COMMAND"');
+    expect(() => findStart(folder.path, 'shop', 'cron')).toThrow(
+      errorWith(UNREADABLE, 'cron: COMMAND'),
+    );
   });
 });
 

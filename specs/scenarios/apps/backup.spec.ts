@@ -154,7 +154,9 @@ describe('a backup', need, () => {
     );
     await execa('chmod', ['u+w', pack]);
     truncateSync(pack, 1_000);
-    expect(await fails('restore', './bad', '--home', 'new')).toContain('The target is damaged');
+    expect(await fails('restore', './bad', '--home', 'new')).toMatch(
+      /damaged[^]*MESH_ERR_BACKUP_TARGET/,
+    );
     await execa(
       'restic',
       [
@@ -167,7 +169,9 @@ describe('a backup', need, () => {
       ],
       { env: { RESTIC_PASSWORD: PASSPHRASE } },
     );
-    expect(await fails('restore', './bad', '--home', 'new')).toContain('a newer release, 9.0.0');
+    expect(await fails('restore', './bad', '--home', 'new')).toMatch(
+      /9\.0\.0[^]*MESH_ERR_BACKUP_REFUSED/,
+    );
   });
 
   it('brings up all of it in an empty mesh that runs', async () => {
@@ -180,7 +184,9 @@ describe('a backup', need, () => {
     try {
       const control = connectControl(world.file('new'));
       await eventually(() => control.info());
-      expect(await fails('backup', './vault', '--home', 'new')).toContain('of another mesh');
+      expect(await fails('backup', './vault', '--home', 'new')).toMatch(
+        /another mesh[^]*MESH_ERR_BACKUP_REFUSED/,
+      );
       expect(await ok('restore', './vault', '--home', 'new')).toContain('Restored: db, wiki.');
       const { edgeUrl } = await control.info();
       expect(await (await fetch(`${edgeUrl}/wiki/`)).text()).toBe('handbook sealed');

@@ -209,7 +209,7 @@ describe('an app that answers no request at the port that it opens', () => {
     world.put('shop', { 'mesh.json': manifest({ health }), 'server.js': script });
     const { exitCode, stderr } = await world.run('run', 'shop', 'shop');
     expect(exitCode).toBe(1);
-    expect(stderr).toMatch(/it listens on port \d+, and PORT is \d+/);
+    expect(stderr).toMatch(/port \d+.*PORT \D*\d+/);
   });
 });
 

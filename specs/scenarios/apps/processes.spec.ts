@@ -2,6 +2,7 @@
 import { rmSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { appWorld } from '../../support/apps/app-world.ts';
+import { errorWith } from '../../support/thrown-code.ts';
 import { eventually } from '../../support/until.ts';
 
 const manifest = (more) => JSON.stringify({ data: true, health: { stableMs: 300 }, ...more });
@@ -99,7 +100,7 @@ require('http').createServer((q, r) => {
       .then(({ plan }) => plan);
     await expect(
       world.mesh().control.run({ app: 'one', digest, onlyData: ['one'] }),
-    ).rejects.toThrow('may not use the data files');
+    ).rejects.toThrow(errorWith('MESH_ERR_ACCESS_REFUSED', 'files'));
     rmSync(world.file('.mesh/data/files'), { recursive: true });
     expect(await fails('restart one')).toContain('mesh data import files');
     await ok('data import files saved.tar.gz');

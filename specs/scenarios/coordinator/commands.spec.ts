@@ -148,7 +148,7 @@ async function next(
     exitCode: 4,
     error: {
       code: 'MESH_ERR_CLI_VERIFICATION_FAILED',
-      message: 'Verifying the Coordinator failed: manifest.',
+      message: expect.stringMatching(/: manifest\.$/),
     },
   });
   const second = join(at, '..', 'second');

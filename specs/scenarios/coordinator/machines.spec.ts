@@ -17,7 +17,7 @@ it('recover from each other on several machines', needs('root', 'ip', 'etcd'), a
   await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
   const [, ...command] = alpha.mesh('invite').trim().split(' ');
   await beta.up(...command, '--name', 'beta');
-  expect(() => init(beta, '--join')).toThrow('its etcd has no history');
+  expect(() => init(beta, '--join')).toThrow(/history[^]*MESH_ERR_CLI_INPUT/);
 
   const manifest = init(alpha);
   using first = alpha.follow('coordinator', 'start');

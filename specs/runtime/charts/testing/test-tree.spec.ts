@@ -50,7 +50,7 @@ describe('startTestTree', () => {
     await it.tree.crash(path, new Error('no paper'));
     expect(it.tree.describe().children.map(({ incarnation }) => incarnation)).toEqual([1, 2]);
     expect(it.tree.reports.map(({ type }) => type)).toContain('restart');
-    await expect(it.tree.crash('shop/nobody')).rejects.toThrow('no actor runs there');
+    await expect(it.tree.crash('shop/nobody')).rejects.toThrow(/shop\/nobody.*no actor/);
   });
 });
 
@@ -60,7 +60,7 @@ describe('createProbe', () => {
     await it.bank.expectNothing();
     it.tree.send('shop/order', { type: 'pay' });
     await expect(it.bank.expectNothing()).rejects.toThrow('found charge');
-    await expect(it.bank.expect('refund')).rejects.toThrow('Expected the event refund');
+    await expect(it.bank.expect('refund')).rejects.toThrow(/refund.*charge/);
     expect(await it.bank.expect('charge')).toEqual({ type: 'charge' });
     await expect(it.bank.expect('charge')).rejects.toThrow('found nothing');
   });

@@ -62,12 +62,12 @@ describe('mesh access', () => {
     const known = await failure('add', other, '--name', 'deploy', '--app', 'site');
     expect(known).toMatchObject({
       code: 'MESH_ERR_ACCESS_KNOWN',
-      message: 'deploy is there already, and may deploy and look at site with another key.',
+      message: expect.stringMatching(/deploy.*site.*another key/),
     });
     expect(await failure('add', 'deploy.pub')).toMatchObject({ code: 'MESH_ERR_ACCESS_KNOWN' });
     expect(await failure('add', 'deploy.pub', '--name', 'two')).toMatchObject({
       code: 'MESH_ERR_ACCESS_KEY_TAKEN',
-      message: expect.stringMatching(/^The key SHA256:\S+ belongs to deploy\.$/),
+      message: expect.stringMatching(/SHA256:\S+ .*deploy/),
     });
     expect(lines()).toBe(before);
   });
@@ -77,7 +77,7 @@ describe('mesh access', () => {
     writeFileSync(folder.file('authorized_keys'), readFileSync(folder.file(key)));
     expect(await failure('add', key, '--app', 'site')).toMatchObject({
       code: 'MESH_ERR_ACCESS_KEY_TAKEN',
-      message: expect.stringContaining(' already logs in as '),
+      message: expect.stringMatching(/line 1 .*authorized_keys/),
     });
     expect(await readPeople(home())).toEqual([]);
   });
@@ -97,11 +97,11 @@ describe('mesh access', () => {
       ['cem', 'missing'],
       ['dan', 'open'],
     ]);
-    expect(stderr).toContain('dan has a line before ours');
-    expect((await access('rm', 'dan')).stderr).toContain('the key still logs in as');
+    expect(stderr).toMatch(/dan .*before/);
+    expect((await access('rm', 'dan')).stderr).toMatch(/line 1 .*authorized_keys/);
     // As if another machine had removed her.
     writeFileSync(folder.file('home/people.json'), '{"kind":"People","version":1,"people":[]}');
-    expect((await access('ls')).stderr).toContain('A line of ann is left in');
+    expect((await access('ls')).stderr).toContain('mesh access rm ann');
     expect(await access('rm', 'ann')).toMatchObject({ exitCode: EXIT.ok });
     expect(lines()).not.toContain('mesh:ann');
   });
@@ -153,7 +153,7 @@ describe('mesh access', () => {
     await access('add', key, '--name', 'alice');
     expect(await failure('shell', 'alice', 'SHA256:x')).toMatchObject({
       code: 'MESH_ERR_ACCESS_REFUSED',
-      message: 'This key is not one of alice any more.',
+      message: expect.stringMatching(/key.*alice/),
     });
     appendFileSync(folder.file('home/people.json'), '}');
     expect(await failure('shell', 'alice', 'SHA256:x')).toMatchObject({

@@ -21,14 +21,16 @@ function outcomeOf(person: Parameters<typeof requestIn>[0], line: string): strin
     return request.kind === 'help' ? 'help' : request.argv.join(' ');
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
-    if (error.message.startsWith('There is no shell')) return 'no shell';
-    if (error.message.endsWith('only `mesh`.')) return 'not mesh';
+    if (error.message.includes('no shell')) return 'no shell';
+    if (error.message.includes('only `mesh`')) return 'not mesh';
     return `${error.code.replace(/^MESH_ERR_\w+?_/, '')}: ${error.message}`;
   }
 }
 
-const refused = (what: string): string => `REFUSED: alice may ${what}.`;
-const usage = (what: string): string => `USAGE: ${what}`;
+const failure = (code: string, ...values: string[]) =>
+  expect.stringMatching([`^${code}:`, ...values.map(RegExp.escape)].join('.*'));
+const refused = (...values: string[]) => failure('REFUSED', 'alice', ...values);
+const usage = (...values: string[]) => failure('USAGE', ...values);
 
 describe('what a person may type over SSH', () => {
   it.each([
@@ -56,61 +58,52 @@ describe('what a person may type over SSH', () => {
     [`git-receive-pack 'site'`, 'git-receive-pack site'],
     [`git-receive-pack '/blog.git'`, 'git-receive-pack blog'],
     [`git-upload-pack 'site.git'`, 'git-upload-pack site'],
-    [`git-receive-pack '/srv/git/shop.git'`, refused('do nothing with the app shop')],
-    [`git-upload-pack 'shop'`, refused('do nothing with the app shop')],
-    [`git-upload-pack --strict 'site'`, usage('"--strict site" is not the name of an app.')],
-    [`git-upload-pack '/etc/..'`, usage('"/etc/.." is not the name of an app.')],
+    [`git-receive-pack '/srv/git/shop.git'`, refused('app shop')],
+    [`git-upload-pack 'shop'`, refused('app shop')],
+    [`git-upload-pack --strict 'site'`, usage('"--strict site"', 'name')],
+    [`git-upload-pack '/etc/..'`, usage('"/etc/.."', 'name')],
     [`git-upload-archive 'site'`, 'not mesh'],
     // Another app, or one that is not there yet.
-    ['mesh status shop', refused('do nothing with the app shop')],
-    ['mesh restart shop', refused('do nothing with the app shop')],
-    ['mesh restart -- shop', refused('do nothing with the app shop')],
-    ['mesh logs --lines 5 shop', refused('do nothing with the app shop')],
-    [`mesh run new ${DIGEST}`, refused('do nothing with the app new')],
-    ['mesh deploy site /etc', refused('not deploy "/etc" of this machine')],
-    ['mesh env ls shop', refused('do nothing with the app shop')],
-    ['mesh logs ../access', usage('"../access" is not the name of an app.')],
-    ['mesh logs site/../shop', usage('"site/../shop" is not the name of an app.')],
+    ['mesh status shop', refused('app shop')],
+    ['mesh restart shop', refused('app shop')],
+    ['mesh restart -- shop', refused('app shop')],
+    ['mesh logs --lines 5 shop', refused('app shop')],
+    [`mesh run new ${DIGEST}`, refused('app new')],
+    ['mesh deploy site /etc', refused('"/etc"')],
+    ['mesh env ls shop', refused('app shop')],
+    ['mesh logs ../access', usage('"../access"', 'name')],
+    ['mesh logs site/../shop', usage('"site/../shop"', 'name')],
     ['mesh restart ""', 'no shell'],
-    [`mesh restart ''`, usage('"" is not the name of an app.')],
-    ['mesh restart', usage('Name an app: mesh restart APP.')],
+    [`mesh restart ''`, usage('""', 'name')],
+    ['mesh restart', usage('mesh restart APP')],
     // Files of the server.
-    ['mesh run site /etc', refused('not deploy "/etc" of this machine')],
-    ['mesh run site .', refused('not deploy "." of this machine')],
-    ['mesh run site', refused('not deploy "" of this machine')],
-    ['mesh run -- site ./cafe', refused('not deploy "./cafe" of this machine')],
-    [
-      'mesh secret set site A --from-file /etc/shadow',
-      refused('not use --from-file with `mesh secret set`'),
-    ],
-    [
-      'mesh secret set site --env-file=/srv/.env',
-      refused('not use --env-file with `mesh secret set`'),
-    ],
-    ['mesh data export site -o /etc/cron.d/x', refused('not use `mesh data export`')],
+    ['mesh run site /etc', refused('"/etc"')],
+    ['mesh run site .', refused('"."')],
+    ['mesh run site', refused('""')],
+    ['mesh run -- site ./cafe', refused('"./cafe"')],
+    ['mesh secret set site A --from-file /etc/shadow', refused('--from-file', '`mesh secret set`')],
+    ['mesh secret set site --env-file=/srv/.env', refused('--env-file', '`mesh secret set`')],
+    ['mesh data export site -o /etc/cron.d/x', refused('`mesh data export`')],
     // Another mesh, or other settings.
-    ['mesh ps --home /srv/mine', refused('not use --home with `mesh ps`')],
-    ['mesh ps --home=/srv/mine', refused('not use --home with `mesh ps`')],
-    ['mesh --home=/srv/mine ps', refused('not use --home with `mesh ps`')],
-    ['mesh --home /srv/mine ps', usage('There is no command "/srv/mine".')],
-    ['mesh restart site --config x.toml', refused('not use --config with `mesh restart`')],
-    ['mesh --host root@other ps', usage('There is no command "root@other".')],
+    ['mesh ps --home /srv/mine', refused('--home', '`mesh ps`')],
+    ['mesh ps --home=/srv/mine', refused('--home', '`mesh ps`')],
+    ['mesh --home=/srv/mine ps', refused('--home', '`mesh ps`')],
+    ['mesh --home /srv/mine ps', usage('command', '"/srv/mine"')],
+    ['mesh restart site --config x.toml', refused('--config', '`mesh restart`')],
+    ['mesh --host root@other ps', usage('command', '"root@other"')],
     ['MESH_HOME=/srv/mine mesh ps', 'not mesh'],
     // More of the machine than the app was given.
-    [`mesh run site ${DIGEST} --memory 9999`, refused('not use --memory with `mesh run`')],
-    [
-      `mesh run site ${DIGEST} --max-instances 99`,
-      refused('not use --max-instances with `mesh run`'),
-    ],
-    [`mesh run site ${DIGEST} --any-name`, refused('not use --any-name with `mesh run`')],
+    [`mesh run site ${DIGEST} --memory 9999`, refused('--memory', '`mesh run`')],
+    [`mesh run site ${DIGEST} --max-instances 99`, refused('--max-instances', '`mesh run`')],
+    [`mesh run site ${DIGEST} --any-name`, refused('--any-name', '`mesh run`')],
     // Abbreviations, aliases and options that are none.
-    ['mesh restart site --det', usage(`Unknown option '--det'.`)],
-    ['mesh restart site --detach=no', usage(`Option '-d, --detach' does not take an argument.`)],
-    ['mesh logs site --instance', usage(`Option '--instance <value>' argument missing.`)],
-    ['mesh restart site --__proto__', usage(`Unknown option '--__proto__'.`)],
-    ['mesh constructor site', usage('There is no command "constructor".')],
-    ['mesh statu site', usage('There is no command "statu". Did you mean status?')],
-    ['mesh -- restart shop', refused('do nothing with the app shop')],
+    ['mesh restart site --det', usage("'--det'")],
+    ['mesh restart site --detach=no', usage("'-d, --detach'")],
+    ['mesh logs site --instance', usage("'--instance <value>'")],
+    ['mesh restart site --__proto__', usage("'--__proto__'")],
+    ['mesh constructor site', usage('command', '"constructor"')],
+    ['mesh statu site', usage('"statu"', 'status')],
+    ['mesh -- restart shop', refused('app shop')],
     // Commands about the whole mesh.
     ...[
       'up',
@@ -122,7 +115,7 @@ describe('what a person may type over SSH', () => {
       'rm site',
     ].map((command) => [
       `mesh ${command}`,
-      refused(`not use \`mesh ${/^(?:access|trust|node) \w+|\w+/.exec(command)?.[0]}\``),
+      refused(`\`mesh ${/^(?:access|trust|node) \w+|\w+/.exec(command)?.[0]}\``),
     ]),
     // No shell.
     ...[
@@ -154,19 +147,19 @@ describe('what a person may type over SSH', () => {
     [`'mesh ps'`, 'not mesh'],
     ['./mesh ps', 'not mesh'],
   ])('%j', (line, outcome) => {
-    expect(outcomeOf(ALICE, line)).toBe(outcome);
+    expect(outcomeOf(ALICE, line)).toEqual(outcome);
   });
 
   it('lets who may look change nothing', () => {
     expect(outcomeOf(BOB, 'mesh status site')).toBe('status -- site');
-    expect(outcomeOf(BOB, 'mesh restart site')).toBe('REFUSED: bob may only look at the app site.');
+    expect(outcomeOf(BOB, 'mesh restart site')).toEqual(failure('REFUSED', 'bob', 'only', 'site'));
     expect(outcomeOf(BOB, `git-upload-pack 'site'`)).toContain('REFUSED');
-    expect(outcomeOf(BOB, 'mesh env ls site')).toBe('REFUSED: bob may only look at the app site.');
+    expect(outcomeOf(BOB, 'mesh env ls site')).toEqual(failure('REFUSED', 'bob', 'only', 'site'));
   });
 
   it('lets who may deploy all apps do no more than that', () => {
     expect(outcomeOf(EVE, 'mesh restart anything')).toBe('restart -- anything');
-    expect(outcomeOf(EVE, 'mesh access ls')).toBe('REFUSED: eve may not use `mesh access ls`.');
+    expect(outcomeOf(EVE, 'mesh access ls')).toEqual(failure('REFUSED', 'eve', '`mesh access ls`'));
   });
 });
 

@@ -78,7 +78,7 @@ describe('replaceLines', () => {
     const change = replaceLines(file, alice, [LINE]);
     await expect(change).rejects.toMatchObject({
       code: 'MESH_ERR_ACCESS_FILE',
-      message: expect.stringContaining('can be written by others'),
+      message: expect.stringContaining('mode 666'),
     });
     expect(readFileSync(file, 'utf8')).toBe(KEY);
   });

@@ -45,10 +45,10 @@ describe('mesh --host', () => {
       ]);
       return stderr;
     };
-    expect(await missing('root@alpha', 'ps')).toContain('There is no program `ssh` here.');
+    expect(await missing('root@alpha', 'ps')).toContain('`ssh`');
     put('ssh', SSH);
-    expect(await missing('root@beta', 'ps')).toContain('There is no connection to root@beta');
-    expect(await missing('root@alpha', 'ps')).toContain('A shell on root@alpha does not find');
+    expect(await missing('root@beta', 'ps')).toMatch(/connect.*root@beta/);
+    expect(await missing('root@alpha', 'ps')).toMatch(/root@alpha.*`mesh`/);
   });
 
   it('takes no option of ssh for a host', async () => {

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { Invocation } from '../../../../runtime/cli/command.ts';
 import { hostsOf } from '../../../../runtime/cli/commands/run.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
 
 const claimed = (host: string, path?: string) =>
   hostsOf({ options: { host, path } } as unknown as Invocation);
@@ -24,15 +25,15 @@ describe('hostsOf', () => {
   });
 
   it.each([
-    ['http://a.test', '/', '--host "http://a.test" is not a host name'],
-    ['a.test:80', '/', '--host "a.test:80" is not a host name'],
-    ['a.test/api', undefined, '--host "a.test/api" is not a host name'],
-    ['a.test?b', undefined, '--host "a.test?b" is not a host name'],
-    ['10.0.0.1', '/', '--host "10.0.0.1" is not a host name'],
-    ['shop.localhost', '/', '--host "shop.localhost" is below localhost'],
-    ['a.test', '/a/../b', '--path "/a/../b" is not a path'],
-    ['a.test', '/a b', '--path "/a b" is not a path'],
+    ['http://a.test', '/', '--host "http://a.test"'],
+    ['a.test:80', '/', '--host "a.test:80"'],
+    ['a.test/api', undefined, '--host "a.test/api"'],
+    ['a.test?b', undefined, '--host "a.test?b"'],
+    ['10.0.0.1', '/', '--host "10.0.0.1"'],
+    ['shop.localhost', '/', /--host "shop.localhost".* localhost/],
+    ['a.test', '/a/../b', '--path "/a/../b"'],
+    ['a.test', '/a b', '--path "/a b"'],
   ])('refuses --host %s --path %s', async (host, path, message) => {
-    await expect(claimed(host, path)).rejects.toThrow(message);
+    await expect(claimed(host, path)).rejects.toThrow(errorWith('MESH_ERR_CLI_USAGE', message));
   });
 });

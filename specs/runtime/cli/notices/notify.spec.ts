@@ -105,7 +105,7 @@ describe('mesh notify add', () => {
     await using at = await world();
     const { exitCode, stderr } = await at.notify(['add', HOOK, '--only', 'crashes']);
     expect([exitCode, at.added]).toEqual([2, []]);
-    expect(stderr).toContain('--only takes crash, deployment, job');
+    expect(stderr).toMatch(/--only.*crash, deployment, job[^]*MESH_ERR_CLI_USAGE/);
   });
 });
 

@@ -30,16 +30,16 @@ describe('asCoded', () => {
   it('takes an error without a code of ours for a defect', () => {
     expect(asCoded(new TypeError('x is not a function'))).toMatchObject({
       code: 'MESH_ERR_CLI_DEFECT',
-      message: 'The command failed: x is not a function',
+      message: expect.stringContaining('x is not a function'),
     });
     expect(asCoded(Object.assign(new Error('odd'), { code: 'ENOENT' })).code).toBe(
       'MESH_ERR_CLI_DEFECT',
     );
     expect(asCoded(Object.assign(new Error('mkdir'), { code: 'ENOSPC' }))).toMatchObject({
       code: 'MESH_ERR_FILE_NO_SPACE',
-      message: 'The command failed: there is no space left.',
+      details: { errno: 'ENOSPC' },
     });
-    expect(asCoded('thrown text').message).toBe('The command failed: thrown text');
+    expect(asCoded('thrown text').message).toContain('thrown text');
   });
 
   it('leaves an error with one as it is', () => {
@@ -52,6 +52,6 @@ describe('asCoded', () => {
 describe('CodedError', () => {
   it('has a code for what lost its own on the way', () => {
     expect(CodedError.fromJSON({ message: 'Half of it.' }).code).toBe('MESH_ERR_KERNEL_UNKNOWN');
-    expect(CodedError.fromJSON(null).message).toBe('An error without a message.');
+    expect(CodedError.fromJSON(null).code).toBe('MESH_ERR_KERNEL_UNKNOWN');
   });
 });

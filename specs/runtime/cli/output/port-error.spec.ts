@@ -4,6 +4,7 @@ import { basename } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { throwWithPort } from '../../../../runtime/cli/output/port-error.ts';
 import { edgeError } from '../../../../runtime/edge/errors.ts';
+import { errorWith, thrownBy } from '../../../support/thrown-code.ts';
 
 const refused = (port: number, reason: string): Error =>
   new Error('A supervisor did not start.', {
@@ -13,17 +14,18 @@ const refused = (port: number, reason: string): Error =>
   });
 
 describe('throwWithPort', () => {
-  const us = `process ${process.pid} (${basename(process.execPath)})`;
+  const us = { pid: process.pid, program: basename(process.execPath) };
   it.each([
     ['127.0.0.1', us],
     ['0.0.0.0', us],
-    ['127.0.0.2', "another user's process"],
+    ['127.0.0.2', {}],
   ])('names a listener on %s only if it is in the way', async (host, who) => {
     await using server = createServer().listen(0, host);
     await once(server, 'listening');
     const { port } = server.address() as AddressInfo;
-    const message = `Listening on 127.0.0.1:${port}: ${who} has the port.`;
-    expect(() => throwWithPort(refused(port, 'EADDRINUSE'))).toThrow(message);
+    const error = thrownBy(() => throwWithPort(refused(port, 'EADDRINUSE')));
+    expect(error).toEqual(errorWith('MESH_ERR_EDGE_LISTEN', String(who.pid ?? 'another user')));
+    expect(error.details).toEqual({ host: '127.0.0.1', port, reason: 'EADDRINUSE', ...who });
   });
 
   it('says how a user gets a low port', () => {
@@ -40,7 +42,8 @@ describe('throwWithPort', () => {
   it('says that an address is not one of this machine', () => {
     expect(() => throwWithPort(refused(80, 'EADDRNOTAVAIL'))).toThrow(
       expect.objectContaining({
-        message: 'Listening on 127.0.0.1:80: this machine does not have that address.',
+        code: 'MESH_ERR_EDGE_LISTEN',
+        details: { host: '127.0.0.1', port: 80, reason: 'EADDRNOTAVAIL' },
         hint: expect.stringContaining('--listen :80') as string,
       }),
     );

@@ -2,39 +2,37 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { parseProject, projectText, readText } from '../../../../runtime/cli/project/apps-file.ts';
 import { scratch } from '../../../support/scratch.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
 
 const app = (name, lines = '') => `[apps.${name}]\nsource = "."\n${lines}\n`;
 
 describe('parseProject', () => {
   it.each([
-    ['unknown app "shpo" (did you mean shop?)', app('shop') + app('a', 'after = ["shpo"]')],
+    [/"shpo".*shop\?/, app('shop') + app('a', 'after = ["shpo"]')],
     [
       'circle: b after c after b',
       app('a', 'after = ["b"]') + app('b', 'after = ["c"]') + app('c', 'after = ["b"]'),
     ],
     ['circle: a after a', app('a', 'after = ["a"]')],
     [
-      'x.example is a host of a and of b',
+      /x\.example.* a .* b\b/,
       app('a', 'hosts = ["x.example"]') + app('b', 'hosts = ["X.example./"]'),
     ],
-    ['is not a host name', app('a', 'hosts = ["https://x.example"]')],
-    ['unknown key "host" (did you mean hosts?)', app('a', 'host = "x.example"')],
-    ['apps.Shop: must be a lower-case', app('Shop')],
-    ['apps.a.source: must name a folder', '[apps.a]'],
-    ['env.PORT: is set by the mesh', app('a', 'env.PORT = 1')],
-    ['env.V: needs quotes', app('a', 'env.V = 1.10')],
+    ['host name', app('a', 'hosts = ["https://x.example"]')],
+    [/"host".*hosts\?/, app('a', 'host = "x.example"')],
+    ['apps.Shop: ', app('Shop')],
+    ['apps.a.source: ', '[apps.a]'],
+    ['env.PORT: ', app('a', 'env.PORT = 1')],
+    [/env\.V: .*quotes/, app('a', 'env.V = 1.10')],
     ['without a value', app('a', 'secrets = ["A=b"]')],
-    ['A in both env and secrets', app('a', 'secrets = ["A"]\nenv.A = "b"')],
-    ['over its max', app('a', 'instances = { min = 2, max = 1 }')],
+    [/\bA .*env.*secrets/, app('a', 'secrets = ["A"]\nenv.A = "b"')],
+    ['max', app('a', 'instances = { min = 2, max = 1 }')],
     ['line 4', app('a') + app('a')],
     ['mesh convert', 'services:\n  a: {}'],
     ['[apps.shop]', ''],
   ])('refuses a file with: %s', (message, text) => {
     expect(() => parseProject(text, 'apps.toml')).toThrow(
-      expect.objectContaining({
-        code: 'MESH_ERR_CLI_PROJECT_INVALID',
-        message: expect.stringContaining(message),
-      }),
+      errorWith('MESH_ERR_CLI_PROJECT_INVALID', message),
     );
   });
 

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { parseProject, projectText } from '../../../../runtime/cli/project/apps-file.ts';
 import { draftOf } from '../../../../runtime/cli/project/compose-file.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
 
 const COMPOSE = `
 x-app: &app
@@ -55,8 +56,10 @@ describe('draftOf', () => {
   it.each([
     ['services: [', 'line 1'],
     ['name: shop', 'services: '],
-    ['services: { a_b: {}, a-b: {} }', 'both be called a-b'],
+    ['services: { a_b: {}, a-b: {} }', /a_b.*a-b/],
   ])('refuses %s', (text, message) => {
-    expect(() => draftOf(text, 'compose.yaml')).toThrow(message);
+    expect(() => draftOf(text, 'compose.yaml')).toThrow(
+      errorWith('MESH_ERR_CLI_PROJECT_INVALID', message),
+    );
   });
 });

@@ -2,12 +2,13 @@ import { describe, expect, it } from 'vitest';
 import { parseProject } from '../../../../runtime/cli/project/apps-file.ts';
 import { publishProject } from '../../../../runtime/cli/project/sources.ts';
 import { scratch } from '../../../support/scratch.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
 
 describe('publishProject', () => {
   it.each([
-    ['absent is not there', 'source = "absent"'],
+    ['/absent', 'source = "absent"'],
     ['apps.toml: data: ', 'source = ".", command = "true", data = "yes"'],
-    ['data cannot be set', `source = "${'a'.repeat(64)}", data = true`],
+    [/signed.* data/, `source = "${'a'.repeat(64)}", data = true`],
   ])('packs nothing where a later app is refused with: %s', async (message, fields) => {
     using dir = scratch();
     const project = parseProject(
@@ -17,7 +18,7 @@ describe('publishProject', () => {
     const packed = [];
     await expect(
       publishProject(project, dir.file('apps.toml'), (one) => packed.push(one)),
-    ).rejects.toThrow(message);
+    ).rejects.toThrow(errorWith('MESH_ERR_CLI_PROJECT_INVALID', message));
     expect(packed).toEqual([]);
   });
 });

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { parseProject } from '../../../../runtime/cli/project/apps-file.ts';
 import { stepsOf } from '../../../../runtime/cli/project/steps.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
 
 const manifest = (files, more = {}) => ({
   name: 'shop',
@@ -46,15 +47,12 @@ describe('stepsOf', () => {
   });
 
   it.each([
-    [
-      'shop = { source = "one", secrets = ["KEY", "B"] }',
-      ': shop needs B (mesh secret set shop B)',
-    ],
-    ['shop = { source = "one", env.KEY = "x" }', 'KEY of shop is a secret'],
-    ['web = { source = "w", hosts = ["x.example"] }', 'a host of shop, which is not in the file'],
-    ['web.source = "one"', 'is called shop'],
-    ['shop.source = "job"', 'the schedule of shop'],
+    ['shop = { source = "one", secrets = ["KEY", "B"] }', /^(?!.*KEY).*mesh secret set shop B/],
+    ['shop = { source = "one", env.KEY = "x" }', 'mesh env rm shop KEY'],
+    ['web = { source = "w", hosts = ["x.example"] }', /web.*x\.example.*shop/],
+    ['web.source = "one"', /package.*web.*shop/],
+    ['shop.source = "job"', /schedule.*shop/],
   ])('refuses %s', (app, message) => {
-    expect(() => steps(app)).toThrow(message);
+    expect(() => steps(app)).toThrow(errorWith('MESH_ERR_CLI_PROJECT_INVALID', message));
   });
 });

@@ -142,23 +142,20 @@ describe('planSetup', () => {
 
   it.each([
     [{ system: 'Darwin', name: 'Darwin' }, 'runs Darwin, and a mesh runs on Linux only'],
-    [{ platform: null, architecture: 'armv7l' }, 'has a processor of the kind armv7l'],
-    [
-      { glibc: null, name: 'Alpine Linux v3.20' },
-      'Alpine Linux v3.20 with another C library than glibc',
-    ],
-    [{ glibc: '2.17' }, 'with glibc 2.17; Node needs glibc 2.28'],
-    [{ hasSystemd: false }, 'systemd does not run on me@server'],
-    [{ hasTar: false }, 'has no tar and gzip'],
-    [{ room: 3e8 }, 'free for /opt/mycelium-mesh, and setup needs'],
-    [{ roomAtHome: 1e6 }, 'free for the home folder, and setup needs'],
-    [{ ports: new Map([[80, 'nginx']]) }, 'nginx has port 80 of me@server'],
-    [{ ports: new Map([[8080, '?']]) }, 'another program has port 8080'],
-    [{ command: '/usr/bin/mesh' }, 'has another program `mesh` already, /usr/bin/mesh'],
-    [{ package: '1.1.0' }, 'has mesh 1.1.0 from a Debian package'],
-    [{ user: 'ada', root: 'never' }, 'ada is not root on me@server, and there is no sudo'],
-    [{ user: 'ada', root: 'password' }, 'sudo on me@server asks ada for a password'],
-    [{ start: '"node" "main.js" "up" "--home" "/srv/mesh"' }, 'with its state in /srv/mesh'],
+    [{ platform: null, architecture: 'armv7l' }, 'armv7l'],
+    [{ glibc: null, name: 'Alpine Linux v3.20' }, /Alpine Linux v3\.20.*glibc/],
+    [{ glibc: '2.17' }, /2\.17.*2\.28/],
+    [{ hasSystemd: false }, 'systemd'],
+    [{ hasTar: false }, 'tar and gzip'],
+    [{ room: 3e8 }, /free.*\/opt\/mycelium-mesh/],
+    [{ roomAtHome: 1e6 }, /free.*home/],
+    [{ ports: new Map([[80, 'nginx']]) }, /nginx.*port 80\b/],
+    [{ ports: new Map([[8080, '?']]) }, 'port 8080'],
+    [{ command: '/usr/bin/mesh' }, '/usr/bin/mesh'],
+    [{ package: '1.1.0' }, /1\.1\.0.*Debian/],
+    [{ user: 'ada', root: 'never' }, /ada.*no sudo/],
+    [{ user: 'ada', root: 'password' }, /sudo.*ada.*password/],
+    [{ start: '"node" "main.js" "up" "--home" "/srv/mesh"' }, '/srv/mesh'],
   ] as const)('refuses %j', (facts, message) => {
     expect(() => planSetup({ ...FRESH, ...facts }, WISH)).toThrow(
       errorWith('MESH_ERR_CLI_SETUP', message),
@@ -167,9 +164,7 @@ describe('planSetup', () => {
 
   it('refuses to bring an older release', () => {
     expect(() => planSetup(SET_UP, { ...WISH, version: '1.1.9' })).toThrow(
-      expect.objectContaining({
-        message: 'me@server has mesh 1.2.0, which is newer than 1.1.9 here.',
-      }),
+      errorWith('MESH_ERR_CLI_SETUP', /me@server.*1\.2\.0.*1\.1\.9/),
     );
   });
 });

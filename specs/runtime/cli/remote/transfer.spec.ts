@@ -18,6 +18,7 @@ import {
 } from '../../../../runtime/cli/remote/transfer.ts';
 import { seeded } from '../../../support/seeded.ts';
 import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
 
 /** Which byte of a direction is lost with all that follows, or is another one. */
 interface Fault {
@@ -197,7 +198,7 @@ describe('Channel', () => {
   it('skips what a shell prints first, and says so where nobody greets', async () => {
     expect(await read(over(Buffer.from('Welcome!\nmesh-rec\nmesh-receive 1\n')))).toBe('the end');
     const other = read(over(Buffer.alloc(100_000, 'Welcome!\n')));
-    await expect(other).rejects.toThrow('it is not `mesh`');
+    await expect(other).rejects.toThrow(errorWith('MESH_ERR_CLI_TRANSFER', '`mesh`'));
   });
 
   it('gives up on somebody who says nothing', async () => {
@@ -205,7 +206,9 @@ describe('Channel', () => {
       peer: 'somebody',
       silenceMs: 20,
     });
-    await expect(channel.awaitGreeting()).rejects.toThrow('it has been silent for 0.02 s');
+    await expect(channel.awaitGreeting()).rejects.toThrow(
+      errorWith('MESH_ERR_CLI_TRANSFER', '0.02 s'),
+    );
   });
 
   it('hands on the error of the other side with its code', async () => {

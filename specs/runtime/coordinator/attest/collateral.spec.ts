@@ -67,7 +67,7 @@ describe('createCollateral', () => {
       hint: expect.stringContaining(folder.file('amd-Genoa.crl')),
     });
     expect(collateralWarnings(collateral.states(), state.nowMs)).toEqual([
-      expect.stringContaining('amd-Genoa.crl is missing'),
+      expect.stringMatching(/amd-Genoa\.crl.*503/),
     ]);
     writeFileSync(folder.file('amd-Genoa.crl'), 'x');
     expect(await collateral.amdRevocationList('Genoa')).toHaveLength(1);

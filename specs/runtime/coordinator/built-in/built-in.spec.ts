@@ -102,7 +102,7 @@ describe('BuiltInCoordinator', { tags: ['slow'] }, () => {
     writeFileSync(rootsFile(home.path), '{');
     await expect(first.ask('shop')).rejects.toMatchObject({
       code: 'MESH_ERR_CERTIFICATE_IO',
-      message: expect.stringContaining('roots.json is damaged'),
+      message: expect.stringContaining('roots.json'),
     });
   });
 
@@ -134,7 +134,7 @@ describe('BuiltInCoordinator', { tags: ['slow'] }, () => {
     const endMs = Date.parse(authority.mesh.notAfter);
     expect(endWarnings(authority, endMs - 60 * DAY_MS)).toEqual([]);
     expect(endWarnings(authority, endMs - 50 * DAY_MS)).toEqual([
-      expect.stringMatching(/^The mesh authority ends on .*mesh cert rotate$/),
+      expect.stringMatching(/\d{4}-\d\d-\d\d.*mesh cert rotate/),
     ]);
     for (const days of [-2, 3_700]) {
       at.time.aheadMs = days * DAY_MS;

@@ -107,10 +107,9 @@ describe('askCoordinator', () => {
     const asking = await sourceOf(world.link, world.home);
     await expect(askCoordinator({ ...asking, clock }, FACTS, key, going)).rejects.toMatchObject({
       code: 'MESH_ERR_CERTIFICATE_UNAVAILABLE',
-      message: expect.stringMatching(
-        /its machine says .* minutes behind the clock of this machine/,
-      ),
-      hint: expect.stringContaining('Set the clock'),
+      details: { code: 'MESH_ERR_ATTEST_CLOCK' },
+      message: expect.stringContaining('minutes behind'),
+      hint: expect.stringContaining('clock'),
     });
   });
 

@@ -14,6 +14,7 @@ import {
   guardedBody,
   hasFewFields,
 } from '../../../../runtime/coordinator/rpc/server.ts';
+import { fromStatus } from '../../../../runtime/coordinator/rpc/status.ts';
 import { systemClock } from '../../../../runtime/system/clock.system.ts';
 import {
   CLIENT_SPORE,
@@ -23,6 +24,7 @@ import {
   validator,
 } from '../../../support/attest/attested-world.ts';
 import { rpcWorld, type RpcWorld } from '../../../support/attest/rpc-world.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
 import { until } from '../../../support/until.ts';
 
 const otherRoot = createTlsIdentity(Date.now()).certificates;
@@ -67,7 +69,7 @@ describe('connectMeshApi', () => {
     await expect(client.meshApi.newMeshCert({})).rejects.toMatchObject({
       code: 'MESH_ERR_COORDINATOR_NEEDS_RECOVERY',
       message: 'Asking: it is stale.',
-      hint: expect.stringContaining('Wait for another Coordinator'),
+      hint: coordinatorError('MESH_ERR_COORDINATOR_NEEDS_RECOVERY', '').hint,
       retryable: true,
       retryAfterMs: 15_000,
     });
@@ -178,7 +180,7 @@ describe('connectUserApi', () => {
     // TLS itself refuses a certificate whose key is another one of its kind, …
     await expect(
       userClient(rpc, { identity: { ...identity, privateKey: stranger.privateKey } }),
-    ).rejects.toThrow(/key values mismatch/);
+    ).rejects.toMatchObject({ code: 'ERR_OSSL_X509_KEY_VALUES_MISMATCH' });
     // … and leaves out one that it has no key for, so that the caller is nobody.
     const { privateKey } = createTlsIdentity(Date.now());
     await using nobody = await userClient(rpc, { identity: { ...identity, privateKey } });
@@ -314,11 +316,11 @@ describe('guardedBody', () => {
   it('frees what it held, whether the request is read or refused', async () => {
     const memory = new RequestMemory(20);
     expect(await read(guardedBody(pieces(5), limits, memory))).toBe(5);
-    await expect(read(guardedBody(pieces(5, 5, 6), limits, memory))).rejects.toThrow(
-      'over 10 bytes',
-    );
+    const refusal = (body) =>
+      read(guardedBody(body, limits, memory)).catch((error) => fromStatus(error, ''));
+    expect(await refusal(pieces(5, 5, 6))).toEqual(errorWith('MESH_ERR_RPC_TOO_LARGE', '10 bytes'));
     expect(memory.take(20)).toBe(true);
-    await expect(read(guardedBody(pieces(5), limits, memory))).rejects.toThrow('too many');
+    expect(await refusal(pieces(5))).toEqual(coded('MESH_ERR_RPC_UNAVAILABLE'));
     memory.free(20);
     expect(await read(guardedBody(pieces(5), limits, memory))).toBe(5);
   });

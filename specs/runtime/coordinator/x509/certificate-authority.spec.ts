@@ -20,6 +20,7 @@ import {
 } from '../../../../runtime/coordinator/x509/certificate-authority.ts';
 import { keyIdentifierOf } from '../../../../runtime/coordinator/x509/certificate-form.ts';
 import { scratch } from '../../../support/scratch.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
 
 const authorities = createAuthorities(systemClock);
 const spki = (key: KeyObject): Uint8Array => key.export({ type: 'spki', format: 'der' });
@@ -197,10 +198,7 @@ describe('createAuthorities', () => {
     const other = ofCurve('P-256').privateKey.export({ type: 'pkcs8', format: 'der' });
     for (const bytes of [other, new Uint8Array(), randomBytes(185)])
       expect(() => authorities.create(nodeKeyring.createSeed(), new Secret(bytes))).toThrow(
-        expect.objectContaining({
-          code: 'MESH_ERR_COORDINATOR_PEER_REFUSED',
-          message: `Reading a mesh key: its ${bytes.length} bytes are no P-384 private key.`,
-        }),
+        errorWith('MESH_ERR_COORDINATOR_PEER_REFUSED', ` ${bytes.length} bytes`),
       );
   });
 });

@@ -92,8 +92,8 @@ describe('the host of a request', () => {
   it('of a request without an app is told what is missing', async () => {
     await using world = await startEdge();
     const get10 = 'GET / HTTP/1.0\r\n\r\n';
-    expect(await world.ask(get10)).toContain('its path names no app, as /shop/ does.');
-    expect(await world.ask(getAt('localhost', '/other/'))).toContain('no app is called');
+    expect(await world.ask(get10)).toContain('/shop/');
+    expect(await world.ask(getAt('localhost', '/other/'))).toMatch(/app.*other/);
   });
 
   it('gives the longest path to its app, and tells it the prefix', async () => {

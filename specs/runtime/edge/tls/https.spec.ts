@@ -18,6 +18,7 @@ import { scratch } from '../../../support/scratch.ts';
 import { theAuthority, type Issued } from '../edge-certificates.ts';
 import { RawClient, codeIn, getAt, statusesOf } from '../edge-world.ts';
 import { checked, startPublic } from '../public-edge.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
 
 async function answered(socket: TLSSocket, request: string): Promise<string> {
   let received = '';
@@ -176,19 +177,16 @@ const behindItsChain = (_: Issued, { cert }: Issued): Partial<Issued> => ({
 
 describe('a certificate', needs('openssl'), () => {
   it.each([
-    ['is not PEM', () => ({ cert: 'x' }), /holds no certificate in PEM form/],
-    ['has a damaged key', () => ({ key: 'x' }), /not a private key in PEM form/],
-    ['lacks its chain', () => ({}), /chain is incomplete.*issuer "between".*fullchain\.pem/],
-    ['stands behind its chain', behindItsChain, /begins with its chain/],
-    ['has the key of another one', (one: Issued) => ({ key: one.key }), /does not match its key/],
+    ['is not PEM', () => ({ cert: 'x' }), /no certificate.*PEM/],
+    ['has a damaged key', () => ({ key: 'x' }), /private key.*PEM/],
+    ['lacks its chain', () => ({}), /"between".*fullchain\.pem/],
+    ['stands behind its chain', behindItsChain, /chain.*first/],
+    ['has the key of another one', (one: Issued) => ({ key: one.key }), /match.*key/],
   ])('that %s is refused by name', (_, change, message) => {
     const authority = theAuthority();
     const own = authority.issue('DNS:a.test');
     const given = { ...own, ...change(authority.issue('DNS:b.test'), own) };
-    expect(() => checked(given)).toThrow(message);
-    expect(() => checked(given)).toThrow(
-      expect.objectContaining({ code: 'MESH_ERR_EDGE_CERTIFICATE' }),
-    );
+    expect(() => checked(given)).toThrow(errorWith('MESH_ERR_EDGE_CERTIFICATE', message));
   });
 
   it('that has ended, or has yet to begin, is refused', () => {
@@ -197,8 +195,12 @@ describe('a certificate', needs('openssl'), () => {
     const whole = { cert: cert + authority.intermediate + authority.root, key };
     const day = 86_400_000;
     expect(checked(whole).names).toEqual(['a.test', '127.0.0.1']);
-    expect(() => checked(whole, Date.now() + 6 * day)).toThrow(/ended on \d{4}-/);
-    expect(() => checked(whole, Date.now() - day)).toThrow(/begins on \d{4}-/);
+    expect(() => checked(whole, Date.now() + 6 * day)).toThrow(
+      errorWith('MESH_ERR_EDGE_CERTIFICATE', /ended.*\d{4}-/),
+    );
+    expect(() => checked(whole, Date.now() - day)).toThrow(
+      errorWith('MESH_ERR_EDGE_CERTIFICATE', /begins.*\d{4}-/),
+    );
   });
 
   it('is handed on as it was checked, however it was saved or joined', () => {
@@ -254,6 +256,8 @@ describe('a certificate', needs('openssl'), () => {
     expect(https?.certificates.covers('old.test')).toBe(true);
     expect(https?.certificateOf('old.test').problem).toMatch(/has ended/);
     expect(https?.certificateOf('cut.test').problem).toMatch(/cut\.pem.*damaged/);
-    expect(() => checkCertificateFiles(files)).toThrow(/damaged/);
+    expect(() => checkCertificateFiles(files)).toThrow(
+      errorWith('MESH_ERR_EDGE_CERTIFICATE', /cut\.pem.*2 of 2/),
+    );
   });
 });

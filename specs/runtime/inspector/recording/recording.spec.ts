@@ -112,7 +112,7 @@ describe('readRecording', () => {
     const actor = `{"type":"actor","path":"x","incarnation":1,"active":[],"tags":[],"context":${context}}`;
     await expect(readRecording(`${text}${actor}\n${actor}\n`)).rejects.toMatchObject({
       code: 'MESH_ERR_INSPECT_RECORDING',
-      message: expect.stringMatching(/line \d+: it has 6\d{6} characters/) as string,
+      message: expect.stringMatching(/line \d+.* 6\d{6} /) as string,
     });
   });
 

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { inspectorWorld, is, viewer } from '../../../support/inspector/inspector-world.ts';
 import { sampleMesh } from '../../../support/inspector/sample-mesh.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
 
 describe('the inspector of another machine', { tags: ['slow'] }, () => {
   it('is looked at through this one, and only looked at', async () => {
@@ -33,7 +34,7 @@ describe('the inspector of another machine', { tags: ['slow'] }, () => {
     await first.inspector.close();
     await page.closed;
     const { error } = await (await alpha.get('/api/tree?machine=beta', session)).json();
-    expect(error.message).toContain('Asking beta for /api/tree failed');
+    expect(error).toEqual(errorWith('MESH_ERR_INSPECT_FAILED', /beta.*\/api\/tree/));
     beta = second;
     expect((await alpha.get('/api/tree?machine=beta', session)).status).toBe(200);
   });

@@ -25,7 +25,9 @@ describe('sshKeysIn', () => {
     const listed = execFileSync('ssh-keygen', ['-lf', `${file}.pub`], { encoding: 'utf8' });
     expect(listed.split(' ')[1]).toBe(fingerprintOf(found[0].key));
     const private_ = readFileSync(file, 'utf8');
-    expect(() => sshKeysIn(private_, 'id_rsa')).toThrow('id_rsa is a private key');
+    expect(() => sshKeysIn(private_, 'id_rsa')).toThrow(
+      errorWith('MESH_ERR_ACCESS_KEY', /id_rsa.*private/),
+    );
   });
 
   /** As `ssh-keygen` writes them; `part` is a string of RFC 4251 §5. */
@@ -44,21 +46,18 @@ describe('sshKeysIn', () => {
   });
 
   it.each([
-    ['', 'it is empty'],
-    ['hello', 'it is no public SSH key'],
-    ['constructor AAAA', 'it is no public SSH key'],
-    [`command="id" ${GOOD}`, 'it is no public SSH key'],
-    [`${GOOD}\nhello`, 'Line 2 of it is no public SSH key'],
-    [GOOD.slice(0, -8), 'it is damaged'],
-    [`${GOOD}AAAA`, 'it is damaged'],
-    [GOOD.replace('ed25519', 'rsa'), 'it is damaged'],
-    [keyOf('ssh-ed25519', Buffer.alloc(31)), 'it is damaged: an Ed25519 key has 32 bytes'],
-    [
-      keyOf('ssh-rsa', [1, 0, 1], Buffer.alloc(128, 0xff)),
-      'an RSA key of 1024 bits; 2048 are needed',
-    ],
-    [keyOf('ssh-dss', [1]), 'it is a DSA key'],
-    [keyOf('ssh-ed25519-cert-v01@openssh.com', [1]), 'it is a certificate'],
+    ['', 'empty'],
+    ['hello', 'public SSH key'],
+    ['constructor AAAA', 'public SSH key'],
+    [`command="id" ${GOOD}`, 'public SSH key'],
+    [`${GOOD}\nhello`, /Line 2 .*public SSH key/],
+    [GOOD.slice(0, -8), 'damaged'],
+    [`${GOOD}AAAA`, 'damaged'],
+    [GOOD.replace('ed25519', 'rsa'), 'damaged'],
+    [keyOf('ssh-ed25519', Buffer.alloc(31)), '32 bytes'],
+    [keyOf('ssh-rsa', [1, 0, 1], Buffer.alloc(128, 0xff)), /1024.*2048/],
+    [keyOf('ssh-dss', [1]), 'DSA'],
+    [keyOf('ssh-ed25519-cert-v01@openssh.com', [1]), 'certificate'],
   ])('refuses %j', (text, message) => {
     expect(() => sshKeysIn(text, 'it')).toThrow(errorWith('MESH_ERR_ACCESS_KEY', message));
   });

@@ -107,8 +107,8 @@ describe('serveControl', () => {
     await using at = await served(dir.path);
     await expect(at.client.status('nobody')).rejects.toMatchObject({
       code: 'MESH_ERR_FABRIC_UNKNOWN_APP',
-      message: 'No app nobody is known.',
-      hint: 'List the apps with `mesh ps`.',
+      message: expect.stringContaining('nobody'),
+      hint: expect.stringContaining('mesh ps'),
     });
     await expectRefusal(
       Array.fromAsync(at.client.follow('nobody', 1)),
@@ -125,7 +125,7 @@ describe('serveControl', () => {
     });
     await expect(connectControl(dir.path).ps()).rejects.toMatchObject({
       code: 'MESH_ERR_CONTROL_INTERNAL',
-      message: 'The mesh failed: no such column',
+      message: expect.stringContaining('no such column'),
     });
     expect(defects).toEqual([new Error('no such column')]);
     await server.close();
@@ -168,18 +168,18 @@ describe('serveControl', () => {
     await using _ = await served(dir.path, mesh);
     const socket = dir.file('mesh.sock');
     const table: readonly [string, string, string, number, string][] = [
-      ['PUT', '/v1/apps/hello', '{"digest":"abc"}', 400, 'digest: a digest has 64'],
-      ['PUT', '/v1/apps/hello', `{"digest":"${DIGEST_2}","min":2,"max":1}`, 400, 'min: min is at'],
+      ['PUT', '/v1/apps/hello', '{"digest":"abc"}', 400, 'digest:'],
+      ['PUT', '/v1/apps/hello', `{"digest":"${DIGEST_2}","min":2,"max":1}`, 400, 'min:'],
       ['PUT', '/v1/apps/hello', `{"digest":"${DIGEST_2}","minimum":2}`, 400, 'minimum'],
-      ['PUT', '/v1/apps/Hello', `{"digest":"${DIGEST_2}"}`, 400, 'app: an app is named'],
-      ['PUT', '/v1/apps/hello', 'not json', 400, 'is not JSON'],
+      ['PUT', '/v1/apps/Hello', `{"digest":"${DIGEST_2}"}`, 400, 'app:'],
+      ['PUT', '/v1/apps/hello', 'not json', 400, 'JSON'],
       ['POST', '/v1/apps/hello/scale', '{"min":-1,"max":1}', 400, 'min:'],
       ['GET', '/v1/apps/hello/deployments/0', '', 400, 'generation:'],
-      ['GET', '/v1/nothing', '', 404, 'no operation GET /v1/nothing'],
+      ['GET', '/v1/nothing', '', 404, 'GET /v1/nothing'],
       ['GET', '/v1/apps/%zz', '', 404, 'no operation'],
       ['PUT', '/v1/apps/hello', `{"app":"other","digest":"${DIGEST_2}"}`, 400, 'app belongs into'],
-      ['POST', '/v1/apps/hello/stop', '[]', 400, 'not a JSON object'],
-      ['POST', '/v1/apps/hello/stop', 'x'.repeat(1_048_577), 413, 'over 1048576 bytes'],
+      ['POST', '/v1/apps/hello/stop', '[]', 400, 'JSON object'],
+      ['POST', '/v1/apps/hello/stop', 'x'.repeat(1_048_577), 413, '1048576'],
     ];
     for (const [method, path, body, status, message] of table) {
       const answer = await raw(socket, method, path, body);
@@ -243,7 +243,7 @@ describe('connectControl', () => {
   it('says what the system answered where nobody serves', async () => {
     await expect(connectControl(dir.path).ps()).rejects.toMatchObject({
       code: 'MESH_ERR_CONTROL_UNREACHABLE',
-      message: `No mesh answers on ${dir.file('mesh.sock')}: ENOENT.`,
+      message: expect.stringContaining(`${dir.file('mesh.sock')}: ENOENT`),
       retryable: true,
     });
     await expectRefusal(

@@ -9,6 +9,7 @@ import {
 } from '../../../../runtime/mesh/data/backup-settings.ts';
 import { needs } from '../../../support/needs.ts';
 import { scratch } from '../../../support/scratch.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
 import { tmpfs } from '../../../support/tmpfs.ts';
 import { eventually } from '../../../support/until.ts';
 
@@ -40,11 +41,11 @@ describe('Backups', { ...needs('restic', 'mount'), tags: ['slow'] }, () => {
     try {
       await expect(
         mesh.backup({ target: disk.path, variables, schedule: 'nightly' }),
-      ).rejects.toThrow('five fields of cron');
+      ).rejects.toThrow(errorWith('MESH_ERR_BACKUP_REFUSED', 'cron'));
       writeFileSync(dir.file('home/large'), randomBytes(500_000));
       await expect(
         mesh.backup({ target: disk.path, variables, schedule: '0 3 29 2 *' }),
-      ).rejects.toThrow('no space left');
+      ).rejects.toThrow(errorWith('MESH_ERR_BACKUP_TARGET', 'no space left'));
       await eventually(async () =>
         expect((await mesh.notices()).troubles.map(({ kind }) => kind)).toContain('backup'),
       );

@@ -6,6 +6,7 @@ import { execa } from 'execa';
 import { describe, expect, it } from 'vitest';
 import { fetchFolder, sendFolder } from '../../../../runtime/mesh/data/transfer.ts';
 import { put, scratch } from '../../../support/scratch.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
 import { until } from '../../../support/until.ts';
 
 /** Fetches from a machine `beta` that answers so. */
@@ -40,6 +41,8 @@ describe('fetchFolder', () => {
   it('names the machine whose answer breaks off', async () => {
     using folder = scratch();
     const cut = (response) => response.write('\0', () => response.socket.end());
-    await expect(fetchFrom(cut, folder.file('to'))).rejects.toThrow('of beta broke off');
+    await expect(fetchFrom(cut, folder.file('to'))).rejects.toThrow(
+      errorWith('MESH_ERR_MACHINE_SILENT', 'beta'),
+    );
   });
 });

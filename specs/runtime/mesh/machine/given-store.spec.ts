@@ -8,6 +8,7 @@ import { startEtcd } from '../../../support/etcd.ts';
 import { planRequest } from '../../../support/fabric-world.ts';
 import { needs } from '../../../support/needs.ts';
 import { scratch } from '../../../support/scratch.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
 import { eventually } from '../../../support/until.ts';
 
 /** A busy etcd may answer late, and has done it all the same. */
@@ -32,9 +33,19 @@ describe('an etcd of the user', needs('etcd'), () => {
       writeFileSync(password, text);
       return openGivenStore({ urls, user: 'root', password });
     };
-    await eventually(() => expect(openGivenStore({ urls })).rejects.toThrow('it wants a user'));
-    await eventually(() => expect(open('shut')).rejects.toThrow('does not accept that user'));
-    await expect(openGivenStore({ urls, user: 'root' })).rejects.toThrow('go together');
+    await eventually(() =>
+      expect(openGivenStore({ urls })).rejects.toThrow(
+        errorWith('MESH_ERR_MACHINE_STORE', '/mesh/'),
+      ),
+    );
+    await eventually(() =>
+      expect(open('shut')).rejects.toThrow(
+        errorWith('MESH_ERR_MACHINE_STORE', /password.*authentication failed/),
+      ),
+    );
+    await expect(openGivenStore({ urls, user: 'root' })).rejects.toThrow(
+      errorWith('MESH_ERR_MACHINE_STORE', 'etcd_password_file'),
+    );
     let store;
     await eventually(async () => void (store = await open('open sesame\n')));
     const client = new EtcdClient({ urls, tls: () => store });
@@ -48,10 +59,14 @@ describe('an etcd of the user', needs('etcd'), () => {
     const alarm = { action: 'ACTIVATE', alarm: 'NOSPACE', memberID: '1' };
     await ask(new EtcdClient(etcd), 'maintenance/alarm', alarm);
     await eventually(() =>
-      expect(openGivenStore({ urls: etcd.urls })).rejects.toThrow('it is full'),
+      expect(openGivenStore({ urls: etcd.urls })).rejects.toThrow(
+        errorWith('MESH_ERR_MACHINE_STORE', 'full'),
+      ),
     );
     await eventually(() =>
-      expect(fabric.publishPlan(planRequest({}))).rejects.toThrow('etcd is full'),
+      expect(fabric.publishPlan(planRequest({}))).rejects.toThrow(
+        errorWith('MESH_ERR_FABRIC_UNAVAILABLE', 'full'),
+      ),
     );
     await fabric.close();
   });

@@ -11,7 +11,7 @@ import { foundMesh, joinMesh } from '../../../../runtime/mesh/machine/join-mesh.
 import { MachineIdentity } from '../../../../runtime/mesh/machine/machine-identity.ts';
 import { MachineLinks } from '../../../../runtime/mesh/machine/machine-links.ts';
 import { MachineServer } from '../../../../runtime/mesh/machine/machine-server.ts';
-import { expectRefusal } from '../../../support/thrown-code.ts';
+import { errorWith, expectRefusal } from '../../../support/thrown-code.ts';
 import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
 
 const folder = scratchPerSpec();
@@ -51,7 +51,7 @@ describe('a machine', () => {
     });
     await expect(asked.finally(() => server.close())).rejects.toMatchObject({
       code: 'MESH_ERR_MACHINE_REFUSED',
-      message: 'Asking alpha for /cake: There is no cake.',
+      message: expect.stringMatching(/alpha.*\/cake.*There is no cake/),
     });
   });
 
@@ -89,12 +89,16 @@ describe('openGivenStore', () => {
     const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
     await expect(openGivenStore({ urls: [url] })).rejects.toMatchObject({
       code: 'MESH_ERR_MACHINE_STORE',
-      message: `${url} is etcd 3.3.27, and 3.4 is the oldest that can be used.`,
+      message: expect.stringMatching(/3\.3\.27.*3\.4/),
     });
     server.close();
     server.closeAllConnections();
-    await expect(openGivenStore({ urls: [url] })).rejects.toThrow(`etcd at ${url}: `);
-    await expect(openGivenStore({ urls: [url], ca: '/absent' })).rejects.toThrow('/absent');
+    await expect(openGivenStore({ urls: [url] })).rejects.toThrow(
+      errorWith('MESH_ERR_MACHINE_STORE', url),
+    );
+    await expect(openGivenStore({ urls: [url], ca: '/absent' })).rejects.toThrow(
+      errorWith('MESH_ERR_MACHINE_STORE', '/absent'),
+    );
   });
 });
 

@@ -46,7 +46,7 @@ describe('readNotices', () => {
     writeFileSync(file, text);
     const warned: string[] = [];
     expect(readNotices({ home: dir.path }, (about) => warned.push(about))).toEqual(NOTHING_NOTED);
-    expect(warned).toEqual([expect.stringContaining('nobody is told of failures')]);
+    expect(warned).toEqual([expect.stringContaining('notices.json.unreadable')]);
     expect(existsSync(file)).toBe(false);
     expect(readFileSync(`${file}.unreadable`, 'utf8')).toBe(text);
   });

@@ -142,7 +142,7 @@ describe('Notices', () => {
     await at.notices.addReceiver(request);
     await expect(at.notices.addReceiver({ ...request, name: 'again' })).rejects.toMatchObject({
       code: 'MESH_ERR_NOTICE_INVALID',
-      message: 'ops has that address already.',
+      message: expect.stringMatching(/ops.*address/),
     });
     expect(at.hook.posted[1]?.body).toMatchObject({
       test: true,

@@ -55,11 +55,13 @@ describe('targetOf', () => {
   it.each([
     [{ server: 'a b' }, 'HOST:PORT'],
     [{ server: 'mail.example.com:99999' }, 'HOST:PORT'],
-    [{ user: 'me' }, 'No password for me'],
-    [{ password: 'x' }, 'needs a user'],
+    [{ user: 'me' }, /password.*\bme\b/],
+    [{ password: 'x' }, '--smtp-user'],
     [{ from: 'nobody' }, 'sender'],
   ])('refuses the mail server %j', (smtp, message) => {
-    expect(() => targetOf({ address, smtp })).toThrow(message);
+    expect(() => targetOf({ address, smtp })).toThrow(
+      errorWith('MESH_ERR_NOTICE_INVALID', message),
+    );
   });
 });
 
@@ -86,9 +88,15 @@ describe('nameFor', () => {
   });
 
   it('refuses a name that is taken or none, and more than anybody needs', () => {
-    expect(() => nameFor({ name: 'ops' }, target, ['ops'])).toThrow('already');
-    expect(() => nameFor({ name: 'Ops team' }, target, [])).toThrow('lower-case');
+    expect(() => nameFor({ name: 'ops' }, target, ['ops'])).toThrow(
+      errorWith('MESH_ERR_NOTICE_INVALID', 'ops'),
+    );
+    expect(() => nameFor({ name: 'Ops team' }, target, [])).toThrow(
+      errorWith('MESH_ERR_NOTICE_INVALID', 'lower-case'),
+    );
     const many = Array.from({ length: RECEIVERS_MAX }, (_, at) => `r${at}`);
-    expect(() => nameFor({}, target, many)).toThrow(String(RECEIVERS_MAX));
+    expect(() => nameFor({}, target, many)).toThrow(
+      errorWith('MESH_ERR_NOTICE_INVALID', String(RECEIVERS_MAX)),
+    );
   });
 });

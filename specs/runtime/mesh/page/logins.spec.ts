@@ -60,7 +60,7 @@ describe('Logins', () => {
     renameSync(folder.path, `${folder.path}-away`);
     await expect(logins.redeem(secret)).rejects.toMatchObject({
       code: 'MESH_ERR_INSPECT_FAILED',
-      message: 'The login was not kept: the disk failed.',
+      message: expect.stringContaining('disk'),
     });
     renameSync(`${folder.path}-away`, folder.path);
     expect((await logins.redeem(secret))?.owner).toEqual(ALICE);

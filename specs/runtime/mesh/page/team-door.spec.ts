@@ -69,7 +69,7 @@ describe('TeamDoor', () => {
     expect(await again.json()).toMatchObject({
       error: {
         code: 'MESH_ERR_INSPECT_LOGIN',
-        message: 'This login link was used, or is over.',
+        message: expect.stringContaining('link'),
         hint: expect.stringContaining('mesh access link'),
       },
     });

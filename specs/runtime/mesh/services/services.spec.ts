@@ -7,6 +7,7 @@ import { describe, expect, it } from 'vitest';
 import { freePort } from '../../../support/mesh/free-port.ts';
 import { deploymentOf, meshWorld } from '../../../support/mesh/world.ts';
 import { needs } from '../../../support/needs.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
 import { eventually } from '../../../support/until.ts';
 
 /** As `db…` it answers when its client has ended; else it says by HTTP who it is, or what it finds. */
@@ -125,8 +126,12 @@ describe('a further port', { tags: ['slow'] }, () => {
     for (const host of ['admin.example.com', 'files-admin.localhost'])
       expect(await http(world.edge(), host)).toBe('admin of files 2.0.0');
     expect(await http(env.MESH_SERVICE_FILES_ADMIN)).toBe('admin of files 2.0.0');
-    await expect(world.run('files-admin')).rejects.toThrow('both an app and a port of files');
-    await expect(world.run('files')).rejects.toThrow('admin.example.com is for its port admin');
+    await expect(world.run('files-admin')).rejects.toThrow(
+      errorWith('MESH_ERR_FABRIC_INVALID', /files-admin.*port.* files\b/),
+    );
+    await expect(world.run('files')).rejects.toThrow(
+      errorWith('MESH_ERR_FABRIC_INVALID', /admin\.example\.com.* admin\b/),
+    );
   });
 });
 

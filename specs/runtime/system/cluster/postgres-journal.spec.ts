@@ -3,6 +3,7 @@ import { afterEach, describe, expect, it, vi } from 'vitest';
 import { postgresJournal, startTree } from '../../../../runtime/index.ts';
 import { shopOf } from '../../../support/cluster/shop.ts';
 import { scratch } from '../../../support/scratch.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
 
 const url = 'postgres://shop:hunter2@db.invalid/shop';
 
@@ -23,7 +24,9 @@ describe('postgresJournal', () => {
     { owns: 'no' },
     { lease: 1000 },
   ])('refuses %o by its name', (wrong) => {
-    expect(() => postgresJournal({ url, ...wrong })).toThrow(Object.keys(wrong)[0]);
+    expect(() => postgresJournal({ url, ...wrong })).toThrow(
+      errorWith('MESH_ERR_CLUSTER_SETUP', Object.keys(wrong)[0]),
+    );
   });
 
   it.each([

@@ -21,5 +21,5 @@ it('keeps a file as it was before it is migrated', () => {
   const copy = opened(`${path}.v1`, STEPS.slice(0, 1));
   expect(copy.statement('SELECT * FROM notes').all()).toEqual([{ text: 'kept' }]);
   copy.close();
-  expect(() => opened(path, STEPS.slice(0, 1))).toThrow('found schema 2');
+  expect(() => opened(path, STEPS.slice(0, 1))).toThrow('schema 2');
 });

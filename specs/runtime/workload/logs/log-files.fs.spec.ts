@@ -17,6 +17,7 @@ import {
   LOGS_KEPT,
   type LogFilesOnDisk,
 } from '../../../../runtime/workload/logs/log-files.fs.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
 import { until } from '../../../support/until.ts';
 import { tmpfs } from '../../../support/tmpfs.ts';
 import { needs } from '../../../support/needs.ts';
@@ -56,11 +57,15 @@ describe('LogFiles', () => {
     });
 
     it.each(['../x', 'a/b', '', '.hidden'])('takes %j for no instance', async (instance) => {
-      await expect(logs.prepare(APP, instance)).rejects.toThrow(/not the name of an instance/);
+      await expect(logs.prepare(APP, instance)).rejects.toThrow(
+        errorWith('ERR_ASSERTION', 'instance'),
+      );
     });
 
     it('takes a path for no app', async () => {
-      await expect(logs.prepare('../x', 'shop-1')).rejects.toThrow(/not the name of an app/);
+      await expect(logs.prepare('../x', 'shop-1')).rejects.toThrow(
+        errorWith('ERR_ASSERTION', 'app'),
+      );
     });
 
     it('says when the folder cannot be made', async () => {

@@ -52,15 +52,15 @@ describe('resolveProgram', () => {
   });
 
   it.each([
-    ['a folder', () => folder.path, 'is not a regular file'],
+    ['a folder', () => folder.path, 'regular file'],
     ['no permission', () => write('a', '#!/bin/sh\n', 0o644), 'may not be executed'],
-    ['plain text', () => write('b', 'echo hello\n'), 'is neither an ELF program'],
-    ['an empty file', () => write('c', ''), 'is neither an ELF program'],
+    ['plain text', () => write('b', 'echo hello\n'), 'ELF'],
+    ['an empty file', () => write('c', ''), 'ELF'],
     ['a missing interpreter', () => write('d', '#!/missing/sh -e\n'), '"/missing/sh"'],
     ['an interpreter without permission', () => write('e', '#! /etc/passwd\n'), '"/etc/passwd"'],
-    ['no interpreter', () => write('f', '#!\n'), 'names no interpreter'],
-    ['another machine', () => write('g', elfFor(EM_SPARC)), 'for another machine (2)'],
-    ['a link to itself', () => looping(folder), 'cannot be resolved (ELOOP)'],
+    ['no interpreter', () => write('f', '#!\n'), 'no interpreter'],
+    ['another machine', () => write('g', elfFor(EM_SPARC)), '(2)'],
+    ['a link to itself', () => looping(folder), 'ELOOP'],
   ])('refuses %s', (_, make, message) => {
     expect(() => resolve(make())).toThrow(errorWith('MESH_ERR_PROCESS_NOT_EXECUTABLE', message));
   });

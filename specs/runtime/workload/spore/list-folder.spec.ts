@@ -142,7 +142,7 @@ describe('lookAtFolder', () => {
   it('says that a name is not UTF-8, with a line that leaves it out', () => {
     writeFileSync(Buffer.from(folder.file('caf\u00E9.txt'), 'latin1'), '');
     const error = thrownBy(listed) as { hint: string };
-    expect(error).toEqual(errorWith('MESH_ERR_SPORE_UNREADABLE', 'its name is not UTF-8'));
+    expect(error).toEqual(errorWith('MESH_ERR_SPORE_UNREADABLE', 'UTF-8'));
     put(folder.path, { '.gitignore': error.hint.split(': ')[1] ?? '' });
     expect(listed()).toEqual([]);
   });

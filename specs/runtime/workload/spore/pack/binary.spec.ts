@@ -133,7 +133,7 @@ describe('packSpore', () => {
     await packSpore(pool, options);
     const before = readFileSync(options.outPath);
     const outOf = { ...options, manifest: { name: 'X' } };
-    await expect(packSpore(pool, outOf)).rejects.toThrow();
+    await expect(packSpore(pool, outOf)).rejects.toMatchObject({ code: 'MESH_ERR_SPORE_MANIFEST' });
     expect(readFileSync(options.outPath)).toEqual(before);
   });
 

@@ -45,7 +45,7 @@ import {
 import { unpackSpore, verifySpore } from '../../../../../runtime/workload/spore/verify.ts';
 import { CREATED_AT, keyOf } from '../../../../support/spore-kit.ts';
 import { seededRandom } from '../../../../support/supervised.ts';
-import { expectRefusal } from '../../../../support/thrown-code.ts';
+import { errorWith, expectRefusal } from '../../../../support/thrown-code.ts';
 import { scratchPerSpec } from '../../../../support/scratch-per-spec.ts';
 import { put } from '../../../../support/scratch.ts';
 
@@ -338,8 +338,8 @@ describe('a folder that is too large', () => {
     truncateSync(join(app, 'uploads/film'), 2 * 1024 ** 3 + 1);
     await expect(pack(folder.file('a.spore'))).rejects.toMatchObject({
       code: 'MESH_ERR_SPORE_TOO_LARGE',
-      message: expect.stringContaining('it has more than 2 GiB in files') as string,
-      hint: expect.stringContaining('Most is in uploads.') as string,
+      message: expect.stringContaining('2 GiB') as string,
+      hint: expect.stringContaining('uploads') as string,
     });
   });
 });
@@ -441,6 +441,8 @@ describe('listFolder', () => {
 
   it('names a link that leads out', () => {
     symlinkSync('/etc/passwd', folder.file('users'));
-    expect(() => listFolder(folder.path)).toThrowError(/users: it is a link that leads out/);
+    expect(() => listFolder(folder.path)).toThrow(
+      errorWith('MESH_ERR_SPORE_UNREADABLE', /users.*link/),
+    );
   });
 });
