@@ -104,6 +104,28 @@ it('names only npm scripts that exist, in documents, hints and comments', () => 
   expect(absent).toEqual([]);
 });
 
+/** A command that fetches one of our packages from a registry, where anybody could register the name. */
+const INSTALL_BY_NAME =
+  /\b(?:(?:npm|pnpm|yarn|bun)(?: global)? (?:install|i|add|update|exec|dlx)|npx|bunx)(?: [\w@=.-]+)* mycelium-(?:mesh|actors)(?![\w-])/;
+
+it('never installs our packages by name, in documents, recipes or help texts', () => {
+  const found = files
+    .filter(({ path }) => !path.endsWith('.spec.ts'))
+    .flatMap(({ path, lines }) =>
+      lines.filter((line) => INSTALL_BY_NAME.test(line)).map((line) => `${path}: ${line}`),
+    );
+  expect(found).toEqual([]);
+});
+
+it.each([
+  ['npm install --global mycelium-mesh', true],
+  ['pnpm add xstate mycelium-actors@latest', true],
+  ['npx mycelium-mesh up', true],
+  ['npm install -g ./mycelium-mesh-0.2.0.tgz', false],
+])('recognizes an install by name in "%s": %s', (line, isByName) => {
+  expect(INSTALL_BY_NAME.test(line)).toBe(isByName);
+});
+
 /** Paths of the leaves of a manifest, with their defaults as JSON. */
 function fieldsOf(value: object, prefix = ''): [path: string, value: string][] {
   return Object.entries(value).flatMap(([key, inner]: [string, unknown]) =>

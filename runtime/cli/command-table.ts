@@ -135,7 +135,7 @@ export const COMMANDS: readonly CommandSpec[] = [
     name: 'upgrade',
     summary: 'replace the running mesh by this version of `mesh`; no request fails',
     options: [{ flags: '--plan', summary: 'only print in which order to upgrade the machines' }],
-    examples: ['npm install -g mycelium-mesh && mesh upgrade'],
+    examples: ['npm install -g ./mycelium-mesh-VERSION.tgz && mesh upgrade'],
     load: async () => (await import('./commands/service/upgrade.ts')).run,
   },
   ...serviceCommands(UP_OPTIONS),
