@@ -2,12 +2,12 @@
 //bin/sh -c :; exec node -- "$0" "$@"
 // A shell runs the line above. Without `--`, Node takes NODE_OPTIONS from the file of `mesh secret set --env-file`.
 
-// The command of a clone, and of the package that npm makes of the repository: its path is the same before and after
-// `.ci/prepare.mjs` has compiled the sources. Every Node since 14 can read this file.
+// The `mesh` command in a clone, and in a package that was packed from one. Installed services and git hooks store
+// this path. Every Node since 14 can parse this file.
 import { existsSync } from 'node:fs';
 import * as modules from 'node:module';
 
-// A tarball of the repository has both, and Node takes no sources below node_modules; in a clone dist/ may be old.
+// Node does not run TypeScript below node_modules, and in a clone dist/ may be out of date.
 const compiled = '../../dist/runtime/cli/main.js';
 const places = import.meta.url.includes('/node_modules/')
   ? [compiled, './main.ts']
@@ -16,7 +16,7 @@ const main = places.map((path) => new URL(path, import.meta.url)).find((url) => 
 const REASONS = {
   ERR_UNKNOWN_FILE_EXTENSION: `the sources of mesh need Node 24.19 or newer, and this is ${process.versions.node}: get it from https://nodejs.org/en/download.`,
   ERR_UNSUPPORTED_NODE_MODULES_TYPE_STRIPPING:
-    'this copy of mycelium-mesh was installed without being built: install it again, and let npm, pnpm or yarn run its scripts.',
+    'this copy of mycelium-mesh was installed without being built: install the packed file or the git URL, and allow its `prepare` script to run.',
 };
 // Before the first source is read: else Node loads its compiler for TypeScript at every start.
 modules.enableCompileCache?.();

@@ -5,7 +5,7 @@ import { inspectError } from './errors.ts';
 /** Beside this file, in the package and, once built, in a clone. Asked when it is needed: a bundle may have no such URL. */
 const builtPage = (): string => fileURLToPath(new URL('dist/', import.meta.url));
 /** Only a clone has it. */
-const pageBuilder = (): URL => new URL('../../.ci/page.mjs', import.meta.url);
+const pageBuilder = (): URL => new URL('../../.ci/page.ts', import.meta.url);
 
 /** The folder of the built feed, as `pageDir` gives that of the inspector. MESH_ERR_INSPECT_PAGE. */
 export const feedPageDir = (): Promise<string> =>

@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
 import { processesIn } from '../support/docs/processes-in.ts';
 import { runDocument } from '../support/docs/run-document.ts';
+import { minimalEnv } from '../support/run-folder.ts';
 import { scratch } from '../support/scratch.ts';
 import { freePort } from '../support/mesh/free-port.ts';
 
@@ -38,7 +39,7 @@ describe('the documents', () => {
     const pages = PAGES.map((page) => readFileSync(`${root}${page}`, 'utf8')).join('\n');
     const faults = await runDocument(pages, {
       cwd,
-      env: { PATH: path, HOME: folder.path, LC_ALL: 'C.UTF-8', NO_COLOR: '1' },
+      env: { ...minimalEnv(), PATH: path, HOME: folder.path, LC_ALL: 'C.UTF-8', NO_COLOR: '1' },
       replace: {
         '8080': String(await freePort()),
         '8090': String(await freePort()),

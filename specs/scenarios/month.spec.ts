@@ -55,7 +55,7 @@ describe('a month in an office', here, () => {
     const { path } = stack.use(scratch());
     const { dist, actors } = await builtPackage();
     await execa(process.execPath, [
-      join(ROOT, '.ci/releases.mjs'),
+      join(ROOT, '.ci/releases.ts'),
       path,
       dist,
       `linux-${process.arch}`,

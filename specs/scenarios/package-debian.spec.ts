@@ -21,7 +21,7 @@ describe('the Debian package', needs('debootstrap', 'systemd-nspawn', 'ip'), () 
   it('brings the command and the service, and takes no data with it', async () => {
     using made = scratch();
     const args = [made.file('releases'), (await builtPackage()).dist, platform];
-    await execa(process.execPath, [join(ROOT, '.ci/releases.mjs'), ...args]);
+    await execa(process.execPath, [join(ROOT, '.ci/releases.ts'), ...args]);
     const names = readdirSync(made.file('releases'));
     const [debian = ''] = names.filter((name) => name.endsWith('.deb'));
     const checked = await execa({ cwd: made.file('releases') })`sha256sum -c SHA256SUMS`;

@@ -1,4 +1,4 @@
-/** What a user gets from the registry: built, packed, unpacked beside its dependencies, and run. */
+/** What a user installs: built, packed, unpacked beside its dependencies, and run. */
 import { cpSync, existsSync, globSync, readFileSync, readdirSync, statSync } from 'node:fs';
 import { mkdir, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -16,6 +16,9 @@ const project = folder.file('project');
 const installed = join(project, 'node_modules', 'mycelium-mesh');
 const node = (...args: string[]) => execa(process.execPath, args, { cwd: project, reject: false });
 const registry = await needsRegistry();
+const nightly = { ...registry, tags: ['ecosystem'] };
+// Users do not set the export condition that selects the sources.
+delete process.env['NODE_OPTIONS'];
 let built, paths, manifest;
 
 beforeAll(async () => {
@@ -244,14 +247,14 @@ async function follow({ path, file }: Scratch, page: string): Promise<void> {
 }
 
 describe('what is supported', () => {
-  it('Node 26 runs actors, and an app behind the edge', registry, async () => {
+  it('Node 26 runs actors, and an app behind the edge', nightly, async () => {
     using made = await projectWith(`node-linux-${process.arch}@26`);
     const program = made.file(`node_modules/node-linux-${process.arch}/bin/node`);
     await runActors(made, program);
     await runSpore(program);
   });
 
-  it('the newest XState 5 passes the specs of plans and of the adapter', registry, async () => {
+  it('the newest XState 5 passes the specs of plans and of the adapter', nightly, async () => {
     using made = await projectWith('xstate@5');
     await runActors(made, process.execPath);
     const config = {
@@ -314,12 +317,12 @@ describe('what is supported', () => {
     await follow(made, 'vite');
   });
 
-  it('Next.js serves a route handler', { ...registry, ...needs('curl') }, async () => {
+  it('Next.js serves a route handler', { ...nightly, ...needs('curl') }, async () => {
     using made = await projectWith('next@16.5.3', 'react@19.3.1', 'react-dom@19.3.1');
     await follow(made, 'nextjs');
   });
 
-  it('Bun runs actors', registry, async () => {
+  it('Bun runs actors', nightly, async () => {
     using made = await projectWith('bun@1.5.0');
     await follow(made, 'bun');
     await runActors(made, made.file('node_modules/.bin/bun'));

@@ -63,11 +63,13 @@ const NEEDS = {
   bwrap: program('bwrap'),
   'control groups': {
     isHere: () => findControlGroups() !== null,
-    missing: 'control groups (version 2) may not be used here',
+    missing:
+      'cgroup v2 is not writable (run as root on a cgroup v2 system, or under systemd-run --user --scope)',
   },
   controllers: {
     isHere: () => findControlGroups()?.controllers.size === 3,
-    missing: 'cpu, memory and pids are not controlled by version 2 of control groups here',
+    missing:
+      'the cgroup v2 controllers cpu, memory and pids are not available (run as root on a cgroup v2 system)',
   },
   chromium: program('chromium'),
   curl: program('curl'),
@@ -79,6 +81,7 @@ const NEEDS = {
   ip: program('ip'),
   nginx: program('nginx'),
   openssl: program('openssl'),
+  pasta: program('pasta'),
   pebble: program('pebble'),
   pgbouncer: program('pgbouncer'),
   postgres: {
@@ -88,7 +91,10 @@ const NEEDS = {
   protoc: program('protoc'),
   python3: program('python3'),
   prlimit: program('prlimit'),
-  'a raisable limit': { isHere: canMark, missing: 'a limit of this process cannot be raised' },
+  'a raisable limit': {
+    isHere: canMark,
+    missing: 'a resource limit cannot be raised (run as root)',
+  },
   restic: program('restic'),
   script: program('script'),
   'ssh-keygen': program('ssh-keygen'),
@@ -96,16 +102,22 @@ const NEEDS = {
   setpriv: program('setpriv'),
   'systemd-analyze': program('systemd-analyze'),
   unzip: program('unzip'),
-  vectors: { isHere: () => hasVectors, missing: '../shared/vectors is missing' },
-  mount: { isHere: canMount, missing: 'this user may not mount file systems' },
-  root: { isHere: () => isRoot, missing: 'this user is not root' },
-  'ordinary user': { isHere: () => !isRoot, missing: 'root may read and write everything' },
-  ipv6: { isHere: hasIpv6, missing: 'this machine has no IPv6' },
+  vectors: {
+    isHere: () => hasVectors,
+    missing: 'public test vectors are missing (see specs/README.md)',
+  },
+  mount: { isHere: canMount, missing: 'this user may not mount file systems (run as root)' },
+  root: { isHere: () => isRoot, missing: 'these specs need root (run them as root)' },
+  'ordinary user': {
+    isHere: () => !isRoot,
+    missing: 'root ignores file permissions (run as an ordinary user)',
+  },
+  ipv6: { isHere: hasIpv6, missing: 'IPv6 is disabled (enable it on the loopback interface)' },
   'a pinned Node': {
     isHere: () => ['x64', 'arm64'].includes(process.arch),
-    missing: `no Node is pinned for ${process.arch}`,
+    missing: `no Node is pinned for ${process.arch} (run on x64 or arm64)`,
   },
-  x64: { isHere: () => process.arch === 'x64', missing: `this machine is ${process.arch}` },
+  x64: { isHere: () => process.arch === 'x64', missing: `this is ${process.arch} (run on x64)` },
 } satisfies Readonly<Record<string, Need>>;
 
 /** Options of a spec, or of a group of them: `it('…', needs('openssl'), () => …)`. */

@@ -56,14 +56,15 @@ export default class RunReporter implements Reporter {
   }
 
   onTestRunEnd(modules: readonly TestModule[], errors: readonly SerializedError[]): void {
-    // A file that cannot be loaded has no specs, and is not to pass for an empty one.
-    const broken = modules.filter((module) => module.children.size === 0 && !module.ok());
-    for (const module of broken) this.#fail(module.relativeModuleId, module.errors());
+    // These are files that failed to load and hooks that threw. Vitest reports their specs as skipped, if at all.
+    for (const module of modules)
+      for (const group of [module, ...module.children.allSuites()])
+        if (group.errors().length > 0) this.#fail(module.relativeModuleId, group.errors());
     for (const error of errors) this.#fail('outside of a spec', [error]);
     this.#notify();
     if (process.send === undefined)
       for (const [why, count] of Object.entries(this.#skipped))
-        console.log(`Skipped: ${count} because ${why}`);
+        console.log(`Skipped ${count}: ${why}`);
   }
 
   #fail(name: string, errors: readonly { readonly message?: string }[] = []): void {
@@ -73,7 +74,7 @@ export default class RunReporter implements Reporter {
     this.#failures.push(`${name}: ${why.slice(0, REASON_CHARS_MAX).replaceAll('\n', '\n    ')}`);
   }
 
-  /** Tells `.ci/test.mjs`, if that runs it. */
+  /** Tells `.ci/test.ts`, if that runs it. */
   #notify(): void {
     process.send?.({
       passed: this.#passed,

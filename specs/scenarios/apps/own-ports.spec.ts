@@ -15,11 +15,11 @@ const probe = spawnSync('sh', [
   '-c',
   `command -v pasta && unshare --net ${user} test -w /dev/net/tun`,
 ]);
-const missing = 'pasta cannot run (apt-get install passt; allow namespaces and /dev/net/tun)';
+const missing = 'pasta cannot run (allow namespaces and /dev/net/tun)';
 const NEEDS_NETWORK =
   probe.status === 0
     ? needs('prlimit', 'a raisable limit')
-    : { skip: true, meta: { needs: missing } };
+    : { skip: true, meta: { needs: missing }, ...needs('pasta') };
 
 /** It answers `/PORT` with what that port of its loopback says. */
 const program = (says: string, listen: string, manifest = {}) => ({

@@ -2,7 +2,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
@@ -14,8 +13,6 @@ import { startRelay } from '../../../runtime/gossip/relay/relay.ts';
 import { scratch } from '../scratch.ts';
 import { fastClock } from './fast-clock.ts';
 
-/** Stripped and compiled sources, for the dozens of processes of one spec. */
-const CACHE = join(tmpdir(), 'mesh-compile-cache');
 const PROGRAM = fileURLToPath(import.meta.url);
 
 interface Program {
@@ -34,7 +31,6 @@ type Running = Awaited<ReturnType<typeof run>>;
 async function run(program: Program) {
   const child = spawn(process.execPath, [PROGRAM, JSON.stringify(program)], {
     stdio: ['ignore', 'pipe', 'inherit'],
-    env: { ...process.env, NODE_COMPILE_CACHE: CACHE },
   });
   const ended = once(child, 'exit');
   const [said] = await Promise.race([

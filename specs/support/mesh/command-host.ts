@@ -2,6 +2,7 @@
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
+import { minimalEnv } from '../run-folder.ts';
 import type { MeshRun } from './command.ts';
 
 const PROGRAM = fileURLToPath(import.meta.url);
@@ -10,7 +11,7 @@ export type CommandHost = ReturnType<typeof startCommandHost>;
 
 /** Starts it in that folder, with stdin closed. */
 export function startCommandHost(cwd: string) {
-  const env = { PATH: process.env['PATH'] ?? '', NO_COLOR: '1' };
+  const env = { ...minimalEnv(), NO_COLOR: '1' };
   const child = fork(PROGRAM, [], { cwd, env, stdio: ['ignore', 'ignore', 'inherit', 'ipc'] });
   const ended = once(child, 'exit');
   return {

@@ -1,16 +1,12 @@
 /** The command `mesh` as a process of its own: what a user's shell would see. */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
+import { minimalEnv } from '../run-folder.ts';
 import { until } from '../until.ts';
 
 export const MESH_MAIN = fileURLToPath(new URL('../../../runtime/cli/main.ts', import.meta.url));
-
-/** Stripped and compiled sources, for the dozens of processes of one spec. */
-const CACHE = join(tmpdir(), 'mesh-compile-cache');
 
 export type MeshRun = Awaited<ReturnType<typeof mesh>>;
 
@@ -30,7 +26,7 @@ export function startMeshCommand(args: readonly string[], options: MeshRunOption
   return spawn(process.execPath, [MESH_MAIN, ...args], {
     cwd: options.cwd,
     stdio: [options.stdin ?? 'ignore', 'pipe', 'pipe'],
-    env: { PATH: process.env['PATH'] ?? '', NODE_COMPILE_CACHE: CACHE, ...options.env },
+    env: { ...minimalEnv(), ...options.env },
   });
 }
 

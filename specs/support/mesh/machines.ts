@@ -16,5 +16,6 @@ export function writeApp({ folder }, handler: string): string {
   mkdirSync(app, { recursive: true });
   writeFileSync(join(app, 'server.js'), code);
   writeFileSync(join(app, 'package.json'), '{"main":"server.js"}');
+  writeFileSync(join(app, 'mesh.json'), '{"health":{"stableMs":20}}');
   return app;
 }

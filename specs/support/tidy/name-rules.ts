@@ -4,9 +4,11 @@ import type { Rule, Violation } from './rule.ts';
 
 const FOLDERS = ['machines/', 'supervisor/', 'actors/', 'runtime/', 'specs/'];
 /** Beside the sources: the manual, and what builds and checks. */
-const OTHER_FOLDERS = ['docs/', '.ci/'];
+const OTHER_FOLDERS = ['docs/', '.ci/', '.github/'];
 const ROOT_FILES = [
   '.gitignore',
+  '.knip.jsonc',
+  '.node-version',
   '.oxfmtrc.json',
   '.oxlintrc.json',
   'ARCHITECTURE.md',
@@ -55,7 +57,7 @@ const fiveFolders: Rule = {
     { files: { 'lib/a.ts': '' }, at: 'lib/' },
     { files: { 'notes.md': '' }, at: 'notes.md' },
   ],
-  clean: { 'machines/pool/a.ts': '', 'README.md': '', 'docs/a.md': '', '.ci/build.mjs': '' },
+  clean: { 'machines/pool/a.ts': '', 'README.md': '', 'docs/a.md': '', '.ci/build.ts': '' },
 };
 
 function nameFault(path: string): string | undefined {

@@ -23,7 +23,7 @@ describe('runtime/coordinator/rpc/generated', () => {
 
   it('is what the contracts give', { ...needs('protoc'), tags: ['slow'] }, () => {
     using folder = scratch();
-    execFileSync(process.execPath, [path('.ci/protos.mjs'), folder.path], { stdio: 'ignore' });
+    execFileSync(process.execPath, [path('.ci/protos.ts'), folder.path], { stdio: 'ignore' });
     expect(textsOf(folder.path)).toEqual(textsOf(generated));
   });
 });

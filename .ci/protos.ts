@@ -1,19 +1,18 @@
-// Writes runtime/coordinator/rpc/generated/ from runtime/coordinator/rpc/proto/: `node .ci/protos.mjs`. Needs `protoc` on the
+// Writes runtime/coordinator/rpc/generated/ from runtime/coordinator/rpc/proto/: `node .ci/protos.ts`. Needs `protoc` on the
 // PATH (Debian: protobuf-compiler); what it writes is committed, so nobody else does. The plugin
 // names files NAME_pb.ts; the house names them NAME.ts, which is why no .proto imports another.
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join, resolve } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join, resolve } from 'node:path';
+import { ROOT } from './manifest.ts';
 
-const root = dirname(dirname(fileURLToPath(import.meta.url)));
-const out = resolve(process.argv[2] ?? join(root, 'runtime', 'coordinator', 'rpc', 'generated'));
-const protos = join(root, 'runtime', 'coordinator', 'rpc', 'proto');
-const bin = join(root, 'node_modules', '.bin');
+const out = resolve(process.argv[2] ?? join(ROOT, 'runtime', 'coordinator', 'rpc', 'generated'));
+const protos = join(ROOT, 'runtime', 'coordinator', 'rpc', 'proto');
+const bin = join(ROOT, 'node_modules', '.bin');
 
-function run(program, args) {
-  const { status, error } = spawnSync(program, args, { cwd: root, stdio: ['ignore', 2, 2] });
+function run(program: string, args: readonly string[]): void {
+  const { status, error } = spawnSync(program, args, { cwd: ROOT, stdio: ['ignore', 2, 2] });
   if (status === 0) return;
   process.stderr.write(`protos: ${program} failed${error ? `: ${error.message}` : ''}.\n`);
   process.exit(1);

@@ -1,4 +1,4 @@
-// What people install, in dist-releases/, from the package in dist/: `node .ci/releases.mjs [OUT [DIST [PLATFORM]]]`.
+// What people install, in dist-releases/, from the package in dist/: `node .ci/releases.ts [OUT [DIST [PLATFORM]]]`.
 //
 //   mycelium-mesh-VERSION.tgz                   for npm, pnpm and yarn
 //   mycelium-mesh-VERSION-linux-x64.tar.gz      with Node inside; unpacked anywhere, bin/mesh runs
@@ -15,27 +15,31 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
-import { dirname, join, relative } from 'node:path';
+import { join, relative } from 'node:path';
 import { Readable, pipeline } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
-import { fileURLToPath } from 'node:url';
 import { createGunzip, gzipSync } from 'node:zlib';
 import { extract } from 'tar-stream';
+import { codeOf } from '../machines/kernel/coded-error.ts';
 import { nodeFor, releaseFiles, tarOf, writeRelease } from '../runtime/cli/release/archive.ts';
+import type { ReleaseFile } from '../runtime/cli/release/archive.ts';
 import { serviceUnit, socketUnit } from '../runtime/cli/service/units.ts';
+import { ROOT, readManifest } from './manifest.ts';
 
-const root = dirname(dirname(fileURLToPath(import.meta.url)));
-const [, , out = join(root, 'dist-releases'), dist = join(root, 'dist'), only] = process.argv;
-const { version } = JSON.parse(readFileSync(join(dist, 'package.json'), 'utf8'));
+const [, , out = join(ROOT, 'dist-releases'), dist = join(ROOT, 'dist'), only] = process.argv;
+const { version } = readManifest(dist);
 
-/** Names of Debian for the platforms. */
-const PLATFORMS = { 'linux-x64': 'amd64', 'linux-arm64': 'arm64' };
+/** Each platform with its Debian architecture. */
+const PLATFORMS = [
+  ['linux-x64', 'amd64'],
+  ['linux-arm64', 'arm64'],
+] as const;
 const FOLDER = 'usr/lib/mycelium-mesh';
 const PROGRAM = [`/${FOLDER}/bin/node`, `/${FOLDER}/lib/runtime/cli/main.js`];
 const SETTINGS = '/etc/mycelium-mesh/mesh.toml';
 const HOME = '/var/lib/mesh';
 
-const say = (text) => process.stderr.write(`releases: ${text}\n`);
+const say = (text: string) => process.stderr.write(`releases: ${text}\n`);
 
 /** As `mesh service install --config /etc/mycelium-mesh/mesh.toml` writes them; those in /etc go before these. */
 const SERVICE = {
@@ -61,7 +65,7 @@ const COMPLETIONS = {
   fish: 'usr/share/fish/vendor_completions.d/mesh.fish',
 };
 
-function completionFor(shell) {
+function completionFor(shell: string): Buffer {
   const args = [join(dist, 'runtime', 'cli', 'main.js'), 'completion', shell];
   const { status, stdout, stderr } = spawnSync(process.execPath, args);
   if (status !== 0) throw new Error(`mesh completion ${shell} failed: ${String(stderr)}`);
@@ -114,18 +118,18 @@ esac
 `,
 };
 
-const text = (path, content, isProgram = false) => ({
+const text = (path: string, content: string | Buffer, isProgram = false): ReleaseFile => ({
   path,
   from: Buffer.from(content),
   isProgram,
 });
 
-async function debianFiles(files) {
-  const pages = readdirSync(join(root, 'docs'), { recursive: true, withFileTypes: true });
+function debianFiles(files: readonly ReleaseFile[]): ReleaseFile[] {
+  const pages = readdirSync(join(ROOT, 'docs'), { recursive: true, withFileTypes: true });
   const docs = pages
     .filter((page) => page.isFile())
     .map(({ parentPath, name }) => join(parentPath, name))
-    .map((from) => ({ path: `usr/share/doc/mycelium-mesh/${relative(root, from)}`, from }));
+    .map((from) => ({ path: `usr/share/doc/mycelium-mesh/${relative(ROOT, from)}`, from }));
   return [
     ...files.map((file) => ({ ...file, path: `${FOLDER}/${file.path}` })),
     text('usr/bin/mesh', `#!/bin/sh\nexec ${PROGRAM.join(' -- ')} "$@"\n`, true),
@@ -133,40 +137,48 @@ async function debianFiles(files) {
     text('usr/lib/systemd/system/mesh.service', serviceUnit(SERVICE)),
     text(SETTINGS.slice(1), SETTINGS_TEXT),
     ...docs,
-    text('usr/share/doc/mycelium-mesh/copyright', readFileSync(join(root, 'LICENSE'))),
+    text('usr/share/doc/mycelium-mesh/copyright', readFileSync(join(ROOT, 'LICENSE'))),
     ...Object.entries(COMPLETIONS).map(([shell, path]) => text(path, completionFor(shell))),
   ].map((file) => ({ ...file, path: `./${file.path}` }));
 }
 
 /** A file of ar(5), which a Debian package is: deb(5). */
-const member = (name, data) => {
+const member = (name: string, data: Buffer): Buffer[] => {
   const head = [name.padEnd(16), '0'.padEnd(12), '0'.padEnd(6), '0'.padEnd(6), '100644'.padEnd(8)];
   const size = String(data.length).padEnd(10);
   return [Buffer.from(`${head.join('')}${size}\`\n`), data, Buffer.alloc(data.length % 2, '\n')];
 };
 
-const sha256 = (data) => createHash('sha256').update(data).digest('hex');
+const sha256 = (data: Buffer): string => createHash('sha256').update(data).digest('hex');
 const PACKAGE = /(?:^|\/)node_modules\/(?:@[^/]+\/)?[^/]+\/package\.json$/;
 
 /** Read from what is shipped. `sha256sum -c` takes the list where the file was unpacked, and skips the lines with `#`. */
-async function writeContents(name, tarball = createReadStream(join(out, name))) {
-  const [packages, sums] = [new Set(), []];
+async function writeContents(
+  name: string,
+  tarball: Readable = createReadStream(join(out, name)),
+): Promise<void> {
+  const packages = new Set<string>();
+  const sums: string[] = [];
   // An error of any part ends the loop, too.
   for await (const entry of pipeline(tarball, createGunzip(), extract(), () => {})) {
     const [{ name: path, type }, data] = [entry.header, await buffer(entry)];
     if (type === 'file') sums.push(`${sha256(data)}  ${path}\n`);
     if (!PACKAGE.test(path)) continue;
-    const about = JSON.parse(data);
+    const about = JSON.parse(data.toString()) as {
+      name: string;
+      version: string;
+      license?: string;
+    };
     packages.add(`# ${about.name} ${about.version} ${about.license ?? 'see its files'}\n`);
   }
   writeFileSync(join(out, `${name}.contents`), [...[...packages].toSorted(), ...sums].join(''));
 }
 
-async function writeDebian(architecture, files) {
-  const contents = files.map(({ path, from }) => [
-    path.slice(2),
-    typeof from === 'string' ? readFileSync(from) : from,
-  ]);
+async function writeDebian(architecture: string, files: readonly ReleaseFile[]): Promise<void> {
+  const contents = files.map(
+    ({ path, from }) =>
+      [path.slice(2), typeof from === 'string' ? readFileSync(from) : from] as const,
+  );
   const bytes = contents.reduce((sum, [, data]) => sum + data.length, 0);
   const control = `Package: mycelium-mesh
 Version: ${version.replace('-', '~')}
@@ -184,7 +196,8 @@ Description: runs services on your own machines
   const sums = contents.map(
     ([path, data]) => `${createHash('md5').update(data).digest('hex')}  ${path}\n`,
   );
-  const packed = async (all) => gzipSync(await buffer(tarOf(all)), { level: 6 });
+  const packed = async (all: readonly ReleaseFile[]) =>
+    gzipSync(await buffer(tarOf(all)), { level: 6 });
   const scripts = Object.entries(SCRIPTS).map(([name, lines]) =>
     text(`./${name}`, `#!/bin/sh\nset -e\n${lines}`, true),
   );
@@ -215,7 +228,7 @@ const pack = ['pack', dist, '--pack-destination', out, '--silent', '--offline'];
 const { status } = spawnSync('npm', pack, { stdio: ['ignore', 'ignore', 2] });
 if (status !== 0) throw new Error('`npm pack` failed; see above.');
 await writeContents(`mycelium-mesh-${version}.tgz`);
-for (const [platform, architecture] of Object.entries(PLATFORMS)) {
+for (const [platform, architecture] of PLATFORMS) {
   if (only !== undefined && only !== platform) continue;
   try {
     const archive = `mycelium-mesh-${version}-${platform}.tar.gz`;
@@ -223,11 +236,11 @@ for (const [platform, architecture] of Object.entries(PLATFORMS)) {
     await writeContents(archive);
     await using node = await nodeFor(platform);
     const files = [...(await releaseFiles(platform, dist)), ...node.files];
-    await writeDebian(architecture, await debianFiles(files));
+    await writeDebian(architecture, debianFiles(files));
   } catch (error) {
-    if (error.code !== 'MESH_ERR_CLI_HOST') throw error;
-    // Without a net, that of this machine is there.
-    say(`nothing for ${platform}: ${error.message}`);
+    if (codeOf(error) !== 'MESH_ERR_CLI_HOST') throw error;
+    // Offline, only the Node for this platform is available.
+    say(`skipped ${platform}: ${(error as Error).message}`);
   }
 }
 const lines = ours().map((name) => `${sha256(readFileSync(join(out, name)))}  ${name}\n`);

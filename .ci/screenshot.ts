@@ -1,18 +1,19 @@
 // Takes the pictures of the inspector that the documentation shows, from a real mesh in a real Chromium:
 // `npm run screenshot`. It takes a quarter of an hour, so that the charts have something to show. The mesh lives
 // in a folder of its own and is gone afterwards.
-import { spawn } from 'node:child_process';
+import { spawn, type ChildProcessByStdio } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { Agent, get } from 'node:http';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
+import type { Readable } from 'node:stream';
 import { execa } from 'execa';
+import type { Page } from 'playwright-core';
 import { launchBrowser, openPage } from '../specs/support/browser.ts';
+import { ROOT } from './manifest.ts';
 
-const root = dirname(dirname(fileURLToPath(import.meta.url)));
-const out = process.argv[2] ?? join(root, 'runtime', 'inspector');
-const MESH = join(root, 'runtime', 'cli', 'main.ts');
+const out = process.argv[2] ?? join(ROOT, 'runtime', 'inspector');
+const MESH = join(ROOT, 'runtime', 'cli', 'main.ts');
 const READY_MS = 60_000;
 const SETTLED_MS = 1_500;
 const QUALITY = 85;
@@ -22,7 +23,7 @@ const TRAFFIC_MS = 12 * 60_000;
 const TROUBLE_MS = 3 * 60_000;
 const REQUESTS_PERIOD_MS = 250;
 
-const serving = (answer) => `
+const serving = (answer: string): string => `
   const { createServer } = require('node:http');
   createServer((request, response) => ${answer}).listen(process.env.PORT);`;
 const steady = serving("setTimeout(() => response.end('ok'), 5 + Math.random() * 20)");
@@ -32,7 +33,17 @@ const failing = `${steady}
     throw new TypeError("Cannot read properties of undefined (reading 'currency')");
   }, 20_000 + Math.random() * 9_000);`;
 
-/** What runs beside the sample service: requests at each of the first moments, and the program. */
+interface App {
+  readonly version: string;
+  readonly program: string;
+  /** The number of requests that it gets in each period. */
+  readonly requests?: number;
+  readonly instances?: number;
+  readonly type?: string;
+  readonly schedule?: string;
+}
+
+/** The apps that run next to the sample app. */
 const APPS = {
   api: { requests: 12, version: '3.12.2', program: steady, instances: 3 },
   billing: { requests: 2, version: '1.8.2', program: steady, instances: 2 },
@@ -43,17 +54,21 @@ const APPS = {
   },
   report: { version: '1.1.0', schedule: '*/2 * * * *', program: 'setTimeout(() => {}, 900)' },
   shop: { requests: 5, version: '2.4.1', program: steady, instances: 2 },
-};
+} satisfies Record<string, App>;
 
 /** The addresses of the inspector and of the edge, and the folder of the mesh, once the sample serves. */
-function upAt(running) {
-  const { promise, resolve, reject } = Promise.withResolvers();
+function upAt(running: ChildProcessByStdio<null, null, Readable>) {
+  const { promise, resolve, reject } = Promise.withResolvers<{
+    url: string;
+    edge: string;
+    home: string;
+  }>();
   let said = '';
   const timer = setTimeout(() => reject(new Error(`The mesh is not up:\n${said}`)), READY_MS);
-  running.stderr.setEncoding('utf8').on('data', (piece) => {
+  running.stderr.setEncoding('utf8').on('data', (piece: string) => {
     said += piece;
-    const [, url] = /page\s+(http:\S+)/.exec(said) ?? [];
-    const [, edge] = /app\s+(http:\S+)\/hello\//.exec(said) ?? [];
+    const [, url = ''] = /page\s+(http:\S+)/.exec(said) ?? [];
+    const [, edge = ''] = /app\s+(http:\S+)\/hello\//.exec(said) ?? [];
     const [, home] = /mesh --home (\S+) status/.exec(said) ?? [];
     if (home !== undefined) resolve({ url, edge, home });
   });
@@ -61,12 +76,13 @@ function upAt(running) {
   return promise.finally(() => clearTimeout(timer));
 }
 
-const mesh = (home, ...args) => execa(process.execPath, [MESH, '--home', home, ...args]);
+const mesh = (home: string, ...args: string[]) =>
+  execa(process.execPath, [MESH, '--home', home, ...args]);
 
-const filterTree = (page, text) => page.getByLabel('Filter of the tree').fill(text);
+const filterTree = (page: Page, text: string) => page.getByLabel('Filter of the tree').fill(text);
 
 /** The pair of a node while its service is switched: states, transitions, messages of many kinds. */
-async function composeActor(page, home) {
+async function composeActor(page: Page, home: string): Promise<void> {
   await filterTree(page, 'machine:agent-app');
   await page.getByRole('treeitem').filter({ hasText: 'hello' }).first().click();
   await page.locator('svg.chart').waitFor();
@@ -80,23 +96,31 @@ async function composeActor(page, home) {
   await page.waitForTimeout(SETTLED_MS);
 }
 
-async function deploy(home, folder, name, { version, program, instances = 1, ...more }) {
+async function deploy(
+  home: string,
+  folder: string,
+  name: string,
+  { version, program, instances = 1, ...more }: App,
+): Promise<void> {
   const { requests: _, ...manifest } = more;
   const app = join(folder, name);
   mkdirSync(app, { recursive: true });
   writeFileSync(join(app, 'server.cjs'), program);
   const runtime = { command: 'node', args: ['{dir}/server.cjs'] };
   writeFileSync(join(app, 'mesh.json'), JSON.stringify({ name, version, runtime, ...manifest }));
-  const count = 'schedule' in manifest ? [] : ['--min', instances, '--max', instances];
+  const count = 'schedule' in manifest ? [] : ['--min', `${instances}`, '--max', `${instances}`];
   await mesh(home, 'run', name, app, ...count);
 }
 
 /** More and fewer requests, as a day has them. */
-function visit(edgeUrl) {
+function visit(edgeUrl: string): NodeJS.Timeout {
   const agent = new Agent({ keepAlive: true });
   return setInterval(() => {
     const share = 0.7 + 0.2 * Math.sin(Date.now() / 40_000) + 0.3 * Math.random();
-    for (const [name, { requests = 0 }] of Object.entries({ ...APPS, hello: { requests: 1 } }))
+    for (const [name, { requests = 0 }] of Object.entries<Partial<App>>({
+      ...APPS,
+      hello: { requests: 1 },
+    }))
       for (let count = 0; count < requests * share; count++)
         get(`${edgeUrl}/${name}/`, { agent }, (response) => response.resume()).on(
           'error',
@@ -106,7 +130,7 @@ function visit(edgeUrl) {
 }
 
 /** Apps that were busy for a while, one of which fails since its last version. */
-async function composeApps(page, home, edge) {
+async function composeApps(page: Page, home: string, edge: string): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), 'apps-'));
   const traffic = visit(edge);
   try {
@@ -122,9 +146,9 @@ async function composeApps(page, home, edge) {
 }
 
 /** In WebP, which Playwright does not write: a third of the bytes of a PNG. */
-async function take(page, name) {
+async function take(page: Page, name: string): Promise<void> {
   const session = await page.context().newCDPSession(page);
-  const options = { format: 'webp', quality: QUALITY };
+  const options = { format: 'webp', quality: QUALITY } as const;
   const { data } = await session.send('Page.captureScreenshot', options);
   writeFileSync(join(out, name), Buffer.from(data, 'base64'));
   process.stderr.write(`${join(out, name)}\n`);

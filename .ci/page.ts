@@ -10,21 +10,20 @@ import {
   rmSync,
   statSync,
 } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
+import { ROOT } from './manifest.ts';
 
-const root = dirname(dirname(fileURLToPath(import.meta.url)));
-const sources = join(root, 'runtime', 'inspector', 'ui');
+const sources = join(ROOT, 'runtime', 'inspector', 'ui');
 
-/** Where the page lies by default, beside the code that serves it. */
-export const PAGE = join(root, 'runtime', 'inspector', 'dist');
+/** The default output folder, next to the code that serves the page. */
+const PAGE = join(ROOT, 'runtime', 'inspector', 'dist');
 
-/** Of all sources: the pages share styles. */
-function isFresh(out) {
+/** Compares with the sources of both pages, because they share styles. */
+function isFresh(out: string): boolean {
   const page = join(out, 'index.html');
   if (!existsSync(page)) return false;
   const builtAt = statSync(page).mtimeMs;
-  return readdirSync(sources, { recursive: true })
+  return readdirSync(sources, { recursive: true, encoding: 'utf8' })
     .map((name) => statSync(join(sources, name)))
     .every((file) => file.mtimeMs <= builtAt);
 }
@@ -33,7 +32,7 @@ function isFresh(out) {
  * Moves what was built to where it is served from: the page itself last and at once, so that whoever
  * asks meanwhile, or builds at the same time, has a whole page, the old one or the new one.
  */
-function moveIn(built, out) {
+function moveIn(built: string, out: string): void {
   const assets = readdirSync(join(built, 'assets'));
   mkdirSync(join(out, 'assets'), { recursive: true });
   for (const name of assets) renameSync(join(built, 'assets', name), join(out, 'assets', name));
@@ -42,10 +41,10 @@ function moveIn(built, out) {
     if (!assets.includes(name)) rmSync(join(out, 'assets', name), { force: true });
 }
 
-/** As `buildPage`, of the feed. */
+/** Like `buildPage`, for the message feed. */
 export const buildFeed = (out = join(PAGE, 'feed')) => buildPage(out, join(sources, 'feed'));
 
-export async function buildPage(out = PAGE, from = sources) {
+export async function buildPage(out = PAGE, from = sources): Promise<void> {
   if (isFresh(out)) return;
   const { build } = await import('vite');
   mkdirSync(out, { recursive: true });

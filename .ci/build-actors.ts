@@ -11,13 +11,12 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { ROOT, exportOf, readManifest, writeJson } from './manifest.ts';
 
-const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const NAME = 'mycelium-actors';
 const ENTRIES = { '.': 'runtime/actors', './testing': 'runtime/charts/testing/index' };
 /** Bundled packages, by the names under which they are imported. */
-const BUNDLED = {
+const BUNDLED: Readonly<Record<string, string>> = {
   '@dagrejs/dagre': 'dagre',
   '@hono/node-server': 'node-server',
   hono: 'hono',
@@ -34,12 +33,12 @@ const IMPORT =
 const LINK = /\[([^\]]+)\]\(([\w./-]+)(#[^)]*)?\)/g;
 
 /** The file and all that it imports, starts as a worker or names in its types. */
-function collect(from, path, found) {
+function collect(from: string, path: string, found: Set<string>): void {
   if (found.has(path)) return;
   found.add(path);
   if (!/\.(js|d\.ts)$/.test(path)) return;
   const isTypes = path.endsWith('.d.ts');
-  for (const [, , , name] of readFileSync(join(from, path), 'utf8').matchAll(IMPORT)) {
+  for (const [, , , name = ''] of readFileSync(join(from, path), 'utf8').matchAll(IMPORT)) {
     if (!name.startsWith('.')) {
       if (!name.startsWith('node:') && !OUTSIDE.has(name) && (isTypes || !(name in BUNDLED)))
         throw new Error(`${path} needs ${name}, which ${NAME} does not have.`);
@@ -52,11 +51,11 @@ function collect(from, path, found) {
 }
 
 /** One module for each package, with what they share in others. */
-async function bundle(out) {
+async function bundle(out: string): Promise<void> {
   const { build } = await import('vite');
   await build({
     configFile: false,
-    root,
+    root: ROOT,
     logLevel: 'error',
     ssr: { noExternal: true, target: 'node' },
     build: {
@@ -72,9 +71,9 @@ async function bundle(out) {
     },
   });
   const licences = Object.keys(BUNDLED).map((name) => {
-    const folder = join(root, 'node_modules', name);
+    const folder = join(ROOT, 'node_modules', name);
     const file = readdirSync(folder).find((one) => /^licen[cs]e/i.test(one));
-    const { version, license } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'));
+    const { version, license } = readManifest(folder);
     const text = file === undefined ? license : readFileSync(join(folder, file), 'utf8');
     return `# ${name} ${version}\n\n${text.trim()}\n`;
   });
@@ -82,31 +81,31 @@ async function bundle(out) {
 }
 
 /** Imports of bundled packages lead to their modules; the reader of a comment has this package. */
-function adapt(text, path) {
+function adapt(text: string, path: string): string {
   const vendor = relative(dirname(path), 'vendor');
-  return ownName(text).replace(IMPORT, (all, before, quote, name) =>
+  return ownName(text).replace(IMPORT, (all, before: string, quote: string, name: string) =>
     name in BUNDLED ? `${before}${quote}${vendor}/${BUNDLED[name]}.js${quote}` : all,
   );
 }
 
-const ownName = (text) => text.replaceAll("'mycelium-mesh", `'${NAME}`);
+const ownName = (text: string): string => text.replaceAll("'mycelium-mesh", `'${NAME}`);
 
 /**
  * The pages on actors, the first as the README, with the picture and the programs that they link to; other
  * links become text.
  */
-function writePages(out) {
-  const read = (name) => readFileSync(join(root, 'docs', name), 'utf8');
+function writePages(out: string): void {
+  const read = (name: string): string => readFileSync(join(ROOT, 'docs', name), 'utf8');
   // What the tables of these two pages list.
   const listed = (read('actors.md') + read('actor-support.md')).matchAll(
     /^\| \[[^\]]+\]\(([\w-]+\.md)\)/gm,
   );
-  const places = new Map([
+  const places = new Map<string, string>([
     ['actors.md', 'README.md'],
-    ...[...listed].map(([, name]) => [name, `docs/${name}`]),
+    ...[...listed].map(([, name = '']) => [name, `docs/${name}`] as const),
   ]);
-  const linked = readdirSync(join(root, 'specs/examples/machines')).map((one) => `machines/${one}`);
-  const placeOf = (target) => {
+  const linked = readdirSync(join(ROOT, 'specs/examples/machines')).map((one) => `machines/${one}`);
+  const placeOf = (target: string): string | undefined => {
     if (target.endsWith('/inspector/screenshot.webp')) return 'screenshot.webp';
     const [, example] = target.split('../specs/examples/');
     if (!example?.endsWith('.ts')) return places.get(target);
@@ -115,28 +114,31 @@ function writePages(out) {
   };
   mkdirSync(join(out, 'docs'));
   for (const [name, place] of places) {
-    const page = ownName(read(name)).replaceAll(LINK, (_, text, target, anchor = '') => {
-      const to = placeOf(target);
-      return to === undefined ? text : `[${text}](${relative(dirname(place), to)}${anchor})`;
-    });
+    const page = ownName(read(name)).replaceAll(
+      LINK,
+      (_, text: string, target: string, anchor = '') => {
+        const to = placeOf(target);
+        return to === undefined ? text : `[${text}](${relative(dirname(place), to)}${anchor})`;
+      },
+    );
     writeFileSync(join(out, place), page);
   }
-  cpSync(join(root, 'runtime/inspector/screenshot.webp'), join(out, 'screenshot.webp'));
+  cpSync(join(ROOT, 'runtime/inspector/screenshot.webp'), join(out, 'screenshot.webp'));
   for (const path of linked) {
-    const [from, to] = [join(root, 'specs/examples', path), join(out, 'examples', path)];
+    const [from, to] = [join(ROOT, 'specs/examples', path), join(out, 'examples', path)];
     if (existsSync(to)) continue;
     const text = readFileSync(from, 'utf8');
     mkdirSync(dirname(to), { recursive: true });
     writeFileSync(to, ownName(text));
-    for (const [, , , name] of text.matchAll(IMPORT))
+    for (const [, , , name = ''] of text.matchAll(IMPORT))
       if (/^\..*\.ts$/.test(name)) linked.push(join(dirname(path), name));
   }
 }
 
 /** Makes the package in `out` from the files in `from`. */
-export async function buildActors(from, out) {
+export async function buildActors(from: string, out: string): Promise<void> {
   rmSync(out, { recursive: true, force: true });
-  const found = new Set();
+  const found = new Set<string>();
   for (const entry of Object.values(ENTRIES))
     for (const end of ['js', 'd.ts']) collect(from, `${entry}.${end}`, found);
   for (const path of found) {
@@ -147,10 +149,9 @@ export async function buildActors(from, out) {
     recursive: true,
   });
   await bundle(join(out, 'vendor'));
-  cpSync(join(root, 'LICENSE'), join(out, 'LICENSE'));
+  cpSync(join(ROOT, 'LICENSE'), join(out, 'LICENSE'));
   writePages(out);
-  const own = JSON.parse(readFileSync(join(from, 'package.json'), 'utf8'));
-  const { version, license, type, engines, dependencies, peerDependencies } = own;
+  const { version, license, type, engines, dependencies, peerDependencies } = readManifest(from);
   const needed = ['@types/node', ...DEPENDENCIES].map((name) => [name, dependencies[name]]);
   const manifest = {
     name: NAME,
@@ -161,17 +162,14 @@ export async function buildActors(from, out) {
     engines,
     dependencies: Object.fromEntries(needed),
     // The layout engine is bundled.
-    peerDependencies: { xstate: peerDependencies.xstate, pg: peerDependencies.pg },
+    peerDependencies: { xstate: peerDependencies['xstate'], pg: peerDependencies['pg'] },
     peerDependenciesMeta: { pg: { optional: true } },
     exports: {
       ...Object.fromEntries(
-        Object.entries(ENTRIES).map(([name, path]) => [
-          name,
-          { types: `./${path}.d.ts`, default: `./${path}.js` },
-        ]),
+        Object.entries(ENTRIES).map(([name, path]) => [name, exportOf(`./${path}`)]),
       ),
       './package.json': './package.json',
     },
   };
-  writeFileSync(join(out, 'package.json'), `${JSON.stringify(manifest, undefined, 2)}\n`);
+  writeJson(join(out, 'package.json'), manifest);
 }

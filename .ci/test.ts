@@ -1,0 +1,75 @@
+// Runs a test suite: `node .ci/test.ts check|test|proof [scenarios|month|ecosystem]`. The steps of a suite run at the same
+// time, because specs wait for processes and disks while the compiler works.
+import { spawn, type ChildProcess } from 'node:child_process';
+import { availableParallelism } from 'node:os';
+import type { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import { summarize, type StepResult } from './summary.ts';
+
+const suite = process.argv.slice(2).join(' ');
+
+// These specs spend half of their time waiting for processes, leases and timeouts.
+const PROOF = `vitest run --maxWorkers=${2 * availableParallelism()}`;
+const CHECKS = {
+  // With several checkers, each one checks the same library types again.
+  types: 'tsc --checkers 1 --incremental --tsBuildInfoFile node_modules/.cache/types.json',
+  'ui types': 'tsc -p runtime/inspector/ui --checkers 1',
+  format: 'oxfmt --check',
+};
+const SUITES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  check: { ...CHECKS, lint: 'oxlint', specs: 'vitest run --project core --tagsFilter=!slow' },
+  test: {
+    ...CHECKS,
+    lint: 'oxlint --type-aware',
+    'unused code': 'knip --no-progress',
+    specs: 'vitest run --project core --project readme',
+  },
+  proof: { specs: `${PROOF} --project proof --project month --tagsFilter=!ecosystem` },
+  'proof scenarios': { specs: `${PROOF} --project proof --tagsFilter=!ecosystem` },
+  'proof month': { specs: `${PROOF} --project month` },
+  'proof ecosystem': { specs: `${PROOF} --project proof --tagsFilter=ecosystem scenarios/package` },
+};
+const PROGRESS_MS = 30_000;
+
+const running = new Set<ChildProcess>();
+// npm forwards a signal only to this process, so it has to stop the steps itself.
+for (const signal of ['SIGINT', 'SIGTERM'] as const)
+  process.once(signal, () => {
+    for (const child of running) child.kill(signal);
+    process.kill(process.pid, signal);
+  });
+
+const after = (): string => `after ${Math.round(performance.now() / 1000)} s`;
+
+/** Runs one command and prints its output if it fails. Vitest sends its results over IPC. */
+async function run(name: string, line: string): Promise<StepResult> {
+  const [command = '', ...args] = line.split(' ');
+  const child = spawn(command, args, { stdio: ['ignore', 'pipe', 'pipe', 'ipc'] });
+  running.add(child);
+  let result: StepResult = { passed: 0, failed: 0, failures: [], skipped: {} };
+  child.on('message', (message: StepResult) => (result = message));
+  const progress = setInterval(() => {
+    if (result.passed > 0) console.log(`      ${name}: ${result.passed} passed ${after()}`);
+  }, PROGRESS_MS);
+  const code = new Promise((resolve) => {
+    child.once('error', () => resolve(127)).once('close', resolve);
+  });
+  const output = await Promise.all(
+    [child.stdout, child.stderr].map((one) => text(one as Readable)),
+  );
+  const isOk = (await code) === 0;
+  running.delete(child);
+  clearInterval(progress);
+  console.log(isOk ? `ok    ${name}, ${after()}` : `${output.join('')}\nFAIL  ${name}, ${after()}`);
+  return isOk || result.failed > 0
+    ? result
+    : { ...result, failed: 1, failures: [`\`${line}\` failed`] };
+}
+
+const steps = SUITES[suite];
+if (steps === undefined)
+  throw new Error(`Expected one of ${Object.keys(SUITES).join(', ')}; got "${suite}".`);
+const results = await Promise.all(Object.entries(steps).map(([name, line]) => run(name, line)));
+const { lines, isOk } = summarize(results, process.env['MESH_REQUIRE_PACKAGES'] === '1');
+console.log(lines.join('\n'));
+process.exitCode = isOk ? 0 : 1;

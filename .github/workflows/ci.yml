@@ -1,0 +1,34 @@
+name: CI
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: '17 3 * * *'
+permissions:
+  contents: read
+jobs:
+  run:
+    strategy:
+      fail-fast: false
+      matrix:
+        # The ecosystem job depends on what the npm registry serves and not on the commit, so it runs nightly.
+        job: ${{ fromJSON(github.event_name == 'schedule' && '["ecosystem"]' || '["test", "scenarios", "month"]') }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    container:
+      image: debian:12
+      # The specs create network namespaces, mounts and systemd containers.
+      options: --privileged --init
+    steps:
+      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git libatomic1
+      - uses: actions/checkout@v5
+        with:
+          # The compatibility specs run earlier commits.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version-file: .node-version
+      - run: git config --global --add safe.directory '*'
+      - run: bash .ci/run ${{ matrix.job }}

@@ -1,0 +1,33 @@
+/** Keeps a test run from leaving anything outside the clone. */
+import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+
+/** With this export condition, `mycelium-mesh` resolves to the sources instead of dist/. */
+export const SOURCE_CONDITION = 'mycelium-source';
+
+const variablesFor = (folder: string) => ({
+  TMPDIR: folder,
+  MESH_APPS_DIR: join(folder, 'apps'),
+  // Chromium writes to these two.
+  XDG_CACHE_HOME: join(folder, 'cache'),
+  XDG_CONFIG_HOME: join(folder, 'config'),
+  NODE_COMPILE_CACHE: join(import.meta.dirname, '../../node_modules/.cache/compiled'),
+  NODE_OPTIONS: `--conditions=${SOURCE_CONDITION}`,
+});
+
+/** A minimal environment for a process that a spec starts, with none of the developer's own settings. */
+export const minimalEnv = (): Record<string, string> => ({
+  PATH: process.env['PATH'] ?? '',
+  ...variablesFor(tmpdir()),
+});
+
+/** Vitest's `globalSetup`: creates the temporary folder that holds all files of the run, and removes it at the end. */
+export function setup(): () => void {
+  // The name is short, because the path of a Unix socket is limited to 107 bytes.
+  const folder = mkdtempSync(join(tmpdir(), 'm'));
+  // When the specs run as root, apps run as other users and create temporary files too.
+  chmodSync(folder, process.getuid?.() === 0 ? 0o1733 : 0o700);
+  Object.assign(process.env, variablesFor(folder));
+  return () => rmSync(folder, { recursive: true, force: true, maxRetries: 3 });
+}
