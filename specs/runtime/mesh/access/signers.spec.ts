@@ -1,0 +1,44 @@
+import { beforeEach, describe, expect, it, vi } from 'vitest';
+import { rm, set } from '../../../../runtime/cli/access/access.ts';
+import { changePeople } from '../../../../runtime/mesh/access/people.ts';
+import { trustSigner } from '../../../../runtime/mesh/access/signers.ts';
+import { homePaths } from '../../../../runtime/system/home.ts';
+import { createTrustStore } from '../../../../runtime/workload/spore/trust.fs.ts';
+import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
+import { keyOf } from '../../../support/spore-kit.ts';
+
+const KEYS = [keyOf(1).publicKey, keyOf(2).publicKey];
+const BOTH = ['site', 'shop'];
+
+describe("a user's signing keys", () => {
+  const folder = scratchPerSpec();
+  beforeEach(() => {
+    vi.stubEnv('MESH_AUTHORIZED_KEYS', folder.file('authorized_keys'));
+    return () => vi.unstubAllEnvs();
+  });
+
+  // Null means all apps. A key that is trusted for all apps is not narrowed to some.
+  it.each([
+    { change: 'set --look', run: set, options: { look: true }, apps: BOTH, left: [] },
+    { change: 'set --look', run: set, options: { look: true }, apps: null, left: [] },
+    { change: 'set --app', run: set, options: { app: 'site' }, apps: BOTH, left: ['site'] },
+    { change: 'set --app', run: set, options: { app: 'site' }, apps: null, left: [] },
+    { change: 'set --deploy', run: set, options: { deploy: true }, apps: null, left: BOTH },
+    { change: 'rm', run: rm, options: {}, apps: BOTH, left: [] },
+    { change: 'rm', run: rm, options: {}, apps: null, left: [] },
+  ])('for $apps are trusted for $left after $change', async ({ run, options, apps, left }) => {
+    const home = folder.file('home');
+    const since = '2026-01-01T00:00:00Z';
+    await changePeople(home, () => [
+      { name: 'alice', apps, may: 'deploy', since, keys: [], signers: [] },
+    ]);
+    for (const key of KEYS)
+      for (const app of apps ?? [null]) await trustSigner(home, 'alice', key, app);
+
+    await run({ args: { name: 'alice' }, options, home, out: { data() {}, note() {} } });
+
+    const trust = createTrustStore(homePaths(home).trust);
+    for (const key of KEYS)
+      for (const app of BOTH) expect(await trust.isTrusted(key, app), app).toBe(left.includes(app));
+  });
+});
