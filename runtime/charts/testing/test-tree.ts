@@ -65,6 +65,9 @@ class Crashes implements AsyncAttribution {
   }
 }
 
+/** A journal outlives its tree, so each tree that is given one needs its own suffix for message ids. */
+let journalRuns = 0;
+
 /**
  * Starts a tree on a clock of its own, whose randomness is the same in each run. Keyed actors sleep in memory.
  *
@@ -80,7 +83,8 @@ export async function startTestTree<const Spec extends SupervisorSpec>(
   const clock = new VirtualClock();
   const crashes = new Crashes();
   const reports: SupervisorReport[] = [];
-  const random = { fraction: () => 0.5, hex: (bytes: number) => '5a'.repeat(bytes) };
+  const run = options.journal ? (++journalRuns).toString(16) : '';
+  const random = { fraction: () => 0.5, hex: (bytes: number) => run.padStart(2 * bytes, '0') };
   const all = { warnsOfDeadLetters: true, random, ...options, clock, attribute: crashes };
   checkSupervisorSpec(spec);
   const tree = hasKeyed(spec)

@@ -11,7 +11,7 @@ import {
   program,
 } from '../../../support/durable-world.ts';
 import { MemoryJournal } from '../../../support/memory-journal.ts';
-import { SupervisedWorld, seededRandom } from '../../../support/supervised.ts';
+import { SupervisedWorld } from '../../../support/supervised.ts';
 import { VirtualClock, settle } from '../../../support/virtual-clock.ts';
 
 const sender = durable(orderOf());
@@ -21,7 +21,7 @@ describe('message ids across two restarts', () => {
     const journal = openJournal({ path: ':memory:', clock: new VirtualClock() });
     const spec = shopOf({ others: [sender] });
     for (const run of [1, 2, 3]) {
-      await using tree = await startTestTree(spec, { journal, random: seededRandom(run) });
+      await using tree = await startTestTree(spec, { journal });
       for (const item of [run, -run])
         tree.send('shop/a', { type: 'tell', to: 'shop/order/1', item });
       tree.send('shop/order/2', add(run));
