@@ -10,9 +10,10 @@ import { readPeople } from '../../../../runtime/mesh/access/people.ts';
 import { distrustSigners, trustSigner } from '../../../../runtime/mesh/access/signers.ts';
 import { createTrustStore } from '../../../../runtime/workload/spore/trust.fs.ts';
 import { mesh } from '../../../support/mesh/command.ts';
+import { needs } from '../../../support/needs.ts';
 import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
 
-describe('mesh access', () => {
+describe('mesh access', needs('ssh-keygen'), () => {
   const folder = scratchPerSpec();
 
   const home = () => folder.file('home');

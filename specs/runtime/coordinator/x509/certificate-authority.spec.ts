@@ -19,6 +19,7 @@ import {
   createAuthorities,
 } from '../../../../runtime/coordinator/x509/certificate-authority.ts';
 import { keyIdentifierOf } from '../../../../runtime/coordinator/x509/certificate-form.ts';
+import { needs } from '../../../support/needs.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { errorWith } from '../../../support/thrown-code.ts';
 
@@ -63,21 +64,25 @@ describe('createAuthorities', () => {
     ['P-256', () => ofCurve('P-256').publicKey],
     ['P-384', () => ofCurve('P-384').publicKey],
     ['Ed25519', () => generateKeyPairSync('ed25519').publicKey],
-  ])('issues leaves for %s that openssl verifies, to the root and to the mesh', async (_, make) => {
-    const ca = createAuthority();
-    const { certificate } = ca.issue(request({ publicKey: spki(make()) }));
-    const root = { anchor: ca.rootCertificate, untrusted: ca.intermediateCertificate };
-    for (const purpose of ['sslserver', 'sslclient'] as const) {
-      expect(await opensslVerify(certificate, root, purpose)).toBe('OK');
-      const mesh = { anchor: ca.meshCertificate };
-      expect(await opensslVerify(certificate, mesh, purpose)).toBe('OK');
-    }
-    const stranger = createAuthority();
-    expect(await opensslVerify(certificate, { anchor: stranger.rootCertificate })).not.toBe('OK');
-    expect(await opensslVerify(certificate, { anchor: stranger.meshCertificate })).not.toBe('OK');
-  });
+  ])(
+    'issues leaves for %s that openssl verifies, to the root and to the mesh',
+    needs('openssl'),
+    async (_, make) => {
+      const ca = createAuthority();
+      const { certificate } = ca.issue(request({ publicKey: spki(make()) }));
+      const root = { anchor: ca.rootCertificate, untrusted: ca.intermediateCertificate };
+      for (const purpose of ['sslserver', 'sslclient'] as const) {
+        expect(await opensslVerify(certificate, root, purpose)).toBe('OK');
+        const mesh = { anchor: ca.meshCertificate };
+        expect(await opensslVerify(certificate, mesh, purpose)).toBe('OK');
+      }
+      const stranger = createAuthority();
+      expect(await opensslVerify(certificate, { anchor: stranger.rootCertificate })).not.toBe('OK');
+      expect(await opensslVerify(certificate, { anchor: stranger.meshCertificate })).not.toBe('OK');
+    },
+  );
 
-  it('has every extension of the closed profile, and no other', async () => {
+  it('has every extension of the closed profile, and no other', needs('openssl'), async () => {
     using folder = scratch();
     const ca = createAuthority();
     const { certificate } = ca.issue(request());
@@ -116,7 +121,7 @@ describe('createAuthorities', () => {
     expect(leaf.checkHost('other.mesh.local')).toBeUndefined();
   });
 
-  it('gives leaves of 24 hours, valid neither before nor after', async () => {
+  it('gives leaves of 24 hours, valid neither before nor after', needs('openssl'), async () => {
     const ca = createAuthority();
     const nowMs = Date.now();
     const { certificate, notAfterMs, serialNumber } = ca.issue(request());
@@ -147,15 +152,19 @@ describe('createAuthorities', () => {
     expect(roots[0]?.validTo).toBe('Dec 31 23:59:59 9999 GMT');
   });
 
-  it('links leaves of one Coordinator to the root that another made of the same seed', async () => {
-    const engine = nodeKeyring.createSeed();
-    const meshKey = nodeKeyring.createMeshKey();
-    const [one, two] = [authorities.create(engine, meshKey), authorities.create(engine, meshKey)];
-    const { certificate } = one.issue(request());
-    const root = { anchor: two.rootCertificate, untrusted: one.intermediateCertificate };
-    expect(await opensslVerify(certificate, root)).toBe('OK');
-    expect(await opensslVerify(certificate, { anchor: two.meshCertificate })).toBe('OK');
-  });
+  it(
+    'links leaves of one Coordinator to the root that another made of the same seed',
+    needs('openssl'),
+    async () => {
+      const engine = nodeKeyring.createSeed();
+      const meshKey = nodeKeyring.createMeshKey();
+      const [one, two] = [authorities.create(engine, meshKey), authorities.create(engine, meshKey)];
+      const { certificate } = one.issue(request());
+      const root = { anchor: two.rootCertificate, untrusted: one.intermediateCertificate };
+      expect(await opensslVerify(certificate, root)).toBe('OK');
+      expect(await opensslVerify(certificate, { anchor: two.meshCertificate })).toBe('OK');
+    },
+  );
 
   it('certifies the very key, whatever its bits look like', () => {
     for (let round = 0; round < 150; round++) {

@@ -20,13 +20,13 @@ const POST = 'POST /app/ HTTP/1.1\r\nHost: localhost\r\n';
 describe('a slow client', () => {
   it('reaches no instance before its request is complete', async () => {
     await using world = await startEdgeFor((incoming, response) => void incoming.pipe(response));
-    const client = world.client().send(`${POST}Content-Length: 10\r\n\r\nabc`);
+    const client = world.client().send(`${POST}Content-Length: 10\r\n\r\nxyz`);
     const other = await fetch(`http://127.0.0.1:${world.port}/app/`, { method: 'POST', body: 'x' });
     expect(await other.text()).toBe('x');
-    expect(world.upstream.received()).not.toContain('abc');
+    expect(world.upstream.received()).not.toContain('xyz');
     client.send('defghij');
-    await client.receives(/\r\n\r\n(?:a\r\n)?abcdefghij/);
-    expect(world.upstream.received()).toContain('abcdefghij');
+    await client.receives(/\r\n\r\n(?:a\r\n)?xyzdefghij/);
+    expect(world.upstream.received()).toContain('xyzdefghij');
   });
 
   it('is told to go on where it asks, and its chunks arrive with a length', async () => {

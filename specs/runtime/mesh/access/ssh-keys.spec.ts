@@ -2,6 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { fingerprintOf, sshKeysIn } from '../../../../runtime/mesh/access/ssh-keys.ts';
+import { needs } from '../../../support/needs.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { errorWith } from '../../../support/thrown-code.ts';
 
@@ -13,22 +14,26 @@ const KINDS = [
 ];
 
 describe('sshKeysIn', () => {
-  it.each(KINDS)('reads what ssh-keygen makes: %s of %s bits', (type, bits) => {
-    using folder = scratch();
-    const file = folder.file('key');
-    const args = ['-q', '-t', type, '-b', bits, '-N', '', '-C', 'alice smith@laptop', '-f', file];
-    execFileSync('ssh-keygen', args);
-    const text = readFileSync(`${file}.pub`, 'utf8');
-    const [type64, base64] = text.split(' ');
-    const found = sshKeysIn(`\uFEFF# mine\r\n\r\n${text}${text}`, 'it');
-    expect(found).toEqual([{ key: `${type64} ${base64}`, comment: 'alice smith@laptop' }]);
-    const listed = execFileSync('ssh-keygen', ['-lf', `${file}.pub`], { encoding: 'utf8' });
-    expect(listed.split(' ')[1]).toBe(fingerprintOf(found[0].key));
-    const private_ = readFileSync(file, 'utf8');
-    expect(() => sshKeysIn(private_, 'id_rsa')).toThrow(
-      errorWith('MESH_ERR_ACCESS_KEY', /id_rsa.*private/),
-    );
-  });
+  it.each(KINDS)(
+    'reads what ssh-keygen makes: %s of %s bits',
+    needs('ssh-keygen'),
+    (type, bits) => {
+      using folder = scratch();
+      const file = folder.file('key');
+      const args = ['-q', '-t', type, '-b', bits, '-N', '', '-C', 'alice smith@laptop', '-f', file];
+      execFileSync('ssh-keygen', args);
+      const text = readFileSync(`${file}.pub`, 'utf8');
+      const [type64, base64] = text.split(' ');
+      const found = sshKeysIn(`\uFEFF# mine\r\n\r\n${text}${text}`, 'it');
+      expect(found).toEqual([{ key: `${type64} ${base64}`, comment: 'alice smith@laptop' }]);
+      const listed = execFileSync('ssh-keygen', ['-lf', `${file}.pub`], { encoding: 'utf8' });
+      expect(listed.split(' ')[1]).toBe(fingerprintOf(found[0].key));
+      const private_ = readFileSync(file, 'utf8');
+      expect(() => sshKeysIn(private_, 'id_rsa')).toThrow(
+        errorWith('MESH_ERR_ACCESS_KEY', /id_rsa.*private/),
+      );
+    },
+  );
 
   /** As `ssh-keygen` writes them; `part` is a string of RFC 4251 §5. */
   const part = (bytes) => {

@@ -6,6 +6,7 @@ import { sendMail } from '../../../../runtime/mesh/notices/mail.ts';
 import type { Message } from '../../../../runtime/mesh/notices/message.ts';
 import type { MailTarget } from '../../../../runtime/mesh/notices/receivers.ts';
 import { startMailServer } from '../../../support/notices/receivers.ts';
+import { needs } from '../../../support/needs.ts';
 import { scratch } from '../../../support/scratch.ts';
 
 const message: Message = {
@@ -29,7 +30,7 @@ const send = (target: MailTarget): ReturnType<typeof sendMail> =>
   sendMail(target, message, new AbortController().signal);
 const login = { user: 'me', password: 'right' };
 
-describe('sendMail', () => {
+describe('sendMail', needs('openssl'), () => {
   let certified: { readonly key: Buffer; readonly cert: Buffer };
 
   beforeAll(() => {

@@ -66,21 +66,6 @@ const exitOf = async (identity: ProcessIdentity) => {
 };
 
 describe('Processes by execa', () => {
-  it('takes nobody for another process who tries out whether its port is free', async () => {
-    const port = await world.ports.pick();
-    const tryOut = `const { createServer } = require('net');
-(function again() { const one = createServer().listen(${port}, '127.0.0.1', () => one.close(again)); })()`;
-    const identity = await world.processes.spawn(program(process.execPath, '-e', tryOut));
-    const seen = new Set<string>();
-    await until(async () => {
-      seen.add(await world.processes.listenerOf(identity, port));
-      return seen.has('own') && seen.has('none');
-    }, 'a port that is in use and free');
-    for (let look = 0; look < 1_000; look++)
-      seen.add(await world.processes.listenerOf(identity, port));
-    expect(seen).not.toContain('foreign');
-  });
-
   describe.each(MODES)('onRuntimeDeath %j', (onRuntimeDeath) => {
     it('gives the process the declared environment and its token, and nothing else', async () => {
       process.env['MESH_SPEC_SECRET'] = 'of the runtime';

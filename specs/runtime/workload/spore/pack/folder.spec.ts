@@ -46,6 +46,7 @@ import { unpackSpore, verifySpore } from '../../../../../runtime/workload/spore/
 import { CREATED_AT, keyOf } from '../../../../support/spore-kit.ts';
 import { seededRandom } from '../../../../support/supervised.ts';
 import { errorWith, expectRefusal } from '../../../../support/thrown-code.ts';
+import { needs } from '../../../../support/needs.ts';
 import { scratchPerSpec } from '../../../../support/scratch-per-spec.ts';
 import { put } from '../../../../support/scratch.ts';
 
@@ -115,7 +116,7 @@ describe('a spore of a folder', () => {
     await removeTree(destDir);
   });
 
-  it('is one zip that other programs read, and the same bytes for the same files', async () => {
+  it('is a reproducible zip that other programs read', needs('python3'), async () => {
     const { pack } = await world();
     const [a, b] = [await pack(folder.file('a.spore')), await pack(folder.file('b.spore'))];
     expect(a.digest).toBe(b.digest);

@@ -1,11 +1,11 @@
 import { execa } from 'execa';
 import { describe, expect, it } from 'vitest';
 import { fileURLToPath } from 'node:url';
-import { TRACE_SHOWN, failureText } from './failure-text.ts';
-import { PLANTED_BUGS } from './planted-bugs.ts';
-import { runSeed } from './world.ts';
+import { TRACE_SHOWN, failureText } from '../../simulation/failure-text.ts';
+import { PLANTED_BUGS } from '../../simulation/planted-bugs.ts';
+import { runSeed } from '../../simulation/world.ts';
 
-const MAIN = fileURLToPath(new URL('main.ts', import.meta.url));
+const MAIN = fileURLToPath(new URL('../../simulation/main.ts', import.meta.url));
 const sim = (...args: readonly string[]) =>
   execa(process.execPath, [MAIN, ...args], { reject: false });
 

@@ -11,7 +11,7 @@ import {
   readStat,
 } from '../../../runtime/workload/process/proc.ts';
 import type { AppSettings } from '../../../runtime/edge/routing-table.ts';
-import { startPublic } from '../edge/public-edge.ts';
+import { startPublic } from '../../runtime/edge/public-edge.ts';
 import { needs } from '../../support/needs.ts';
 import { until } from '../../support/until.ts';
 

@@ -1,0 +1,9 @@
+/** A few seeds for `npm test`. `specs/deep/cluster/simulation.spec.ts` runs more. */
+import { expect, it } from 'vitest';
+import { runKeyedSeed } from './keyed.ts';
+
+it.each([101, 102, 103])('keyed actors keep their guarantees with seed %i', async (seed) => {
+  const { events, violations } = await runKeyedSeed(seed);
+  expect(violations).toEqual([]);
+  expect(events).toBeGreaterThan(50);
+});
