@@ -1,4 +1,4 @@
-// Runs a test suite: `node .ci/test.ts check|test|proof [scenarios|month|ecosystem]`. The steps of a suite run at the same
+// Runs a test suite: `node .ci/test.ts check|test|proof [scenarios|month|nightly]`. The steps of a suite run at the same
 // time, because specs wait for processes and disks while the compiler works.
 import { spawn, type ChildProcess } from 'node:child_process';
 import { availableParallelism } from 'node:os';
@@ -24,10 +24,10 @@ const SUITES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     'unused code': 'knip --no-progress',
     specs: 'vitest run --project core --project readme',
   },
-  proof: { specs: `${PROOF} --project proof --project month --tagsFilter=!ecosystem` },
-  'proof scenarios': { specs: `${PROOF} --project proof --tagsFilter=!ecosystem` },
+  proof: { specs: `${PROOF} --project proof --project month --tagsFilter=!nightly` },
+  'proof scenarios': { specs: `${PROOF} --project proof --tagsFilter=!nightly` },
   'proof month': { specs: `${PROOF} --project month` },
-  'proof ecosystem': { specs: `${PROOF} --project proof --tagsFilter=ecosystem scenarios/package` },
+  'proof nightly': { specs: `${PROOF} --project proof --project month` },
 };
 const PROGRESS_MS = 30_000;
 
@@ -66,6 +66,8 @@ async function run(name: string, line: string): Promise<StepResult> {
     : { ...result, failed: 1, failures: [`\`${line}\` failed`] };
 }
 
+// `specs/support/repetitions.ts` reads this variable.
+if (suite === 'proof nightly') process.env['MESH_SOAK'] = '1';
 const steps = SUITES[suite];
 if (steps === undefined)
   throw new Error(`Expected one of ${Object.keys(SUITES).join(', ')}; got "${suite}".`);

@@ -12,10 +12,9 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The ecosystem job depends on what the npm registry serves and not on the commit, so it runs nightly.
-        job: ${{ fromJSON(github.event_name == 'schedule' && '["ecosystem"]' || '["test", "scenarios", "month"]') }}
+        job: ${{ fromJSON(github.event_name == 'schedule' && '["nightly"]' || '["test", "scenarios", "month"]') }}
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: 90
     container:
       image: debian:12
       # The specs create network namespaces, mounts and systemd containers.

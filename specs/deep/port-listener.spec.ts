@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { createRealWorld } from '../support/processes-worlds.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { until } from '../support/until.ts';
 
 describe('listenerOf', () => {
@@ -16,7 +17,7 @@ describe('listenerOf', () => {
       seen.add(await world.processes.listenerOf(identity, port));
       return seen.has('own') && seen.has('none');
     }, 'a port that is in use and free');
-    for (let look = 0; look < 1_000; look++)
+    for (let look = 0; look < repetitions(200, 1_000); look++)
       seen.add(await world.processes.listenerOf(identity, port));
     expect(seen).not.toContain('foreign');
   });

@@ -1,7 +1,7 @@
 /**
- * Three servers with the Debian package, ten apps, a laptop and a pipeline, while visitors come: forty deployments and
- * all mishaps, in the order of a seed. It runs after all other specs, alone. With a seed of your own it also checks
- * what holds on a quiet machine only:
+ * Three servers with the Debian package, ten apps, a laptop and a pipeline, under traffic. Every mistake and every outage
+ * happens once, between ordinary deployments, in an order that a seed decides. It runs last and alone. With a seed of your
+ * own, it also checks the rules that hold only on an idle computer:
  *
  *     MESH_MONTH_SEED=7 node_modules/.bin/vitest run specs/scenarios/month.spec.ts
  */
@@ -13,11 +13,17 @@ import { ROOT, builtPackage } from '../support/built-package.ts';
 import { MISHAPS, MISTAKES, monthOf, shuffled } from '../support/month/month.ts';
 import { openOffice } from '../support/month/office.ts';
 import { needs } from '../support/needs.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { scratch } from '../support/scratch.ts';
 
 const { MESH_MONTH_SEED } = process.env;
 const SEED = Number(MESH_MONTH_SEED ?? 1);
-const DAYS = [...Array(40 - MISTAKES.length).fill('a deployment'), ...MISTAKES, ...MISHAPS];
+const DEPLOYMENTS = MESH_MONTH_SEED === undefined ? repetitions(16, 40) : 40;
+const DAYS = [
+  ...Array(DEPLOYMENTS - MISTAKES.length).fill('a deployment'),
+  ...MISTAKES,
+  ...MISHAPS,
+];
 const TRUTH_MS = 10_000;
 
 const here = needs(

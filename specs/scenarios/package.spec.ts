@@ -16,7 +16,7 @@ const project = folder.file('project');
 const installed = join(project, 'node_modules', 'mycelium-mesh');
 const node = (...args: string[]) => execa(process.execPath, args, { cwd: project, reject: false });
 const registry = await needsRegistry();
-const nightly = { ...registry, tags: ['ecosystem'] };
+const nightly = { ...registry, tags: ['nightly'] };
 // Users do not set the export condition that selects the sources.
 delete process.env['NODE_OPTIONS'];
 let built, paths, manifest;

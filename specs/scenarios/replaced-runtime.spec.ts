@@ -17,6 +17,7 @@ import { processesOf } from '../support/mesh/processes-of.ts';
 import { http2Load, socketLoad, steadyLoad } from '../support/mesh/steady-load.ts';
 import { deploymentOf, meshWorld, type MeshWorld } from '../support/mesh/world.ts';
 import { needs } from '../support/needs.ts';
+import { repetitions } from '../support/repetitions.ts';
 import { eventually } from '../support/until.ts';
 
 const SERVICE = fileURLToPath(
@@ -26,9 +27,9 @@ const HOLDER = fileURLToPath(new URL('../support/mesh/socket-holder.py', import.
 
 const HOST = 'hello.test';
 const PER_SECOND = 250;
-const SWITCHES = 10;
+const SWITCHES = repetitions(4, 10);
 /** Switches of the version before which the runtime is replaced. */
-const REPLACED_BEFORE = [3, 7];
+const REPLACED_BEFORE = [2, SWITCHES - 1];
 
 interface Ports {
   /** Of the edge on this machine, and one where it speaks TLS. */
@@ -88,7 +89,7 @@ const instancesOf = async (control: ControlClient): Promise<readonly (number | n
     .map(({ pid }) => pid)
     .toSorted();
 
-/** Ten switches under load; `replace` resolves once another runtime serves. */
+/** Switches versions under load; `replace` resolves once another runtime serves. */
 async function failuresOf(
   world: MeshWorld,
   ports: Ports,

@@ -4,17 +4,19 @@ import { createInterface } from 'node:readline';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { SEATS, SEAT_CENTS } from '../examples/ticket-shop/machines.ts';
 import { buildProgram } from '../support/durable/killed-programs.ts';
+import { repetitions } from '../support/repetitions.ts';
+import { minimalEnv } from '../support/run-folder.ts';
 import { scratch } from '../support/scratch.ts';
 import { seeded } from '../support/seeded.ts';
 import { eventually } from '../support/until.ts';
 
 const ORDERS = 200;
-const KILLS = Number(process.env['MESH_KILL_ROUNDS'] ?? 1_000);
+const KILLS = Number(process.env['MESH_KILL_ROUNDS'] ?? repetitions(200, 1_000));
 
 function started(program, env) {
   const child = spawn(process.execPath, [program], {
     stdio: ['pipe', 'pipe', 'inherit'],
-    env,
+    env: { ...minimalEnv(), ...env },
   });
   onTestFinished(() => void child.kill('SIGKILL'));
   return { child, lines: createInterface({ input: child.stdout }), closed: once(child, 'close') };

@@ -23,11 +23,12 @@ export const minimalEnv = (): Record<string, string> => ({
 });
 
 /** Vitest's `globalSetup`: creates the temporary folder that holds all files of the run, and removes it at the end. */
-export function setup(): () => void {
+export function setup(): void {
   // The name is short, because the path of a Unix socket is limited to 107 bytes.
   const folder = mkdtempSync(join(tmpdir(), 'm'));
   // When the specs run as root, apps run as other users and create temporary files too.
   chmodSync(folder, process.getuid?.() === 0 ? 0o1733 : 0o700);
   Object.assign(process.env, variablesFor(folder));
-  return () => rmSync(folder, { recursive: true, force: true, maxRetries: 3 });
+  // Vitest skips the teardown after Ctrl-C, so this uses the exit event.
+  process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 3 }));
 }

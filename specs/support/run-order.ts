@@ -2,7 +2,7 @@
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 const LONG =
-  /readme|office|random-week|programs|machine-failures|machines|ticket-shop|crashes|restarts|simulation\.spec/;
+  /readme|office|random-week|programs|machine-failures|machines|crashes|restarts|simulation\.spec|package|laptop|replaced|notices|state\.spec/;
 
 export default class RunOrder extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {

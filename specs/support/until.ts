@@ -5,14 +5,18 @@ import { patience } from './patience.ts';
 const LOOK_MS_MIN = 2;
 const LOOK_MS_MAX = 20;
 
+/** In a long wait, an expensive check takes at most a sixth of a core. */
+const PAUSE_PER_LOOK_MAX = 5;
+
 /**
- * Waits for a twentieth of the time that has passed since `beganMs`, within these bounds, and for as long
- * as the last look took: one that starts a program would otherwise keep a core busy.
+ * Pauses for a twentieth of the time since `beganMs`, within the limits above. A check that starts a program would keep a
+ * core busy at that rate, so the pause is at least as long as the last check, and grows as the wait goes on.
  */
 const pause = (beganMs: number, lookedMs: number): Promise<void> => {
   const nowMs = performance.now();
-  const shortMs = Math.min(LOOK_MS_MAX, Math.max(LOOK_MS_MIN, (nowMs - beganMs) / 20));
-  return wait(Math.max(shortMs, nowMs - lookedMs));
+  const [waitedMs, lookMs] = [nowMs - beganMs, nowMs - lookedMs];
+  const shortMs = Math.min(LOOK_MS_MAX, Math.max(LOOK_MS_MIN, waitedMs / 20));
+  return wait(Math.max(shortMs, lookMs, Math.min(waitedMs / 4, PAUSE_PER_LOOK_MAX * lookMs)));
 };
 
 /**

@@ -167,8 +167,8 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     ]);
     await store.cleanUp(0);
     expect(await counts()).toEqual([1, 1, 2]);
-    for (const of of ['id', 'sender', 'mail'])
-      await sql(`UPDATE @.mesh_${of} SET at = at - interval '8 days'`);
+    for (const table of ['id', 'sender', 'mail'])
+      await sql(`UPDATE @.mesh_${table} SET at = at - interval '8 days'`);
     await store.cleanUp(0);
     expect(await counts()).toEqual([0, 0, 1]);
     await store.close();

@@ -37,6 +37,7 @@ describe('a simulated mesh of five peers', () => {
 
   it.each(PLANTED_BUGS.map((bug) => [bug.name, bug] as const))(
     'finds a peer that %s',
+    { tags: ['nightly'] },
     async (_, bug) => {
       let found: string | undefined;
       let seed = bug.seed;

@@ -1,0 +1,3 @@
+/** How often a spec repeats one step: `usual` times for each commit, and `nightly` times in `npm run proof -- nightly`. */
+export const repetitions = (usual: number, nightly: number): number =>
+  process.env['MESH_SOAK'] ? nightly : usual;
