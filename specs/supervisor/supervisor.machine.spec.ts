@@ -3,6 +3,7 @@ import type { EventObject } from 'xstate';
 import { modelTests } from '../../runtime/charts/testing/index.ts';
 import { supervisorMachine, type SupervisorSpec } from '../../supervisor/index.ts';
 import { machineSuite } from '../support/machine.suite.ts';
+import { iff, when } from '../support/model/invariants.ts';
 import { SupervisedWorld, child, deafMachine } from '../support/supervised.ts';
 import { settle } from '../support/virtual-clock.ts';
 
@@ -18,7 +19,31 @@ const options = {
   ],
 } as const;
 
-machineSuite(supervisorMachine, options);
+machineSuite(supervisorMachine, {
+  ...options,
+  invariants: {
+    'runs only after its children have started': when(
+      (s) => s.is('running') && !s.was('running'),
+      'children.started',
+    ),
+    'restarts a group only after it has been running': when(
+      (s) => s.is('restarting'),
+      (s) => s.path().some((one) => one.is('running')),
+    ),
+    'obeys a stop once it has started': when(
+      (s) => s.on === 'stop' && !s.was('idle'),
+      (s) => s.is('stopping'),
+    ),
+    'never resumes after a stop': when(
+      (s) => s.was('stopping'),
+      (s) => s.is('stopping', 'stopped'),
+    ),
+    'is stopped exactly when its children are, or when it is killed': iff(
+      (s) => s.is('stopped'),
+      (s) => s.on === 'kill' || (s.on === 'children.stopped' && s.was('stopping')),
+    ),
+  },
+});
 
 /** A supervisor whose children become ready, and end, when they are told to. */
 const slow: SupervisorSpec = {

@@ -1,10 +1,18 @@
 /**
- * Six proofs that any machine owes: every resting state is reached, every event is handled, every
- * effect is used, every snapshot survives JSON, no state is a trap when effects fail or stay silent,
- * and each step from a plan is XState's. Call it at the top of the machine's spec.
+ * What every machine must pass: its invariants hold, every resting state is reached, every event is
+ * handled, every effect is used, every snapshot survives JSON, no state is a trap when effects fail
+ * or stay silent, and each step from a plan is XState's. Call it at the top of the machine's spec.
  */
 import { describe, expect, it } from 'vitest';
 import type { AnyStateMachine } from 'xstate';
+import type { ModelOptions } from '../../runtime/charts/testing/model-paths.ts';
+import {
+  brokenInvariants,
+  exploreSteps,
+  stalls,
+  type Graph,
+  type Invariants,
+} from './model/invariants.ts';
 import {
   traps,
   unhandledEvents,
@@ -13,44 +21,53 @@ import {
   unusedNames,
   type MachineSuiteOptions,
 } from './model/machine-proofs.ts';
-import { exploreMachine, type Model } from '../../runtime/charts/testing/model-paths.ts';
 import { differingSteps } from './plans/twin-steps.ts';
 
-export type { MachineSuiteOptions } from './model/machine-proofs.ts';
+interface Options<TMachine extends AnyStateMachine> extends MachineSuiteOptions<TMachine> {
+  readonly invariants: Invariants;
+  /** Timers that are meant to leave the machine in the same state, as in `after calm`. */
+  readonly staysOn?: readonly string[];
+  /** Changes to the model. Each gives a further graph on which only the invariants are checked. */
+  readonly variants?: readonly Partial<ModelOptions<TMachine>>[];
+}
 
-/** Declares the six proofs of `machine` under its id. */
+/** Declares the specs of `machine` under its id. */
 export function machineSuite<TMachine extends AnyStateMachine>(
   machine: TMachine,
-  options: MachineSuiteOptions<TMachine>,
+  options: Options<TMachine>,
 ): void {
-  let explored: Model<TMachine> | undefined;
-  const model = (): Model<TMachine> =>
-    (explored ??= exploreMachine(machine, { statesMax: 5_000, ...options }));
+  const { invariants = {}, variants = [], staysOn = [], unused = {} } = options;
+  let explored: Graph<TMachine> | undefined;
+  const graph = (): Graph<TMachine> => (explored ??= exploreSteps(machine, options));
 
   describe(`${machine.id}, as any machine,`, () => {
-    it('reaches every resting state', () => {
-      expect(unreachedStates(machine, model(), options)).toEqual([]);
-    });
-
-    it('handles every event of its samples, and has a sample of every event it names', () => {
-      expect(unhandledEvents(machine, model(), options)).toEqual([]);
-    });
-
-    it('uses every effect, action and delay that it declares', () => {
-      const unused = unusedNames(machine, model(), options);
-      expect(unused.toSorted()).toEqual(Object.keys(options.unused ?? {}).toSorted());
-    });
-
-    it('survives JSON in every state', () => {
-      expect(unpersistableStates(machine, model(), options)).toEqual([]);
-    });
-
-    it('has a way out of every state when effects fail or stay silent', () => {
-      expect(traps(machine, model(), options)).toEqual([]);
+    // These share one spec because a mutant is run only against the spec that explores the graph.
+    it('keeps its invariants and has a sound state graph', () => {
+      const others = variants.map((variant) => exploreSteps(machine, { ...options, ...variant }));
+      const steps = [graph(), ...others].flatMap((one) => one.steps);
+      expect(brokenInvariants(steps, invariants)).toEqual([]);
+      const timers = steps.flatMap((step) => Object.entries(step.timers));
+      expect({
+        invalidDelays: [...new Set(timers.filter(([, ms]) => !(ms >= 0)).map(([name]) => name))],
+        unreachedStates: unreachedStates(machine, graph(), options),
+        unhandledEvents: unhandledEvents(machine, graph(), options),
+        unusedNames: unusedNames(machine, graph()).toSorted(),
+        unpersistableStates: unpersistableStates(machine, graph(), options),
+        stalls: stalls(steps),
+        traps: traps(machine, graph(), options),
+      }).toEqual({
+        invalidDelays: [],
+        unreachedStates: [],
+        unhandledEvents: [],
+        unusedNames: Object.keys(unused).toSorted(),
+        unpersistableStates: [],
+        stalls: staysOn,
+        traps: [],
+      });
     });
 
     it('takes each step from a plan as XState takes it', { tags: ['slow'] }, () => {
-      expect(differingSteps(machine, model(), options)).toEqual([]);
+      expect(differingSteps(machine, graph(), options)).toEqual([]);
     });
   });
 }

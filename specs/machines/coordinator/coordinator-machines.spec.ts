@@ -1,20 +1,14 @@
 import { describe, expect, it } from 'vitest';
-import { initialTransition, transition } from 'xstate';
 import { coordinatorFrontMachine } from '../../../machines/coordinator/coordinator-front.machine.ts';
-import {
-  canAskNext,
-  recoveryMachine,
-  jitteredMs,
-  type RecoveryResult,
-} from '../../../machines/coordinator/recovery.machine.ts';
+import { recoveryMachine, jitteredMs } from '../../../machines/coordinator/recovery.machine.ts';
 import { RECOVERY_FAILURES } from '../../../machines/coordinator/errors.ts';
-import {
-  stateguardMachine,
-  type StateguardEvent,
-} from '../../../machines/coordinator/stateguard.machine.ts';
+import { stateguardMachine } from '../../../machines/coordinator/stateguard.machine.ts';
 import { machineSuite } from '../../support/machine.suite.ts';
+import { given, has, iff, when } from '../../support/model/invariants.ts';
 import {
   coordinatorFrontModel,
+  FRONT_ADDRESS,
+  FRONT_CERTIFICATE,
   GUARD_VIEWS,
   recoveryModel,
   stateguardModel,
@@ -23,7 +17,68 @@ import {
 
 const { EMPTY, ONLY_STORED, HELD, SUPERSEDED } = GUARD_VIEWS;
 
-machineSuite(stateguardMachine, stateguardModel);
+/** The view that a step brings, unless the guard is stale and must ignore it. */
+const viewOf = (s) =>
+  s.was('stale') && s.on === 'history.observed' ? undefined : (s.event.view ?? s.event.output);
+const STATUSES = new Map([
+  [EMPTY, 'empty'],
+  [ONLY_STORED, 'recovering'],
+  [HELD, 'ready'],
+  [SUPERSEDED, 'stale'],
+]);
+const EARLIER = { ...SUMMARY, generation: 0 };
+
+machineSuite(stateguardMachine, {
+  ...stateguardModel,
+  variants: [{ input: { served: EARLIER } }],
+  invariants: {
+    'takes the status that memory and history call for': when(
+      viewOf,
+      (s) => s.to === STATUSES.get(viewOf(s)),
+    ),
+    'becomes ready only on a view of a current state': when(
+      (s) => s.is('ready') && !s.was('ready'),
+      (s) => viewOf(s) === HELD,
+    ),
+    'stays stale until a state is swapped in': when(
+      (s) => s.was('stale') && !s.is('stale', 'stopped', 'crash'),
+      'state.swapped',
+    ),
+    'always has its current status and state published': when(
+      (s) => !s.is('stopped', 'crash'),
+      (s) =>
+        has(s.last('publishStatus'), {
+          status: s.to.split('.')[0],
+          held: s.is('ready', 'stale') ? SUMMARY : null,
+        }),
+    ),
+    'is unavailable after a history failure, unless it has a state in memory': when(
+      'history.failed',
+      (s) => (s.was('ready', 'stale') ? s.to === s.from : s.is('storeUnavailable')),
+    ),
+    'keeps the message of a failure': when(
+      (s) => s.is('waiting') && !s.was('waiting') && !s.on.startsWith('after'),
+      (s) => s.after.failure === (s.event.error ?? s.event).message,
+    ),
+    'forgets a failure on the next view': when(viewOf, (s) => s.after.failure === ''),
+    'remembers the state that it served last': when(
+      (s) => s.on !== 'init',
+      (s) => s.after.served === (s.is('ready') ? SUMMARY : s.before.served),
+    ),
+  },
+});
+
+const isPeerFault = (s) =>
+  s.on === 'after PEER_TIMEOUT_MS' ||
+  ['peer_refused', 'wrong_seed', 'state_changed'].includes(s.event.output?.reason);
+/** The steps since the latest discovery, including that one. */
+const roundOf = (s) =>
+  s.path().slice(s.path().findLastIndex(({ on }) => on === 'done discoverPeers'));
+const askedPeers = (s) =>
+  roundOf(s)
+    .filter((one) => one.did('recoverFromPeer'))
+    .map((one) => one.last('recoverFromPeer').peer);
+const knownPeers = (s) => roundOf(s)[0].event.output;
 
 machineSuite(recoveryMachine, {
   ...recoveryModel,
@@ -34,55 +89,91 @@ machineSuite(recoveryMachine, {
       ...RECOVERY_FAILURES.map((reason) => ({ type: 'failed', reason, message: 'It failed.' })),
     ],
   },
+  variants: [
+    {
+      outputs: {
+        ...recoveryModel.outputs,
+        recoverFromPeer: [],
+        discoverPeers: [Array.from({ length: 33 }, (_, at) => `peer-${at}`)],
+      },
+    },
+  ],
+  invariants: {
+    'looks for peers exactly when its state needs recovery': iff(
+      (s) => s.did('discoverPeers'),
+      (s) => s.event.output?.isNeeded,
+    ),
+    'asks each peer once, in order': when(
+      (s) => s.did('recoverFromPeer'),
+      (s) => askedPeers(s).every((peer, at) => peer === knownPeers(s)[at]),
+    ),
+    'asks the next of at most 32 peers exactly when a peer was at fault': iff(
+      (s) => s.was('trying') && s.did('recoverFromPeer'),
+      (s) => isPeerFault(s) && askedPeers(s.previous).length < Math.min(32, knownPeers(s).length),
+    ),
+    'waits 15 s between rounds, less the latest jitter': when(
+      (s) => s.is('waiting'),
+      (s) =>
+        s.timers.wait ===
+        (s.path().findLast(({ on }) => on === 'done checkState')?.event.output.jitter === 0
+          ? 12_000
+          : 15_000),
+    ),
+    'records either the recovered state or the reason for the failure': when(
+      'done recoverFromPeer',
+      ({ after, event: { output } }) =>
+        after.recovered === (output.state ?? null) && after.failure?.reason === output.reason,
+    ),
+    'counts a timeout as a refusal': when(
+      'after PEER_TIMEOUT_MS',
+      (s) => s.after.failure.reason === 'peer_refused',
+    ),
+    'says so when it finds no peer, and otherwise keeps the last failure': when(
+      (s) => s.was('discovering') && !s.is('stopped'),
+      (s) =>
+        s.is('trying')
+          ? s.after.failure === s.before.failure
+          : s.after.failure.reason === 'no_peers',
+    ),
+  },
 });
-machineSuite(coordinatorFrontMachine, coordinatorFrontModel);
 
-/** The state that a row of events leads to from a guard that holds what `first` says. */
-function guardAfter(...events: StateguardEvent[]): unknown {
-  let [snapshot] = initialTransition(stateguardMachine);
-  for (const event of events) [snapshot] = transition(stateguardMachine, snapshot, event);
-  return snapshot.value;
-}
-const observed = (view: typeof EMPTY): StateguardEvent => ({ type: 'history.observed', view });
-const swapped = (view: typeof EMPTY): StateguardEvent => ({ type: 'state.swapped', view });
-const failed: StateguardEvent = { type: 'history.failed', message: 'The disk is full.' };
-
-describe('stateguard', () => {
-  it.each([
-    ['nothing in memory, nothing stored', EMPTY, 'empty'],
-    ['nothing in memory, something stored', ONLY_STORED, 'recovering'],
-    ['a state in memory', HELD, 'ready'],
-    ['a state in memory, a newer one stored', SUPERSEDED, 'stale'],
-  ])('is told %s', (_, view, state) => {
-    expect(guardAfter(observed(view))).toBe(state);
-  });
-
-  it('makes no stale state fresh by looking again, only by a swap', () => {
-    expect(guardAfter(observed(SUPERSEDED), observed(HELD))).toBe('stale');
-    expect(guardAfter(observed(SUPERSEDED), swapped(HELD))).toBe('ready');
-    expect(guardAfter(observed(SUPERSEDED), swapped(SUPERSEDED))).toBe('stale');
-  });
-
-  it('serves what is in memory while the history cannot be read', () => {
-    expect(guardAfter(observed(HELD), failed)).toBe('ready');
-    expect(guardAfter(observed(SUPERSEDED), failed)).toBe('stale');
-    expect(guardAfter(observed(ONLY_STORED), failed)).toEqual({ storeUnavailable: 'waiting' });
-    expect(guardAfter(observed(EMPTY), failed, observed(ONLY_STORED))).toBe('recovering');
-  });
+machineSuite(coordinatorFrontMachine, {
+  ...coordinatorFrontModel,
+  invariants: {
+    'is announced exactly while it listens': iff(
+      (s) => s.is('listening'),
+      (s) => s.running.includes('keepAnnounced') && s.running.includes('keepCertified'),
+    ),
+    'announces the address that it has opened': given('keepAnnounced', () => FRONT_ADDRESS),
+    'crashes when its server closes by itself': when(
+      (s) => s.on === 'front.ended' && s.was('listening'),
+      (s) => s.did('crash'),
+    ),
+    'clears the failure when the certificate is renewed': when(
+      (s) => s.on === 'certificate.renewed' && s.was('listening'),
+      (s) => has(s.after, { certificate: FRONT_CERTIFICATE, failure: '' }),
+    ),
+    'keeps its certificate when a renewal fails': when(
+      (s) => s.on === 'certificate.failed' && s.was('listening'),
+      (s) =>
+        s.is('listening') &&
+        has(s.after, { certificate: s.before.certificate, failure: s.event.message }),
+    ),
+    'gives open calls three seconds, and waits longer than that': when(
+      (s) => s.on === 'mesh.stop' && !s.was('draining'),
+      (s) => s.last('drainFront').deadlineMs === 3_000 && s.timers.DRAIN_TIMEOUT_MS > 3_000,
+    ),
+    'is closed after the attempt to drain, whatever its result': iff(
+      (s) => s.is('closed'),
+      ['done drainFront', 'error drainFront', 'after DRAIN_TIMEOUT_MS'],
+    ),
+  },
 });
 
 describe('jitteredMs', () => {
   it('is 15 seconds, a fifth longer or shorter', () => {
     expect([0, 0.5, 1].map((jitter) => jitteredMs(jitter))).toEqual([12_000, 15_000, 18_000]);
     expect(jitteredMs(1, 1_000)).toBe(1_200);
-  });
-});
-
-describe('canAskNext', () => {
-  it('asks another peer only where the fault may be the peer', () => {
-    const next = RECOVERY_FAILURES.filter((reason) =>
-      canAskNext({ type: 'failed', reason, message: '' } satisfies RecoveryResult),
-    );
-    expect(next).toEqual(['peer_refused', 'wrong_seed', 'state_changed']);
   });
 });

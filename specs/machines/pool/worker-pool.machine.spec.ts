@@ -12,12 +12,56 @@ import {
 } from '../../../machines/pool/worker-pool.machine.ts';
 import { poolError } from '../../../machines/pool/errors.ts';
 import { machineSuite } from '../../support/machine.suite.ts';
+import { has, iff, when } from '../../support/model/invariants.ts';
 import { workerPoolModel } from '../../support/model/pool-model.ts';
 import { VirtualClock } from '../../support/virtual-clock.ts';
 
 const died: WorkerPoolFact = { type: 'worker.died', reason: 'exit code 1' };
 
-machineSuite(workerPoolMachine, workerPoolModel);
+machineSuite(workerPoolMachine, {
+  ...workerPoolModel,
+  staysOn: ['after calm'],
+  invariants: {
+    'serves only after its threads have started': iff(
+      (s) => s.is('serving') && !s.was('serving'),
+      'done startThreads',
+    ),
+    'counts deaths until a calm period resets them': when(
+      (s) => s.was('serving'),
+      (s) =>
+        s.after.deaths ===
+        (s.on === 'after calm' ? 0 : s.before.deaths + Number(s.on === 'worker.died')),
+    ),
+    'survives exactly ten deaths in a row': when(
+      (s) => s.on === 'worker.died' && s.was('serving'),
+      (s) => s.is('failed') === (s.before.deaths === 10),
+    ),
+    'is degraded exactly from the third death on, or while its queue is full': iff(
+      (s) => s.is('degraded'),
+      (s) =>
+        s.is('serving') &&
+        (s.after.deaths >= 3 ||
+          s.path().findLast((one) => one.on.startsWith('queue.'))?.on === 'queue.filled'),
+    ),
+    'emits each death and each full queue': iff(
+      (s) => s.was('serving') && ['worker.died', 'queue.filled'].includes(s.on),
+      (s) => s.did('xstate.emit') && has(s.last('xstate.emit'), { event: s.event }),
+    ),
+    'fails with a coded cause': iff(
+      (s) => s.is('failed'),
+      (s) => s.did('exitWithCause') && s.after.cause.code === 'MESH_ERR_POOL_BROKEN',
+    ),
+    'always has a calm period running while it has deaths': when(
+      (s) => s.on === 'worker.died' && s.is('serving'),
+      (s) => s.timers.calm === 10_000,
+    ),
+    'drains on a stop': when('mesh.stop', (s) => s.is('draining')),
+    'closes only after it has tried to drain': iff(
+      (s) => s.is('closed'),
+      ['done drainThreads', 'error drainThreads', 'after drainTimeout'],
+    ),
+  },
+});
 
 /** The machine with effects that never report, and what the world needs to play them. */
 function createWorld() {

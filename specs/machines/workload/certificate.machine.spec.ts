@@ -10,6 +10,7 @@ import {
   retryMs,
 } from '../../../machines/workload/certificate-rules.ts';
 import { machineSuite } from '../../support/machine.suite.ts';
+import { given, has, iff, when } from '../../support/model/invariants.ts';
 import {
   HELD,
   REFUSED,
@@ -18,7 +19,54 @@ import {
   certificateModel,
 } from '../../support/model/certificate-model.ts';
 
-machineSuite(certificateMachine, certificateModel);
+const FAILURES = ['error obtainCertificate', 'after OBTAIN_TIMEOUT_MS'];
+
+machineSuite(certificateMachine, {
+  ...certificateModel,
+  invariants: {
+    'requests certificates only for its own subject': given('obtainCertificate', () => ({
+      subject: SUBJECT,
+    })),
+    'announces exactly the certificates that it has read or obtained': iff(
+      (s) => s.event.output,
+      (s) => s.did('tellHeld') && has(s.last('tellHeld'), { subject: SUBJECT, certificate: HELD }),
+    ),
+    'watches the lifetime of each certificate': iff(
+      (s) => s.event.output,
+      (s) => s.did('watchLife') && s.last('watchLife').certificate === HELD,
+    ),
+    'gives up a certificate only when it expires, and says so': iff(
+      (s) => s.was('held') && s.is('missing'),
+      (s) => s.on === 'certificate.expired' && s.did('tellExpired'),
+    ),
+    'has one request in flight after `renew`': when(
+      (s) => s.on === 'renew' && !s.was('reading'),
+      (s) => s.running.filter((name) => name === 'obtainCertificate').length === 1,
+    ),
+    'counts and reports each failed request': iff(
+      FAILURES,
+      (s) => s.did('tellFailed') && s.last('tellFailed').failures === s.before.failures + 1,
+    ),
+    'has no failures while its certificate is fresh': when(
+      (s) => s.is('fresh'),
+      (s) => has(s.after, { failures: 0, failure: null }),
+    ),
+    'backs off from 250 ms, or for 30 s if it is refused and has no certificate': when(
+      FAILURES,
+      (s) =>
+        has(
+          s.timers,
+          s.event.error === REFUSED && s.was('missing')
+            ? { REFUSED_MS: 30_000 }
+            : { retry: 250 * 2 ** s.before.failures },
+        ),
+    ),
+    'counts only renewals as renewals': iff(
+      (s) => s.after.renewals !== s.before.renewals,
+      (s) => s.on === 'done obtainCertificate' && s.was('held'),
+    ),
+  },
+});
 
 const done = (effect: string, output: unknown): EventObject =>
   ({ type: `xstate.done.actor.0.certificate.${effect}`, output }) as EventObject;

@@ -9,6 +9,7 @@ import {
   unusedNames,
   type MachineSuiteOptions,
 } from './machine-proofs.ts';
+import { brokenInvariants, exploreSteps, iff, stalls, when } from './invariants.ts';
 import { machineSuite } from '../machine.suite.ts';
 import {
   edgePaths,
@@ -69,10 +70,48 @@ function findingsOf(
   const config = { ...sound, context, states: { ...sound.states, ...states } };
   const machine = door.createMachine(config as DoorConfig) as unknown as AnyStateMachine;
   const all = { ...options, ...other } as MachineSuiteOptions<AnyStateMachine>;
-  return proof(machine, exploreMachine(machine, all), all);
+  return proof(machine, exploreSteps(machine, all), all);
 }
 
-machineSuite(door.createMachine(sound), options);
+machineSuite(door.createMachine(sound), {
+  ...options,
+  invariants: {
+    'rings when it starts to turn': iff(
+      (s) => s.did('ring'),
+      (s) => s.did('turnMotor'),
+    ),
+  },
+});
+
+describe('brokenInvariants', () => {
+  const { steps } = exploreSteps(door.createMachine(sound), options);
+
+  it.each([
+    [
+      'a wrong step',
+      when('done turnMotor', (s) => s.is('shut')),
+      'broken by init → shut, open → turning, done turnMotor → open',
+    ],
+    [
+      'an ignored event',
+      when('motor.stalled', (s) => s.was('turning')),
+      'broken by init → shut, motor.stalled → shut',
+    ],
+    [
+      'a right side that holds alone',
+      iff('init', (s) => s.is('shut')),
+      'broken by init → shut, open → turning, motor.stalled → shut',
+    ],
+    ['a premise that never holds', when('knock', () => true), 'its premise never holds'],
+    ['two sides that never hold', iff('knock', 'kick'), 'its premise never holds'],
+  ])('finds %s', (_, rule, finding) => {
+    expect(brokenInvariants(steps, { rule })).toEqual([`rule: ${finding}`]);
+  });
+
+  it('finds a machine without invariants', () => {
+    expect(brokenInvariants(steps, {})).toHaveLength(1);
+  });
+});
 
 describe('the proofs of any machine', () => {
   it('find a state that nothing reaches, and an excuse that no longer holds', () => {
@@ -110,6 +149,12 @@ describe('the proofs of any machine', () => {
     const machine = door.createMachine(config);
     const all = { ...options, samples: [{ type: 'open' }] } as const;
     expect(traps(machine, exploreMachine(machine, all), all)).toEqual(['open: nothing leads out']);
+  });
+
+  it('find a timer after which nothing happens', () => {
+    const states = { ...sound.states, open: { after: { turnTimeout: { actions: 'ring' } } } };
+    const { steps } = exploreSteps(door.createMachine({ ...sound, states }), options);
+    expect(stalls(steps)).toEqual(['after turnTimeout']);
   });
 
   it('find a wait without an after, unless it is excused, and a failure that changes nothing', () => {

@@ -5,7 +5,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import {
   createActor,
-  initialTransition,
   transition,
   type AnyActorRef,
   type AnyMachineSnapshot,
@@ -20,6 +19,7 @@ import {
   type Model,
   type ModelOptions,
 } from '../../../runtime/charts/testing/model-paths.ts';
+import type { Graph } from './invariants.ts';
 
 /** Excuses, by state name as in `a.b`: each says why. */
 export interface MachineSuiteOptions<
@@ -111,17 +111,14 @@ function allNodes(node: AnyStateNode): AnyStateNode[] {
 /** Effects, actions and delays that are declared and not used. */
 export function unusedNames<TMachine extends AnyStateMachine>(
   machine: TMachine,
-  model: Model<TMachine>,
-  options: ModelOptions<TMachine>,
+  model: Graph<TMachine>,
 ): string[] {
   const used = { actors: new Set<string>(), actions: new Set<string>(), delays: new Set<string>() };
   for (const { children } of statesOf(model))
     for (const child of Object.values<AnyActorRef | undefined>(children))
       if (typeof child?.src === 'string') used.actors.add(child.src);
   // Actions under enqueueActions show only when they run; assigns show only in the definition.
-  const ran: { type: string }[][] = [initialTransition(machine, options.input)[1]];
-  for (const { from, event } of model.edges) ran.push(transition(machine, from, event as never)[1]);
-  for (const { type } of ran.flat()) used.actions.add(type);
+  for (const { actions } of model.steps) for (const { type } of actions) used.actions.add(type);
   for (const node of allNodes(machine.root)) {
     const transitions = [...node.transitions.values()].flat();
     const always = node.always ?? [];

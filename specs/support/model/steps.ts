@@ -13,9 +13,17 @@ function eventOf({ _nodes }: AnyMachineSnapshot, step: Step): EventObject {
   return { type: delays.find((type) => type.includes(`.${step.after}.`)) ?? 'none' };
 }
 
-/** The context of a pure machine after these steps. */
-export function contextAfter(machine, input: unknown, ...steps: Step[]): unknown {
-  let [snapshot] = initialTransition(machine, input);
-  for (const step of steps) [snapshot] = transition(machine, snapshot, eventOf(snapshot, step));
-  return snapshot.context;
+function take(machine, input: unknown, steps: readonly Step[]) {
+  let [snapshot, actions] = initialTransition(machine, input);
+  for (const step of steps)
+    [snapshot, actions] = transition(machine, snapshot, eventOf(snapshot, step));
+  return { snapshot, actions };
 }
+
+/** The context of a pure machine after these steps. */
+export const contextAfter = (machine, input: unknown, ...steps: Step[]): unknown =>
+  take(machine, input, steps).snapshot.context;
+
+/** The delays, in milliseconds, of the timers that the last of these steps starts. */
+export const timersAfter = (machine, input: unknown, ...steps: Step[]): number[] =>
+  take(machine, input, steps).actions.flatMap(({ params }) => params?.delay ?? []);
