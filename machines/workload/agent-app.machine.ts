@@ -473,6 +473,7 @@ export const agentAppMachine = setup({
     forgetRetired: assign(({ context }, { instance }: { instance: string }) => ({
       retiring: context.retiring.filter((one) => one !== instance),
     })),
+    forgetAllRetired: assign({ retiring: [] }),
     forgetActive: assign(({ context, event }) => forgetActive(context, endingOf(event))),
     failCandidate: assign(({ context, event }) => failCandidate(context, endingOf(event))),
     failLaunch: assign(({ context }, { error }: { error: unknown }) =>
@@ -492,11 +493,12 @@ export const agentAppMachine = setup({
     hasCandidate: ({ context }) => context.candidate !== null,
     isServing: ({ context }) => context.active !== null,
     mayServe: ({ context }) => goalOf(context)?.mayServe ?? false,
-    // A singleton's old instance must be gone before the new one starts.
+    // A singleton's earlier instances, including aborted candidates, must be gone before a new one starts.
     mustStopFirst: ({ context }) =>
       isLaunchDue(context) &&
-      context.active !== null &&
-      (context.holdsPort || context.desired?.strategy === 'stop_first'),
+      (context.desired?.strategy === 'stop_first'
+        ? context.active !== null || context.retiring.length > 0
+        : context.active !== null && context.holdsPort),
     isCrashLooping: ({ context }) => isCrashLooping(context),
     isOfActive: ({ context, event }) => isOf(context.active, event),
     isOnTrial: ({ context }, { trialMs }: Switch) =>
@@ -590,7 +592,7 @@ export const agentAppMachine = setup({
     },
     settling: {
       always: [
-        { guard: 'isLeaving', target: 'draining' },
+        { guard: or(['isLeaving', 'mustStopFirst']), target: 'draining' },
         { guard: 'isServing', target: 'ready' },
         { guard: 'isRetryDue', target: 'backingOff' },
         { guard: 'isLaunchDue', target: 'launching' },
@@ -600,7 +602,7 @@ export const agentAppMachine = setup({
     idle: {
       entry: phase('pending'),
       always: [
-        { guard: 'isLeaving', target: 'draining' },
+        { guard: or(['isLeaving', 'mustStopFirst']), target: 'draining' },
         { guard: 'isLaunchDue', target: 'launching' },
       ],
     },
@@ -755,7 +757,7 @@ export const agentAppMachine = setup({
     draining: {
       entry: [drainActive, abortCandidate, 'retireAll', phase('draining')],
       always: { guard: 'isGone', target: 'leaving' },
-      after: { LEAVE_TIMEOUT_MS: 'leaving' },
+      after: { LEAVE_TIMEOUT_MS: { target: 'leaving', actions: 'forgetAllRetired' } },
     },
     leaving: { always: [{ guard: 'isLeaving', target: 'stopped' }, { target: 'settling' }] },
     stopped: { type: 'final', entry: [phase('stopped'), report] },

@@ -132,6 +132,13 @@ machineSuite(agentAppMachine, {
       (s) => s.did('recordInstance') && isExclusive(s.after) && !s.was('backingOff'),
       (s) => s.after.active === null,
     ),
+    'launches a stop_first app only when all earlier instances are gone': when(
+      (s) =>
+        s.did('recordInstance') &&
+        s.after.desired.strategy === 'stop_first' &&
+        !s.was('backingOff'),
+      (s) => s.after.retiring.length === 0,
+    ),
     'leaves draining only when all instances are gone, or after the timeout': when(
       (s) => s.was('draining') && !s.is('draining', 'detached', 'crashing'),
       (s) => s.after.retiring.length === 0 || s.on === 'after LEAVE_TIMEOUT_MS',
