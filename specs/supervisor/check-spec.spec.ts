@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { checkSupervisorSpec } from '../../supervisor/check-spec.ts';
 import { childSpec, type AnyChildSpec, type SupervisorSpec } from '../../supervisor/index.ts';
 import { SupervisedWorld, child, obedientMachine } from '../support/supervised.ts';
+import { thrownBy } from '../support/thrown-code.ts';
 
 /** A spec as a program without types may hand it in. */
 const root = (fields: object): SupervisorSpec => ({ id: 'root', type: 'supervisor', ...fields });
@@ -82,14 +83,16 @@ describe('checkSupervisorSpec', () => {
     expect(() => checkSupervisorSpec(spec)).toThrow(
       expect.objectContaining({
         code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID',
-        message: expect.stringContaining(`${at} was refused: ${field} must be`),
+        details: expect.objectContaining({ path: at, field }),
       }),
     );
   });
 
   it('looks at the whole tree before anything is started', () => {
     const sub = root({ id: 'sub', children: [child('a'), { ...child('b'), restart: 'x' }] });
-    expect(() => checkSupervisorSpec(root({ children: [sub] }))).toThrow(/root\/sub\/b/);
+    expect(thrownBy(() => checkSupervisorSpec(root({ children: [sub] })))).toMatchObject({
+      details: { path: 'root/sub/b', field: 'restart' },
+    });
   });
 
   it('accepts every combination that can be meant', () => {

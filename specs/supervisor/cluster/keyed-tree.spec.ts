@@ -385,23 +385,29 @@ describe('the limits of keyed actors', () => {
     await expect(tree.supervisor('shop/order').terminateChild('1')).rejects.toEqual(unsupported);
   });
 
+  const refusalOf = (field: string) =>
+    expect.objectContaining({
+      code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID',
+      details: expect.objectContaining({ field }),
+    });
+
   it.each([
-    [{ keyed: true }, 'keyed must be an object'],
-    [{ keyed: { sleepAfter: 1 } }, 'sleepAfterMs or keepFinishedMs'],
+    [{ keyed: true }, 'keyed'],
+    [{ keyed: { sleepAfter: 1 } }, 'a field of keyed'],
     [{ keyed: { sleepAfterMs: -1 } }, 'keyed.sleepAfterMs'],
-    [{ strategy: 'one_for_one' }, 'simple_one_for_one'],
+    [{ strategy: 'one_for_one' }, 'strategy'],
     [{ child: { resume: undefined } }, 'resume of its keyed child'],
-    [{ child: { restart: 'temporary' } }, 'transient or permanent'],
-    [{ child: { keyed: {} } }, 'on its supervisor'],
-    [{ logic: orderOf({ version: 'beta' }) }, 'numbers and dots'],
-    [{ keyed: undefined, children: [shopOf()] }, 'a fixed path'],
-  ])('refuse spec %# with its reason', async (options, reason) => {
-    await expect(startTestTree(shopOf(options))).rejects.toThrow(reason);
+    [{ child: { restart: 'temporary' } }, 'restart of its keyed child'],
+    [{ child: { keyed: {} } }, 'keyed'],
+    [{ logic: orderOf({ version: 'beta' }) }, 'the version of its keyed child'],
+    [{ keyed: undefined, children: [shopOf()] }, 'its template'],
+  ])('refuse spec %# and name the field', async (options, field) => {
+    await expect(startTestTree(shopOf(options))).rejects.toThrow(refusalOf(field));
   });
 
   it('refuse a keyed supervisor that gets no store', async () => {
-    expect(() => createTree(shopOf(), {})).toThrow('startTree');
+    expect(() => createTree(shopOf(), {})).toThrow(refusalOf('keyed'));
     await using tree = await startTestTree({ id: 'plain', type: 'supervisor' });
-    await expect(tree.startChild('plain', shopOf())).rejects.toThrow('startTree');
+    await expect(tree.startChild('plain', shopOf())).rejects.toThrow(refusalOf('keyed'));
   });
 });

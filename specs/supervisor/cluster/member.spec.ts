@@ -124,8 +124,14 @@ describe('processes that share keyed actors', () => {
   it('refuse a durable child that is not keyed', async () => {
     await using world = clusterWorld();
     const durable = { id: 'stock', logic: orderOf(), resume: 'snapshot' };
-    await expect(world.start('a', () => shopOf({ others: [durable] }))).rejects.toThrow('`keyed`');
+    const refusal = {
+      code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID',
+      details: { path: 'shop/stock', field: 'resume' },
+    };
+    await expect(world.start('a', () => shopOf({ others: [durable] }))).rejects.toMatchObject(
+      refusal,
+    );
     const { tree } = await world.start('a', shop);
-    await expect(tree.startChild('shop', durable)).rejects.toThrow('`keyed`');
+    await expect(tree.startChild('shop', durable)).rejects.toMatchObject(refusal);
   });
 });

@@ -47,10 +47,14 @@ describe('startChild', () => {
     for (const given of [{ id: 'a-2' }, {}, {}, { id: 'b' }])
       expect(await world.tree.startChild('root', given)).toMatchObject({ ok: true });
     expect(world.children()).toEqual(['a-2:1', 'a-3:1', 'a-4:1', 'b:1']);
-    await expect(world.tree.startChild('root', { id: 'a/b' })).rejects.toThrow('without a slash');
-    expect(await world.tree.changeChild('root', 'b', { shutdown: -1 }).catch(String)).toContain(
-      'The spec of root/b was refused',
-    );
+    await expect(world.tree.startChild('root', { id: 'a/b' })).rejects.toMatchObject({
+      code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID',
+      details: { field: 'id' },
+    });
+    await expect(world.tree.changeChild('root', 'b', { shutdown: -1 })).rejects.toMatchObject({
+      code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID',
+      details: { path: 'root/b', field: 'shutdown' },
+    });
   });
 
   it('answers start_error with the cause, and keeps no spec', async () => {
