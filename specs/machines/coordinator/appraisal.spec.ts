@@ -53,6 +53,7 @@ describe('appraise', () => {
   it.each<[string, Partial<TdxClaims>, string]>([
     ['is under debug', { tdAttributes: '0100001000000000' }, 'MESH_ERR_ATTEST_GUEST_POLICY'],
     ['has a revoked TCB', { tcbStatus: 'Revoked' }, 'MESH_ERR_ATTEST_REVOKED'],
+    ['has other features', { xfam: hex('00', 8) }, 'MESH_ERR_ATTEST_MEASUREMENT'],
     ['is another one', { mrTd: register }, 'MESH_ERR_ATTEST_MEASUREMENT'],
     [
       'has another runtime register',
@@ -169,8 +170,58 @@ describe('appraise: sev-snp', () => {
     ['with bits that nobody knows', { policy: '0000000004030000' }, {}, 'GUEST_POLICY'],
     ['on a host with multithreading', {}, { platformInfo: { smt: false } }, 'TCB'],
     ['on a host without a check for aliases', {}, { platformInfo: { aliasCheck: true } }, 'TCB'],
+    ['that can be debugged', { policy: '00000000000b0000' }, {}, 'GUEST_POLICY'],
+    ['with a migration agent', { policy: '0000000000070000' }, {}, 'GUEST_POLICY'],
+    ['without the reserved bit', { policy: '0000000000010000' }, {}, 'GUEST_POLICY'],
+    ['at a lower privilege level', { vmpl: 1 }, {}, 'GUEST_POLICY'],
+    ...['singleSocket', 'memAes256Xts', 'raplDisabled'].map((name) => [
+      `without ${name}`,
+      {},
+      { guestPolicy: { [name]: true } },
+      'GUEST_POLICY',
+    ]),
+    ...['tsme', 'ecc', 'raplDisabled', 'ciphertextHiding'].map((name) => [
+      `on a host without ${name}`,
+      {},
+      { platformInfo: { [name]: true } },
+      'TCB',
+    ]),
+    ['of another product', { product: 'Genoa' }, {}, 'MEASUREMENT'],
+    ['with another image', { measurement: register }, {}, 'MEASUREMENT'],
+    ['on another chip', {}, { chipIds: [hex('00', 64)] }, 'MEASUREMENT'],
+    ['that was launched on old firmware', { launchTcb: { ...tcb, snp: 21 } }, {}, 'TCB'],
+    ['that runs on old firmware', { reportedTcb: { ...tcb, snp: 21 } }, {}, 'TCB'],
     ['with an old FMC', {}, { minimumTcb: { ...tcb, fmc: 1 } }, 'TCB'],
   ])('refuses a guest %s', (_, changed, wanted, code) => {
     expect(() => guest(changed, wanted)).toThrow(refused(`MESH_ERR_ATTEST_${code}`));
+  });
+});
+
+describe('appraise: process', () => {
+  const NOW = 1e12;
+  const software = { hardware: 'optional', process: { nodeKeys: ['key'] } };
+  const evidence = (changed = {}) => ({
+    kind: 'process',
+    claims: { nodeKey: 'key', spore: 'digest', issuedAtMs: NOW, ...changed },
+  });
+
+  it.each([-3_600_000, 3_600_000])('accepts a clock that is off by %i ms', (skewMs) => {
+    expect(appraise(evidence({ issuedAtMs: NOW + skewMs }), software, NOW)).toMatchObject({
+      identity: 'digest',
+      isHardware: false,
+      measurements: [],
+    });
+  });
+
+  it.each([
+    ['SOFTWARE_ONLY', evidence(), { ...software, hardware: 'required' }],
+    ['UNKNOWN_KEY', evidence({ nodeKey: 'other' }), software],
+    ['CLOCK', evidence({ issuedAtMs: NOW - 3_600_001 }), software],
+    ['CLOCK', evidence({ issuedAtMs: Number.MAX_SAFE_INTEGER }), software],
+    ['TYPE', evidence(), { hardware: 'optional' }],
+    ['TYPE', { kind: 'tdx', claims }, software],
+    ['TYPE', { kind: 'sev-snp', claims: {} }, software],
+  ])('refuses with %s, case %#', (code, attested, references) => {
+    expect(() => appraise(attested, references, NOW)).toThrow(refused(`MESH_ERR_ATTEST_${code}`));
   });
 });

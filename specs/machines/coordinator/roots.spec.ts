@@ -43,6 +43,22 @@ describe('replaced', () => {
     expect(after.revoked).toEqual(['shop-1']);
   });
 
+  it('keeps the earlier end of an older root, and drops one that has expired', () => {
+    const first = replaced(FIRST, { id: 'a' }, HOUR, 0);
+    const after = replaced(first, { id: 'b' }, HOUR, 40 * MINUTE_MS);
+    expect([60, 99].map((minute) => idsAt(after, minute))).toEqual([
+      ['a', 'b'],
+      ['b', 'a'],
+    ]);
+    expect(replaced(first, { id: 'b' }, HOUR, 60 * MINUTE_MS).roots).toHaveLength(2);
+  });
+
+  it('remembers the latest 512 revocations', () => {
+    const revoked = Array.from({ length: 512 }, (_, at) => `old-${at}`);
+    const after = replaced({ ...FIRST, revoked }, { id: 'a' }, REVOKING, 0);
+    expect(after.revoked).toEqual([...revoked.slice(1), 'shop-1']);
+  });
+
   it('gives a list that a manifest takes, however often it is repeated', () => {
     let state = FIRST;
     for (let day = 0; day < 20; day++) {

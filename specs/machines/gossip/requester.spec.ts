@@ -8,6 +8,7 @@ import {
   type RequesterEvent,
 } from '../../../machines/gossip/requester.machine.ts';
 import { ATTEMPTS_MAX, PAGES_MAX } from '../../../machines/gossip/session-limits.ts';
+import { hexList } from '../../support/field-cases.ts';
 import { available, idOf, requesterInput } from '../../support/gossip/samples.ts';
 
 type Told = { readonly type: string; readonly output?: unknown };
@@ -104,6 +105,11 @@ describe('progressOf', () => {
   it('asks for what is left with fresh attempts when something was learned', () => {
     const progress = progressOf({ ...asked, attempts: 3 }, [idOf('1')]);
     expect(progress).toEqual({ ...asked, missing: [idOf('2')], requests: 1 });
+  });
+
+  it('gives up at most the 1,000 messages of one request', () => {
+    const many = { ...asked, missing: hexList(1_001), attempts: ATTEMPTS_MAX };
+    expect(progressOf(many, []).missing).toEqual(many.missing.slice(-1));
   });
 
   it('skips what is never delivered, so that it does not keep what follows from coming', () => {

@@ -1,6 +1,13 @@
 import { describe, expect, it } from 'vitest';
 import { verdictOf } from '../../../machines/gossip/outbox.machine.ts';
-import { relayBackoffMs, restOfInterval, sinceOf } from '../../../machines/gossip/session-rules.ts';
+import {
+  deliversThis,
+  hasAnswersLeft,
+  isPageAbsurd,
+  relayBackoffMs,
+  restOfInterval,
+  sinceOf,
+} from '../../../machines/gossip/session-rules.ts';
 import {
   CLOCK_SKEW_MS,
   LOOK_BACK_MAX_MS,
@@ -53,12 +60,46 @@ describe('relayBackoffMs', () => {
   });
 });
 
+describe('hasAnswersLeft', () => {
+  it('allows exactly 16,384 answers in a session', () => {
+    expect([16_383, 16_384].map(hasAnswersLeft)).toEqual([true, false]);
+  });
+});
+
+describe('isPageAbsurd', () => {
+  it.each([
+    [{}, false],
+    [{ cursor: null }, true],
+    [{ cursor: '1' }, true],
+    [{ cursor: null, reconcile: '61' }, false],
+  ])('of a page with %j that is not the last is %s', (fields, isAbsurd) => {
+    const page = { answers: '1', cursor: '2', end: false, message_ids: ['a'], ...fields };
+    expect(isPageAbsurd(page)).toBe(isAbsurd);
+  });
+});
+
+describe('deliversThis', () => {
+  it('refuses a delivery of another session', () => {
+    const delivery = { session_id: 'a', cursor: 'request-1' };
+    expect(['a', 'b'].map((session) => deliversThis(delivery, { session, requests: 1 }))).toEqual([
+      true,
+      false,
+    ]);
+  });
+});
+
 describe('verdictOf', () => {
   const state = { attempts: 0, nowMs: NOW };
   const refused = { type: 'refused', code: 'MESH_ERR_ENVELOPE_TOO_LARGE', message: 'No.' } as const;
 
-  it('gives a message up only for a fault of its own', () => {
-    expect(verdictOf(refused, state)).toEqual({ type: 'dead', code: refused.code, reason: 'No.' });
+  it.each([
+    ...['MALFORMED', 'TOO_LARGE', 'ID', 'BODY', 'KEY', 'SIGNATURE'].map(
+      (fault) => `MESH_ERR_ENVELOPE_${fault}`,
+    ),
+    'MESH_ERR_RELAY_SENDER',
+    'MESH_ERR_RELAY_RECIPIENT',
+  ])('gives a message up after %s, a fault of its own', (code) => {
+    expect(verdictOf({ ...refused, code }, state)).toEqual({ type: 'dead', code, reason: 'No.' });
   });
 
   it.each([
@@ -74,6 +115,14 @@ describe('verdictOf', () => {
 
   it('takes a message that the relay has had before for sent', () => {
     expect(verdictOf({ type: 'duplicate' }, state)).toEqual({ type: 'sent' });
+  });
+
+  it('sends an accepted message again until its receipt comes', () => {
+    const verdict = verdictOf(
+      { type: 'accepted' },
+      { attempts: 1, nowMs: NOW, wantsReceipt: true },
+    );
+    expect(verdict).toEqual({ type: 'sent', dueAtMs: NOW + 120_000 });
   });
 
   it('waits twice as long after each failure, up to a quarter of an hour', () => {

@@ -1,9 +1,17 @@
 import { describe, expect, it } from 'vitest';
-import { withoutPasswords, withoutValues } from '../../../machines/kernel/secrets.ts';
+import {
+  withoutPasswords,
+  withoutSecretParameters,
+  withoutValues,
+} from '../../../machines/kernel/secrets.ts';
 
 describe('withoutPasswords', () => {
   it.each([
     ['postgres://shop:pw@db/shop', 'postgres://shop:(secret)@db/shop'],
+    [
+      'http://t@h?passwd=a&apikey=b&accesskey=c',
+      'http://(secret)@h?passwd=(secret)&apikey=(secret)&accesskey=(secret)',
+    ],
     ['redis://:pw@cache', 'redis://:(secret)@cache'],
     ['amqp://u:p@ss:w#rd?@host:5672/', 'amqp://u:(secret)@host:5672/'],
     ['https://ghp_token@github.com/a/b', 'https://(secret)@github.com/a/b'],
@@ -40,5 +48,11 @@ describe('withoutValues', () => {
   it('keeps names and numbers', () => {
     expect(withoutValues({ A: 'b' })).toEqual({ A: '(secret)' });
     expect(withoutValues(['a', 'b'])).toEqual(['(secret)', '(secret)']);
+  });
+});
+
+describe('withoutSecretParameters', () => {
+  it('replaces the secrets in a request target', () => {
+    expect(withoutSecretParameters('/a?page=2&api_key=k')).toBe('/a?page=2&api_key=(secret)');
   });
 });

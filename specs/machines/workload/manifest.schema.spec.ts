@@ -1,13 +1,22 @@
 import { describe, expect, it } from 'vitest';
 import {
+  manifestView,
   parseManifestSource,
   parseSporeManifest,
 } from '../../../machines/workload/manifest.schema.ts';
 import { limitsOf } from '../../../machines/workload/nutrients.schema.ts';
+import { itChecksFields, recordOf } from '../../support/field-cases.ts';
 import { BINARY, keyOf, manifestFor } from '../../support/spore-kit.ts';
-import { errorWith } from '../../support/thrown-code.ts';
+import { codeThrownBy, thrownBy } from '../../support/thrown-code.ts';
 
 const built = manifestFor(BINARY, keyOf(1));
+
+/** The fields that a refusal names. */
+function refusedFields(parse: () => unknown): string[] {
+  const { code, details } = thrownBy(parse);
+  expect(code).toBe('MESH_ERR_SPORE_MANIFEST');
+  return details.findings.map((finding) => finding.split(': ')[0]);
+}
 
 describe('parseManifestSource', () => {
   it('fills in every default', () => {
@@ -92,6 +101,8 @@ describe('parseManifestSource', () => {
       'runtime.env.PORT',
     ],
     ['what stays without data', { keep: ['db.sqlite3'] }, 'keep'],
+    ['a volume name without data', { dataName: 'shop' }, 'dataName'],
+    ['a socket and a port', { port: 81, runtime: { args: ['{socket}'] } }, 'runtime'],
     ['what lies elsewhere', { data: true, keep: ['uploads/../../x'] }, 'keep.0'],
     ['a socket for TCP', { type: 'tcp', runtime: { args: ['{socket}'] } }, 'runtime'],
     [
@@ -122,14 +133,68 @@ describe('parseManifestSource', () => {
     ['a profile with a space', { security: { lsm_profile: 'a b' } }, 'security.lsm_profile'],
   ])('refuses %s', (_, change, place) => {
     const source = { name: 'hello', version: '1.0.0', ...change };
-    expect(() => parseManifestSource(source)).toThrow(
-      errorWith('MESH_ERR_SPORE_MANIFEST', `: ${place}: `),
-    );
+    expect(refusedFields(() => parseManifestSource(source))).toContain(place);
   });
 
   it('names every finding at once', () => {
-    expect(() => parseManifestSource({ name: 'X', version: 'y' })).toThrow(/name: .*; version: /);
+    expect(refusedFields(() => parseManifestSource({ name: 'X', version: 'y' }))).toEqual([
+      'name',
+      'version',
+    ]);
   });
+
+  it('refuses {binary} in the manifest of a folder', () => {
+    const source = { name: 'a', version: '1.0.0' };
+    const runtime = { command: '{dir}/bin/run' };
+    expect(parseManifestSource({ ...source, runtime }, 'folder').runtime).toMatchObject(runtime);
+    expect(refusedFields(() => parseManifestSource(source, 'folder'))).toEqual(['runtime']);
+  });
+
+  const isValid = (source) => codeThrownBy(() => parseManifestSource(source)) === 'nothing';
+  const worker = { command: 'node', args: [], env: {} };
+
+  itChecksFields(
+    isValid,
+    { name: 'a', version: '1.0.0', data: true },
+    {
+      version: [[], ['1.0.0/x']],
+      'runtime.args': [[['{socket}']], []],
+      'runtime.env': [[recordOf(128, '')], [recordOf(129, '')]],
+      'health.path': [[], ['http://host/a']],
+      'health.command': [[['a', 'b']], [[], ['a\0b']]],
+      'health.headers': [[recordOf(16, 'a b')], [recordOf(17, ''), { 'a:b': '' }, { a: 'a\r\nb' }]],
+      port: [
+        [1, 65_535],
+        [0, 65_536],
+      ],
+      ports: [
+        [recordOf(8, 'auto'), { admin: 81 }],
+        [recordOf(9, 'auto'), { admin: 0 }],
+      ],
+      processes: [[recordOf(32, worker)], [recordOf(33, worker)]],
+      dataName: [['shop'], ['../shop']],
+      keep: [[['uploads/', 'db/shop.sqlite']], [[], ['..'], ['a/..'], ['/etc']]],
+      needs: [[['DB_URL']], [['1A'], ['A=B'], Array(65).fill('A')]],
+      onRenewal: [
+        ['none', { signal: 'SIGHUP' }, { command: ['nginx', '-s'] }],
+        [{ signal: 'SIGKILL' }, { command: [] }],
+      ],
+      serve: [[{ protocol: 'h2c' }], [{}]],
+      'edge.bodyBytesMax': [[0, 1], [-1]],
+      'edge.headBytesMax': [
+        [1_024, 1_048_576],
+        [1_023, 1_048_577],
+      ],
+      'edge.fieldsMax': [
+        [8, 10_000],
+        [7, 10_001],
+      ],
+      'edge.requestsPerSecond': [
+        [1, 1_000_000],
+        [0, 1_000_001],
+      ],
+    },
+  );
 });
 
 describe('parseSporeManifest', () => {
@@ -139,7 +204,7 @@ describe('parseSporeManifest', () => {
 
   it('holds what is packed to the same rule of certificates', () => {
     const serve = { tls: 'mesh' };
-    expect(() => parseSporeManifest({ ...built, serve })).toThrow('identity: has to be "required"');
+    expect(refusedFields(() => parseSporeManifest({ ...built, serve }))).toEqual(['identity']);
     const certified = { ...built, identity: 'required', serve };
     expect(parseSporeManifest(certified)).toEqual(certified);
   });
@@ -147,12 +212,16 @@ describe('parseSporeManifest', () => {
   it('fills in nothing: a field that is missing was not signed', () => {
     for (const field of Object.keys(built)) {
       const { [field]: _, ...rest } = built as unknown as Record<string, unknown>;
-      expect(() => parseSporeManifest(rest), field).toThrow(/MANIFEST|packed manifest/);
+      expect(refusedFields(() => parseSporeManifest(rest))).toEqual([field]);
     }
   });
 
   it.each([
     ['binary_sha256', 'A'.repeat(64)],
+    ...['binary_sha256', 'public_key', 'signature'].flatMap((field) => [
+      [field, `a${built.integrity[field]}`],
+      [field, `${built.integrity[field]}a`],
+    ]),
     ['binary_size', 0],
     ['binary_size', 2 ** 32],
     ['created_at', '2026-02-30T00:00:00Z'],
@@ -163,6 +232,20 @@ describe('parseSporeManifest', () => {
     ['signature', 'A'.repeat(88)],
   ])('refuses integrity.%s %s', (field, value) => {
     const integrity = { ...built.integrity, [field]: value };
-    expect(() => parseSporeManifest({ ...built, integrity })).toThrow(`integrity.${field}: `);
+    expect(refusedFields(() => parseSporeManifest({ ...built, integrity }))).toContain(
+      `integrity.${field}`,
+    );
+  });
+});
+
+describe('manifestView', () => {
+  it('hides the arguments and variables of every process', () => {
+    const runtime = { command: 'node', args: ['pw'], env: { KEY: 'pw' } };
+    const hidden = { command: 'node', args: ['(secret)'], env: { KEY: '(secret)' } };
+    expect(manifestView({ ...built, runtime, processes: { mails: runtime } })).toEqual({
+      ...built,
+      runtime: hidden,
+      processes: { mails: hidden },
+    });
   });
 });

@@ -115,6 +115,31 @@ describe('place', () => {
     expect(slots).toEqual(expect.arrayContaining(current.slice(0, 2)));
   });
 
+  it('scales down on the fullest node', () => {
+    const current = [
+      ['node-1', 0],
+      ['node-2', 0],
+      ['node-2', 1],
+      ['node-2', 2],
+      ['node-3', 0],
+    ].map(([node, ordinal]) => ({ app: 'hello', node, ordinal }));
+    expect(byNode(place(input({ current })).slots)).toEqual({
+      'node-1': [0],
+      'node-2': [0],
+      'node-3': [0],
+    });
+  });
+
+  it.each([
+    [3, 3],
+    [4, 4],
+    [9, 5],
+  ])('evens out three slots on one node within a budget of %i', (maxInstances, count) => {
+    const current = [0, 1, 2].map((ordinal) => ({ app: 'hello', node: 'node-1', ordinal }));
+    const { slots } = place(input({ current, isNew: true, budget: budget({ maxInstances }) }));
+    expect(slots).toHaveLength(count);
+  });
+
   it('spreads single instances of many apps over the nodes', () => {
     const hosts = Array.from({ length: 300 }, (_, index) => {
       const { slots } = place(withPlan({ app: `app-${index}`, max: 1 }));

@@ -38,19 +38,18 @@ describe('policyObjections', () => {
     ['the binary itself, where no program may run', {}, { commands: [] }, 0],
     ['a profile that nobody enforces', { security: { lsm_profile: 'p' } }, {}, 1],
     ['a profile that is enforced', { security: { lsm_profile: 'p' } }, { lsmProfiles: ['p'] }, 0],
+    [
+      'a profile, if any is accepted',
+      { security: { lsm_profile: 'p' } },
+      { lsmProfiles: 'any' },
+      0,
+    ],
     ['a read-only file system', { security: { read_only_fs: true } }, {}, 1],
     ['one that is given', { security: { read_only_fs: true } }, { readOnlyFs: true }, 0],
+    ['two faults', { security: { lsm_profile: 'p', read_only_fs: true } }, {}, 2],
     ['root, without leave', { security: { root: true } }, {}, 1],
     ['root, with it', { security: { root: true } }, { root: true }, 0],
   ])('judges %s', (_, change, policy, objections) => {
     expect(policyObjections(asking(change), policy)).toHaveLength(objections);
-  });
-
-  it('says every objection', () => {
-    const manifest = asking({ security: { lsm_profile: 'p', read_only_fs: true } });
-    expect(policyObjections(manifest, {})).toEqual([
-      'security.lsm_profile "p" is not enforced here',
-      'security.read_only_fs is not enforced here',
-    ]);
   });
 });

@@ -17,6 +17,7 @@ describe('parseStrictJson', () => {
     ['""', ''],
     [String.raw`"\"\\\/\b\f\n\r\t\u00e9\ud83d\ude00"`, '"\\/\b\f\n\r\té😀'],
     ['[]', []],
+    ['\t["a b"]\r\n', ['a b']],
     [' [ 1 , [ ] , {} ] ', [1, [], {}]],
     ['{"a":1,"b":{"c":[true]}}', { a: 1, b: { c: [true] } }],
     ['{"constructor":1,"toString":2}', { constructor: 1, toString: 2 }],
@@ -43,7 +44,9 @@ describe('parseStrictJson', () => {
     ['an unknown escape', String.raw`"\x41"`],
     ['an inherited name as escape', String.raw`"\constructor"`],
     ['a short \\u', String.raw`"\u00e"`],
+    ['a \\u without hex digits', String.raw`"\u00zz"`],
     ['more than 32 levels', nested(33)],
+    ['more than 32 levels of objects', `${'{"a":'.repeat(33)}1${'}'.repeat(33)}`],
     ['a trailing comma', '[1,]'],
     ['a trailing comma in an object', '{"a":1,}'],
     ['a key without quotes', '{a:1}'],
@@ -66,7 +69,7 @@ describe('parseStrictJson', () => {
 
   it('names line and column of the fault', () => {
     expect(thrownBy(() => parseStrictJson('{\n  "a": 1.5\n}'))).toMatchObject({
-      message: 'Reading JSON at line 2, column 8: 1.5 is not a safe integer.',
+      code: 'MESH_ERR_SPORE_JSON',
       details: { line: 2, column: 8 },
     });
   });

@@ -89,7 +89,9 @@ describe('an app with processes', () => {
     await using shop = await shopWorld();
     const budget = { maxInstances: 1, cpuMilli: 0, memoryMb: 0 };
     const processes = [{ ...ONE, app: 'shop-mails', min: 2, max: 2 }];
-    await expect(shop.publish('shop', DIGEST_B, { budget, processes })).rejects.toThrow('budget');
+    await expect(shop.publish('shop', DIGEST_B, { budget, processes })).rejects.toMatchObject({
+      code: 'MESH_ERR_FABRIC_BUDGET_EXCEEDED',
+    });
     expect(await shop.wanted()).toBe('shop a, shop-clock a, shop-mails a');
   });
 
@@ -161,5 +163,17 @@ describe('manifestFor', () => {
       health: {},
       dataName: 'shop',
     });
+  });
+});
+
+describe('manifestFor, for a process that has become an app', () => {
+  it.each([
+    [{}, { dataName: 'shop', keep: ['db'] }, { data: true, dataName: 'shop', keep: ['db'] }],
+    [{}, { dataName: 'shop', keep: [] }, { data: true, dataName: 'shop' }],
+    [{}, { dataName: 'shop' }, {}],
+    [{}, { keep: ['db'] }, {}],
+    [{ data: false }, { dataName: 'shop', keep: ['db'] }, { data: false }],
+  ])('gives %j with the ties %j its volume', (manifest, ties, expected) => {
+    expect(manifestFor('mails', manifest, ties)).toStrictEqual(expected);
   });
 });

@@ -19,6 +19,17 @@ describe('RestartWindow', () => {
     expect([window.admit(0), window.admit(1000), window.admit(1001)]).toEqual([true, false, true]);
   });
 
+  it.each([
+    [0, 9_999, false],
+    [1, 1_900, false],
+    [1, 2_002, true],
+    [3, 1_001, true],
+  ])('resized to %i, keeps its latest restarts: at %i it admits %s', (intensity, nowMs, admits) => {
+    const window = new RestartWindow(2, 1000);
+    for (const atMs of [0, 500, 1001]) window.admit(atMs);
+    expect(window.resized(intensity, 1000).admit(nowMs)).toBe(admits);
+  });
+
   it('refuses the first with intensity 0, and nothing with Infinity', () => {
     expect(new RestartWindow(0, 1000).admit(0)).toBe(false);
     const window = new RestartWindow(Infinity, 1000);
@@ -166,6 +177,42 @@ describe('backoff', () => {
     expect(world.tree.snapshotOf('root')).toMatchObject({ value: 'restarting' });
     await world.clock.advance(100);
     expect(world.children()).toEqual(['a:2', 'b:2', 'c:2']);
+  });
+
+  it('gives up a group that keeps crashing, and reports each wait', async () => {
+    const children = [child('a', { backoff }), child('b')];
+    await using world = await SupervisedWorld.up(children, { strategy: 'one_for_all' });
+    for (const delayMs of [100, 200]) {
+      await world.crash('a');
+      await world.clock.advance(delayMs);
+    }
+    expect(await world.end()).toMatchObject({
+      cause: { code: 'MESH_ERR_SUPERVISOR_INTENSITY_REACHED' },
+    });
+    expect(
+      world.reports.filter(({ type }) => ['backoff', 'intensity'].includes(type)),
+    ).toMatchObject([
+      { delayMs: 100, attempt: 1 },
+      { delayMs: 200, attempt: 2 },
+      { intensity: 1, periodMs: 5000, child: 'root/a' },
+    ]);
+  });
+
+  it('counts a group restart for the child that crashed, and leaves temporary ones out', async () => {
+    const children = [child('a', { backoff }), child('b'), child('c', { restart: 'temporary' })];
+    await using world = await SupervisedWorld.up(children, { strategy: 'one_for_all' });
+    await world.crash('a');
+    await world.clock.advance(100);
+    expect(world.children()).toEqual(['a:2', 'b:2']);
+    expect(world.tree.whichChildren('root').map(({ restarts }) => restarts)).toEqual([1, 0]);
+  });
+
+  it('cancels the wait of a group when an earlier child crashes', async () => {
+    const children = [child('a'), child('b', { backoff })];
+    await using world = await SupervisedWorld.up(children, { strategy: 'rest_for_one' });
+    await world.crash('b', 'a');
+    expect(world.clock.pending).toBe(0);
+    expect(world.children()).toEqual(['a:2', 'b:2']);
   });
 
   it('can be stopped, and terminated, while it waits', async () => {

@@ -125,11 +125,27 @@ describe('permanent work that ends at once', () => {
     expect(await world.end()).toMatchObject({
       type: 'shutdown',
       cause: {
-        message:
-          'Supervisor root gave up: root/a needed more than 1 restart within 5000 ms. ' +
-          'It had finished, and its restart is permanent.',
-        hint: 'Leave out `restart: permanent` where work is meant to end.',
+        code: 'MESH_ERR_SUPERVISOR_INTENSITY_REACHED',
+        details: { path: 'root', child: 'root/a', intensity: 1 },
+        hint: expect.stringContaining('restart: permanent'),
       },
     });
+  });
+});
+
+describe('the report of an exit', () => {
+  it.each([
+    ['permanent', true],
+    ['temporary', false],
+  ])('says whether a %s child will restart', async (restart, willRestart) => {
+    await using world = await SupervisedWorld.up([child('a', { restart })]);
+    await world.crash('a');
+    expect(world.reports.find(({ type }) => type === 'crash')).toMatchObject({ willRestart });
+  });
+
+  it('calls a requested stop a shutdown, even if the child reached a final state', async () => {
+    await using world = await SupervisedWorld.up([child('a')]);
+    await world.tree.terminateChild('root', 'a');
+    expect(world.reports.at(-1).reason).toEqual({ type: 'shutdown' });
   });
 });

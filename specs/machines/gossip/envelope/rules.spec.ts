@@ -9,7 +9,10 @@ import {
   encodedBytesMax,
   expiresAt,
   isAlive,
+  isCanonical,
   isFromFuture,
+  refuseUntimely,
+  wantsReceipt,
   type Envelope,
   type EnvelopeHeader,
 } from '../../../../machines/gossip/envelope.ts';
@@ -45,6 +48,7 @@ const changed = (change: Readonly<Record<string, unknown>>): unknown => ({
 
 describe('checkEnvelope', () => {
   it('takes every kind with the recipient that it needs', () => {
+    expect(checkEnvelope(changed({ kind: 'group', ttl_seconds: 1 })).header.kind).toBe('group');
     expect(checkEnvelope(envelope)).toEqual(envelope);
     for (const kind of ['direct', 'group', 'meta'])
       expect(checkEnvelope(changed({ kind, recipient_id: ID })).header.kind).toBe(kind);
@@ -161,5 +165,31 @@ describe('the time of an envelope', () => {
   it('may be ahead of ours by what clocks differ', () => {
     const now = header.created_at - FUTURE_SKEW_MS;
     expect([isFromFuture(header, now), isFromFuture(header, now - 1)]).toEqual([false, true]);
+  });
+});
+
+describe('refuseUntimely', () => {
+  it.each([
+    ['nothing', 'home', 0],
+    ['MESH_ERR_ENVELOPE_FOREIGN_MESH', 'other', 0],
+    ['MESH_ERR_ENVELOPE_EXPIRED', 'home', 60_000],
+    ['MESH_ERR_ENVELOPE_FUTURE', 'home', -FUTURE_SKEW_MS - 1],
+  ])('throws %s in mesh %s at an age of %i ms', (code, mesh, ageMs) => {
+    expect(codeThrownBy(() => refuseUntimely(header, mesh, header.created_at + ageMs))).toBe(code);
+  });
+});
+
+describe('isCanonical', () => {
+  it('accepts only the canonical text', () => {
+    const text = canonicalize(envelope);
+    const texts = [text, text.replace('body', 'BODY'), text.replace('aGVs', 'bGVs'), `${text} `];
+    expect(texts.filter((one) => isCanonical(one, envelope))).toEqual([text]);
+  });
+});
+
+describe('wantsReceipt', () => {
+  it('holds for the kinds that no other peer passes on', () => {
+    const kinds = ['public', 'direct', 'group', 'meta'];
+    expect(kinds.filter((kind) => wantsReceipt({ kind }))).toEqual(['direct', 'group']);
   });
 });
