@@ -54,7 +54,7 @@ const restartWith = (strategy: string, holdsPort: boolean) => ({
   samples: agentAppModel.samples.filter(({ instance }) => instance && instance !== 'hello-b'),
   outputs: {
     ...agentAppModel.outputs,
-    recoverSlot: [[SERVED]],
+    recoverSlot: [[SERVED], [SERVED, instanceRecord({ instance: 'unproven' })]],
     switchTraffic: [{ trialMs: 0, holdsPort }],
   },
   serialize: ({ active, candidate, retiring, failures }) => [
@@ -178,6 +178,14 @@ machineSuite(agentAppMachine, {
         (s.after.generation !== s.before.generation || s.on === 'after STABLE_AFTER_MS'
           ? 0
           : s.before.failures + Number(failed(s))),
+    ),
+    'rolls back to the standby without launching another instance': when(
+      (s) => s.was('onTrial') && s.on === 'assign' && isWanted(s.after, s.before.standby),
+      (s) => s.last('switchTraffic').to === s.before.standby,
+    ),
+    'stops an unproven instance that it finds after a restart': when(
+      (s) => s.on === 'done recoverSlot' && s.event.output.length === 2,
+      (s) => stopped(s, 'drain').includes('unproven'),
     ),
     'counts a restart exactly when the serving instance ends': iff(
       (s) => s.after.restarts !== s.before.restarts,
