@@ -7,7 +7,7 @@ export type Scratch = ReturnType<typeof scratch>;
 
 /** Makes a private temporary folder, removed with all in it at the end of a `using` block. */
 export function scratch() {
-  const path = mkdtempSync(join(tmpdir(), 'mesh-spec-'));
+  const path = mkdtempSync(join(tmpdir(), 's-'));
   return {
     path,
     file: (name) => join(path, name),
