@@ -1,4 +1,4 @@
-/** Keeps a test run from leaving anything outside the clone. */
+/** The temporary folder and the environment of a test run. */
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,7 +8,6 @@ export const SOURCE_CONDITION = 'mycelium-source';
 
 const variablesFor = (folder: string) => ({
   TMPDIR: folder,
-  MESH_APPS_DIR: join(folder, 'apps'),
   // Chromium writes to these two.
   XDG_CACHE_HOME: join(folder, 'cache'),
   XDG_CONFIG_HOME: join(folder, 'config'),
@@ -19,6 +18,7 @@ const variablesFor = (folder: string) => ({
 /** A minimal environment for a process that a spec starts, with none of the developer's own settings. */
 export const minimalEnv = (): Record<string, string> => ({
   PATH: process.env['PATH'] ?? '',
+  MESH_APPS_DIR: process.env['MESH_APPS_DIR'] ?? '',
   ...variablesFor(tmpdir()),
 });
 

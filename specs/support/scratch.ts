@@ -7,6 +7,7 @@ export type Scratch = ReturnType<typeof scratch>;
 
 /** Makes a private temporary folder, removed with all in it at the end of a `using` block. */
 export function scratch() {
+  // The name is short, because the path of a Unix socket is limited to 107 bytes.
   const path = mkdtempSync(join(tmpdir(), 's-'));
   return {
     path,
