@@ -95,7 +95,7 @@ export type SnapshotAt<Root extends SupervisorSpec, Path extends string> = Snaps
 >;
 
 /** The events that the child at a path emits. */
-export type EmittedAt<Root extends SupervisorSpec, Path extends string> = Path extends DynamicPath
+type EmittedAt<Root extends SupervisorSpec, Path extends string> = Path extends DynamicPath
   ? AnyEventObject
   : LogicAt<Root, Path> extends ActorLogic<
         infer _Snapshot,
@@ -108,7 +108,7 @@ export type EmittedAt<Root extends SupervisorSpec, Path extends string> = Path e
     : never;
 
 /** What may be started below the supervisor at a path. */
-export type NewChildAt<Root extends SupervisorSpec, Path extends string> =
+type NewChildAt<Root extends SupervisorSpec, Path extends string> =
   SpecAt<Root, Path> extends {
     readonly strategy: 'simple_one_for_one';
     readonly children: readonly [{ readonly logic: infer Logic extends AnyActorLogic }];

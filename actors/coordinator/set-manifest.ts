@@ -260,7 +260,7 @@ interface Delivery {
 }
 
 /** A kept answer. */
-export interface Redelivery {
+interface Redelivery {
   readonly response: SetManifestResponse;
   /** The manifest that was replaced, whose owners may ask; `null` for the first set. */
   readonly replaced: Digest | null;
@@ -288,7 +288,7 @@ const requestDigest = (
 ): Digest => keys.digest(concatBytes(utf8.encode(`${idempotencyKey}\0`), manifest));
 
 /** Keeps what a set is going to answer; resolves to its id once that is durable. */
-export async function keepShares(
+async function keepShares(
   ports: CoordinatorPorts,
   { record, engine }: CoordinatorState,
   request: SetManifestRequest,

@@ -27,7 +27,7 @@ export interface GossipCounts {
 }
 
 /** Peers with a count of their own; one more takes the place of the one with the fewest. */
-export const COUNTED_DELIVERERS_MAX = 1024;
+const COUNTED_DELIVERERS_MAX = 1024;
 
 /** Counts from the start of this program; only goes up. */
 export class GossipCounters {

@@ -36,7 +36,7 @@ export const LOOK_MS_MAX = 60_000;
 export const OUTDATED_MS = 20_000;
 
 /** Whose it is, for a line of a log. */
-export const subjectText = (subject: CertificateSubject): string =>
+const subjectText = (subject: CertificateSubject): string =>
   subject.kind === 'edge' ? 'the edge' : `instance ${subject.instance}`;
 
 /** Failures of which a line is written: each of them while they are few, then ever fewer. */

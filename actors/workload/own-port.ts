@@ -71,7 +71,7 @@ export async function withOthersTaken(
 }
 
 /** Of a process that ended before it served. The ports that it could not have, as far as it says; null where that was not why. */
-export async function findTaken(
+async function findTaken(
   { ownPorts, logs }: WorkloadPorts,
   { record, settings, exit, failure }: InstanceContext,
 ): Promise<readonly number[] | null> {

@@ -57,7 +57,7 @@ const PLATFORM_INFO: Readonly<Record<keyof NonNullable<SnpReference['platformInf
 };
 
 /** SEPT_VE_DISABLE alone (Intel TDX module ABI, "ATTRIBUTES"). */
-export const TD_ATTRIBUTES_DEFAULT = '0000001000000000';
+const TD_ATTRIBUTES_DEFAULT = '0000001000000000';
 /** The low byte is the "TD under debug" group. */
 const TD_DEBUG_GROUP = /^00/;
 /** The digest of a policy, filled up to 48 bytes. */

@@ -26,7 +26,7 @@ export interface FrontContext extends FrontAddress {
   readonly failure: string;
 }
 
-export type FrontCommand = { type: 'mesh.stop' };
+type FrontCommand = { type: 'mesh.stop' };
 export type FrontFact =
   | { type: 'front.ended' }
   | { type: 'certificate.renewed'; certificate: FrontCertificate }
@@ -34,7 +34,7 @@ export type FrontFact =
 export type FrontEvent = FrontCommand | FrontFact;
 
 /** Taking a port is immediate. */
-export const OPEN_TIMEOUT_MS = 10_000;
+const OPEN_TIMEOUT_MS = 10_000;
 /** Calls under way get this long when the front itself goes. */
 const DRAIN_DEADLINE_MS = 3_000;
 const DRAIN_TIMEOUT_MS = DRAIN_DEADLINE_MS + 1_000;

@@ -24,9 +24,9 @@ export const MESH_MANIFEST_BYTES_MAX = 256 * 1024;
 /** Bytes of one policy document given along with a manifest. */
 export const POLICY_BYTES_MAX = 256 * 1024;
 /** Policies of one manifest. */
-export const POLICIES_MAX = 1024;
+const POLICIES_MAX = 1024;
 /** Names of one policy: certificates with more are refused by some TLS stacks. */
-export const SAN_MAX = 32;
+const SAN_MAX = 32;
 
 const FINDINGS_MAX = 20;
 const KEYS_MAX = 16;
@@ -81,7 +81,7 @@ const policy = z.strictObject({
 const rsaKey = z.base64().min(300).max(1600);
 
 /** The whole manifest; unknown fields are refused at every level. */
-export const meshManifestSchema = z.strictObject({
+const meshManifestSchema = z.strictObject({
   kind: z.literal('MeshManifest'),
   version: z.literal(1),
   trustDomain: z.string().max(255).refine(isHost, 'is not a trust domain'),

@@ -34,33 +34,33 @@ export interface RecoveryContext extends Required<RecoveryInput> {
   readonly recovered: StateSummary | null;
 }
 
-export type RecoveryCommand = { type: 'mesh.stop' };
+type RecoveryCommand = { type: 'mesh.stop' };
 export type RecoveryEvent = RecoveryCommand;
 
 /** Long enough for a burst of new manifests to settle. */
-export const WAIT_MS = 15_000;
+const WAIT_MS = 15_000;
 /** The wait is this fraction longer or shorter, so that peers do not ask in step. */
-export const WAIT_JITTER = 0.2;
+const WAIT_JITTER = 0.2;
 /** Looking at memory and at the history. */
-export const CHECK_TIMEOUT_MS = 10_000;
+const CHECK_TIMEOUT_MS = 10_000;
 /** Asking who else is there. */
-export const DISCOVER_TIMEOUT_MS = 10_000;
+const DISCOVER_TIMEOUT_MS = 10_000;
 /** Handshake, request and reading the history, for one peer. */
-export const PEER_TIMEOUT_MS = 10_000;
+const PEER_TIMEOUT_MS = 10_000;
 /** Peers asked in one round. */
-export const PEERS_MAX = 32;
+const PEERS_MAX = 32;
 
 /** By default 12 to 18 s. */
 export const jitteredMs = (jitter: number, waitMs = WAIT_MS): number =>
   Math.round(waitMs * (1 + WAIT_JITTER * (2 * jitter - 1)));
 
 /** Another peer's answer could differ only where the fault is the peer's. */
-export const canAskNext = (result: RecoveryResult): boolean =>
+const canAskNext = (result: RecoveryResult): boolean =>
   result.type === 'failed' &&
   ['peer_refused', 'wrong_seed', 'state_changed'].includes(result.reason);
 
 /** What a result leaves in the context. */
-export const outcomeOf = (result: RecoveryResult): Pick<RecoveryContext, 'failure' | 'recovered'> =>
+const outcomeOf = (result: RecoveryResult): Pick<RecoveryContext, 'failure' | 'recovered'> =>
   result.type === 'recovered'
     ? { failure: null, recovered: result.state }
     : { failure: { reason: result.reason, message: result.message }, recovered: null };

@@ -39,7 +39,7 @@ export interface StateguardContext extends GuardView, StateguardInput {
   readonly failure: string;
 }
 
-export type StateguardCommand = { type: 'mesh.stop' };
+type StateguardCommand = { type: 'mesh.stop' };
 export type StateguardFact =
   | { type: 'history.observed'; view: GuardView }
   | { type: 'history.failed'; message: string }
@@ -47,13 +47,13 @@ export type StateguardFact =
 export type StateguardEvent = StateguardCommand | StateguardFact;
 
 /** A history that does not answer one read in this time counts as unavailable. */
-export const READ_TIMEOUT_MS = 10_000;
+const READ_TIMEOUT_MS = 10_000;
 /** As long as the watch waits before it looks again. */
-export const READ_RETRY_MS = 5_000;
+const READ_RETRY_MS = 5_000;
 
-export const isHeld = ({ held }: GuardView): boolean => held !== null;
-export const isHeldSuperseded = (view: GuardView): boolean => isHeld(view) && view.isSuperseded;
-export const isOnlyStored = (view: GuardView): boolean => !isHeld(view) && view.isStored;
+const isHeld = ({ held }: GuardView): boolean => held !== null;
+const isHeldSuperseded = (view: GuardView): boolean => isHeld(view) && view.isSuperseded;
+const isOnlyStored = (view: GuardView): boolean => !isHeld(view) && view.isStored;
 
 export const stateguardMachine = setup({
   types: {} as {

@@ -30,7 +30,7 @@ const TRANSITION_BYTES = 64;
 /** Bytes of the encoded latest record. */
 const LATEST_BYTES = 128;
 /** Bytes of a P-384 signature, r ‖ s. */
-export const SIGNATURE_BYTES = 96;
+const SIGNATURE_BYTES = 96;
 /** Transitions that a history may have: a manifest every ten minutes for a year. */
 export const GENERATIONS_MAX = 52_560;
 

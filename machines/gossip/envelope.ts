@@ -46,7 +46,7 @@ const BASE64 = /^[A-Za-z0-9+/]*(?:[AQgw]==|[AEIMQUYcgkosw048]=)?$/;
  */
 const isBase64 = (text: string): boolean => text.length % 4 === 0 && BASE64.test(text);
 /** Base64 of 64 octets. */
-export const SIGNATURE = /^[A-Za-z0-9+/]{85}[AQgw]==$/;
+const SIGNATURE = /^[A-Za-z0-9+/]{85}[AQgw]==$/;
 
 const sha256 = z.string().regex(SHA256_HEX, 'is not 64 lower-case hex digits');
 const count = z.int().min(0);

@@ -17,7 +17,7 @@ export type Posted =
   | { readonly type: 'refused'; readonly code: string };
 
 /** How a session of a requester can end; `done` is the only one that moves the look-back. */
-export const SESSION_OUTCOMES = ['done', 'refused', 'timedOut', 'misbehaved'] as const;
+const SESSION_OUTCOMES = ['done', 'refused', 'timedOut', 'misbehaved'] as const;
 export type SessionOutcome = (typeof SESSION_OUTCOMES)[number];
 
 /**

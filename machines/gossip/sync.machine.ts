@@ -44,7 +44,7 @@ export type SyncEvent =
   | { type: 'peer.heard'; peer: string };
 
 /** Never longer than a tick, for clocks jump; never in a rush. */
-export const syncWaitMs = (waitMs: number): number => Math.min(SYNC_TICK_MS, Math.max(1, waitMs));
+const syncWaitMs = (waitMs: number): number => Math.min(SYNC_TICK_MS, Math.max(1, waitMs));
 
 export const syncMachine = setup({
   types: {} as { context: SyncContext; events: SyncEvent },

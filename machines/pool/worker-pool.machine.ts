@@ -23,7 +23,7 @@ export interface WorkerPoolContext {
   readonly cause: ErrorJson | null;
 }
 
-export type WorkerPoolCommand = { type: 'mesh.stop' };
+type WorkerPoolCommand = { type: 'mesh.stop' };
 export type WorkerPoolFact =
   | { type: 'worker.died'; reason: string }
   | { type: 'queue.filled'; waiting: number }
@@ -46,10 +46,10 @@ export const START_TIMEOUT_MS = 10_000;
 /** Milliseconds that a stop waits for accepted work by default. */
 export const DRAIN_TIMEOUT_MS = 4_000;
 
-export const isTroubled = (deaths: number, isQueueFull: boolean): boolean =>
+const isTroubled = (deaths: number, isQueueFull: boolean): boolean =>
   deaths >= DEATHS_DEGRADED || isQueueFull;
 
-export const isBeyondMending = (deaths: number): boolean => deaths > DEATHS_MAX;
+const isBeyondMending = (deaths: number): boolean => deaths > DEATHS_MAX;
 
 /** Anything thrown, as an error that can stand in a snapshot. */
 export function causeOf(thrown: unknown, attempt: string): ErrorJson {

@@ -122,7 +122,7 @@ export const CRASH_LOOP_FAILURES = 3;
  * An instance that served for this long has proved itself; its next crash counts as the first. Shorter,
  * and a service that ends every few minutes would look healthy most of the time.
  */
-export const STABLE_AFTER_MS = 600_000;
+const STABLE_AFTER_MS = 600_000;
 /** A crash loop is over when an instance has served this long, and this many times as long as the last one lived. */
 const RECOVERED = { afterMs: 10_000, lives: 3 } as const;
 /** Instances of one slot on their way out; a rollout a second for a whole drain stays below. */
@@ -330,13 +330,13 @@ function reportKeyOf(context: AgentAppContext): string {
 }
 
 /** An instance ends by its own deadlines; these are for one that says nothing any more. */
-export const CANDIDATE_TIMEOUT_MS = 600_000;
+const CANDIDATE_TIMEOUT_MS = 600_000;
 /** Longer than the longest drain and stop that a manifest can ask for, an hour each. */
 export const LEAVE_TIMEOUT_MS = 7_500_000;
 /** A living process answers its health path, or its own start timeout ends it. */
-export const ADOPT_TIMEOUT_MS = 300_000;
+const ADOPT_TIMEOUT_MS = 300_000;
 /** The fabric answers in milliseconds; beyond this it hangs, and the supervisor tries anew. */
-export const FABRIC_TIMEOUT_MS = 30_000;
+const FABRIC_TIMEOUT_MS = 30_000;
 
 const SILENT: Ending = {
   reason: {
@@ -385,7 +385,7 @@ const abortCandidate = {
 } as const;
 
 /** Says how the slot stands. */
-export const report = {
+const report = {
   type: 'report',
   params: ({ context }: Given) => ({ report: reportOf(context) }),
 } as const;
@@ -402,7 +402,7 @@ const switchOf = ({ event }: { readonly event: { readonly output: Switch } }) =>
 const takeSwitch = { type: 'assignSwitch', params: switchOf } as const;
 
 /** What a slot says it is in, from there on. */
-export const phase = <Name extends Phase>(name: Name) =>
+const phase = <Name extends Phase>(name: Name) =>
   ({ type: 'assignPhase', params: { phase: name } }) as const;
 
 export const agentAppMachine = setup({

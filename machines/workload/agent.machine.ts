@@ -16,17 +16,17 @@ export interface AgentContext extends AgentInput {
   readonly assignments: readonly Assignment[];
 }
 
-export type AgentCommand = { type: 'retire' } | { type: 'mesh.stop' };
-export type AgentFact =
+type AgentCommand = { type: 'retire' } | { type: 'mesh.stop' };
+type AgentFact =
   | { type: 'assignments.changed'; assignments: readonly Assignment[] }
   | ({ type: 'heartbeat.failed' } & ErrorCause)
   | { type: 'pairs.gone' };
 export type AgentEvent = AgentCommand | AgentFact;
 
 /** A node that cannot join by then has a store that hangs. */
-export const JOIN_TIMEOUT_MS = 30_000;
+const JOIN_TIMEOUT_MS = 30_000;
 /** A pair gives up on its instances before (LEAVE_TIMEOUT_MS); what has not gone by then is left behind. */
-export const RETIRE_TIMEOUT_MS = 7_530_000;
+const RETIRE_TIMEOUT_MS = 7_530_000;
 
 export const agentMachine = setup({
   types: {} as { input: AgentInput; context: AgentContext; events: AgentEvent },

@@ -55,7 +55,7 @@ export interface CertificateContext extends CertificateInput {
 }
 
 /** `renew`: now, whatever its age. */
-export type CertificateCommand = { type: 'renew' } | { type: 'mesh.stop' };
+type CertificateCommand = { type: 'renew' } | { type: 'mesh.stop' };
 export type CertificateFact = { type: 'renewal.due' } | { type: 'certificate.expired' };
 export type CertificateEvent = CertificateCommand | CertificateFact;
 
@@ -64,10 +64,10 @@ export const READ_TIMEOUT_MS = 5_000;
 /** Three addresses that do not answer within five seconds each, and one that does. */
 export const OBTAIN_TIMEOUT_MS = 20_000;
 /** First and longest wait after a failed try, doubling in between. */
-export const RETRY_MS_MIN = 250;
+const RETRY_MS_MIN = 250;
 export const RETRY_MS_MAX = 60_000;
 /** The wait is this fraction longer or shorter: a Coordinator that comes back is not stormed. */
-export const RETRY_JITTER = 0.2;
+const RETRY_JITTER = 0.2;
 /** Until somebody has changed the manifest, and not for longer. */
 export const REFUSED_MS = 30_000;
 /** A certificate is renewed once a second at most, however short its life. */

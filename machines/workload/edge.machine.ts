@@ -19,7 +19,7 @@ export type EdgeEvent =
   | { type: 'mesh.stop' };
 
 /** Taking a port is immediate. */
-export const OPEN_TIMEOUT_MS = 10_000;
+const OPEN_TIMEOUT_MS = 10_000;
 /** Requests under way get this long when the edge itself goes. */
 export const CLOSE_DEADLINE_MS = 5_000;
 const CLOSE_TIMEOUT_MS = CLOSE_DEADLINE_MS + 2_000;

@@ -106,7 +106,7 @@ export interface InstanceContext extends InstanceInput {
   readonly isAsked: boolean;
 }
 
-export type InstanceCommand = { type: 'drain' } | { type: 'abort' } | { type: 'mesh.stop' };
+type InstanceCommand = { type: 'drain' } | { type: 'abort' } | { type: 'mesh.stop' };
 export type InstanceFact =
   | { type: 'process.exited'; exit: ProcessExit }
   | { type: 'health.passed' }

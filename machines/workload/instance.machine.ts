@@ -28,19 +28,19 @@ import type { StopSignal } from './manifest.schema.ts';
 import type { Reason } from './plan.ts';
 
 /** Once it is its turn, verifying and extracting a large spore takes seconds; beyond this it hangs. */
-export const PREPARE_TIMEOUT_MS = QUEUE_MS_MAX + 120_000;
+const PREPARE_TIMEOUT_MS = QUEUE_MS_MAX + 120_000;
 /** Waiting for the first mesh certificate ends before; this is for an effect that does not. */
-export const CERTIFY_TIMEOUT_MS = 60_000;
+const CERTIFY_TIMEOUT_MS = 60_000;
 /** fork and exec take milliseconds; beyond this the machine is out of memory or worse. */
-export const SPAWN_TIMEOUT_MS = 15_000;
+const SPAWN_TIMEOUT_MS = 15_000;
 /** A killed process that is not gone by then stands in the kernel (state D); it is given up. */
-export const KILL_TIMEOUT_MS = 10_000;
+const KILL_TIMEOUT_MS = 10_000;
 /** The drain effect ends at its own deadline; this is for an effect that does not. */
 const DRAIN_GRACE_MS = 2_000;
 /** Files and records of the dead: never a reason to wait for long. */
-export const REAP_TIMEOUT_MS = 10_000;
+const REAP_TIMEOUT_MS = 10_000;
 /** Others of the app that are replaced first take minutes at worst; then it is looked at anew. */
-export const TURN_TIMEOUT_MS = 600_000;
+const TURN_TIMEOUT_MS = 600_000;
 const isBeyondTolerance = (failedProbes: number, failuresMax: number): boolean =>
   failedProbes >= failuresMax;
 
@@ -98,7 +98,7 @@ interface Given {
 }
 
 /** What the machine itself finds wrong. */
-export const fail = (code: FailureCode) => ({ type: 'assignFailure', params: { code } }) as const;
+const fail = (code: FailureCode) => ({ type: 'assignFailure', params: { code } }) as const;
 
 const takeFiles = {
   type: 'assignFiles',
@@ -131,13 +131,13 @@ const askToEnd = {
   }),
 } as const;
 
-export const kill = {
+const kill = {
   type: 'signalProcess',
   params: ({ context: { process } }: Given) => ({ process, signal: 'SIGKILL' as const }),
 } as const;
 
 /** Whether the edge prefers others to it. */
-export const setAvailable = (isAvailable: boolean) =>
+const setAvailable = (isAvailable: boolean) =>
   ({
     type: 'setAvailable',
     params: ({ context: { record } }: Given) => ({ instance: record.instance, isAvailable }),
@@ -147,13 +147,13 @@ export const setAvailable = (isAvailable: boolean) =>
 const recover = ['forgetFailedProbes', setAvailable(true)] as const;
 
 /** Tells the slot that traffic may come. */
-export const tellReady = {
+const tellReady = {
   type: 'tellReady',
   params: ({ context: { record, port } }: Given) => ({ record, port }),
 } as const;
 
 /** Tells the slot that nothing of it is left, and why. */
-export const tellEnded = {
+const tellEnded = {
   type: 'tellEnded',
   params: ({ context: { record, failure } }: Given) => ({ record, reason: failure }),
 } as const;

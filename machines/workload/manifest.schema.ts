@@ -15,7 +15,7 @@ import { BINARY_BYTES_FORMAT_MAX, FILES_MAX } from './spore-limits.ts';
 
 const HOUR_MS = 3_600_000;
 /** A time of a manifest, in whole milliseconds, at most an hour. */
-export const milliseconds = (min: number) => z.int().min(min).max(HOUR_MS);
+const milliseconds = (min: number) => z.int().min(min).max(HOUR_MS);
 
 const path = z
   .string()
@@ -23,7 +23,7 @@ const path = z
   .regex(/^\/[\x21\x22\x24-\x7e]*$/, 'is not an absolute path in visible ASCII without "#"');
 
 /** A program and its arguments; it runs in the folder of the package. */
-export const commandLine = z
+const commandLine = z
   .array(
     z
       .string()
@@ -35,7 +35,7 @@ export const commandLine = z
   .max(64);
 
 /** Fields of `health`, in what is written as in what is packed. */
-export const health = {
+const health = {
   path,
   startTimeoutMs: milliseconds(1),
   intervalMs: milliseconds(10),

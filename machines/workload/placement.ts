@@ -27,7 +27,7 @@ export interface PlacementInput {
 }
 
 /** The fact that holds the number of instances below the wanted one. */
-export interface PlacementLimit {
+interface PlacementLimit {
   readonly source: 'budget' | 'capacity';
   /** `nodes`: there is none. */
   readonly field: 'maxInstances' | 'cpuMilli' | 'memoryMb' | 'nodes';

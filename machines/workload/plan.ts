@@ -69,7 +69,7 @@ export interface Origin {
 }
 
 /** Names of variables or of secrets, never their values. */
-export interface NamesChanged {
+interface NamesChanged {
   readonly set: readonly string[];
   readonly removed: readonly string[];
 }

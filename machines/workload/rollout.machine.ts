@@ -55,7 +55,7 @@ export interface RolloutOutput {
 export const PHASE_TIMEOUT_MS = 600_000;
 
 /** The fabric answers in milliseconds; beyond this it hangs. */
-export const FABRIC_TIMEOUT_MS = 30_000;
+const FABRIC_TIMEOUT_MS = 30_000;
 
 const FAILED: ReadonlySet<SlotReport['state']> = new Set([
   'failed',
@@ -67,7 +67,7 @@ const isSlotOf = (slot: Slot, report: SlotReport): boolean =>
   slot.node === report.node && slot.ordinal === report.ordinal;
 
 /** What a slot said of this very generation. */
-export const reportFor = (context: RolloutContext, slot: Slot): SlotReport | undefined =>
+const reportFor = (context: RolloutContext, slot: Slot): SlotReport | undefined =>
   context.reports.find(
     (report) => isSlotOf(slot, report) && report.generation === context.generation,
   );
@@ -76,7 +76,7 @@ const isServing = (context: RolloutContext, slot: Slot): boolean =>
   reportFor(context, slot)?.state === 'serving';
 
 /** No slot is left that neither serves the revision nor has a proven candidate of it. */
-export const areCandidatesReady = (context: RolloutContext): boolean =>
+const areCandidatesReady = (context: RolloutContext): boolean =>
   context.isSeen &&
   context.assignments.every((slot) => {
     const state = reportFor(context, slot)?.state;
@@ -84,24 +84,24 @@ export const areCandidatesReady = (context: RolloutContext): boolean =>
   });
 
 /** Every slot serves the revision of this generation. */
-export const areAllServing = (context: RolloutContext): boolean =>
+const areAllServing = (context: RolloutContext): boolean =>
   context.isSeen && context.assignments.every((slot) => isServing(context, slot));
 
 /** The first slot that failed in this generation. */
-export const failureOf = (context: RolloutContext): SlotReport | undefined =>
+const failureOf = (context: RolloutContext): SlotReport | undefined =>
   context.assignments
     .map((slot) => reportFor(context, slot))
     .find((report) => report !== undefined && FAILED.has(report.state));
 
 /** The first slot that served and does not any more, or has ended since: its successor may serve by now. */
-export const lossOf = (context: RolloutContext): SlotReport | undefined =>
+const lossOf = (context: RolloutContext): SlotReport | undefined =>
   failureOf(context) ??
   context.assignments
     .map((slot) => reportFor(context, slot))
     .find((report) => report !== undefined && report.reason !== null);
 
 /** The slot whose turn it is, for `stop_first`. */
-export const nextHeld = (context: RolloutContext): Assignment | undefined =>
+const nextHeld = (context: RolloutContext): Assignment | undefined =>
   context.assignments.find((slot) => slot.permission === 'hold');
 
 const areAllowedServing = (context: RolloutContext): boolean =>

@@ -17,7 +17,7 @@ export type StrictJson =
   | { readonly [key: string]: StrictJson };
 
 /** Levels of arrays and objects; a manifest needs four. */
-export const JSON_DEPTH_MAX = 32;
+const JSON_DEPTH_MAX = 32;
 
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 

@@ -42,7 +42,7 @@ interface ElkLabel extends Partial<Point> {
 export const TITLE = { width: 7.3, height: 18 } as const;
 export const NOTE = { width: 6.1, height: 14 } as const;
 export const PADDING = 10;
-export const DOT = 10;
+const DOT = 10;
 /** Wider texts are cut; a picture is no place to read a paragraph. */
 export const CHARACTERS_MAX = 48;
 

@@ -20,7 +20,7 @@ import { readSavedText, typedPath } from '../system/saved-text.ts';
 import { cliError } from './errors.ts';
 
 const LOG_LEVELS = ['trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent'] as const;
-export type LogLevel = (typeof LOG_LEVELS)[number];
+type LogLevel = (typeof LOG_LEVELS)[number];
 
 /** Nodes are agents in one process; more than this wants more machines. */
 const NODES_MAX = 64;
@@ -204,7 +204,7 @@ const FLAGS: Readonly<Partial<Record<Key, string>>> = {
 /** Variables that are not named after their key. */
 const VARIABLES: Readonly<Partial<Record<Key, string>>> = { mesh_id: 'MESH_ID' };
 
-export type SettingSource = 'flag' | 'environment' | 'project file' | 'default';
+type SettingSource = 'flag' | 'environment' | 'project file' | 'default';
 
 export interface Settings {
   /** Absolute. */

@@ -6,10 +6,10 @@
 import { existsSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { readSavedText, typedPath } from '../system/saved-text.ts';
-import type { LogLevel, Settings, SettingSource } from './config.schema.ts';
+import type { Settings } from './config.schema.ts';
 import { checkIsOurs } from './safe-folder.ts';
 
-export type { LogLevel, Settings, SettingSource };
+export type { Settings };
 
 /** What the command line says; commander's names, values as text. */
 export type Flags = Readonly<Record<string, string | boolean | undefined>>;

@@ -18,7 +18,7 @@ const GIT_TIMEOUT_MS = 5_000;
  * Whoever started this command: who pushed, in a pipeline; over SSH the address that the server saw, as a name of it is
  * whatever its owner says; else USER@MACHINE. `sudo` keeps who it was.
  */
-export function whoIsHere(environment: NodeJS.ProcessEnv = process.env): string {
+function whoIsHere(environment: NodeJS.ProcessEnv = process.env): string {
   const { GITHUB_ACTOR, GITLAB_USER_LOGIN, SUDO_USER, SSH_CONNECTION } = environment;
   if (GITHUB_ACTOR) return `${GITHUB_ACTOR}@github`;
   if (GITLAB_USER_LOGIN) return `${GITLAB_USER_LOGIN}@gitlab`;

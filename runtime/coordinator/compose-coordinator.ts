@@ -56,7 +56,7 @@ import { createUserApi } from './user-api.ts';
 import { createAuthorities, type AuthorityOptions } from './x509/certificate-authority.ts';
 
 /** Where a history is kept, which several Coordinators of one machine may share. */
-export interface HistoryPlace {
+interface HistoryPlace {
   /** Made if it is missing. Peers of one machine find each other in it. */
   readonly folder: string;
   /** Shared by Coordinators on several machines. Default: SQLite, in the folder. */

@@ -33,7 +33,7 @@ export interface AuthorityCertificate {
 }
 
 /** Another Coordinator on the same history, or one that the configuration names. */
-export interface PeerEntry {
+interface PeerEntry {
   readonly name: string;
   readonly host: string;
   readonly port: number;

@@ -20,7 +20,7 @@ const WORKLOAD_SECRET_BYTES = 32;
 const SERIAL_BYTES = 16;
 
 /** HKDF-SHA-256 (RFC 5869) for one purpose of a seed. */
-export const derive = (
+const derive = (
   { seed, salt }: { readonly seed: Secret; readonly salt: Secret },
   bytes: number,
   purpose: SeedPurpose,

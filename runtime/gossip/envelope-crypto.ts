@@ -194,7 +194,7 @@ const FOUND: Readonly<Partial<Record<EnvelopeErrorCode, string>>> = {
 };
 
 /** The error of one fault that a check, here or in a worker, found. */
-export function faultOf(code: EnvelopeErrorCode, envelope: Pick<Envelope, 'header'>): CodedError {
+function faultOf(code: EnvelopeErrorCode, envelope: Pick<Envelope, 'header'>): CodedError {
   const { message_id: id, sender_id: sender } = envelope.header;
   return envelopeError(code, `Proving ${id} of ${sender}: ${FOUND[code] ?? 'it is refused'}.`);
 }

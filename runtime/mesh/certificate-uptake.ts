@@ -21,7 +21,7 @@ const ROUND_MS = 2_000;
 /** While a certificate is being renewed. */
 const RENEWING_MS = 100;
 /** For a program that watches its files, or was told, to serve the new certificate. */
-export const UPTAKE_MS = 20_000;
+const UPTAKE_MS = 20_000;
 const COMMAND_TIMEOUT_MS = 30_000;
 /** After a restart that has not replaced the instance. */
 const RESTART_AGAIN_MS = 10 * 60_000;

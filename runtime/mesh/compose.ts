@@ -146,7 +146,7 @@ export interface MeshParts {
   readonly detachEdge: () => Promise<LastEdge>;
 }
 
-export const NODES_DEFAULT = 3;
+const NODES_DEFAULT = 3;
 export const EDGE_PORT_DEFAULT = 8080;
 
 const noticeOf =

@@ -108,7 +108,7 @@ interface Verdict {
 }
 
 /** One word for an app, and one sentence where the word does not say why. */
-export function verdictOf({ plan, deployments, assignments, reports }: AppView): Verdict {
+function verdictOf({ plan, deployments, assignments, reports }: AppView): Verdict {
   const [newest] = deployments;
   const why = newest?.reason?.message ?? null;
   if (newest?.outcome === 'pending')

@@ -1,7 +1,7 @@
 import { closeSync, copyFileSync, openSync, readSync, truncateSync, writeSync } from 'node:fs';
 
 /** Bytes of the binary in the pack and unpack benches. */
-export const BENCH_BINARY_BYTES = 200 * 1024 * 1024;
+const BENCH_BINARY_BYTES = 200 * 1024 * 1024;
 
 /** Makes a large, realistic binary: this Node's own executable, again and again. */
 export function makeBenchBinary(path: string): void {

@@ -60,7 +60,7 @@ export interface BenchResult {
   readonly rows: readonly RowResult[];
 }
 
-export type MachineFacts = ReturnType<typeof machineFacts>;
+type MachineFacts = ReturnType<typeof machineFacts>;
 
 /** Fewest rounds that make a median worth quoting. */
 export const ROUNDS_MIN = 5;
@@ -132,7 +132,7 @@ export function median(values: readonly number[]): number {
   return sorted.length % 2 === 1 ? upper : ((sorted[middle - 1] ?? Number.NaN) + upper) / 2;
 }
 
-export function machineFacts() {
+function machineFacts() {
   return {
     cpu: cpus()[0]?.model ?? 'unknown',
     cores: availableParallelism(),

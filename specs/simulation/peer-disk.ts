@@ -16,7 +16,7 @@ export interface StoredMessage {
   readonly expiresAtMs: number;
 }
 
-export interface QuarantinedMessage extends VerifiedItem {
+interface QuarantinedMessage extends VerifiedItem {
   readonly row: number;
   readonly storedAtMs: number;
   readonly expiresAtMs: number;

@@ -21,7 +21,7 @@ export interface NetworkDials {
 export const CALM: NetworkDials = { delayMinMs: 5, delayMaxMs: 40, loss: 0, duplicates: 0 };
 
 /** A client gives up on an answer after this. */
-export const CALL_TIMEOUT_MS = 10_000;
+const CALL_TIMEOUT_MS = 10_000;
 
 const unavailable = (why: string): Error =>
   new RetryableError('MESH_ERR_RELAY_UNAVAILABLE', `Calling the relay: ${why}.`);

@@ -20,7 +20,7 @@ export interface Lies {
 export const HONEST: Lies = { loses: 0, replays: 0, misdelivers: 0, corrupts: 0, refuses: 0 };
 
 /** As long as the relay itself lets a client handle a batch. */
-export const LEASE_MS = 60_000;
+const LEASE_MS = 60_000;
 
 interface Item {
   readonly envelope: unknown;

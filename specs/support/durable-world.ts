@@ -17,7 +17,7 @@ import { settle } from './virtual-clock.ts';
 export type Told = (what: string) => void;
 
 /** A counter that tells the world, and that crashes on request. */
-export const tallyMachine = setup({
+const tallyMachine = setup({
   types: typesOf<{
     context: { readonly count: number };
     events:

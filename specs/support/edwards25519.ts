@@ -48,10 +48,10 @@ function addExtended([x1, y1, z1, t1]: Extended, [x2, y2, z2, t2]: Extended): Ex
   return [mod(e * f), mod(g * h), mod(f * g), mod(e * h)];
 }
 
-export const addPoints = (one: Point, other: Point): Point =>
+const addPoints = (one: Point, other: Point): Point =>
   flatten(addExtended(extend(one), extend(other)));
 
-export function multiplyPoint(scalar: bigint, point: Point): Point {
+function multiplyPoint(scalar: bigint, point: Point): Point {
   let result = extend(IDENTITY);
   let double = extend(point);
   for (let rest = scalar; rest > 0n; rest >>= 1n) {
@@ -74,7 +74,7 @@ export function encodePoint([x, y]: Point): Buffer {
   return bytes;
 }
 
-export function decodePoint(encoded: Uint8Array): Point {
+function decodePoint(encoded: Uint8Array): Point {
   const bytes = Buffer.from(encoded);
   const sign = BigInt((bytes[31] ?? 0) >> 7);
   bytes[31] = (bytes[31] ?? 0) & 0x7f;
@@ -86,7 +86,7 @@ export function decodePoint(encoded: Uint8Array): Point {
   return [(x & 1n) === sign ? x : mod(-x), y];
 }
 
-export const BASE_POINT: Point = decodePoint(toBytes(mod(4n * inverse(5n))));
+const BASE_POINT: Point = decodePoint(toBytes(mod(4n * inverse(5n))));
 
 /** All eight points of small order, as the multiples of one of order 8. */
 export const SMALL_ORDER_POINTS: readonly Point[] = Array.from({ length: 8 }, (_, multiple) =>
@@ -99,7 +99,7 @@ export const SMALL_ORDER_POINTS: readonly Point[] = Array.from({ length: 8 }, (_
 );
 
 /** SHA-512 of the parts, as a scalar below L. */
-export const hashToScalar = (...parts: Uint8Array[]): bigint =>
+const hashToScalar = (...parts: Uint8Array[]): bigint =>
   mod(toInteger(createHash('sha512').update(Buffer.concat(parts)).digest()), GROUP_ORDER);
 
 /** A signature whose key and R each carry a point of small order on top of their honest one. */

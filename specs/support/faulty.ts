@@ -3,7 +3,7 @@ import { seeded } from './seeded.ts';
 import type { Clock } from '../../machines/kernel/clock.ts';
 
 /** How often what happens to calls of one method; the fractions are of all calls. */
-export interface Fault {
+interface Fault {
   /** The call is refused and nothing was done. */
   readonly before?: number;
   /** It was done, and the answer is lost: the caller sees the same refusal. */
@@ -28,7 +28,7 @@ export interface FaultPlan<Port> {
   readonly error: (method: string) => Error;
 }
 
-export interface Injection {
+interface Injection {
   readonly method: string;
   readonly kind: 'before' | 'after';
 }

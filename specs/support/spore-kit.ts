@@ -58,7 +58,7 @@ export function manifestFor(
 /** One header of an entry; what is left out is what a spore has. */
 type HeaderFields = Partial<ReturnType<typeof fieldsOf>>;
 
-export interface EntryDraft {
+interface EntryDraft {
   name: string;
   data: Buffer;
   method: number;

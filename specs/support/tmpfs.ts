@@ -2,9 +2,6 @@ import { execFileSync } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { scratch, type Scratch } from './scratch.ts';
 
-/** A file system of its own, gone at the end of a `using` block. */
-export type Tmpfs = ReturnType<typeof tmpfs>;
-
 /** Mounts a file system in memory at `NAME` in a folder; `options` are those of tmpfs(5). */
 export function tmpfs(folder: Scratch, options: string) {
   const path = folder.file('tmpfs');

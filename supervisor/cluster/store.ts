@@ -95,7 +95,7 @@ export interface Process extends Pick<ProcessView, 'node' | 'name' | 'versions'>
   readonly moves: number;
 }
 
-export interface Beat extends Pick<ProcessView, 'node' | 'versions' | 'awake' | 'commitMs'> {
+interface Beat extends Pick<ProcessView, 'node' | 'versions' | 'awake' | 'commitMs'> {
   readonly inbox: number;
   readonly leaseMs: number;
 }
@@ -113,7 +113,7 @@ export interface Layout {
   readonly slots: readonly Slot[];
 }
 
-export interface Move {
+interface Move {
   readonly node: number;
   readonly number: number;
   readonly take: readonly Slot[];
@@ -151,7 +151,7 @@ export interface ActorRow {
   readonly rev: number;
 }
 
-export interface ActorWrite extends ActorRow {
+interface ActorWrite extends ActorRow {
   readonly slot: number;
   readonly wakeAtMs: number | null;
   /** When clean-up deletes it. */
@@ -179,5 +179,5 @@ export interface StoredOverview extends Omit<ClusterOverview, 'mail' | 'deadLett
   readonly dead: readonly (ShownLetter & { readonly reason: string })[];
 }
 
-export type FoundActor = Pick<KeyedActorView, 'path' | 'process' | 'wakeAtMs' | 'waiting'> &
+type FoundActor = Pick<KeyedActorView, 'path' | 'process' | 'wakeAtMs' | 'waiting'> &
   Pick<ActorRow, 'record'>;

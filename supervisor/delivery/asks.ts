@@ -8,7 +8,7 @@ import type { Clock, TimerId } from '../../machines/kernel/clock.ts';
 import { supervisorError } from '../errors.ts';
 
 /** How long an answer may take unless the asker says otherwise, in milliseconds; as OTP's `call`. */
-export const ASK_TIMEOUT_MS_DEFAULT = 5000;
+const ASK_TIMEOUT_MS_DEFAULT = 5000;
 /** Questions of one tree that may wait at once. */
 export const ASKS_PENDING_MAX = 100_000;
 

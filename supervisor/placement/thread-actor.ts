@@ -22,7 +22,7 @@ import { STOP_SIGNAL } from '../xstate/xstate-shape.ts';
 import { assertClonable, type ThreadPlace } from './thread-logic.ts';
 
 /** Events that a thread may have before it: further ones are dead letters. */
-export const THREAD_BACKLOG_MAX = 10_000;
+const THREAD_BACKLOG_MAX = 10_000;
 
 /** What a thread told, as mail to the actor that stands for it; nobody else can make one. */
 class Told implements EventObject {

@@ -47,7 +47,7 @@ export interface ThreadPlace {
 }
 
 /** A thread that computes longer than this without a pause is taken for hung. */
-export const HEARTBEAT_TIMEOUT_MS_DEFAULT = 5000;
+const HEARTBEAT_TIMEOUT_MS_DEFAULT = 5000;
 
 /** Members of a machine's snapshot that would need the machine itself and so stay in the thread. */
 type Unmirrored = 'can' | 'getMeta' | 'machine' | '_nodes' | 'children' | 'toJSON';

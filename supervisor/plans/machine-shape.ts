@@ -66,7 +66,7 @@ export interface Scope {
 }
 
 /** An action on its way to be carried out. */
-export interface ExecutableAction {
+interface ExecutableAction {
   readonly type: string;
   readonly info: ActionInfo;
   readonly params: unknown;

@@ -29,9 +29,9 @@ import {
 import { Skeleton, type Trace } from './skeleton.ts';
 
 /** Configurations of one machine that plans are kept for; in others XState takes each step. */
-export const CONFIGURATIONS_MAX = 1024;
+const CONFIGURATIONS_MAX = 1024;
 /** Event types of one configuration that plans are kept for; wildcards take any. */
-export const EVENT_TYPES_MAX = 128;
+const EVENT_TYPES_MAX = 128;
 
 /** Where a machine is, and what its events do there. */
 interface Configuration {

@@ -13,7 +13,7 @@ export interface LeafRequest {
 }
 
 /** A certificate and what leads up to the root. DER. */
-export interface IssuedLeaf {
+interface IssuedLeaf {
   readonly certificate: Uint8Array;
   /** Lower-case hex. */
   readonly serialNumber: string;

@@ -21,7 +21,7 @@ export interface Front {
 }
 
 /** What a Coordinator says of itself to those that share its history. */
-export interface Announcement extends FrontAddress {
+interface Announcement extends FrontAddress {
   readonly state: GuardStatus;
 }
 

@@ -22,7 +22,7 @@ export interface RecoverResponse {
 }
 
 /** How a peer is authorised before it is asked. */
-export interface PeerAppraisal {
+interface PeerAppraisal {
   /** From the manifest of the unverified state. */
   readonly validator: Validator;
   /** Throws MESH_ERR_COORDINATOR_NOT_AUTHORISED unless the manifest gives it the coordinator role. */

@@ -12,7 +12,7 @@ import type { PeerDirectory, RecoveryTransport } from './peers.ts';
  * ResetState, the history's unverified state, the handshake with evidence on both sides, the peer's
  * role, RecoverRequest, RecoverResponse, seed engine, the history again, its proof by the seed, swap.
  */
-export type RecoverStep =
+type RecoverStep =
   | 'reset'
   | 'unverified'
   | 'attested'

@@ -34,7 +34,7 @@ export type Opened =
   | { readonly ok: false; readonly code: string; readonly messageId?: string };
 
 /** One signature to check. */
-export interface EnvelopeCheck {
+interface EnvelopeCheck {
   readonly envelope: Envelope;
   /** Raw Ed25519 public key, lower-case hex. */
   readonly publicKey: string;
@@ -68,7 +68,7 @@ export interface Publisher {
 }
 
 /** What else an author may say of a post. */
-export interface PublishOptions {
+interface PublishOptions {
   /** Default: the longest, seven days. */
   readonly ttlSeconds?: number;
   /** Id of the message that it answers. */

@@ -278,7 +278,7 @@ export interface Delivery {
 }
 
 /** Rows of each table, for the operator and for bounds. */
-export interface PeerStoreCounts {
+interface PeerStoreCounts {
   readonly messages: number;
   readonly quarantined: number;
   readonly tombstones: number;

@@ -30,7 +30,7 @@ export interface SporeFiles {
 }
 
 /** The edge's side of the end of an instance. */
-export interface RequestDrain {
+interface RequestDrain {
   /**
    * No new request from now on; resolves when the last one has ended, or at the deadline with the
    * number of those that were cut.
@@ -42,7 +42,7 @@ export interface RequestDrain {
 }
 
 /** Which instances the edge prefers. */
-export interface Rotation {
+interface Rotation {
   /**
    * Others are preferred to an instance that is not available. Unknown ones are ignored. `hasCrashed`: its process has
    * ended by itself, so a request may have been the cause.

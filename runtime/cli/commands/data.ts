@@ -256,7 +256,7 @@ export const move: Run = async ({ args, home, out }) => {
 };
 
 /** Runs it with these arguments; `attempt` begins the message of what went wrong. */
-export async function runTar(
+async function runTar(
   attempt: string,
   args: readonly string[],
   stdout: number | 'ignore' = 'ignore',

@@ -152,7 +152,7 @@ async function followLines(
 const SUFFIX = '.log';
 
 /** Instances of an app that have a log, the ones written last at the end. */
-export async function logNames(folder: string, app: string): Promise<readonly string[]> {
+async function logNames(folder: string, app: string): Promise<readonly string[]> {
   let names: string[];
   try {
     names = await readdir(join(folder, app));

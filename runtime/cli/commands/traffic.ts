@@ -23,7 +23,7 @@ export const run: Run = async (invocation) => {
 };
 
 /** The first period is what is left of its hour or day, in the time zone of this machine. */
-export function startsOf(nowMs: number, sinceMs: number): number[] {
+function startsOf(nowMs: number, sinceMs: number): number[] {
   const startsMs = [];
   for (let atMs = nowMs - sinceMs; atMs <= nowMs;) {
     startsMs.push(atMs);

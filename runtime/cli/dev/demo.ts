@@ -117,7 +117,7 @@ async function settled(mesh: MeshControl, out: Output, signal: AbortSignal): Pro
 }
 
 /** Fixed, so that the same key makes the same digest at each start. */
-export const HELLO_CREATED_AT = '2026-01-01T00:00:00Z';
+const HELLO_CREATED_AT = '2026-01-01T00:00:00Z';
 
 /** One version of the service; `node` is found on the PATH of the Node that runs the mesh. */
 function hello(version: string, colour: string): SporeManifestSource {
@@ -139,7 +139,7 @@ function hello(version: string, colour: string): SporeManifestSource {
   };
 }
 
-export const HELLO_VERSIONS: readonly [SporeManifestSource, SporeManifestSource] = [
+const HELLO_VERSIONS: readonly [SporeManifestSource, SporeManifestSource] = [
   hello('1.0.0', 'steelblue'),
   hello('2.0.0', 'seagreen'),
 ];

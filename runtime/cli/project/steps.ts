@@ -141,10 +141,7 @@ function* planChanges(plan: Plan, { instances, strategy }: ProjectApp): Generato
 }
 
 /** The plans of the processes that the version of an app has, by their names. */
-export const processesIn = (
-  { plans }: MeshState,
-  { app, digest }: Plan,
-): ReadonlyMap<string, Plan> =>
+const processesIn = ({ plans }: MeshState, { app, digest }: Plan): ReadonlyMap<string, Plan> =>
   new Map(
     [...plans.values()]
       .filter((one) => one.ties !== undefined && one.ties.partOf === app && one.digest === digest)

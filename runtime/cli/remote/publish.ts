@@ -122,7 +122,7 @@ function keyOfPipeline(): KeyFile | undefined {
  * `MESH_KEY` names a file made by `mesh keygen` or `ssh-keygen`, or has its text, as a secret of CI does. Otherwise it is a key of this user on this machine, made
  * when it is first needed.
  */
-export async function signingKey(): Promise<KeyFile> {
+async function signingKey(): Promise<KeyFile> {
   const given = process.env['MESH_KEY'] ?? '';
   if (given.includes('PRIVATE KEY')) return keyInText(given, ownName());
   if (given !== '') return readKey(given);

@@ -3,7 +3,7 @@ import { cliError } from '../errors.ts';
 import { type Platform } from '../release/archive.ts';
 
 /** Ports that a mesh may want. */
-export const PORTS = [80, 443, 8080] as const;
+const PORTS = [80, 443, 8080] as const;
 
 /** Where releases lie on a server, each in a folder of its own; `current` leads to the one in use. */
 export const RELEASES = '/opt/mycelium-mesh';

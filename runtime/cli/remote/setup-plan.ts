@@ -47,7 +47,7 @@ export interface SetupPlan {
 }
 
 /** Of a folder of a release. */
-export const versionOf = (release: string): string | null =>
+const versionOf = (release: string): string | null =>
   /^mycelium-mesh-(.+)-[0-9a-f]{8}$/.exec(release)?.[1] ?? null;
 
 /** MESH_ERR_CLI_SETUP where the server, or the way to it, has to be changed first. */

@@ -27,7 +27,7 @@ import { type Channel } from './channel.ts';
 /** A list has a digest and a length for each. */
 const ROW_BYTES = PIECE_DIGEST_BYTES + 4;
 /** What a zip file can have, and more than any backup that is sent in one piece should. */
-export const SENT_BYTES_MAX = 64 * 1024 ** 3;
+const SENT_BYTES_MAX = 64 * 1024 ** 3;
 /** A group has 256 pieces at most. */
 const GROUP_BYTES_MAX = 256 * PIECE_MAX;
 const READ_BYTES = 1024 * 1024;
@@ -122,7 +122,7 @@ interface Place {
 }
 
 /** The pieces of packages that lie here. */
-export class KnownPieces implements AsyncDisposable {
+class KnownPieces implements AsyncDisposable {
   readonly #places = new Map<string, Place>();
   readonly #files: SentFile[] = [];
 

@@ -15,7 +15,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { attestError } from '../../../machines/coordinator/attest-errors.ts';
 
-export const TSM_FOLDER = '/sys/kernel/config/tsm/report';
+const TSM_FOLDER = '/sys/kernel/config/tsm/report';
 
 /** Which hardware vouches. */
 export type TsmProvider = 'sev_guest' | 'tdx_guest';

@@ -48,7 +48,7 @@ export interface IssuedIdentity {
   readonly secret: Uint8Array | undefined;
 }
 
-export const FILES = {
+const FILES = {
   certificate: 'cert.pem',
   key: 'key.pem',
   authorities: 'ca.pem',
@@ -75,7 +75,7 @@ async function privateText(path: string): Promise<string | undefined> {
 }
 
 /** What is there; `undefined` where a part is missing. */
-export async function readPem(folder: string): Promise<IdentityPem | undefined> {
+async function readPem(folder: string): Promise<IdentityPem | undefined> {
   const [key, certificates, authorities] = await Promise.all(
     [FILES.key, FILES.certificate, FILES.authorities].map((name) =>
       privateText(join(folder, name)),

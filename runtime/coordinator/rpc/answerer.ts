@@ -15,7 +15,7 @@ import { answererKeysOf, reportDataOf } from '../attested-tls/exchange.ts';
 import { transportError } from '../attested-tls/errors.ts';
 
 /** Evidence, and the nonce that its maker added. */
-export interface EvidenceAnswer extends Evidence {
+interface EvidenceAnswer extends Evidence {
   readonly nonce: Uint8Array;
 }
 

@@ -32,14 +32,14 @@ import { RPC_LIMITS } from './limits.ts';
 import { fromStatus } from './status.ts';
 
 /** How long a call may take, and what gives it up. */
-export interface CallLimits {
+interface CallLimits {
   /** Default 30 s. */
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
 }
 
 /** One function for each method; it rejects with the coded error that the server threw. */
-export type Calls<Service extends DescService> = {
+type Calls<Service extends DescService> = {
   readonly [Name in keyof Service['method']]: (
     request: MessageInitShape<Service['method'][Name]['input']>,
     limits?: CallLimits,

@@ -30,7 +30,7 @@ import {
 import { toStatus } from './status.ts';
 
 /** Who calls. */
-export interface RpcPeer {
+interface RpcPeer {
   /** What it proved; `undefined` on a plain connection. */
   readonly attested?: AttestedPeer;
   /** SubjectPublicKeyInfo of the TLS key that it proved to hold, if it showed one. */
@@ -40,17 +40,17 @@ export interface RpcPeer {
 }
 
 /** One call, beside its request. */
-export interface RpcCall<Peer = RpcPeer> {
+interface RpcCall<Peer = RpcPeer> {
   readonly peer: Peer;
   /** Ends with the client's deadline, the server's, or the connection. */
   readonly signal: AbortSignal;
 }
 
 /** A peer that has proved itself, as all are that reach MeshAPI. */
-export type AttestedRpcPeer = RpcPeer & { readonly attested: AttestedPeer };
+type AttestedRpcPeer = RpcPeer & { readonly attested: AttestedPeer };
 
 /** One function for each method; a coded error that it throws reaches the client as that code. */
-export type Handlers<Service extends DescService, Peer> = {
+type Handlers<Service extends DescService, Peer> = {
   readonly [Name in keyof Service['method']]: (
     request: MessageShape<Service['method'][Name]['input']>,
     call: RpcCall<Peer>,

@@ -29,7 +29,7 @@ export interface ShownCertificate {
 }
 
 /** Certificates of one file; a chain of a mesh has two or three. */
-export const CERTIFICATES_MAX = 16;
+const CERTIFICATES_MAX = 16;
 
 const PEM = /-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----/g;
 

@@ -39,7 +39,7 @@ export const HANDSHAKE = {
 } as const;
 
 /** A context that is shown to clients of one host, and agrees with them on one of the protocols. */
-export function contextOf(
+function contextOf(
   { cert, key }: Pick<CertifiedKey, 'cert' | 'key'>,
   protocols: string[],
 ): SecureContext {

@@ -15,7 +15,7 @@ export interface Announcement {
 }
 
 /** Deployments that ended longer ago are history and not news. Milliseconds. */
-export const NEWS_AGE_MAX_MS = 60 * 60_000;
+const NEWS_AGE_MAX_MS = 60 * 60_000;
 /** A crash loop is news again after so long. Milliseconds. */
 const LOOP_REPEAT_MS = 60 * 60_000;
 const DIGEST_SHOWN = 12;

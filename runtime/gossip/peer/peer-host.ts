@@ -19,7 +19,7 @@ import { createTreeReference } from '../../system/tree-reference.ts';
 import type { PeerPaths } from './peer-home.ts';
 
 /** Root of a tree of a peer's own. */
-export const PEER_ROOT = 'peer';
+const PEER_ROOT = 'peer';
 
 /** A tree that is there, and what it has that a peer needs. */
 export interface HostTree {

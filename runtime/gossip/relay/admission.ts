@@ -37,7 +37,7 @@ export interface RequestFacts {
 }
 
 /** A proof as it stands in the field; nothing of it is proven yet. */
-export interface RequestProof extends Pick<RequestFacts, 'bodyHash' | 'timeMs' | 'nonce'> {
+interface RequestProof extends Pick<RequestFacts, 'bodyHash' | 'timeMs' | 'nonce'> {
   /** Raw public key, lower-case hex. */
   readonly key: string;
   readonly signature: Uint8Array;

@@ -43,9 +43,9 @@ export interface LeasedMail {
 }
 
 /** Most that waits, in messages and octets. */
-export type MailQuotas = Pick<RelayLimits, keyof RelayLimits & `${'inbox' | 'sender'}${string}`>;
+type MailQuotas = Pick<RelayLimits, keyof RelayLimits & `${'inbox' | 'sender'}${string}`>;
 
-export interface LeaseRequest {
+interface LeaseRequest {
   readonly max: number;
   readonly bytesMax: number;
   readonly leaseMs: number;
@@ -84,7 +84,7 @@ export interface RelayStore {
 /* Tables of a relay. Ids are raw octets; times are milliseconds of the wall clock. */
 
 /** `Myre` in ASCII: the file is a relay's. */
-export const APPLICATION_ID = 0x4d797265;
+const APPLICATION_ID = 0x4d797265;
 
 /**
  * `usage` holds how much waits for a recipient (`r`), of a sender (`s`) and of a sender for a recipient
@@ -124,7 +124,7 @@ const VERSION_1 = `
   ) STRICT, WITHOUT ROWID;
 `;
 
-export const MIGRATIONS = [VERSION_1];
+const MIGRATIONS = [VERSION_1];
 
 const BYTES_MAX_DEFAULT = 8 * 1024 ** 3;
 /** Texts are written once and read once, so only the indexes gain by it. */

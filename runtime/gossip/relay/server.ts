@@ -47,7 +47,7 @@ export interface RelayAppOptions {
 const INBOX = '/inbox/:peer{[0-9a-f]{64}}';
 const LINES = { 'content-type': 'application/x-ndjson', 'cache-control': 'no-store' };
 
-export function createRelayApp(options: RelayAppOptions): Hono<Env> {
+function createRelayApp(options: RelayAppOptions): Hono<Env> {
   const { admission, store, counters, limits } = options;
   const app = new Hono<Env>();
   app.use(async (context, next) => {
@@ -119,7 +119,7 @@ export function createRelayApp(options: RelayAppOptions): Hono<Env> {
 }
 
 /** One line of the answer to a post. */
-export type PostedResult =
+type PostedResult =
   | { readonly result: 'accepted' | 'duplicate' }
   | {
       readonly result: 'refused';
@@ -383,7 +383,7 @@ const STATUS: Readonly<Record<string, number>> = {
 };
 
 /** The status with which a refusal is answered. */
-export const statusOf = ({ code }: CodedError): number => STATUS[code] ?? 500;
+const statusOf = ({ code }: CodedError): number => STATUS[code] ?? 500;
 
 /* The port of a relay: bounds of HTTP, and the upgrade to a wake-up socket. */
 

@@ -85,7 +85,7 @@ const EPOCH_BYTES = 6;
 /** Messages that may wait for the relay, one per recipient: a week of one a minute. */
 export const OUTBOX_MAX = 10_000;
 /** Rows of the outbox in all; beyond that the oldest that were handed over or refused are forgotten. */
-export const DELIVERIES_MAX = 50_000;
+const DELIVERIES_MAX = 50_000;
 /** Refused messages that are listed, the newest. */
 const REFUSED_LISTED_MAX = 1000;
 /** Own messages of an unknown time that are remembered as such. */

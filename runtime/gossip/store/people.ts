@@ -16,10 +16,10 @@ import {
 } from './rows.ts';
 import { KINDS, RULES } from './schema.ts';
 
-export type Rule = (typeof RULES)[number];
+type Rule = (typeof RULES)[number];
 
 /** How far somebody has got in the feed, by row. */
-export type Mark = 'read' | 'groups';
+type Mark = 'read' | 'groups';
 
 /** Beside what a peer needs for its protocol; every write is one transaction. */
 export interface PeopleStore {
@@ -182,7 +182,7 @@ function findMessages(db: GroupDatabase, prefix: string, limit: number): FeedIte
 }
 
 /** A contact that changed its key, with the id that it has now. */
-export interface Successor {
+interface Successor {
   readonly formerId: string;
   readonly peerId: string;
   /** The newest row of the feed when the key was changed: what the former key signed later is doubtful. */

@@ -104,7 +104,7 @@ function pathsIn(value: StateValue): string[] {
 }
 
 /** Whether an event's type fits a descriptor: equal, `*`, or a prefix ending in `.*`. */
-export const fits = (descriptor: string, event: string): boolean =>
+const fits = (descriptor: string, event: string): boolean =>
   descriptor === event ||
   descriptor === '*' ||
   (descriptor.endsWith('.*') && event.startsWith(descriptor.slice(0, -1)));

@@ -8,7 +8,7 @@ export interface NoteLine {
   readonly transition?: string;
 }
 
-export interface DrawnState {
+interface DrawnState {
   readonly state: ChartState;
   readonly notes: readonly NoteLine[];
 }

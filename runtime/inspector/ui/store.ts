@@ -115,7 +115,7 @@ export const shownActors = computed(() =>
 export const children = computed(() => childrenOf(shownActors.value));
 export const rows = computed(() => treeRows(children.value, closed.value, filterTest.value));
 /** Whether the address names a moment that is not the newest. */
-export const isPast = computed(() => route.value.at !== null);
+const isPast = computed(() => route.value.at !== null);
 /** The step that is looked at; undefined is now. */
 export const step = computed(() => (isPast.value ? shownStep.value : undefined));
 /** The step whose outcome is shown: the newest one, where no other is looked at. */

@@ -102,7 +102,7 @@ async function tried<Body extends object>(
 }
 
 /** Each machine with what runs on it; those that do not answer first. */
-export function machineLines(
+function machineLines(
   { machines, instances }: MeshUsage,
   apps: readonly AppStatus[],
 ): readonly MachineLine[] {

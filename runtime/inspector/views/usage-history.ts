@@ -76,7 +76,7 @@ function meanOf(series: Series): number | null {
 }
 
 /** Three digits: more are not seen, and would be sent again and again. */
-export const rounded = (value: number): number => Number(value.toPrecision(3));
+const rounded = (value: number): number => Number(value.toPrecision(3));
 
 export const roundedUsage = (usage: UsageLine): UsageLine =>
   Object.fromEntries(

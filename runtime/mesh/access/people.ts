@@ -17,7 +17,7 @@ import { accessError } from './errors.ts';
 import type { Person } from './rights.ts';
 
 /** Each login reads the whole list. */
-export const PEOPLE_MAX = 1_000;
+const PEOPLE_MAX = 1_000;
 /** Patience with another command that changes the list; a change takes milliseconds. */
 const LOCK_TIMEOUT_MS = 5_000;
 

@@ -174,7 +174,7 @@ export interface LogStep {
   readonly silent: readonly string[];
 }
 
-export interface RecordRequest {
+interface RecordRequest {
   /** When it ends by itself. Default: it does not. */
   readonly forMs?: number;
 }
@@ -185,7 +185,7 @@ export interface UpgradeRequest {
 }
 
 /** All methods reject with coded errors; MESH_ERR_FABRIC_UNKNOWN_APP where an app is not known. */
-export interface InspectRequest extends InvitationOptions {
+interface InspectRequest extends InvitationOptions {
   /** Whether the inspectors of the other machines are wanted, too. Default false. */
   readonly machines?: boolean;
 }

@@ -45,7 +45,7 @@ export interface EtcdStart {
 }
 
 export const peerUrlOf = (address: string): string => urlOf(address, ETCD_PEER_PORT);
-export const etcdUrlOf = (address: string): string => urlOf(address, ETCD_PORT);
+const etcdUrlOf = (address: string): string => urlOf(address, ETCD_PORT);
 
 /** MESH_ERR_MACHINE_STORE where it is missing or too old. */
 export async function findEtcd(): Promise<{ program: string; version: string }> {

@@ -44,7 +44,7 @@ export interface MachineQuestion {
 /** Resolves to what is answered as JSON; undefined where it has answered itself. */
 export type MachineRoute = (question: MachineQuestion) => Promise<unknown>;
 
-export interface FoundInstance {
+interface FoundInstance {
   readonly instance: string;
   readonly port: number;
   /** Default 127.0.0.1. */

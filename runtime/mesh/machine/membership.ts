@@ -518,7 +518,7 @@ function removalOf(name: string, keyHash: string) {
   return { key: PREFIX + keyHash, value: JSON.stringify(removed), seconds };
 }
 
-export const isRemoved = ({ records }: Pick<Neighbours, 'records'>, keyHash: string): boolean =>
+const isRemoved = ({ records }: Pick<Neighbours, 'records'>, keyHash: string): boolean =>
   records.has(PREFIX + keyHash);
 
 /** All but those that have left and are still ending: they need etcd until then. */

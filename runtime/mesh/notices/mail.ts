@@ -9,7 +9,7 @@ import { connectionProblem } from './webhook.ts';
 /** For each step; a server may look up who connects before it greets. */
 const STEP_TIMEOUT_MS = 10_000;
 /** For all of them. */
-export const MAIL_TIMEOUT_MS = 25_000;
+const MAIL_TIMEOUT_MS = 25_000;
 /** Undefined: the server has taken it. Never rejects. */
 export async function sendMail(
   target: MailTarget,

@@ -3,7 +3,7 @@ import { plainText } from '../../../machines/kernel/terminal-text.ts';
 import type { News, TroubleKind } from './trouble-ledger.ts';
 
 /** One trouble, as receivers of plain JSON get it. */
-export interface NoticeItem {
+interface NoticeItem {
   /** The same for its beginning and its end. */
   readonly id: string;
   readonly kind: TroubleKind;

@@ -38,7 +38,7 @@ export interface Receiver extends Interest {
 }
 
 /** What a mail server needs to be told. */
-export interface SmtpRequest {
+interface SmtpRequest {
   /** `HOST` or `HOST:PORT`, with `smtps://` in front for TLS from the first byte. Default: this machine, at port 25. */
   readonly server?: string;
   readonly user?: string;

@@ -166,7 +166,7 @@ export const isThere = (episode: Episode, nowMs: number): boolean =>
   isDue(episode, nowMs);
 
 /** Whether a receiver wants to be told of it. Nobody is told by himself that he cannot be told. */
-export const concerns = (
+const concerns = (
   { apps, only, name }: Interest,
   { app, kind, key }: Pick<Trouble, 'app' | 'kind' | 'key'>,
 ): boolean =>

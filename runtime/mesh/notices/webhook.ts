@@ -16,7 +16,7 @@ import { linesWithin, type Message } from './message.ts';
 import type { WebhookTarget } from './receivers.ts';
 
 /** Receivers answer within a second or so. */
-export const WEBHOOK_TIMEOUT_MS = 10_000;
+const WEBHOOK_TIMEOUT_MS = 10_000;
 const ANSWER_BYTES_MAX = 16 * 1024;
 
 const SLACK_CHARS_MAX = 4_000;

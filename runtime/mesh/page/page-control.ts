@@ -10,7 +10,7 @@ export interface PageLinkRequest {
   readonly operator?: string;
 }
 
-export interface PageLink {
+interface PageLink {
   /** Logs in the first who opens it. */
   readonly url: string;
   /** RFC 3339. */

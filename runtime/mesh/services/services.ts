@@ -61,7 +61,7 @@ function wayOf({ strategy, max }: Plan, { type, port, serve }: SporeManifest): W
 }
 
 /** Under which a further port of an app is found, as if it were an app. */
-export const portService = (app: string, port: string): string => `${app}-${port}`;
+const portService = (app: string, port: string): string => `${app}-${port}`;
 /** What the edge and other machines call that port of one instance. */
 const portOfInstance = (instance: string, port: string): string => `${instance}+${port}`;
 /** The instance of such a name; that of an instance is itself. */

@@ -22,7 +22,7 @@ export interface PostgresJournal extends Required<PostgresJournalOptions> {
   readonly type: 'postgres';
 }
 
-export const isPostgresUrl = (text: unknown): boolean =>
+const isPostgresUrl = (text: unknown): boolean =>
   typeof text === 'string' && /^postgres(ql)?:\/\/./i.test(text);
 
 /**

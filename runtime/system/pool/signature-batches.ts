@@ -11,16 +11,16 @@ import { packChecks } from './signature-batch.ts';
 import { workerModule } from './worker-module.ts';
 
 /** A full batch, about 2 ms of work: it goes out at once. */
-export const BATCH_CHECKS_MAX = 64;
+const BATCH_CHECKS_MAX = 64;
 
 /** From this many on a batch goes to an idle worker without waiting for more. */
-export const BATCH_CHECKS_MIN = 16;
+const BATCH_CHECKS_MIN = 16;
 
 /** Message bytes that close a batch, so that long messages do not make batches slow. */
-export const BATCH_BYTES_MAX = 1024 * 1024;
+const BATCH_BYTES_MAX = 1024 * 1024;
 
 /** Milliseconds that the first check of a batch waits for company. */
-export const LINGER_MS = 1;
+const LINGER_MS = 1;
 
 const MODULE = workerModule('./verify-signatures', import.meta.url);
 

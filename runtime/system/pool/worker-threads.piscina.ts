@@ -30,7 +30,7 @@ export interface ThreadLimits {
   readonly entry?: URL;
 }
 
-export interface ThreadOrder {
+interface ThreadOrder {
   readonly lane: Lane;
   readonly order: WorkerOrder;
   readonly transfer: readonly (ArrayBuffer | MessagePort)[];

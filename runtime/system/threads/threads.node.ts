@@ -23,7 +23,7 @@ export interface ThreadsOptions {
 }
 
 /** Enough for any machine of today, and few enough not to exhaust its memory. */
-export const THREADS_MAX_DEFAULT = 128;
+const THREADS_MAX_DEFAULT = 128;
 
 /** Looks at a thread this often within its heartbeat limit. */
 const LOOKS = 4;

@@ -18,7 +18,7 @@ interface DataRecord {
   readonly path?: string | undefined;
 }
 
-export const recordsIn = ({ home }: Paths): string => join(home, 'data-records');
+const recordsIn = ({ home }: Paths): string => join(home, 'data-records');
 
 export function dataRecord(paths: Paths, app: string): DataRecord | undefined {
   const file = join(recordsIn(paths), app);

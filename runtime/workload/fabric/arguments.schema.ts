@@ -38,7 +38,7 @@ const ordinal = z
   .int()
   .min(0)
   .max(SLOTS_PER_APP_MAX - 1);
-export const generationSchema = z.int().min(1);
+const generationSchema = z.int().min(1);
 const timeSchema = z.int().min(0);
 
 const limits = z.strictObject({ maxInstances: amount, cpuMilli: amount, memoryMb: amount });

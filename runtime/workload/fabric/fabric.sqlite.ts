@@ -544,7 +544,7 @@ function publishApp(db: Database, request: PlanRequest, nowMs: number): PlanRow 
   return app === request.app ? plan : publish(db, own, nowMs, link);
 }
 
-export function publish(db: Database, request: PlanRequest, nowMs: number, link?: Change): PlanRow {
+function publish(db: Database, request: PlanRequest, nowMs: number, link?: Change): PlanRow {
   const { restart: isAsked = false, dataOn, ties: wantedTies, takesHosts, ...rest } = request;
   const { configuration, budget, hosts: claimed, origin, rollbackTo, ...wanted } = rest;
   if (budget) rows.putBudget(db, { app: request.app, ...budget });
@@ -734,7 +734,7 @@ function endPending(
   return ended;
 }
 
-export function stop(
+function stop(
   db: Database,
   { app, origin }: { readonly app: string; readonly origin?: Origin },
   nowMs: number,
@@ -834,7 +834,7 @@ function keepSettings(db: Database, app: string, configuration: Configuration): 
   return null;
 }
 
-export function end(
+function end(
   db: Database,
   ending: {
     readonly app: string;

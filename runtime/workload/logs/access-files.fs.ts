@@ -15,7 +15,7 @@ const FLUSH_MS = 100;
 /** Characters of all lines that wait for the disk. */
 const WAITING_MAX = 8 * 1024 * 1024;
 /** Holds the requests that reached no app; no app can have a name with a dot. */
-export const NO_APP = 'no.app';
+const NO_APP = 'no.app';
 
 export interface AccessFilesOptions {
   readonly folder: string;

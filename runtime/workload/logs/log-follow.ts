@@ -10,7 +10,7 @@ import { readTail, type Tail } from './log-tail.ts';
 import { readMoments } from './log-times.ts';
 
 /** How often the folder is looked at. */
-export const FOLLOW_POLL_MS = 100;
+const FOLLOW_POLL_MS = 100;
 /** Read of one log at a time, so that a chatty instance does not silence the others. */
 const CHUNK_BYTES = 64 * 1024;
 const SUFFIX = '.log';

@@ -56,7 +56,7 @@ export async function rotateLog(path: string, bytesMax: number): Promise<boolean
   }
 }
 
-export async function sizeOf(path: string): Promise<number> {
+async function sizeOf(path: string): Promise<number> {
   try {
     return (await stat(path)).size;
   } catch (error) {

@@ -180,7 +180,7 @@ function firstPiece(bytes: Buffer): { readonly length: number; readonly isLast: 
   return { length: end, isLast: false };
 }
 
-export const digestOf = (bytes: Uint8Array): Buffer =>
+const digestOf = (bytes: Uint8Array): Buffer =>
   hash('sha256', bytes, 'buffer').subarray(0, PIECE_DIGEST_BYTES);
 
 /** What is read of a manifest that nobody has checked. */

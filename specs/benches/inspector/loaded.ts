@@ -10,8 +10,6 @@ import type { Who } from './load.ts';
 
 const PROGRAM = fileURLToPath(new URL('load.ts', import.meta.url));
 
-export type Program = Awaited<ReturnType<typeof startProgram>>;
-
 /** Resolves when its actors run. */
 export async function startProgram(who: Who) {
   const child = spawn(process.execPath, [PROGRAM, who], { stdio: ['pipe', 'pipe', 'inherit'] });

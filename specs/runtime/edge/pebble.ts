@@ -9,8 +9,6 @@ import type { Scratch } from '../../support/scratch.ts';
 import { until } from '../../support/until.ts';
 import { theAuthority } from './edge-certificates.ts';
 
-export type Pebble = Awaited<ReturnType<typeof startPebble>>;
-
 const isOpen = (port: number): Promise<boolean> =>
   new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1')

@@ -35,8 +35,6 @@ export const validator: Validator = createValidator(
 );
 export const clientIdentity = createTlsIdentity(Date.now());
 
-export type AttestedWorld = Awaited<ReturnType<typeof attestedWorld>>;
-
 export async function attestedWorld(
   options: Partial<ListenOptions> & { readonly validator?: Validator } = {},
 ) {

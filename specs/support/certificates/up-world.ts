@@ -18,7 +18,7 @@ export function shownIn(language: string) {
   return { caller: `${caller?.text}\n`, server: `${server?.text}\n` };
 }
 
-export const HEALTH = { warmupMs: 0, stableMs: 0, startTimeoutMs: 120_000 };
+const HEALTH = { warmupMs: 0, stableMs: 0, startTimeoutMs: 120_000 };
 export const SERVES_TLS = { identity: 'required', serve: { tls: 'mesh' } };
 
 /** Writes an app into a folder of that name, and gives its path. */

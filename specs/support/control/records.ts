@@ -95,7 +95,7 @@ export const CERTIFICATES: readonly CertificateView[] = [
 ];
 
 /** Of the key that signed every spore here. */
-export const KEY_ID = 'a'.repeat(64);
+const KEY_ID = 'a'.repeat(64);
 
 export const statusOf = (app: string, history: readonly Deployment[]): AppStatus => ({
   app,

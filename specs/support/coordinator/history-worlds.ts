@@ -7,7 +7,7 @@ import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { scratch } from '../scratch.ts';
 import { createDisk, createMemoryHistory } from './memory-history.ts';
 
-export interface HistoryWorld extends AsyncDisposable {
+interface HistoryWorld extends AsyncDisposable {
   readonly history: History;
   /** Another handle of the same store, as another process has it. */
   readonly other: History;

@@ -22,7 +22,7 @@ export const GUARD_VIEWS: Readonly<Record<ViewName, GuardView>> = {
   SUPERSEDED: { held: SUMMARY, isStored: true, isSuperseded: true },
 };
 
-export const GUARD_SAMPLES: readonly StateguardEvent[] = [
+const GUARD_SAMPLES: readonly StateguardEvent[] = [
   ...Object.values<GuardView>(GUARD_VIEWS).flatMap((view): StateguardEvent[] => [
     { type: 'history.observed', view },
     { type: 'state.swapped', view },

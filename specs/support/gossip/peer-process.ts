@@ -51,9 +51,6 @@ async function run(program: Program) {
 /** A peer that is on or off; its folder stays. */
 export type PeerProcess = Awaited<ReturnType<typeof startPeerProcess>>;
 
-/** Relays, and as many peers as one likes, in time that passes `factor` times as fast. */
-export type PeerProcesses = Awaited<ReturnType<typeof peerProcesses>>;
-
 export async function peerProcesses(factor: number, relayCount = 1, publicUrls: string[] = []) {
   const folder = scratch();
   const originMs = Date.now();

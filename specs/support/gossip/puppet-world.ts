@@ -180,4 +180,4 @@ export class PuppetWorld {
   }
 }
 
-export const hexOf = ({ publicKey }: PeerKey): string => Buffer.from(publicKey).toString('hex');
+const hexOf = ({ publicKey }: PeerKey): string => Buffer.from(publicKey).toString('hex');

@@ -15,7 +15,7 @@ import { scratch } from '../scratch.ts';
 import { metaMessage, publicMessage } from './letters.ts';
 
 /** What a spec may change of a request that is otherwise right. */
-export interface ByHand {
+interface ByHand {
   readonly method?: string;
   readonly body?: Uint8Array | string;
   readonly relay?: string;

@@ -22,7 +22,7 @@ import { orGone } from '../../../runtime/workload/process/proc.ts';
 import { until } from '../until.ts';
 
 /** Addresses for documentation: RFC 5737. */
-export const LAPTOP = '203.0.113.20';
+const LAPTOP = '203.0.113.20';
 export const SERVER = '203.0.113.7';
 
 const CHECKOUT = fileURLToPath(new URL('../../..', import.meta.url));
@@ -39,12 +39,6 @@ export interface SystemOptions {
   readonly keptIn?: string;
   /** The name of a network namespace that it has, in place of one of its own. */
   readonly network?: string;
-}
-
-export interface Said {
-  readonly exitCode: number | undefined;
-  readonly stdout: string;
-  readonly stderr: string;
 }
 
 export type System = Awaited<ReturnType<typeof boot>>;

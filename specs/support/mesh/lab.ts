@@ -16,13 +16,10 @@ import { until } from '../until.ts';
 const MESH = fileURLToPath(new URL('../../../runtime/cli/main.ts', import.meta.url));
 const LOAD = fileURLToPath(new URL('request-load.ts', import.meta.url));
 
-export interface Load {
+interface Load {
   readonly answers: Readonly<Record<string, number>>;
   readonly failures: readonly string[];
 }
-
-/** Ends with its scope. */
-export type Following = ReturnType<typeof followed>;
 
 export type LabMachine = ReturnType<typeof machineOf>;
 

@@ -11,8 +11,6 @@ import { startMesh } from '../../../runtime/mesh/mesh.ts';
 
 const PROGRAM = fileURLToPath(import.meta.url);
 
-export type MeshProcess = Awaited<ReturnType<typeof startMeshProcess>>;
-
 /** Resolves when the mesh of `home` runs and answers. */
 export async function startMeshProcess(home: string, nodes = 3, coordinator?: CoordinatorLink) {
   const link = coordinator === undefined ? [] : [JSON.stringify(coordinator)];

@@ -36,7 +36,7 @@ export interface Walker {
 }
 
 /** Makes a world for walks that come one after the other: `gates` and `walker` are the present one's. */
-export type Bind = (gates: Gates, walker: Walker) => Bound;
+type Bind = (gates: Gates, walker: Walker) => Bound;
 
 export interface WalkOptions<Context> {
   readonly bind: Bind;

@@ -104,7 +104,7 @@ const MANIFESTS = {
   billing: { schedule: '* * * * *', runtime: { command: 'node', args: ['index.js'] } },
 };
 
-export const APPS = Object.keys(MANIFESTS);
+const APPS = Object.keys(MANIFESTS);
 /** Those with a host, which is `APP.example.com`. */
 export const PUBLIC = ['web', 'uploads', 'wiki', 'chat', 'site', 'tickets'];
 

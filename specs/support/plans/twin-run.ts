@@ -156,7 +156,7 @@ function inspectionLine(seen: InspectionEvent, names: Map<string, string>): stri
 }
 
 /** All that a snapshot tells, its methods asked with every event of its machine. */
-export function snapshotText(snapshot: AnyMachineSnapshot): string {
+function snapshotText(snapshot: AnyMachineSnapshot): string {
   if (!('machine' in snapshot)) return text(snapshot);
   const { machine, historyValue, children } = snapshot as AnyMachineSnapshot & {
     historyValue: Record<string, { id: string }[]>;

@@ -20,7 +20,7 @@ export interface Rule {
   readonly clean: Readonly<Record<string, string>>;
 }
 
-export interface Planted {
+interface Planted {
   readonly files: Readonly<Record<string, string>>;
   readonly at: string;
 }
@@ -44,7 +44,7 @@ export function perFile(
 }
 
 /** Whether a file is in one of these folders (given with their slash). */
-export const isIn =
+const isIn =
   (...folders: readonly string[]) =>
   (file: SourceFile): boolean =>
     folders.some((folder) => file.path.startsWith(folder));

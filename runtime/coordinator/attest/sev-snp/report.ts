@@ -28,7 +28,7 @@ const SCALAR_FIELD_BYTES = 72;
 const SCALAR_BYTES = 48;
 
 /** Which key signed, from bits 2 to 4 of the flags. */
-export type SnpSigningKey = 'vcek' | 'vlek' | 'none';
+type SnpSigningKey = 'vcek' | 'vlek' | 'none';
 const SIGNING_KEYS: Readonly<Record<number, SnpSigningKey>> = { 0: 'vcek', 1: 'vlek', 7: 'none' };
 
 /** A report's fields; none of it is true before its signature was checked. */

@@ -8,7 +8,7 @@ const MESSAGES_MAX = 2_000;
 
 export const peer = signal<FeedPeer | null>(null);
 /** By id: a message comes again when its author becomes known. */
-export const messages = signal<ReadonlyMap<string, FeedMessage>>(new Map());
+const messages = signal<ReadonlyMap<string, FeedMessage>>(new Map());
 export const isLive = signal(false);
 export const notice = signal<string | null>(null);
 /** The text that is being written. */

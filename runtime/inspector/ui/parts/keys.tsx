@@ -65,7 +65,7 @@ function press(key: string): boolean {
   return true;
 }
 
-export const ZOOM = { min: 0.2, max: 3 } as const;
+const ZOOM = { min: 0.2, max: 3 } as const;
 /** What the chart is drawn at now; its frame says so. */
 export const drawnAt = { scale: 1 };
 
@@ -114,7 +114,7 @@ function walk({ key, target }: KeyboardEvent): boolean {
 }
 
 /** In time; the newest step is now. */
-export function goBy(by: -1 | 1): boolean {
+function goBy(by: -1 | 1): boolean {
   const steps = details.value?.steps ?? [];
   const { at } = route.value;
   if (recording.value) {

@@ -134,7 +134,7 @@ function Address({ app: { kind, address, job } }: { readonly app: WorkloadLine }
 }
 
 /** `daily at 02:00` where it is that simple. The times are those of the schedule's own zone. */
-export function scheduleText(schedule: string): string {
+function scheduleText(schedule: string): string {
   const [, minute = '', hour = ''] = /^(\d+) (\d+) \* \* \*$/.exec(schedule) ?? [];
   return hour === '' ? schedule : `daily at ${hour.padStart(2, '0')}:${minute.padStart(2, '0')}`;
 }

@@ -119,7 +119,7 @@ function RollBackTo({ app }: { readonly app: WorkloadLine }) {
   );
 }
 
-export function rollBackText(app: WorkloadLine, target: DeploymentLine): string {
+function rollBackText(app: WorkloadLine, target: DeploymentLine): string {
   const [next, now] = [versionOf(target), versionOf(app)];
   if (app.state === 'stopped') return `${next} starts.`;
   return app.strategy === 'blue_green'
