@@ -29,10 +29,7 @@ try {
   ]);
   const names = readdirSync(scratch);
   for (const name of names) {
-    const text = readFileSync(join(scratch, name), 'utf8').replace(
-      /^\/\* eslint-disable \*\/\n/m,
-      '',
-    );
+    const text = readFileSync(join(scratch, name), 'utf8').replace(/^\/\* eslint\S+ \*\/\n/m, '');
     writeFileSync(join(out, name.replace(/_pb\.ts$/, '.ts')), text);
   }
   run(

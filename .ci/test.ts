@@ -22,7 +22,8 @@ const SUITES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     ...CHECKS,
     lint: 'oxlint --type-aware',
     'unused code': 'knip --no-progress',
-    specs: 'vitest run --project core --project readme',
+    // The extra worker uses the time that the others spend waiting.
+    specs: `vitest run --maxWorkers=${availableParallelism() + 1} --project core --project readme`,
   },
   proof: { specs: `${PROOF} --project proof --project month --tagsFilter=!nightly` },
   'proof scenarios': { specs: `${PROOF} --project proof --tagsFilter=!nightly` },

@@ -119,7 +119,7 @@ const filterQuery = z.object({
 const readBody = z.strictObject({ row: z.int().min(0) });
 const ruleBody = z.strictObject({ who: name, rule: z.enum(['muted', 'blocked']).nullable() });
 
-function createFeedApp(door: Door, source: FeedSource, pageDir: string): Hono<Env> {
+export function createFeedApp(door: Door, source: FeedSource, pageDir: string): Hono<Env> {
   const app = new Hono<Env>();
   protect(app, door);
   app.get('/api/peer', async (context) => {

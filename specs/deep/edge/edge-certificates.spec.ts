@@ -12,7 +12,7 @@ import { freePort } from '../../support/mesh/free-port.ts';
 import { needs } from '../../support/needs.ts';
 import { scratch } from '../../support/scratch.ts';
 import { until } from '../../support/until.ts';
-import { startPebble } from '../edge/pebble.ts';
+import { startPebble } from '../../runtime/edge/pebble.ts';
 
 type Route = (question: { body: unknown }) => Promise<unknown>;
 

@@ -4,11 +4,11 @@ import { get } from 'node:http';
 import { connect, createServer } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it } from 'vitest';
-import { freePort } from '../../../support/mesh/free-port.ts';
-import { deploymentOf, meshWorld } from '../../../support/mesh/world.ts';
-import { needs } from '../../../support/needs.ts';
-import { errorWith } from '../../../support/thrown-code.ts';
-import { eventually } from '../../../support/until.ts';
+import { freePort } from '../support/mesh/free-port.ts';
+import { deploymentOf, meshWorld } from '../support/mesh/world.ts';
+import { needs } from '../support/needs.ts';
+import { errorWith } from '../support/thrown-code.ts';
+import { eventually } from '../support/until.ts';
 
 /** As `db…` it answers when its client has ended; else it says by HTTP who it is, or what it finds. */
 const PROGRAM = `const { MESH_APP, MESH_VERSION, PORT, PORT_ADMIN } = process.env, me = MESH_APP + ' ' + MESH_VERSION;

@@ -1,18 +1,17 @@
 /**
  * A state folder that was copied, such as a backup that somebody tries out beside its original, or moved.
- * @module-tag slow
  */
 import { cpSync, mkdirSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { startMesh } from '../../../runtime/mesh/mesh.ts';
-import { homePaths } from '../../../runtime/system/home.ts';
-import { checkHome, formerPlace, takePlace } from '../../../runtime/system/home-place.ts';
-import { tryLock } from '../../../runtime/system/sqlite/file-lock.sqlite.ts';
-import { deploy, meshWorld } from '../../support/mesh/world.ts';
-import { scratch } from '../../support/scratch.ts';
-import { codeThrownBy, errorWith } from '../../support/thrown-code.ts';
-import { until } from '../../support/until.ts';
+import { startMesh } from '../../runtime/mesh/mesh.ts';
+import { homePaths } from '../../runtime/system/home.ts';
+import { checkHome, formerPlace, takePlace } from '../../runtime/system/home-place.ts';
+import { tryLock } from '../../runtime/system/sqlite/file-lock.sqlite.ts';
+import { deploy, meshWorld } from '../support/mesh/world.ts';
+import { scratch } from '../support/scratch.ts';
+import { codeThrownBy, errorWith } from '../support/thrown-code.ts';
+import { until } from '../support/until.ts';
 
 const pidOf = async (mesh) => (await mesh.ps()).find(({ state }) => state === 'healthy')?.pid;
 const isLiving = (pid) => {
