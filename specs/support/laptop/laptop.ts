@@ -99,6 +99,8 @@ function debian(): string {
 /** $1 an image, $2 where its copy goes; what follows are packages for that. */
 const INSTALL = `
 set -e
+# The temporary folder of the test run does not exist inside the image.
+unset TMPDIR
 cp -a "$1" "$2"
 cd "$2"
 shift 2
