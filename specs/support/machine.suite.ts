@@ -36,7 +36,7 @@ export function machineSuite<TMachine extends AnyStateMachine>(
   machine: TMachine,
   options: Options<TMachine>,
 ): void {
-  const { invariants = {}, variants = [], staysOn = [], unused = {} } = options;
+  const { invariants, variants = [], staysOn = [], unused = {} } = options;
   let explored: Graph<TMachine> | undefined;
   const graph = (): Graph<TMachine> => (explored ??= exploreSteps(machine, options));
 

@@ -1,24 +1,23 @@
-/** @module-tag slow */
 import { execFileSync, execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import { statSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import type { WorkerPool } from '../../../../actors/pool/ports.ts';
-import type { WorkerPoolFact } from '../../../../machines/pool/worker-pool.machine.ts';
+import type { WorkerPool } from '../../actors/pool/ports.ts';
+import type { WorkerPoolFact } from '../../machines/pool/worker-pool.machine.ts';
 import {
   createWorkerPool,
   createSupervisedWorkerPool,
   type WorkerPoolOptions,
-} from '../../../../runtime/system/pool/worker-pool.piscina.ts';
-import { TaskQueue, type Job } from '../../../../runtime/system/pool/task-queue.ts';
-import { createWorkerThreads } from '../../../../runtime/system/pool/worker-threads.piscina.ts';
-import { ONCE, REPEATABLE, checksOf, createCells } from '../../../support/pool-world.ts';
-import { until } from '../../../support/until.ts';
-import { VirtualClock } from '../../../support/virtual-clock.ts';
-import type { PoolTask } from '../../../support/pool-tasks.worker.ts';
-import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
+} from '../../runtime/system/pool/worker-pool.piscina.ts';
+import { TaskQueue, type Job } from '../../runtime/system/pool/task-queue.ts';
+import { createWorkerThreads } from '../../runtime/system/pool/worker-threads.piscina.ts';
+import { ONCE, REPEATABLE, checksOf, createCells } from '../support/pool-world.ts';
+import { until } from '../support/until.ts';
+import { VirtualClock } from '../support/virtual-clock.ts';
+import type { PoolTask } from '../support/pool-tasks.worker.ts';
+import { scratchPerSpec } from '../support/scratch-per-spec.ts';
 
 const folder = scratchPerSpec();
 /** Each run of a task leaves one byte in its log. */
@@ -218,8 +217,7 @@ const closed = { code: 'MESH_ERR_POOL_CLOSED' };
 
 /** Prints the value of `expression` in a process that makes a pool and does not close it. */
 async function runScript(expression: string): Promise<string> {
-  const url = new URL('../../../../runtime/system/pool/worker-pool.piscina.ts', import.meta.url)
-    .href;
+  const url = new URL('../../runtime/system/pool/worker-pool.piscina.ts', import.meta.url).href;
   const script = `
     import { enableCompileCache } from 'node:module';
     import { createWorkerPool } from ${JSON.stringify(url)};
@@ -451,7 +449,7 @@ describe('threads that end or break', () => {
   });
 
   it('tell that they are broken when no worker can start, and strand nothing', async () => {
-    const entry = new URL('./no-such-module.ts', import.meta.url);
+    const entry = new URL('../runtime/system/pool/no-such-module.ts', import.meta.url);
     const facts: WorkerPoolFact[] = [];
     const onFact = (fact: WorkerPoolFact): void => void facts.push(fact);
     const { pool, threads } = createSupervisedWorkerPool({ entry, onFact, outageMs: 20 });
