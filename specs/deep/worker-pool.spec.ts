@@ -449,7 +449,7 @@ describe('threads that end or break', () => {
   });
 
   it('tell that they are broken when no worker can start, and strand nothing', async () => {
-    const entry = new URL('../runtime/system/pool/no-such-module.ts', import.meta.url);
+    const entry = new URL('./no-such-module.ts', import.meta.url);
     const facts: WorkerPoolFact[] = [];
     const onFact = (fact: WorkerPoolFact): void => void facts.push(fact);
     const { pool, threads } = createSupervisedWorkerPool({ entry, onFact, outageMs: 20 });

@@ -28,6 +28,8 @@ export function setup(): void {
   const folder = mkdtempSync(join(tmpdir(), 'm'));
   // When the specs run as root, apps run as other users and create temporary files too.
   chmodSync(folder, process.getuid?.() === 0 ? 0o1733 : 0o700);
+  // `needs` finds servers such as nginx in /usr/sbin, which is not on an ordinary user's PATH on Debian.
+  process.env['PATH'] += ':/usr/sbin';
   Object.assign(process.env, variablesFor(folder));
   // Vitest skips the teardown after Ctrl-C, so this uses the exit event.
   process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 3 }));

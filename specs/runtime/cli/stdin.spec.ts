@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { describe, expect, it } from 'vitest';
 import { typed } from '../../../runtime/cli/stdin.ts';
 import { MESH_MAIN } from '../../support/mesh/command.ts';
+import { needs } from '../../support/needs.ts';
 import { scratch } from '../../support/scratch.ts';
 
 const paste = (text) => `\u001B[200~${text}\u001B[201~`;
@@ -24,7 +25,7 @@ describe('typed', () => {
 });
 
 describe('mesh secret set', () => {
-  it('does not show what is typed at a terminal', async () => {
+  it('does not show what is typed at a terminal', needs('script'), async () => {
     using folder = scratch();
     const command = `'${process.execPath}' '${MESH_MAIN}' secret set shop KEY`;
     const child = spawn('script', ['-qec', command, '/dev/null'], { cwd: folder.path });

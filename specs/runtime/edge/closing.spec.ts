@@ -2,6 +2,7 @@ import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { describe, expect, it } from 'vitest';
 import { CLOSE_FROM_SERVER } from '../../../runtime/edge/wire/websocket-frames.ts';
+import { needs } from '../../support/needs.ts';
 import { until } from '../../support/until.ts';
 import { RawClient, startRawEdge } from './edge-world.ts';
 import { startPublic } from './public-edge.ts';
@@ -42,7 +43,7 @@ describe('an edge that closes', () => {
     client.socket.destroy();
   });
 
-  it('ends a connection to a port with TLS that has said nothing', async () => {
+  it('ends a connection to a port with TLS that has said nothing', needs('openssl'), async () => {
     await using world = await startPublic({ limits: PATIENT });
     const client = new RawClient(world.port);
     await until(() => world.edge.counters().connections === 1);
@@ -52,7 +53,7 @@ describe('an edge that closes', () => {
 
   it.each(['http/1.1', 'h2'])(
     'ends one that agrees on %s meanwhile, and asks nothing',
-    { tags: ['slow'] },
+    { ...needs('openssl'), tags: ['slow'] },
     async (protocol) => {
       await using world = await startPublic({ limits: PATIENT });
       const socket = connect(world.port, '127.0.0.1');

@@ -17,6 +17,7 @@ import {
   trusting,
   zipOf,
 } from '../../../../support/spore-kit.ts';
+import { needs } from '../../../../support/needs.ts';
 import { scratchPerSpec } from '../../../../support/scratch-per-spec.ts';
 
 const folder = scratchPerSpec();
@@ -164,11 +165,12 @@ describe('packSpore', () => {
     expect(packed.manifest).toEqual(manifestFor(BINARY, key));
   });
 
-  it.each([
+  for (const [program, ...args] of [
     ['unzip', '-tqq'],
     ['python3', '-m', 'zipfile', '-t'],
-  ] as const)('is a zip that %s can read', async (program, ...args) => {
-    const packed = await packSpore(pool, optionsFor(mixed(6 * MEBIBYTE)));
-    execFileSync(program, [...args, packed.path], { stdio: 'pipe' });
-  });
+  ] as const)
+    it(`is a zip that ${program} can read`, needs(program), async () => {
+      const packed = await packSpore(pool, optionsFor(mixed(6 * MEBIBYTE)));
+      execFileSync(program, [...args, packed.path], { stdio: 'pipe' });
+    });
 });

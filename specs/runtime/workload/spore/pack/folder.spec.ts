@@ -298,10 +298,10 @@ describe('copyFiles', () => {
   it('gives an instance files that it may write to, and the packages of all', () => {
     const [from, to] = [folder.file('from'), folder.file('to')];
     put(from, { 'run.sh': '', 'db/notes.db': 'old', 'node_modules/x/index.js': '' });
+    truncateSync(join(from, 'run.sh'), 65 * 1024 * 1024);
     chmodSync(join(from, 'run.sh'), 0o555);
     chmodSync(join(from, 'db/notes.db'), 0o444);
     symlinkSync('db/notes.db', join(from, 'latest'));
-    truncateSync(join(from, 'run.sh'), 65 * 1024 * 1024);
     copyFiles({ from, to, user: null });
     expect(statSync(join(to, 'db/notes.db')).mode & 0o777).toBe(0o644);
     writeFileSync(join(to, 'latest'), 'new');
