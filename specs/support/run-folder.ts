@@ -1,5 +1,6 @@
 /** The temporary folder and the environment of a test run. */
-import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { chmodSync, mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
@@ -26,11 +27,16 @@ export const minimalEnv = (): Record<string, string> => ({
 export function setup(): void {
   // The name is short, because the path of a Unix socket is limited to 107 bytes.
   const folder = mkdtempSync(join(tmpdir(), 'm'));
+  const isRoot = process.getuid?.() === 0;
   // When the specs run as root, apps run as other users and create temporary files too.
-  chmodSync(folder, process.getuid?.() === 0 ? 0o1733 : 0o700);
+  chmodSync(folder, isRoot ? 0o1733 : 0o700);
   // `needs` finds servers such as nginx in /usr/sbin, which is not on an ordinary user's PATH on Debian.
   process.env['PATH'] += ':/usr/sbin';
   Object.assign(process.env, variablesFor(folder));
   // Vitest skips the teardown after Ctrl-C, so this uses the exit event.
-  process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 3 }));
+  process.once('exit', () => {
+    // Unpacked apps are read-only, and an interrupted spec may leave a file system mounted.
+    if (!isRoot) spawnSync('chmod', ['-R', 'u+rwX', folder]);
+    spawnSync('rm', ['-rf', '--one-file-system', folder], { stdio: 'inherit' });
+  });
 }
