@@ -1,6 +1,6 @@
-// The second package, `mycelium-actors`: what `runtime/actors.ts` and the testing kit need of the
-// first, once that is built. The packages that the inspector uses are bundled, so that whoever installs
-// it gets few packages; XState stays outside, for a program must have one copy of it.
+// Builds the second package, `mycelium-actors`, from the files in dist/ that `runtime/actors.ts` and the testing kit
+// need. The inspector's dependencies are bundled to keep the install small. XState is not bundled, because a program
+// must have only one copy of it.
 import {
   cpSync,
   existsSync,

@@ -29,8 +29,8 @@ function isFresh(out: string): boolean {
 }
 
 /**
- * Moves what was built to where it is served from: the page itself last and at once, so that whoever
- * asks meanwhile, or builds at the same time, has a whole page, the old one or the new one.
+ * Moves the build to the folder that is served. index.html is renamed last, so that a concurrent request or build
+ * sees either the old page or the new one.
  */
 function moveIn(built: string, out: string): void {
   const assets = readdirSync(join(built, 'assets'));
