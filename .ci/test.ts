@@ -2,8 +2,10 @@
 // time, because specs wait for processes and disks while the compiler works.
 import { spawn, type ChildProcess } from 'node:child_process';
 import { availableParallelism } from 'node:os';
+import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
+import { ROOT } from './manifest.ts';
 import { summarize, type StepResult } from './summary.ts';
 
 const suite = process.argv.slice(2).join(' ');
@@ -69,6 +71,9 @@ async function run(name: string, line: string): Promise<StepResult> {
 
 // `specs/support/repetitions.ts` reads this variable.
 if (suite === 'proof nightly') process.env['MESH_SOAK'] = '1';
+// Vitest would otherwise store its API token in the home directory.
+if (!suite.startsWith('proof'))
+  process.env['XDG_DATA_HOME'] = join(ROOT, 'node_modules/.cache/data');
 const steps = SUITES[suite];
 if (steps === undefined)
   throw new Error(`Expected one of ${Object.keys(SUITES).join(', ')}; got "${suite}".`);
