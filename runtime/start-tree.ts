@@ -14,7 +14,7 @@ import { inspectError } from './inspector/errors.ts';
 import type { InspectorOptions } from './inspector/inspector.types.ts';
 import { systemClock } from './system/clock.system.ts';
 import { openJournal } from './system/journal/journal.sqlite.ts';
-import { postgresJournal, type PostgresJournal } from './system/cluster/postgres-journal.ts';
+import { postgresJournal, type PostgresJournal } from './system/keyed-store/postgres-journal.ts';
 import { stayAliveUntil, stopAtSignals } from './system/process-lifetime.ts';
 import { startSystemTree } from './system/system-tree.ts';
 import { BUNDLE_HINT } from './system/threads/threads.node.ts';

@@ -11,8 +11,8 @@ import {
   readListenAddress,
   type ListenAddress,
 } from '../edge/listen-address.ts';
-import type { EdgeSettings } from '../mesh/compose-edge.ts';
-import type { StoreSettings } from '../mesh/machine/given-store.ts';
+import type { EdgeSettings } from '../mesh/ingress/compose-edge.ts';
+import type { StoreSettings } from '../mesh/servers/given-store.ts';
 import { nearest } from '../../machines/kernel/did-you-mean.ts';
 import { pastedIn } from '../../machines/kernel/pasted.ts';
 import { inUnitOf, orWithUnit, withUnits } from '../../machines/kernel/quantities.ts';

@@ -25,7 +25,7 @@ import { FILE_ERRORS } from '../system/durable.ts';
 import { DATABASE_ERRORS } from '../system/sqlite/errors.ts';
 import { EDGE_ERRORS } from '../edge/errors.ts';
 import { ACCESS_ERRORS } from '../mesh/access/errors.ts';
-import { MACHINE_ERRORS } from '../mesh/machine/errors.ts';
+import { MACHINE_ERRORS } from '../mesh/servers/errors.ts';
 import { NOTICE_ERRORS } from '../mesh/notices/errors.ts';
 import { PEER_ERRORS } from '../gossip/errors.ts';
 import { RPC_ERRORS } from '../coordinator/rpc/errors.ts';

@@ -339,7 +339,7 @@ async function withUnpacked(
 }
 
 async function machineName(home: string): Promise<string> {
-  const { MachineIdentity } = await import('../mesh/machine/machine-identity.ts');
+  const { MachineIdentity } = await import('../mesh/servers/machine-identity.ts');
   return MachineIdentity.read(home)?.settings.name ?? KEY_NAME;
 }
 

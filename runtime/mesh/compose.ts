@@ -53,14 +53,14 @@ import {
 import { createRepo } from '../workload/spore/repo.fs.ts';
 import { createSporeFiles, type SporeFilesOnDisk } from '../workload/spore/spore-files.fs.ts';
 import { createTrustStore } from '../workload/spore/trust.fs.ts';
-import { composeEdge, httpsOf, type EdgeSettings } from './compose-edge.ts';
-import type { LastEdge } from './last-edge.ts';
-import { findMachines } from './machine/find-machines.ts';
-import type { Machines } from './machine/machines.ts';
-import type { MachineOptions } from './machine/open-machines.ts';
+import { composeEdge, httpsOf, type EdgeSettings } from './ingress/compose-edge.ts';
+import type { LastEdge } from './ingress/last-edge.ts';
+import { findMachines } from './servers/find-machines.ts';
+import type { Machines } from './servers/servers.ts';
+import type { MachineOptions } from './servers/open-machines.ts';
 import type { MeshPeerOptions } from './mesh-peer.ts';
-import { Packages } from './packages.ts';
-import { appAt, publishPage } from './page/page-host.ts';
+import { Packages } from './apps/packages.ts';
+import { appAt, publishPage } from './team-page/page-host.ts';
 import { Services } from './services/services.ts';
 import { meshTree } from './tree.ts';
 

@@ -9,10 +9,10 @@ import { FOLDER_PLACEHOLDER, SITE_PLACEHOLDER } from '../../machines/workload/ma
 import { AppLog } from '../workload/logs/app-log.ts';
 import type { MeshParts } from './compose.ts';
 import type { JobRun, MeshControl } from './control/mesh-control.ts';
-import { machineNotes } from './machine/machine-notes.ts';
-import { meshLogs } from './machine-logs.ts';
+import { machineNotes } from './servers/machine-notes.ts';
+import { meshLogs } from './server-api/machine-logs.ts';
 import type { NoticesView } from './notices/notice-control.ts';
-import type { Measurements } from './measurements.ts';
+import type { Measurements } from './usage/measurements.ts';
 
 /** Of the log of each instance that is there when somebody begins to look. */
 const OLD_LINES_MAX = 200;

@@ -17,33 +17,33 @@ import { keepReserve } from '../system/space-reserve.ts';
 import { VERSION } from '../system/version.ts';
 import type { MeshAddresses, MeshInfo } from '../workload/mesh-status.ts';
 import { findControlGroups } from '../workload/process/control-groups.ts';
-import { certificateControl } from './certificate-control.ts';
-import { CertificateUptake } from './certificate-uptake.ts';
+import { certificateControl } from './certificates/certificate-control.ts';
+import { CertificateUptake } from './certificates/certificate-reloader.ts';
 import { composeMesh, type MeshOptions, type MeshParts } from './compose.ts';
 import type { MeshControl } from './control/mesh-control.ts';
-import type { DataMoves } from './data-moves.ts';
+import type { DataMoves } from './data/data-moves.ts';
 import { finishRestore } from './data/backup-format.ts';
 import { meshData, type MeshData } from './data/mesh-data.ts';
 import { inspectorSource } from './inspector-source.ts';
-import { Jobs } from './jobs.ts';
-import type { LastEdge } from './last-edge.ts';
+import { Jobs } from './jobs/jobs.ts';
+import type { LastEdge } from './ingress/last-edge.ts';
 import {
   forgetMesh,
   leaveFabric,
   machineControl,
   sendElsewhere,
   serveMachines,
-} from './machine-control.ts';
-import { MachineInspectors } from './machine-inspectors.ts';
-import { Measurements } from './measurements.ts';
-import { appCommands, removeApp } from './mesh-commands.ts';
-import { appStatus, appStatuses, instanceRows, withLastRun } from './mesh-view.ts';
+} from './server-api/machine-control.ts';
+import { MachineInspectors } from './server-api/machine-inspectors.ts';
+import { Measurements } from './usage/measurements.ts';
+import { appCommands, removeApp } from './apps/mesh-commands.ts';
+import { appStatus, appStatuses, instanceRows, withLastRun } from './apps/mesh-view.ts';
 import { MeshPeer } from './mesh-peer.ts';
 import { Notices } from './notices/notices.ts';
-import { execInApp } from './one-offs.ts';
-import { endStrays, pruneVersions, removeOrphans } from './orphans.ts';
-import type { PageControl } from './page/page-control.ts';
-import { openTeamPage } from './page/team-page.ts';
+import { execInApp } from './jobs/one-offs.ts';
+import { endStrays, pruneVersions, removeOrphans } from './apps/orphans.ts';
+import type { PageControl } from './team-page/page-control.ts';
+import { openTeamPage } from './team-page/team-page.ts';
 import { meshMetrics, type MeshMetrics } from './telemetry/metrics.ts';
 
 /** A running mesh. */

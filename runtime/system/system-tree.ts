@@ -4,7 +4,7 @@ import type { SupervisorSpec, Tree, TreeOptions } from '../../supervisor/index.t
 import { RootedTree } from '../../supervisor/tree.ts';
 import { nodeAttribution } from './attribution.node.ts';
 import { systemClock } from './clock.system.ts';
-import type { PostgresJournal } from './cluster/postgres-journal.ts';
+import type { PostgresJournal } from './keyed-store/postgres-journal.ts';
 import { systemRandom } from './random.system.ts';
 import { createThreads } from './threads/threads.node.ts';
 
@@ -30,7 +30,7 @@ export async function startSystemTree(
   checkSupervisorSpec(spec);
   const tree =
     postgres || hasKeyed(spec)
-      ? await (await import('./cluster/keyed-tree.ts')).openKeyedTree(spec, all, postgres)
+      ? await (await import('./keyed-store/keyed-tree.ts')).openKeyedTree(spec, all, postgres)
       : new RootedTree(spec, all);
   await tree.start();
   return tree;

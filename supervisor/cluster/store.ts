@@ -1,6 +1,6 @@
 /**
  * The database of keyed actors as a port. Each call is atomic. A call that rejects may still take effect,
- * also later; each is written so that repeating it is safe. Adapters: `runtime/system/cluster/`.
+ * also later; each is written so that repeating it is safe. Adapters: `runtime/system/keyed-store/`.
  */
 import type { ClusterOverview, KeyedActorView, LetterView, ProcessView } from './cluster.types.ts';
 

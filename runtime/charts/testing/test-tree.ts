@@ -88,7 +88,7 @@ export async function startTestTree<const Spec extends SupervisorSpec>(
   const all = { warnsOfDeadLetters: true, random, ...options, clock, attribute: crashes };
   checkSupervisorSpec(spec);
   const tree = hasKeyed(spec)
-    ? await (await import('../../system/cluster/keyed-tree.ts')).openKeyedTree(spec, all)
+    ? await (await import('../../system/keyed-store/keyed-tree.ts')).openKeyedTree(spec, all)
     : createTree(spec, all);
   tree.onReport((report) => reports.push(report));
   await tree.start();

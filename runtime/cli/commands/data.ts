@@ -11,7 +11,7 @@ import { dataNameOf } from '../../../machines/workload/ties.ts';
 import { connectControl } from '../../mesh/control/client.ts';
 import type { MeshControl } from '../../mesh/control/mesh-control.ts';
 import type { ImportStep, SavedData } from '../../mesh/data/data-control.ts';
-import { machineError } from '../../mesh/machine/errors.ts';
+import { machineError } from '../../mesh/servers/errors.ts';
 import { homeIdOf, ensureHome, homePaths } from '../../system/home.ts';
 import { isLiving } from '../../system/socket/living.ts';
 import { renewDataFolder } from '../../workload/data-folder.fs.ts';

@@ -6,7 +6,7 @@ import { startReplay } from '../../inspector/inspector.ts';
 import { RECORDING_BYTES_MAX } from '../../inspector/recording/bounds.ts';
 import { currentPerson } from '../../mesh/access/current-person.ts';
 import { connectControl } from '../../mesh/control/client.ts';
-import type { PageLinkRequest } from '../../mesh/page/page-control.ts';
+import type { PageLinkRequest } from '../../mesh/team-page/page-control.ts';
 import type { Invocation, Run } from '../command.ts';
 import { cliError } from '../errors.ts';
 import { count, milliseconds, text } from '../option-values.ts';

@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { relayInUse } from '../../gossip/message-view.ts';
-import { machineNotes } from '../../mesh/machine/machine-notes.ts';
+import { machineNotes } from '../../mesh/servers/machine-notes.ts';
 import { createLogger } from '../../mesh/telemetry/logger.ts';
 import type { Invocation, Run } from '../command.ts';
 import type { Settings } from '../config.ts';

@@ -7,7 +7,7 @@ import type { CoordinatorView } from '../../coordinator/coordinator-view.ts';
 import { coordinatorPaths } from '../../coordinator/coordinator-identity.ts';
 import { ensureOwnerKeys } from '../../coordinator/home-owner.ts';
 import type { OwnCoordinatorOptions } from '../../coordinator/mesh-coordinator.ts';
-import { etcdOfMesh } from '../../mesh/machine/mesh-etcd.ts';
+import { etcdOfMesh } from '../../mesh/servers/mesh-etcd.ts';
 import { freePort } from '../free-port.ts';
 
 const TRUST_DOMAIN = 'mesh.local';

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { connectControl } from '../../mesh/control/client.ts';
 import type { LogRequest } from '../../mesh/control/mesh-control.ts';
-import { machineNotes } from '../../mesh/machine/machine-notes.ts';
+import { machineNotes } from '../../mesh/servers/machine-notes.ts';
 import { homePaths } from '../../system/home.ts';
 import type { LogFilesOnDisk } from '../../workload/logs/log-files.fs.ts';
 import type { Invocation } from '../command.ts';

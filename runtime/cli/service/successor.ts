@@ -17,7 +17,7 @@ import { writeSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 import type { ListenAddress } from '../../edge/listen-address.ts';
-import { machineSocketAddress, offerMachineSocket } from '../../mesh/machine/machine-socket.ts';
+import { machineSocketAddress, offerMachineSocket } from '../../mesh/servers/machine-socket.ts';
 import { ownListenersAt } from '../../workload/process/tcp-listeners.ts';
 import { cliError } from '../errors.ts';
 import { EXIT } from '../exit-code.ts';

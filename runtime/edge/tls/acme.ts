@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
 import { writeAtomically } from '../../system/durable.ts';
-import { Authority, BusyError, type AcmeSettings, type Suggestion } from './authority.ts';
+import { Authority, BusyError, type AcmeSettings, type Suggestion } from './acme-client.ts';
 import type { Certificates, Challenge } from './certificates.ts';
 import { certifiedKey, type CertifiedKey } from './certified-key.ts';
 

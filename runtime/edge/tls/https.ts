@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
 import { AcmeOrders, type HostCertificate } from './acme.ts';
-import type { AcmeSettings } from './authority.ts';
+import type { AcmeSettings } from './acme-client.ts';
 import { useCertificateFiles, type CertificateFile } from './certificate-files.ts';
 import { Certificates } from './certificates.ts';
 

@@ -21,11 +21,11 @@ import type {
 } from '../../workload/mesh-status.ts';
 import type { GroupUsage } from '../../workload/process/usage.ts';
 import type { LogLine } from '../../workload/logs/log-follow.ts';
-import type { CertificateControl } from '../certificate-operations.ts';
+import type { CertificateControl } from '../certificates/certificate-operations.ts';
 import type { DataControl } from '../data/data-control.ts';
-import type { MachineView } from '../machine/machines.ts';
+import type { MachineView } from '../servers/servers.ts';
 import type { NoticeControl } from '../notices/notice-control.ts';
-import type { PageControl } from '../page/page-control.ts';
+import type { PageControl } from '../team-page/page-control.ts';
 import type { UsageControl } from '../usage/usage-control.ts';
 
 export interface RunRequest {

@@ -4,10 +4,10 @@ import { isDigest, isName } from '../../../machines/kernel/ids.ts';
 import { isInternal } from '../../../supervisor/delivery/commands.ts';
 import type { Operation, SocketApi } from '../../system/socket/operation.ts';
 import { TAIL_LINES_MAX } from '../../workload/logs/log-tail.ts';
-import { CERTIFICATE_OPERATIONS } from '../certificate-operations.ts';
+import { CERTIFICATE_OPERATIONS } from '../certificates/certificate-operations.ts';
 import { DATA_OPERATIONS } from '../data/data-control.ts';
 import { NOTICE_OPERATIONS } from '../notices/notice-control.ts';
-import { PAGE_OPERATIONS } from '../page/page-control.ts';
+import { PAGE_OPERATIONS } from '../team-page/page-control.ts';
 import { USAGE_OPERATIONS } from '../usage/usage-control.ts';
 import type { MeshControl } from './mesh-control.ts';
 

@@ -24,7 +24,7 @@ import { snapshot } from '../../workload/data/snapshot.ts';
 import { readEnvironment } from '../../workload/process/proc.ts';
 import { membersOf } from '../../workload/process/process-group.ts';
 import type { MeshParts } from '../compose.ts';
-import type { MachineRoute } from '../machine/machine-server.ts';
+import type { MachineRoute } from '../servers/machine-server.ts';
 import type { ImportStep, SavedData } from './data-control.ts';
 import { answering, askMachine, fetchFolder, sendFolder } from './transfer.ts';
 

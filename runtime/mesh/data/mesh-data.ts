@@ -1,6 +1,6 @@
 /** Joins what a running mesh does with data: its operations, and what it answers to other machines. */
 import type { MeshParts } from '../compose.ts';
-import type { MachineRoute } from '../machine/machine-server.ts';
+import type { MachineRoute } from '../servers/machine-server.ts';
 import { AppData } from './app-data.ts';
 import { Backups } from './backups.ts';
 import type { BackupRequest, DataControl } from './data-control.ts';

@@ -9,9 +9,9 @@ import { pipeline } from 'node:stream/promises';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import { dataError } from '../../workload/data/errors.ts';
 import type { MeshParts } from '../compose.ts';
-import { machineError } from '../machine/errors.ts';
-import type { MachineCall } from '../machine/machine-links.ts';
-import type { MachineRoute } from '../machine/machine-server.ts';
+import { machineError } from '../servers/errors.ts';
+import type { MachineCall } from '../servers/machine-links.ts';
+import type { MachineRoute } from '../servers/machine-server.ts';
 
 const CHECKSUM = 'x-sha256';
 const ANSWER_TIMEOUT_MS = 10_000;

@@ -18,11 +18,11 @@ import type {
 } from '../../../machines/workload/plan.ts';
 import type { Https } from '../../edge/tls/https.ts';
 import { endsOf, phraseOf } from '../../inspector/views/workloads-view.ts';
-import { certificateRows, certificateWarnings } from '../certificate-view.ts';
+import { certificateRows, certificateWarnings } from '../certificates/certificate-view.ts';
 import type { MeshParts } from '../compose.ts';
 import type { JobRun } from '../control/mesh-control.ts';
 import { lastGoodText, readBackupSettings } from '../data/backup-settings.ts';
-import { MACHINE_CERTIFICATE_MS } from '../machine/authority.ts';
+import { MACHINE_CERTIFICATE_MS } from '../servers/ca.ts';
 import { oneLine, span } from './message.ts';
 import type { Contact } from './shared-receivers.ts';
 import type { Observation, Trouble } from './trouble-ledger.ts';

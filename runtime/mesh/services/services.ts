@@ -24,7 +24,7 @@ import type { HomePaths } from '../../system/home.ts';
 import { MACHINE_HOSTS, writeHosts } from '../../workload/hosts-file.fs.ts';
 import { listeningPorts } from '../../workload/process/tcp-listeners.ts';
 import { KeptPorts, inCapitals } from '../../workload/services.fs.ts';
-import { Relays, type RelayOptions } from './relays.ts';
+import { Relays, type RelayOptions } from './tcp-proxy.ts';
 
 /** An address that an instance has yet to give up is tried again after this. */
 const RETRY_MS = 250;

@@ -6,9 +6,9 @@ import type { AppCountersSnapshot } from '../../edge/telemetry.ts';
 import type { PeerInfo } from '../../gossip/message-view.ts';
 import { VERSION } from '../../system/version.ts';
 import type { CertificateView, InstanceView } from '../../workload/mesh-status.ts';
-import { certificateRows } from '../certificate-view.ts';
+import { certificateRows } from '../certificates/certificate-view.ts';
 import type { MeshParts } from '../compose.ts';
-import { instanceRows, isHeard } from '../mesh-view.ts';
+import { instanceRows, isHeard } from '../apps/mesh-view.ts';
 import type { NoticesView } from '../notices/notice-control.ts';
 
 /** What the metrics are read from, each time that they are asked for. */

@@ -1,5 +1,5 @@
 import type { MeshParts } from '../compose.ts';
-import { ANSWER_MS } from '../machine-views.ts';
+import { ANSWER_MS } from '../server-api/machine-views.ts';
 
 /** What the other machines answer in time, and which of them do not. */
 export async function askOthers<Answer>(

@@ -6,7 +6,7 @@ import type { AppCountersSnapshot } from '../../edge/telemetry.ts';
 import type { Traffic, UsageLine } from '../../inspector/ui/views.types.ts';
 import { SAMPLE_MS } from '../../inspector/views/usage-history.ts';
 import type { MeshParts } from '../compose.ts';
-import { unknownApp } from '../mesh-view.ts';
+import { unknownApp } from '../apps/mesh-view.ts';
 import { askOthers } from './ask-others.ts';
 import { FINE_MS, HOUR_MS, Tallies, tallyStartOf } from './tallies.sqlite.ts';
 import { NOTHING, answeredSince, beside, periodOf, sumOf, visitsIn, type Tally } from './tally.ts';

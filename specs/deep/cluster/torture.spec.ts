@@ -8,7 +8,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import pg from 'pg';
 import { describe, expect, it } from 'vitest';
-import { openPostgresStore } from '../../../runtime/system/cluster/store.postgres.ts';
+import { openPostgresStore } from '../../../runtime/system/keyed-store/store.postgres.ts';
 import { audit } from '../../support/cluster/audit.ts';
 import { ordersOf } from '../../support/cluster/shop.ts';
 import { needs } from '../../support/needs.ts';

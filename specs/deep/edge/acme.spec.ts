@@ -11,7 +11,7 @@ import type { Clock } from '../../../machines/kernel/clock.ts';
 import { createEdge } from '../../../runtime/edge/edge.ts';
 import { RoutingTable } from '../../../runtime/edge/routing-table.ts';
 import { AcmeOrders } from '../../../runtime/edge/tls/acme.ts';
-import { renewalIdOf, type AcmeSettings } from '../../../runtime/edge/tls/authority.ts';
+import { renewalIdOf, type AcmeSettings } from '../../../runtime/edge/tls/acme-client.ts';
 import { Certificates } from '../../../runtime/edge/tls/certificates.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { systemRandom } from '../../../runtime/system/random.system.ts';

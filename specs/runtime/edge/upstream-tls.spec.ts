@@ -6,7 +6,7 @@ import { describe, expect, it } from 'vitest';
 import { MeshTls } from '../../../runtime/coordinator/client/mesh-tls.ts';
 import { createEdge, type EdgeOptions } from '../../../runtime/edge/edge.ts';
 import { RoutingTable } from '../../../runtime/edge/routing-table.ts';
-import { openRelay, relayedBy } from '../../../runtime/mesh/edge-relay.ts';
+import { openRelay, relayedBy } from '../../../runtime/mesh/ingress/edge-relay.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { createHealthProbe } from '../../../runtime/workload/process/health.http.ts';
 import { createMeshAuthority, type Identity } from '../../support/certificates/authority.ts';

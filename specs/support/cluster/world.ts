@@ -1,5 +1,5 @@
 /** Processes that share a store in memory, on one virtual clock. Each can be killed, paused and cut off. */
-import { openSqliteStore } from '../../../runtime/system/cluster/store.sqlite.ts';
+import { openSqliteStore } from '../../../runtime/system/keyed-store/store.sqlite.ts';
 import { createKeyedTree } from '../../../supervisor/cluster/keyed-tree.ts';
 import { seeded } from '../seeded.ts';
 import { VirtualClock } from '../virtual-clock.ts';

@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { MachineView } from '../../../runtime/mesh/machine/machines.ts';
+import type { MachineView } from '../../../runtime/mesh/servers/servers.ts';
 import { orGone } from '../../../runtime/workload/process/proc.ts';
 import { scratch } from '../scratch.ts';
 import { shiftedClock } from '../shifted-clock.ts';

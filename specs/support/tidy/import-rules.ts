@@ -98,7 +98,7 @@ const IMPORT_TABLE: readonly ImportRow[] = [
   {
     // Keyed actors of a test need a store.
     from: /^runtime\/charts\/testing\/test-tree\.ts$/,
-    paths: ['machines/', 'supervisor/', 'runtime/charts/', 'runtime/system/cluster/'],
+    paths: ['machines/', 'supervisor/', 'runtime/charts/', 'runtime/system/keyed-store/'],
     types: [],
     packages: ['node:', ANYTHING],
   },

@@ -23,7 +23,7 @@ import {
   withCoordinator,
 } from '../../../coordinator/manifest-template.ts';
 import { generateOwnerKey, ownerKeyPath, readOwnerKey } from '../../../coordinator/owner-keys.ts';
-import { etcdOfMesh } from '../../../mesh/machine/mesh-etcd.ts';
+import { etcdOfMesh } from '../../../mesh/servers/mesh-etcd.ts';
 import { systemClock } from '../../../system/clock.system.ts';
 import { writeAtomically } from '../../../system/durable.ts';
 import { readPublicKey } from '../../../workload/spore/keys.fs.ts';

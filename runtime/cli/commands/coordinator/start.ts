@@ -2,7 +2,7 @@ import { Registry } from 'prom-client';
 import { optionsOf, readCoordinatorConfig } from '../../../coordinator/coordinator-config.ts';
 import { startCoordinator, type Coordinator } from '../../../coordinator/start-coordinator.ts';
 import { coordinatorMetrics } from '../../../coordinator/coordinator-metrics.ts';
-import { etcdOfMesh } from '../../../mesh/machine/mesh-etcd.ts';
+import { etcdOfMesh } from '../../../mesh/servers/mesh-etcd.ts';
 import { serveAdmin } from '../../../mesh/telemetry/admin-server.ts';
 import { createLogger } from '../../../mesh/telemetry/logger.ts';
 import type { Invocation, Run } from '../../command.ts';

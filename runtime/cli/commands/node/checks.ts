@@ -1,5 +1,5 @@
 import { connectControl } from '../../../mesh/control/client.ts';
-import { machineNotes } from '../../../mesh/machine/machine-notes.ts';
+import { machineNotes } from '../../../mesh/servers/machine-notes.ts';
 import { counted } from '../../output/format.ts';
 import { asCoded } from '../../output/output.ts';
 

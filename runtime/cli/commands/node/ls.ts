@@ -1,6 +1,6 @@
 import { connectControl } from '../../../mesh/control/client.ts';
-import { machineNotes } from '../../../mesh/machine/machine-notes.ts';
-import type { MachineView } from '../../../mesh/machine/machines.ts';
+import { machineNotes } from '../../../mesh/servers/machine-notes.ts';
+import type { MachineView } from '../../../mesh/servers/servers.ts';
 import { VERSION } from '../../../system/version.ts';
 import type { Run } from '../../command.ts';
 import { age } from '../../output/format.ts';

@@ -2,7 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { MeshControl } from '../../../mesh/control/mesh-control.ts';
-import type { MachineView } from '../../../mesh/machine/machines.ts';
+import type { MachineView } from '../../../mesh/servers/servers.ts';
 import { missingDataHint } from '../../../workload/data/errors.ts';
 import type { Run } from '../../command.ts';
 import { MACHINE_FILE } from '../../config.ts';

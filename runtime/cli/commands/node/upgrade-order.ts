@@ -1,4 +1,4 @@
-import type { MachineView } from '../../../mesh/machine/machines.ts';
+import type { MachineView } from '../../../mesh/servers/servers.ts';
 
 /**
  * Names of machines that run another version, in the order in which to upgrade them: those that keep the plans come

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { upgradeOrder } from '../../../../../runtime/cli/commands/node/upgrade-order.ts';
-import type { MachineView } from '../../../../../runtime/mesh/machine/machines.ts';
+import type { MachineView } from '../../../../../runtime/mesh/servers/servers.ts';
 
 const machine = (name: string, over: Partial<MachineView> = {}): MachineView => ({
   name,

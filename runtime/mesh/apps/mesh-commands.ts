@@ -1,0 +1,526 @@
+/** What a running mesh can be told to do. Everything is a plan; agents bring it about. */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { compare } from 'semver';
+import type { AppView } from '../../../actors/workload/ports/fabric.ts';
+import { pause } from '../../../machines/kernel/clock.ts';
+import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { isDigest, isName, type Digest } from '../../../machines/kernel/ids.ts';
+import { certificateError } from '../../../machines/workload/certificate-errors.ts';
+import { goodDeployments, isDeployedWith } from '../../../machines/workload/changes.ts';
+import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
+import type {
+  Budget,
+  Configuration,
+  Deployment,
+  Origin,
+  Plan,
+  PlanRequest,
+} from '../../../machines/workload/plan.ts';
+import { manifestFor } from '../../../machines/workload/ties.ts';
+import { dataNameIn, usersOf } from '../../workload/data/names.ts';
+import { removeData } from '../../workload/data/records.ts';
+import { faultOf } from '../../workload/schedule.ts';
+import { accessError } from '../access/errors.ts';
+import { refuseDowngrade } from '../certificates/certificate-control.ts';
+import type { MeshParts } from '../compose.ts';
+import type {
+  AppSettings,
+  ConfigureRequest,
+  DeploymentProgress,
+  MeshControl,
+  RunRequest,
+  ScaleRequest,
+} from '../control/mesh-control.ts';
+import { refuseWithoutData, rescueDatabases } from '../data/data-guards.ts';
+import { refuseFullDisks } from '../server-api/machine-views.ts';
+import { instanceRows, progressOf, unknownApp, viewOf } from './mesh-view.ts';
+import { release } from '../jobs/one-offs.ts';
+import { pruneVersions } from './orphans.ts';
+import { refusePageHost } from '../team-page/page-host.ts';
+import { packageOfProcess, processesFor, processesOf, tiesFor, twinOf } from './processes.ts';
+
+/** Most instances leave within seconds; one with a longer drain is waited for by asking again. */
+const REMOVE_TIMEOUT_MS = 330_000;
+const REMOVE_POLL_MS = 20;
+/** Within this another machine hears what was decided. */
+const NEWS_TIMEOUT_MS = 800;
+
+/** Two deployments within this may be lines of one script. */
+const SAME_SCRIPT_MS = 900_000;
+
+const NO_LIMITS: Omit<Budget, 'app'> = { maxInstances: 0, cpuMilli: 0, memoryMb: 0 };
+
+/** These operations of the control socket arrive here. */
+export const appCommands = (mesh: MeshParts) =>
+  ({
+    run: (...request) => runApp(mesh, ...request),
+    scale: (...request) => scaleApp(mesh, ...request),
+    rollback: (...request) => rollbackApp(mesh, ...request),
+    restart: (...request) => restartApp(mesh, ...request),
+    configure: (...request) => configureApp(mesh, ...request),
+    settings: (...request) => settingsOf(mesh, ...request),
+    follow: (...request) => followDeployment(mesh, ...request),
+    stopApp: (app, origin) => mesh.fabric.stopApp(app, origin),
+  }) satisfies Partial<MeshControl>;
+
+async function planOf({ fabric }: MeshParts, app: string): Promise<Plan> {
+  const plan = await fabric.plan(app);
+  if (plan === null) throw unknownApp(app);
+  return plan;
+}
+
+type Wanted = Omit<PlanRequest, 'version' | 'nutrients'>;
+type Counts = RunRequest['processes'] | null;
+
+/**
+ * Publishes what a stored spore needs; its manifest says version and nutrients. `counts`: of its processes, by name; null
+ * leaves those alone.
+ */
+const publish = (mesh: MeshParts, request: Wanted, counts?: Counts): Promise<Plan> =>
+  mesh.packages.whileStarting(request.digest, () => publishKept(mesh, request, counts));
+
+async function publishKept(mesh: MeshParts, request: Wanted, counts: Counts): Promise<Plan> {
+  const { fabric, repo, ports, coordinator, machines } = mesh;
+  const packed = await repo.manifest(request.digest);
+  const ties = await tiesFor(mesh, request, packed);
+  const manifest = manifestFor(request.app, packed, ties);
+  const { version, nutrients, identity } = manifest;
+  const others =
+    counts === null || ties.partOf !== undefined
+      ? undefined
+      : await processesFor(mesh, request.app, manifest, counts);
+  const apps = [request, ...(others?.processes ?? [])].map(({ app }) => app);
+  const settings = request.configuration ?? (await fabric.configuration(request.app));
+  refuseMissing(request.app, manifest, settings);
+  await refuseWithoutData(mesh, request.app, manifest);
+  await refuseFullDisks(mesh, request);
+  await mesh.services.refuseClashes(request, manifest);
+  if (identity === 'required' && ports.certificates === undefined)
+    throw noCoordinator(request.app, request.digest);
+  if (identity !== 'none')
+    for (const app of apps) await coordinator?.admit({ app, digest: request.digest });
+  if (identity !== 'none') await refuseDowngrade(mesh, request);
+  await machines?.syncTrust();
+  if (manifest.release) await release(mesh, { ...request, version }, manifest.release, settings);
+  const rescued = await rescueDatabases(mesh, request.app);
+  const plan = await fabric.publishPlan({
+    ...request,
+    ties,
+    ...(others && { processes: others.processes }),
+    ...(manifest.data === true && { dataOn: mesh.machine }),
+    version,
+    nutrients: { cpuMilli: nutrients.cpu_milli, memoryMb: nutrients.memory_mb },
+  });
+  await pruneVersions(mesh, request.app).catch((error: unknown) =>
+    ports.warn('removing the files of old versions', error),
+  );
+  const warnings = [...(rescued.warnings ?? []), ...(others?.warnings ?? [])];
+  return { ...plan, ...(warnings.length > 0 && { warnings }) };
+}
+
+export function refuseMissing(
+  app: string,
+  { needs = [], runtime }: Pick<SporeManifest, 'needs' | 'runtime'>,
+  settings: Configuration | null,
+): void {
+  const given = { ...runtime.env, ...settings?.env, ...settings?.secrets, ...settings?.once };
+  const missing = needs.filter((name) => !(name in given));
+  if (missing.length > 0) throw missingSettings(app, missing);
+}
+
+const missingSettings = (app: string, names: readonly string[]): Error =>
+  fabricError('MESH_ERR_FABRIC_NEEDS', `Running ${app}: it needs ${names.join(', ')}.`, {
+    hint: `Set it: mesh env set ${app} ${names[0]}=VALUE, or mesh secret set ${app} ${names[0]}.`,
+    details: { app, missing: names },
+  });
+
+/** What was set for one run goes with the next one. */
+async function configurationOf(
+  { fabric }: MeshParts,
+  { app, env, variables }: RunRequest,
+): Promise<Pick<PlanRequest, 'configuration'>> {
+  const { once, ...kept } = (await fabric.configuration(app)) ?? { env: {}, secrets: {} };
+  const isChanged = variables !== undefined && !isDeepStrictEqual({ ...variables }, kept.env);
+  if (env === undefined && once === undefined && !isChanged) return {};
+  return { configuration: { ...kept, env: variables ?? kept.env, ...(env && { once: env }) } };
+}
+
+/** Variables and secrets; see `Fabric.configure`. */
+async function configureApp(
+  mesh: MeshParts,
+  { app, env = {}, secrets: given = {}, asFiles, remove = [], origin }: ConfigureRequest,
+): Promise<Plan | undefined> {
+  const { fabric, repo, secrets } = mesh;
+  const plan = await fabric.plan(app);
+  const { needs = [] } = plan?.intent === 'run' ? await repo.manifest(plan.digest) : {};
+  const needed = needs.filter((name) => remove.includes(name));
+  if (needed.length > 0) throw missingSettings(app, needed);
+  const sealed: Record<string, string> = {};
+  for (const [name, value] of Object.entries(given))
+    sealed[name] = await secrets.seal(value, asFiles);
+  const change = { env, secrets: sealed, remove, ...(origin && { origin }) };
+  const rescued = plan && (await rescueDatabases(mesh, app));
+  const next = await fabric.configure(app, change);
+  return next === null ? undefined : { ...next, ...rescued };
+}
+
+async function settingsOf(
+  { fabric }: MeshParts,
+  app: string,
+  generation?: number,
+): Promise<AppSettings> {
+  const then =
+    generation === undefined
+      ? undefined
+      : (await fabric.history(app)).find((one) => one.generation === generation);
+  if (generation !== undefined && then === undefined)
+    throw fabricError(
+      'MESH_ERR_FABRIC_NO_ROLLBACK',
+      `The settings of ${app}: generation ${generation} is not in its history.`,
+      { details: { app, generation } },
+    );
+  const found = await fabric.configuration(app, then?.restart);
+  const secrets = Object.keys(found?.secrets ?? {}).toSorted();
+  return { env: { ...found?.env, ...found?.once }, secrets };
+}
+
+const noCoordinator = (app: string, digest: string): Error =>
+  certificateError(
+    'MESH_ERR_CERTIFICATE_NO_COORDINATOR',
+    `Running ${app}: the spore requires a mesh certificate, and this mesh has no Coordinator.`,
+    { details: { app, digest } },
+  );
+
+async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
+  refusePageHost(mesh, request.hosts);
+  const { app, digest: said } = request;
+  if (!isName(app) || !isDigest(said))
+    throw fabricError(
+      'MESH_ERR_FABRIC_INVALID',
+      `Running ${app}: an app is named in lower-case letters, digits and dashes, and a digest is 64 hex digits.`,
+      { details: { app, digest: said } },
+    );
+  const ofApp = request.anyName === true ? undefined : await packageOfProcess(mesh, app, said);
+  const digest = ofApp ?? said;
+  const packed = await mesh.repo.manifest(digest);
+  const manifest = manifestFor(app, packed, await tiesFor(mesh, { app, digest }, packed));
+  refuseOthersData(request, manifest);
+  const { name, data = false, type, port, ports = {}, schedule, timeZone } = manifest;
+  const zone = timeZone !== undefined && { timeZone };
+  if (name !== app && request.anyName !== true && ofApp === undefined)
+    throw nameMismatch(app, digest, name);
+  if (request.newerOnly === true) await refuseOlder(mesh, app, digest);
+  const { app: _, ...before } = (await mesh.fabric.budget(app)) ?? { app, ...NO_LIMITS };
+  const budget = { ...before, ...request.budget };
+  const last = await mesh.fabric.plan(app);
+  // Two that write the same files, or want the same port, are in each other's way.
+  const isFixed = port !== undefined || Object.values(ports).some((one) => one !== 'auto');
+  const isSingleton = data || type === 'tcp' || isFixed;
+  const strategy =
+    request.strategy ?? (isSingleton ? 'stop_first' : (last?.strategy ?? 'blue_green'));
+  const hosts = request.hosts && {
+    hosts: request.hosts,
+    ...(request.takesHosts === true && { takesHosts: true }),
+  };
+  const fault = schedule === undefined ? undefined : faultOf({ schedule, ...zone });
+  if (fault !== undefined)
+    throw fabricError(
+      'MESH_ERR_FABRIC_INVALID',
+      `Running ${app}: its schedule "${schedule}" ${fault}.`,
+    );
+  // A job has no instance that is kept running.
+  const range = schedule === undefined ? rangeOf(request, last) : { min: 0, max: 0 };
+  const configuration = await configurationOf(mesh, request);
+  const origin = request.origin && { origin: request.origin };
+  const what = { app, digest, ...range, strategy, budget };
+  const twin = last === null ? await twinOf(mesh, manifest) : undefined;
+  const wanted = { ...what, ...hosts, ...configuration, ...origin };
+  const plan = await publish(mesh, wanted, request.processes);
+  if (twin === undefined) return plan;
+  // A script that starts each line by itself has just made that process, without wanting it.
+  const isUnwanted =
+    twin.generation === 1 &&
+    plan.publishedAtMs - twin.publishedAtMs < SAME_SCRIPT_MS &&
+    (request.onlyData?.includes(twin.ties?.partOf ?? '') ?? true);
+  if (isUnwanted) await scaleApp(mesh, { app: twin.app, min: 0, max: 0, ...origin });
+  const replaced = isUnwanted
+    ? `${twin.app} ran the same line, and is scaled to 0. To undo that: mesh scale ${twin.app} 1`
+    : `${twin.app} runs the same line. If one is enough: mesh scale ${twin.app} 0`;
+  return { ...plan, warnings: [...(plan.warnings ?? []), replaced] };
+}
+
+/** Who runs a program with some data can read and change it. */
+function refuseOthersData(
+  { app, onlyData }: { readonly app: string; readonly onlyData?: readonly string[] },
+  { dataName }: SporeManifest,
+): void {
+  if (dataName === undefined || dataName === app || (onlyData?.includes(dataName) ?? true)) return;
+  throw accessError(
+    'MESH_ERR_ACCESS_REFUSED',
+    `Running ${app}: you may not use the data ${dataName}.`,
+    {
+      hint: `Ask whoever runs this mesh to add ${dataName} to your apps.`,
+    },
+  );
+}
+
+/**
+ * A new version keeps the number of instances of the last one, unless it is given another. One that was
+ * scaled to nothing begins again with one.
+ */
+export function rangeOf(
+  { min, max }: Pick<RunRequest, 'min' | 'max'>,
+  last: Pick<Plan, 'min' | 'max'> | null,
+): Pick<Plan, 'min' | 'max'> {
+  const known = last === null || last.max === 0 ? { min: 1, max: 1 } : last;
+  const least = min ?? Math.min(known.min, max ?? Infinity);
+  return { min: least, max: max ?? Math.max(least, known.max) };
+}
+
+/** MESH_ERR_FABRIC_OLDER where the last success of that app was packed from something newer. */
+async function refuseOlder(
+  { fabric, repo }: MeshParts,
+  app: string,
+  digest: Digest,
+): Promise<void> {
+  const last = (await fabric.history(app)).find(({ outcome }) => outcome === 'succeeded');
+  if (last === undefined || last.digest === digest) return;
+  const { version, integrity } = await repo.manifest(digest);
+  const order = compare(version, last.version);
+  if (order > 0) return;
+  if (order === 0) {
+    const before = await repo.manifest(last.digest).catch((error: unknown) => {
+      // Its spore was removed: there is nothing to compare with.
+      if (codeOf(error) === 'MESH_ERR_REPO_UNKNOWN') return undefined;
+      throw error;
+    });
+    const packedAt = before?.integrity.created_at ?? '';
+    if (integrity.created_at >= packedAt) return;
+  }
+  throw fabricError(
+    'MESH_ERR_FABRIC_OLDER',
+    `Running ${app}: version ${version} is older than ${last.version}, which was deployed last.`,
+    { details: { app, digest, version, deployed: last.version } },
+  );
+}
+
+const nameMismatch = (app: string, digest: string, name: string): Error =>
+  fabricError(
+    'MESH_ERR_FABRIC_NAME_MISMATCH',
+    `Running ${app}: the spore ${digest} is called ${name}.`,
+    { details: { app, digest, name } },
+  );
+
+async function scaleApp(mesh: MeshParts, { app, min, max, origin }: ScaleRequest): Promise<Plan> {
+  const { digest, strategy, intent } = await planOf(mesh, app);
+  const what = { app, digest, min, max, strategy, ...(origin && { origin }) };
+  return publish(mesh, what, intent === 'run' ? null : undefined);
+}
+
+async function restartApp(mesh: MeshParts, app: string, origin?: Origin): Promise<Plan> {
+  const { digest, strategy, min, max } = await planOf(mesh, app);
+  const what = { app, digest, min, max, strategy, restart: true };
+  return publish(mesh, { ...what, ...(origin && { origin }) });
+}
+
+const NO_SETTINGS: Configuration = { env: {}, secrets: {} };
+
+/** Of instances with that restart count. */
+const settingsAt = async ({ fabric }: MeshParts, app: string, restart: number) =>
+  (await fabric.configuration(app, restart)) ?? NO_SETTINGS;
+
+/** The one asked for, or the newest good one with another digest, or where that is said other settings. */
+async function rollbackTarget(
+  mesh: MeshParts,
+  plan: Plan,
+  generation: number | undefined,
+  withSettings: boolean,
+): Promise<Deployment | undefined> {
+  const history = await mesh.fabric.history(plan.app);
+  if (generation !== undefined)
+    return history.find((one) => one.generation === generation && one.outcome === 'succeeded');
+  const now = await settingsAt(mesh, plan.app, plan.restart);
+  for (const one of goodDeployments(history)) {
+    if (one.digest !== plan.digest) return one;
+    if (withSettings && !isDeepStrictEqual(await settingsAt(mesh, plan.app, one.restart), now))
+      return one;
+  }
+  return undefined;
+}
+
+async function rollbackApp(
+  mesh: MeshParts,
+  app: string,
+  generation?: number,
+  withSettings = false,
+  origin?: Origin,
+): Promise<Plan> {
+  const plan = await planOf(mesh, app);
+  const partOf = plan.ties?.partOf;
+  const refusal = (found: string, hint?: string): Error =>
+    fabricError('MESH_ERR_FABRIC_NO_ROLLBACK', `Rolling back ${app}: ${found}.`, {
+      details: { app, generation },
+      ...(hint !== undefined && { hint }),
+    });
+  if (partOf !== undefined)
+    throw refusal(`it is a process of ${partOf}`, `Roll back all of them: mesh rollback ${partOf}`);
+  const target = await rollbackTarget(mesh, plan, generation, withSettings);
+  if (target === undefined && generation !== undefined)
+    throw refusal(`generation ${generation} did not succeed, or is not known`);
+  if (target === undefined)
+    throw refusal(
+      `no earlier deployment of another digest ${withSettings ? 'or with other settings ' : ''}succeeded, other than those that were rolled back`,
+      (await rollbackTarget(mesh, plan, undefined, true)) === undefined
+        ? `To go to any generation of \`mesh history ${app}\`, name it: mesh rollback ${app} GENERATION`
+        : `Take back the last change of its variables and secrets: mesh rollback ${app} --settings`,
+    );
+  const { min, max, strategy } = plan;
+  const { digest, generation: rollbackTo, restart } = target;
+  return publish(mesh, {
+    app,
+    digest,
+    min,
+    max,
+    strategy,
+    rollbackTo,
+    ...(withSettings && { configuration: await settingsAt(mesh, app, restart) }),
+    ...(origin && { origin }),
+  });
+}
+
+/** Stops, waits until nothing of it runs, and forgets it with its logs; also with its data where that is said. */
+export async function removeApp(
+  mesh: MeshParts,
+  app: string,
+  withData = false,
+  keepsSettings = false,
+): Promise<void> {
+  const { fabric, clock, ports, paths, machines } = mesh;
+  const plan = await fabric.plan(app);
+  const home = (await fabric.dataHomes()).find((one) => one.app === app);
+  const hasData = isName(app) && (home !== undefined || existsSync(join(paths.data, app)));
+  if (plan === null && !(withData && hasData)) throw unknownApp(app);
+  const processes = (await processesOf(mesh, app)).map((one) => one.app);
+  if (withData) await refuseSharedData(mesh, app, [app, ...processes]);
+  if (plan !== null) await fabric.stopApp(app);
+  for (const process of processes) await removeApp(mesh, process);
+  const deadline = clock.monotonicNow() + REMOVE_TIMEOUT_MS;
+  while ((await instanceRows(mesh, { app })).length > 0 && clock.monotonicNow() < deadline)
+    await pause(clock, REMOVE_POLL_MS);
+  if (plan !== null) await fabric.removeApp(app, keepsSettings);
+  if (withData && home !== undefined) await fabric.putDataHome(home, null);
+  await forgetApp(mesh, app, withData);
+  const path = `/forget/${app}${withData ? '?data' : ''}`;
+  for (const machine of machines?.others() ?? [])
+    await machines?.links.json(machine, path, { method: 'POST' }).catch((error: unknown) => {
+      ports.warn(`removing what ${machine} has of ${app}`, error);
+    });
+}
+
+/** Data is deleted by its own name, and not under apps that stay. */
+async function refuseSharedData(
+  { fabric }: MeshParts,
+  app: string,
+  removed: readonly string[],
+): Promise<void> {
+  const name = await dataNameIn(fabric, app);
+  const others = (await usersOf(fabric, name)).filter((one) => !removed.includes(one));
+  if (name === app && others.length === 0) return;
+  throw fabricError(
+    'MESH_ERR_FABRIC_APP_RUNNING',
+    `Removing ${app}: the data ${name} is ${others.length > 0 ? `also that of ${others.join(', ')}` : 'shared'}. Nothing was removed.`,
+    { hint: `Remove the apps without --data. Then delete it: mesh rm ${name} --data` },
+  );
+}
+
+/** As another machine asks for it, which may have heard of the removal a moment earlier. */
+export async function forgetRemoved(
+  mesh: MeshParts,
+  app: string,
+  withData: boolean,
+): Promise<void> {
+  const { fabric, clock } = mesh;
+  const isKnown = async (): Promise<boolean> =>
+    (await fabric.plan(app)) !== null ||
+    (withData && (await fabric.dataHomes()).some((home) => home.app === app));
+  const deadline = clock.monotonicNow() + NEWS_TIMEOUT_MS;
+  while (await isKnown()) {
+    if (clock.monotonicNow() > deadline)
+      throw fabricError('MESH_ERR_FABRIC_APP_RUNNING', `${app} was not removed.`);
+    await pause(clock, REMOVE_POLL_MS);
+  }
+  await forgetApp(mesh, app, withData);
+}
+
+/** What this machine keeps of an app that was removed. */
+async function forgetApp(mesh: MeshParts, app: string, withData: boolean): Promise<void> {
+  const { ports, accessLog, services, paths } = mesh;
+  await ports.logs.discard(app);
+  for (const name of [app, ...(await services.forget(app))]) await accessLog?.discard(name);
+  if (withData) await removeData(paths, app);
+  await mesh.packages.forget(app, withData);
+  await pruneVersions(mesh, app);
+}
+
+/** Current, then each change, until that deployment has ended; intermediate states may be missed. */
+async function* followDeployment(
+  mesh: MeshParts,
+  app: string,
+  generation: number,
+  signal?: AbortSignal,
+): AsyncGenerator<DeploymentProgress> {
+  viewOf(mesh, app);
+  let wake = Promise.withResolvers<void>();
+  const processes = (await processesOf(mesh, app)).map((one) => one.app);
+  const stops = [app, ...processes].map((one) => mesh.fabric.watchApp(one, () => wake.resolve()));
+  const abort = (): void => wake.resolve();
+  signal?.addEventListener('abort', abort, { once: true });
+  try {
+    while (signal?.aborted !== true) {
+      wake = Promise.withResolvers<void>();
+      const progress = await progressWith(mesh, app, generation, processes);
+      if (progress === null) return;
+      yield progress;
+      if (progress.deployment.outcome !== 'pending') return;
+      await wake.promise;
+    }
+  } finally {
+    for (const stop of stops) stop();
+    signal?.removeEventListener('abort', abort);
+  }
+}
+
+/** With the instances of the processes that are deployed with it. It has succeeded when all have. */
+async function progressWith(
+  mesh: MeshParts,
+  app: string,
+  generation: number,
+  processes: readonly string[],
+): Promise<DeploymentProgress | null> {
+  const view = viewOf(mesh, app);
+  // All of one moment.
+  const others = processes.flatMap((process) => {
+    const seen: (AppView | null)[] = [];
+    mesh.fabric.watchApp(process, (one) => seen.push(one))();
+    const [one] = seen;
+    const found = one?.deployments.find((deployment) => isDeployedWith(deployment, generation));
+    return one && found ? [progressOf(mesh, one, found.generation)] : [];
+  });
+  const [own, ...parts] = await Promise.all([progressOf(mesh, view, generation), ...others]);
+  if (own === null) return null;
+  const sum = (count: 'wanted' | 'ready' | 'serving'): number =>
+    parts.reduce((all, one) => all + (one?.[count] ?? 0), own[count]);
+  const isWaiting =
+    own.deployment.outcome === 'succeeded' &&
+    parts.some((one) => one?.deployment.outcome === 'pending');
+  return {
+    ...own,
+    ...(isWaiting && { deployment: { ...own.deployment, outcome: 'pending', endedAtMs: null } }),
+    wanted: sum('wanted'),
+    ready: sum('ready'),
+    serving: sum('serving'),
+  };
+}

@@ -1,0 +1,260 @@
+/** What a running mesh says of itself: rows and states, read from the fabric and the tree. */
+import { instancePath } from '../../../actors/workload/paths.ts';
+import type { AppView } from '../../../actors/workload/ports/fabric.ts';
+import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import type { Digest } from '../../../machines/kernel/ids.ts';
+import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
+import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
+import { nextRunMs, scheduleOf } from '../../workload/schedule.ts';
+import { stateText } from '../../../supervisor/describe.ts';
+import type { Plan, SlotReport } from '../../../machines/workload/plan.ts';
+import type { HostCertificate } from '../../edge/tls/acme.ts';
+import type { Https } from '../../edge/tls/https.ts';
+import { keyId } from '../../workload/spore/signing.ts';
+import { certificateOf } from '../certificates/certificate-view.ts';
+import type { MeshParts } from '../compose.ts';
+import type { DeploymentProgress, JobRun, JobView } from '../control/mesh-control.ts';
+import { whyDataIsAway } from '../data/data-guards.ts';
+import { ANSWER_MS } from '../server-api/machine-views.ts';
+import type { AppState, AppStatus, InstanceView } from '../../workload/mesh-status.ts';
+import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+
+export const unknownApp = (app: string) =>
+  fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `There is no app ${app}.`, { details: { app } });
+
+/** The innermost state of an instance's machine: `running.up.healthy` is `healthy`. */
+function instanceState({ tree }: MeshParts, { node, instance }: InstanceRecord): string {
+  const snapshot = tree.snapshotOf(instancePath(node, instance));
+  if (snapshot === undefined || !('value' in snapshot)) return 'unattended';
+  return stateText(snapshot.value).split('.').at(-1) ?? 'unattended';
+}
+
+/** Of all machines; those that do not answer in time are left out, and `silentMachines` names them. */
+export async function instanceRows(
+  mesh: MeshParts,
+  filter: { readonly app?: string } = {},
+): Promise<InstanceView[]> {
+  const own = ownInstanceRows(mesh, filter);
+  const { machines } = mesh;
+  if (machines === undefined) return own;
+  const path = `/instances?${new URLSearchParams(filter).toString()}`;
+  const others = machines.others().map((machine) =>
+    machines.links
+      .json<InstanceView[]>(machine, path, { timeoutMs: ANSWER_MS })
+      .catch((error: unknown) => {
+        mesh.ports.warn(`instances of ${machine}`, error);
+        return [];
+      }),
+  );
+  const all = await Promise.all([own, ...others]);
+  return all.flat().toSorted((a, b) => rank(a).localeCompare(rank(b)));
+}
+
+export async function ownInstanceRows(
+  mesh: MeshParts,
+  filter: { readonly app?: string } = {},
+): Promise<InstanceView[]> {
+  const records = await mesh.fabric.instances(filter);
+  const reports = new Map<string, SlotReport>();
+  for (const app of new Set(records.map((record) => record.app)))
+    for (const report of await mesh.fabric.slotReports(app))
+      reports.set(`${app} ${report.node} ${report.ordinal}`, report);
+  const reportOf = ({ app, node, ordinal }: InstanceRecord): SlotReport | undefined =>
+    reports.get(`${app} ${node} ${ordinal}`);
+  const rows = records.map(async (record): Promise<InstanceView> => ({
+    app: record.app,
+    node: record.node,
+    instance: record.instance,
+    role: record.role,
+    state: stateOf(instanceState(mesh, record), record, reportOf(record)),
+    pid: record.process?.pid ?? null,
+    ...(await addressOf(mesh, record)),
+    digest: record.digest,
+    version: record.version,
+    restarts: reportOf(record)?.restarts ?? 0,
+    since: new Date(record.createdAtMs).toISOString(),
+    identity: identityOf(mesh, record),
+  }));
+  return (await Promise.all(rows)).toSorted((a, b) => rank(a).localeCompare(rank(b)));
+}
+
+/** Where it listens; its port if its manifest cannot be read any more. */
+async function addressOf(
+  { ports: { files } }: MeshParts,
+  { digest, instance, port }: InstanceRecord,
+): Promise<Pick<InstanceView, 'port' | 'socket'>> {
+  const { socket } = await files.settings(digest, instance).catch(() => DEFAULT_SETTINGS);
+  return socket === undefined ? { port } : { port: null, socket };
+}
+
+/** What served for seconds each time is not healthy because it serves just now. */
+const stateOf = (state: string, { role }: InstanceRecord, report?: SlotReport): string =>
+  role !== 'retired' && report?.state === 'crash_looping' ? 'crash looping' : state;
+
+/** In short: the whole of it is in the list of certificates. */
+function identityOf(mesh: MeshParts, record: InstanceRecord): InstanceView['identity'] {
+  const seen = certificateOf(mesh, record);
+  if (seen === null) return null;
+  const { spiffeId, state, notAfter, served } = seen;
+  return { spiffeId, state, notAfter, ...(served && { served }) };
+}
+
+const rank = ({ app, node, role, instance }: InstanceView): string =>
+  `${app} ${node.padStart(80)} ${role} ${instance}`;
+
+interface Verdict {
+  readonly state: AppState;
+  readonly why: string | null;
+}
+
+/** One word for an app, and one sentence where the word does not say why. */
+function verdictOf({ plan, deployments, assignments, reports }: AppView): Verdict {
+  const [newest] = deployments;
+  const why = newest?.reason?.message ?? null;
+  if (newest?.outcome === 'pending')
+    return { state: 'deploying', why: `Generation ${plan.generation} is being deployed.` };
+  if (plan.intent === 'stop')
+    return newest?.outcome === 'failed'
+      ? { state: 'failed', why: why ?? 'The first deployment failed.' }
+      : { state: 'stopped', why: null };
+  if (plan.max === 0 && reports.every(({ state }) => state === 'stopped'))
+    return { state: 'stopped', why: 'It is scaled to nothing.' };
+  const looping = reports.find(({ state }) => state === 'crash_looping');
+  if (looping)
+    return {
+      state: 'crash_looping',
+      why: `${looping.node}: ${looping.reason?.message ?? 'it ends again and again.'}`,
+    };
+  const serving = reports.filter(({ state }) => state === 'serving').length;
+  if (serving < assignments.length || assignments.length === 0)
+    return {
+      state: 'degraded',
+      why: `${serving} of ${assignments.length} instances serve.`,
+    };
+  return { state: 'running', why: null };
+}
+
+/** The present view of one app; MESH_ERR_FABRIC_UNKNOWN_APP, MESH_ERR_FABRIC_UNAVAILABLE. */
+export function viewOf({ fabric }: MeshParts, app: string): AppView {
+  let seen: AppView | null | undefined;
+  fabric.watchApp(app, (view) => (seen = view))();
+  if (seen === undefined)
+    throw fabricError('MESH_ERR_FABRIC_UNAVAILABLE', `What is known of ${app} cannot be read now.`);
+  if (seen === null) throw unknownApp(app);
+  return seen;
+}
+
+async function signerOf({ repo }: MeshParts, digest: Digest): Promise<string | null> {
+  try {
+    const { integrity } = await repo.manifest(digest);
+    return keyId(Buffer.from(integrity.public_key, 'base64'));
+  } catch (error) {
+    // A spore that was removed or damaged is no reason to say nothing of its app.
+    if (codeOf(error)?.startsWith('MESH_ERR_') === true) return null;
+    throw error;
+  }
+}
+
+/** A job that waits for its time is not stopped. */
+async function stateOfApp(mesh: MeshParts, view: AppView): Promise<Verdict> {
+  const { repo, clock } = mesh;
+  const verdict = verdictOf(view);
+  const { plan } = view;
+  const away = plan.intent === 'run' ? await whyDataIsAway(mesh, plan.app) : undefined;
+  if (away !== undefined) return { state: 'degraded', why: away };
+  if (verdict.state !== 'stopped' || plan.intent === 'stop') return verdict;
+  const schedule = scheduleOf(await repo.manifest(plan.digest));
+  const next = schedule && nextRunMs(schedule, clock.now());
+  return next === null
+    ? verdict
+    : { state: 'scheduled', why: `It runs next at ${new Date(next).toISOString()}.` };
+}
+
+/** Somebody has ended it, or the mesh was stopped: that says nothing of the job. */
+const wasEnded = ({ exitCode, signal }: JobRun): boolean =>
+  exitCode === 130 || exitCode === 143 || signal === 'SIGINT' || signal === 'SIGTERM';
+
+/** A job is `failed` from a run that fails until one succeeds. */
+export async function withLastRun(
+  status: AppStatus,
+  jobOf: (app: string) => Promise<JobView>,
+): Promise<AppStatus> {
+  if (status.state !== 'scheduled') return status;
+  const { runs } = await jobOf(status.app).catch((error: unknown) => {
+    // Its schedule is read a moment after it was deployed.
+    if (codeOf(error) === 'MESH_ERR_FABRIC_INVALID') return { runs: [] };
+    throw error;
+  });
+  const last = runs.find((run) => run.endedAt !== null && !wasEnded(run));
+  if (last === undefined || last.exitCode === 0) return status;
+  const { startedAt, failure, signal, exitCode } = last;
+  const end = signal === null ? `exited with code ${exitCode}.` : `was ended by ${signal}.`;
+  const how = failure === null ? end : `could not start: ${failure}`;
+  return { ...status, state: 'failed', why: `Its run of ${startedAt} ${how} ${status.why}` };
+}
+
+/** Of all apps; the other machines are asked once. */
+export async function appStatuses(mesh: MeshParts): Promise<readonly AppStatus[]> {
+  const [apps, rows] = await Promise.all([mesh.fabric.apps(), instanceRows(mesh)]);
+  const byApp = Map.groupBy(rows, ({ app }) => app);
+  return Promise.all(apps.map((app) => appStatus(mesh, app, byApp.get(app) ?? [])));
+}
+
+/** What a silent machine has reported is the past. */
+export function isHeard({ machines }: MeshParts, { node }: { readonly node: string }): boolean {
+  const machine = machines?.machineOf(node);
+  return machine === undefined || machines?.isSilent(machine) !== true;
+}
+
+export async function appStatus(
+  mesh: MeshParts,
+  app: string,
+  instances?: readonly InstanceView[],
+): Promise<AppStatus> {
+  const all = viewOf(mesh, app);
+  const view = { ...all, reports: all.reports.filter((one) => isHeard(mesh, one)) };
+  return {
+    app,
+    ...(await stateOfApp(mesh, view)),
+    plan: view.plan,
+    signedBy: await signerOf(mesh, view.plan.digest),
+    budget: await mesh.fabric.budget(app),
+    slots: view.reports,
+    endpoints: (await mesh.fabric.endpoints(app)).filter((one) => isHeard(mesh, one)),
+    instances: instances ?? (await instanceRows(mesh, { app })),
+    deployments: view.deployments,
+    ...(mesh.https && { certificates: certificatesOf(mesh.https, view.plan) }),
+    lastEnd: mesh.instanceEvents.of(app).findLast(({ reason }) => reason !== null) ?? null,
+    lastFailure: mesh.routes.routeOf(app)?.failures.last ?? null,
+  };
+}
+
+const certificatesOf = (https: Https, { hosts = [] }: Plan): readonly HostCertificate[] =>
+  [...new Set(hosts.map(({ host }) => host))].map((host) => https.certificateOf(host));
+
+/** How far the deployment of that generation is; null where it is not known (any more). */
+export async function progressOf(
+  mesh: MeshParts,
+  view: AppView,
+  generation: number,
+): Promise<DeploymentProgress | null> {
+  const deployment = view.deployments.find((one) => one.generation === generation);
+  if (deployment === undefined) return null;
+  const { app } = deployment;
+  const current = view.reports.filter((report) => report.generation === generation);
+  const count = (...states: SlotReport['state'][]): number =>
+    current.filter(({ state }) => states.includes(state)).length;
+  const endpoints = await mesh.fabric.endpoints(app);
+  const digestOf = new Map(view.deployments.map((one) => [one.generation, one.digest]));
+  digestOf.set(view.plan.generation, view.plan.digest);
+  const digests = endpoints.flatMap((endpoint) => digestOf.get(endpoint.generation) ?? []);
+  return {
+    deployment,
+    wanted: view.plan.generation === generation ? view.assignments.length : 0,
+    ready: count('candidate_ready', 'serving'),
+    serving: count('serving'),
+    slots: current,
+    servingDigests: [...new Set(digests)],
+    reason: deployment.reason,
+  };
+}

@@ -1,0 +1,180 @@
+/**
+ * Removes the packages of this machine that nothing uses. One is in use while a plan, a deployment in the history of an
+ * app or an instance names it, or while it is being started. Each machine decides for its own repo.
+ */
+import { setImmediate as turn } from 'node:timers/promises';
+import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
+import type { Warn } from '../../../actors/workload/ports/instance.ts';
+import type { Plan } from '../../../machines/workload/plan.ts';
+import { RepoFolder } from '../../workload/spore/repo-folder.fs.ts';
+
+/** Who has published a package, or removed an app and not its data, may still want to run it. */
+const UNUSED_KEPT_MS = 30 * 86_400_000;
+const SWEEP_MS = 600_000;
+/** Histories that are read before others have their turn. */
+const APPS_A_TURN = 10;
+
+export interface PackagesParts {
+  readonly fabric: Pick<Fabric, 'watchPlans' | 'history' | 'instances'>;
+  readonly folder: string;
+  readonly warn: Warn;
+}
+
+interface Named {
+  readonly plan: Plan;
+  /** Version by digest, newest first. */
+  readonly versions: ReadonlyMap<string, string>;
+}
+
+export class Packages {
+  /** Rises whenever a plan has changed. */
+  changes = 0;
+  readonly #parts: PackagesParts;
+  readonly #repo: RepoFolder;
+  /** By app. A history is read again only when its plan has changed. */
+  readonly #named = new Map<string, Named>();
+  /** Digests that a history has named, and names no more. */
+  readonly #dropped = new Set<string>();
+  /** The last digest of each app that was removed. */
+  readonly #last = new Map<string, string>();
+  readonly #starting: string[] = [];
+  /** Undefined while they are not known: then nothing is removed. */
+  #plans: readonly Plan[] | undefined;
+  #work: Promise<void> = Promise.resolve();
+  #isLookDue = false;
+  #onChange: (app: string) => Promise<void> = () => Promise.resolve();
+  #unwatch = (): void => undefined;
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(parts: PackagesParts) {
+    this.#parts = parts;
+    this.#repo = new RepoFolder(parts.folder);
+  }
+
+  /** `onChange` is told of each app that was deployed again or removed. */
+  start(onChange = this.#onChange): void {
+    this.#onChange = onChange;
+    this.#unwatch = this.#parts.fabric.watchPlans((plans) => {
+      this.#plans = plans;
+      this.changes++;
+      if (this.#isLookDue) return;
+      this.#isLookDue = true;
+      void this.#inTurn(() => this.#removeDropped());
+    });
+    this.#timer = setInterval(() => void this.sweep(), SWEEP_MS).unref();
+  }
+
+  async stop(): Promise<void> {
+    this.#unwatch();
+    clearInterval(this.#timer);
+    this.#plans = undefined;
+    await this.#work;
+  }
+
+  /** Keeps a package until `work` has published a plan with it, or has failed. */
+  async whileStarting<Result>(digest: string, work: () => Promise<Result>): Promise<Result> {
+    this.#starting.push(digest);
+    try {
+      const result = await work();
+      void this.#inTurn(async () => this.#repo.unwant(digest));
+      return result;
+    } finally {
+      this.#starting.splice(this.#starting.indexOf(digest), 1);
+    }
+  }
+
+  /** Resolves when the packages of a removed app are gone; its last one goes with its data. */
+  forget(app: string, withData: boolean): Promise<void> {
+    return this.#inTurn(async () => {
+      await this.#readHistories();
+      const last = this.#last.get(app);
+      if (withData && last !== undefined) this.#dropped.add(last);
+      await this.#removeDropped();
+    });
+  }
+
+  /** Also removes those that were never deployed, or were left by an earlier run of the mesh, once they are old. */
+  sweep(): Promise<void> {
+    return this.#inTurn(async () => {
+      await this.#removeDropped();
+      const stored = new Set(await this.#repo.digests());
+      for (const [app, digest] of this.#last) if (!stored.has(digest)) this.#last.delete(app);
+      for (const { versions } of this.#named.values())
+        for (const digest of versions.keys()) stored.delete(digest);
+      for (const digest of stored) await this.#remove(digest, UNUSED_KEPT_MS);
+    });
+  }
+
+  /** Of each app. */
+  async versions(): Promise<readonly Named[]> {
+    await this.#work;
+    return [...this.#named.values()];
+  }
+
+  #inTurn(work: () => Promise<void>): Promise<void> {
+    return (this.#work = this.#work.then(work).catch((error: unknown) => {
+      this.#parts.warn('removing unused packages', error);
+    }));
+  }
+
+  /** Until no plan has changed meanwhile; resolves to the count of changes that it has seen. */
+  async #readHistories(): Promise<number> {
+    let seen: number;
+    do {
+      seen = this.changes;
+      this.#isLookDue = false;
+      if (this.#plans === undefined) break;
+      const plans = new Map(this.#plans.map((plan) => [plan.app, plan]));
+      const news = [...plans.values()].filter(({ app, generation, publishedAtMs }) => {
+        const known = this.#named.get(app)?.plan;
+        return known?.generation !== generation || known.publishedAtMs !== publishedAtMs;
+      });
+      for (const [at, plan] of news.entries()) {
+        if (at % APPS_A_TURN === APPS_A_TURN - 1) await turn();
+        const named = [plan, ...(await this.#parts.fabric.history(plan.app))];
+        const versions = new Map(named.map(({ digest, version }) => [digest, version]));
+        await this.#replace(plan.app, { plan, versions });
+      }
+      for (const app of this.#named.keys()) if (!plans.has(app)) await this.#replace(app);
+    } while (seen !== this.changes);
+    return seen;
+  }
+
+  async #replace(app: string, next?: Named): Promise<void> {
+    const before = this.#named.get(app);
+    if (next) this.#named.set(app, next);
+    else this.#named.delete(app);
+    if (before === undefined) return;
+    const { digest: last } = before.plan;
+    for (const digest of before.versions.keys())
+      if (next ? !next.versions.has(digest) : digest !== last) this.#dropped.add(digest);
+    if (next === undefined) {
+      this.#last.set(app, last);
+      if (!this.#isNamed(last)) this.#repo.renew(last);
+    }
+    await this.#onChange(app);
+  }
+
+  #isNamed(digest: string): boolean {
+    return this.#named.values().some(({ versions }) => versions.has(digest));
+  }
+
+  async #removeDropped(): Promise<void> {
+    await this.#readHistories();
+    for (const digest of this.#dropped)
+      if (await this.#remove(digest, 0)) this.#dropped.delete(digest);
+  }
+
+  /** False where it is to be looked at again. */
+  async #remove(digest: string, minAgeMs: number): Promise<boolean> {
+    if (this.#plans === undefined || this.#repo.stays(digest, minAgeMs)) return false;
+    const seen = await this.#readHistories();
+    if (this.#isNamed(digest)) return true;
+    const records = await this.#parts.fabric.instances();
+    // Nothing is awaited between this look and the removal.
+    if (this.#plans === undefined || seen !== this.changes) return false;
+    if (this.#starting.includes(digest) || records.some((one) => one.digest === digest))
+      return false;
+    return this.#repo.remove(digest, minAgeMs);
+  }
+}

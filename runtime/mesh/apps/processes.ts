@@ -1,0 +1,153 @@
+/**
+ * The other lines of a Procfile run as the apps APP-NAME, from the package of APP. This decides which of them a
+ * deployment has, and with how many instances; the fabric deploys and reverts them together.
+ */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { isName, type Digest } from '../../../machines/kernel/ids.ts';
+import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
+import type { Plan, ProcessRequest, Ties } from '../../../machines/workload/plan.ts';
+import { processApp } from '../../../machines/workload/ties.ts';
+import { processName } from '../../workload/procfile-processes.ts';
+import { readProcfile } from '../../workload/procfile.ts';
+import { APP_FOLDER, unpackedIn, unpackedName } from '../../workload/spore/unpacked.fs.ts';
+import type { MeshParts } from '../compose.ts';
+import { manifestOf } from '../data/data-guards.ts';
+
+/** Lines that wait for a person at a terminal. */
+const BY_HAND = /^(?:console|shell|rake)$/;
+/** Lines of which two must not run at once, not even during a deployment. */
+const CLOCKS = /(?:^|-)(?:clock|beat|celerybeat|cron|scheduler)$/;
+
+const invalid = (message: string, hint: string): Error =>
+  fabricError('MESH_ERR_FABRIC_INVALID', message, { hint });
+
+async function plansOf({ fabric }: MeshParts): Promise<readonly Plan[]> {
+  const plans = await Promise.all((await fabric.apps()).map((app) => fabric.plan(app)));
+  return plans.filter((plan) => plan !== null);
+}
+
+export const processesOf = async (mesh: MeshParts, app: string): Promise<readonly Plan[]> =>
+  (await plansOf(mesh)).filter(({ ties }) => ties?.partOf === app);
+
+/** The process that a package of `--process` runs, where it has the files of `whole`. */
+const processIn = (whole: SporeManifest | undefined, one: SporeManifest | undefined) =>
+  one?.type === 'worker' && whole?.integrity.binary_sha256 === one.integrity.binary_sha256
+    ? Object.entries(whole.processes ?? {}).find(
+        ([, { command, args }]) =>
+          command === one.runtime.command && isDeepStrictEqual(args, one.runtime.args),
+      )?.[0]
+    : undefined;
+
+/** The package of its app, where `app` is a process and is to run what that package has for it. */
+export async function packageOfProcess(
+  mesh: MeshParts,
+  app: string,
+  digest: Digest,
+): Promise<Digest | undefined> {
+  const partOf = (await mesh.fabric.plan(app))?.ties?.partOf;
+  const whole = partOf === undefined ? null : await mesh.fabric.plan(partOf);
+  if (whole === null) return undefined;
+  if (whole.digest === digest) return digest;
+  const name = processIn(await manifestOf(mesh, whole.digest), await manifestOf(mesh, digest));
+  return name !== undefined && processApp(whole.app, name) === app ? whole.digest : undefined;
+}
+
+/** Of the next version of an app. A process that gets a package of its own is an app from then on, and keeps its data. */
+export async function tiesFor(
+  mesh: MeshParts,
+  { app, digest }: Pick<Plan, 'app' | 'digest'>,
+  { type, data, dataName }: SporeManifest,
+): Promise<Ties> {
+  const own = dataName === undefined || dataName === app ? {} : { dataName };
+  const last = await mesh.fabric.plan(app);
+  if (last?.ties === undefined) return own;
+  const { partOf, keep } = last.ties;
+  if (partOf === undefined) return keep !== undefined && data === undefined ? last.ties : own;
+  if (digest === last.digest || digest === (await mesh.fabric.plan(partOf))?.digest)
+    return last.ties;
+  if (type !== 'worker')
+    throw invalid(
+      `Running ${app}: that is the name of a process of ${partOf}.`,
+      `Choose another name, or remove the process: mesh rm ${app}`,
+    );
+  const before = await manifestOf(mesh, last.digest);
+  if (data !== undefined || last.ties.dataName === undefined) return own;
+  return { dataName: last.ties.dataName, keep: before?.keep ?? [] };
+}
+
+/** What is deployed with an app, and what its user should know of that. `counts`: by the name of a process. */
+export async function processesFor(
+  mesh: MeshParts,
+  app: string,
+  manifest: SporeManifest,
+  counts: Readonly<Record<string, number>> = {},
+): Promise<{ readonly processes: ProcessRequest[]; readonly warnings: string[] }> {
+  const names = Object.keys(manifest.processes ?? {});
+  const unknown = Object.keys(counts).find((name) => !names.includes(name));
+  if (unknown !== undefined)
+    throw invalid(
+      `Running ${app}: it has no process ${unknown}.`,
+      names.length > 0 ? `Name one of ${names.join(', ')}.` : 'Add that line to its Procfile.',
+    );
+  const [processes, warnings]: [ProcessRequest[], string[]] = [[], []];
+  for (const name of names) {
+    const process = processApp(app, name);
+    if (!isName(process))
+      throw invalid(`Running ${app}: ${process} is too long for a name.`, 'Rename the process.');
+    const last = await mesh.fabric.plan(process);
+    // Settings may be there before their app.
+    const isOther = last ? last.ties?.partOf !== app : await mesh.fabric.configuration(process);
+    if (isOther) {
+      warnings.push(
+        `${process} is an app of its own, so ${name} is not deployed with ${app}. For that: mesh rm ${process}, and deploy ${app} again.`,
+      );
+      continue;
+    }
+    const said = Object.hasOwn(counts, name) ? counts[name] : undefined;
+    const why = (said ?? last) === null ? await whyIdle(mesh, app, manifest, name) : undefined;
+    if (why !== undefined)
+      warnings.push(`${process} is not started: ${why}. To start it: mesh scale ${process} 1`);
+    const count = said ?? (why === undefined ? 1 : 0);
+    const { min, max } = said === undefined && last ? last : { min: count, max: count };
+    const isAlone = manifest.data === true || CLOCKS.test(name);
+    const strategy = isAlone ? 'stop_first' : (last?.strategy ?? 'blue_green');
+    processes.push({ app: process, min, max, strategy });
+  }
+  return { processes, warnings };
+}
+
+/** Why a process that is new begins without an instance; undefined where it gets one. */
+async function whyIdle(
+  mesh: MeshParts,
+  app: string,
+  manifest: SporeManifest,
+  name: string,
+): Promise<string | undefined> {
+  if (BY_HAND.test(name)) return 'such a line is run by hand';
+  for (const other of await plansOf(mesh))
+    if (processIn(manifest, await manifestOf(mesh, other.digest)) === name)
+      return `${other.app} runs that line already`;
+  const good = (await mesh.fabric.history(app)).find(({ outcome }) => outcome === 'succeeded');
+  if (good === undefined || (await manifestOf(mesh, good.digest))?.processes) return undefined;
+  const folder = join(unpackedIn(mesh.paths.instances), unpackedName(good.digest, app), APP_FOLDER);
+  // Where the files are on another machine, it may have been so.
+  const wasThere =
+    !existsSync(folder) ||
+    [...(readProcfile(folder)?.processes.keys() ?? [])].some((line) => processName(line) === name);
+  return wasThere ? `${app} has run without it so far` : undefined;
+}
+
+/** The process that runs the same line of the same files as a package of `--process`; of several, the one deployed last. */
+export async function twinOf(mesh: MeshParts, manifest: SporeManifest): Promise<Plan | undefined> {
+  if (manifest.type !== 'worker') return undefined;
+  const plans = (await plansOf(mesh)).toSorted((a, b) => b.publishedAtMs - a.publishedAtMs);
+  for (const plan of plans) {
+    const partOf = plan.intent === 'run' && plan.max > 0 ? plan.ties?.partOf : undefined;
+    const name = partOf && processIn(await manifestOf(mesh, plan.digest), manifest);
+    if (partOf && name && processApp(partOf, name) === plan.app) return plan;
+  }
+  return undefined;
+}

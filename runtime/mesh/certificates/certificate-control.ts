@@ -1,0 +1,60 @@
+/** What a mesh decides and does about the certificates of its apps, beyond those of one instance. */
+import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import type { Digest } from '../../../machines/kernel/ids.ts';
+import { certificateError, downgradeError } from '../../../machines/workload/certificate-errors.ts';
+import { OBTAIN_TIMEOUT_MS, failureOf } from '../../../machines/workload/certificate-rules.ts';
+import type { IssuedCertificate } from '../../coordinator/client/issued.fs.ts';
+import type { CertificateControl } from './certificate-operations.ts';
+import type { MeshParts } from '../compose.ts';
+import { askAll } from '../server-api/machine-views.ts';
+import { instanceRows } from '../apps/mesh-view.ts';
+
+export const certificateControl = (mesh: MeshParts): CertificateControl => ({
+  issuedCertificates: async () => {
+    const [{ answers, silent }, standing] = await Promise.all([
+      askAll(mesh, 'issued'),
+      mesh.identities?.certifier.standing(),
+    ]);
+    const withEnd = (one: IssuedCertificate): IssuedCertificate => {
+      if (standing === undefined || standing.roots.length === 0) return one;
+      const root = standing.roots.find(({ serialNumber }) => serialNumber === one.root);
+      const rootEnd = root === undefined ? 'ended' : root.trustedUntil;
+      return rootEnd === null ? one : { ...one, rootEnd };
+    };
+    const all = answers.flatMap(({ answer }) => answer).map(withEnd);
+    return { silent, certificates: all.toSorted((a, b) => b.issuedAt.localeCompare(a.issuedAt)) };
+  },
+  replaceRoot: async (replacement) => {
+    const owned = mesh.identities?.builtIn ?? mesh.coordinator;
+    if (owned?.replaceRoot !== undefined) return owned.replaceRoot(replacement);
+    throw certificateError(
+      'MESH_ERR_CERTIFICATE_NO_COORDINATOR',
+      'Replacing the root: this mesh has no Coordinator that it owns.',
+      { hint: 'Name your Coordinator with --folder or --address.' },
+    );
+  },
+});
+
+interface Version {
+  readonly app: string;
+  readonly digest: Digest;
+  readonly restart?: boolean;
+}
+
+/**
+ * MESH_ERR_CERTIFICATE_DOWNGRADE where what serves has a certificate and what is to replace it would get none. It is
+ * asked before anything is done: a release command cannot be undone, and `stop_first` ends the old version first.
+ */
+export async function refuseDowngrade(mesh: MeshParts, next: Version): Promise<void> {
+  const { app, digest } = next;
+  const { certificates } = mesh.ports;
+  if (certificates?.rehearse === undefined || mesh.identities?.builtIn !== undefined) return;
+  const holders = (await instanceRows(mesh, { app })).filter(({ identity }) => identity?.spiffeId);
+  if (!holders.some((row) => row.digest !== digest || next.restart === true)) return;
+  try {
+    await certificates.rehearse({ app, digest }, AbortSignal.timeout(OBTAIN_TIMEOUT_MS));
+  } catch (error) {
+    if (codeOf(error)?.startsWith('MESH_ERR_REPO_') === true) throw error;
+    throw downgradeError(next, failureOf(error));
+  }
+}

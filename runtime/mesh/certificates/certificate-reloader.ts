@@ -1,0 +1,197 @@
+/**
+ * A renewed certificate is only a file until its process reads it. This tells the process, as `onRenewal` of its
+ * manifest says, looks at what a TLS server then shows, and restarts an app that goes on with the old one.
+ */
+import { runOnce } from '../../../actors/workload/app-process.ts';
+import { EDGE_CERTIFICATE, certificatePath, instancePath } from '../../../actors/workload/paths.ts';
+import { pause } from '../../../machines/kernel/clock.ts';
+import {
+  BY_RENEWAL,
+  renewAtMs,
+  type HeldCertificate,
+} from '../../../machines/workload/certificate-rules.ts';
+import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
+import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
+import type { MeshIdentities } from '../../coordinator/client/compose-certificates.ts';
+import { confirm } from '../../workload/process/process-group.ts';
+import { heldBy } from './certificate-view.ts';
+import type { MeshParts } from '../compose.ts';
+
+const ROUND_MS = 2_000;
+/** While a certificate is being renewed. */
+const RENEWING_MS = 100;
+/** For a program that watches its files, or was told, to serve the new certificate. */
+const UPTAKE_MS = 20_000;
+const COMMAND_TIMEOUT_MS = 30_000;
+/** After a restart that has not replaced the instance. */
+const RESTART_AGAIN_MS = 10 * 60_000;
+
+/** A renewal that an instance was told of. */
+interface Renewal {
+  readonly serialNumber: string;
+  readonly speaksTls: boolean;
+  /** From when on the app is restarted; never for one that is to be left alone. */
+  restartAtMs: number;
+  isTaken: boolean;
+}
+
+export class CertificateUptake {
+  readonly #parts: MeshParts;
+  readonly #renewals = new Map<string, Renewal>();
+  /** Instances that are being seen to; a slow command holds up no other. */
+  readonly #busy = new Map<string, Promise<void>>();
+  readonly #over = new AbortController();
+  readonly #running: Promise<void>;
+  #pauseMs = ROUND_MS;
+  /** One at a time: the instances of an app are renewed together, and need one restart. */
+  #restarting = Promise.resolve(true);
+
+  /** Begins at once; it does nothing in a mesh without a Coordinator. */
+  constructor(parts: MeshParts) {
+    this.#parts = parts;
+    this.#running = parts.identities ? this.#run(parts.identities) : Promise.resolve();
+  }
+
+  async stop(): Promise<void> {
+    this.#over.abort();
+    await this.#running;
+    await Promise.all(this.#busy.values());
+  }
+
+  async #run(identities: MeshIdentities): Promise<void> {
+    const { clock, ports } = this.#parts;
+    const { signal } = this.#over;
+    for (let isFailing = false; ;) {
+      await pause(clock, this.#pauseMs, signal);
+      if (signal.aborted) return;
+      try {
+        await this.#round(identities);
+        isFailing = false;
+      } catch (error) {
+        if (!isFailing) ports.warn('looking for renewed certificates', error);
+        isFailing = true;
+      }
+    }
+  }
+
+  async #round(identities: MeshIdentities): Promise<void> {
+    const { fabric, ports } = this.#parts;
+    this.#pauseMs = ROUND_MS;
+    this.#heldAt(EDGE_CERTIFICATE);
+    const records = await fabric.instances();
+    const names = new Set(records.map(({ instance }) => instance));
+    for (const known of [this.#renewals, identities.served])
+      for (const instance of known.keys()) if (!names.has(instance)) known.delete(instance);
+    for (const record of records) {
+      const { instance, role } = record;
+      const held = this.#heldAt(certificatePath(record.node, instance));
+      if (held?.isRenewed !== true || role !== 'active' || this.#busy.has(instance)) continue;
+      // One that is starting would be ended by a signal.
+      if (!this.#isUp(record)) continue;
+      const known = this.#renewals.get(instance);
+      if (known?.serialNumber === held.serialNumber && known.isTaken) continue;
+      const work = this.#seeTo(identities, record, held)
+        .catch((error: unknown) => ports.warn(`giving ${instance} its new certificate`, error))
+        .finally(() => this.#busy.delete(instance));
+      this.#busy.set(instance, work);
+    }
+  }
+
+  /** Has it renewed where that is due: its own timer misses a clock that was set, or a sleep, for up to a minute. */
+  #heldAt(path: string): HeldCertificate | undefined {
+    const { clock, tree } = this.#parts;
+    const { held, step } = heldBy(this.#parts, path) ?? {};
+    const isDue = step === 'fresh' && held !== undefined && clock.now() >= renewAtMs(held);
+    if (isDue) tree.send(path, { type: 'renew' });
+    if (isDue || step === 'renewing') this.#pauseMs = RENEWING_MS;
+    return held;
+  }
+
+  #isUp({ node, instance }: InstanceRecord): boolean {
+    const seen = this.#parts.tree.snapshotOf(instancePath(node, instance)) as
+      | { value?: { running?: { up?: unknown } } }
+      | undefined;
+    return seen?.value?.running?.up !== undefined;
+  }
+
+  async #seeTo({ tls, served }: MeshIdentities, record: InstanceRecord, held: HeldCertificate) {
+    const { instance, port } = record;
+    const { clock } = this.#parts;
+    const known = this.#renewals.get(instance);
+    const renewal =
+      known?.serialNumber === held.serialNumber ? known : await this.#tell(record, held);
+    if (renewal.isTaken) return;
+    const shown = renewal.speaksTls && port !== null ? await tls.look(port) : undefined;
+    if (shown?.serialNumber === held.serialNumber) {
+      served.delete(instance);
+      renewal.isTaken = true;
+      return;
+    }
+    // A server that does not answer is a matter of its health.
+    if (renewal.speaksTls && shown === undefined) return;
+    if (shown !== undefined) served.set(instance, shown);
+    const nowMs = clock.now();
+    if (nowMs < renewal.restartAtMs || this.#over.signal.aborted) return;
+    if (await this.#restart(record)) renewal.restartAtMs = nowMs + RESTART_AGAIN_MS;
+  }
+
+  async #tell(record: InstanceRecord, { serialNumber }: HeldCertificate): Promise<Renewal> {
+    const { repo, clock, ports } = this.#parts;
+    const renewal = { serialNumber, speaksTls: false, restartAtMs: Infinity, isTaken: true };
+    // Where its spore cannot be read that is said once.
+    this.#renewals.set(record.instance, renewal);
+    const { onRenewal, serve } = await repo.manifest(record.digest);
+    const isTold = await this.#act(record, onRenewal).then(
+      () => true,
+      (error: unknown) => {
+        ports.warn(`telling ${record.instance} of its new certificate; it is restarted`, error);
+        return false;
+      },
+    );
+    const needsRestart = onRenewal === 'restart' || !isTold;
+    renewal.speaksTls = serve?.tls === 'mesh';
+    renewal.isTaken = !renewal.speaksTls && !needsRestart;
+    if (onRenewal !== 'none') renewal.restartAtMs = clock.now() + (needsRestart ? 0 : UPTAKE_MS);
+    return renewal;
+  }
+
+  async #act(record: InstanceRecord, onRenewal: SporeManifest['onRenewal']): Promise<void> {
+    if (typeof onRenewal !== 'object') return;
+    if ('signal' in onRenewal) {
+      // To the program alone, as `systemctl reload` does: its workers would take it for their end.
+      if (record.process && confirm(record.process))
+        process.kill(record.process.pid, onRenewal.signal);
+      return;
+    }
+    const { ports } = this.#parts;
+    const { command } = onRenewal;
+    const name = `${record.instance}-renewal`;
+    const signal = AbortSignal.any([this.#over.signal, AbortSignal.timeout(COMMAND_TIMEOUT_MS)]);
+    const { exitCode } = await runOnce(ports, { ...record, kind: 'exec', command }, name, signal);
+    if (exitCode === 0 || this.#over.signal.aborted) return;
+    const [said = 'without a word'] = await ports.logs.tail(record.app, name, 1);
+    const how = exitCode === null ? 'was ended' : `exited with code ${exitCode}`;
+    throw new Error(`${command.join(' ')} ${how}: ${said}`);
+  }
+
+  /** As `mesh restart`, without the release command. False while another deployment is under way or was just asked for. */
+  async #restart({ app, digest, restart }: InstanceRecord): Promise<boolean> {
+    const { fabric, ports } = this.#parts;
+    const mine = this.#restarting.then(async () => {
+      const [newest] = await fabric.history(app);
+      const plan = await fabric.plan(app);
+      const isWanted = plan?.intent === 'run' && plan.digest === digest && plan.restart === restart;
+      if (!isWanted || newest?.outcome === 'pending') return false;
+      const { version, min, max, strategy, nutrients } = plan;
+      const origin = { by: BY_RENEWAL };
+      const same = { app, digest, version, min, max, strategy, nutrients };
+      await fabric.publishPlan({ ...same, restart: true, origin });
+      return true;
+    });
+    this.#restarting = mine.catch((error: unknown) => {
+      ports.warn(`restarting ${app} for its new certificate`, error);
+      return true;
+    });
+    return this.#restarting;
+  }
+}

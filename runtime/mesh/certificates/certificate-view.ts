@@ -1,0 +1,106 @@
+/** What a running mesh says of its certificates: public facts, read from their actors. */
+import { EDGE_CERTIFICATE, certificatePath } from '../../../actors/workload/paths.ts';
+import {
+  AUTHORITY_LEFT_MS,
+  renewAtMs,
+  type CertificateContext,
+  type HeldCertificate,
+} from '../../../machines/workload/certificate-rules.ts';
+import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
+import type { MeshParts } from '../compose.ts';
+import type { CertificateState, CertificateView } from '../../workload/mesh-status.ts';
+
+type Owner = Pick<CertificateView, 'app' | 'node' | 'instance'>;
+
+type Viewed = Pick<MeshParts, 'tree'> & Partial<Pick<MeshParts, 'identities'>>;
+
+interface Seen {
+  readonly value: string | { readonly missing?: string; readonly held?: string };
+  readonly context: CertificateContext;
+}
+
+const EDGE_OWNER: Owner = { app: null, node: null, instance: null };
+
+/** How the machine's state reads; `failures` tells a try that is repeated from a first one. */
+export function certificateState({ value, context }: Seen): CertificateState {
+  if (typeof value === 'string') return 'obtaining';
+  if (value.held !== undefined) return value.held === 'fresh' ? 'valid' : 'renewing';
+  if (context.certificate !== null) return 'expired';
+  return context.failure?.isFinal === true ? 'refused' : 'obtaining';
+}
+
+const timeOf = (atMs: number): string => new Date(atMs).toISOString();
+
+function viewOf({ tree, identities }: Viewed, path: string, owner: Owner): CertificateView | null {
+  const seen = tree.snapshotOf(path) as unknown as Seen | undefined;
+  if (seen?.context === undefined) return null;
+  const { certificate, failure, renewals } = seen.context;
+  const served = identities?.served.get(owner.instance ?? '');
+  const authorityMs = certificate?.authorityNotAfterMs;
+  return {
+    ...owner,
+    state: certificateState(seen),
+    spiffeId: certificate?.spiffeId ?? null,
+    serialNumber: certificate?.serialNumber ?? null,
+    notAfter: certificate && timeOf(certificate.notAfterMs),
+    renewAt: certificate && timeOf(renewAtMs(certificate)),
+    renewals,
+    failure: failure && `${failure.code}: ${failure.message}`,
+    ...(served && {
+      served: { serialNumber: served.serialNumber, notAfter: timeOf(served.notAfterMs) },
+    }),
+    ...(authorityMs !== undefined && { authorityNotAfter: timeOf(authorityMs) }),
+  };
+}
+
+/** That of one instance; null where it has none and is not to have one. */
+export const certificateOf = (
+  mesh: Viewed,
+  { app, node, instance }: Pick<InstanceRecord, 'app' | 'node' | 'instance'>,
+): CertificateView | null => viewOf(mesh, certificatePath(node, instance), { app, node, instance });
+
+/** What the actor at that path has in its files, and the step of its renewal; undefined where that is nothing valid. */
+export function heldBy(
+  { tree }: Viewed,
+  path: string,
+): { readonly held: HeldCertificate; readonly step: string } | undefined {
+  const seen = tree.snapshotOf(path) as unknown as Seen | undefined;
+  const step = typeof seen?.value === 'object' ? seen.value.held : undefined;
+  const held = seen?.context.certificate;
+  return held && step !== undefined ? { held, step } : undefined;
+}
+
+/** The edge's first, then those of instances by app; none in a mesh without a Coordinator. */
+export async function certificateRows(
+  mesh: Viewed & Pick<MeshParts, 'fabric'>,
+): Promise<readonly CertificateView[]> {
+  const edge = viewOf(mesh, EDGE_CERTIFICATE, EDGE_OWNER);
+  if (edge === null) return [];
+  const records = await mesh.fabric.instances();
+  const views = records.flatMap((record) => certificateOf(mesh, record) ?? []);
+  return [edge, ...views.toSorted((a, b) => rank(a).localeCompare(rank(b)))];
+}
+
+/** What is going to fail although every renewal succeeds: one for the authority, and one for each app. */
+export function certificateWarnings(rows: readonly CertificateView[], nowMs: number) {
+  const warnings = new Map<string, { app: string | null; text: string; command: string }>();
+  for (const { app, authorityNotAfter: end, served, renewAt, notAfter } of rows) {
+    if (end !== undefined && Date.parse(end) - nowMs < AUTHORITY_LEFT_MS)
+      warnings.set('mesh-authority', {
+        app: null,
+        text: `The authority that signs the certificates of apps ends on ${end.slice(0, 10)}`,
+        command: 'mesh cert rotate',
+      });
+    // Half way from its renewal to its end: the restart has failed, or the manifest forbids it.
+    const quarterMs = (Date.parse(notAfter ?? '') - Date.parse(renewAt ?? '')) / 2;
+    if (served !== undefined && Date.parse(served.notAfter) - nowMs < quarterMs)
+      warnings.set(`served-certificate ${app}`, {
+        app,
+        text: `${app} has not taken up its renewed certificate; the one that it serves ends at ${served.notAfter}`,
+        command: `mesh restart ${app}`,
+      });
+  }
+  return [...warnings].map(([key, warning]) => ({ key, ...warning }));
+}
+
+const rank = ({ app, node, instance }: Owner): string => `${app} ${node} ${instance}`;

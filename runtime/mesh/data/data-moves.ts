@@ -1,0 +1,135 @@
+/**
+ * Brings the data of an app to this machine. Where it lies is a row of the fabric, which changes once all of it is
+ * here and on disk: whatever is killed before, the data stays where it was, and the next start goes on.
+ */
+import { rename, rm } from 'node:fs/promises';
+import type { ServerResponse } from 'node:http';
+import { join } from 'node:path';
+import { isName } from '../../../machines/kernel/ids.ts';
+import type { DataHome } from '../../../machines/workload/plan.ts';
+import { syncFolder } from '../../system/durable.ts';
+import { ensureDataFolder } from '../../workload/data-folder.fs.ts';
+import { usersOf } from '../../workload/data/names.ts';
+import { checkData, recordData, removeData } from '../../workload/data/records.ts';
+import type { InstanceView } from '../../workload/mesh-status.ts';
+import type { MeshParts } from '../compose.ts';
+import { fetchFolder, sendFolder } from './transfer.ts';
+import { machineError } from '../servers/errors.ts';
+import type { Machines } from '../servers/servers.ts';
+
+const LOOK_MS = 1_000;
+/** Then the data stays where it is, and the app goes on there. */
+const FAILING_MS_MAX = 60_000;
+
+type Parts = Pick<MeshParts, 'fabric' | 'machine' | 'machines' | 'paths' | 'ports'>;
+
+export class DataMoves {
+  readonly #mesh: Parts;
+  readonly #machines: Machines;
+  readonly #ending = new AbortController();
+  /** Since when a move fails, and how it failed last, by app. */
+  readonly #failures = new Map<string, { readonly sinceMs: number; readonly text?: string }>();
+  #timer: NodeJS.Timeout | undefined;
+  #running: Promise<void> = Promise.resolve();
+
+  constructor(mesh: Parts, machines: Machines) {
+    this.#mesh = mesh;
+    this.#machines = machines;
+  }
+
+  start(): void {
+    this.#timer = setTimeout(() => {
+      this.#running = this.#look()
+        .catch((error: unknown) => this.#mesh.ports.warn('moving data', error))
+        .finally(() => {
+          if (!this.#ending.signal.aborted) this.start();
+        });
+    }, LOOK_MS);
+  }
+
+  async stop(): Promise<void> {
+    clearTimeout(this.#timer);
+    this.#ending.abort();
+    await this.#running;
+  }
+
+  async #look(): Promise<void> {
+    const { fabric, machine, ports } = this.#mesh;
+    for (const home of await fabric.dataHomes())
+      if (home.next === machine)
+        try {
+          await this.#fetch(home);
+          this.#failures.delete(home.app);
+        } catch (error) {
+          if (this.#ending.signal.aborted) return;
+          const { sinceMs, text } = this.#failures.get(home.app) ?? { sinceMs: performance.now() };
+          this.#failures.set(home.app, { sinceMs, text: String(error) });
+          if (text !== String(error))
+            ports.warn(`moving the data of ${home.app} from ${home.machine}`, error);
+          if (performance.now() - sinceMs < FAILING_MS_MAX) continue;
+          this.#failures.delete(home.app);
+          await fabric.putDataHome(home, { ...home, next: null });
+        }
+  }
+
+  async #fetch(home: DataHome): Promise<void> {
+    const { fabric, machine, paths } = this.#mesh;
+    const { links } = this.#machines;
+    const { app, machine: from } = home;
+    for (const user of await usersOf(fabric, app))
+      if ((await links.json<InstanceView[]>(from, `/instances?app=${user}`)).length > 0) return;
+    ensureDataFolder(paths);
+    const [data, next] = [join(paths.data, app), join(paths.data, `.move-${app}`)];
+    await rm(next, { recursive: true, force: true });
+    try {
+      await fetchFolder(
+        this.#mesh,
+        { machine: from, path: `/data/${app}` },
+        next,
+        this.#ending.signal,
+      );
+      // All of it, before anybody is told that it is here.
+      const { execa } = await import('execa');
+      await execa('sync', ['-f', next]);
+      await rm(data, { recursive: true, force: true });
+      await rename(next, data);
+    } finally {
+      await rm(next, { recursive: true, force: true });
+    }
+    await syncFolder(paths.data);
+    await recordData(paths, app);
+    await fabric.putDataHome(home, { app, machine, next: null });
+    await links
+      .json(from, `/data/${app}`, { method: 'POST' })
+      .catch((error: unknown) =>
+        this.#mesh.ports.warn(`removing the old data of ${app} on ${from}`, error),
+      );
+  }
+
+  /** Sends the data of an app that is moved to the machine that asks. */
+  async send(machine: string, app: string, response: ServerResponse): Promise<undefined> {
+    const { fabric, paths } = this.#mesh;
+    const home = await this.#homeOf(app);
+    const users = await usersOf(fabric, app);
+    const running = (await fabric.instances()).filter((one) => users.includes(one.app));
+    if (home?.machine !== this.#mesh.machine || home.next !== machine || running.length > 0)
+      throw machineError('MESH_ERR_MACHINE_DATA', `The data of ${app} is not to go to ${machine}.`);
+    checkData(paths, app);
+    await sendFolder(join(paths.data, app), response);
+    return undefined;
+  }
+
+  /** Removes what another machine has now. */
+  async forget(machine: string, app: string): Promise<object> {
+    const home = await this.#homeOf(app);
+    if (home?.machine !== machine || home.next !== null)
+      throw machineError('MESH_ERR_MACHINE_DATA', `${machine} does not keep the data of ${app}.`);
+    await removeData(this.#mesh.paths, app);
+    return {};
+  }
+
+  async #homeOf(app: string): Promise<DataHome | undefined> {
+    if (!isName(app)) return undefined;
+    return (await this.#mesh.fabric.dataHomes()).find((home) => home.app === app);
+  }
+}

@@ -1,0 +1,258 @@
+/** The edge of a mesh: its data plane, its actor, its certificates and its access log. */
+import type { Clock } from '../../../machines/kernel/clock.ts';
+import type { Random } from '../../../machines/kernel/random.ts';
+import { createEdgeLogic } from '../../../actors/workload/edge.actor.ts';
+import type { EdgeAppSettings } from '../../../actors/workload/ports/edge.ts';
+import type { Digest } from '../../../machines/kernel/ids.ts';
+import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
+import type { Repo } from '../../../actors/workload/ports/spore.ts';
+import type { Logger } from '../../../supervisor/index.ts';
+import { systemClock } from '../../system/clock.system.ts';
+import { systemRandom } from '../../system/random.system.ts';
+import { AccessFiles } from '../../workload/logs/access-files.fs.ts';
+import { createListenerCheck } from '../../workload/process/listener-check.ts';
+import type { MeshIdentities } from '../../coordinator/client/compose-certificates.ts';
+import { createEdge, type Edge } from '../../edge/edge.ts';
+import { DEFAULT_LIMITS, type AppLimits, type EdgeLimits } from '../../edge/limits.ts';
+import type { ListenAddress } from '../../edge/listen-address.ts';
+import { LOOPBACK, addressList } from '../../edge/origin.ts';
+import type { EdgeFailure, EdgeFailureListener } from '../../edge/telemetry.ts';
+import type { RoutingTable } from '../../edge/routing-table.ts';
+import { openHttps, type Https, type HttpsSettings } from '../../edge/tls/https.ts';
+import type { HomePaths } from '../../system/home.ts';
+import { createSecrets } from '../../workload/secrets.fs.ts';
+import { shareCertificates } from './edge-certificates.ts';
+import { createEdgeGroup } from './edge-group.ts';
+import type { EdgeRuntime } from './edge-process.ts';
+import { openRelay } from './edge-relay.ts';
+import { LEAVING, LastEdge, renewTunnels } from './last-edge.ts';
+import type { Machines } from '../servers/servers.ts';
+import { instanceIn, type Services } from '../services/services.ts';
+
+export interface EdgeSettings extends HttpsSettings {
+  /** Default: those of `DEFAULT_LIMITS`; 0 as `bodyBytesMax` is no limit. */
+  readonly limits?: Partial<Pick<EdgeLimits, keyof AppLimits | 'connectionsMax'>>;
+  /**
+   * Addresses and ranges (`10.0.0.0/8`) of proxies in front: they are believed when they say who asks.
+   * Default: this machine.
+   */
+  readonly trustedProxies?: readonly string[];
+  /** Whether these begin each connection by a PROXY header. Default false. */
+  readonly proxyProtocol?: boolean;
+  /** Whether requests are logged in the state folder. Default true. */
+  readonly accessLog?: boolean;
+  /** Addresses for others than this machine; only claimed and allowed hosts are served there. */
+  readonly listen?: readonly ListenAddress[];
+  /** Sockets that listen already, as a service manager gives them; see `ListenAddress`. */
+  readonly sockets?: readonly ListenAddress[];
+  /** Processes that serve clients, this one included. Default 1. */
+  readonly processes?: number;
+  /** How long browsers that came by HTTPS shall come by nothing else. Default 0: they are not told to. */
+  readonly hstsSeconds?: number;
+  /** Where a team opens the page of the mesh, by HTTPS and with logins, such as `mesh.example.com`. Default: nowhere. */
+  readonly pageHost?: string;
+}
+
+/** What the edge needs of the mesh around it. */
+export interface EdgeParts {
+  readonly ports: WorkloadPorts;
+  readonly routes: RoutingTable;
+  readonly services?: Services;
+  readonly identities: MeshIdentities | undefined;
+  readonly machines: Machines | undefined;
+  readonly repo: Repo;
+  readonly paths: HomePaths;
+  readonly settings: EdgeSettings;
+  readonly https: Https | undefined;
+}
+
+/** What requests wait beyond one start: for the old instance to end, or for its start after a version that failed. */
+const AROUND_START_MS = 30_000;
+
+/** What a manifest says to the edge; without one that can be read, nothing. */
+const settingsOf =
+  ({ repo, ports }: Pick<EdgeParts, 'repo' | 'ports'>) =>
+  async (digest: string): Promise<EdgeAppSettings> => {
+    try {
+      const { edge, serve, type = 'web', schedule, health } = await repo.manifest(digest as Digest);
+      const { requests, requestsPerSecond, sessions, compress, waitMs, ...rest } = edge ?? {};
+      const { keepPath, redirectToFirstHost, ...limits } = rest;
+      const isWeb = type === 'web' && schedule === undefined;
+      const isHttp2 = serve?.protocol === 'h2c';
+      return {
+        limits: unlimited(limits),
+        waitMs: isWeb ? (waitMs ?? health.startTimeoutMs + AROUND_START_MS) : 0,
+        // A gRPC call may be a conversation.
+        streamsRequests: requests === 'stream' || (requests === undefined && isHttp2),
+        ...(requestsPerSecond !== undefined && { requestsPerSecond }),
+        ...(sessions && { sessions }),
+        ...(keepPath && { keepPath }),
+        ...(redirectToFirstHost && { redirectToFirstHost }),
+        ...(compress !== undefined && { compress }),
+      };
+    } catch (error) {
+      ports.warn(`reading the manifest of ${digest} for the edge`, error);
+      return {};
+    }
+  };
+
+const unlimited = <Limits extends { readonly bodyBytesMax?: number }>(limits: Limits): Limits =>
+  limits.bodyBytesMax === 0 ? { ...limits, bodyBytesMax: Infinity } : limits;
+
+function accessLogOf({ settings, paths, ports }: EdgeParts): AccessFiles | undefined {
+  if (settings.accessLog === false) return undefined;
+  const { clock, warn } = ports;
+  const onError = (error: unknown): void => warn('writing the access log', error);
+  return new AccessFiles({ folder: paths.access, clock, onError });
+}
+
+/** Of what is limited for the whole edge; all else holds for one request. */
+function shareOf(limits: Partial<EdgeLimits>, processes: number): Partial<EdgeLimits> {
+  const { connectionsMax, spoolMemoryBytesMax, spoolDiskBytesMax } = {
+    ...DEFAULT_LIMITS,
+    ...limits,
+  };
+  return {
+    ...limits,
+    connectionsMax: Math.ceil(connectionsMax / processes),
+    spoolMemoryBytesMax: Math.ceil(spoolMemoryBytesMax / processes),
+    spoolDiskBytesMax: Math.ceil(spoolDiskBytesMax / processes),
+  };
+}
+
+const failureText = ({ message, instance }: EdgeFailure, unreported: number): string =>
+  `${message} [${instance ?? 'no instance'}]` +
+  (unreported === 0 ? '' : ` and ${unreported} more since the last line about it`);
+
+interface OpenedWith {
+  readonly port: number;
+  readonly accessLog: AccessFiles | undefined;
+  readonly processOf: EdgeRuntime['processOf'];
+}
+
+function openEdge(parts: EdgeParts, { port, accessLog, processOf }: OpenedWith): Edge {
+  const { ports, routes, identities, settings, paths, machines, https } = parts;
+  const { limits = {}, trustedProxies = LOOPBACK, processes = 1 } = settings;
+  const { clock, warn } = ports;
+  const ofEach = {
+    limits: shareOf(unlimited(limits), processes),
+    proxyProtocol: settings.proxyProtocol ?? false,
+    hstsSeconds: settings.hstsSeconds ?? 0,
+    spoolFolder: paths.home,
+    pagesFolder: paths.pages,
+  };
+  const certificates = https?.certificates;
+  const onFailure: EdgeFailureListener = (failure, unreported) =>
+    warn('the edge', failureText(failure, unreported));
+  const edge = createEdge({
+    ...ofEach,
+    ...(identities && { tls: identities.tls }),
+    ...(machines && { tunnels: machines.links }),
+    ...(settings.listen && { listen: settings.listen }),
+    ...(settings.sockets && { sockets: settings.sockets }),
+    ...(certificates && { certificates }),
+    ...(accessLog && { accessLog }),
+    ...(parts.services && { doors: parts.services }),
+    routes,
+    clock,
+    port,
+    onFailure,
+    warn,
+    trustedProxies: addressList(trustedProxies),
+    isListening: createListenerCheck({ processOf }),
+  });
+  if (processes === 1) return edge;
+  const connections = { tls: identities?.tls ?? null, tunnels: machines?.links ?? null };
+  const relay =
+    (identities ?? machines) && openRelay(connections, (instance) => routes.targetOf(instance));
+  return createEdgeGroup({
+    edge,
+    routes,
+    certificates,
+    links: machines?.links,
+    accessLog,
+    onFailure,
+    processOf,
+    clock,
+    warn,
+    others: processes - 1,
+    settings: async () => ({
+      ...ofEach,
+      trustedProxies,
+      allowedHosts: routes.allowedHosts,
+      ticketKeys: certificates?.ticketKeys ?? null,
+      hasAccessLog: accessLog !== undefined,
+      relay: (await relay) ?? null,
+    }),
+  });
+}
+
+/** The edge serves for as long as the mesh runs: requests go on while its actor restarts. */
+export function composeEdge(parts: EdgeParts, port: number) {
+  const { ports, routes, machines, https } = parts;
+  const accessLog = accessLogOf(parts);
+  const { fabric } = ports;
+  if (machines) {
+    const isPublic = parts.settings.listen !== undefined;
+    shareCertificates({ machines, https, isPublic, secrets: createSecrets(parts.paths.secrets) });
+    machines.route(LEAVING, async ({ machine = '' }) => {
+      renewTunnels(routes, machine);
+      return {};
+    });
+  }
+  let last: LastEdge | undefined;
+  const processOf: EdgeRuntime['processOf'] = async (app, name) => {
+    // A further port of an instance has names of its own.
+    const instance = instanceIn(name);
+    const records = last?.instances() ?? (await fabric.instances(instance === name ? { app } : {}));
+    return records.find((record) => record.instance === instance)?.process ?? undefined;
+  };
+  let edge: Edge | undefined;
+  const edgeLogic = createEdgeLogic({
+    fabric,
+    routes: parts.services ?? routes,
+    machineOf: (node) => machines?.machineOf(node),
+    settingsOf: settingsOf(parts),
+    openListener: () => {
+      const opened = (edge ??= openEdge(parts, { port, accessLog, processOf }));
+      return {
+        listen: async () => {
+          try {
+            const listening = await opened.listen();
+            https?.start(() => routes.claimedHosts());
+            return listening;
+          } catch (error) {
+            edge = undefined;
+            throw error;
+          }
+        },
+        close: async () => undefined,
+      };
+    },
+  });
+  const detachEdge = async (): Promise<LastEdge> =>
+    (last = new LastEdge(parts, await fabric.instances()));
+  return { edgeLogic, edge: () => edge, accessLog, detachEdge };
+}
+
+/** Undefined where nothing is set up for HTTPS. */
+export function httpsOf(
+  options: {
+    readonly edge?: EdgeSettings;
+    readonly clock?: Clock;
+    readonly random?: Random;
+    readonly logger?: Logger;
+  },
+  paths: HomePaths,
+): Https | undefined {
+  const { edge = {}, clock = systemClock, random = systemRandom, logger } = options;
+  return openHttps({
+    ...edge,
+    folder: paths.home,
+    hasPort80: edge.listen?.some(({ port }) => port === 80) === true,
+    clock,
+    random,
+    warn: (about, error) =>
+      logger?.({ level: 'warn', message: `${about}: ${String(error)}`, details: error }),
+  });
+}

@@ -1,0 +1,113 @@
+/** What the machines of a mesh say to each other about HTTPS: one orders, and all answer and show the certificate. */
+import { setTimeout as pause } from 'node:timers/promises';
+import type { OrderPeers, OrdersReport } from '../../edge/tls/acme.ts';
+import type { Certificates, Challenge } from '../../edge/tls/certificates.ts';
+import type { Https } from '../../edge/tls/https.ts';
+import type { Secrets } from '../../workload/secrets.fs.ts';
+import { machineError } from '../servers/errors.ts';
+import type { Machines } from '../servers/servers.ts';
+
+export interface SharingParts {
+  readonly machines: Pick<Machines, 'identity' | 'links' | 'route' | 'view'>;
+  readonly https: Pick<Https, 'certificates' | 'orders'> | undefined;
+  /** Whether its edge listens for others, so that an authority may come here. */
+  readonly isPublic: boolean;
+  /** With the key that all machines have. */
+  readonly secrets: Secrets;
+}
+
+type Question =
+  | { readonly kind: 'report' | 'announce' }
+  | { readonly kind: 'kept'; readonly host: string | null }
+  | { readonly kind: 'answer'; readonly challenge: Challenge };
+
+/** Timers that withdraw the answers to challenges, by token or host. */
+type Ends = Map<string, NodeJS.Timeout>;
+
+const ROUTE = 'https';
+const ANSWER_MS = 5_000;
+/** For a machine that is alive, and slow or behind: without its report it may order at the same time. */
+const PATIENCE_MS = 30_000;
+const AGAIN_MS = 1_000;
+/** Longer than an order takes: the machine that made it may never say that it is over. */
+const CHALLENGE_MS = 600_000;
+
+export function shareCertificates(parts: SharingParts): void {
+  const ends: Ends = new Map();
+  parts.machines.route(ROUTE, ({ body }) => replyTo(parts, body as Question, ends));
+  if (parts.https?.orders) parts.https.orders.peers = peersOf(parts);
+}
+
+async function replyTo({ https, isPublic, secrets }: SharingParts, question: Question, ends: Ends) {
+  if (question.kind === 'answer') {
+    if (https) answerFor(https.certificates, question.challenge, ends);
+    return { isDeaf: isPublic && https === undefined };
+  }
+  if (question.kind === 'kept') {
+    const text = https?.orders?.kept(question.host);
+    if (text !== undefined) return secrets.seal(text);
+    throw machineError('MESH_ERR_MACHINE_REFUSED', 'It has no such key.');
+  }
+  if (question.kind === 'report') return https?.orders?.report() ?? null;
+  https?.orders?.announced();
+  return null;
+}
+
+function answerFor(certificates: Certificates, challenge: Challenge, ends: Ends): void {
+  const isHttp = 'token' in challenge;
+  const key = isHttp ? challenge.token : challenge.host;
+  clearTimeout(ends.get(key));
+  ends.delete(key);
+  certificates.apply(challenge);
+  if ((isHttp ? challenge.answer : challenge.proof) === null) return;
+  const end = isHttp ? { token: key, answer: null } : { host: key, proof: null };
+  ends.set(key, setTimeout(() => answerFor(certificates, end, ends), CHALLENGE_MS).unref());
+}
+
+function peersOf({ machines, https, secrets }: SharingParts): OrderPeers {
+  const ask = <Answer>(machine: string, body: Question): Promise<Answer> =>
+    machines.links.json(machine, `/${ROUTE}`, {
+      method: 'POST',
+      body,
+      timeoutMs: ANSWER_MS,
+      signal: AbortSignal.timeout(ANSWER_MS),
+    });
+  /** Also those that etcd has not heard of: it may be the one that is away. Who fails is left out. */
+  const askAll = async <Answer>(question: Question): Promise<[string, Answer][]> => {
+    const others = machines.view().filter(({ isHere }) => !isHere);
+    const answers = await Promise.allSettled(
+      others.map(async ({ name }): Promise<[string, Answer]> => [name, await ask(name, question)]),
+    );
+    return answers.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
+  };
+  /** Whether each machine that is alive has said how it stands with the hosts that are due here. */
+  const isComplete = (reports: ReadonlyMap<string, OrdersReport | null>): boolean => {
+    const due = Object.entries(https?.orders?.report().hosts ?? {}).filter(([, one]) => one.isDue);
+    const knows = (name: string, host: string): boolean =>
+      reports.get(name) === null || reports.get(name)?.hosts[host] !== undefined;
+    return machines
+      .view()
+      .filter(({ isHere, state }) => !isHere && state === 'alive')
+      .every(({ name }) => due.every(([host]) => knows(name, host)));
+  };
+  return {
+    get name() {
+      return machines.identity.settings.name;
+    },
+    async reports() {
+      const untilMs = performance.now() + PATIENCE_MS;
+      for (;;) {
+        const all = await askAll<OrdersReport | null>({ kind: 'report' });
+        if (isComplete(new Map(all)) || performance.now() > untilMs)
+          return new Map(all.flatMap(([machine, report]) => (report ? [[machine, report]] : [])));
+        await pause(AGAIN_MS, undefined, { ref: false });
+      }
+    },
+    fetch: async (machine, host) => secrets.open(await ask(machine, { kind: 'kept', host })),
+    async answer(challenge) {
+      const all = await askAll<{ readonly isDeaf: boolean }>({ kind: 'answer', challenge });
+      return all.filter(([, { isDeaf }]) => isDeaf).map(([machine]) => machine);
+    },
+    announce: () => void askAll({ kind: 'announce' }),
+  };
+}

@@ -1,0 +1,271 @@
+/** An edge of several processes, which accept from the same sockets and have the same routes. */
+import { fork, type ChildProcess } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
+import {
+  sumOf,
+  type AccessLog,
+  type EdgeCounters,
+  type EdgeFailureListener,
+} from '../../edge/telemetry.ts';
+import type { Edge } from '../../edge/edge.ts';
+import type { EdgeErrorCode } from '../../edge/errors.ts';
+import type { ListenAddress } from '../../edge/listen-address.ts';
+import type { RoutingTable } from '../../edge/routing-table.ts';
+import type { Certificates } from '../../edge/tls/certificates.ts';
+import { callsOver, type Remote } from '../../system/process-calls.ts';
+import { ownListenersAt } from '../../workload/process/tcp-listeners.ts';
+import type { EdgeProcess, EdgeProcessOptions, EdgeRuntime } from './edge-process.ts';
+import type { MachineLinks } from '../servers/machine-links.ts';
+
+export interface EdgeGroupOptions {
+  /** Of this process, which is the first of them. */
+  readonly edge: Edge;
+  /** How many there are besides. */
+  readonly others: number;
+  /** Of each of those. */
+  readonly settings: () => Promise<Omit<EdgeProcessOptions, 'port' | 'sockets'>>;
+  readonly routes: RoutingTable;
+  readonly certificates: Certificates | undefined;
+  /** To other machines; undefined: there are none. */
+  readonly links: Pick<MachineLinks, 'silent' | 'onSilence'> | undefined;
+  readonly accessLog: AccessLog | undefined;
+  readonly onFailure: EdgeFailureListener;
+  readonly processOf: EdgeRuntime['processOf'];
+  readonly clock: Clock;
+  readonly warn: (about: string, error: unknown) => void;
+}
+
+interface Member {
+  readonly child: ChildProcess;
+  readonly calls: Remote<EdgeProcess>;
+  counters: EdgeCounters | null;
+  isListening: boolean;
+}
+
+/** A function, as a program that was bundled has no URL of its own. */
+const program = (): string => fileURLToPath(new URL('./edge-process.ts', import.meta.url));
+/** Behind stdin, stdout, stderr and the channel. */
+const SOCKETS_FD = 4;
+/** A process that does not answer for so long may send requests to instances that are gone: it is ended. */
+const ANSWER_MS = 10_000;
+/** To start, on a busy machine. */
+const START_MS = 60_000;
+const RESTART_MS = 1_000;
+const COUNT_MS = 1_000;
+
+const NOTHING: EdgeCounters = { apps: {}, connections: 0, accepted: 0, refusals: {} };
+
+class EdgeGroup implements Edge {
+  readonly #options: EdgeGroupOptions;
+  readonly #members = new Set<Member>();
+  /** Of processes that have ended. */
+  #past = NOTHING;
+  #timer: TimerId = undefined;
+  #isStarted = false;
+  #isClosing = false;
+
+  constructor(options: EdgeGroupOptions) {
+    this.#options = options;
+    const { routes, certificates, links } = options;
+    routes.follower = {
+      publish: (...change) => this.#tell((calls) => calls.publish(...change)),
+      setAvailable: (...change) => this.#tell((calls) => calls.setAvailable(...change)),
+      spent: (...client) => this.#tell((calls) => calls.spent(...client)),
+      drain: async (instance, deadlineMs) => {
+        const drained = await this.#ask((calls) => calls.drain(instance, deadlineMs), deadlineMs);
+        return { cancelled: cancelledOf(drained) };
+      },
+    };
+    if (certificates)
+      certificates.onChange = (change) => this.#tell((calls) => calls.certificateChanged(change));
+    if (links) links.onSilence = (...change) => this.#tell((calls) => calls.setSilent(...change));
+  }
+
+  async listen(): ReturnType<Edge['listen']> {
+    const listening = await this.#options.edge.listen();
+    if (!this.#isStarted) {
+      this.#isStarted = true;
+      for (let count = 0; count < this.#options.others; count++) void this.#start();
+      this.#count();
+    }
+    return listening;
+  }
+
+  get addresses(): readonly ListenAddress[] {
+    return this.#options.edge.addresses;
+  }
+
+  keepSockets(): Promise<readonly ListenAddress[]> {
+    return this.#options.edge.keepSockets();
+  }
+
+  async close(deadlineMs: number, idleMs = 0): Promise<{ readonly cancelled: number }> {
+    this.#isClosing = true;
+    this.#options.clock.clearTimeout(this.#timer);
+    const [own, others] = await Promise.all([
+      this.#options.edge.close(deadlineMs, idleMs),
+      this.#ask((calls) => calls.close(deadlineMs, idleMs), deadlineMs),
+    ]);
+    for (const { child } of this.#members) if (child.connected) child.disconnect();
+    return { cancelled: own.cancelled + cancelledOf(others) };
+  }
+
+  async leave(idleMs: number): Promise<void> {
+    await Promise.all([
+      this.#options.edge.leave(idleMs),
+      this.#ask((calls) => calls.leave(idleMs), idleMs),
+    ]);
+  }
+
+  closeWebSockets(): void {
+    this.#options.edge.closeWebSockets();
+    this.#tell((calls) => calls.closeWebSockets());
+  }
+
+  /** Those of other processes are as of the last second. */
+  counters(): EdgeCounters {
+    const others = [...this.#members].map(({ counters }) => counters ?? NOTHING);
+    return together(this.#apps(), [this.#options.edge.counters(), this.#past, ...others]);
+  }
+
+  readonly #apps = (): string[] => [...this.#options.routes.routes()].map(({ app }) => app);
+
+  async #start(): Promise<void> {
+    const { edge, routes, certificates, links, settings, clock } = this.#options;
+    const given = await settings();
+    if (this.#isClosing) return;
+    const listeners = ownListenersAt(edge.addresses);
+    const sockets = listeners.map(({ host, port }, at) => ({ host, port, fd: SOCKETS_FD + at }));
+    const child = fork(program(), {
+      execArgv: [],
+      serialization: 'advanced',
+      stdio: ['ignore', 'inherit', 'inherit', 'ipc', ...listeners.map(({ fd }) => fd)],
+    });
+    const calls = callsOver<EdgeProcess, EdgeRuntime>(child, this.#runtimeFor(child));
+    const member: Member = { child, calls, counters: null, isListening: false };
+    this.#members.add(member);
+    // `exit` follows, or there was no process.
+    child.on('error', () => this.#ended(member, clock));
+    child.once('exit', () => this.#ended(member, clock));
+    const port = edge.addresses[0]?.port ?? 0;
+    this.#tellOne(member, (own) => own.open({ ...given, port, sockets }));
+    for (const change of certificates?.all() ?? [])
+      this.#tellOne(member, (own) => own.certificateChanged(change));
+    for (const machine of links?.silent() ?? [])
+      this.#tellOne(member, (own) => own.setSilent(machine, true));
+    for (const { app, targets, settings: ofApp } of routes.routes()) {
+      const published = targets.filter(({ isDraining }) => !isDraining);
+      this.#tellOne(member, (own) =>
+        own.publish(
+          app,
+          published.map(({ target }) => target),
+          ofApp,
+        ),
+      );
+      for (const { isAvailable, target } of published)
+        if (!isAvailable) this.#tellOne(member, (own) => own.setAvailable(target.instance, false));
+    }
+    await this.#askOne(member, (own) => own.listen());
+    member.isListening = true;
+  }
+
+  #runtimeFor(child: ChildProcess): EdgeRuntime {
+    const { routes, accessLog, onFailure, processOf, clock } = this.#options;
+    return {
+      log: (app, lines) => accessLog?.write(app, lines),
+      failed: (failure) => routes.routeOf(failure.app)?.failures.add(failure, onFailure),
+      processOf,
+      warn: (message) => this.#options.warn('the edge', message),
+      spent: (app, client) => {
+        routes.routeOf(app)?.rates.spend(client, clock.monotonicNow());
+        for (const member of this.#members)
+          if (member.child !== child) this.#tellOne(member, (own) => own.spent(app, client));
+      },
+    };
+  }
+
+  #ended(member: Member, clock: Clock): void {
+    if (!this.#members.delete(member)) return;
+    const apps = Object.entries(member.counters?.apps ?? {});
+    const last = {
+      ...(member.counters ?? NOTHING),
+      connections: 0,
+      apps: Object.fromEntries(apps.map(([app, counted]) => [app, { ...counted, inFlight: 0 }])),
+    };
+    this.#past = together(this.#apps(), [this.#past, last]);
+    if (this.#isClosing) return;
+    this.#options.warn('the edge', 'One of its processes has ended. Another one starts.');
+    clock.setTimeout(() => void this.#start(), RESTART_MS);
+  }
+
+  #tell(call: (calls: Remote<EdgeProcess>) => Promise<unknown>): void {
+    for (const member of this.#members) this.#tellOne(member, call);
+  }
+
+  #tellOne(member: Member, call: (calls: Remote<EdgeProcess>) => Promise<unknown>): void {
+    void this.#askOne(member, call);
+  }
+
+  #ask<Answer>(
+    call: (calls: Remote<EdgeProcess>) => Promise<Answer>,
+    patienceMs: number,
+  ): Promise<readonly (Answer | undefined)[]> {
+    return Promise.all([...this.#members].map((one) => this.#askOne(one, call, patienceMs)));
+  }
+
+  /** Undefined from one that ends before it answers, or has to. */
+  async #askOne<Answer>(
+    { child, calls, isListening }: Member,
+    call: (calls: Remote<EdgeProcess>) => Promise<Answer>,
+    patienceMs = 0,
+  ): Promise<Answer | undefined> {
+    const { clock, warn } = this.#options;
+    const deadlineMs = patienceMs + (isListening ? ANSWER_MS : START_MS);
+    const timer = clock.setTimeout(() => void child.kill('SIGKILL'), deadlineMs);
+    try {
+      return await call(calls);
+    } catch (error) {
+      if (child.connected) warn('a process of the edge', error);
+      return undefined;
+    } finally {
+      clock.clearTimeout(timer);
+    }
+  }
+
+  #count(): void {
+    this.#timer = this.#options.clock.setTimeout(() => {
+      const asked = [...this.#members].map(async (member) => {
+        member.counters =
+          (await this.#askOne(member, (calls) => calls.counters())) ?? member.counters;
+      });
+      void Promise.all(asked).then(() => this.#isClosing || this.#count());
+    }, COUNT_MS);
+  }
+}
+
+/** Begins to share the edge as soon as it listens. */
+export const createEdgeGroup = (options: EdgeGroupOptions): Edge => new EdgeGroup(options);
+
+const cancelledOf = (ended: readonly ({ readonly cancelled: number } | undefined)[]): number =>
+  ended.reduce((sum, one) => sum + (one?.cancelled ?? 0), 0);
+
+function together(apps: readonly string[], all: readonly EdgeCounters[]): EdgeCounters {
+  const total = (pick: (one: EdgeCounters) => number | undefined): number =>
+    all.reduce((sum, one) => sum + (pick(one) ?? 0), 0);
+  const codes = new Set(all.flatMap(({ refusals }) => Object.keys(refusals) as EdgeErrorCode[]));
+  const [lastOverload] = all
+    .flatMap((one) => one.lastOverload ?? [])
+    .toSorted((a, b) => b.atMs - a.atMs);
+  return {
+    ...(lastOverload && { lastOverload }),
+    apps: Object.fromEntries(
+      apps.map((app) => [app, sumOf(all.flatMap((one) => one.apps[app] ?? []))]),
+    ),
+    connections: total(({ connections }) => connections),
+    accepted: total(({ accepted }) => accepted),
+    refusals: Object.fromEntries(
+      [...codes].map((code) => [code, total(({ refusals }) => refusals[code])]),
+    ),
+  };
+}

@@ -1,0 +1,109 @@
+/**
+ * Connections that only the runtime can make, for the other processes of the edge: it alone has the keys with which
+ * the edge shows itself to instances that speak TLS, and to other machines.
+ */
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { connect, createServer, type AddressInfo, type OnReadOpts, type Socket } from 'node:net';
+import { edgeError } from '../../edge/errors.ts';
+import type { Target } from '../../edge/routing-table.ts';
+import {
+  isIdentityFault,
+  secureSocketTo,
+  type UpstreamTls,
+  type UpstreamTunnels,
+} from '../../edge/upstream-tls.ts';
+
+/** Where the runtime takes them, and what it wants to hear first: each user of this machine could connect. */
+export interface Relay {
+  readonly port: number;
+  readonly token: string;
+}
+
+interface Asked {
+  readonly token: string;
+  readonly instance: string;
+}
+
+const ASKED_BYTES_MAX = 16 * 1024;
+const READ_BYTES = 64 * 1024;
+const TOKEN_BYTES = 32;
+/** One byte that says how the connection went. */
+const OPENED = '+';
+const UNPROVED = '-';
+
+type Connections = Parameters<typeof secureSocketTo>[0];
+
+/** Runs as long as this process. */
+export async function openRelay(
+  connections: Connections,
+  targetOf: (instance: string) => Target | undefined,
+): Promise<Relay> {
+  const token = randomBytes(TOKEN_BYTES).toString('hex');
+  const server = createServer({ noDelay: true }, (socket) => {
+    let said = '';
+    const read = (chunk: Buffer): void => {
+      said += chunk.toString();
+      if (said.length > ASKED_BYTES_MAX) socket.destroy();
+      if (!said.endsWith('\n')) return;
+      socket.off('data', read);
+      const asked = JSON.parse(said) as Asked;
+      const target = asked.token === token ? targetOf(asked.instance) : undefined;
+      if (target) join(socket, target, connections);
+      else socket.destroy();
+    };
+    // `close` always follows.
+    socket.on('data', read).on('error', () => {});
+  }).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  server.unref();
+  return { port: (server.address() as AddressInfo).port, token };
+}
+
+function join(socket: Socket, target: Target, connections: Connections): void {
+  const upstream = secureSocketTo(connections, target, {
+    buffer: Buffer.allocUnsafeSlow(READ_BYTES),
+    callback: (length, bytes) => socket.write(Buffer.from(bytes.subarray(0, length))),
+  });
+  upstream
+    .once('secureConnect', () => {
+      socket.write(OPENED);
+      socket.pipe(upstream);
+    })
+    .on('error', (error) => {
+      if (isIdentityFault(upstream, error)) socket.end(UNPROVED);
+    })
+    .on('end', () => socket.end())
+    .on('close', () => socket.end());
+  socket.on('drain', () => upstream.resume()).on('close', () => upstream.destroy());
+}
+
+/** The same, as another process has them. */
+export function relayedBy({ port, token }: Relay): { tls: UpstreamTls; tunnels: UpstreamTunnels } {
+  const connectTo = (target: Target, { buffer, callback }: OnReadOpts): Socket => {
+    let isOpened = false;
+    const opened = (length: number, bytes: Uint8Array): boolean => {
+      if (isOpened) return callback(length, bytes);
+      isOpened = bytes[0] === OPENED.charCodeAt(0);
+      if (isOpened) socket.emit('secureConnect');
+      else
+        socket.destroy(
+          edgeError(
+            'MESH_ERR_EDGE_UPSTREAM_IDENTITY',
+            `Connecting to ${target.instance}: one end could not prove itself to the other.`,
+          ),
+        );
+      return true;
+    };
+    const socket = connect({
+      host: '127.0.0.1',
+      port,
+      noDelay: true,
+      onread: { buffer, callback: opened },
+    });
+    socket.write(`${JSON.stringify({ token, instance: target.instance })}\n`);
+    return socket;
+  };
+  // Only the runtime knows for how long a certificate is good.
+  return { tls: { connect: connectTo, mayKeep: () => false }, tunnels: { connect: connectTo } };
+}

@@ -1,0 +1,45 @@
+/** A program that stands for a command on another machine: it has its streams, and its exit code. */
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import { constants } from 'node:os';
+import { createInterface } from 'node:readline';
+import type { FromCommand, ToCommand } from './machine-exec.ts';
+
+async function relay(machine: string, port: number, token: string): Promise<number> {
+  const { stdin, stdout, stderr } = process;
+  const socket = connect({ host: '127.0.0.1', port, noDelay: true });
+  const send = (said: ToCommand): boolean => socket.write(`${JSON.stringify(said)}\n`);
+  const isTerminal = stdin.isTTY && stdout.isTTY;
+  socket.write(token);
+  send({ size: isTerminal ? [stdout.rows, stdout.columns] : null });
+  if (isTerminal) stdin.setRawMode(true);
+  stdin
+    .on('data', (chunk: Buffer) => send(chunk.toString('base64')) || stdin.pause())
+    .on('end', () => send(null));
+  socket.on('drain', () => stdin.resume());
+  let why = 'the connection has ended';
+  try {
+    for await (const line of createInterface({ input: socket })) {
+      const said = JSON.parse(line) as FromCommand;
+      if ('exitCode' in said)
+        return said.exitCode ?? 128 + constants.signals[said.signal ?? 'SIGKILL'];
+      const output = 'fd' in said && said.fd === 1 ? stdout : stderr;
+      if ('error' in said) why = said.error;
+      else if (!output.write(said.bytes, 'base64')) await once(output, 'drain');
+    }
+  } catch (error) {
+    why = error instanceof Error ? error.message : String(error);
+  } finally {
+    socket.destroy();
+    stdin.destroy();
+  }
+  stderr.write(`error: Running the command on ${machine}, where the data is: ${why}\n`);
+  return 1;
+}
+
+export async function main(): Promise<void> {
+  const [machine = '', port] = process.argv.slice(2);
+  process.exitCode = await relay(machine, Number(port), process.env['MESH_EXEC_TOKEN'] ?? '');
+}
+
+if (import.meta.main) await main();

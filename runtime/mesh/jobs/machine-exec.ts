@@ -1,0 +1,142 @@
+/**
+ * `mesh exec` for an app whose data is on another machine. The caller starts `exec-client.ts` in place of the command;
+ * this runtime connects it with that machine, which starts the command. Both ends send one JSON value a line.
+ */
+import { spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer, type AddressInfo, type Socket } from 'node:net';
+import { createInterface } from 'node:readline';
+import type { Readable } from 'node:stream';
+import { fileURLToPath } from 'node:url';
+import type { CommandLine } from '../../../actors/workload/ports/process.ts';
+import { programOnPath } from '../../workload/process/program.ts';
+import type { ExecRequest } from '../control/mesh-control.ts';
+import type { MachineLinks } from '../servers/machine-links.ts';
+
+/** In place of an instance, as what another machine connects to. */
+export const EXEC = 'exec';
+const TOKEN_BYTES = 32;
+const TOKEN_TIMEOUT_MS = 10_000;
+/** A machine without power closes no connection. */
+const KEEP_ALIVE_MS = 10_000;
+
+/** After the request: the size of its terminal or null, then input in base64, then null for the end of that. */
+export type ToCommand =
+  | { readonly size: readonly [rows: number, columns: number] | null }
+  | string
+  | null;
+
+/** Output in base64. */
+export type FromCommand =
+  | { readonly fd: 1 | 2; readonly bytes: string }
+  | { readonly exitCode: number | null; readonly signal: NodeJS.Signals | null }
+  | { readonly error: string };
+
+/** In a terminal of its own, which script(1) connects with its streams; `before` is run there first. */
+export function inTerminal(line: CommandLine, before = ''): CommandLine {
+  const script = programOnPath('script');
+  if (script === null) return line;
+  const quoted = [line.file, ...line.args].map((text) => `'${text.replaceAll("'", `'\\''`)}'`);
+  const args = ['-qec', `${before}exec ${quoted.join(' ')}`, '/dev/null'];
+  return { ...line, file: script, args, env: { ...line.env, SHELL: '/bin/sh' } };
+}
+
+/** As `MeshControl.exec`, on that machine. */
+export async function* execOn(
+  links: MachineLinks,
+  machine: string,
+  request: ExecRequest,
+  signal: AbortSignal,
+): AsyncGenerator<CommandLine> {
+  // Each user of this machine could connect.
+  const token = randomBytes(TOKEN_BYTES).toString('hex');
+  const sockets = new Set<Socket>();
+  const join = (socket: Socket): void => {
+    server.close();
+    const tunnel = links.open(machine, EXEC);
+    sockets.add(tunnel);
+    tunnel.on('error', () => undefined).once('close', () => socket.destroySoon());
+    socket.setTimeout(0).once('close', () => tunnel.destroy());
+    tunnel.once('secureConnect', () => {
+      tunnel.write(`${JSON.stringify(request)}\n`);
+      socket.pipe(tunnel).pipe(socket);
+    });
+  };
+  const server = createServer({ noDelay: true }, (socket) => {
+    sockets.add(socket);
+    socket.on('error', () => undefined).setTimeout(TOKEN_TIMEOUT_MS, () => socket.destroy());
+    socket.on('readable', function read() {
+      const said = socket.read(token.length) as Buffer | null;
+      if (said === null) return;
+      socket.off('readable', read);
+      if (said.toString() === token) join(socket);
+      else socket.destroy();
+    });
+  });
+  try {
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    const { port } = server.address() as AddressInfo;
+    yield {
+      file: process.execPath,
+      args: [fileURLToPath(new URL('./exec-client.ts', import.meta.url)), machine, String(port)],
+      env: { MESH_EXEC_TOKEN: token },
+      cwd: '/',
+    };
+    if (!signal.aborted) await once(signal, 'abort');
+  } finally {
+    server.close();
+    for (const socket of sockets) socket.destroy();
+  }
+}
+
+/** Runs what another machine asks for on `socket`; it is ended when that closes. Never rejects. */
+export async function execFor(
+  socket: Socket,
+  exec: (request: ExecRequest, signal: AbortSignal) => AsyncIterable<CommandLine>,
+): Promise<void> {
+  const left = new AbortController();
+  socket.setKeepAlive(true, KEEP_ALIVE_MS).once('close', () => left.abort());
+  const input = createInterface({ input: socket, signal: left.signal }).on('error', () => {});
+  const lines = input[Symbol.asyncIterator]();
+  const next = async <Value>(): Promise<Value> =>
+    JSON.parse((await lines.next()).value ?? 'null') as Value;
+  const send = (said: FromCommand): boolean => socket.write(`${JSON.stringify(said)}\n`);
+  const copy = async (output: Readable, fd: 1 | 2): Promise<void> => {
+    for await (const chunk of output as AsyncIterable<Buffer>)
+      if (!send({ fd, bytes: chunk.toString('base64') }))
+        await once(socket, 'drain', { signal: left.signal });
+  };
+  try {
+    const request = await next<ExecRequest>();
+    const { size } = await next<Exclude<ToCommand, string | null>>();
+    let ended: Promise<[number | null, NodeJS.Signals | null]> | undefined;
+    let copied: Promise<unknown> | undefined;
+    for await (const line of exec(request, left.signal)) {
+      // It comes from another machine, and goes into a line for a shell.
+      const [rows, columns] = size?.map(Number) ?? [];
+      const resize = size && `stty rows ${rows} cols ${columns}; `;
+      const { file, args, env, cwd } = resize === null ? line : inTerminal(line, resize);
+      const child = spawn(file, args, { env, cwd, detached: true });
+      // One that reads no more has its reasons.
+      child.stdin.on('error', () => undefined);
+      const feed = async (): Promise<void> => {
+        for (let bytes; (bytes = await next<string | null>()) !== null;)
+          await new Promise((resolve) => void child.stdin.write(bytes, 'base64', resolve));
+        child.stdin.end();
+      };
+      feed().catch(() => socket.destroy());
+      copied = Promise.allSettled([copy(child.stdout, 1), copy(child.stderr, 2)]);
+      ended = once(child, 'exit', { signal: left.signal }) as typeof ended;
+      await ended;
+      // Leaving the loop ends what it has left behind, which may hold its output open.
+      break;
+    }
+    await copied;
+    const [exitCode = null, signal = null] = (await ended) ?? [];
+    send({ exitCode, signal });
+  } catch (error) {
+    send({ error: error instanceof Error ? error.message : String(error) });
+  }
+  socket.end();
+}

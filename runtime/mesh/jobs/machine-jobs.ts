@@ -1,0 +1,210 @@
+/** Jobs on several machines: which of them runs a time, and what the others know of its runs. */
+import { once } from 'node:events';
+import { open } from 'node:fs/promises';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { StringDecoder } from 'node:string_decoder';
+import { pause } from '../../../machines/kernel/clock.ts';
+import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
+import { isName } from '../../../machines/kernel/ids.ts';
+import { REMOVED_MACHINE } from '../../../machines/workload/plan.ts';
+import { missingData } from '../../workload/data/errors.ts';
+import { dataHomeOf } from '../../workload/data/names.ts';
+import type { MeshParts } from '../compose.ts';
+import type { ExecStep, JobRun } from '../control/mesh-control.ts';
+import { ANSWER_MS } from '../server-api/machine-views.ts';
+import { machineError } from '../servers/errors.ts';
+import { covers, type JobClaim } from '../servers/job-claims.ts';
+import type { MachineQuestion } from '../servers/machine-server.ts';
+import type { Machines } from '../servers/servers.ts';
+
+const CLAIM_PAUSE_MS = 1_000;
+const OUTPUT_LOOK_MS = 100;
+const BLOCK_BYTES = 65_536;
+/** A machine without power closes no connection; one that still runs the job sends empty lines. */
+const SILENCE_MS_MAX = 30_000;
+
+/** What one machine knows of a job. */
+export interface OwnRuns {
+  readonly runs: readonly JobRun[];
+  readonly running: number;
+}
+
+export interface OwnJobs {
+  runsOf(app: string): OwnRuns;
+  run(app: string, signal: AbortSignal): AsyncGenerator<ExecStep>;
+}
+
+export interface JobTime {
+  readonly app: string;
+  readonly instance: string;
+  readonly dueMs: number;
+  /** Then nobody expects it any more. */
+  readonly untilMs: number;
+  /** The app chose to run without a majority. */
+  readonly isBold: boolean;
+}
+
+/** The machine with the data of an app, where that is another one. MESH_ERR_MACHINE_SILENT, MESH_ERR_DATA_MISSING. */
+export async function dataElsewhere(
+  { fabric, machine, machines }: MeshParts,
+  app: string,
+): Promise<string | undefined> {
+  const home = await dataHomeOf(fabric, app);
+  if (home === undefined || home.machine === machine) return undefined;
+  if (home.machine === REMOVED_MACHINE) throw missingData(app, 'its machine was removed');
+  if (machines?.isSilent(home.machine) !== true) return home.machine;
+  throw machineError(
+    'MESH_ERR_MACHINE_SILENT',
+    `${app} keeps its data on ${home.machine}, which is silent.`,
+  );
+}
+
+export class MachineJobs {
+  readonly #mesh: MeshParts;
+  readonly #machines: Machines;
+  readonly #own: OwnJobs;
+
+  constructor(mesh: MeshParts, machines: Machines, own: OwnJobs) {
+    this.#mesh = mesh;
+    this.#machines = machines;
+    this.#own = own;
+    machines.route('runs', async ({ url }) => own.runsOf(appIn(url)));
+    machines.route('run-job', (question) => this.#runFor(question));
+  }
+
+  /**
+   * Resolves to undefined unless this machine is to run it; `before` is the time that was taken before. The others
+   * wait, too: the machine whose turn it is may be lost just now.
+   */
+  async claim(time: JobTime, signal: AbortSignal): Promise<{ before?: JobClaim } | undefined> {
+    const { app, instance, dueMs, untilMs, isBold } = time;
+    const { clock, machine, ports } = this.#mesh;
+    const { claims } = this.#machines;
+    const before = claims.last(app);
+    const ours = { ...(before && { before }) };
+    let failure: unknown;
+    do {
+      const last = claims.last(app);
+      if (covers(last, dueMs)) return last?.instance === instance ? ours : undefined;
+      if (await this.#hasTurn(app))
+        try {
+          return (await claims.take(app, { dueMs, machine, instance })) ? ours : undefined;
+        } catch (error) {
+          if (isBold) return ours;
+          failure = error;
+        }
+      // An earlier release runs jobs without a claim.
+      else if (last === undefined) return undefined;
+      await pause(clock, CLAIM_PAUSE_MS, signal);
+    } while (clock.now() < untilMs && !signal.aborted);
+    if (failure !== undefined && !signal.aborted)
+      ports.warn(`${app} does not start here without a majority of the machines`, failure);
+    return undefined;
+  }
+
+  /** The machine with the job's data, or else the first of the living ones; one that is drained or full comes last. */
+  async #hasTurn(app: string): Promise<boolean> {
+    const { fabric, machine } = this.#mesh;
+    const home = await dataHomeOf(fabric, app);
+    if (home !== undefined) return home.machine === machine && home.next === null;
+    const drained = await fabric.drainedMachines();
+    const living = (await fabric.nodes()).map((node) => node.machine).toSorted();
+    const isFit = (one: string): boolean =>
+      !drained.includes(one) && !this.#machines.hasFullDisk(one);
+    return (living.find(isFit) ?? living[0] ?? machine) === machine;
+  }
+
+  /** Of the other machines that answer. */
+  async elsewhere(app: string): Promise<readonly OwnRuns[]> {
+    const asked = this.#machines.others().map(async (machine) => {
+      try {
+        const call = { timeoutMs: ANSWER_MS };
+        const own = await this.#machines.links.json<OwnRuns>(machine, `/runs/${app}`, call);
+        return [{ ...own, runs: own.runs.map((run) => ({ ...run, machine })) }];
+      } catch (error) {
+        this.#mesh.ports.warn(`runs of ${app} on ${machine}`, error);
+        return [];
+      }
+    });
+    return (await Promise.all(asked)).flat();
+  }
+
+  /** Now, on that machine; the steps between the first and the last have its output. */
+  async *runOn(machine: string, app: string, signal?: AbortSignal): AsyncGenerator<ExecStep> {
+    const silent = machineError('MESH_ERR_MACHINE_SILENT', `${machine} stopped answering.`);
+    const call = { method: 'POST', timeoutMs: SILENCE_MS_MAX, ...(signal && { signal }) } as const;
+    const answer = await this.#machines.links.call(machine, `/run-job/${app}`, call);
+    answer.setTimeout(SILENCE_MS_MAX, () => answer.destroy(silent));
+    try {
+      for await (const line of createInterface({ input: answer })) {
+        if (line === '') continue;
+        const step = JSON.parse(line) as ExecStep | { readonly error: object };
+        if ('error' in step) throw CodedError.fromJSON(step.error);
+        yield step;
+        if (step.exitCode !== undefined) return;
+      }
+    } catch (error) {
+      if (error instanceof CodedError) throw error;
+    } finally {
+      answer.destroy();
+    }
+    throw silent;
+  }
+
+  async #runFor({ url, response }: MachineQuestion): Promise<undefined> {
+    const app = appIn(url);
+    const left = new AbortController();
+    response.once('close', () => left.abort());
+    const send = async (step: object | null): Promise<void> => {
+      if (!response.write(`${step === null ? '' : JSON.stringify(step)}\n`))
+        await once(response, 'drain', { signal: left.signal });
+    };
+    const steps = this.#own.run(app, left.signal);
+    const { instance } = (await steps.next()).value as ExecStep;
+    await send({ instance });
+    const end = steps.next().then(
+      ({ value }) => value as ExecStep,
+      (error: unknown) => ({
+        error:
+          error instanceof CodedError
+            ? error
+            : machineError('MESH_ERR_MACHINE_REFUSED', String(error)),
+      }),
+    );
+    const added = addedTo(join(this.#mesh.paths.logs, app, `${instance}.log`));
+    for (let last: object | void = undefined; ;) {
+      last = await Promise.race([end, pause(this.#mesh.clock, OUTPUT_LOOK_MS)]);
+      for await (const output of added()) await send({ instance, output });
+      await send(last ?? null);
+      if (last !== undefined) break;
+    }
+    response.end();
+    return undefined;
+  }
+}
+
+function appIn(url: URL): string {
+  const app = url.pathname.split('/')[2] ?? '';
+  if (isName(app)) return app;
+  throw machineError('MESH_ERR_MACHINE_REFUSED', 'That is no name of an app.');
+}
+
+/** Gives what was added to a file since the last call; it may appear later. */
+function addedTo(path: string): () => AsyncGenerator<string> {
+  const decoder = new StringDecoder();
+  const block = Buffer.alloc(BLOCK_BYTES);
+  let position = 0;
+  return async function* () {
+    await using file = await open(path).catch((error: unknown) => {
+      if (codeOf(error) === 'ENOENT') return null;
+      throw error;
+    });
+    while (file !== null) {
+      const { bytesRead } = await file.read(block, 0, BLOCK_BYTES, position);
+      if (bytesRead === 0) return;
+      position += bytesRead;
+      yield decoder.write(block.subarray(0, bytesRead));
+    }
+  };
+}

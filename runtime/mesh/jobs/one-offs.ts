@@ -1,0 +1,92 @@
+/** Commands that run once in the environment of an app, and where its data is: its release command, and what `mesh exec` names. */
+import { once } from 'node:events';
+import {
+  discardOnce,
+  nameOneOff,
+  recordOf,
+  runOnce,
+  specOfOnce,
+  type OneOff,
+} from '../../../actors/workload/app-process.ts';
+import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
+import type { CommandLine } from '../../../actors/workload/ports/process.ts';
+import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+import type { Configuration, PlanRequest } from '../../../machines/workload/plan.ts';
+import { LOG_TAIL_LINES } from '../../../actors/workload/instance.actor.ts';
+import type { MeshParts } from '../compose.ts';
+import { RELEASE_TIMEOUT_MS } from '../control/operations.ts';
+import type { ExecRequest } from '../control/mesh-control.ts';
+import { askMachine } from '../data/transfer.ts';
+import { execOn } from './machine-exec.ts';
+import { dataElsewhere } from './machine-jobs.ts';
+import { unknownApp } from '../apps/mesh-view.ts';
+
+/** Once for each version, with the settings that it will have, while the last one goes on. MESH_ERR_FABRIC_RELEASE. */
+export async function release(
+  mesh: MeshParts,
+  { app, digest, version }: Pick<PlanRequest, 'app' | 'digest' | 'version'>,
+  command: readonly string[],
+  settings: Configuration | null,
+): Promise<void> {
+  const { fabric, nodes } = mesh;
+  const { variables } = mesh.ports;
+  const ports: WorkloadPorts = {
+    ...mesh.ports,
+    variables: { of: (record) => variables.of(record, settings ?? undefined) },
+  };
+  const before = await fabric.history(app);
+  if (before.some((one) => one.digest === digest && one.outcome === 'succeeded')) return;
+  const machine = await dataElsewhere(mesh, (await mesh.repo.manifest(digest)).dataName ?? app);
+  if (machine !== undefined) {
+    const body = [{ app, digest, version }, command, settings];
+    return askMachine(mesh, machine, '/release', { body });
+  }
+  const restart = (await fabric.plan(app))?.restart ?? 0;
+  const [node = ''] = nodes;
+  const one: OneOff = { app, digest, version, restart, node, kind: 'release', command };
+  const instance = nameOneOff(ports, one);
+  const deadline = AbortSignal.timeout(RELEASE_TIMEOUT_MS);
+  const { exitCode, signal } = await runOnce(ports, one, instance, deadline);
+  if (exitCode === 0) return;
+  const logTail = await ports.logs.tail(app, instance, LOG_TAIL_LINES);
+  const how = signal === null ? `exited with code ${exitCode}` : `was ended by ${signal}`;
+  throw fabricError(
+    'MESH_ERR_FABRIC_RELEASE',
+    `Releasing ${app} failed: ${command.join(' ')} ${how}.`,
+    { details: { app, instance, exitCode, signal, logTail } },
+  );
+}
+
+/** As `MeshControl.exec`. */
+export async function* execInApp(
+  mesh: MeshParts,
+  request: ExecRequest,
+  signal: AbortSignal = new AbortController().signal,
+): AsyncGenerator<CommandLine> {
+  const { app, command, terminal } = request;
+  const { ports, fabric, nodes } = mesh;
+  const plan = await fabric.plan(app);
+  if (plan === null) throw unknownApp(app);
+  const machine = await dataElsewhere(mesh, app);
+  if (machine !== undefined && mesh.machines !== undefined)
+    return yield* execOn(mesh.machines.links, machine, request, signal);
+  const { digest, version, restart } = plan;
+  const [node = ''] = nodes;
+  const one: OneOff = { app, digest, version, restart, node, kind: 'exec', command };
+  const instance = nameOneOff(ports, one);
+  const record = recordOf(ports, one, instance);
+  try {
+    const spec = await specOfOnce(ports, one, record, signal);
+    const env = { ...spec.env, ...(terminal !== undefined && { TERM: terminal }) };
+    const { file, args, ...of } = await ports.processes.commandLine({
+      ...spec,
+      env,
+      isAttached: true,
+    });
+    yield { file, args, env: of.env, cwd: of.cwd };
+    if (!signal.aborted) await once(signal, 'abort');
+  } finally {
+    await ports.processes.endAll(record.token);
+    await discardOnce(ports, instance);
+  }
+}

@@ -1,0 +1,213 @@
+/** What a mesh on several machines adds to the operations of one, and what it answers to the others. */
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
+import { dataHomeOf } from '../../workload/data/names.ts';
+import { rootsFile } from '../../coordinator/built-in/roots.fs.ts';
+import type { MeshParts } from '../compose.ts';
+import { connectControl } from '../control/client.ts';
+import type { LogRequest, MeshControl } from '../control/mesh-control.ts';
+import { DataMoves } from '../data/data-moves.ts';
+import type { MeshData } from '../data/mesh-data.ts';
+import { answering, askMachine } from '../data/transfer.ts';
+import { EXEC, execFor } from '../jobs/machine-exec.ts';
+import { machineError } from '../servers/errors.ts';
+import type { Invitation, SendRequest } from '../../inspector/inspectors.ts';
+import { INSPECTOR } from './machine-inspectors.ts';
+import type { MachineView, Machines } from '../servers/servers.ts';
+import { meshLogs, sendLogs } from './machine-logs.ts';
+import { askAll, revertOnFullDisks, viewRoutes } from './machine-views.ts';
+import type { Measurements } from '../usage/measurements.ts';
+import { forgetRemoved } from '../apps/mesh-commands.ts';
+import { ownInstanceRows } from '../apps/mesh-view.ts';
+import { execInApp, release } from '../jobs/one-offs.ts';
+import { instanceIn } from '../services/services.ts';
+
+/** What other machines may ask of this one, and what it asks of them. */
+export async function serveMachines(
+  parts: MeshParts,
+  measurements: Measurements,
+  inspect: () => Promise<Invitation>,
+  dataRoutes: MeshData['routes'],
+): Promise<DataMoves | undefined> {
+  const { machines } = parts;
+  if (machines === undefined) return undefined;
+  const moves = new DataMoves(parts, machines);
+  let inspectorPort: number | undefined;
+  let lastRecords: readonly InstanceRecord[] | undefined;
+  await machines.serve({
+    ends: new Map([
+      [EXEC, (socket) => void execFor(socket, (...asked) => execInApp(parts, ...asked))],
+    ]),
+    look: () => revertOnFullDisks(parts),
+    detach: async () => {
+      lastRecords = await parts.fabric.instances();
+    },
+    replace: () =>
+      connectControl(parts.paths.home).upgrade({
+        program: [process.execPath, process.argv[1] ?? ''],
+      }),
+    find: async (instance) => {
+      if (instance === INSPECTOR && inspectorPort) return { instance, port: inspectorPort };
+      // A further port of an instance.
+      if (instance.includes('+')) {
+        const port = parts.services.furtherPort(instance);
+        return port === undefined ? undefined : { instance: instanceIn(instance), port };
+      }
+      const app = instance.slice(0, instance.lastIndexOf('-'));
+      const records =
+        lastRecords?.filter((one) => one.app === app) ?? (await parts.fabric.instances({ app }));
+      // Without etcd the others do not hear which instance has taken the place of one that has crashed.
+      const found =
+        records.find((record) => record.instance === instance) ??
+        records.find(({ role }) => role === 'active');
+      if (!found?.port) return undefined;
+      const { socket } = await parts.files.settings(found.digest, found.instance);
+      const host = found.process && (await parts.ports.ownPorts?.hostOf(found.process, found.port));
+      return { instance: found.instance, host: host ?? undefined, port: found.port, socket };
+    },
+    routes: {
+      instances: ({ url }) => {
+        const app = url.searchParams.get('app');
+        return ownInstanceRows(parts, app === null ? {} : { app });
+      },
+      ...viewRoutes(parts),
+      ...dataRoutes,
+      inspector: async () => {
+        const invitation = await inspect();
+        inspectorPort = invitation.port;
+        return invitation;
+      },
+      ...measurements.routes,
+      logs: ({ body, response }) => sendLogs(parts, body as LogRequest, response),
+      forget: async ({ url }) => {
+        const app = url.pathname.split('/')[2] ?? '';
+        await forgetRemoved(parts, app, url.searchParams.has('data'));
+        await rm(join(parts.paths.jobs, `${app}.json`), { force: true });
+        return {};
+      },
+      release: answering((asked: AfterFirst<Parameters<typeof release>>) =>
+        release(parts, ...asked),
+      ),
+      // By its own socket, so that it is allowed and logged as if it was typed here.
+      send: answering((request: SendRequest) => connectControl(parts.paths.home).send(request)),
+      data: ({ method, machine = '', url, response }) => {
+        const app = url.pathname.split('/')[2] ?? '';
+        return method === 'POST' ? moves.forget(machine, app) : moves.send(machine, app, response);
+      },
+    },
+  });
+  moves.start();
+  return moves;
+}
+
+type AfterFirst<List> = List extends [unknown, ...infer Rest] ? Rest : never;
+
+/** Sends to an actor below a node of another machine; false for any other. */
+export async function sendElsewhere(parts: MeshParts, request: SendRequest): Promise<boolean> {
+  const [, node] = /^mesh\/agents\/([^/]+)/.exec(request.path) ?? [];
+  const machine = node && parts.machines?.machineOf(node);
+  if (!machine || !parts.machines?.view().some(({ name }) => name === machine)) return false;
+  await askMachine(parts, machine, '/send', { body: request });
+  return true;
+}
+
+type MachineControl = Pick<
+  MeshControl,
+  | 'logs'
+  | 'trees'
+  | 'certificates'
+  | 'instanceUsage'
+  | 'machines'
+  | 'silentMachines'
+  | 'moveData'
+  | 'invite'
+  | 'removeMachine'
+  | 'drainMachine'
+  | 'setVoter'
+  | 'leave'
+> & { renameMachine(name: string, to: string): Promise<void> };
+
+export const machineControl = (parts: MeshParts): MachineControl => ({
+  logs: (request, signal) => meshLogs(parts, request, signal),
+  certificates: async () => {
+    const { answers } = await askAll(parts, 'certificates');
+    const [own, others] = [true, false].map((isOwn) =>
+      answers
+        .filter(({ machine }) => (machine === parts.machine) === isOwn)
+        .flatMap(({ answer }) => answer),
+    );
+    // Of the edges, that of this machine.
+    return [...(own ?? []), ...(others ?? []).filter(({ instance }) => instance !== null)];
+  },
+  trees: () => askAll(parts, 'tree'),
+  instanceUsage: () => askAll(parts, 'usage'),
+  machines: () => machineViews(parts),
+  silentMachines: async () => (await askAll(parts, 'alive')).silent,
+  moveData: async (app, name, origin) => {
+    machinesOf(parts).check(name);
+    const home = await dataHomeOf(parts.fabric, app);
+    if (home === undefined)
+      throw fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `${app} keeps no data.`);
+    const next = home.machine === name ? null : name;
+    await parts.fabric.putDataHome(home, { ...home, next, ...(origin && { origin }) });
+  },
+  drainMachine: async (name, isDrained) => {
+    machinesOf(parts).check(name);
+    await parts.fabric.drainMachine(name, isDrained);
+  },
+  renameMachine: (name, to) => machinesOf(parts).rename(name, to),
+  setVoter: (name, isVoter) => machinesOf(parts).setVoter(name, isVoter),
+  leave: async () => {
+    const machines = machinesOf(parts);
+    const homes = await parts.fabric.dataHomes();
+    const apps = homes.filter(({ machine }) => machine === parts.machine).map(({ app }) => app);
+    if (apps.length > 0)
+      throw machineError('MESH_ERR_MACHINE_DATA', `${apps.join(', ')} keep data on this machine.`);
+    await machines.leave();
+  },
+  invite: async () => ({ invitation: await machinesOf(parts).invite() }),
+  removeMachine: async (name) => {
+    await machinesOf(parts).remove(name);
+    await parts.fabric.removeMachine(name);
+  },
+});
+
+async function machineViews({ machines, fabric }: MeshParts): Promise<readonly MachineView[]> {
+  if (machines === undefined) return [];
+  const drained = await fabric.drainedMachines();
+  const nodes = await fabric.nodes();
+  const homes = await fabric.dataHomes();
+  return machines.view().map((one) => ({
+    ...one,
+    state: one.state === 'alive' && drained.includes(one.name) ? 'drained' : one.state,
+    nodes: nodes.filter(({ machine }) => machine === one.name).map(({ node }) => node),
+    data: homes
+      .filter(({ machine }) => machine === one.name)
+      .map(({ app, next }) => ({ app, next })),
+  }));
+}
+
+/** Nothing is placed any more on a machine that has left its mesh. */
+export async function leaveFabric({ machines, fabric, machine }: MeshParts): Promise<void> {
+  // Without contact it was removed by the others, who have done that.
+  if (machines?.hasLeft === true && !machines.agreement.isAway) await fabric.removeMachine(machine);
+}
+
+/** Of a machine that has left its mesh: the next start is that of one machine alone. */
+export async function forgetMesh({ machines, paths }: MeshParts): Promise<void> {
+  if (machines?.hasLeft !== true) return;
+  for (const file of [paths.fabric, `${paths.fabric}-wal`, `${paths.fabric}-shm`, paths.secrets])
+    await rm(file, { force: true });
+  await rm(rootsFile(paths.home), { force: true });
+  await rm(paths.machine, { recursive: true, force: true });
+}
+
+function machinesOf({ machines, paths }: MeshParts): Machines {
+  if (machines !== undefined) return machines;
+  throw machineError(
+    'MESH_ERR_MACHINE_ALONE',
+    `The mesh in ${paths.home} has no address for others.`,
+  );
+}

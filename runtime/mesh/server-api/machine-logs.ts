@@ -1,0 +1,198 @@
+/** The logs of apps on all machines of a mesh: each machine reads its own, and sends them to whoever asks. */
+import { once } from 'node:events';
+import type { ServerResponse } from 'node:http';
+import { setTimeout as pause } from 'node:timers/promises';
+import { ACCESS_LINE_CHARS_MAX } from '../../edge/telemetry.ts';
+import { createLogFiles } from '../../workload/logs/log-files.fs.ts';
+import type { LogLine } from '../../workload/logs/log-follow.ts';
+import { TAIL_LINES_MAX } from '../../workload/logs/log-tail.ts';
+import type { MeshParts } from '../compose.ts';
+import type { LogRequest, LogStep } from '../control/mesh-control.ts';
+import type { Machines } from '../servers/servers.ts';
+
+/** A machine that has nothing to tell says so. */
+const BEAT_MS = 1_000;
+/** Without any answer for so long, a machine is silent. */
+const SILENCE_MS = 2_000;
+/** How often a silent machine is asked again. */
+const RETRY_MS = 1_000;
+/** Lines of one step, which is one line on the control socket. */
+const STEP_LINES_MAX = 1_000;
+
+type Looks = AsyncIterableIterator<readonly LogLine[]>;
+
+/** Of this machine. */
+function ownLogs({ paths, clock }: MeshParts, request: LogRequest, signal: AbortSignal): Looks {
+  const { app = '', isAccess = false, lines, sinceMs, isFollowing = false } = request;
+  const files = isAccess
+    ? createLogFiles({ folder: paths.home, clock, charsMax: ACCESS_LINE_CHARS_MAX })
+    : createLogFiles({ folder: paths.logs, clock });
+  return files.looks(isAccess ? 'access' : app, {
+    lines: Math.min(lines, TAIL_LINES_MAX),
+    sinceMs,
+    signal: isFollowing ? signal : undefined,
+  });
+}
+
+/** To another machine: each line as JSON, and an empty one after each look. */
+export async function sendLogs(
+  parts: MeshParts,
+  request: LogRequest,
+  response: ServerResponse,
+): Promise<undefined> {
+  const end = new AbortController();
+  const { signal } = end;
+  response.once('close', () => end.abort());
+  let sentMs = -Infinity;
+  for await (const lines of ownLogs(parts, request, signal)) {
+    if (lines.length === 0 && performance.now() - sentMs < BEAT_MS) continue;
+    sentMs = performance.now();
+    const text = lines.map((line) => `${JSON.stringify(line)}\n`).join('');
+    if (!response.write(`${text}\n`)) await once(response, 'drain', { signal });
+  }
+  response.end();
+}
+
+/** Of another machine; MESH_ERR_MACHINE_SILENT, or what broke the connection. */
+async function* logsOf(
+  { links }: Machines,
+  machine: string,
+  body: LogRequest,
+  signal: AbortSignal,
+): AsyncGenerator<readonly LogLine[]> {
+  const call = { method: 'POST', body, timeoutMs: SILENCE_MS, signal } as const;
+  const response = (await links.call(machine, '/logs', call)).setEncoding('utf8');
+  const listen = (): NodeJS.Timeout =>
+    setTimeout(() => response.destroy(new Error(`${machine} is silent.`)), SILENCE_MS);
+  let timer = listen();
+  let rest = '';
+  let found: LogLine[] = [];
+  try {
+    for await (const chunk of response as AsyncIterable<string>) {
+      // Whoever reads may take any time.
+      clearTimeout(timer);
+      const texts = (rest + chunk).split('\n');
+      rest = texts.pop() ?? '';
+      for (const text of texts) {
+        if (text !== '') found.push(JSON.parse(text) as LogLine);
+        else {
+          yield found;
+          found = [];
+        }
+      }
+      timer = listen();
+    }
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/** One machine, as one reader of the logs knows it. */
+interface Source {
+  readonly name: string;
+  /** Undefined while it is not read. */
+  looks: Looks | undefined;
+  /** What is still to be asked for, should the connection break. */
+  rest: LogRequest;
+  isSilent: boolean;
+}
+
+/** See `MeshControl.logs`. */
+export async function* meshLogs(
+  parts: MeshParts,
+  request: LogRequest,
+  signal?: AbortSignal,
+): AsyncGenerator<LogStep> {
+  const logs = new MeshLogs(parts, request);
+  const close = (): void => logs.close();
+  signal?.addEventListener('abort', close, { once: true });
+  try {
+    yield* logs.first();
+    if (request.isFollowing === true) yield* logs.next();
+  } finally {
+    signal?.removeEventListener('abort', close);
+    close();
+  }
+}
+
+class MeshLogs {
+  readonly #parts: MeshParts;
+  readonly #request: LogRequest;
+  readonly #end = new AbortController();
+  readonly #sources = new Map<string, Source>();
+
+  constructor(parts: MeshParts, request: LogRequest) {
+    this.#parts = parts;
+    this.#request = request;
+  }
+
+  close(): void {
+    this.#end.abort();
+  }
+
+  /** What is there, in the order of its times. */
+  async *first(): AsyncGenerator<LogStep> {
+    const steps = await Promise.all(this.#all().map((source) => this.#look(source)));
+    const lines = steps.flatMap((step) => step.lines).toSorted((a, b) => a.atMs - b.atMs);
+    yield { lines: lines.splice(0, STEP_LINES_MAX), silent: steps.flatMap((step) => step.silent) };
+    while (lines.length > 0) yield { lines: lines.splice(0, STEP_LINES_MAX), silent: [] };
+  }
+
+  /** What comes after it, also from machines that join, until it is closed. */
+  async *next(): AsyncGenerator<LogStep> {
+    // Each of them settles within seconds, so that none gathers listeners.
+    const pending = new Map<Source, Promise<{ source: Source; step: LogStep }>>();
+    while (!this.#end.signal.aborted) {
+      for (const source of this.#all())
+        if (!pending.has(source))
+          pending.set(
+            source,
+            this.#look(source).then((step) => ({ source, step })),
+          );
+      const { source, step } = await Promise.race(pending.values());
+      pending.delete(source);
+      if (step.lines.length + step.silent.length > 0) yield step;
+    }
+  }
+
+  #all(): readonly Source[] {
+    const { machines, machine } = this.#parts;
+    const names = machines?.view().map(({ name }) => name) ?? [machine];
+    return names.map((name) => {
+      const known = this.#sources.get(name);
+      const source = known ?? { name, looks: undefined, rest: this.#request, isSilent: false };
+      this.#sources.set(name, source);
+      return source;
+    });
+  }
+
+  /** What the next look at one machine finds, or that it has become silent. */
+  async #look(source: Source): Promise<LogStep> {
+    const { name, rest, isSilent } = source;
+    const { signal } = this.#end;
+    try {
+      if (isSilent) await pause(RETRY_MS, undefined, { signal });
+      source.looks ??= this.#open(name, rest);
+      const { done, value: lines } = await source.looks.next();
+      if (done === true) throw new Error(`${name} has ended.`);
+      source.isSilent = false;
+      const last = lines.at(-1);
+      if (last) source.rest = { ...rest, lines: TAIL_LINES_MAX, sinceMs: last.atMs + 1 };
+      return { lines, silent: [] };
+    } catch (error) {
+      source.looks = undefined;
+      source.isSilent = true;
+      if (isSilent || signal.aborted) return { lines: [], silent: [] };
+      this.#parts.ports.warn(`logs of ${name}`, error);
+      return { lines: [], silent: [name] };
+    }
+  }
+
+  #open(name: string, request: LogRequest): Looks {
+    const { machines, machine } = this.#parts;
+    const { signal } = this.#end;
+    return machines === undefined || name === machine
+      ? ownLogs(this.#parts, request, signal)
+      : logsOf(machines, name, request, signal);
+  }
+}

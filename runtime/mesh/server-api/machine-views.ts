@@ -1,0 +1,117 @@
+/** Questions that every machine of a mesh answers for itself. */
+import type { TreeNode } from '../../../supervisor/index.ts';
+import { readIssued } from '../../coordinator/client/issued.fs.ts';
+import { dataHomeOf } from '../../workload/data/names.ts';
+import { usageOf } from '../../workload/process/usage.ts';
+import { certificateRows } from '../certificates/certificate-view.ts';
+import type { MeshParts } from '../compose.ts';
+import type { FromMachines, MachineUsage } from '../control/mesh-control.ts';
+import { machineError } from '../servers/errors.ts';
+import type { MachineRoute } from '../servers/machine-server.ts';
+
+/** Whoever has not answered within this is silent. */
+export const ANSWER_MS = 2_000;
+
+/** What the processes of the instances here have taken since they began. */
+async function usageHere({ fabric, nodes }: MeshParts): Promise<MachineUsage> {
+  // A process of another machine may have the same number.
+  const records = (await fabric.instances()).filter(({ node }) => nodes.includes(node));
+  const groups = usageOf(new Set(records.flatMap(({ process }) => process?.pid ?? [])));
+  const instances = records.flatMap(({ instance, process }) => {
+    const usage = groups.get(process?.pid ?? 0);
+    return usage ? [[instance, usage] as const] : [];
+  });
+  return { atMs: performance.now(), instances: Object.fromEntries(instances) };
+}
+
+const QUESTIONS = {
+  tree: async ({ tree }: MeshParts): Promise<TreeNode> => tree.describe(),
+  usage: usageHere,
+  certificates: (parts: MeshParts) => certificateRows(parts),
+  issued: ({ paths }: MeshParts) => readIssued(paths.home),
+  alive: async (): Promise<boolean> => true,
+} as const;
+
+type Question = keyof typeof QUESTIONS;
+type AnswerTo<Name extends Question> = Awaited<ReturnType<(typeof QUESTIONS)[Name]>>;
+
+/** How this machine answers the others. */
+export const viewRoutes = (parts: MeshParts): Readonly<Record<Question, MachineRoute>> => ({
+  tree: () => QUESTIONS.tree(parts),
+  usage: () => QUESTIONS.usage(parts),
+  certificates: () => QUESTIONS.certificates(parts),
+  issued: () => QUESTIONS.issued(parts),
+  alive: () => QUESTIONS.alive(),
+});
+
+/** The answers of all machines, in the order in which they joined. */
+export async function askAll<Name extends Question>(
+  parts: MeshParts,
+  question: Name,
+): Promise<FromMachines<AnswerTo<Name>>> {
+  type Answer = AnswerTo<Name>;
+  const { machines, machine: here, ports } = parts;
+  const silent: string[] = [];
+  const ask = async (machine: string): Promise<readonly { machine: string; answer: Answer }[]> => {
+    if (machines === undefined || machine === here)
+      return [{ machine, answer: (await QUESTIONS[question](parts)) as Answer }];
+    try {
+      const call = { timeoutMs: ANSWER_MS, signal: AbortSignal.timeout(ANSWER_MS) };
+      return [
+        { machine, answer: await machines.links.json<Answer>(machine, `/${question}`, call) },
+      ];
+    } catch (error) {
+      ports.warn(`${question} of ${machine}`, error);
+      silent.push(machine);
+      return [];
+    }
+  };
+  const names = machines?.view().map(({ name }) => name) ?? [here];
+  return { answers: (await Promise.all(names.map(ask))).flat(), silent };
+}
+
+/**
+ * MESH_ERR_MACHINE_REFUSED where an app runs on a machine whose disk is full: that one could not even store
+ * the plan.
+ */
+export async function refuseFullDisks(
+  { fabric, machines }: MeshParts,
+  { app, max }: { readonly app: string; readonly max: number },
+): Promise<void> {
+  if (machines === undefined || max === 0) return;
+  const full = (await fabric.nodes()).filter(({ machine }) => machines.hasFullDisk(machine));
+  if (full.length === 0) return;
+  const slots = await fabric.assignments(app);
+  const drained = await fabric.drainedMachines();
+  const home = await dataHomeOf(fabric, app);
+  const needed = full.find(({ node, machine }) =>
+    home === undefined
+      ? !drained.includes(machine) && slots.some((slot) => slot.node === node)
+      : home.machine === machine,
+  );
+  if (needed === undefined) return;
+  const { machine } = needed;
+  throw machineError(
+    'MESH_ERR_MACHINE_REFUSED',
+    `Deploying ${app} was refused: the disk of ${machine} is full.`,
+    { hint: `Make room there${home ? '' : `, or do without it: mesh node drain ${machine}`}.` },
+  );
+}
+
+/** Takes back deployments that wait for a machine with a full disk, which cannot say so itself. */
+export async function revertOnFullDisks({ fabric, machines, machine }: MeshParts): Promise<void> {
+  const full = (await fabric.nodes()).filter((one) => machines?.hasFullDisk(one.machine));
+  if (full.length === 0 || machines?.hasFullDisk(machine) === true) return;
+  for (const app of await fabric.apps()) {
+    const [newest] = await fabric.history(app);
+    if (newest?.outcome !== 'pending') continue;
+    const slots = await fabric.assignments(app);
+    const needed = full.find(({ node }) => slots.some((slot) => slot.node === node));
+    if (needed === undefined) continue;
+    await fabric.endDeployment(app, newest.generation, 'reverted', {
+      code: 'MESH_ERR_FILE_NO_SPACE',
+      message: `The disk of ${needed.machine} is full.`,
+      node: needed.node,
+    });
+  }
+}

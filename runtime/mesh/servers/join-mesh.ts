@@ -1,0 +1,261 @@
+/** How a machine becomes part of a mesh of several: as the first one, or by an invitation. */
+import { createPrivateKey, createPublicKey, randomBytes, X509Certificate } from 'node:crypto';
+import { mkdirSync } from 'node:fs';
+import { request as httpsRequest } from 'node:https';
+import { createServer, isIP } from 'node:net';
+import { hostname, networkInterfaces } from 'node:os';
+import { dirname } from 'node:path';
+import { connect, type TLSSocket } from 'node:tls';
+import { isName } from '../../../machines/kernel/ids.ts';
+import { writeAtomically } from '../../system/durable.ts';
+import { certifyMachine, createMachineAuthority, keyHashOf } from './ca.ts';
+import { machineError } from './errors.ts';
+import { readInvitation, type Invitation } from './invitation.ts';
+import {
+  MACHINE_PORT,
+  MachineIdentity,
+  createMachineKey,
+  type GivenStore,
+} from './machine-identity.ts';
+import { listenAt } from './machine-server.ts';
+
+const CONNECT_TIMEOUT_MS = 5_000;
+const JOIN_TIMEOUT_MS = 20_000;
+
+/** What a machine says to join. */
+export interface JoinRequest {
+  readonly id: string;
+  readonly secret: string;
+  readonly name: string;
+  readonly address: string;
+  /** PEM. */
+  readonly publicKey: string;
+}
+
+/** What it is given. */
+export interface JoinAnswer {
+  readonly mesh: string;
+  readonly ca: string;
+  readonly certificate: string;
+  readonly voters: readonly string[];
+  /** The key that seals secrets of apps, base64. */
+  readonly secrets: string;
+  /** Where the mesh does not run etcd itself. */
+  readonly store?: GivenStore;
+}
+
+/** Of a machine that begins in a mesh. */
+export interface NewMachine {
+  readonly home: string;
+  /** Where the key is that seals secrets of apps. */
+  readonly secrets: string;
+  readonly name: string | undefined;
+  /** Where the others reach it. Default: at its own address. */
+  readonly advertise?: string | undefined;
+  /** Names of its nodes. */
+  readonly nodesOf: (machine: string) => readonly string[];
+}
+
+/** As given, or the first part of the host's name; MESH_ERR_MACHINE_JOIN where that is none. */
+function nameOf(given: string | undefined): string {
+  const name = given ?? hostname().toLowerCase().split('.')[0] ?? '';
+  if (isName(name) && name !== 'local') return name;
+  throw machineError(
+    'MESH_ERR_MACHINE_JOIN',
+    `"${name}" cannot be the name of a machine: lower-case letters, digits and inner hyphens, and not "local".`,
+    { hint: 'Give it one with --name NAME.' },
+  );
+}
+
+/** MESH_ERR_MACHINE_ADDRESS where it is none of this machine. One whose cable is pulled is. */
+export async function checkAddress(address: string, hint?: string): Promise<void> {
+  const server = createServer();
+  const isOwn =
+    isUnicast(address) &&
+    (await new Promise<boolean>((resolve) => {
+      server.once('error', () => resolve(false)).listen(0, address, () => resolve(true));
+    }));
+  server.close();
+  if (isOwn) return;
+  const own = Object.values(networkInterfaces()).flatMap((rows) =>
+    (rows ?? []).map((row) => row.address),
+  );
+  throw machineError(
+    'MESH_ERR_MACHINE_ADDRESS',
+    `${address} is no IP address of this machine; it has ${own.join(', ')}.`,
+    {
+      hint:
+        hint ??
+        'Choose one of these with --address. Behind NAT, add --advertise with the address that others reach.',
+    },
+  );
+}
+
+const isUnicast = (address: string): boolean => isIP(address) !== 0 && !/^[0.:]+$/.test(address);
+
+/** The settings of a machine that listens at `own`. MESH_ERR_MACHINE_ADDRESS. */
+export function addressesOf(own: string, advertise = own) {
+  if (!isUnicast(advertise))
+    throw machineError('MESH_ERR_MACHINE_ADDRESS', `--advertise ${advertise} is no IP address.`, {
+      hint: 'Give the IP address at which the other machines reach this one.',
+    });
+  return { address: advertise, ...(advertise !== own && { listen: own }) };
+}
+
+/** Begins a mesh that others can join. */
+export async function foundMesh(
+  machine: NewMachine,
+  own: string,
+  store?: GivenStore,
+): Promise<MachineIdentity> {
+  await checkAddress(own);
+  const place = addressesOf(own, machine.advertise);
+  const name = nameOf(machine.name);
+  const mesh = `mesh-${randomBytes(8).toString('hex')}`;
+  const nowMs = Date.now();
+  const authority = createMachineAuthority(mesh, nowMs);
+  const key = createMachineKey();
+  const publicKey = createPublicKey(createPrivateKey(key));
+  const settings = { mesh, name, ...place, nodes: machine.nodesOf(name), voters: [place.address] };
+  return MachineIdentity.create(machine.home, settings, {
+    ca: authority.certificate,
+    authorityKey: authority.key,
+    key,
+    store,
+    certificate: certifyMachine(authority, { mesh, name, ...place, publicKey }, nowMs),
+  });
+}
+
+/** Joins the mesh of an invitation; MESH_ERR_MACHINE_JOIN says why it could not. */
+export async function joinMesh(
+  machine: NewMachine,
+  token: string,
+  givenAddress: string | undefined,
+): Promise<MachineIdentity> {
+  const invitation = readInvitation(token);
+  const name = nameOf(machine.name);
+  if (givenAddress !== undefined) await checkAddress(givenAddress);
+  const { socket, ca } = await connectToMesh(invitation);
+  const own = givenAddress ?? socket.localAddress?.replace(/^::ffff:/, '') ?? '';
+  const key = createMachineKey();
+  const publicKey = createPublicKey(createPrivateKey(key))
+    .export({ type: 'spki', format: 'pem' })
+    .toString();
+  mkdirSync(dirname(machine.secrets), { recursive: true, mode: 0o700 });
+  // The other end tries whether this machine can be reached. Machines that hear of this one call it, too: with
+  // what they send unread, a connection that is only ended would never close, nor would the server.
+  const probe = createServer((caller) => caller.destroy());
+  try {
+    const place = addressesOf(own, machine.advertise);
+    await listenAt(probe, own);
+    const { id, secret } = invitation;
+    const answer = await ask(socket, { id, secret, name, address: place.address, publicKey });
+    if (answer.ca !== ca) throw refusal('the answer names another authority');
+    const { mesh, voters, certificate, secrets, store } = answer;
+    const sealing = Buffer.from(secrets, 'base64');
+    await writeAtomically(machine.secrets, (file) => file.writeFile(sealing), { mode: 0o600 });
+    const settings = { mesh, name, ...place, nodes: machine.nodesOf(name), voters };
+    return await MachineIdentity.create(machine.home, settings, { ca, key, certificate, store });
+  } finally {
+    socket.destroy();
+    await new Promise((resolve) => {
+      probe.close(resolve);
+    });
+  }
+}
+
+const refusal = (found: string, cause?: unknown): Error =>
+  machineError('MESH_ERR_MACHINE_JOIN', `Joining the mesh failed: ${found}.`, { cause });
+
+/** The first machine that answers and shows a certificate of the authority that the invitation names. */
+async function connectToMesh(
+  invitation: Invitation,
+): Promise<{ readonly socket: TLSSocket; readonly ca: string }> {
+  const tried: string[] = [];
+  for (const host of invitation.addresses)
+    try {
+      const socket = await connectTo(host);
+      const ca = authorityOf(socket);
+      if (ca !== undefined && keyHashOf(ca) === invitation.authorityHash)
+        return { socket, ca: ca.toString() };
+      socket.destroy();
+      tried.push(`${host}:${MACHINE_PORT} belongs to another mesh`);
+    } catch (error) {
+      tried.push(
+        `${host}:${MACHINE_PORT}: ${error instanceof Error ? error.message : String(error)}`,
+      );
+    }
+  throw refusal(`no machine of it answered (${tried.join('; ')})`);
+}
+
+function connectTo(host: string): Promise<TLSSocket> {
+  return new Promise((resolve, reject) => {
+    // Who answers is checked by the key that the invitation names, and by nothing else.
+    const socket = connect({ host, port: MACHINE_PORT, rejectUnauthorized: false });
+    const timer = setTimeout(
+      () => socket.destroy(new Error(`no answer in ${CONNECT_TIMEOUT_MS / 1_000} s`)),
+      CONNECT_TIMEOUT_MS,
+    );
+    socket.once('secureConnect', () => {
+      clearTimeout(timer);
+      resolve(socket);
+    });
+    socket.on('error', (error) => {
+      clearTimeout(timer);
+      reject(error);
+    });
+  });
+}
+
+/** The certificate that signed what the other end shows; undefined where it shows none that did. */
+function authorityOf(socket: TLSSocket): X509Certificate | undefined {
+  const shown = socket.getPeerCertificate(true);
+  const raw = shown.issuerCertificate?.raw as Buffer | undefined;
+  if (raw === undefined) return undefined;
+  const ca = new X509Certificate(raw);
+  return new X509Certificate(shown.raw).verify(ca.publicKey) ? ca : undefined;
+}
+
+async function ask(socket: TLSSocket, request: JoinRequest): Promise<JoinAnswer> {
+  const signal = AbortSignal.timeout(JOIN_TIMEOUT_MS);
+  const { status, text } = await new Promise<{ status: number; text: string }>(
+    (resolve, reject) => {
+      const sent = httpsRequest(
+        { path: '/join', method: 'POST', createConnection: () => socket, signal },
+        (response) => {
+          let text = '';
+          response
+            .setEncoding('utf8')
+            .on('data', (chunk: string) => (text += chunk))
+            .on('end', () => resolve({ status: response.statusCode ?? 0, text }));
+        },
+      );
+      sent.on('error', (cause) => reject(refusal(cause.message, cause)));
+      sent.end(JSON.stringify(request));
+    },
+  );
+  const answer = JSON.parse(text) as JoinAnswer & { message?: string; hint?: string };
+  if (status === 200) return answer;
+  throw machineError('MESH_ERR_MACHINE_JOIN', answer.message ?? `The mesh answered ${status}.`, {
+    ...(answer.hint !== undefined && { hint: answer.hint }),
+  });
+}
+
+/** Tries the port of a machine that wants to join. */
+export async function isReachable(host: string): Promise<string | undefined> {
+  const { connect: connectTcp } = await import('node:net');
+  if (isIP(host) === 0) return `"${host}" is no IP address`;
+  return new Promise((resolve) => {
+    const socket = connectTcp({ host, port: MACHINE_PORT });
+    const end = (found?: string): void => {
+      clearTimeout(timer);
+      socket.destroy();
+      resolve(found);
+    };
+    const timer = setTimeout(
+      () => end(`no answer in ${CONNECT_TIMEOUT_MS / 1_000} s`),
+      CONNECT_TIMEOUT_MS,
+    );
+    socket.once('connect', () => end()).on('error', (error) => end(error.message));
+  });
+}

@@ -1,0 +1,533 @@
+/**
+ * Who belongs to the mesh, as keys in the shared store: `join/ID` an invitation, `machines/NAME` a machine,
+ * `voters/NAME` one that runs etcd, `removed/KEY` one whose certificates are revoked.
+ */
+import { X509Certificate, createPublicKey, timingSafeEqual } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { isIP } from 'node:net';
+import { setTimeout as pause } from 'node:timers/promises';
+import { isName } from '../../../machines/kernel/ids.ts';
+import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
+import type { EtcdAgreement } from '../../workload/fabric/agreement.etcd.ts';
+import type { Neighbours } from '../../workload/fabric/neighbours.ts';
+import {
+  MACHINE_CERTIFICATE_MS,
+  certifyMachine,
+  keyHashOf,
+  machineIn,
+  type RemovedMachine,
+} from './ca.ts';
+import { machineError } from './errors.ts';
+import { EtcdMembers } from './etcd-members.ts';
+import type { EtcdProcess } from './etcd-process.ts';
+import { INVITATION_SECONDS, createInvitation, secretHash } from './invitation.ts';
+import { isReachable, type JoinAnswer, type JoinRequest } from './join-mesh.ts';
+import type { MachineIdentity, MachineRecord } from './machine-identity.ts';
+import type { MachineLinks } from './machine-links.ts';
+
+const HANDOVER_TIMEOUT_MS = 60_000;
+const HANDOVER_LOOK_MS = 100;
+
+export interface VotersAnswer {
+  /** Addresses of the machines that run etcd. */
+  readonly voters: readonly string[];
+  /** Whoever asks does not belong to the mesh any more. */
+  readonly wasRemoved?: boolean;
+}
+
+const NOBODY: VotersAnswer = { voters: [] };
+
+interface MembershipParts {
+  readonly identity: MachineIdentity;
+  readonly etcd: EtcdClient;
+  readonly prefix: string;
+  readonly agreement: EtcdAgreement;
+  readonly process: EtcdProcess;
+  readonly links: MachineLinks;
+  /** The key that seals secrets of apps. */
+  readonly secretsFile: string;
+  /** Gives this machine a certificate for its addresses. */
+  readonly renew: () => Promise<void>;
+}
+
+export class Membership {
+  readonly #parts: MembershipParts;
+  readonly #members: EtcdMembers;
+  #isLeaving = false;
+  #isJoiningEtcd = false;
+  #wasRemoved = false;
+  /** It was one since the program began: if its record is missing now, somebody else has deleted it. */
+  #isMember = false;
+  /** Where machines say that they are, by name, while that is not what etcd said last. */
+  readonly #moved = new Map<string, string>();
+
+  constructor(parts: MembershipParts) {
+    this.#parts = parts;
+    this.#members = new EtcdMembers(parts);
+  }
+
+  /** By name, in the order in which they joined. */
+  get machines(): ReadonlyMap<string, MachineRecord> {
+    const found = [...this.#parts.agreement.neighbours.records]
+      .filter(([key]) => key.startsWith('machines/'))
+      .map(([key, value]) => [key.slice(9), JSON.parse(value) as MachineRecord] as const);
+    // Two that joined at once may have the same number.
+    return new Map(found.toSorted(([x, a], [y, b]) => a.order - b.order || (x < y ? -1 : 1)));
+  }
+
+  /** The same, or before the first contact those that were known last. */
+  get known(): ReadonlyMap<string, MachineRecord> {
+    const { machines } = this;
+    if (machines.size > 0) return machines;
+    const { identity } = this.#parts;
+    const { name, address, members } = identity.settings;
+    const known = new Map(Object.entries(members ?? {}));
+    const own = known.get(name) ?? { keyHash: keyHashOf(identity.certificate), order: 0 };
+    return known.set(name, { ...own, address });
+  }
+
+  addressOf(name: string): string | undefined {
+    return this.#moved.get(name) ?? this.known.get(name)?.address;
+  }
+
+  /** That machine says where it is. If it keeps the plans alone, nobody else could tell. */
+  hear(name: string, address: string): void {
+    if (isIP(address) === 0 || this.known.get(name)?.address === address) this.#moved.delete(name);
+    else this.#moved.set(name, address);
+  }
+
+  /** Addresses by name. */
+  get voters(): ReadonlyMap<string, string> {
+    const found = [...this.#parts.agreement.neighbours.records].filter(([key]) =>
+      key.startsWith('voters/'),
+    );
+    return new Map(found.map(([key, value]) => [key.slice(7), value]));
+  }
+
+  #key(name: string): string {
+    return `${this.#parts.prefix}/${name}`;
+  }
+
+  /**
+   * The first machine enters itself, with the others where its etcd was made anew. So does one whose record somebody
+   * else has deleted or overwritten.
+   */
+  async enter(): Promise<void> {
+    const { identity, etcd, agreement } = this.#parts;
+    const { name, address } = identity.settings;
+    // Before etcd has been read, it only seems to be empty.
+    if (!agreement.standing.isGood) return;
+    const isFirst = this.machines.size === 0 && identity.authority !== undefined;
+    if (
+      this.isRemoved ||
+      this.ownName !== undefined ||
+      this.machines.has(name) ||
+      !(isFirst || this.#isMember)
+    )
+      return;
+    const record: MachineRecord = {
+      address,
+      keyHash: keyHashOf(identity.certificate),
+      order: this.#nextOrder,
+    };
+    const machine = this.#key(`machines/${name}`);
+    const entered = isFirst ? this.known : new Map([[name, record]]);
+    await etcd.transact({
+      unchanged: { [machine]: etcd.foreign.get(machine) ?? 0 },
+      write: [
+        ...[...entered].map(([one, value]) => ({
+          key: this.#key(`machines/${one}`),
+          value: JSON.stringify(value),
+        })),
+        ...(isFirst ? [{ key: this.#key(`voters/${name}`), value: address }] : []),
+      ],
+    });
+  }
+
+  /** What the others call this machine. */
+  get ownName(): string | undefined {
+    return this.nameOf(this.#parts.identity.certificate);
+  }
+
+  /** The machine with the key of that certificate. */
+  nameOf(certificate: X509Certificate): string | undefined {
+    const keyHash = keyHashOf(certificate);
+    return [...this.machines].find(([, record]) => record.keyHash === keyHash)?.[0];
+  }
+
+  get #nextOrder(): number {
+    return 1 + Math.max(-1, ...[...this.machines.values()].map(({ order }) => order));
+  }
+
+  /** The line that lets one machine join, within an hour. */
+  async invite(): Promise<string> {
+    const { identity, etcd } = this.#parts;
+    const authority = new X509Certificate(identity.tls.ca);
+    const hasStore = identity.store !== undefined;
+    const invitation = createInvitation([...this.voters.values()], keyHashOf(authority), hasStore);
+    const lease = await etcd.grant(INVITATION_SECONDS);
+    const key = this.#key(`join/${invitation.id}`);
+    await etcd.transact({
+      unchanged: {},
+      write: [{ key, value: secretHash(invitation.secret), lease }],
+    });
+    return invitation.token;
+  }
+
+  /** MESH_ERR_MACHINE_JOIN. */
+  async admit(request: JoinRequest): Promise<JoinAnswer> {
+    const { identity, etcd } = this.#parts;
+    const { id, secret, name, address, publicKey } = request;
+    const refuse = (found: string, hint?: string): Error =>
+      machineError('MESH_ERR_MACHINE_JOIN', found, hint === undefined ? {} : { hint });
+    const { authority } = identity;
+    if (authority === undefined) throw refuse('This machine takes in no others.');
+    if (!isName(name) || isIP(address) === 0) throw refuse('Its name or address is malformed.');
+    const key = createPublicKey(publicKey);
+    const invitation = (await etcd.read(this.#key(`join/${id}`))).records[0];
+    if (!isSame(invitation?.value, secretHash(secret)))
+      throw refuse('The invitation was used before, or is older than an hour.');
+    if (this.machines.has(name))
+      throw refuse(
+        `There is a machine called ${name} in the mesh already.`,
+        `Add --name and another name, or, if that machine is gone for good, call \`mesh node rm ${name}\` first.`,
+      );
+    const [holder] = [...this.machines].find(([, one]) => one.address === address) ?? [];
+    if (holder !== undefined)
+      throw refuse(
+        `${holder} has the address ${address}.`,
+        `If that machine is gone for good, call \`mesh node rm ${holder}\` first.`,
+      );
+    const owner = this.#parts.agreement.machineOf(name);
+    if (owner !== name)
+      throw refuse(`${owner} has a node called ${name}.`, 'Add --name and another name.');
+    const failure = await isReachable(address);
+    if (failure !== undefined)
+      throw refuse(
+        `${identity.settings.name} cannot connect to ${name} at ${address}:7400: ${failure}.`,
+        'Every machine must reach every other one at the TCP ports 7400 to 7402: open them, or name another ' +
+          'address of this machine with --address. Behind NAT, name its public address with --advertise.',
+      );
+    const { mesh } = identity.settings;
+    const certificate = certifyMachine(
+      authority,
+      { mesh, name, address, publicKey: key },
+      Date.now(),
+    );
+    const keyHash = keyHashOf(new X509Certificate(certificate));
+    const record: MachineRecord = { address, keyHash, order: this.#nextOrder };
+    const [machineKey, joinKey] = [this.#key(`machines/${name}`), this.#key(`join/${id}`)];
+    const { isDone } = await etcd.transact({
+      unchanged: { [machineKey]: 0, [joinKey]: invitation?.revision ?? 0 },
+      write: [
+        { key: machineKey, value: JSON.stringify(record) },
+        { key: joinKey, value: null },
+      ],
+    });
+    if (!isDone) throw refuse(`The invitation or the name ${name} was used just now.`);
+    const voters = [...this.voters.values()];
+    const secrets = readFileSync(this.#parts.secretsFile).toString('base64');
+    const { store } = identity;
+    return {
+      mesh,
+      ca: authority.certificate,
+      certificate,
+      voters,
+      secrets,
+      ...(store !== undefined && { store }),
+    };
+  }
+
+  /** The machine with the key of a verified certificate, which may be from before it was renamed. */
+  memberWith(certificate: X509Certificate): string | undefined {
+    const { machines } = this;
+    const name = machineIn(certificate, this.#parts.identity.settings.mesh);
+    // After a start none is known until there was contact with etcd.
+    if (name === undefined || machines.size === 0) return name;
+    return this.nameOf(certificate);
+  }
+
+  /** The machine that shows its key, however long ago its certificate expired. MESH_ERR_MACHINE_UNKNOWN. */
+  #ownerOf(certificate: X509Certificate): readonly [string, MachineRecord] {
+    const keyHash = keyHashOf(certificate);
+    const found = [...this.machines].find(([, record]) => record.keyHash === keyHash);
+    if (found !== undefined) return found;
+    throw machineError('MESH_ERR_MACHINE_UNKNOWN', 'No machine of the mesh has that key.');
+  }
+
+  /** For a machine that has lost sight of etcd. */
+  async findVoters(certificate: X509Certificate): Promise<VotersAnswer> {
+    const keyHash = keyHashOf(certificate);
+    const isKnown = [...this.machines.values()].some((record) => record.keyHash === keyHash);
+    if (isKnown) return { voters: [...this.voters.values()] };
+    return { voters: [], wasRemoved: this.machines.size > 0 };
+  }
+
+  /** A new certificate for the key that somebody shows. */
+  async renew(shown: X509Certificate): Promise<{ readonly certificate: string }> {
+    const { authority, settings } = this.#parts.identity;
+    const [name, { address }] = this.#ownerOf(shown);
+    if (authority === undefined)
+      throw machineError('MESH_ERR_MACHINE_REFUSED', `${settings.name} issues no certificates.`);
+    const { publicKey } = shown;
+    const { mesh } = settings;
+    return {
+      certificate: certifyMachine(authority, { mesh, name, address, publicKey }, Date.now()),
+    };
+  }
+
+  /** Makes this machine run etcd and issue certificates, or end that. Repeated until it has succeeded. */
+  async vote(): Promise<void> {
+    const { identity, process } = this.#parts;
+    const { name } = identity.settings;
+    const wanted = votersOf(this.machines);
+    if (this.hasLostPlans && this.voters.has(name) && this.voters.size > 1) return this.#stepBack();
+    if (wanted.includes(name)) {
+      if (this.voters.has(name) || this.#isLeaving) return;
+      this.#isJoiningEtcd = true;
+      await this.#beginToVote().finally(() => {
+        this.#isJoiningEtcd = false;
+      });
+      return;
+    }
+    if (!this.machines.has(name) || (!this.voters.has(name) && !process.hasData)) return;
+    // Whoever comes in its place has everything before it goes.
+    const alive = this.#parts.agreement.neighbours.alive.map(({ machine }) => machine);
+    if (wanted.every((one) => this.voters.has(one) && alive.includes(one))) await this.#endToVote();
+  }
+
+  /** It is to keep the plans in an etcd of its own, and has none of them. */
+  get hasLostPlans(): boolean {
+    const { identity, process } = this.#parts;
+    const { address, voters } = identity.settings;
+    const isVoter = identity.store === undefined && voters.includes(address);
+    return isVoter && !this.#isJoiningEtcd && !this.#isLeaving && process.hasLostData;
+  }
+
+  /** A member that has forgotten what it voted for must not come back as the same one: it joins again. */
+  async #stepBack(): Promise<void> {
+    const { identity, etcd, process } = this.#parts;
+    const { name, address } = identity.settings;
+    this.#members.use([...this.voters.values()].filter((one) => one !== address));
+    await this.#members.remove(address);
+    await process.remove();
+    const write = [{ key: this.#key(`voters/${name}`), value: null }];
+    await etcd.transact({ unchanged: {}, write });
+  }
+
+  /** Tells the others of a new address. */
+  async #move(record: MachineRecord): Promise<void> {
+    const { identity, etcd, process } = this.#parts;
+    const { name, address } = identity.settings;
+    const isVoter = this.voters.has(name);
+    if (isVoter && !(await this.#members.move(record.address))) await process.remove();
+    const key = this.#key(`machines/${name}`);
+    const found = (await etcd.read(key)).records.find((one) => one.key === key);
+    if (found === undefined) return;
+    await etcd.transact({
+      unchanged: { [key]: found.revision },
+      write: [
+        { key, value: JSON.stringify({ ...(JSON.parse(found.value) as object), address }) },
+        ...(isVoter ? [{ key: this.#key(`voters/${name}`), value: address }] : []),
+      ],
+    });
+  }
+
+  async #beginToVote(): Promise<void> {
+    const { identity, etcd, links } = this.#parts;
+    const { name, address } = identity.settings;
+    if (identity.authority === undefined) {
+      const [voter = ''] = this.voters.keys();
+      const { key } = await links.json<{ key: string }>(voter, '/authority');
+      await identity.keepAuthority(key);
+    }
+    await this.#parts.renew();
+    await this.#members.start();
+    const write = [{ key: this.#key(`voters/${name}`), value: address }];
+    await etcd.transact({ unchanged: {}, write });
+  }
+
+  async #endToVote(): Promise<void> {
+    const { identity, etcd, process } = this.#parts;
+    const { name, address } = identity.settings;
+    const others = [...this.voters].filter(([voter]) => voter !== name);
+    this.#members.use(others.map(([, one]) => one));
+    await etcd.transact({
+      unchanged: {},
+      write: [{ key: this.#key(`voters/${name}`), value: null }],
+    });
+    // Else its data would count as lost until the next round.
+    await identity.change({ voters: others.map(([, one]) => one) });
+    // It ends when it hears of it.
+    process.detach();
+    await this.#members.remove(address);
+    await process.remove();
+    await identity.dropAuthority();
+  }
+
+  /** Whether a machine is to keep the plans; MESH_ERR_MACHINE_UNKNOWN, MESH_ERR_MACHINE_VOTERS. */
+  async setVote(name: string, vote: 'promoted' | 'demoted' | 'leaving'): Promise<void> {
+    const record = this.machines.get(name);
+    if (record === undefined) throw unknownMachine(name);
+    const change = { ...record, vote };
+    const voters = votersOf(new Map([...this.machines, [name, change]]));
+    if (vote === 'promoted' && !voters.includes(name))
+      throw machineError(
+        'MESH_ERR_MACHINE_VOTERS',
+        `${voters.join(', ')} were promoted before ${name}; an odd number of machines keeps the plans.`,
+        { hint: 'Demote one of them first, or add machines: of five, all can keep the plans.' },
+      );
+    if (voters.length === 0 || (vote === 'demoted' && voters.includes(name)))
+      throw machineError(
+        'MESH_ERR_MACHINE_VOTERS',
+        `No other machine can keep the plans in place of ${name}.`,
+        { hint: 'Add a machine first: mesh invite.' },
+      );
+    await this.#parts.etcd.transact({
+      unchanged: {},
+      write: [{ key: this.#key(`machines/${name}`), value: JSON.stringify(change) }],
+    });
+  }
+
+  /** The others have removed this machine, or it has left them. */
+  get isRemoved(): boolean {
+    const { identity, agreement } = this.#parts;
+    if (this.#wasRemoved || isRemoved(agreement.neighbours, keyHashOf(identity.certificate)))
+      return true;
+    const { machines } = this;
+    return !this.#isMember && machines.size > 0 && this.ownName === undefined;
+  }
+
+  /** Forgets a machine that is gone for good; MESH_ERR_MACHINE_UNKNOWN. */
+  async remove(name: string): Promise<void> {
+    const { agreement } = this.#parts;
+    const record = this.machines.get(name);
+    if (record === undefined) throw unknownMachine(name);
+    if (agreement.neighbours.alive.some(({ machine }) => machine === name))
+      throw machineError('MESH_ERR_MACHINE_UNKNOWN', `${name} is alive.`, {
+        hint: `Call \`mesh leave\` on ${name}: only a machine that is gone can be removed from elsewhere.`,
+      });
+    await this.#members.remove(record.address);
+    await this.#forget(name);
+  }
+
+  /** Hands over what this machine keeps for the others, then forgets it. MESH_ERR_MACHINE_VOTERS. */
+  async leave(): Promise<void> {
+    const { name, address } = this.#parts.identity.settings;
+    this.#isLeaving = true;
+    try {
+      await this.setVote(name, 'leaving');
+      await this.#handOver(name);
+      // A member that is gone for good would count for the majority all the same.
+      await this.#members.remove(address);
+      await this.#forget(name);
+    } finally {
+      this.#isLeaving = false;
+    }
+  }
+
+  async #handOver(name: string): Promise<void> {
+    const { process } = this.#parts;
+    const deadlineMs = performance.now() + HANDOVER_TIMEOUT_MS;
+    while (this.#isJoiningEtcd || this.voters.has(name) || process.hasData) {
+      if (performance.now() > deadlineMs)
+        throw machineError('MESH_ERR_MACHINE_VOTERS', `No other machine has taken over the plans.`);
+      await pause(HANDOVER_LOOK_MS);
+    }
+  }
+
+  async #forget(name: string): Promise<void> {
+    const { etcd } = this.#parts;
+    const removal = removalOf(name, this.machines.get(name)?.keyHash ?? '');
+    const lease = await etcd.grant(removal.seconds);
+    await etcd.transact({
+      unchanged: {},
+      write: [
+        { key: this.#key(removal.key), value: removal.value, lease },
+        { key: this.#key(`machines/${name}`), value: null },
+        { key: this.#key(`voters/${name}`), value: null },
+      ],
+    });
+  }
+
+  /** After each change: where etcd is, also for the next start. */
+  async follow(): Promise<void> {
+    const { agreement, process, identity } = this.#parts;
+    this.#isMember ||= this.machines.has(identity.settings.name);
+    await this.enter();
+    const own = this.machines.get(identity.settings.name);
+    if (own !== undefined && own.address !== identity.settings.address) return this.#move(own);
+    await process.revoke(revokedIn(agreement.neighbours, this.machines));
+    const voters = [...this.voters.values()];
+    if (voters.length === 0) return;
+    this.#members.use(voters);
+    const machines = [...this.machines.values()].map(({ address }) => address);
+    await identity.change({ voters, machines, members: Object.fromEntries(this.machines) });
+  }
+
+  /** Without contact: etcd may have moved while this machine was off. */
+  async lookForVoters(): Promise<void> {
+    const { identity, links } = this.#parts;
+    const { address, voters: last, machines = [] } = identity.settings;
+    for (const one of new Set([...this.#moved.values(), ...last, ...machines])) {
+      if (one === address) continue;
+      const answer = links.json<VotersAnswer>(one, '/voters');
+      // The next one may know; that there is no contact was said before.
+      const { voters: said, wasRemoved = false } = await answer.catch((): VotersAnswer => NOBODY);
+      if (wasRemoved) this.#wasRemoved = true;
+      if (said.length === 0) continue;
+      // It may not have heard of the new address of this machine.
+      const before = identity.settings.members?.[identity.settings.name]?.address;
+      const voters = said.map((voter) => (voter === before ? address : voter));
+      this.#members.use(voters);
+      return identity.change({ voters });
+    }
+  }
+}
+
+export const unknownMachine = (name: string): Error =>
+  machineError('MESH_ERR_MACHINE_UNKNOWN', `There is no machine ${name} in this mesh.`);
+
+const isSame = (known: string | undefined, given: string): boolean =>
+  known !== undefined &&
+  known.length === given.length &&
+  timingSafeEqual(Buffer.from(known), Buffer.from(given));
+
+/**
+ * Who is to run etcd: those that were promoted, then the others in the order in which they joined, and those that
+ * were demoted where there is nobody else. An odd number, since of two both would have to live, and of four no more
+ * may fail than of three.
+ */
+export function votersOf(machines: ReadonlyMap<string, MachineRecord>): readonly string[] {
+  const able = [...machines].filter(([, { vote }]) => vote !== 'leaving');
+  const promoted = able.filter(([, { vote }]) => vote === 'promoted');
+  const others = able.filter(([, { vote }]) => vote === undefined);
+  const demoted = able.filter(([, { vote }]) => vote === 'demoted');
+  const count = able.length < 3 ? 1 : able.length < 5 || promoted.length < 4 ? 3 : 5;
+  return [...promoted, ...others, ...demoted].slice(0, count).map(([name]) => name);
+}
+
+// Machines whose certificates are revoked, as keys `removed/KEY` in the shared store.
+
+const PREFIX = 'removed/';
+
+/** What is written for a machine that is removed now; it ends when no certificate of it is valid any more. */
+function removalOf(name: string, keyHash: string) {
+  const removed: RemovedMachine = { name, keyHash, removedAtMs: Date.now() };
+  const seconds = (2 * MACHINE_CERTIFICATE_MS) / 1_000;
+  return { key: PREFIX + keyHash, value: JSON.stringify(removed), seconds };
+}
+
+const isRemoved = ({ records }: Pick<Neighbours, 'records'>, keyHash: string): boolean =>
+  records.has(PREFIX + keyHash);
+
+/** All but those that have left and are still ending: they need etcd until then. */
+function revokedIn(
+  { records, alive }: Pick<Neighbours, 'records' | 'alive'>,
+  machines: ReadonlyMap<string, unknown>,
+): readonly RemovedMachine[] {
+  return [...records]
+    .filter(([key]) => key.startsWith(PREFIX))
+    .map(([, value]) => JSON.parse(value) as RemovedMachine)
+    .filter(({ name }) => machines.has(name) || alive.every(({ machine }) => machine !== name));
+}

@@ -1,0 +1,212 @@
+import { rm } from 'node:fs/promises';
+import { isDeepStrictEqual } from 'node:util';
+import type { Clock } from '../../../machines/kernel/clock.ts';
+import type { HomePaths } from '../../system/home.ts';
+import { lonelyState, renameNodes } from '../../workload/fabric/own-nodes.ts';
+import { createProcesses } from '../../workload/process/processes.execa.ts';
+import { createSecrets } from '../../workload/secrets.fs.ts';
+import { createTrustStore } from '../../workload/spore/trust.fs.ts';
+import { machineError } from './errors.ts';
+import { EtcdProcess, findEtcd } from './etcd-process.ts';
+import { openGivenStore, readGivenStore, type StoreSettings } from './given-store.ts';
+import { readInvitation } from './invitation.ts';
+import { addressesOf, checkAddress, foundMesh, joinMesh } from './join-mesh.ts';
+import { MachineIdentity } from './machine-identity.ts';
+import { MachineLinks } from './machine-links.ts';
+import { Machines, etcdOf } from './servers.ts';
+import type { VotersAnswer } from './membership.ts';
+import { nodesNamed, renameMachine } from './rename-machine.ts';
+
+/** How a machine is to become one of several. What it is already counts more. */
+export interface MachineOptions {
+  /** Where it listens for the others: begins a mesh that others can join, or is its new address in one. */
+  readonly address?: string;
+  /** Where the others reach it, if NAT leads that to `address`. Default: `address`. */
+  readonly advertise?: string;
+  /** What `mesh invite` printed: joins that mesh. */
+  readonly invitation?: string;
+  /** Default: the first part of the host's name. */
+  readonly name?: string;
+  /** The other machines that kept the plans are gone for good: it goes on with its copy. Default false. */
+  readonly isLast?: boolean;
+  /** An etcd that is there already; `ca`, `cert`, `key` and `password` are paths. Default: the mesh runs its own. */
+  readonly etcd?: StoreSettings;
+}
+
+export interface OpenMachines {
+  readonly paths: HomePaths;
+  readonly clock: Clock;
+  readonly wanted: MachineOptions;
+  /** Agents on this machine. Default: as many as it had, or one. */
+  readonly nodes: number | undefined;
+  readonly warn: (about: string, error: unknown) => void;
+}
+
+/** Undefined for a mesh on one machine. MESH_ERR_MACHINE_JOIN, _ADDRESS, _STORE. */
+export async function openMachines(given: OpenMachines): Promise<Machines | undefined> {
+  const { paths, clock, warn } = given;
+  const before = MachineIdentity.read(paths.home);
+  const identity = before === undefined ? await begin(given) : await goOn(before, given);
+  if (identity === undefined) return undefined;
+  const { name: machine, nodes } = identity.settings;
+  renameNodes(paths.fabric, clock, { machine, nodes });
+  const machines = new Machines({
+    identity,
+    warn,
+    processes: createProcesses({ clock }),
+    trust: createTrustStore(paths.trust),
+    trustFile: paths.trust,
+    secretsFile: paths.secrets,
+  });
+  await machines.start(given.wanted.isLast);
+  return machines;
+}
+
+/** Of a machine that belongs to a mesh: what has changed since its last start. */
+async function goOn(identity: MachineIdentity, given: OpenMachines): Promise<MachineIdentity> {
+  const { paths, clock, wanted, warn } = given;
+  checkSame(identity, wanted);
+  const process = new EtcdProcess(identity, createProcesses({ clock }), warn);
+  const anew = await joinAgain(identity, process, given);
+  if (anew !== undefined) return anew;
+  await takeAddress(identity, process, wanted);
+  // The same one may be away just now, and apps start without it.
+  if (wanted.etcd && !isDeepStrictEqual(readGivenStore(wanted.etcd), identity.store))
+    await identity.keepStore(await openGivenStore(wanted.etcd));
+  const { name, nextName } = identity.settings;
+  if (nextName !== undefined)
+    try {
+      const etcd = etcdOf(identity, paths.secrets);
+      await renameMachine(identity, etcd, { fabric: paths.fabric, clock });
+    } catch (error) {
+      warn(`renaming ${name} to ${nextName}`, error);
+      await identity.change({ nextName: undefined });
+    }
+  if (wanted.name !== undefined && wanted.name !== identity.settings.name)
+    warn('--name', `This machine is ${identity.settings.name}; \`mesh node rename\` changes that.`);
+  return identity;
+}
+
+/** A machine that was removed, and comes with an invitation, is a new one. */
+async function joinAgain(identity: MachineIdentity, process: EtcdProcess, given: OpenMachines) {
+  const { paths, wanted, warn } = given;
+  if (wanted.invitation === undefined) return undefined;
+  const links = new MachineLinks(identity, () => undefined);
+  const asked = readInvitation(wanted.invitation).addresses.map((address) =>
+    links.json<VotersAnswer>(address, '/voters'),
+  );
+  const answers = await Promise.allSettled(asked);
+  if (!answers.some((one) => one.status === 'fulfilled' && one.value.wasRemoved)) return undefined;
+  const machine = newMachine(given, identity.settings.nodes.length);
+  await process.remove();
+  await identity.dropAuthority();
+  try {
+    const anew = await joinMesh(machine, wanted.invitation, wanted.address);
+    for (const end of ['', '-wal', '-shm']) await rm(paths.fabric + end, { force: true });
+    return anew;
+  } catch (error) {
+    // As one that was removed it still has to end what it ran.
+    warn('joining again', error);
+    return undefined;
+  }
+}
+
+/** The others hear of a new one as soon as there is contact. MESH_ERR_MACHINE_ADDRESS. */
+async function takeAddress(
+  identity: MachineIdentity,
+  process: EtcdProcess,
+  wanted: MachineOptions,
+): Promise<void> {
+  const { name, address: before, listen, voters, machines = [], members = {} } = identity.settings;
+  const own = wanted.address ?? identity.listen;
+  await checkAddress(
+    own,
+    own === identity.listen
+      ? `If ${name} has another one now, start it with that: mesh up --address ADDRESS`
+      : undefined,
+  );
+  const place = addressesOf(own, wanted.advertise ?? (listen === undefined ? own : before));
+  const { address } = place;
+  // All that it knows may have moved, too.
+  const invited = wanted.invitation ? readInvitation(wanted.invitation).addresses : [];
+  if (address === before && own === identity.listen) return;
+  const [holder = name] = Object.entries(members).find(([, one]) => one.address === address) ?? [];
+  if (holder !== name)
+    throw machineError('MESH_ERR_MACHINE_ADDRESS', `${holder} has the address ${address}.`, {
+      hint: `Start ${holder} at its new address first, or remove it with \`mesh node rm ${holder}\`.`,
+    });
+  const [original] = await Promise.allSettled([
+    new MachineLinks(identity, () => before).json(name, '/voters'),
+  ]);
+  if (original.status === 'fulfilled')
+    throw machineError('MESH_ERR_MACHINE_ADDRESS', `${name} still answers at ${before}.`, {
+      hint: 'Stop it there. A copy of its state folder cannot be another machine: join with an empty one.',
+    });
+  await process.adopt();
+  await process.stop();
+  await identity.change({
+    address,
+    listen: place.listen,
+    voters: voters.map((one) => (one === before ? address : one)),
+    machines: [...new Set([...invited, ...machines])],
+  });
+}
+
+const newMachine = ({ paths, wanted }: OpenMachines, nodes: number) => ({
+  home: paths.home,
+  secrets: paths.secrets,
+  name: wanted.name,
+  advertise: wanted.advertise,
+  nodesOf: (name: string) => nodesNamed(name, nodes),
+});
+
+async function begin(given: OpenMachines): Promise<MachineIdentity | undefined> {
+  const { paths, clock, wanted } = given;
+  const { address, invitation } = wanted;
+  if (wanted.isLast === true)
+    throw machineError('MESH_ERR_MACHINE_VOTERS', 'This machine has kept no plans with others.');
+  if (address === undefined && invitation === undefined) {
+    if (wanted.advertise === undefined) return undefined;
+    throw machineError('MESH_ERR_MACHINE_ADDRESS', '--advertise needs --address or --join.', {
+      hint: 'Add --address with the address that this machine has itself.',
+    });
+  }
+  const { nodes, apps } = lonelyState(paths.fabric, clock);
+  const machine = newMachine(given, given.nodes ?? Math.max(1, nodes.length));
+  const store = given.wanted.etcd && (await openGivenStore(given.wanted.etcd));
+  if (store === undefined && !(invitation !== undefined && readInvitation(invitation).hasStore))
+    await findEtcd();
+  if (invitation === undefined) {
+    // All machines open the same secrets, so there has to be a key before the second one joins.
+    await createSecrets(paths.secrets).seal('');
+    return foundMesh(machine, address ?? '', store);
+  }
+  if (apps.length > 0)
+    throw machineError(
+      'MESH_ERR_MACHINE_JOIN',
+      `The state folder ${paths.home} has apps of its own: ${apps.join(', ')}.`,
+      { hint: 'Remove them with `mesh rm`, or join with another state folder (--home).' },
+    );
+  return joinMesh(machine, invitation, address);
+}
+
+/** The same command starts a machine again; another mesh is a mistake. */
+function checkSame(identity: MachineIdentity, { invitation, etcd }: MachineOptions): void {
+  const { mesh, name } = identity.settings;
+  if (etcd !== undefined && identity.store === undefined)
+    throw machineError(
+      'MESH_ERR_MACHINE_STORE',
+      `${mesh} runs etcd itself and keeps its plans there.`,
+      {
+        hint: 'Start it without --etcd, and without etcd in mesh.toml.',
+      },
+    );
+  if (invitation !== undefined && !identity.isInvitedBy(readInvitation(invitation)))
+    throw machineError(
+      'MESH_ERR_MACHINE_JOIN',
+      `${name} belongs to ${mesh}, which is another mesh.`,
+      {
+        hint: 'Use another state folder (--home) to join a second mesh.',
+      },
+    );
+}

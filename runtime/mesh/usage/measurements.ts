@@ -1,0 +1,328 @@
+/** What apps, their instances and the machines take, now and before. */
+import { rmSync } from 'node:fs';
+import { statfs } from 'node:fs/promises';
+import { freemem, hostname, totalmem, uptime } from 'node:os';
+import { join } from 'node:path';
+import type { Plan } from '../../../machines/workload/plan.ts';
+import type { AppDisk, MachineLoad, Trend, UsageLine } from '../../inspector/ui/views.types.ts';
+import { AppUsage, type AppSample } from '../../inspector/views/app-usage.ts';
+import type { MachineState, MeshUsage } from '../../inspector/views/mesh-source.types.ts';
+import {
+  SAMPLE_MS,
+  SampleRing,
+  UsageHistory,
+  usageOfAll,
+} from '../../inspector/views/usage-history.ts';
+import { CpuLoad } from '../../system/cpu-load.ts';
+import type { InstanceEvent } from '../../workload/instance-events.ts';
+import { usageOf } from '../../workload/process/usage.ts';
+import type { MeshParts } from '../compose.ts';
+import type { MachineRoute } from '../servers/machine-server.ts';
+import type { MachineView } from '../servers/servers.ts';
+import type { NoticesView } from '../notices/notice-control.ts';
+import { Disk } from './disk.ts';
+import { Past } from './past.ts';
+import type { TrafficRequest, UsageControl } from './usage-control.ts';
+
+type UsageByName = Readonly<Record<string, UsageLine>>;
+
+/** Of one machine, as plain JSON. */
+export interface Measured {
+  readonly load: MachineLoad;
+  readonly apps: UsageByName;
+  readonly instances: UsageByName;
+  /** What became of instances lately. */
+  readonly events: readonly InstanceEvent[];
+  /** What fails there, and who cannot be told; absent from an earlier release. */
+  readonly notices?: NoticesView;
+}
+
+/** Whoever asks sooner gets the last answer. */
+const SPACING_MS = 500;
+/** So long the last answer of another machine stands for the next one. */
+const BUSY_MS = 15_000;
+/** Rates are told over this time, which holds two samples. */
+const WINDOW_MS = 1.3 * SAMPLE_MS;
+
+/** An open page has the disk measured this often. */
+const DISK_MS = 30_000;
+
+/** One question at a time, and its answer for whoever asks soon after. */
+class Answer<Value> {
+  readonly #ask: () => Promise<Value>;
+  #last: Promise<Value> | undefined;
+  #atMs = -Infinity;
+
+  constructor(ask: () => Promise<Value>) {
+    this.#ask = ask;
+  }
+
+  get(): Promise<Value> {
+    const nowMs = performance.now();
+    if (this.#last !== undefined && nowMs - this.#atMs < SPACING_MS) return this.#last;
+    this.#atMs = nowMs;
+    return (this.#last = this.#ask());
+  }
+}
+
+export class Measurements {
+  readonly #parts: MeshParts;
+  readonly #usage = new AppUsage(WINDOW_MS);
+  readonly #history = new UsageHistory();
+  readonly #cpu = new CpuLoad();
+  readonly #cpuHistory = new SampleRing();
+  /** On the other machines. */
+  #events: readonly InstanceEvent[] = [];
+  readonly #answers = new Map<string, { readonly measured: Measured; readonly atMs: number }>();
+  readonly #lostSinceMs = new Map<string, number>();
+  readonly #own = new Answer(() => this.#measureOwn());
+  readonly #all = new Answer(() => this.#measureAll());
+  readonly #disk: Disk;
+  readonly #past: Past;
+  #disks: ReadonlyMap<string, AppDisk> = new Map();
+  #diskAsked = { atMs: -Infinity, changes: -1 };
+  /** The generation of each app that there is. */
+  #generations: ReadonlyMap<string, number> = new Map();
+  #timer: NodeJS.Timeout | undefined;
+  #unwatch = (): void => undefined;
+
+  readonly control: UsageControl = {
+    diskUsage: () => this.#disk.all(),
+    traffic: (request) => this.#past.traffic(request),
+  };
+
+  /** What other machines may ask. */
+  readonly routes: Readonly<Record<string, MachineRoute>> = {
+    measured: () => this.own(),
+    disk: () => this.#disk.own(),
+    tallies: ({ body }) => this.#past.own(body as TrafficRequest),
+  };
+
+  /** What this machine says of its notices. */
+  notices: (() => NoticesView) | undefined;
+
+  constructor(parts: MeshParts) {
+    this.#parts = parts;
+    this.#disk = new Disk(parts);
+    this.#past = new Past(parts, (app) => this.#generations.has(app));
+  }
+
+  /** What the other machines have said last, by their names. */
+  readonly noticesElsewhere = (): ReadonlyMap<string, NoticesView> =>
+    new Map(
+      [...this.#answers].flatMap(([name, { measured }]) =>
+        measured.notices ? [[name, measured.notices] as const] : [],
+      ),
+    );
+
+  /** Samples from now on. */
+  start(): void {
+    this.#unwatch = this.#parts.fabric.watchPlans((plans) => this.#forgetRemoved(plans));
+    const sample = (): void => {
+      this.#sample().catch((error: unknown) => this.#parts.ports.warn('measuring the apps', error));
+    };
+    this.#timer = setInterval(sample, SAMPLE_MS).unref();
+    sample();
+  }
+
+  async stop(): Promise<void> {
+    clearInterval(this.#timer);
+    this.#unwatch();
+    this.#disk.stop();
+    await this.#past.close();
+  }
+
+  /** Of this machine. */
+  own(): Promise<Measured> {
+    return this.#own.get();
+  }
+
+  /** Of all machines that answer within a second. */
+  all(): Promise<MeshUsage> {
+    return this.#all.get();
+  }
+
+  /** Null for an app that was not there at the last sample. */
+  trendOf(app: string): Trend | null {
+    return this.#history.of(app);
+  }
+
+  /** As it was measured last, so that no page waits for it. */
+  diskOf(app: string): AppDisk | undefined {
+    const { packages, ports } = this.#parts;
+    const [nowMs, { atMs, changes }] = [performance.now(), this.#diskAsked];
+    if (nowMs - atMs > (changes === packages.changes ? DISK_MS : DISK_MS / 10)) {
+      const asked = (this.#diskAsked = { atMs: nowMs, changes: packages.changes });
+      this.#disk.all().then(
+        ({ apps, missing }) => {
+          this.#disks = new Map(apps.map((one) => [one.app, one]));
+          if (missing.length > 0) asked.changes = -1;
+        },
+        (error: unknown) => ports.warn('measuring the disk', error),
+      );
+    }
+    return this.#disks.get(app);
+  }
+
+  /** On all machines, oldest first. */
+  eventsOf(app: string): readonly InstanceEvent[] {
+    const others = this.#events.filter((one) => one.app === app);
+    return [...this.#parts.instanceEvents.of(app), ...others].toSorted((a, b) => a.atMs - b.atMs);
+  }
+
+  /** An app that is made anew has no past. A machine that was cut off sees only that its generation went back. */
+  #forgetRemoved(plans: readonly Plan[]): void {
+    const before = this.#generations;
+    this.#generations = new Map(plans.map(({ app, generation }) => [app, generation]));
+    for (const [app, generation] of before) {
+      if ((this.#generations.get(app) ?? 0) >= generation) continue;
+      this.#parts.instanceEvents.forget(app);
+      this.#events = this.#events.filter((one) => one.app !== app);
+      this.#history.forget(app);
+      this.#past.forget(app);
+      rmSync(join(this.#parts.paths.jobs, `${app}.json`), { force: true });
+    }
+  }
+
+  async #sample(): Promise<void> {
+    const atMs = performance.now();
+    const own = await this.own();
+    const { apps, machines } = await this.all();
+    this.#history.add(atMs, apps);
+    this.#cpuHistory.add(atMs, machines[0]?.load?.cpuPercent ?? null);
+    await this.#past.sample(own.apps);
+  }
+
+  async #measureAll(): Promise<MeshUsage> {
+    const { machines, machine, nodes, fabric } = this.#parts;
+    const own = await this.own();
+    const name = machines === undefined ? hostname() : machine;
+    const views = machines?.view() ?? [];
+    const addressOf = (of: string) => views.find((one) => one.name === of)?.address ?? null;
+    const others = views.filter((one) => one.name !== name);
+    const known = others.length === 0 ? [] : await fabric.nodes();
+    const measured: Measured[] = [own];
+    const states = await Promise.all(
+      others.map(async (other): Promise<MachineState> => {
+        const found = await this.#measureOther(other);
+        if (found) measured.push(found);
+        return {
+          name: other.name,
+          address: other.address,
+          nodes: known.flatMap((one) => (one.machine === other.name ? [one.node] : [])),
+          load: found?.load ?? null,
+          lostSinceMs: this.#lostSince(other.name, found !== undefined),
+        };
+      }),
+    );
+    this.#events = measured.slice(1).flatMap(({ events }) => events);
+    const address = addressOf(name);
+    return {
+      machines: [{ name, address, nodes, load: own.load, lostSinceMs: null }, ...states],
+      apps: together(measured.map(({ apps }) => apps)),
+      instances: together(measured.map(({ instances }) => instances)),
+    };
+  }
+
+  /** A machine that is alive and busy is told of as it was a moment ago. */
+  async #measureOther({
+    name,
+    state,
+  }: Pick<MachineView, 'name' | 'state'>): Promise<Measured | undefined> {
+    const { machines, ports } = this.#parts;
+    try {
+      const measured = await machines?.links.json<Measured>(name, '/measured', {
+        isRepeated: true,
+      });
+      if (measured) this.#answers.set(name, { measured, atMs: performance.now() });
+      return measured;
+    } catch (error) {
+      const last = this.#answers.get(name);
+      if (state === 'alive' && last && performance.now() - last.atMs < BUSY_MS)
+        return last.measured;
+      this.#answers.delete(name);
+      if (state === 'alive') ports.warn(`measurements of ${name}`, error);
+      return undefined;
+    }
+  }
+
+  #lostSince(machine: string, isThere: boolean): number | null {
+    if (isThere) this.#lostSinceMs.delete(machine);
+    else if (!this.#lostSinceMs.has(machine)) this.#lostSinceMs.set(machine, Date.now());
+    return this.#lostSinceMs.get(machine) ?? null;
+  }
+
+  async #measureOwn(): Promise<Measured> {
+    const atMs = performance.now();
+    const { apps, instances } = await this.#look();
+    // No name of an app has a sign like that.
+    const keyed = [...instances].map(([name, sample]) => [`#${name}`, sample] as const);
+    const usage = this.#usage.since(atMs, new Map([...apps, ...keyed]));
+    const of = (names: Iterable<string>, sign = ''): UsageByName =>
+      Object.fromEntries(
+        [...names].flatMap((name) => {
+          const line = usage.get(sign + name);
+          return line ? [[name, line] as const] : [];
+        }),
+      );
+    const load = await this.#load(atMs);
+    const events = this.#parts.instanceEvents.newest();
+    const notices = this.notices?.();
+    return {
+      load,
+      apps: of(apps.keys()),
+      instances: of(instances.keys(), '#'),
+      events,
+      ...(notices && { notices }),
+    };
+  }
+
+  /** Only what runs here: a pid means nothing elsewhere. */
+  async #look() {
+    const { fabric, nodes, edge } = this.#parts;
+    const records = (await fabric.instances()).filter(({ node }) => nodes.includes(node));
+    const groups = usageOf(new Set(records.flatMap((one) => one.process?.pid ?? [])));
+    const counted = edge()?.counters().apps ?? {};
+    const sampleOf = (own: typeof records, counters: AppSample['counters']): AppSample => ({
+      counters,
+      processes: new Map(
+        own.flatMap(({ process }) => {
+          const used = process === null ? undefined : groups.get(process.pid);
+          return process === null || used === undefined ? [] : [[process.pid, used] as const];
+        }),
+      ),
+    });
+    const byApp = Map.groupBy(records, ({ app }) => app);
+    const apps = await fabric.apps();
+    return {
+      apps: new Map(apps.map((app) => [app, sampleOf(byApp.get(app) ?? [], counted[app])])),
+      instances: new Map(records.map((one) => [one.instance, sampleOf([one], undefined)])),
+    };
+  }
+
+  async #load(atMs: number): Promise<MachineLoad> {
+    // A file system that does not say so is no reason to say nothing else.
+    const disk = await statfs(this.#parts.paths.home).catch(() => undefined);
+    const totalBytes = totalmem();
+    return {
+      cores: this.#cpu.cores,
+      cpuPercent: this.#cpu.percent(atMs),
+      memory: { usedBytes: totalBytes - freemem(), totalBytes },
+      disk: disk
+        ? {
+            usedBytes: (disk.blocks - disk.bfree) * disk.bsize,
+            totalBytes: (disk.blocks - disk.bfree + disk.bavail) * disk.bsize,
+          }
+        : null,
+      upSinceMs: Math.round(Date.now() / 1_000 - uptime()) * 1_000,
+      trend: this.#cpuHistory.series,
+    };
+  }
+}
+
+function together(all: readonly UsageByName[]): ReadonlyMap<string, UsageLine> {
+  const names = new Set(all.flatMap((one) => Object.keys(one)));
+  return new Map(
+    [...names].map((name) => [name, usageOfAll(all.flatMap((one) => one[name] ?? []))]),
+  );
+}

@@ -1,0 +1,33 @@
+import { describe, expect, it } from 'vitest';
+import { ONLY_MACHINE } from '../../../../machines/workload/plan.ts';
+import { createFabric } from '../../../../runtime/workload/fabric/fabric.sqlite.ts';
+import { homePaths } from '../../../../runtime/system/home.ts';
+import { removeOrphans } from '../../../../runtime/mesh/apps/orphans.ts';
+import type { MeshParts } from '../../../../runtime/mesh/compose.ts';
+import { inMemory, join, planRequest } from '../../../support/fabric-world.ts';
+import { scratch } from '../../../support/scratch.ts';
+
+describe('removeOrphans', () => {
+  it('removes nodes that this machine has no more, and none of another machine', async () => {
+    using folder = scratch();
+    const path = folder.file('fabric.sqlite');
+    await using world = inMemory({ path });
+    const other = createFabric({ path, clock: world.clock, machine: 'beta' });
+    await join({ ...world, fabric: other }, 'beta');
+    await other.close();
+    await join(world, 'node-1', 'node-2');
+    await world.fabric.publishPlan(planRequest({ min: 3 }));
+    const parts = {
+      fabric: world.fabric,
+      machine: ONLY_MACHINE,
+      nodes: ['node-1'],
+      ports: { processes: { strays: async () => [] } },
+      files: { sweep: async () => {}, prune: async () => {} },
+    } as unknown as MeshParts;
+    await removeOrphans({ ...parts, paths: homePaths(folder.path) });
+    expect((await world.fabric.nodes()).map(({ node }) => node)).toEqual(['beta', 'node-1']);
+    const places = (await world.fabric.assignments('hello')).map(({ node }) => node);
+    expect(places).toContain('beta');
+    expect(places).toHaveLength(3);
+  });
+});

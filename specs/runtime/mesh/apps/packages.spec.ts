@@ -1,0 +1,155 @@
+import { mkdirSync, readdirSync, utimesSync, writeFileSync } from 'node:fs';
+import { describe, expect, it } from 'vitest';
+import { Packages } from '../../../../runtime/mesh/apps/packages.ts';
+import { systemClock } from '../../../../runtime/system/clock.system.ts';
+import { createFabric } from '../../../../runtime/workload/fabric/fabric.sqlite.ts';
+import { HISTORY_PER_APP_MAX } from '../../../../runtime/workload/fabric/limits.ts';
+import { storePacked } from '../../../../runtime/workload/spore/repo.fs.ts';
+import { scratch } from '../../../support/scratch.ts';
+
+const digestOf = (nth) => String(nth).padStart(64, '0');
+
+async function world() {
+  const dir = scratch();
+  const folder = dir.file('repo');
+  mkdirSync(folder);
+  const fabric = createFabric({ path: dir.file('fabric.sqlite'), clock: systemClock });
+  await fabric.registerNode({ node: 'node-1', cpuMilli: 0, memoryMb: 0 });
+  const [read, warnings] = [[], []];
+  const packages = new Packages({
+    folder,
+    warn: (_, error) => warnings.push(error),
+    fabric: {
+      watchPlans: (listener) => fabric.watchPlans(listener),
+      instances: () => fabric.instances(),
+      history: (app) => (read.push(app), fabric.history(app)),
+    },
+  });
+  packages.start();
+  const publish = (app, nth) =>
+    fabric.publishPlan({
+      app,
+      digest: digestOf(nth),
+      version: '1.0.0',
+      min: 1,
+      max: 1,
+      strategy: 'blue_green',
+      nutrients: { cpuMilli: 0, memoryMb: 0 },
+    });
+  /** As `mesh run` does before it asks the mesh. */
+  const store = (nth) =>
+    storePacked(folder, async (path) => (writeFileSync(path, ''), { digest: digestOf(nth) }));
+  return {
+    packages,
+    read,
+    store,
+    publish,
+    async deploy(app, nth) {
+      await store(nth);
+      const { generation } = await packages.whileStarting(digestOf(nth), () => publish(app, nth));
+      await fabric.endDeployment(app, generation, 'succeeded', null);
+      await packages.versions();
+    },
+    async remove(app, withData) {
+      await fabric.stopApp(app);
+      await fabric.removeApp(app);
+      await packages.forget(app, withData);
+    },
+    age(days) {
+      const then = new Date(Date.now() - days * 86_400_000);
+      for (const name of readdirSync(folder)) utimesSync(`${folder}/${name}`, then, then);
+    },
+    stored: () =>
+      readdirSync(folder).flatMap((name) => (name.endsWith('.spore') ? parseInt(name) : [])),
+    async [Symbol.asyncDispose]() {
+      await packages.stop();
+      await fabric.close();
+      dir[Symbol.dispose]();
+      expect(warnings).toEqual([]);
+    },
+  };
+}
+
+describe('Packages', () => {
+  it(
+    'removes what leaves the history, and reads no other history for that',
+    { tags: ['slow'] },
+    async () => {
+      await using at = await world();
+      await at.deploy('blog', 2);
+      at.read.length = 0;
+      for (let nth = 1; nth <= HISTORY_PER_APP_MAX + 3; nth++) await at.deploy('shop', nth);
+      expect(at.stored().slice(0, 2)).toEqual([2, 4]);
+      expect(at.stored()).toHaveLength(HISTORY_PER_APP_MAX + 1);
+      expect(at.read).toEqual(Array(HISTORY_PER_APP_MAX + 3).fill('shop'));
+    },
+  );
+
+  it('removes those of a removed app that no other one names; the last goes with the data', async () => {
+    await using at = await world();
+    for (const nth of [1, 2, 3, 3]) await at.deploy('shop', nth);
+    await at.deploy('blog', 2);
+    at.age(40);
+    await at.remove('shop', false);
+    await at.packages.sweep();
+    expect(at.stored()).toEqual([2, 3]);
+    await at.packages.forget('shop', true);
+    expect(at.stored()).toEqual([2]);
+  });
+
+  it('keeps one that loses its last name while a start of it is under way', async () => {
+    await using at = await world();
+    for (const nth of [1, 2]) await at.deploy('shop', nth);
+    const isRemoved = Promise.withResolvers();
+    const start = at.packages.whileStarting(digestOf(1), async () => {
+      await isRemoved.promise;
+      return at.publish('blog', 1);
+    });
+    await at.remove('shop', true);
+    expect(at.stored()).toEqual([1]);
+    isRemoved.resolve();
+    await start;
+    await at.packages.sweep();
+    expect(at.stored()).toEqual([1]);
+  });
+
+  it('keeps one that a command has just found there, for an hour', async () => {
+    await using at = await world();
+    await at.deploy('shop', 1);
+    await at.store(1);
+    await at.remove('shop', true);
+    expect(at.stored()).toEqual([1]);
+    at.age(2 / 24);
+    await at.packages.sweep();
+    expect(at.stored()).toEqual([]);
+  });
+
+  it.each([
+    ['is published', (at) => at.publish('blog', 1), [1]],
+    ['is refused', async () => undefined, []],
+  ])('keeps one while it is being started, until its plan %s', async (_, end, left) => {
+    await using at = await world();
+    await at.deploy('shop', 1);
+    await at.packages.whileStarting(digestOf(1), async () => {
+      await at.remove('shop', true);
+      expect(at.stored()).toEqual([1]);
+      await end(at);
+    });
+    await at.packages.sweep();
+    expect(at.stored()).toEqual(left);
+  });
+
+  it('keeps one that was never deployed for 30 days, and one that is named for ever', async () => {
+    await using at = await world();
+    await at.deploy('shop', 1);
+    await at.store(2);
+    for (const [days, left] of [
+      [29, [1, 2]],
+      [31, [1]],
+    ]) {
+      at.age(days);
+      await at.packages.sweep();
+      expect(at.stored()).toEqual(left);
+    }
+  });
+});

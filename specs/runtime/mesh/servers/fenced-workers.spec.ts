@@ -1,0 +1,40 @@
+import { expect, it } from 'vitest';
+import { fenceWorkers } from '../../../../runtime/mesh/servers/fenced-workers.ts';
+import { Standing } from '../../../../runtime/system/etcd/standing.ts';
+import { inMemory, planRequest } from '../../../support/fabric-world.ts';
+import { until } from '../../../support/until.ts';
+
+const APPS = {
+  web: [{}, {}],
+  worker: [{ type: 'worker' }, {}],
+  bold: [{ type: 'worker', withoutMajority: 'run' }, {}],
+  single: [{ type: 'worker' }, { strategy: 'stop_first' }],
+  keeper: [{ type: 'worker' }, { dataOn: 'local' }],
+};
+
+it('takes from a machine without a majority the workers that others would start', async () => {
+  await using world = inMemory();
+  const { fabric } = world;
+  await fabric.registerNode({ node: 'a', cpuMilli: 0, memoryMb: 0 });
+  const manifests = new Map();
+  for (const [app, [manifest, plan]] of Object.entries(APPS)) {
+    const digest = String(manifests.size).repeat(64);
+    manifests.set(digest, manifest);
+    await fabric.publishPlan(planRequest({ app, digest, min: 1, max: 1, ...plan }));
+  }
+  const standing = new Standing();
+  const repo = { manifest: async (digest: string) => manifests.get(digest) };
+  const fence = fenceWorkers({ fabric, warn: () => undefined }, repo, standing, '/absent');
+  const fenced = fence.ports.fabric;
+  let apps = [];
+  const unwatch = fenced.watchAssignments('a', (all) => (apps = all.map(({ app }) => app)));
+  const others = ['bold', 'keeper', 'single', 'web'];
+  await until(() => apps.length > 0);
+  expect(apps.toSorted()).toEqual(others);
+  standing.renew(performance.now() + 1);
+  expect(apps).toContain('worker');
+  await until(() => !apps.includes('worker'));
+  expect(apps.toSorted()).toEqual(others);
+  unwatch();
+  fence.close(true);
+});

@@ -1,0 +1,51 @@
+import { describe, expect, it } from 'vitest';
+import { machineNotes, problemsOf } from '../../../../runtime/mesh/servers/machine-notes.ts';
+
+const WELL = {
+  state: 'alive',
+  isHeard: true,
+  hasMajority: true,
+  freeBytes: 2 ** 30,
+  storeTrouble: null,
+  clockOffsetMs: 0,
+};
+const SILENT = { state: 'silent', isHeard: false, heardAt: null };
+const HOUR_MS = 3_600_000;
+
+/** As `a` sees itself, `b` and `c`. */
+function notesOf(...changes: object[]): string[] {
+  const all = ['a', 'b', 'c'].map((name, at) => ({
+    ...WELL,
+    name,
+    isHere: at === 0,
+    ...changes[at],
+  }));
+  return machineNotes(all.map((one) => ({ ...one, problems: problemsOf(one, all) })));
+}
+
+describe('machineNotes', () => {
+  it.each([
+    ['nothing of machines that are well', [{}, { clockOffsetMs: 900 }], []],
+    [
+      'who heard a silent one last, and nothing of how it was then',
+      [{}, { ...SILENT, heardAt: '2027-03-01T09:14:07.123Z', heardBy: 'c', freeBytes: 0 }],
+      ['b is silent. It was last heard by c at 2027-03-01T09:14:07Z.'],
+    ],
+    [
+      'that a machine is alone',
+      [{ hasMajority: false }, SILENT, SILENT],
+      ['a is alone', 'b has not been heard', 'c has not been heard'],
+    ],
+    ['that one answers without a majority', [{}, { hasMajority: false }], ['b answers, but']],
+    ['which disks are full', [{ freeBytes: 0 }, { freeBytes: 2 ** 26 }], ['a is full', '64 MiB']],
+    ['whose etcd has lost its data', [{}, {}, { storeTrouble: 'lost' }], ['c has lost the data']],
+    ['whose clock is off', [{}, { clockOffsetMs: HOUR_MS }], ['b is 60 minutes ahead']],
+    [
+      'that it is its own clock where the others agree',
+      [{}, { clockOffsetMs: HOUR_MS }, { clockOffsetMs: HOUR_MS + 300 }],
+      ['a is 60 minutes behind'],
+    ],
+  ])('says %s', (_, changes, notes) => {
+    expect(notesOf(...changes)).toEqual(notes.map((note) => expect.stringContaining(note)));
+  });
+});
