@@ -8,7 +8,10 @@ export type { Inspector, InspectorOptions } from './inspector/inspector.types.ts
 export { createThreads, type ThreadsOptions } from './system/threads/threads.node.ts';
 export { openJournal } from './system/journal/journal.sqlite.ts';
 export { postgresJournal } from './system/keyed-store/postgres-journal.ts';
-export type { PostgresJournal, PostgresJournalOptions } from './system/keyed-store/postgres-journal.ts';
+export type {
+  PostgresJournal,
+  PostgresJournalOptions,
+} from './system/keyed-store/postgres-journal.ts';
 export {
   childSpec,
   dynamicPath,

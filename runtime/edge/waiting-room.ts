@@ -23,7 +23,7 @@ interface WaitingBounds {
 }
 
 /** How often an instance that refused is asked again, and deadlines are looked at. */
-const LOOK_MS = 100;
+const POLL_MS = 100;
 /** How long the next suspect waits for the answer to the last one. */
 const ALONE_MS = 500;
 
@@ -114,10 +114,10 @@ export class WaitingRoom {
 
   #lookSoon(): void {
     this.#isLooking = true;
-    this.#clock.setTimeout(() => this.#look(), LOOK_MS);
+    this.#clock.setTimeout(() => this.#poll(), POLL_MS);
   }
 
-  #look(): void {
+  #poll(): void {
     const nowMs = this.#clock.monotonicNow();
     for (let first = this.#waiters[0]; first; first = this.#waiters[0]) {
       if (this.#untilMs(first.sinceMs) > nowMs) break;

@@ -76,7 +76,7 @@ export class Session {
     // A server that crashed shows nothing any more; the tree must not suffer from it.
     worker.on('error', () => this.#rest());
     worker.unref();
-    this.#look(false);
+    this.#poll(false);
   }
 
   get #recorder(): Recorder {
@@ -106,7 +106,7 @@ export class Session {
 
   #onMessage(message: ToMain): void {
     if (this.#closing) return;
-    if (message.type === 'looking') this.#look(message.isOn);
+    if (message.type === 'looking') this.#poll(message.isOn);
     else if (message.type === 'watching') this.#watch(message.paths);
     else if (message.type === 'following') this.#views.follow(message.views);
     else if (message.type === 'question') void this.#answer(message.id, message.question);
@@ -125,7 +125,7 @@ export class Session {
     this.#feeds.set(receiver, feedStately(this.#tree, notify));
   }
 
-  #look(isOn: boolean): void {
+  #poll(isOn: boolean): void {
     clearInterval(this.#timer);
     if (isOn) this.#notify({ type: 'all', delta: this.#recorder.all() });
     this.#timer = isOn

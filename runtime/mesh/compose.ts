@@ -56,7 +56,7 @@ import { createTrustStore } from '../workload/spore/trust.fs.ts';
 import { composeEdge, httpsOf, type EdgeSettings } from './ingress/compose-edge.ts';
 import type { LastEdge } from './ingress/last-edge.ts';
 import { findMachines } from './servers/find-machines.ts';
-import type { Machines } from './servers/servers.ts';
+import type { Servers } from './servers/servers.ts';
 import type { MachineOptions } from './servers/open-machines.ts';
 import type { MeshPeerOptions } from './mesh-peer.ts';
 import { Packages } from './apps/packages.ts';
@@ -113,7 +113,7 @@ export interface MeshParts {
   /** This machine, as its nodes name it. */
   readonly machine: string;
   /** The others; undefined for a mesh on one machine. */
-  readonly machines: Machines | undefined;
+  readonly machines: Servers | undefined;
   readonly nodes: readonly string[];
   readonly clock: Clock;
   readonly tree: Tree;
@@ -160,7 +160,7 @@ async function createPorts(
   paths: HomePaths,
   tree: Supervision,
   coordinator: CoordinatorParts | undefined,
-  machines: Machines | undefined,
+  machines: Servers | undefined,
 ) {
   const { clock = systemClock, random = systemRandom, rootApps = [] } = options;
   const warn = noticeOf(options);
@@ -257,7 +257,7 @@ async function createPorts(
  * MESH_ERR_INSPECT_HOST_TAKEN where an app has the host of the page. Where there are several machines another one may have
  * given it away: then the page has it here, as a mesh has to start.
  */
-function checkPageHost(options: MeshOptions, fabric: Fabric, machines: Machines | undefined): void {
+function checkPageHost(options: MeshOptions, fabric: Fabric, machines: Servers | undefined): void {
   const host = options.edge?.pageHost;
   const app = host === undefined ? undefined : appAt(fabric, host);
   if (host === undefined || app === undefined) return;
@@ -310,7 +310,7 @@ const nodeNames = (count: number): string[] =>
   Array.from({ length: count }, (_, index) => `node-${index + 1}`);
 
 /** A machine that was removed while it was away ends what it ran. */
-function nodesOf(machines: Machines | undefined, { nodes }: MeshOptions): readonly string[] {
+function nodesOf(machines: Servers | undefined, { nodes }: MeshOptions): readonly string[] {
   if (machines === undefined) return nodeNames(nodes ?? NODES_DEFAULT);
   return machines.isRemoved ? [] : machines.identity.settings.nodes;
 }

@@ -18,7 +18,7 @@ import { VERSION } from '../system/version.ts';
 import type { MeshAddresses, MeshInfo } from '../workload/mesh-status.ts';
 import { findControlGroups } from '../workload/process/control-groups.ts';
 import { certificateControl } from './certificates/certificate-control.ts';
-import { CertificateUptake } from './certificates/certificate-reloader.ts';
+import { CertificateReloader } from './certificates/certificate-reloader.ts';
 import { composeMesh, type MeshOptions, type MeshParts } from './compose.ts';
 import type { MeshControl } from './control/mesh-control.ts';
 import type { DataMoves } from './data/data-moves.ts';
@@ -220,7 +220,7 @@ function endingsOf(
   { close, jobs, notices, peer, moves, data, measurements, release }: Ending,
 ): Pick<Mesh, 'stop' | 'detach' | 'handOver'> {
   const { tree, fabric, pool } = parts;
-  const uptake = new CertificateUptake(parts);
+  const uptake = new CertificateReloader(parts);
   let ending: Promise<void> | undefined;
   const end = async (isRetiring: boolean, keepEdge?: () => Promise<unknown>): Promise<void> => {
     try {

@@ -6,7 +6,7 @@ import { flushCompileCache } from 'node:module';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
-const LOOK_MS = 2_000;
+const POLL_MS = 2_000;
 /** The thread is idle while it uses less than this part of a core. */
 const IDLE_SHARE = 0.05;
 /** And has work for less than this part of the time: on a busy machine it may want more than it gets. */
@@ -33,9 +33,9 @@ export function giveBackMemoryWhenIdle(upkeep: () => number = () => 0): Disposab
   let loop = performance.eventLoopUtilization();
   const timer = setInterval(() => {
     const { utilization } = performance.eventLoopUtilization(loop);
-    const share = (cpuMs() - lookedMs) / LOOK_MS;
+    const share = (cpuMs() - lookedMs) / POLL_MS;
     const isIdle = share < IDLE_SHARE + upkeep() && utilization < ACTIVE_SHARE + upkeep();
-    creditMs = Math.min(CREDIT_MS, creditMs + PAUSED_SHARE * LOOK_MS);
+    creditMs = Math.min(CREDIT_MS, creditMs + PAUSED_SHARE * POLL_MS);
     keptBytes = Math.min(keptBytes, heldBytes());
     if (isIdle && creditMs > 0 && heldBytes() - keptBytes > GROWTH_BYTES) {
       const fromMs = cpuMs();
@@ -47,7 +47,7 @@ export function giveBackMemoryWhenIdle(upkeep: () => number = () => 0): Disposab
     }
     lookedMs = cpuMs();
     loop = performance.eventLoopUtilization();
-  }, LOOK_MS).unref();
+  }, POLL_MS).unref();
   return { [Symbol.dispose]: () => clearInterval(timer) };
 }
 

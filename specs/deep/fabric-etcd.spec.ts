@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { afterAll, describe, it } from 'vitest';
 import { ONLY_MACHINE } from '../../machines/workload/plan.ts';
 import { EtcdClient } from '../../runtime/system/etcd/etcd-client.ts';
-import { EtcdAgreement } from '../../runtime/workload/fabric/agreement.etcd.ts';
+import { EtcdControlPlane } from '../../runtime/workload/fabric/agreement.etcd.ts';
 import { fabricSuite } from '../compliance/fabric.suite.ts';
 import { startEtcd } from '../support/etcd.ts';
 import { inMemory } from '../support/fabric-world.ts';
@@ -19,7 +19,7 @@ for (const size of [1, 3])
     const cluster = await startEtcd(size);
     afterAll(() => cluster[Symbol.asyncDispose]());
     fabricSuite(`fabric on ${size} etcd`, () => {
-      const agreement = new EtcdAgreement({
+      const agreement = new EtcdControlPlane({
         etcd: new EtcdClient({ urls: cluster.urls }),
         prefix: `/mesh/${randomUUID()}`,
         machine: ONLY_MACHINE,

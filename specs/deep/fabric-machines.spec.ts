@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import type { Fabric } from '../../actors/workload/ports/fabric.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
 import { EtcdClient } from '../../runtime/system/etcd/etcd-client.ts';
-import { EtcdAgreement } from '../../runtime/workload/fabric/agreement.etcd.ts';
+import { EtcdControlPlane } from '../../runtime/workload/fabric/agreement.etcd.ts';
 import { createFabric } from '../../runtime/workload/fabric/fabric.sqlite.ts';
 import { startEtcd, type EtcdCluster } from '../support/etcd.ts';
 import { endpointOf, planRequest, slotReport } from '../support/fabric-world.ts';
@@ -16,7 +16,7 @@ import { instanceRecord } from '../support/workload-samples.ts';
 interface Machine extends AsyncDisposable {
   readonly name: string;
   readonly fabric: Fabric;
-  readonly agreement: EtcdAgreement;
+  readonly agreement: EtcdControlPlane;
   readonly contacts: string[];
   /** Keys that somebody else has changed. */
   readonly foreign: string[];
@@ -30,7 +30,7 @@ async function machineOf(
 ): Promise<Machine> {
   const contacts: string[] = [];
   const foreign: string[] = [];
-  const agreement = new EtcdAgreement({
+  const agreement = new EtcdControlPlane({
     etcd: new EtcdClient({ urls, ...(key && { key }) }),
     prefix,
     machine: name,

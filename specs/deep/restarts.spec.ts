@@ -7,7 +7,7 @@ import { processesOf } from '../support/mesh/processes-of.ts';
 import { deploy, meshWorld } from '../support/mesh/world.ts';
 import { until } from '../support/until.ts';
 
-const LOOK_MS = 50;
+const POLL_MS = 50;
 
 describe('a runtime that is stopped for longer than a lease', () => {
   it('goes on with the same instances, and serves all the while', async () => {
@@ -23,7 +23,7 @@ describe('a runtime that is stopped for longer than a lease', () => {
       const { endpoints } = await mesh.control.status('hello');
       expect(endpoints).toHaveLength(3);
       expect((await fetch(`${mesh.edgeUrl}/hello/version`)).status).toBe(200);
-      await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
+      await new Promise((resolve) => setTimeout(resolve, POLL_MS));
     }
     expect(await pidsOf(mesh.control)).toEqual(before);
     expect((await mesh.control.status('hello')).state).toBe('running');

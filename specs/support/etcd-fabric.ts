@@ -1,7 +1,7 @@
 import type { Fabric } from '../../actors/workload/ports/fabric.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
 import { EtcdClient } from '../../runtime/system/etcd/etcd-client.ts';
-import { EtcdAgreement } from '../../runtime/workload/fabric/agreement.etcd.ts';
+import { EtcdControlPlane } from '../../runtime/workload/fabric/agreement.etcd.ts';
 import { createFabric } from '../../runtime/workload/fabric/fabric.sqlite.ts';
 import type { EtcdCluster } from './etcd.ts';
 
@@ -13,7 +13,7 @@ export async function openEtcdFabric(
   capacity: { readonly cpuMilli: number; readonly memoryMb: number },
   nodes: readonly string[] = [machine],
 ): Promise<Fabric> {
-  const agreement = new EtcdAgreement({
+  const agreement = new EtcdControlPlane({
     etcd: new EtcdClient({ urls }),
     prefix,
     machine,

@@ -5,7 +5,7 @@ import { patience } from './patience.ts';
 
 /** Since the last spec ended; the longest takes less than a minute on a quiet machine. */
 const PATIENCE_MS = 5 * 60_000;
-const LOOK_MS = 1_000;
+const POLL_MS = 1_000;
 /** Of the summary; vitest prints them all, and whole. */
 const FAILURES_MAX = 20;
 const REASON_CHARS_MAX = 1_000;
@@ -37,7 +37,7 @@ export default class RunReporter implements Reporter {
       const names = [...this.#running.values()].map(nameOf);
       console.error(['Nothing ends any more. What runs:', ...names].join('\n  '));
       process.exit(1);
-    }, LOOK_MS).unref();
+    }, POLL_MS).unref();
   }
 
   onTestCaseReady(spec: TestCase): void {

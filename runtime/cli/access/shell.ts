@@ -14,7 +14,7 @@ import { Output } from '../output/output.ts';
 import { ALLOWED, requestIn, wordsIn } from './allowed-commands.ts';
 
 /** How long a session goes on after somebody has changed what its person may do. */
-const LOOK_MS = 1_000;
+const POLL_MS = 1_000;
 /** Column of the summaries in the help. */
 const SUMMARY_AT = 38;
 /** They would lead to another mesh, or machine. */
@@ -82,7 +82,7 @@ function endWithRights(home: string, person: Person, out: Output): void {
         if (codeOf(error) !== undefined) end(error);
       },
     );
-  }, LOOK_MS);
+  }, POLL_MS);
   timer.unref();
   const end = (error: unknown): never => {
     out.error(error);

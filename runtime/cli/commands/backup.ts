@@ -36,7 +36,7 @@ import { readHidden, readStdin } from '../stdin.ts';
 import { noteSaved, replaceData } from './data.ts';
 
 const INPUT_BYTES_MAX = 16 * 1024;
-const LOOK_MS = 250;
+const POLL_MS = 250;
 /** Databases recover first, and apps that need them fail until then. */
 const START_TIMEOUT_MS = 180_000;
 
@@ -287,7 +287,7 @@ async function restartMesh(paths: HomePaths): Promise<readonly string[]> {
       );
     });
   const deadlineMs = performance.now() + START_TIMEOUT_MS;
-  for (; ; await pause(LOOK_MS)) {
+  for (; ; await pause(POLL_MS)) {
     const isLate = performance.now() > deadlineMs;
     // Nobody answers between the two runtimes.
     const [info] = await Promise.allSettled([control.info()]);

@@ -6,7 +6,10 @@ import type { ClusterStore } from '../../../supervisor/cluster/store.ts';
 import type { ClusterOverview, Journal, KeyedActorView } from '../../../supervisor/index.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import { importActors } from '../../system/keyed-store/import.postgres.ts';
-import { postgresJournal, type PostgresJournal } from '../../system/keyed-store/postgres-journal.ts';
+import {
+  postgresJournal,
+  type PostgresJournal,
+} from '../../system/keyed-store/postgres-journal.ts';
 import { openPostgresStore } from '../../system/keyed-store/store.postgres.ts';
 import { openSqliteStore } from '../../system/keyed-store/store.sqlite.ts';
 import { databaseOf, openJournal } from '../../system/journal/journal.sqlite.ts';

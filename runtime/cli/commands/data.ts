@@ -217,7 +217,7 @@ async function stopped(control: MeshControl, users: readonly Plan[]): Promise<vo
   }
 }
 
-const LOOK_MS = 250;
+const POLL_MS = 250;
 /** Then its state says what is wrong. */
 const START_TIMEOUT_MS = 60_000;
 
@@ -241,13 +241,13 @@ export const move: Run = async ({ args, home, out }) => {
       );
     }
     progress.update(`${app} is stopped while its data moves from ${from.name} to ${machine}.`);
-    await pause(LOOK_MS);
+    await pause(POLL_MS);
   }
   const deadlineMs = performance.now() + START_TIMEOUT_MS;
   const states = new Map<string, string>();
   for (const { app: user } of users) {
     while ((await control.status(user)).state === 'degraded' && performance.now() < deadlineMs)
-      await pause(LOOK_MS);
+      await pause(POLL_MS);
     states.set(user, (await control.status(user)).state);
     out.note(`${user} has its data on ${machine} now, and is ${states.get(user)}.`);
   }

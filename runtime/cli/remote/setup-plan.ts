@@ -18,7 +18,7 @@ const STATE_BYTES = 100 * 1024 * 1024;
 /** Certificates and signatures of others begin to look as if they came from tomorrow. */
 const CLOCK_S = 300;
 
-export interface Wish extends Wanted {
+export interface SetupOptions extends Wanted {
   /** As ssh takes it, for messages. */
   readonly host: string;
   readonly version: string;
@@ -51,7 +51,7 @@ const versionOf = (release: string): string | null =>
   /^mycelium-mesh-(.+)-[0-9a-f]{8}$/.exec(release)?.[1] ?? null;
 
 /** MESH_ERR_CLI_SETUP where the server, or the way to it, has to be changed first. */
-export function planSetup(facts: ServerFacts, wish: Wish): SetupPlan {
+export function planSetup(facts: ServerFacts, wish: SetupOptions): SetupPlan {
   checkSystem(facts, wish);
   const { host, version } = wish;
   const program =
@@ -124,7 +124,7 @@ function closesPort({ settings }: ServerFacts, result: Settings): boolean {
   );
 }
 
-function checkSystem(facts: ServerFacts, { host, hasService }: Wish): void {
+function checkSystem(facts: ServerFacts, { host, hasService }: SetupOptions): void {
   const { system, platform, architecture, name, glibc, hasSystemd, hasTar } = facts;
   if (system !== 'Linux')
     throw refused(`${host} runs ${name}, and a mesh runs on Linux only.`, 'Choose another server.');
@@ -146,7 +146,7 @@ function checkSystem(facts: ServerFacts, { host, hasService }: Wish): void {
     );
 }
 
-function checkProgram(facts: ServerFacts, wish: Wish, program: string | null): void {
+function checkProgram(facts: ServerFacts, wish: SetupOptions, program: string | null): void {
   const { host, version } = wish;
   if (program !== null && semver.valid(program) !== null && semver.gt(program, version))
     throw refused(
@@ -174,7 +174,7 @@ function checkProgram(facts: ServerFacts, wish: Wish, program: string | null): v
     );
 }
 
-function checkRoom(facts: ServerFacts, { host }: Wish, isSent: boolean): void {
+function checkRoom(facts: ServerFacts, { host }: SetupOptions, isSent: boolean): void {
   const { room, roomAtHome } = facts;
   const needed = STATE_BYTES + (isSent ? RELEASE_BYTES : 0);
   const [free, where, least] =
@@ -187,7 +187,11 @@ function checkRoom(facts: ServerFacts, { host }: Wish, isSent: boolean): void {
 }
 
 /** A socket of the mesh's own service belongs to systemd, and to the mesh. */
-function checkPorts(facts: ServerFacts, { host, isBehindProxy }: Wish, result: Settings): void {
+function checkPorts(
+  facts: ServerFacts,
+  { host, isBehindProxy }: SetupOptions,
+  result: Settings,
+): void {
   if (facts.isServing) return;
   const wanted = [...(result.edge.listen ?? []).map(({ port }) => port), result.port];
   const taken = wanted.find((port) => facts.ports.has(port));
@@ -207,7 +211,7 @@ function checkPorts(facts: ServerFacts, { host, isBehindProxy }: Wish, result: S
   );
 }
 
-function checkRoot({ root, user }: ServerFacts, { host, canAsk }: Wish): void {
+function checkRoot({ root, user }: ServerFacts, { host, canAsk }: SetupOptions): void {
   if (root === 'never')
     throw refused(
       `${user} is not root on ${host}, and there is no sudo.`,

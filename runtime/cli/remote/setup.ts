@@ -18,7 +18,13 @@ import { createByteProgress } from '../output/progress.ts';
 import { writeRelease, type Platform } from '../release/archive.ts';
 import { SETTING_OPTIONS } from './setup-command.ts';
 import { LOOK, factsIn, type ServerFacts } from './setup-look.ts';
-import { applyScript, planSetup, type Sent, type SetupPlan, type Wish } from './setup-plan.ts';
+import {
+  applyScript,
+  planSetup,
+  type Sent,
+  type SetupPlan,
+  type SetupOptions,
+} from './setup-plan.ts';
 import { checkFlags, type SettingValue } from './setup-settings.ts';
 import { startSsh, type SshOptions } from './ssh.ts';
 
@@ -58,7 +64,7 @@ export const run: Run = async (invocation) => {
   await sayNext(host, plan, wish, out);
 };
 
-function wishOf({ options }: Invocation, host: string): Wish {
+function wishOf({ options }: Invocation, host: string): SetupOptions {
   const values: Record<string, SettingValue> = {};
   for (const { flags, isList } of SETTING_OPTIONS) {
     const [, name = ''] = /--([\w-]+)/.exec(flags) ?? [];
@@ -210,7 +216,7 @@ const isOpen = (host: string, port: number): Promise<boolean> =>
 async function sayNext(
   host: string,
   { result, service }: SetupPlan,
-  wish: Wish,
+  wish: SetupOptions,
   out: Output,
 ): Promise<void> {
   if (!wish.hasService && service === null) {

@@ -13,7 +13,7 @@ import { onSignals, serviceExitCode } from '../signals.ts';
 import { type CommandLine } from './command-line.ts';
 import { meshCommand, startSsh } from './ssh.ts';
 
-const LOOK_MS = 50;
+const POLL_MS = 50;
 const OPEN_TIMEOUT_MS = 20_000;
 
 interface Invitation {
@@ -104,7 +104,7 @@ async function opened(port: number, signal: AbortSignal): Promise<void> {
       return;
     } catch {
       // ssh has not opened it yet.
-      await pause(LOOK_MS);
+      await pause(POLL_MS);
     } finally {
       socket.destroy();
     }

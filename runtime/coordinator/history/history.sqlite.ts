@@ -17,7 +17,7 @@ import { Watchers, checkedContent, compareLatest, digestOf, unavailable } from '
 /** How long a writer waits for another's transaction, which takes milliseconds. */
 const BUSY_TIMEOUT_MS = 5_000;
 /** Commits of other processes are looked for this often. */
-const LOOK_MS = 100;
+const POLL_MS = 100;
 /** "MeHi", so that no other program's database is taken for a history. */
 const APPLICATION_ID = 0x4d654869;
 const SCHEMA = `
@@ -77,7 +77,7 @@ export function createSqliteHistory({ path, clock }: SqliteHistoryOptions): Hist
       const version = use(() => `${opened}:${String(database.pragma('data_version'))}`);
       if (version !== seen) watchers.changed();
       seen = version;
-      timer = watchers.size === 0 ? undefined : clock.setTimeout(look, LOOK_MS);
+      timer = watchers.size === 0 ? undefined : clock.setTimeout(look, POLL_MS);
     } catch (error) {
       timer = undefined;
       watchers.fail(messageOf(error));
@@ -138,7 +138,7 @@ export function createSqliteHistory({ path, clock }: SqliteHistoryOptions): Hist
     },
     watch(listener) {
       const stop = watchers.add(listener);
-      timer ??= clock.setTimeout(look, LOOK_MS);
+      timer ??= clock.setTimeout(look, POLL_MS);
       return () => {
         stop();
         if (watchers.size === 0) stopLooking();

@@ -90,7 +90,7 @@ interface Held extends CertifiedKey {
 
 const HOUR_MS = 3_600_000;
 /** How often the hosts are looked at. */
-const LOOK_MS = 1_000;
+const POLL_MS = 1_000;
 /** How often other machines are asked while nothing is due: one may have missed an announcement. */
 const COMPARE_MS = 60_000;
 const ORDERS_MAX = 4;
@@ -149,7 +149,7 @@ export class AcmeOrders {
 
   start(): void {
     mkdirSync(this.#options.folder, { recursive: true, mode: 0o700 });
-    this.#look();
+    this.#poll();
   }
 
   /** An order that is under way goes on, and its result is kept for the next start. */
@@ -209,7 +209,7 @@ export class AcmeOrders {
     return this.#isStopped ? [] : this.#options.hosts().filter(canProve);
   }
 
-  #look(): void {
+  #poll(): void {
     const { clock } = this.#options;
     const nowMs = clock.now();
     const wanted = this.#wanted();
@@ -226,7 +226,7 @@ export class AcmeOrders {
     if (this.peers === null) for (const host of due) this.#orderUnlessBusy(host);
     else if (!this.#isComparing && (due.some(isFree) || this.#compareMs <= nowMs))
       void this.#compare(this.peers);
-    if (!this.#isStopped) this.#timer = clock.setTimeout(() => this.#look(), LOOK_MS);
+    if (!this.#isStopped) this.#timer = clock.setTimeout(() => this.#poll(), POLL_MS);
   }
 
   #isDue(host: string, nowMs: number): boolean {

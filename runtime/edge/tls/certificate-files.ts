@@ -29,7 +29,7 @@ export interface CertificateFiles {
 }
 
 /** How often the files are looked at. */
-const LOOK_MS = 5_000;
+const POLL_MS = 5_000;
 
 /**
  * Reads the files, and reads them again when they change. One that cannot be used keeps no other from being shown.
@@ -59,7 +59,7 @@ export function useCertificateFiles(options: CertificateFilesOptions): Certifica
         onError(error);
       }
     }
-    if (files.length > 0) timer = clock.setTimeout(look, LOOK_MS);
+    if (files.length > 0) timer = clock.setTimeout(look, POLL_MS);
   };
   look();
   return { problems: () => [...problems.values()], stop: () => clock.clearTimeout(timer) };

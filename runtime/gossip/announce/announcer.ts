@@ -112,13 +112,13 @@ export class Announcer {
         // The listener is called before the subscription is there to be kept.
         this.#apps.set(app, () => undefined);
         const watch = this.#parts.fabric.watchApp(app, (view) => {
-          if (view !== null) this.#look(app, view);
+          if (view !== null) this.#poll(app, view);
         });
         this.#apps.set(app, watch);
       }
   }
 
-  #look(app: string, view: AppView): void {
+  #poll(app: string, view: AppView): void {
     if (this.#isStopped) return;
     const isAwaited = this.#waiting.size > 0;
     this.#waiting.set(app, view);

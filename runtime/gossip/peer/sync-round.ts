@@ -31,7 +31,7 @@ export interface RoundParts {
 }
 
 /** A step shows at most so often. */
-const LOOK_MS = 50;
+const POLL_MS = 50;
 /** A session that was due and has not begun by then waits for something that this round cannot know. */
 const BEGIN_MS = 60_000;
 
@@ -112,7 +112,7 @@ export async function* syncRound(
     if (text !== last) yield step;
     last = text;
     if (step.isEnded || signal?.aborted === true) return;
-    await pause(clock, LOOK_MS);
+    await pause(clock, POLL_MS);
   }
 }
 

@@ -407,7 +407,7 @@ export interface RelayListener {
 /** Longest head: the proof is 400 octets of it. */
 const HEAD_BYTES_MAX = 8 * 1024;
 /** How often deadlines of heads and requests are looked at. */
-const LOOK_MS = 1000;
+const POLL_MS = 1000;
 /** A client of a wake-up socket says nothing. */
 const MESSAGE_BYTES_MAX = 64;
 const WAKE = /^\/inbox\/([0-9a-f]{64})\/wake$/;
@@ -467,7 +467,7 @@ const serverOptions = (limits: RelayLimits) => ({
   headersTimeout: limits.headTimeoutMs,
   requestTimeout: limits.requestTimeoutMs,
   keepAliveTimeout: limits.idleTimeoutMs,
-  connectionsCheckingInterval: Math.min(LOOK_MS, limits.headTimeoutMs),
+  connectionsCheckingInterval: Math.min(POLL_MS, limits.headTimeoutMs),
   maxHeaderSize: HEAD_BYTES_MAX,
 });
 

@@ -181,7 +181,7 @@ async function bodyText(context: Context<Env>): Promise<string> {
 const BUFFERED_BYTES_MAX = 1024 * 1024;
 /** A page that reads nothing for so long is gone; it comes back with its last row. Milliseconds. */
 const STALLED_MS = 15_000;
-const LOOK_MS = 20;
+const POLL_MS = 20;
 /** RFC 6455 §7.4.1: going away. */
 const GOING_AWAY = 1001;
 
@@ -214,7 +214,7 @@ async function isRead(socket: WebSocket): Promise<boolean> {
   const untilMs = performance.now() + STALLED_MS;
   while (socket.bufferedAmount > BUFFERED_BYTES_MAX) {
     if (performance.now() > untilMs) return false;
-    await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
   return true;
 }

@@ -103,16 +103,16 @@ export class FollowedViews {
     clearInterval(this.#timer);
     this.#timer = undefined;
     if (views.length === 0) return;
-    this.#timer = setInterval(() => void this.#look(), VIEW_PERIOD_MS).unref();
-    void this.#look();
+    this.#timer = setInterval(() => void this.#poll(), VIEW_PERIOD_MS).unref();
+    void this.#poll();
   }
 
   /** Something was changed from the page: it is shown without waiting. */
   refresh(): void {
-    if (this.#followed.length > 0) void this.#look();
+    if (this.#followed.length > 0) void this.#poll();
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     this.#isAgain = this.#isLooking;
     if (this.#isLooking) return;
     this.#isLooking = true;

@@ -35,7 +35,7 @@ interface Renewal {
   isTaken: boolean;
 }
 
-export class CertificateUptake {
+export class CertificateReloader {
   readonly #parts: MeshParts;
   readonly #renewals = new Map<string, Renewal>();
   /** Instances that are being seen to; a slow command holds up no other. */
@@ -90,7 +90,7 @@ export class CertificateUptake {
       if (!this.#isUp(record)) continue;
       const known = this.#renewals.get(instance);
       if (known?.serialNumber === held.serialNumber && known.isTaken) continue;
-      const work = this.#seeTo(identities, record, held)
+      const work = this.#runIfDue(identities, record, held)
         .catch((error: unknown) => ports.warn(`giving ${instance} its new certificate`, error))
         .finally(() => this.#busy.delete(instance));
       this.#busy.set(instance, work);
@@ -114,12 +114,12 @@ export class CertificateUptake {
     return seen?.value?.running?.up !== undefined;
   }
 
-  async #seeTo({ tls, served }: MeshIdentities, record: InstanceRecord, held: HeldCertificate) {
+  async #runIfDue({ tls, served }: MeshIdentities, record: InstanceRecord, held: HeldCertificate) {
     const { instance, port } = record;
     const { clock } = this.#parts;
     const known = this.#renewals.get(instance);
     const renewal =
-      known?.serialNumber === held.serialNumber ? known : await this.#tell(record, held);
+      known?.serialNumber === held.serialNumber ? known : await this.#notify(record, held);
     if (renewal.isTaken) return;
     const shown = renewal.speaksTls && port !== null ? await tls.look(port) : undefined;
     if (shown?.serialNumber === held.serialNumber) {
@@ -135,7 +135,7 @@ export class CertificateUptake {
     if (await this.#restart(record)) renewal.restartAtMs = nowMs + RESTART_AGAIN_MS;
   }
 
-  async #tell(record: InstanceRecord, { serialNumber }: HeldCertificate): Promise<Renewal> {
+  async #notify(record: InstanceRecord, { serialNumber }: HeldCertificate): Promise<Renewal> {
     const { repo, clock, ports } = this.#parts;
     const renewal = { serialNumber, speaksTls: false, restartAtMs: Infinity, isTaken: true };
     // Where its spore cannot be read that is said once.

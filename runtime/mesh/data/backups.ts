@@ -25,7 +25,7 @@ import {
 import { Restic } from './restic.ts';
 import { askMachine } from './transfer.ts';
 
-const LOOK_MS = 10_000;
+const POLL_MS = 10_000;
 /** A scheduled backup that failed is tried again after this, unless its next time comes first. */
 const RETRY_MS = 3_600_000;
 const STATUS_TIMEOUT_MS = 1_000;
@@ -71,13 +71,13 @@ export class Backups {
     const { signal } = this.#ending;
     // On a full disk not even the failure can be written down.
     let triedMs: number | undefined;
-    for (let waitMs = LOOK_MS; ;) {
+    for (let waitMs = POLL_MS; ;) {
       await pause(clock, waitMs, signal);
       if (signal.aborted) return;
       try {
         const settings = readBackupSettings(paths.home);
         const dueMs = (settings && nextBackupMs(settings)) ?? Infinity;
-        waitMs = dueMs === triedMs ? RETRY_MS : LOOK_MS;
+        waitMs = dueMs === triedMs ? RETRY_MS : POLL_MS;
         if (dueMs > clock.now() || this.#running) continue;
         triedMs = dueMs;
         await this.runHere({});

@@ -15,9 +15,9 @@ import type { InstanceView } from '../../workload/mesh-status.ts';
 import type { MeshParts } from '../compose.ts';
 import { fetchFolder, sendFolder } from './transfer.ts';
 import { machineError } from '../servers/errors.ts';
-import type { Machines } from '../servers/servers.ts';
+import type { Servers } from '../servers/servers.ts';
 
-const LOOK_MS = 1_000;
+const POLL_MS = 1_000;
 /** Then the data stays where it is, and the app goes on there. */
 const FAILING_MS_MAX = 60_000;
 
@@ -25,26 +25,26 @@ type Parts = Pick<MeshParts, 'fabric' | 'machine' | 'machines' | 'paths' | 'port
 
 export class DataMoves {
   readonly #mesh: Parts;
-  readonly #machines: Machines;
+  readonly #machines: Servers;
   readonly #ending = new AbortController();
   /** Since when a move fails, and how it failed last, by app. */
   readonly #failures = new Map<string, { readonly sinceMs: number; readonly text?: string }>();
   #timer: NodeJS.Timeout | undefined;
   #running: Promise<void> = Promise.resolve();
 
-  constructor(mesh: Parts, machines: Machines) {
+  constructor(mesh: Parts, machines: Servers) {
     this.#mesh = mesh;
     this.#machines = machines;
   }
 
   start(): void {
     this.#timer = setTimeout(() => {
-      this.#running = this.#look()
+      this.#running = this.#poll()
         .catch((error: unknown) => this.#mesh.ports.warn('moving data', error))
         .finally(() => {
           if (!this.#ending.signal.aborted) this.start();
         });
-    }, LOOK_MS);
+    }, POLL_MS);
   }
 
   async stop(): Promise<void> {
@@ -53,7 +53,7 @@ export class DataMoves {
     await this.#running;
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const { fabric, machine, ports } = this.#mesh;
     for (const home of await fabric.dataHomes())
       if (home.next === machine)

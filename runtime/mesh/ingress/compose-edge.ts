@@ -26,7 +26,7 @@ import { createEdgeGroup } from './edge-group.ts';
 import type { EdgeRuntime } from './edge-process.ts';
 import { openRelay } from './edge-relay.ts';
 import { LEAVING, LastEdge, renewTunnels } from './last-edge.ts';
-import type { Machines } from '../servers/servers.ts';
+import type { Servers } from '../servers/servers.ts';
 import { instanceIn, type Services } from '../services/services.ts';
 
 export interface EdgeSettings extends HttpsSettings {
@@ -59,7 +59,7 @@ export interface EdgeParts {
   readonly routes: RoutingTable;
   readonly services?: Services;
   readonly identities: MeshIdentities | undefined;
-  readonly machines: Machines | undefined;
+  readonly machines: Servers | undefined;
   readonly repo: Repo;
   readonly paths: HomePaths;
   readonly settings: EdgeSettings;

@@ -5,10 +5,10 @@ import type { Certificates, Challenge } from '../../edge/tls/certificates.ts';
 import type { Https } from '../../edge/tls/https.ts';
 import type { Secrets } from '../../workload/secrets.fs.ts';
 import { machineError } from '../servers/errors.ts';
-import type { Machines } from '../servers/servers.ts';
+import type { Servers } from '../servers/servers.ts';
 
 export interface SharingParts {
-  readonly machines: Pick<Machines, 'identity' | 'links' | 'route' | 'view'>;
+  readonly machines: Pick<Servers, 'identity' | 'links' | 'route' | 'view'>;
   readonly https: Pick<Https, 'certificates' | 'orders'> | undefined;
   /** Whether its edge listens for others, so that an authority may come here. */
   readonly isPublic: boolean;

@@ -69,17 +69,17 @@ class EdgeGroup implements Edge {
     this.#options = options;
     const { routes, certificates, links } = options;
     routes.follower = {
-      publish: (...change) => this.#tell((calls) => calls.publish(...change)),
-      setAvailable: (...change) => this.#tell((calls) => calls.setAvailable(...change)),
-      spent: (...client) => this.#tell((calls) => calls.spent(...client)),
+      publish: (...change) => this.#notify((calls) => calls.publish(...change)),
+      setAvailable: (...change) => this.#notify((calls) => calls.setAvailable(...change)),
+      spent: (...client) => this.#notify((calls) => calls.spent(...client)),
       drain: async (instance, deadlineMs) => {
         const drained = await this.#ask((calls) => calls.drain(instance, deadlineMs), deadlineMs);
         return { cancelled: cancelledOf(drained) };
       },
     };
     if (certificates)
-      certificates.onChange = (change) => this.#tell((calls) => calls.certificateChanged(change));
-    if (links) links.onSilence = (...change) => this.#tell((calls) => calls.setSilent(...change));
+      certificates.onChange = (change) => this.#notify((calls) => calls.certificateChanged(change));
+    if (links) links.onSilence = (...change) => this.#notify((calls) => calls.setSilent(...change));
   }
 
   async listen(): ReturnType<Edge['listen']> {
@@ -120,7 +120,7 @@ class EdgeGroup implements Edge {
 
   closeWebSockets(): void {
     this.#options.edge.closeWebSockets();
-    this.#tell((calls) => calls.closeWebSockets());
+    this.#notify((calls) => calls.closeWebSockets());
   }
 
   /** Those of other processes are as of the last second. */
@@ -199,7 +199,7 @@ class EdgeGroup implements Edge {
     clock.setTimeout(() => void this.#start(), RESTART_MS);
   }
 
-  #tell(call: (calls: Remote<EdgeProcess>) => Promise<unknown>): void {
+  #notify(call: (calls: Remote<EdgeProcess>) => Promise<unknown>): void {
     for (const member of this.#members) this.#tellOne(member, call);
   }
 

@@ -24,7 +24,7 @@ interface Job {
   readonly schedule: Schedule;
   readonly overlap: boolean;
   /** It starts without a majority of the machines, too. */
-  readonly isBold: boolean;
+  readonly runsWithoutQuorum: boolean;
   /** The last time that was seen to. */
   lastMs: number;
   running: number;
@@ -131,7 +131,12 @@ export class Jobs {
       const lastMs =
         before?.lastMs ?? Math.max(plan.publishedAtMs, Date.parse(last?.due ?? '') || 0);
       const { overlap = false } = manifest;
-      const read = { plan, schedule, overlap, isBold: manifest.withoutMajority === 'run' };
+      const read = {
+        plan,
+        schedule,
+        overlap,
+        runsWithoutQuorum: manifest.withoutMajority === 'run',
+      };
       // The very object, as what runs counts in it.
       const job = before ?? { ...read, lastMs, running: 0 };
       this.#jobs.set(plan.app, Object.assign(job, read));
@@ -139,22 +144,22 @@ export class Jobs {
     for (const app of this.#jobs.keys()) if (!known.has(app)) this.#jobs.delete(app);
     if (this.#ending.signal.aborted) return;
     clock.clearTimeout(this.#timer);
-    this.#look();
+    this.#poll();
   }
 
-  #look(): void {
+  #poll(): void {
     const nowMs = this.#mesh.clock.now();
     let waitMs = LOOK_MS_MAX;
     for (const job of this.#jobs.values()) {
-      this.#seeTo(job, nowMs);
+      this.#runIfDue(job, nowMs);
       const next = nextRunMs(job.schedule, Math.max(job.lastMs, nowMs)) ?? Infinity;
       waitMs = Math.min(waitMs, next - nowMs);
     }
-    this.#timer = this.#mesh.clock.setTimeout(() => this.#look(), Math.max(1, waitMs));
+    this.#timer = this.#mesh.clock.setTimeout(() => this.#poll(), Math.max(1, waitMs));
   }
 
   /** The newest time that is due, if it is not too late; the others were missed. */
-  #seeTo(job: Job, nowMs: number): void {
+  #runIfDue(job: Job, nowMs: number): void {
     const { count, dueMs } = timesOf(job.schedule, job.lastMs, nowMs);
     if (count === 0) return;
     job.lastMs = dueMs;
@@ -165,13 +170,13 @@ export class Jobs {
   }
 
   async #runDue(job: Job, dueMs: number, missedHere: number, isLate: boolean): Promise<void> {
-    const { plan, schedule, overlap, isBold } = job;
+    const { plan, schedule, overlap, runsWithoutQuorum } = job;
     const { app } = plan;
     const instance = nameOneOff(this.#mesh.ports, this.#oneOff(job));
     let missed = missedHere;
     let running = 0;
     if (this.#others !== undefined) {
-      const time = { app, instance, dueMs, untilMs: dueMs + LATE_MS_MAX, isBold };
+      const time = { app, instance, dueMs, untilMs: dueMs + LATE_MS_MAX, runsWithoutQuorum };
       const claim = await this.#others.claim(time, this.#ending.signal);
       if (claim === undefined) return;
       const { before } = claim;

@@ -16,7 +16,7 @@ import { ANSWER_MS } from '../server-api/machine-views.ts';
 import { machineError } from '../servers/errors.ts';
 import { covers, type JobClaim } from '../servers/job-claims.ts';
 import type { MachineQuestion } from '../servers/machine-server.ts';
-import type { Machines } from '../servers/servers.ts';
+import type { Servers } from '../servers/servers.ts';
 
 const CLAIM_PAUSE_MS = 1_000;
 const OUTPUT_LOOK_MS = 100;
@@ -42,7 +42,7 @@ export interface JobTime {
   /** Then nobody expects it any more. */
   readonly untilMs: number;
   /** The app chose to run without a majority. */
-  readonly isBold: boolean;
+  readonly runsWithoutQuorum: boolean;
 }
 
 /** The machine with the data of an app, where that is another one. MESH_ERR_MACHINE_SILENT, MESH_ERR_DATA_MISSING. */
@@ -62,10 +62,10 @@ export async function dataElsewhere(
 
 export class MachineJobs {
   readonly #mesh: MeshParts;
-  readonly #machines: Machines;
+  readonly #machines: Servers;
   readonly #own: OwnJobs;
 
-  constructor(mesh: MeshParts, machines: Machines, own: OwnJobs) {
+  constructor(mesh: MeshParts, machines: Servers, own: OwnJobs) {
     this.#mesh = mesh;
     this.#machines = machines;
     this.#own = own;
@@ -78,7 +78,7 @@ export class MachineJobs {
    * wait, too: the machine whose turn it is may be lost just now.
    */
   async claim(time: JobTime, signal: AbortSignal): Promise<{ before?: JobClaim } | undefined> {
-    const { app, instance, dueMs, untilMs, isBold } = time;
+    const { app, instance, dueMs, untilMs, runsWithoutQuorum } = time;
     const { clock, machine, ports } = this.#mesh;
     const { claims } = this.#machines;
     const before = claims.last(app);
@@ -91,7 +91,7 @@ export class MachineJobs {
         try {
           return (await claims.take(app, { dueMs, machine, instance })) ? ours : undefined;
         } catch (error) {
-          if (isBold) return ours;
+          if (runsWithoutQuorum) return ours;
           failure = error;
         }
       // An earlier release runs jobs without a claim.

@@ -1,7 +1,7 @@
 /** When a receiver may be sent the next message: after failures, and after many messages. Pure functions. */
 
 /** What is known of the deliveries to one receiver; kept on disk. */
-export interface Pace {
+export interface RetryState {
   /** Tries in a row that have failed. */
   readonly failures: number;
   /** Why the last one failed; null: it did not. */
@@ -13,7 +13,7 @@ export interface Pace {
   readonly sentMs: readonly number[];
 }
 
-export const NEW_PACE: Pace = {
+export const NEW_PACE: RetryState = {
   failures: 0,
   problem: null,
   failingSinceMs: null,
@@ -51,7 +51,7 @@ export const SUMMARY_MS = 10 * MINUTE_MS;
 const last = <Item>(list: readonly Item[], at: number): Item | undefined =>
   list[Math.min(at, list.length - 1)];
 
-export const delivered = ({ sentMs }: Pace, nowMs: number): Pace => {
+export const delivered = ({ sentMs }: RetryState, nowMs: number): RetryState => {
   const recent = [...sentMs.filter((ms) => ms > nowMs - HOUR_MS && ms <= nowMs), nowMs];
   const nextMs = recent.length >= MESSAGES_AN_HOUR ? nowMs + SUMMARY_MS : nowMs;
   return { ...NEW_PACE, sentMs: recent.slice(-MESSAGES_AN_HOUR), nextMs };
@@ -59,11 +59,11 @@ export const delivered = ({ sentMs }: Pace, nowMs: number): Pace => {
 
 /** `fraction`: a random one, so that several senders do not come back together. */
 export function undelivered(
-  pace: Pace,
+  pace: RetryState,
   { problem, isRefused, retryAfterMs = 0 }: DeliveryFailure,
   nowMs: number,
   fraction: number,
-): Pace {
+): RetryState {
   const pauseMs = last(isRefused ? REFUSED_MS : RETRY_MS, pace.failures) ?? HOUR_MS;
   const askedMs = Math.min(retryAfterMs, RETRY_AFTER_MS_MAX);
   return {
@@ -76,5 +76,5 @@ export function undelivered(
 }
 
 /** Also where the wall clock was set back since. */
-export const mayTry = ({ nextMs }: Pace, nowMs: number): boolean =>
+export const mayTry = ({ nextMs }: RetryState, nowMs: number): boolean =>
   nowMs >= nextMs || nextMs - nowMs > 2 * RETRY_AFTER_MS_MAX;

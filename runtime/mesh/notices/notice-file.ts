@@ -4,18 +4,18 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { writeAtomically } from '../../system/durable.ts';
 import type { HomePaths } from '../../system/home.ts';
-import type { Pace } from './delivery-pace.ts';
+import type { RetryState } from './delivery-pace.ts';
 import { RECEIVER_KINDS, type Receiver } from './receivers.ts';
-import { TROUBLE_KINDS, type Episode } from './trouble-ledger.ts';
+import { TROUBLE_KINDS, type Incident } from './trouble-ledger.ts';
 
 /** Version 1. */
 const FORMAT = 1;
 
 export interface NoticeState {
   readonly receivers: readonly Receiver[];
-  readonly episodes: readonly Episode[];
+  readonly episodes: readonly Incident[];
   /** By the name of the receiver. */
-  readonly paces: Readonly<Record<string, Pace>>;
+  readonly paces: Readonly<Record<string, RetryState>>;
 }
 
 export const NOTHING_NOTED: NoticeState = { receivers: [], episodes: [], paces: {} };

@@ -12,7 +12,7 @@ import {
   mayTry,
   undelivered,
   type DeliveryFailure,
-  type Pace,
+  type RetryState,
 } from './delivery-pace.ts';
 import { noticeError } from './errors.ts';
 import { sendMail } from './mail.ts';
@@ -38,15 +38,15 @@ import {
   noticeKey,
   withoutReceiver,
   withoutKnown,
-  type Episode,
+  type Incident,
   type News,
   type Observation,
-  type Trouble,
+  type Problem,
 } from './trouble-ledger.ts';
 import { connectionProblem, postWebhook } from './webhook.ts';
 
 /** How often the state of the mesh is looked at. */
-const LOOK_MS = 5_000;
+const POLL_MS = 5_000;
 /** One cause has several effects: what is found within this goes as one message. */
 const GATHER_MS = 4_000;
 const MAIL_HINT = 'See --smtp, --smtp-user and --from in `mesh help notify add`.';
@@ -73,7 +73,7 @@ export class Notices implements NoticeControl {
   readonly #observer: Observer;
   readonly #shared: SharedReceivers;
   /** What all machines see is told by this one, by another, or by none that is known. */
-  #teller: string | null = null;
+  #sender: string | null = null;
   #there: readonly string[] = [];
   /** Receivers that can be reached again, by a machine that was cut off. */
   readonly #reached = new Set<string>();
@@ -104,7 +104,7 @@ export class Notices implements NoticeControl {
   }
 
   start(): void {
-    this.#looking = this.#look();
+    this.#looking = this.#poll();
   }
 
   /** What was not delivered is at the next start. */
@@ -123,23 +123,23 @@ export class Notices implements NoticeControl {
     if (machines?.hasLeft === true) await rm(noticesPath(paths), { force: true });
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const { clock } = this.#parts;
     try {
       const contact = await this.#shared.contact();
-      this.#teller = contact.teller;
+      this.#sender = contact.teller;
       this.#there = contact.there;
       await this.#followReceivers().catch((error: unknown) => this.#warnOnce('who is told', error));
       const open = this.#state.episodes.filter(({ endedMs }) => endedMs === null);
       const keys = new Set(open.map(({ key }) => key));
       const withDeployed = this.#state.receivers.some(({ only }) => only?.includes('deployed'));
       this.#note(await this.#observer.look(keys, contact, withDeployed));
-      if (!this.#ending.signal.aborted) this.#tell();
+      if (!this.#ending.signal.aborted) this.#notify();
       await this.#keep();
     } catch (error) {
       this.#warnOnce('looking for troubles', error);
     }
-    if (!this.#ending.signal.aborted) this.#timer = clock.setTimeout(() => this.start(), LOOK_MS);
+    if (!this.#ending.signal.aborted) this.#timer = clock.setTimeout(() => this.start(), POLL_MS);
   }
 
   /** The next look may fail for the same reason. */
@@ -155,7 +155,7 @@ export class Notices implements NoticeControl {
     const { receivers: own, episodes } = this.#state;
     const known = this.#shared.known(own);
     if (known === undefined) {
-      if (own.length > 0 && this.#teller === machine)
+      if (own.length > 0 && this.#sender === machine)
         await this.#shared.change(own, (before) => before);
       return;
     }
@@ -190,11 +190,11 @@ export class Notices implements NoticeControl {
     this.#setEpisodes(withoutKnown(noted, receivers, nowMs));
   }
 
-  #setEpisodes(episodes: readonly Episode[]): void {
+  #setEpisodes(episodes: readonly Incident[]): void {
     if (episodes !== this.#state.episodes) this.#state = { ...this.#state, episodes };
   }
 
-  #tell(): void {
+  #notify(): void {
     const nowMs = this.#parts.clock.now();
     const { receivers, paces } = this.#state;
     const { machine } = this.#parts;
@@ -208,7 +208,7 @@ export class Notices implements NoticeControl {
       // Should that machine go, this one knows what it has told.
       if (others.length > 0)
         this.#setEpisodes(
-          noteTold(this.#state.episodes, others, [name], this.#teller ?? undefined),
+          noteTold(this.#state.episodes, others, [name], this.#sender ?? undefined),
         );
       if (this.#sending.has(name)) continue;
       if (news.length === 0) this.#reached.delete(name);
@@ -227,10 +227,10 @@ export class Notices implements NoticeControl {
   }
 
   /** Null: it is not known now. Who was silent may have become the teller, and knows nothing of that. */
-  #tellerOf({ isShared, kind, endedMs, by }: Episode): string | null {
+  #tellerOf({ isShared, kind, endedMs, by }: Incident): string | null {
     if (!isShared) return this.#parts.machine;
     const isEnd = kind === 'machine' && endedMs !== null;
-    return isEnd && by !== undefined && this.#there.includes(by) ? by : this.#teller;
+    return isEnd && by !== undefined && this.#there.includes(by) ? by : this.#sender;
   }
 
   /** Never rejects. */
@@ -290,7 +290,7 @@ export class Notices implements NoticeControl {
     }
   }
 
-  #setPace(name: string, pace: Pace): void {
+  #setPace(name: string, pace: RetryState): void {
     this.#state = { ...this.#state, paces: { ...this.#state.paces, [name]: pace } };
   }
 
@@ -523,7 +523,7 @@ const isSamePlace = (one: Target | undefined, other: Target): boolean =>
   ('url' in one ? 'url' in other && one.url === other.url : 'to' in other && one.to === other.to);
 
 /** A sender that fails is told to the others. */
-function troubleOf({ name, address }: Receiver, pace: Pace | undefined): Trouble | undefined {
+function troubleOf({ name, address }: Receiver, pace: RetryState | undefined): Problem | undefined {
   if (pace === undefined || pace.problem === null) return undefined;
   return {
     key: noticeKey(name),

@@ -25,7 +25,7 @@ import { lastGoodText, readBackupSettings } from '../data/backup-settings.ts';
 import { MACHINE_CERTIFICATE_MS } from '../servers/ca.ts';
 import { oneLine, span } from './message.ts';
 import type { Contact } from './shared-receivers.ts';
-import type { Observation, Trouble } from './trouble-ledger.ts';
+import type { Observation, Problem } from './trouble-ledger.ts';
 
 /** A failed deployment that nobody has mended for so long is how it was meant to be. */
 const DEPLOYMENT_AGE_MS = 7 * 86_400_000;
@@ -57,7 +57,7 @@ const DISK_TIMEOUT_MS = 2_000;
 
 /** What one source has found. */
 interface Found {
-  readonly troubles: Trouble[];
+  readonly troubles: Problem[];
   readonly unsure: Set<string>;
   readonly ends: Map<string, string | null>;
 }

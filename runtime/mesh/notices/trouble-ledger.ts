@@ -20,7 +20,7 @@ export const TROUBLE_KINDS = [
 export type TroubleKind = (typeof TROUBLE_KINDS)[number];
 
 /** Something that is wrong now. */
-export interface Trouble {
+export interface Problem {
   /** The same for as long as it goes on, also after a restart of the runtime. */
   readonly key: string;
   readonly kind: TroubleKind;
@@ -39,7 +39,7 @@ export interface Trouble {
 
 /** What was found at one look. */
 export interface Observation {
-  readonly troubles: readonly Trouble[];
+  readonly troubles: readonly Problem[];
   /** Keys, and kinds, of which nothing can be said now: they stay as they were. */
   readonly unsure: ReadonlySet<string>;
   /** What to say of a trouble that is over, by key; null: nothing. Default: that it is over, and what it was. */
@@ -50,7 +50,7 @@ export interface Observation {
 type Told = 'begun' | 'ended';
 
 /** A trouble from its beginning to its end. */
-export interface Episode extends Trouble {
+export interface Incident extends Problem {
   readonly id: string;
   readonly sinceMs: number;
   /** When it was seen to be gone; it may come back. Null: it is there. */
@@ -78,7 +78,7 @@ export interface Interest {
 
 /** An episode of which a receiver does not know that it has begun, or ended, or both. */
 export interface News {
-  readonly episode: Episode;
+  readonly episode: Incident;
   readonly what: 'begun' | 'ended' | 'both';
 }
 
@@ -118,12 +118,12 @@ export const EPISODES_MAX = 500;
 
 /** Takes in what was found; the same array where nothing has changed. */
 export function noteTroubles(
-  episodes: readonly Episode[],
+  episodes: readonly Incident[],
   { troubles, unsure, ends }: Observation,
   nowMs: number,
-): readonly Episode[] {
+): readonly Incident[] {
   const found = new Map(troubles.map((trouble) => [trouble.key, trouble]));
-  const next = episodes.flatMap((before): readonly Episode[] => {
+  const next = episodes.flatMap((before): readonly Incident[] => {
     if (before.endedMs !== null) return [before];
     // The wall clock may have been set back.
     const episode = before.sinceMs <= nowMs ? before : { ...before, sinceMs: nowMs };
@@ -155,11 +155,11 @@ export function noteTroubles(
   return isSame ? episodes : next;
 }
 
-const isDue = ({ kind, sinceMs, endedMs, graceMs }: Episode, nowMs: number): boolean =>
+const isDue = ({ kind, sinceMs, endedMs, graceMs }: Incident, nowMs: number): boolean =>
   (endedMs ?? nowMs) - sinceMs >= (graceMs ?? GRACE_MS[kind]);
 
 /** Whether it is there now, and has been for long enough to be told. */
-export const isThere = (episode: Episode, nowMs: number): boolean =>
+export const isThere = (episode: Incident, nowMs: number): boolean =>
   episode.kind !== 'deployed' &&
   episode.endedMs === null &&
   episode.goneMs === null &&
@@ -168,7 +168,7 @@ export const isThere = (episode: Episode, nowMs: number): boolean =>
 /** Whether a receiver wants to be told of it. Nobody is told by himself that he cannot be told. */
 const concerns = (
   { apps, only, name }: Interest,
-  { app, kind, key }: Pick<Trouble, 'app' | 'kind' | 'key'>,
+  { app, kind, key }: Pick<Problem, 'app' | 'kind' | 'key'>,
 ): boolean =>
   (apps === undefined || app === null || apps.includes(app)) &&
   (only?.includes(kind) ?? kind !== 'deployed') &&
@@ -180,7 +180,7 @@ export const noticeKey = (receiver: string): string => `notice ${receiver}`;
 /** What a receiver does not know yet, in the order in which it has begun. */
 export const newsFor = (
   interest: Interest,
-  episodes: readonly Episode[],
+  episodes: readonly Incident[],
   nowMs: number,
 ): readonly News[] =>
   episodes.flatMap((episode): readonly News[] => {
@@ -204,11 +204,11 @@ export const newsFor = (
 
 /** The receivers know it now, from the machine `by`. */
 export function noteTold(
-  episodes: readonly Episode[],
+  episodes: readonly Incident[],
   news: readonly News[],
   names: readonly string[],
   by?: string,
-): readonly Episode[] {
+): readonly Incident[] {
   const whatOf = new Map(news.map(({ episode, what }) => [episode.id, what]));
   return episodes.map((episode) => {
     const what = whatOf.get(episode.id);
@@ -224,18 +224,18 @@ export function noteTold(
 
 /** Without what has ended and is no news to any of them; the same array where there is none. */
 export function withoutKnown(
-  episodes: readonly Episode[],
+  episodes: readonly Incident[],
   interests: readonly Interest[],
   nowMs: number,
-): readonly Episode[] {
-  const isKept = (episode: Episode): boolean =>
+): readonly Incident[] {
+  const isKept = (episode: Incident): boolean =>
     episode.endedMs === null ||
     interests.some((interest) => newsFor(interest, [episode], nowMs).length > 0);
   return episodes.every(isKept) ? episodes : episodes.filter(isKept);
 }
 
 /** Forgets what one has been told who is gone: another one may take his name. */
-export const withoutReceiver = (episodes: readonly Episode[], name: string): readonly Episode[] =>
+export const withoutReceiver = (episodes: readonly Incident[], name: string): readonly Incident[] =>
   episodes.map((episode) => {
     const { [name]: _, ...told } = episode.told;
     return { ...episode, told };

@@ -15,7 +15,7 @@ import { EXEC, execFor } from '../jobs/machine-exec.ts';
 import { machineError } from '../servers/errors.ts';
 import type { Invitation, SendRequest } from '../../inspector/inspectors.ts';
 import { INSPECTOR } from './machine-inspectors.ts';
-import type { MachineView, Machines } from '../servers/servers.ts';
+import type { MachineView, Servers } from '../servers/servers.ts';
 import { meshLogs, sendLogs } from './machine-logs.ts';
 import { askAll, revertOnFullDisks, viewRoutes } from './machine-views.ts';
 import type { Measurements } from '../usage/measurements.ts';
@@ -204,7 +204,7 @@ export async function forgetMesh({ machines, paths }: MeshParts): Promise<void> 
   await rm(paths.machine, { recursive: true, force: true });
 }
 
-function machinesOf({ machines, paths }: MeshParts): Machines {
+function machinesOf({ machines, paths }: MeshParts): Servers {
   if (machines !== undefined) return machines;
   throw machineError(
     'MESH_ERR_MACHINE_ALONE',

@@ -8,7 +8,7 @@ import type { LogLine } from '../../workload/logs/log-follow.ts';
 import { TAIL_LINES_MAX } from '../../workload/logs/log-tail.ts';
 import type { MeshParts } from '../compose.ts';
 import type { LogRequest, LogStep } from '../control/mesh-control.ts';
-import type { Machines } from '../servers/servers.ts';
+import type { Servers } from '../servers/servers.ts';
 
 /** A machine that has nothing to tell says so. */
 const BEAT_MS = 1_000;
@@ -55,7 +55,7 @@ export async function sendLogs(
 
 /** Of another machine; MESH_ERR_MACHINE_SILENT, or what broke the connection. */
 async function* logsOf(
-  { links }: Machines,
+  { links }: Servers,
   machine: string,
   body: LogRequest,
   signal: AbortSignal,
@@ -132,7 +132,7 @@ class MeshLogs {
 
   /** What is there, in the order of its times. */
   async *first(): AsyncGenerator<LogStep> {
-    const steps = await Promise.all(this.#all().map((source) => this.#look(source)));
+    const steps = await Promise.all(this.#all().map((source) => this.#poll(source)));
     const lines = steps.flatMap((step) => step.lines).toSorted((a, b) => a.atMs - b.atMs);
     yield { lines: lines.splice(0, STEP_LINES_MAX), silent: steps.flatMap((step) => step.silent) };
     while (lines.length > 0) yield { lines: lines.splice(0, STEP_LINES_MAX), silent: [] };
@@ -147,7 +147,7 @@ class MeshLogs {
         if (!pending.has(source))
           pending.set(
             source,
-            this.#look(source).then((step) => ({ source, step })),
+            this.#poll(source).then((step) => ({ source, step })),
           );
       const { source, step } = await Promise.race(pending.values());
       pending.delete(source);
@@ -167,7 +167,7 @@ class MeshLogs {
   }
 
   /** What the next look at one machine finds, or that it has become silent. */
-  async #look(source: Source): Promise<LogStep> {
+  async #poll(source: Source): Promise<LogStep> {
     const { name, rest, isSilent } = source;
     const { signal } = this.#end;
     try {

@@ -7,7 +7,7 @@ import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
 import type { Repo } from '../../../actors/workload/ports/spore.ts';
 import type { Assignment } from '../../../machines/workload/plan.ts';
 import { manifestFor } from '../../../machines/workload/ties.ts';
-import type { Standing } from '../../system/etcd/standing.ts';
+import type { LeaseStatus } from '../../system/etcd/standing.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
 import { feedWatchdog } from './watchdog.ts';
 
@@ -26,7 +26,7 @@ export interface Fence {
 export function fenceWorkers(
   ports: WorkloadPorts,
   repo: Pick<Repo, 'manifest'>,
-  standing: Standing,
+  standing: LeaseStatus,
   pipe: string,
 ): Fence {
   const { fabric, processes, warn } = ports;

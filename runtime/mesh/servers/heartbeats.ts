@@ -48,7 +48,7 @@ export interface HearingParts {
   readonly own: () => Condition;
 }
 
-export class Hearing {
+export class Heartbeats {
   readonly #parts: HearingParts;
   readonly #known = new Map<string, Known>();
   readonly #closing = new AbortController();
@@ -84,7 +84,7 @@ export class Hearing {
   }
 
   /** It was asked in vain, and nobody else has heard it. */
-  isMute(machine: string): boolean {
+  isUnreachable(machine: string): boolean {
     return this.#known.get(machine)?.hasFailed === true && !this.isHeard(machine);
   }
 

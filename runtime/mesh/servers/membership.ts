@@ -8,7 +8,7 @@ import { isIP } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
 import { isName } from '../../../machines/kernel/ids.ts';
 import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
-import type { EtcdAgreement } from '../../workload/fabric/agreement.etcd.ts';
+import type { EtcdControlPlane } from '../../workload/fabric/agreement.etcd.ts';
 import type { Neighbours } from '../../workload/fabric/neighbours.ts';
 import {
   MACHINE_CERTIFICATE_MS,
@@ -41,7 +41,7 @@ interface MembershipParts {
   readonly identity: MachineIdentity;
   readonly etcd: EtcdClient;
   readonly prefix: string;
-  readonly agreement: EtcdAgreement;
+  readonly agreement: EtcdControlPlane;
   readonly process: EtcdProcess;
   readonly links: MachineLinks;
   /** The key that seals secrets of apps. */
@@ -285,7 +285,7 @@ export class Membership {
     if (wanted.includes(name)) {
       if (this.voters.has(name) || this.#isLeaving) return;
       this.#isJoiningEtcd = true;
-      await this.#beginToVote().finally(() => {
+      await this.#startVoting().finally(() => {
         this.#isJoiningEtcd = false;
       });
       return;
@@ -293,7 +293,8 @@ export class Membership {
     if (!this.machines.has(name) || (!this.voters.has(name) && !process.hasData)) return;
     // Whoever comes in its place has everything before it goes.
     const alive = this.#parts.agreement.neighbours.alive.map(({ machine }) => machine);
-    if (wanted.every((one) => this.voters.has(one) && alive.includes(one))) await this.#endToVote();
+    if (wanted.every((one) => this.voters.has(one) && alive.includes(one)))
+      await this.#stopVoting();
   }
 
   /** It is to keep the plans in an etcd of its own, and has none of them. */
@@ -333,7 +334,7 @@ export class Membership {
     });
   }
 
-  async #beginToVote(): Promise<void> {
+  async #startVoting(): Promise<void> {
     const { identity, etcd, links } = this.#parts;
     const { name, address } = identity.settings;
     if (identity.authority === undefined) {
@@ -347,7 +348,7 @@ export class Membership {
     await etcd.transact({ unchanged: {}, write });
   }
 
-  async #endToVote(): Promise<void> {
+  async #stopVoting(): Promise<void> {
     const { identity, etcd, process } = this.#parts;
     const { name, address } = identity.settings;
     const others = [...this.voters].filter(([voter]) => voter !== name);

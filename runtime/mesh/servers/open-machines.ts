@@ -13,7 +13,7 @@ import { readInvitation } from './invitation.ts';
 import { addressesOf, checkAddress, foundMesh, joinMesh } from './join-mesh.ts';
 import { MachineIdentity } from './machine-identity.ts';
 import { MachineLinks } from './machine-links.ts';
-import { Machines, etcdOf } from './servers.ts';
+import { Servers, etcdOf } from './servers.ts';
 import type { VotersAnswer } from './membership.ts';
 import { nodesNamed, renameMachine } from './rename-machine.ts';
 
@@ -43,14 +43,14 @@ export interface OpenMachines {
 }
 
 /** Undefined for a mesh on one machine. MESH_ERR_MACHINE_JOIN, _ADDRESS, _STORE. */
-export async function openMachines(given: OpenMachines): Promise<Machines | undefined> {
+export async function openMachines(given: OpenMachines): Promise<Servers | undefined> {
   const { paths, clock, warn } = given;
   const before = MachineIdentity.read(paths.home);
   const identity = before === undefined ? await begin(given) : await goOn(before, given);
   if (identity === undefined) return undefined;
   const { name: machine, nodes } = identity.settings;
   renameNodes(paths.fabric, clock, { machine, nodes });
-  const machines = new Machines({
+  const machines = new Servers({
     identity,
     warn,
     processes: createProcesses({ clock }),

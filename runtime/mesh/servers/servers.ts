@@ -13,7 +13,7 @@ import type { Edge } from '../../edge/edge.ts';
 import { sharedRoots, type KeptRoots } from '../../coordinator/built-in/roots.fs.ts';
 import { EtcdClient, EtcdError } from '../../system/etcd/etcd-client.ts';
 import { VERSION, commit } from '../../system/version.ts';
-import { EtcdAgreement, unavailable } from '../../workload/fabric/agreement.etcd.ts';
+import { EtcdControlPlane, unavailable } from '../../workload/fabric/agreement.etcd.ts';
 import { changeTrust, trustEntriesIn } from '../../workload/spore/trust.fs.ts';
 import { changePeople, peopleIn, readPeople, type PersonRecord } from '../access/people.ts';
 import { LEAVING, edgeWith } from '../ingress/last-edge.ts';
@@ -21,7 +21,7 @@ import { MACHINE_CERTIFICATE_MS, certifyMachine, machineIn } from './ca.ts';
 import { machineError } from './errors.ts';
 import { EtcdProcess, peerUrlOf } from './etcd-process.ts';
 import { fenceWorkers, type Fence } from './fenced-workers.ts';
-import { Hearing, freeBytesIn, type Condition, type StoreTrouble } from './heartbeats.ts';
+import { Heartbeats, freeBytesIn, type Condition, type StoreTrouble } from './heartbeats.ts';
 import { JobClaims } from './job-claims.ts';
 import { isReachable, type JoinRequest } from './join-mesh.ts';
 import type { MachineIdentity } from './machine-identity.ts';
@@ -99,9 +99,9 @@ export const etcdOf = (identity: MachineIdentity, secretsFile: string): EtcdClie
     key: readFileSync(secretsFile),
   });
 
-export class Machines {
+export class Servers {
   readonly identity: MachineIdentity;
-  readonly agreement: EtcdAgreement;
+  readonly agreement: EtcdControlPlane;
   readonly links: MachineLinks;
   readonly claims: JobClaims;
   /** In a clone each question starts Git. */
@@ -113,7 +113,7 @@ export class Machines {
   readonly #membership: Membership;
   readonly #trust: SharedList<TrustEntry>;
   readonly #people: SharedList<PersonRecord>;
-  readonly #hearing: Hearing;
+  readonly #hearing: Heartbeats;
   #services: MachineServices | undefined;
   #fence: Fence | undefined;
   readonly #roots: SharedList<KeptRoots>;
@@ -136,7 +136,7 @@ export class Machines {
     this.#options = options;
     this.identity = identity;
     this.#etcd = etcdOf(identity, options.secretsFile);
-    this.agreement = new EtcdAgreement({
+    this.agreement = new EtcdControlPlane({
       etcd: this.#etcd,
       prefix,
       machine: name,
@@ -156,7 +156,7 @@ export class Machines {
       (machine) => this.#membership.addressOf(machine),
       (certificate) => this.#membership.nameOf(certificate),
     );
-    this.#hearing = new Hearing({
+    this.#hearing = new Heartbeats({
       name,
       address,
       links: this.links,
@@ -284,7 +284,7 @@ export class Machines {
     if (machine === this.identity.settings.name) return false;
     if (!this.#hasMajority) return !this.#hearing.isHeard(machine);
     const isLeased = this.agreement.neighbours.records.has(`here/${machine}`);
-    return !isLeased || this.#hearing.isMute(machine);
+    return !isLeased || this.#hearing.isUnreachable(machine);
   }
 
   hasFullDisk(machine: string): boolean {
@@ -317,8 +317,8 @@ export class Machines {
       routes: Object.assign(this.#routes, {
         ...routes,
         join: ({ body }) => membership.admit(body as JoinRequest),
-        renew: ({ certificate }) => membership.renew(shown(certificate)),
-        voters: ({ certificate }) => membership.findVoters(shown(certificate)),
+        renew: ({ certificate }) => membership.renew(requireCertificate(certificate)),
+        voters: ({ certificate }) => membership.findVoters(requireCertificate(certificate)),
         condition: async ({ machine = '', url }) => {
           membership.hear(machine, url.searchParams.get('address') ?? '');
           return this.#hearing.answer(machine);
@@ -366,25 +366,26 @@ export class Machines {
 
   /** Before others are asked to run what a new key has signed. */
   syncTrust(): Promise<void> {
-    return answered(() => this.#trust.sync(), ELECTION_MS);
+    return retryEtcd(() => this.#trust.sync(), ELECTION_MS);
   }
 
   /** Of the built-in Coordinator. */
   syncRoots(): Promise<void> {
-    return answered(() => this.#roots.sync(), ELECTION_MS);
+    return retryEtcd(() => this.#roots.sync(), ELECTION_MS);
   }
 
   invite(): Promise<string> {
-    return answered(() => this.#membership.invite());
+    return retryEtcd(() => this.#membership.invite());
   }
 
   async remove(name: string): Promise<void> {
     // It is called silent before its lease has ended.
     const { records } = this.agreement.neighbours;
     const deadlineMs = performance.now() + LEASE_END_MS;
-    const isEnding = (): boolean => this.#hearing.isMute(name) && records.has(`here/${name}`);
+    const isEnding = (): boolean =>
+      this.#hearing.isUnreachable(name) && records.has(`here/${name}`);
     while (isEnding() && performance.now() < deadlineMs) await pause(LEASE_LOOK_MS);
-    await answered(() => this.#membership.remove(name));
+    await retryEtcd(() => this.#membership.remove(name));
   }
 
   /** MESH_ERR_MACHINE_UNKNOWN. */
@@ -422,12 +423,12 @@ export class Machines {
 
   /** Whether a machine is to keep the plans. */
   setVoter(name: string, isVoter: boolean): Promise<void> {
-    return answered(() => this.#membership.setVote(name, isVoter ? 'promoted' : 'demoted'));
+    return retryEtcd(() => this.#membership.setVote(name, isVoter ? 'promoted' : 'demoted'));
   }
 
   /** Resolves when the others do not need this machine any more. */
   async leave(): Promise<void> {
-    await answered(() => this.#membership.leave());
+    await retryEtcd(() => this.#membership.leave());
     this.#leave();
   }
 
@@ -602,7 +603,7 @@ export class Machines {
 }
 
 /** Gives the failure of etcd the code that decisions have, after trying for `againMs`; MESH_ERR_FABRIC_UNAVAILABLE. */
-async function answered<Result>(work: () => Promise<Result>, againMs = 0): Promise<Result> {
+async function retryEtcd<Result>(work: () => Promise<Result>, againMs = 0): Promise<Result> {
   for (const deadlineMs = performance.now() + againMs; ; await pause(AGAIN_MS))
     try {
       return await work();
@@ -612,7 +613,7 @@ async function answered<Result>(work: () => Promise<Result>, againMs = 0): Promi
     }
 }
 
-function shown(certificate: X509Certificate | undefined): X509Certificate {
+function requireCertificate(certificate: X509Certificate | undefined): X509Certificate {
   if (certificate !== undefined) return certificate;
   throw machineError('MESH_ERR_MACHINE_UNKNOWN', 'A certificate is needed.');
 }

@@ -53,9 +53,9 @@ export interface ServicesOptions extends Pick<RelayOptions, 'machines'> {
 }
 
 /** `direct`: its instance listens at the address itself. */
-type Way = 'edge' | 'relay' | 'direct';
+type RoutingMode = 'edge' | 'relay' | 'direct';
 
-function wayOf({ strategy, max }: Plan, { type, port, serve }: SporeManifest): Way {
+function wayOf({ strategy, max }: Plan, { type, port, serve }: SporeManifest): RoutingMode {
   if (type !== 'tcp') return serve === undefined ? 'edge' : 'relay';
   return port === undefined && strategy === 'stop_first' && max <= 1 ? 'direct' : 'relay';
 }
@@ -71,7 +71,7 @@ export class Services implements PortPicker, Routes {
   readonly #options: ServicesOptions;
   readonly #ports: KeptPorts;
   readonly #relays: Relays;
-  readonly #doors = new Map<string, Server>();
+  readonly #listeners = new Map<string, Server>();
   /** Of the plans, by digest. */
   readonly #manifests = new Map<string, SporeManifest>();
   readonly #reading = new Map<string, Promise<void>>();
@@ -83,7 +83,7 @@ export class Services implements PortPicker, Routes {
   /** Both by app. */
   #plans: ReadonlyMap<string, Plan> = new Map();
   #endpoints: ReadonlyMap<string, readonly Endpoint[]> = new Map();
-  #ways = new Map<string, { readonly plan: Plan; readonly way: Way }>();
+  #ways = new Map<string, { readonly plan: Plan; readonly way: RoutingMode }>();
   #work: Promise<unknown> = Promise.resolve();
   #next: Promise<void> | undefined;
   #retry: TimerId;
@@ -142,8 +142,8 @@ export class Services implements PortPicker, Routes {
     for (const end of this.#ends.splice(0)) end();
     this.#options.clock.clearTimeout(this.#retry);
     await this.#work;
-    const closed = [...this.#doors.values()].map((door) => once(door.close(), 'close'));
-    this.#doors.clear();
+    const closed = [...this.#listeners.values()].map((door) => once(door.close(), 'close'));
+    this.#listeners.clear();
     this.#options.tls?.close();
     await Promise.all([...closed, this.#relays.drain(deadlineMs)]);
   }
@@ -377,7 +377,7 @@ export class Services implements PortPicker, Routes {
   async #settleDoor(
     name: string,
     { app, intent }: Plan,
-    way: Way,
+    way: RoutingMode,
     isTaken: (port: number) => boolean,
   ): Promise<void> {
     const { fabric, machines, clock, hasPredecessor } = this.#options;
@@ -388,7 +388,7 @@ export class Services implements PortPicker, Routes {
     const isWanted =
       way !== 'direct' || isOnOtherPort || (intent === 'run' && (await isElsewhere()));
     if (!isWanted) return this.#shut(name);
-    if (this.#doors.has(name)) return;
+    if (this.#listeners.has(name)) return;
     if (await this.#isHeld(app, port)) {
       clock.clearTimeout(this.#retry);
       this.#retry = clock.setTimeout(() => void this.#settle(), RETRY_MS);
@@ -438,14 +438,14 @@ export class Services implements PortPicker, Routes {
       throw error;
     }
     door.on('error', (error) => this.#options.warn(`accepting a connection to ${name}`, error));
-    this.#doors.set(name, door);
+    this.#listeners.set(name, door);
     return true;
   }
 
   /** Connections that it has accepted go on. */
   #shut(name: string): void {
-    this.#doors.get(name)?.close();
-    this.#doors.delete(name);
+    this.#listeners.get(name)?.close();
+    this.#listeners.delete(name);
   }
 
   async #forgetInstances(): Promise<void> {

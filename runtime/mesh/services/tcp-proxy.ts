@@ -3,18 +3,18 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { pause, type Clock } from '../../../machines/kernel/clock.ts';
 import type { Endpoint } from '../../../machines/workload/plan.ts';
-import type { Machines } from '../servers/servers.ts';
+import type { Servers } from '../servers/servers.ts';
 
 /** For an instance, as while one is replaced. */
 const WAIT_MS = 30_000;
 const CONNECT_TIMEOUT_MS = 3_000;
-const LOOK_MS = 50;
+const POLL_MS = 50;
 /** For so long nothing has followed an answer, and it counts as complete. */
 const QUIET_MS = 250;
 
 export interface RelayOptions {
   readonly clock: Clock;
-  readonly machines: Pick<Machines, 'machineOf' | 'links'> | undefined;
+  readonly machines: Pick<Servers, 'machineOf' | 'links'> | undefined;
   /** Those that serve an app now; undefined where none is to be waited for. */
   readonly endpointsOf: (app: string) => readonly Endpoint[] | undefined;
 }
@@ -43,7 +43,7 @@ export class Relays {
     const deadlineMs = relay.lastMs + WAIT_MS;
     this.#all.add(relay);
     client.once('close', () => this.#all.delete(relay));
-    for (; clock.monotonicNow() < deadlineMs; await pause(clock, LOOK_MS)) {
+    for (; clock.monotonicNow() < deadlineMs; await pause(clock, POLL_MS)) {
       const endpoints = endpointsOf(app);
       if (endpoints === undefined || client.destroyed) break;
       for (const endpoint of this.#inTurn(endpoints)) {
@@ -117,7 +117,7 @@ export class Relays {
   async drain(deadlineMs: number, instance?: string): Promise<void> {
     const { clock } = this.#options;
     const endMs = clock.monotonicNow() + deadlineMs;
-    for (; ; await pause(clock, LOOK_MS)) {
+    for (; ; await pause(clock, POLL_MS)) {
       const nowMs = clock.monotonicNow();
       const left = [...this.#all].filter(
         (one) => !one.client.destroyed && (instance === undefined || one.instance === instance),

@@ -34,7 +34,7 @@ const OTHER_RIGHTS = 4_403;
 /** A passkey that was just made comes with its certificate. */
 const BODY_BYTES_MAX = 32_768;
 /** How often is looked for sessions that are over. */
-const LOOK_MS = 30_000;
+const POLL_MS = 30_000;
 
 /** Of what browsers send for a passkey; the library checks the rest. */
 const credential = z.looseObject({ id: z.string().min(1).max(2_048) }).pipe(z.custom<never>());
@@ -63,7 +63,7 @@ export class TeamDoor implements Door {
     this.#host = host;
     this.#logins = logins;
     this.#passkeys = new Passkeys(logins);
-    setInterval(() => this.closeOver(), LOOK_MS).unref();
+    setInterval(() => this.closeOver(), POLL_MS).unref();
   }
 
   isOwnHost({ host }: DoorHeaders): boolean {

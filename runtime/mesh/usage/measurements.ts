@@ -21,7 +21,7 @@ import type { MachineRoute } from '../servers/machine-server.ts';
 import type { MachineView } from '../servers/servers.ts';
 import type { NoticesView } from '../notices/notice-control.ts';
 import { Disk } from './disk.ts';
-import { Past } from './past.ts';
+import { TrafficHistory } from './past.ts';
 import type { TrafficRequest, UsageControl } from './usage-control.ts';
 
 type UsageByName = Readonly<Record<string, UsageLine>>;
@@ -78,7 +78,7 @@ export class Measurements {
   readonly #own = new Answer(() => this.#measureOwn());
   readonly #all = new Answer(() => this.#measureAll());
   readonly #disk: Disk;
-  readonly #past: Past;
+  readonly #past: TrafficHistory;
   #disks: ReadonlyMap<string, AppDisk> = new Map();
   #diskAsked = { atMs: -Infinity, changes: -1 };
   /** The generation of each app that there is. */
@@ -104,7 +104,7 @@ export class Measurements {
   constructor(parts: MeshParts) {
     this.#parts = parts;
     this.#disk = new Disk(parts);
-    this.#past = new Past(parts, (app) => this.#generations.has(app));
+    this.#past = new TrafficHistory(parts, (app) => this.#generations.has(app));
   }
 
   /** What the other machines have said last, by their names. */
@@ -254,7 +254,7 @@ export class Measurements {
 
   async #measureOwn(): Promise<Measured> {
     const atMs = performance.now();
-    const { apps, instances } = await this.#look();
+    const { apps, instances } = await this.#poll();
     // No name of an app has a sign like that.
     const keyed = [...instances].map(([name, sample]) => [`#${name}`, sample] as const);
     const usage = this.#usage.since(atMs, new Map([...apps, ...keyed]));
@@ -278,7 +278,7 @@ export class Measurements {
   }
 
   /** Only what runs here: a pid means nothing elsewhere. */
-  async #look() {
+  async #poll() {
     const { fabric, nodes, edge } = this.#parts;
     const records = (await fabric.instances()).filter(({ node }) => nodes.includes(node));
     const groups = usageOf(new Set(records.flatMap((one) => one.process?.pid ?? [])));

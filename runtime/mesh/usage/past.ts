@@ -15,7 +15,7 @@ import type { TrafficRequest } from './usage-control.ts';
 /** A longer time between two samples is one in which the machine slept. */
 const GAP_MS_MAX = 6 * SAMPLE_MS;
 
-export class Past {
+export class TrafficHistory {
   readonly #parts: MeshParts;
   readonly #path: string;
   readonly #isApp: (app: string) => boolean;

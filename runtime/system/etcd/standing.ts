@@ -1,5 +1,5 @@
 /** Whether the others still count on this machine: its lease has not ended, by its own monotonic clock. */
-export class Standing {
+export class LeaseStatus {
   readonly #listeners = new Set<() => void>();
   readonly #first = Promise.withResolvers<void>();
   #timer: NodeJS.Timeout | undefined;

@@ -21,7 +21,7 @@ import {
   type EtcdPut,
   type EtcdRecord,
 } from '../../system/etcd/etcd-client.ts';
-import { Standing } from '../../system/etcd/standing.ts';
+import { LeaseStatus } from '../../system/etcd/standing.ts';
 import type { Database } from './database.ts';
 import { ForeignChanges } from './foreign-changes.ts';
 import { Neighbours, isAboutMachines } from './neighbours.ts';
@@ -63,12 +63,12 @@ export interface EtcdAgreementOptions {
 }
 
 /** The control plane of several machines; `contact` resolves when it has been read. */
-export class EtcdAgreement {
+export class EtcdControlPlane {
   readonly #options: EtcdAgreementOptions;
   readonly #etcd: EtcdClient;
   readonly #closing = new AbortController();
   readonly neighbours: Neighbours;
-  readonly standing = new Standing();
+  readonly standing = new LeaseStatus();
   readonly #reports: ReportPublisher;
   readonly #contact = Promise.withResolvers<void>();
   #replica!: Replica;

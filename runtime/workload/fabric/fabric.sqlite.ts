@@ -39,7 +39,7 @@ import {
   type Strategy,
 } from '../../../machines/workload/plan.ts';
 import { dataNameOf, followed } from '../../../machines/workload/ties.ts';
-import type { EtcdAgreement } from './agreement.etcd.ts';
+import type { EtcdControlPlane } from './agreement.etcd.ts';
 import * as schema from './arguments.schema.ts';
 import { checked } from './arguments.schema.ts';
 import { Database } from './database.ts';
@@ -55,7 +55,7 @@ export interface FabricOptions {
   /** The machine whose nodes register here. Default: that of a mesh on one machine. */
   readonly machine?: string;
   /** How other machines take part. Default: there are none. */
-  readonly agreement?: EtcdAgreement;
+  readonly agreement?: EtcdControlPlane;
   /**
    * Is given what a watch's listener threw, and what went wrong while looking for the commits of
    * other processes. Default: a warning of the process.
@@ -97,7 +97,7 @@ class SqliteFabric implements Fabric {
   readonly #watches: Watches;
   readonly #machine: string;
   readonly #leases: Leases;
-  readonly #agreement: EtcdAgreement | undefined;
+  readonly #agreement: EtcdControlPlane | undefined;
   #isClosed = false;
 
   constructor(options: FabricOptions) {

@@ -175,7 +175,7 @@ function noneIfMissing(error: unknown): string[] {
 }
 
 /** How often the size is looked at: a call of microseconds. */
-const LOOK_MS = 250;
+const POLL_MS = 250;
 /** The same while a log grows by an eighth of its limit or more between two looks. */
 const BUSY_LOOK_MS = 10;
 
@@ -205,7 +205,7 @@ function limitLog(
     }
     if (isOver) return;
     const isBusy = !hasFailed && Math.abs(size - before) >= bytesMax / 8;
-    timer = clock.setTimeout(run, isBusy ? BUSY_LOOK_MS : LOOK_MS);
+    timer = clock.setTimeout(run, isBusy ? BUSY_LOOK_MS : POLL_MS);
   };
   const run = (): void => void look();
   run();

@@ -103,7 +103,7 @@ export class ExitWatcher {
     if (hasEnded(entry, this.#buffer)) this.#conclude(key, UNSEEN_EXIT);
   }
 
-  #look(): void {
+  #poll(): void {
     this.#timer = null;
     let polled = 0;
     for (const [key, entry] of this.#watched) {
@@ -115,7 +115,7 @@ export class ExitWatcher {
   }
 
   #arm(): void {
-    this.#timer = this.#clock.setTimeout(() => this.#look(), EXIT_POLL_MS);
+    this.#timer = this.#clock.setTimeout(() => this.#poll(), EXIT_POLL_MS);
   }
 
   #conclude(key: string, exit: ProcessExit): void {

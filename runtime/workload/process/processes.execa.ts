@@ -470,7 +470,7 @@ class MemoryWatch {
     const entry: Watched = { identity, bytesMax: megabytes * MIB, isOver: false };
     this.#watched.add(entry);
     if (this.#timer === null)
-      this.#timer = this.#clock.setTimeout(() => this.#look(), LOOK_EVERY_MS);
+      this.#timer = this.#clock.setTimeout(() => this.#poll(), LOOK_EVERY_MS);
     return () => void this.#watched.delete(entry);
   }
 
@@ -479,7 +479,7 @@ class MemoryWatch {
     return [...this.#watched].some(({ identity, isOver }) => isOver && identity.token === token);
   }
 
-  #look(): void {
+  #poll(): void {
     this.#timer = null;
     if (this.#watched.size === 0) return;
     const usage = usageOf(new Set([...this.#watched].map(({ identity }) => identity.pid)));
@@ -488,7 +488,7 @@ class MemoryWatch {
       entry.isOver = true;
       signalGroup(entry.identity, 'SIGKILL');
     }
-    this.#timer = this.#clock.setTimeout(() => this.#look(), LOOK_EVERY_MS);
+    this.#timer = this.#clock.setTimeout(() => this.#poll(), LOOK_EVERY_MS);
   }
 }
 

@@ -4,7 +4,10 @@ import { describe, expect, it } from 'vitest';
 import { createEdge } from '../../../runtime/edge/edge.ts';
 import { RoutingTable } from '../../../runtime/edge/routing-table.ts';
 import { openHttps, type Https } from '../../../runtime/edge/tls/https.ts';
-import { shareCertificates, type SharingParts } from '../../../runtime/mesh/ingress/edge-certificates.ts';
+import {
+  shareCertificates,
+  type SharingParts,
+} from '../../../runtime/mesh/ingress/edge-certificates.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { systemRandom } from '../../../runtime/system/random.system.ts';
 import { createSecrets } from '../../../runtime/workload/secrets.fs.ts';

@@ -1,7 +1,10 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import type { Clock } from '../../../machines/kernel/clock.ts';
-import { createEdgeGroup, type EdgeGroupOptions } from '../../../runtime/mesh/ingress/edge-group.ts';
+import {
+  createEdgeGroup,
+  type EdgeGroupOptions,
+} from '../../../runtime/mesh/ingress/edge-group.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import {
   listPids,

@@ -26,7 +26,7 @@ export const LIES = [
   'MESH_ERR_GOSSIP_META',
 ] as const;
 
-const LOOK_MS = 20;
+const POLL_MS = 20;
 
 export function createLiar({
   relayUrl,
@@ -135,6 +135,6 @@ async function questionOf(
       const asked = metaCodec.decode((item.envelope as Envelope).body) as { type: string };
       if (asked.type === type) return asked as never;
     }
-    await wait(LOOK_MS);
+    await wait(POLL_MS);
   }
 }

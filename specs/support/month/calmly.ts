@@ -2,7 +2,7 @@ import { setTimeout as wait } from 'node:timers/promises';
 import { until } from '../until.ts';
 
 /** Each look is work for three machines. */
-const LOOK_MS = 700;
+const POLL_MS = 700;
 /** For whatever takes several starts of apps, one after the other. */
 const PATIENCE_MS = 180_000;
 
@@ -16,7 +16,7 @@ export async function calmly(holds: () => Promise<boolean>, what: string): Promi
       } catch (error) {
         thrown = `: ${error.message}`;
       }
-      return wait(LOOK_MS, false);
+      return wait(POLL_MS, false);
     },
     () => what + thrown,
     PATIENCE_MS,

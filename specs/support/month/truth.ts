@@ -6,7 +6,7 @@ import { MESH_API } from '../../../runtime/mesh/control/operations.ts';
 import { connectSocket } from '../../../runtime/system/socket/socket-client.ts';
 import type { Computer } from './systems.ts';
 
-const LOOK_MS = 2_000;
+const POLL_MS = 2_000;
 /** Between these, a disk may be called full or not. */
 const [FULL_BYTES, ROOMY_BYTES] = [2 ** 20, 2 ** 26];
 
@@ -43,7 +43,7 @@ export function watchStatus(members: Map<string, Computer>, starting: Set<Comput
   let longest = { said: 'nothing untrue', ms: 0 };
   let isOver = false;
   async function watch(name: string): Promise<void> {
-    for (let since = new Map<string, number>(); !isOver; await wait(LOOK_MS)) {
+    for (let since = new Map<string, number>(); !isOver; await wait(POLL_MS)) {
       const witness = members.get(name);
       const nowMs = Date.now();
       const found =

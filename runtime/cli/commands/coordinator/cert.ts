@@ -12,7 +12,10 @@ import {
 import { durationMs } from '../../../../machines/kernel/quantities.ts';
 import { newRootId } from '../../../coordinator/built-in/roots.fs.ts';
 import type { IssuedCertificate } from '../../../coordinator/client/issued.fs.ts';
-import { OVERLAP_MS_DEFAULT, OVERLAP_MS_MAX } from '../../../mesh/certificates/certificate-operations.ts';
+import {
+  OVERLAP_MS_DEFAULT,
+  OVERLAP_MS_MAX,
+} from '../../../mesh/certificates/certificate-operations.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';

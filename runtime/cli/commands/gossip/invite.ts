@@ -25,7 +25,7 @@ import { relayOf } from './sync.ts';
 
 const LINE_BYTES_MAX = 16 * 1024;
 const WAIT_S_DEFAULT = 30;
-const LOOK_MS = 100;
+const POLL_MS = 100;
 
 function checkedName(name: string): string {
   if (PEER_NAME.test(name)) return name.normalize('NFC');
@@ -132,7 +132,7 @@ function refuseOther(
 
 async function isAnswered(peer: RunningPeer, from: string, id: string, waitS: number) {
   const deadline = AbortSignal.timeout(waitS * 1_000);
-  for (; !deadline.aborted; await pause(LOOK_MS)) {
+  for (; !deadline.aborted; await pause(POLL_MS)) {
     const answers = await peer.messages({ from, kind: 'direct' });
     if (answers.some(({ replyTo }) => replyTo === id)) return true;
   }

@@ -21,7 +21,7 @@ export const invite: Run = async ({ home, out }) => {
   out.note(AS_SERVICE);
 };
 
-const LOOK_MS = 250;
+const POLL_MS = 250;
 /** As long as an instance may take to start elsewhere, to drain here, and to end. */
 const DRAIN_TIMEOUT_MS = 600_000;
 
@@ -49,7 +49,7 @@ async function drain(control: MeshControl, name: string, out: Output): Promise<r
   await control.drainMachine(name, true);
   const deadlineMs = performance.now() + DRAIN_TIMEOUT_MS;
   const progress = createProgress(out);
-  for (; ; await pause(LOOK_MS)) {
+  for (; ; await pause(POLL_MS)) {
     const machine = (await control.machines()).find((one) => one.name === name);
     const apps = await appsOn(control, machine);
     const staying = machine?.data.map(({ app }) => app) ?? [];
@@ -142,7 +142,7 @@ export const rename: Run = async ({ args, home, out }) => {
   const control = connectControl(home);
   await control.renameMachine(name, to);
   const deadlineMs = performance.now() + RENAME_TIMEOUT_MS;
-  for (; performance.now() < deadlineMs; await pause(LOOK_MS)) {
+  for (; performance.now() < deadlineMs; await pause(POLL_MS)) {
     const machines = await control.machines().catch((error: unknown) => {
       // Between two runtimes nobody answers.
       if (codeOf(error)?.startsWith('MESH_ERR_CONTROL_') === true) return [];

@@ -10,7 +10,7 @@ import { upgradeOrder } from '../node/upgrade-order.ts';
 
 /** The new runtime opens databases and finds the instances again. */
 const SERVING_MS = 90_000;
-const LOOK_MS = 50;
+const POLL_MS = 50;
 
 /** Replaces the running runtime by this version of the program. */
 export const run: Run = async ({ home, out, options }) => {
@@ -67,7 +67,7 @@ async function nextInfo(info: () => Promise<MeshInfo>, before: MeshInfo): Promis
       // Between the two nobody answers.
       if (codeOf(error)?.startsWith('MESH_ERR_CONTROL_') !== true) throw error;
     }
-    await new Promise((resolve) => void setTimeout(resolve, LOOK_MS));
+    await new Promise((resolve) => void setTimeout(resolve, POLL_MS));
   }
   throw cliError('MESH_ERR_CLI_UPGRADE', `No runtime answered for ${SERVING_MS / 1_000} s.`);
 }

@@ -6,7 +6,7 @@ import {
   delivered,
   mayTry,
   undelivered,
-  type Pace,
+  type RetryState,
 } from '../../../../runtime/mesh/notices/delivery-pace.ts';
 
 const HOUR_MS = 3_600_000;
@@ -14,7 +14,7 @@ const busy = { problem: 'it is busy', isRefused: false };
 
 /** Pauses between tries that all fail, in seconds. */
 function pauses(failure: Parameters<typeof undelivered>[1], tries: number): number[] {
-  let pace: Pace = NEW_PACE;
+  let pace: RetryState = NEW_PACE;
   let nowMs = 0;
   return Array.from({ length: tries }, () => {
     pace = undelivered(pace, failure, nowMs, 0);
@@ -45,7 +45,7 @@ describe('undelivered', () => {
 
 describe('delivered', () => {
   it('lets some messages follow each other, then one in ten minutes', () => {
-    let pace: Pace = NEW_PACE;
+    let pace: RetryState = NEW_PACE;
     const sent: number[] = [];
     // Something happens in each second of two hours.
     for (let nowMs = 0; nowMs < 2 * HOUR_MS; nowMs += 1_000)

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
 import { messageOf, oneLine, span, testMessage } from '../../../../runtime/mesh/notices/message.ts';
-import type { Episode, News } from '../../../../runtime/mesh/notices/trouble-ledger.ts';
+import type { Incident, News } from '../../../../runtime/mesh/notices/trouble-ledger.ts';
 
 const MINUTE_MS = 60_000;
 const beganMs = Date.UTC(2026, 0, 2, 14, 3);
 
-const newsOf = (what: News['what'], over: Partial<Episode> = {}): News => ({
+const newsOf = (what: News['what'], over: Partial<Incident> = {}): News => ({
   what,
   episode: {
     id: 'crash shop@1',

@@ -11,7 +11,7 @@ import { startHook } from '../../../support/notices/receivers.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { until } from '../../../support/until.ts';
 
-const LOOK_MS = 5_000;
+const POLL_MS = 5_000;
 const CRASHED = { code: 'MESH_ERR_INSTANCE_EXITED', message: 'The process exited with code 1.' };
 
 /** Notices of an app `hello` on one node, which end and begin again as a runtime does. */
@@ -56,7 +56,7 @@ async function world() {
     /** Lets time pass, look after look, until it `holds`. */
     passUntil: (holds: () => boolean | Promise<boolean>): Promise<void> =>
       until(async () => {
-        await clock.advance(LOOK_MS);
+        await clock.advance(POLL_MS);
         return holds();
       }, holds.toString()),
     /** What has arrived, without first messages. */

@@ -6,16 +6,16 @@ import {
   noteTroubles,
   withoutKnown,
   withoutReceiver,
-  type Episode,
-  type Trouble,
+  type Incident,
+  type Problem,
 } from '../../../../runtime/mesh/notices/trouble-ledger.ts';
 import { seeded } from '../../../support/seeded.ts';
 
-const LOOK_MS = 5_000;
+const POLL_MS = 5_000;
 /** Looks that a crash loop has to be away for, before it is over. */
-const CALM_LOOKS = 30_000 / LOOK_MS;
+const CALM_LOOKS = 30_000 / POLL_MS;
 
-const crashOf = (app: string, more: Partial<Trouble> = {}): Trouble => ({
+const crashOf = (app: string, more: Partial<Problem> = {}): Problem => ({
   key: `crash ${app}`,
   kind: 'crash',
   app,
@@ -24,13 +24,13 @@ const crashOf = (app: string, more: Partial<Trouble> = {}): Trouble => ({
   isShared: true,
   ...more,
 });
-const found = (troubles: readonly Trouble[], unsure: readonly string[] = []) => ({
+const found = (troubles: readonly Problem[], unsure: readonly string[] = []) => ({
   troubles,
   unsure: new Set(unsure),
   ends: new Map(troubles.map(({ key, app }) => [key, `${app} serves again`])),
 });
 const ops = { name: 'ops', addedMs: 0 };
-const whatOf = (episodes: readonly Episode[], nowMs: number, interest = ops): string[] =>
+const whatOf = (episodes: readonly Incident[], nowMs: number, interest = ops): string[] =>
   newsFor(interest, episodes, nowMs).map(({ episode, what }) => `${what} ${episode.key}`);
 
 describe('noteTroubles', () => {
@@ -44,9 +44,9 @@ describe('noteTroubles', () => {
       /** How often each has begun anew, by its own count. */
       const begun = new Map(apps.map((app) => [app, 0]));
       const heard: string[] = [];
-      let episodes: readonly Episode[] = [];
+      let episodes: readonly Incident[] = [];
       for (let look = 0; look < 300; look++) {
-        const nowMs = look * LOOK_MS;
+        const nowMs = look * POLL_MS;
         // At the end all is well, and everybody is reached.
         const isOver = look > 250;
         for (const app of apps) {
@@ -71,7 +71,7 @@ describe('noteTroubles', () => {
           episodes = noteTold(episodes, news, [receiver.name]);
         }
         // A runtime that is killed here goes on from its file.
-        if (random() < 0.1) episodes = JSON.parse(JSON.stringify(episodes)) as readonly Episode[];
+        if (random() < 0.1) episodes = JSON.parse(JSON.stringify(episodes)) as readonly Incident[];
       }
       const expected = [...begun.values()].reduce((sum, count) => sum + count, 0);
       const about = `seed ${seed}`;
@@ -109,10 +109,10 @@ describe('noteTroubles', () => {
     const second = noteTroubles(
       told,
       found([crashOf('shop', { ...deployment, occurrence: '2' })]),
-      LOOK_MS,
+      POLL_MS,
     );
-    expect(whatOf(second, LOOK_MS)).toEqual(['begun deployment shop']);
-    expect(withoutKnown(second, [ops], LOOK_MS)).toHaveLength(1);
+    expect(whatOf(second, POLL_MS)).toEqual(['begun deployment shop']);
+    expect(withoutKnown(second, [ops], POLL_MS)).toHaveLength(1);
   });
 
   it('tells nothing of what went away by itself before it was worth a word', () => {
@@ -128,7 +128,7 @@ describe('noteTroubles', () => {
     const many = Array.from({ length: EPISODES_MAX + 10 }, (_, at) => crashOf(`app-${at}`));
     const noted = noteTroubles([], found(many), 0);
     expect(noted).toHaveLength(EPISODES_MAX);
-    expect(noteTroubles(noted, found(many), LOOK_MS)).toBe(noted);
+    expect(noteTroubles(noted, found(many), POLL_MS)).toBe(noted);
   });
 
   it('ends nothing sooner where the clock was set back', () => {

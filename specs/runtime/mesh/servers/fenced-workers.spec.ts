@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { fenceWorkers } from '../../../../runtime/mesh/servers/fenced-workers.ts';
-import { Standing } from '../../../../runtime/system/etcd/standing.ts';
+import { LeaseStatus } from '../../../../runtime/system/etcd/standing.ts';
 import { inMemory, planRequest } from '../../../support/fabric-world.ts';
 import { until } from '../../../support/until.ts';
 
@@ -22,7 +22,7 @@ it('takes from a machine without a majority the workers that others would start'
     manifests.set(digest, manifest);
     await fabric.publishPlan(planRequest({ app, digest, min: 1, max: 1, ...plan }));
   }
-  const standing = new Standing();
+  const standing = new LeaseStatus();
   const repo = { manifest: async (digest: string) => manifests.get(digest) };
   const fence = fenceWorkers({ fabric, warn: () => undefined }, repo, standing, '/absent');
   const fenced = fence.ports.fabric;

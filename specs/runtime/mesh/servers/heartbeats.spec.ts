@@ -1,21 +1,21 @@
 import { expect, it } from 'vitest';
 import { machineError } from '../../../../runtime/mesh/servers/errors.ts';
-import { Hearing } from '../../../../runtime/mesh/servers/heartbeats.ts';
+import { Heartbeats } from '../../../../runtime/mesh/servers/heartbeats.ts';
 import { until } from '../../../support/until.ts';
 
 it('knows who has heard a machine that it cannot reach, and that an earlier release is there', async () => {
   const own = () => ({ hasMajority: true, freeBytes: 7, storeTrouble: null });
   const others = () => ['b', 'c', 'gone', 'old'];
-  const b = new Hearing({ name: 'b', address: '', own, others, links: {} });
+  const b = new Heartbeats({ name: 'b', address: '', own, others, links: {} });
   const json = async (machine: string) => {
     if (machine === 'old') throw machineError('MESH_ERR_MACHINE_REFUSED', 'There is no condition.');
     if (machine !== 'b') throw machineError('MESH_ERR_MACHINE_SILENT', 'No answer.');
     b.answer('c');
     return b.answer('a');
   };
-  const a = new Hearing({ name: 'a', address: '', own, others, links: { json } });
+  const a = new Heartbeats({ name: 'a', address: '', own, others, links: { json } });
   a.start();
-  await until(() => a.isMute('gone') && a.isHeard('c'));
+  await until(() => a.isUnreachable('gone') && a.isHeard('c'));
   a.close();
   expect(others().map((name) => a.of(name))).toMatchObject([
     { heardBy: 'a', freeBytes: 7 },
