@@ -8,6 +8,7 @@ import {
   type Attempt,
 } from '../../machines/gossip/outbox.machine.ts';
 import { OUTBOX_BATCH_MAX } from '../../machines/gossip/session-limits.ts';
+import { errorMessage } from '../../machines/kernel/coded-error.ts';
 import { childSpec } from '../../supervisor/index.ts';
 import { OUTBOX_ID } from './paths.ts';
 import type { OutboxItem, OutboxResult } from './ports/peer-store.ts';
@@ -29,7 +30,7 @@ async function attempt(
     return due.map((_, at) => results[at] ?? UNANSWERED);
   } catch (error) {
     const code = relayCodeOf(error);
-    const message = error instanceof Error ? error.message : String(error);
+    const message = errorMessage(error);
     return due.map(() => ({ type: 'unreachable', code, message }));
   }
 }

@@ -1,6 +1,7 @@
 /** The two health effects of an instance: eager until it is up, steady afterwards. */
 import { fromCallback } from 'xstate';
 import { pause } from '../../machines/kernel/clock.ts';
+import { errorMessage } from '../../machines/kernel/coded-error.ts';
 import {
   DEFAULT_SETTINGS,
   type HealthWatch,
@@ -381,7 +382,7 @@ async function probeByCommand(
     const [said = 'without a word'] = await ports.logs.tail(owner.app, instance, 1);
     return failed(`exited with code ${exitCode}: ${said}`);
   } catch (error) {
-    return failed(`failed: ${error instanceof Error ? error.message : String(error)}`);
+    return failed(`failed: ${errorMessage(error)}`);
   } finally {
     ports.clock.clearTimeout(timer);
   }

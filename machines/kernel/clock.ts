@@ -25,3 +25,22 @@ export const pause = (clock: Clock, delayMs: number, signal?: AbortSignal): Prom
     signal?.addEventListener('abort', end);
     if (signal?.aborted) end();
   });
+
+/**
+ * Resolves with the result of `work`, or with undefined once `timeoutMs` have passed. The work itself is not cancelled.
+ */
+export async function withTimeout<Result>(
+  clock: Clock,
+  timeoutMs: number,
+  work: Promise<Result>,
+): Promise<Result | undefined> {
+  let timer: TimerId;
+  const timeout = new Promise<undefined>((resolve) => {
+    timer = clock.setTimeout(() => resolve(undefined), timeoutMs);
+  });
+  try {
+    return await Promise.race([work, timeout]);
+  } finally {
+    clock.clearTimeout(timer);
+  }
+}

@@ -119,7 +119,7 @@ function errorToJson(error: CodedError, depth: number): ErrorJson {
 
 function causeToJson(cause: unknown, depth: number): ErrorCause {
   if (cause instanceof CodedError) return errorToJson(cause, depth + 1);
-  return { message: withoutPasswords(cause instanceof Error ? cause.message : String(cause)) };
+  return { message: withoutPasswords(errorMessage(cause)) };
 }
 
 /**
@@ -155,3 +155,8 @@ export const KERNEL_ERRORS = {
       'code. The other side runs another version of this program, or the data was damaged.',
   },
 } as const satisfies ErrorTable;
+
+/** The message of an error, or the text of any other thrown value. */
+export function errorMessage(thrown: unknown): string {
+  return thrown instanceof Error ? thrown.message : String(thrown);
+}

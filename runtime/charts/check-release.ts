@@ -5,6 +5,7 @@
  */
 import { createActor, type AnyStateMachine, type Snapshot, type StateValue } from 'xstate';
 import { z } from 'zod';
+import { errorMessage } from '../../machines/kernel/coded-error.ts';
 import type { Chart, ChartState } from './chart.ts';
 import { chartError } from './errors.ts';
 
@@ -72,14 +73,11 @@ function refusalOf(
   try {
     const snapshot = migrate(saved, undefined) as Snapshot<unknown>;
     const { status, error } = createActor(machine, { snapshot }).getSnapshot() as Snapshot<unknown>;
-    return status === 'error' ? messageOf(error) : undefined;
+    return status === 'error' ? errorMessage(error) : undefined;
   } catch (error) {
-    return messageOf(error);
+    return errorMessage(error);
   }
 }
-
-const messageOf = (error: unknown): string =>
-  error instanceof Error ? error.message : String(error);
 
 interface Place {
   readonly leaf: OldState;

@@ -3,7 +3,7 @@ import { isIP } from 'node:net';
 import { availableParallelism } from 'node:os';
 import { TomlError, parse } from 'smol-toml';
 import { z } from 'zod';
-import { CodedError } from '../../machines/kernel/coded-error.ts';
+import { CodedError, errorMessage } from '../../machines/kernel/coded-error.ts';
 import { isName } from '../../machines/kernel/ids.ts';
 import type { CoordinatorLink } from '../coordinator/client/coordinator-link.ts';
 import {
@@ -249,7 +249,7 @@ export function readProjectFile(file: string): ProjectFile {
   } catch (cause) {
     if (cause instanceof CodedError)
       throw cliError('MESH_ERR_CLI_CONFIG_INVALID', cause.message, { hint: cause.hint });
-    const found = cause instanceof Error ? cause.message : String(cause);
+    const found = errorMessage(cause);
     throw cliError('MESH_ERR_CLI_CONFIG_UNREADABLE', `Reading ${file} failed: ${found}.`, {
       cause,
     });

@@ -10,7 +10,7 @@ import { isName } from '../../machines/kernel/ids.ts';
 import { createPeerFolder, type KnownPeer } from './history/peers.fs.ts';
 import { systemClock } from '../system/clock.system.ts';
 import { readKey } from '../workload/spore/keys.fs.ts';
-import { writeAtomically } from '../system/durable.ts';
+import { writeFileAtomic } from '../system/durable.ts';
 import { plainJson, readSavedText } from '../system/saved-text.ts';
 import type { CoordinatorOptions } from './compose-coordinator.ts';
 import type { EtcdHistoryOptions } from './history/history.etcd.ts';
@@ -67,7 +67,7 @@ export async function writeCoordinatorConfig(
       `Making a Coordinator in ${folder}: there is one already.`,
     );
   const text = `${JSON.stringify(config, null, 2)}\n`;
-  await writeAtomically(path, (file) => file.writeFile(text), { mode: 0o600 });
+  await writeFileAtomic(path, text, { mode: 0o600 });
 }
 
 /** What the folder says. MESH_ERR_COORDINATOR_CONFIG for a file that is missing or malformed. */

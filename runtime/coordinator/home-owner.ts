@@ -27,7 +27,7 @@ import {
 } from '../../machines/coordinator/roots.ts';
 import type { GuardStatus } from '../../machines/coordinator/stateguard.machine.ts';
 import type { Digest } from '../../machines/kernel/ids.ts';
-import { writeAtomically } from '../system/durable.ts';
+import { writeFileAtomic } from '../system/durable.ts';
 import { appIdentity } from './app-identity.ts';
 import { newRootId } from './built-in/roots.fs.ts';
 import { coordinatorPaths, ensureNodeKey } from './coordinator-identity.ts';
@@ -141,7 +141,7 @@ class HomeOwner {
     const [own] = shares;
     if (own === undefined) return;
     const ciphertext = Buffer.from(own.ciphertext, 'base64');
-    await writeAtomically(this.#share, (file) => file.writeFile(ciphertext), { mode: 0o600 });
+    await writeFileAtomic(this.#share, ciphertext, { mode: 0o600 });
     await confirmShares(ports, request);
   }
 
@@ -190,7 +190,7 @@ async function firstSet(folder: string, bytes: Uint8Array): Promise<FirstSet> {
   if (!existsSync(path)) {
     const text = new TextDecoder().decode(bytes);
     const kept = JSON.stringify({ manifest: text, idempotencyKey: newKey() });
-    await writeAtomically(path, (file) => file.writeFile(kept), { mode: 0o600 });
+    await writeFileAtomic(path, kept, { mode: 0o600 });
   }
   const kept = firstSetSchema.parse(JSON.parse(await readFile(path, 'utf8')));
   return { ...kept, manifest: new TextEncoder().encode(kept.manifest) };

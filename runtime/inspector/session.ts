@@ -1,7 +1,7 @@
 /** What the main thread does for the server's: it alone can ask the actors and the mesh. */
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Worker } from 'node:worker_threads';
-import { CodedError, type ErrorJson } from '../../machines/kernel/coded-error.ts';
+import { CodedError, errorMessage, type ErrorJson } from '../../machines/kernel/coded-error.ts';
 import type { Plan } from '../../machines/workload/plan.ts';
 import type { Tree } from '../../supervisor/index.ts';
 import { drawnChart } from '../charts/layout.ts';
@@ -272,6 +272,6 @@ function carryOut(mesh: MeshSource, change: AppChange): Promise<Pick<Plan, 'gene
 
 function errorJson(error: unknown): ErrorJson {
   if (error instanceof CodedError) return error.toJSON();
-  const found = error instanceof Error ? error.message : String(error);
+  const found = errorMessage(error);
   return inspectError('MESH_ERR_INSPECT_FAILED', `The question failed: ${found}`).toJSON();
 }

@@ -14,7 +14,7 @@ import {
   deploymentControllerChildSpec,
   rolloutsSpec,
 } from '../../actors/workload/rollout.actor.ts';
-import type { Clock } from '../../machines/kernel/clock.ts';
+import { withTimeout, type Clock } from '../../machines/kernel/clock.ts';
 import type { Random } from '../../machines/kernel/random.ts';
 import { ONLY_MACHINE } from '../../machines/workload/plan.ts';
 import { createTree, type Journal, type Logger, type Tree } from '../../supervisor/index.ts';
@@ -237,7 +237,9 @@ async function createPorts(
         const elsewhere = machines?.drained(instance, rest.deadlineMs);
         const relayed = services.drain(instance, rest.deadlineMs);
         const drained = await routes.drain(instance, { ...rest, clock });
-        const before = inTime(options.predecessorDrained, rest.deadlineMs, clock);
+        const before =
+          options.predecessorDrained &&
+          withTimeout(clock, rest.deadlineMs, options.predecessorDrained);
         await Promise.all([elsewhere, relayed, before]);
         return drained;
       },
@@ -270,15 +272,6 @@ function checkPageHost(options: MeshOptions, fabric: Fabric, machines: Servers |
     `the page at ${host}`,
     `It has that host on this machine, and ${app} does not.`,
   );
-}
-
-/** Waits for `work`, but no longer than that. */
-async function inTime(work: Promise<void> | undefined, ms: number, clock: Clock): Promise<void> {
-  if (work === undefined) return;
-  const late = Promise.withResolvers<void>();
-  const timer = clock.setTimeout(late.resolve, ms);
-  await Promise.race([work, late.promise]);
-  clock.clearTimeout(timer);
 }
 
 /** A mesh without a Coordinator loads nothing of what it takes to have one. */

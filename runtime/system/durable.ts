@@ -106,3 +106,10 @@ export async function writeAtomically<Result>(
       : fileFailure(attempted, cause);
   }
 }
+
+/** `writeAtomically` for content that is already in memory. */
+export const writeFileAtomic = (
+  path: string,
+  content: string | Uint8Array,
+  options?: WriteOptions,
+): Promise<void> => writeAtomically(path, (file) => file.writeFile(content), options);

@@ -1,5 +1,5 @@
 import { readFileSync, writeFileSync } from 'node:fs';
-import { CodedError } from '../../machines/kernel/coded-error.ts';
+import { CodedError, errorMessage } from '../../machines/kernel/coded-error.ts';
 import { ensureHome } from './home.ts';
 import { checkHome } from './home-place.ts';
 import { controlError } from './socket/errors.ts';
@@ -34,7 +34,7 @@ export function lockHome(home: string): FileLock {
 }
 
 function unusable(path: string, cause: unknown): Error {
-  const found = cause instanceof Error ? cause.message : String(cause);
+  const found = errorMessage(cause);
   return controlError(
     'MESH_ERR_CONTROL_HOME_UNUSABLE',
     `The state folder's lock ${path} cannot be taken: ${found}.`,

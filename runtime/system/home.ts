@@ -12,6 +12,7 @@ import {
 } from 'node:fs';
 import { homedir } from 'node:os';
 import { basename, dirname, join, resolve } from 'node:path';
+import { errorMessage } from '../../machines/kernel/coded-error.ts';
 import { typedPath } from './saved-text.ts';
 import { controlError } from './socket/errors.ts';
 
@@ -108,7 +109,7 @@ export function ensureHome(home: string): HomePaths {
     const isOpen = (statSync(paths.home).mode & 0o077) !== 0;
     if (isOpen && readdirSync(paths.home).length === 0) chmodSync(paths.home, 0o700);
   } catch (cause) {
-    const found = cause instanceof Error ? cause.message : String(cause);
+    const found = errorMessage(cause);
     throw controlError(
       'MESH_ERR_CONTROL_HOME_UNUSABLE',
       `The state folder ${paths.home} cannot be used: ${found}.`,

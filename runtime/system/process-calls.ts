@@ -1,5 +1,6 @@
 /** Calls between a process and one that it has started by `fork`, in the order in which they were made. */
 import type { ChildProcess } from 'node:child_process';
+import { errorMessage } from '../../machines/kernel/coded-error.ts';
 
 type Channel = Pick<ChildProcess | NodeJS.Process, 'send' | 'connected'> & {
   on(event: 'message', listener: (message: unknown) => void): unknown;
@@ -42,7 +43,7 @@ export function callsOver<Other extends Methods<Other>, Own extends Methods<Own>
     try {
       post({ answered: id, result: await own[name as keyof Own](...args) });
     } catch (error) {
-      post({ answered: id, error: error instanceof Error ? error.message : String(error) });
+      post({ answered: id, error: errorMessage(error) });
     }
   };
   channel.on('message', (message) => {

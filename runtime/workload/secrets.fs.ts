@@ -17,7 +17,7 @@ import type { Fabric } from '../../actors/workload/ports/fabric.ts';
 import type { Variables } from '../../actors/workload/ports/instance.ts';
 import { fabricError } from '../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord } from '../../machines/workload/instance-record.ts';
-import { writeAtomically } from '../system/durable.ts';
+import { writeFileAtomic } from '../system/durable.ts';
 import type { HomePaths } from '../system/home.ts';
 import { appUser } from './process/app-user.ts';
 
@@ -40,7 +40,7 @@ export function createSecrets(path: string): Secrets {
     async seal(value, asFile = false) {
       if (!existsSync(path)) {
         mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
-        await writeAtomically(path, (file) => file.writeFile(randomBytes(keyLength)), {
+        await writeFileAtomic(path, randomBytes(keyLength), {
           mode: 0o600,
         });
       }

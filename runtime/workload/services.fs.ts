@@ -3,7 +3,7 @@ import { existsSync, readFileSync, readdirSync, rmSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { PortPicker } from '../../actors/workload/ports/process.ts';
-import { writeAtomically } from '../system/durable.ts';
+import { writeFileAtomic } from '../system/durable.ts';
 
 /** As part of the name of a variable. */
 export const inCapitals = (name: string): string => name.toUpperCase().replaceAll('-', '_');
@@ -44,7 +44,7 @@ export class KeptPorts {
     const port = wanted ?? (await this.free());
     this.#ports.set(name, port);
     await mkdir(this.#folder, { recursive: true, mode: 0o700 });
-    await writeAtomically(join(this.#folder, name), (file) => file.writeFile(String(port)));
+    await writeFileAtomic(join(this.#folder, name), String(port));
     return port;
   }
 

@@ -1,6 +1,6 @@
 /** What each part of a process runs on: one turn after the other, and statements that are repeated until they succeed. */
 import type { Clock, TimerId } from '../../machines/kernel/clock.ts';
-import { CodedError } from '../../machines/kernel/coded-error.ts';
+import { CodedError, errorMessage } from '../../machines/kernel/coded-error.ts';
 import type { Defer, Logger } from '../ports.ts';
 import { clusterError } from './errors.ts';
 import type { Kind } from './kind.ts';
@@ -112,6 +112,6 @@ function unavailable(what: string, cause: unknown): CodedError {
   if (cause instanceof CodedError) return cause;
   // A host with several addresses fails with one error for each, and no message of its own.
   const first: unknown = cause instanceof AggregateError ? cause.errors[0] : cause;
-  const found = first instanceof Error ? first.message : String(first);
+  const found = errorMessage(first);
   return clusterError('MESH_ERR_CLUSTER_UNAVAILABLE', `${what} failed: ${found}.`, { cause });
 }

@@ -20,6 +20,7 @@ import type {
   InputFrom,
   SnapshotFrom,
 } from 'xstate';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { effectName, eventLabel } from '../chart.ts';
 import { inertScope, takenBy } from './model-coverage.ts';
 
@@ -371,7 +372,7 @@ const cut = (text: string, max: number): string =>
 
 /** The same complaint, and the way on which it came. */
 export function withWay(error: unknown, mermaid: string, lead = ''): Error {
-  const message = error instanceof Error ? error.message : String(error);
+  const message = errorMessage(error);
   return new Error(`${lead}${message}\n\nThe way there:\n\n${mermaid}`, { cause: error });
 }
 

@@ -1,5 +1,6 @@
 /** Walks everything that a machine can do, without a system beside it. */
 import type { AnyStateMachine } from 'xstate';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { chartError } from '../errors.ts';
 import { statesOf, type Chart } from '../chart.ts';
 import type { Coverage } from '../coverage.ts';
@@ -67,7 +68,7 @@ function begin(machine: AnyStateMachine, given: AnyModel, failures: MachineFailu
         failures.push({
           state: stateName(from),
           event: eventName(from, event),
-          message: error instanceof Error ? error.message : String(error),
+          message: errorMessage(error),
           mermaid,
         }),
     };
@@ -76,7 +77,7 @@ function begin(machine: AnyStateMachine, given: AnyModel, failures: MachineFailu
     if (start?.status === 'error') throw start.error;
     return { found, model };
   } catch (cause) {
-    const why = cause instanceof Error ? cause.message : String(cause);
+    const why = errorMessage(cause);
     throw chartError('MESH_ERR_CHART_MODEL', `Walking ${machine.id} failed: ${why}`, { cause });
   }
 }

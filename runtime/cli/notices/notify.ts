@@ -1,3 +1,4 @@
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { connectControl } from '../../mesh/control/client.ts';
 import type { NoticesView, ReceiverView } from '../../mesh/notices/notice-control.ts';
 import {
@@ -124,7 +125,7 @@ export const test: Run = async ({ args, home, out }) => {
       out.note(`A message to ${name} was delivered.`);
     } catch (error) {
       failures.push(error);
-      if (names.length > 1) out.note(error instanceof Error ? error.message : String(error));
+      if (names.length > 1) out.note(errorMessage(error));
     }
   if (failures.length > 0) throw failures[0];
   out.data({ delivered: names }, () => names.join('\n'));

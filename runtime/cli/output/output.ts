@@ -1,7 +1,12 @@
 /** The two streams: stdout is data, stderr is for people. */
 import { isNoSpace, fileFailure } from '../../system/durable.ts';
 import { styleText } from 'node:util';
-import { CodedError, codeOf, type ErrorJson } from '../../../machines/kernel/coded-error.ts';
+import {
+  CodedError,
+  codeOf,
+  errorMessage,
+  type ErrorJson,
+} from '../../../machines/kernel/coded-error.ts';
 import {
   colouredText,
   jsonText,
@@ -98,7 +103,7 @@ const nextCause = (cause: NonNullable<ErrorJson['cause']>): ErrorJson['cause'] =
 export function asCoded(thrown: unknown): CodedError {
   if (thrown instanceof CodedError) return thrown;
   if (codeOf(thrown)?.startsWith('MESH_ERR_') === true) return CodedError.fromJSON(thrown);
-  const message = thrown instanceof Error ? thrown.message : String(thrown);
+  const message = errorMessage(thrown);
   if (isNoSpace(thrown)) return fileFailure('The command failed', thrown);
   return cliError('MESH_ERR_CLI_DEFECT', `The command failed: ${message}`, { cause: thrown });
 }

@@ -7,7 +7,7 @@ import { homedir, tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import { programOnPath } from '../../workload/process/program.ts';
 import { cliError } from '../errors.ts';
 import { quoted } from '../output/format.ts';
@@ -91,7 +91,7 @@ async function sharedConnection(): Promise<readonly string[]> {
     const text = `${lines.join('\n')}\n`;
     const path = join(folder, 'ssh_config');
     if (!existsSync(path) || readFileSync(path, 'utf8') !== text)
-      await writeAtomically(path, (file) => file.writeFile(text), { mode: 0o600 });
+      await writeFileAtomic(path, text, { mode: 0o600 });
     return ['-F', path];
   } catch {
     // A home that cannot be written to, as of some services: each command has a connection of its own.

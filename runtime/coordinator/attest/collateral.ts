@@ -14,9 +14,9 @@ import { readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { attestError } from '../../../machines/coordinator/attest-errors.ts';
 import type { SnpProduct, SnpTcb } from '../../../machines/coordinator/evidence.ts';
-import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import type { CollateralState } from '../coordinator-view.ts';
 import { tdxCollateralSchema, type TdxCollateral } from './tdx/collateral.schema.ts';
 
@@ -161,11 +161,11 @@ class DocumentCache {
       try {
         const bytes = await fetchNew();
         mkdirSync(folder, { recursive: true, mode: 0o700 });
-        await writeAtomically(path, (file) => file.writeFile(bytes));
+        await writeFileAtomic(path, bytes);
         this.#states.set(name, { name, fetchedAtMs: nowMs, failure: null, triedAtMs: nowMs });
         return bytes;
       } catch (error) {
-        failure = error instanceof Error ? error.message : String(error);
+        failure = errorMessage(error);
       }
     const triedAtMs = isTried ? state.triedAtMs : nowMs;
     this.#states.set(name, { name, fetchedAtMs: kept?.atMs ?? null, failure, triedAtMs });

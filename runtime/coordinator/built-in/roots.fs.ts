@@ -15,7 +15,7 @@ import {
   type Root,
 } from '../../../machines/coordinator/roots.ts';
 import { certificateError } from '../../../machines/workload/certificate-errors.ts';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import { homePaths } from '../../system/home.ts';
 
 const ID_BYTES = 8;
@@ -85,7 +85,7 @@ async function write(path: string, kept: KeptRoots): Promise<void> {
   try {
     await mkdir(dirname(path), { recursive: true, mode: 0o700 });
     const text = `${JSON.stringify(keptSchema.parse(kept))}\n`;
-    await writeAtomically(path, (file) => file.writeFile(text), { mode: 0o600 });
+    await writeFileAtomic(path, text, { mode: 0o600 });
   } catch (cause) {
     throw certificateError('MESH_ERR_CERTIFICATE_IO', `Writing ${path} failed.`, { cause });
   }

@@ -24,7 +24,7 @@ import {
 import { readFile, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { certificateError } from '../../../machines/workload/certificate-errors.ts';
 import {
   RENEWAL_MS_MIN,
@@ -160,7 +160,7 @@ export function checkIssued(
     const { spiffeId, serialNumber, notAfterMs } = leaf;
     return { spiffeId, serialNumber, notAfterMs, issuedAtMs: nowMs, ...aboveOf(issued) };
   } catch (cause) {
-    const found = cause instanceof Error ? cause.message : String(cause);
+    const found = errorMessage(cause);
     throw certificateError(
       'MESH_ERR_CERTIFICATE_UNSOUND',
       `Verifying an issued certificate: ${found}`,

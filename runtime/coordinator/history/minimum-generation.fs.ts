@@ -18,7 +18,7 @@ import { GENERATIONS_MAX } from '../../../machines/coordinator/transition.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { isDigest } from '../../../machines/kernel/ids.ts';
 import { jsonIn } from '../../../machines/kernel/json.ts';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import { withFileLock } from '../../system/sqlite/file-lock.sqlite.ts';
 import { unavailable } from './content.ts';
 
@@ -44,7 +44,7 @@ export const createMinimumGenerationFile = (path: string): MinimumGenerationStor
       const kept = await readMinimum(path);
       if (!isRaised(kept, minimum)) return;
       const text = JSON.stringify(minimumSchema.parse(minimum));
-      await writeAtomically(path, (file) => file.writeFile(text), { mode: 0o600 });
+      await writeFileAtomic(path, text, { mode: 0o600 });
     }).catch((cause: unknown) => {
       throw unavailable(`Raising the minimum generation ${path}`, cause);
     });

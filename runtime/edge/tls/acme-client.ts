@@ -6,7 +6,7 @@ import { get } from 'node:https';
 import { join } from 'node:path';
 import type { Client, axios } from 'acme-client';
 import { causeOf, codeOf } from '../../../machines/kernel/coded-error.ts';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import { readSavedText, trimmed } from '../../system/saved-text.ts';
 import type { Challenge } from './certificates.ts';
 
@@ -75,7 +75,7 @@ export class Authority {
   }
 
   async keepAccountKey(key: string): Promise<void> {
-    await writeAtomically(this.#accountFile, (file) => file.writeFile(key), { mode: 0o600 });
+    await writeFileAtomic(this.#accountFile, key, { mode: 0o600 });
   }
 
   /** A new key, then its certificate with the chain. */

@@ -3,7 +3,7 @@ import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import { Authority, BusyError, type AcmeSettings, type Suggestion } from './acme-client.ts';
 import type { Certificates, Challenge } from './certificates.ts';
 import { certifiedKey, type CertifiedKey } from './certified-key.ts';
@@ -385,7 +385,7 @@ export class AcmeOrders {
   /** It is shown also where it cannot be written. */
   async #keep(host: string, text: string): Promise<void> {
     try {
-      await writeAtomically(this.#pathOf(host), (file) => file.writeFile(text), { mode: 0o600 });
+      await writeFileAtomic(this.#pathOf(host), text, { mode: 0o600 });
     } finally {
       this.#use(host, text, this.#options.clock.now());
     }

@@ -9,9 +9,9 @@
 import { mkdirSync, readFileSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { signingKeySchema } from '../../../machines/gossip/envelope.ts';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import { peerError } from '../errors.ts';
 import { readGroupKeys } from '../sealed.ts';
 
@@ -52,7 +52,7 @@ export function groupsIn(folder: string): Group[] {
         const keys = readGroupKeys(join(folder, file));
         return { name, keys, members: membersOf(folder, name), error: null };
       } catch (error) {
-        const found = error instanceof Error ? error.message : String(error);
+        const found = errorMessage(error);
         return { name, keys: [], members: [], error: found };
       }
     });
@@ -94,7 +94,7 @@ export async function writeGroup(
   const others = [...new Set(members)].slice(0, MEMBERS_MAX).map((key) => `${key}\n`);
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   const write = (file: string, text: string): Promise<void> =>
-    writeAtomically(join(folder, file), (handle) => handle.writeFile(text), { mode: 0o600 });
+    writeFileAtomic(join(folder, file), text, { mode: 0o600 });
   await write(`${name}.members`, others.join(''));
   await write(`${name}.key`, lines.join(''));
 }

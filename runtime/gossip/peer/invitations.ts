@@ -12,7 +12,7 @@ import { z } from 'zod';
 import { signingKeySchema } from '../../../machines/gossip/envelope.ts';
 import { TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
 import { jsonIn } from '../../../machines/kernel/json.ts';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import { peerError } from '../errors.ts';
 import type { PeerPaths } from './peer-home.ts';
 
@@ -47,7 +47,7 @@ export async function invite(
   for (const file of readdirSync(paths.invited).map((name) => join(paths.invited, name)))
     if (hasEnded(file)) rmSync(file, { force: true });
   const token = randomBytes(TOKEN_BYTES).toString('base64url');
-  await writeAtomically(fileOf(paths, token), (file) => file.writeFile(guest), { mode: 0o600 });
+  await writeFileAtomic(fileOf(paths, token), guest, { mode: 0o600 });
   const invitation: PeerInvitation = { ...from, token, endsAtMs: Date.now() + LIFE_MS };
   return LINE_BEGINS + Buffer.from(JSON.stringify(invitation)).toString('base64url');
 }
@@ -98,4 +98,4 @@ export function keptRelay({ relay: path }: PeerPaths): KeptRelay | undefined {
 }
 
 export const keepRelay = (paths: PeerPaths, relay: KeptRelay): Promise<void> =>
-  writeAtomically(paths.relay, (file) => file.writeFile(`${JSON.stringify(relay)}\n`));
+  writeFileAtomic(paths.relay, `${JSON.stringify(relay)}\n`);

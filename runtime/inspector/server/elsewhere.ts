@@ -1,6 +1,7 @@
 /** The actors of another machine: what a page asks with `?machine=NAME` is passed on to the inspector there. */
 import { randomBytes } from 'node:crypto';
 import { WebSocket } from 'ws';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { inspectError } from '../errors.ts';
 import { protocolsOf } from '../ui/session-protocols.ts';
 import type { Json } from '../ui/wire.types.ts';
@@ -39,7 +40,7 @@ export class Elsewhere {
       return new Response(await answer.arrayBuffer(), { status: answer.status, headers });
     } catch (cause) {
       this.#entries.delete(machine);
-      const found = cause instanceof Error ? cause.message : String(cause);
+      const found = errorMessage(cause);
       const message = `Asking ${machine} for ${path} failed: ${found}`;
       throw inspectError('MESH_ERR_INSPECT_FAILED', message, { cause });
     }

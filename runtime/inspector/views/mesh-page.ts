@@ -1,3 +1,4 @@
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { AppStatus } from '../../workload/mesh-status.ts';
 import type { MachineLine, MeshView, MessagesView, Offer } from '../ui/views.types.ts';
 import { ACCESS_APPS_MAX, accessLines } from './access-view.ts';
@@ -96,7 +97,7 @@ async function tried<Body extends object>(
   try {
     return await question();
   } catch (error) {
-    const why = error instanceof Error ? error.message : String(error);
+    const why = errorMessage(error);
     return { available: false, why, hint: 'Look at the log of the mesh.' };
   }
 }

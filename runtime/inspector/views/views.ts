@@ -1,4 +1,5 @@
 /** The pages beside the tree, asked of the mesh when somebody opens one, and again while it is open. */
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { AppLogLine } from '../../workload/logs/app-log.ts';
 import type { Chart } from '../../charts/chart.ts';
 import { chartHash, countsOf, coverageIn, coverageOf } from '../../charts/coverage.ts';
@@ -129,7 +130,7 @@ export class FollowedViews {
       const body = await viewOf(view, this.#source, this.#logs);
       return view === 'workloads' ? this.#figures.of(body as WorkloadsView) : body;
     } catch (error) {
-      const why = error instanceof Error ? error.message : String(error);
+      const why = errorMessage(error);
       return { available: false, why, hint: 'It is asked again every second.' };
     }
   }

@@ -10,7 +10,7 @@ import { z } from 'zod';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
 import { parseStrictJsonBytes } from '../../../machines/workload/strict-json.ts';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import { ensureHome } from '../../system/home.ts';
 import { withFileLock } from '../../system/sqlite/file-lock.sqlite.ts';
 import { accessError } from './errors.ts';
@@ -110,7 +110,7 @@ export async function changePeople(
 async function write(file: string, people: readonly PersonRecord[]): Promise<void> {
   const text = `${JSON.stringify({ kind: 'People', version: 1, people }, undefined, 2)}\n`;
   try {
-    await writeAtomically(file, (handle) => handle.writeFile(text), { mode: 0o600 });
+    await writeFileAtomic(file, text, { mode: 0o600 });
   } catch (cause) {
     if (cause instanceof CodedError && cause.code !== 'MESH_ERR_FILE_WRITE') throw cause;
     throw accessError('MESH_ERR_ACCESS_FILE', `${file} could not be written.`, { cause });

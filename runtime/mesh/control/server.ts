@@ -1,4 +1,4 @@
-import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { ensureHome } from '../../system/home.ts';
 import { controlError } from '../../system/socket/errors.ts';
 import { isLiving } from '../../system/socket/living.ts';
@@ -35,7 +35,7 @@ export async function serveControl(
     return await serveSocket(control, socket, { ...MESH_API, onDefect, isFree });
   } catch (cause) {
     if (codeOf(cause)?.startsWith('MESH_ERR_') === true) throw cause;
-    const found = cause instanceof Error ? cause.message : String(cause);
+    const found = errorMessage(cause);
     throw controlError(
       'MESH_ERR_CONTROL_HOME_UNUSABLE',
       `The control socket in ${home} cannot be made: ${found}.`,

@@ -1,7 +1,7 @@
 /** Where backups go, when, and what came of the last one: `backup.json` in the state folder. */
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import type { Secrets } from '../../workload/secrets.fs.ts';
 import type { BackupStatus } from './data-control.ts';
 
@@ -24,7 +24,7 @@ export const readBackupSettings = (home: string): BackupSettings | undefined =>
     : undefined;
 
 export const writeBackupSettings = (home: string, settings: BackupSettings): Promise<void> =>
-  writeAtomically(fileIn(home), (file) => file.writeFile(JSON.stringify(settings)), {
+  writeFileAtomic(fileIn(home), JSON.stringify(settings), {
     mode: 0o600,
   });
 

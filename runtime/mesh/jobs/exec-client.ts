@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import { constants } from 'node:os';
 import { createInterface } from 'node:readline';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { FromCommand, ToCommand } from './machine-exec.ts';
 
 async function relay(machine: string, port: number, token: string): Promise<number> {
@@ -28,7 +29,7 @@ async function relay(machine: string, port: number, token: string): Promise<numb
       else if (!output.write(said.bytes, 'base64')) await once(output, 'drain');
     }
   } catch (error) {
-    why = error instanceof Error ? error.message : String(error);
+    why = errorMessage(error);
   } finally {
     socket.destroy();
     stdin.destroy();

@@ -2,11 +2,11 @@
 import { mkdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { nameOneOff, runOnce, type OneOff } from '../../../actors/workload/app-process.ts';
-import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { Plan } from '../../../machines/workload/plan.ts';
 import { nextRunMs, scheduleOf, type Schedule } from '../../workload/schedule.ts';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import type { MeshParts } from '../compose.ts';
 import type { ExecStep, JobRun, JobView } from '../control/mesh-control.ts';
 import { MachineJobs, dataElsewhere } from './machine-jobs.ts';
@@ -217,7 +217,7 @@ export class Jobs {
       await this.#record(one.app, run);
       return run;
     } catch (error) {
-      const failure = error instanceof Error ? error.message : String(error);
+      const failure = errorMessage(error);
       await this.#record(one.app, { ...started, failure, endedAt: timeOf(clock.now()) });
       throw error;
     } finally {
@@ -243,7 +243,7 @@ export class Jobs {
       const others = this.#runsOf(app).filter(({ instance }) => instance !== run.instance);
       const runs = [run, ...others].slice(0, RUNS_KEPT);
       mkdirSync(this.#mesh.paths.jobs, { recursive: true, mode: 0o700 });
-      await writeAtomically(this.#pathOf(app), (file) => file.writeFile(JSON.stringify(runs)), {
+      await writeFileAtomic(this.#pathOf(app), JSON.stringify(runs), {
         mode: 0o600,
       });
     };

@@ -10,6 +10,7 @@ import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 import type { CommandLine } from '../../../actors/workload/ports/process.ts';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { programOnPath } from '../../workload/process/program.ts';
 import type { ExecRequest } from '../control/mesh-control.ts';
 import type { MachineLinks } from '../servers/machine-links.ts';
@@ -136,7 +137,7 @@ export async function execFor(
     const [exitCode = null, signal = null] = (await ended) ?? [];
     send({ exitCode, signal });
   } catch (error) {
-    send({ error: error instanceof Error ? error.message : String(error) });
+    send({ error: errorMessage(error) });
   }
   socket.end();
 }

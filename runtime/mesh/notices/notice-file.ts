@@ -2,7 +2,7 @@
 import { existsSync, readFileSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import type { HomePaths } from '../../system/home.ts';
 import type { RetryState } from './delivery-pace.ts';
 import { RECEIVER_KINDS, type Receiver } from './receivers.ts';
@@ -90,8 +90,6 @@ export function readNotices(
 }
 
 export const writeNotices = (paths: Pick<HomePaths, 'home'>, state: NoticeState): Promise<void> =>
-  writeAtomically(
-    noticesPath(paths),
-    (file) => file.writeFile(JSON.stringify({ format: FORMAT, ...state })),
-    { mode: 0o600 },
-  );
+  writeFileAtomic(noticesPath(paths), JSON.stringify({ format: FORMAT, ...state }), {
+    mode: 0o600,
+  });

@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import { randomBytes } from 'node:crypto';
 import type { Processes } from '../../../actors/workload/ports/process.ts';
 import type { ProcessIdentity } from '../../../machines/workload/instance-record.ts';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import { programOnPath } from '../../workload/process/program.ts';
 import { orGone } from '../../workload/process/proc.ts';
 import { portHolder } from '../../workload/process/tcp-listeners.ts';
@@ -221,7 +221,7 @@ export class EtcdProcess {
     const revoked = JSON.stringify(removed);
     if (authority === undefined || revoked === this.#revoked) return;
     const list = revokeMachines(authority, removed, Date.now());
-    await writeAtomically(join(folder, REVOKED), (file) => file.writeFile(list), { mode: 0o600 });
+    await writeFileAtomic(join(folder, REVOKED), list, { mode: 0o600 });
     this.#revoked = revoked;
   }
 
@@ -255,7 +255,7 @@ export class EtcdProcess {
     if (this.#isRecorded || this.#process === undefined) return;
     const text = JSON.stringify(this.#process);
     try {
-      await writeAtomically(this.#file, (file) => file.writeFile(text), { mode: 0o600 });
+      await writeFileAtomic(this.#file, text, { mode: 0o600 });
       this.#isRecorded = true;
     } catch (error) {
       this.#warn('writing down the process of etcd', error);

@@ -1,5 +1,6 @@
 /** etcd that somebody else runs, as the user has named it; the mesh then starts none. */
 import { randomUUID } from 'node:crypto';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { EtcdClient, EtcdError } from '../../system/etcd/etcd-client.ts';
 import { readSavedText, trimmedLines } from '../../system/saved-text.ts';
 import { machineError } from './errors.ts';
@@ -69,7 +70,7 @@ export async function openGivenStore(settings: StoreSettings): Promise<GivenStor
   const where = store.urls.join();
   const client = new EtcdClient({ urls: store.urls, tls: () => store });
   const refuse = (cause: unknown): never => {
-    const said = cause instanceof Error ? cause.message : String(cause);
+    const said = errorMessage(cause);
     const [, meaning, hint = CHECK_SETTINGS] = REFUSALS.find(([text]) => text.test(said)) ?? [];
     const found = meaning === undefined ? said : `${meaning} (${said})`;
     throw machineError('MESH_ERR_MACHINE_STORE', `etcd at ${where}: ${found}.`, { cause, hint });
@@ -96,7 +97,7 @@ function read(file: string, isValue: boolean): string {
     if (isValue) return readSavedText(file, { isValue });
     return trimmedLines(readSavedText(file, { isLenient: true })).join('\n');
   } catch (cause) {
-    const found = cause instanceof Error ? cause.message : String(cause);
+    const found = errorMessage(cause);
     throw machineError('MESH_ERR_MACHINE_STORE', `Reading ${file} failed: ${found}.`, {
       cause,
       hint: 'Check etcd_ca, etcd_cert, etcd_key and etcd_password_file in mesh.toml.',

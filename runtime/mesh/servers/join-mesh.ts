@@ -6,8 +6,9 @@ import { createServer, isIP } from 'node:net';
 import { hostname, networkInterfaces } from 'node:os';
 import { dirname } from 'node:path';
 import { connect, type TLSSocket } from 'node:tls';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import { certifyMachine, createMachineAuthority, keyHashOf } from './ca.ts';
 import { machineError } from './errors.ts';
 import { readInvitation, type Invitation } from './invitation.ts';
@@ -153,7 +154,7 @@ export async function joinMesh(
     if (answer.ca !== ca) throw refusal('the answer names another authority');
     const { mesh, voters, certificate, secrets, store } = answer;
     const sealing = Buffer.from(secrets, 'base64');
-    await writeAtomically(machine.secrets, (file) => file.writeFile(sealing), { mode: 0o600 });
+    await writeFileAtomic(machine.secrets, sealing, { mode: 0o600 });
     const settings = { mesh, name, ...place, nodes: machine.nodesOf(name), voters };
     return await MachineIdentity.create(machine.home, settings, { ca, key, certificate, store });
   } finally {
@@ -181,9 +182,7 @@ async function connectToMesh(
       socket.destroy();
       tried.push(`${host}:${MACHINE_PORT} belongs to another mesh`);
     } catch (error) {
-      tried.push(
-        `${host}:${MACHINE_PORT}: ${error instanceof Error ? error.message : String(error)}`,
-      );
+      tried.push(`${host}:${MACHINE_PORT}: ${errorMessage(error)}`);
     }
   throw refusal(`no machine of it answered (${tried.join('; ')})`);
 }

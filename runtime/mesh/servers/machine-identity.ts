@@ -9,7 +9,7 @@ import {
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import { keyHashOf, type Authority } from './ca.ts';
 import type { Invitation } from './invitation.ts';
 
@@ -193,4 +193,4 @@ export class MachineIdentity {
 }
 
 const write = (folder: string, name: string, text: string): Promise<void> =>
-  writeAtomically(join(folder, name), (file) => file.writeFile(text), { mode: 0o600 });
+  writeFileAtomic(join(folder, name), text, { mode: 0o600 });

@@ -10,7 +10,7 @@ import {
   type PeerCertificate,
   type SecureContext,
 } from 'node:tls';
-import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { Target } from '../../edge/routing-table.ts';
 import { machineIn } from './ca.ts';
 import { machineError } from './errors.ts';
@@ -131,7 +131,7 @@ export class MachineLinks {
       });
     } catch (cause) {
       if (wasClosed) return this.call(machine, path, { ...call, isRepeated: false });
-      const found = cause instanceof Error ? cause.message : String(cause);
+      const found = errorMessage(cause);
       throw machineError('MESH_ERR_MACHINE_SILENT', `Asking ${machine} for ${path}: ${found}.`, {
         cause,
       });

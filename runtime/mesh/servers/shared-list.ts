@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
 import type { MachineIdentity } from './machine-identity.ts';
 import type { MachineLinks } from './machine-links.ts';
@@ -123,6 +123,6 @@ export class SharedList<Item> {
   async #keep(list: readonly Item[]): Promise<void> {
     const text = JSON.stringify(list);
     if (existsSync(this.#file) && readFileSync(this.#file, 'utf8') === text) return;
-    await writeAtomically(this.#file, (handle) => handle.writeFile(text), { mode: 0o600 });
+    await writeFileAtomic(this.#file, text, { mode: 0o600 });
   }
 }

@@ -8,7 +8,7 @@ import { readFile } from 'node:fs/promises';
 import * as z from 'zod';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { inspectError } from '../../inspector/errors.ts';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import { type Person } from '../access/rights.ts';
 
 /** Long enough to send it to somebody who sits at his desk. */
@@ -237,7 +237,7 @@ export class Logins {
     this.#kept = { ...rest, links: links.filter(isOpen), sessions: sessions.filter(isOpen) };
     const write = async (): Promise<void> => {
       const text = `${JSON.stringify(this.#kept, undefined, 2)}\n`;
-      await writeAtomically(this.#path, (file) => file.writeFile(text), { mode: 0o600 });
+      await writeFileAtomic(this.#path, text, { mode: 0o600 });
     };
     // After a failure the next one writes all.
     this.#saving = this.#saving.then(write, write);

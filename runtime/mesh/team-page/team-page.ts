@@ -5,6 +5,7 @@
 import { join } from 'node:path';
 import { MessageChannel, Worker } from 'node:worker_threads';
 import { pause } from '../../../machines/kernel/clock.ts';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { inspectError } from '../../inspector/errors.ts';
 import { serveInThread } from '../../inspector/inspector.ts';
 import { pageDir } from '../../inspector/page-dir.ts';
@@ -60,7 +61,7 @@ async function answered<Answer>(call: Promise<Answer>): Promise<Answer> {
   try {
     return await call;
   } catch (cause) {
-    const found = cause instanceof Error ? cause.message : String(cause);
+    const found = errorMessage(cause);
     throw inspectError('MESH_ERR_INSPECT_FAILED', `The page did not do that: ${found}`);
   }
 }

@@ -4,6 +4,7 @@ import { request as httpRequest, type IncomingMessage } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { createInterface } from 'node:readline';
 import type { SecureContextOptions } from 'node:tls';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 
 export interface EtcdOptions {
   /** `http://127.0.0.1:2379`, one for each member. */
@@ -214,9 +215,7 @@ export class EtcdClient {
       }
       this.#leave();
     }
-    throw failure instanceof EtcdError
-      ? failure
-      : new EtcdError(failure instanceof Error ? failure.message : String(failure));
+    throw failure instanceof EtcdError ? failure : new EtcdError(errorMessage(failure));
   }
 
   async #ask<Answer>(path: string, body: object | undefined, signal: AbortSignal): Promise<Answer> {

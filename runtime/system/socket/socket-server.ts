@@ -2,7 +2,12 @@ import { once } from 'node:events';
 import { chmodSync, rmSync } from 'node:fs';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import * as z from 'zod';
-import { CodedError, codeOf, type ErrorDetails } from '../../../machines/kernel/coded-error.ts';
+import {
+  CodedError,
+  codeOf,
+  errorMessage,
+  type ErrorDetails,
+} from '../../../machines/kernel/coded-error.ts';
 import { controlError } from './errors.ts';
 import { argumentsIn, type Arguments, type Operation, type SocketApi } from './operation.ts';
 import { openSocketPath, type SocketPath } from './socket-path.ts';
@@ -202,7 +207,7 @@ function answerError<Api>(
   response: ServerResponse,
   error: unknown,
 ): void {
-  const message = error instanceof Error ? error.message : String(error);
+  const message = errorMessage(error);
   const coded =
     error instanceof CodedError
       ? error

@@ -5,7 +5,7 @@
 import { existsSync, readFileSync, readdirSync, statSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import type { HomePaths } from '../../system/home.ts';
 import { missingData } from './errors.ts';
 
@@ -36,9 +36,7 @@ export async function recordData(paths: Paths, app: string, path?: string): Prom
   const record = { folderId: idOf(join(paths.data, app)), path: path ?? before?.path };
   if (before?.folderId === record.folderId) return;
   await mkdir(recordsIn(paths), { recursive: true, mode: 0o700 });
-  await writeAtomically(join(recordsIn(paths), app), (file) =>
-    file.writeFile(JSON.stringify(record)),
-  );
+  await writeFileAtomic(join(recordsIn(paths), app), JSON.stringify(record));
 }
 
 export async function removeData(paths: Paths, app: string): Promise<void> {

@@ -13,6 +13,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import {
   EtcdError,
@@ -464,7 +465,7 @@ const isFull = (error: unknown): boolean => error instanceof EtcdError && error.
 
 /** MESH_ERR_FABRIC_UNAVAILABLE, for a failure of etcd. */
 export function unavailable(cause: unknown, within = ''): Error {
-  const said = cause instanceof Error ? cause.message : String(cause);
+  const said = errorMessage(cause);
   const [found, hint] = isFull(cause)
     ? ['etcd is full', 'Make room in it: `mesh explain MESH_ERR_MACHINE_STORE` says how.']
     : [

@@ -30,7 +30,7 @@ import {
 } from '../../../machines/workload/manifest.schema.ts';
 import type { Ties } from '../../../machines/workload/plan.ts';
 import { manifestFor } from '../../../machines/workload/ties.ts';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import { instanceFolder, type HomePaths } from '../../system/home.ts';
 import { controlError } from '../../system/socket/errors.ts';
 import { moveDataOutside } from '../data-folder.fs.ts';
@@ -106,8 +106,7 @@ async function ensureBoundary(folder: string): Promise<string> {
     const path = join(folder, name);
     // Whatever keeps it from being read, it is written anew, which says why it cannot be.
     const found = await readFile(path, 'utf8').catch(() => null);
-    if (found !== text)
-      await writeAtomically(path, (file) => file.writeFile(text), { mode: 0o644 });
+    if (found !== text) await writeFileAtomic(path, text, { mode: 0o644 });
   }
   return `--require=${JSON.stringify(join(folder, 'signed-modules.cjs'))}`;
 }

@@ -7,7 +7,7 @@ import { isName } from '../../../machines/kernel/ids.ts';
 import { sporeError } from '../../../machines/workload/spore-errors.ts';
 import { isTrustedBy, type TrustEntry } from '../../../machines/workload/spore-rules.ts';
 import { parseStrictJsonBytes } from '../../../machines/workload/strict-json.ts';
-import { writeAtomically } from '../../system/durable.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
 import { withFileLock } from '../../system/sqlite/file-lock.sqlite.ts';
 import { keyId } from './signing.ts';
 
@@ -139,7 +139,7 @@ function prepare(file: string): void {
 async function writeEntries(file: string, keys: readonly TrustEntry[]): Promise<void> {
   const text = `${JSON.stringify({ kind: 'TrustStore', version: 1, keys }, undefined, 2)}\n`;
   const code = 'MESH_ERR_TRUST_IO';
-  await writeAtomically(file, (handle) => handle.writeFile(text), { mode: 0o600, code });
+  await writeFileAtomic(file, text, { mode: 0o600, code });
 }
 
 function readEntries(file: string): readonly TrustEntry[] {

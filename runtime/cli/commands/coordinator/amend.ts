@@ -22,7 +22,7 @@ import {
 } from '../../../coordinator/owner-keys.ts';
 import type { UserApiClient } from '../../../coordinator/rpc/client.ts';
 import { systemClock } from '../../../system/clock.system.ts';
-import { writeAtomically } from '../../../system/durable.ts';
+import { writeFileAtomic } from '../../../system/durable.ts';
 import { homePaths } from '../../../system/home.ts';
 import { createRepo } from '../../../workload/spore/repo.fs.ts';
 import { createTrustStore } from '../../../workload/spore/trust.fs.ts';
@@ -143,7 +143,7 @@ async function amend(
     invocation.options['set'] === true
       ? await setChange(invocation, wanted, change)
       : { next: await nextStep(invocation, wanted, change, again) };
-  if (changed) await writeAtomically(path, (file) => file.writeFile(manifestText(changed)));
+  if (changed) await writeFileAtomic(path, manifestText(changed));
   return { ...outcome, isNew: changed !== undefined };
 }
 

@@ -25,7 +25,7 @@ import {
 import { generateOwnerKey, ownerKeyPath, readOwnerKey } from '../../../coordinator/owner-keys.ts';
 import { etcdOfMesh } from '../../../mesh/servers/mesh-etcd.ts';
 import { systemClock } from '../../../system/clock.system.ts';
-import { writeAtomically } from '../../../system/durable.ts';
+import { writeFileAtomic } from '../../../system/durable.ts';
 import { readPublicKey } from '../../../workload/spore/keys.fs.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
@@ -95,7 +95,7 @@ export const run: Run = async (invocation) => {
   });
   const first =
     options['immutable'] === true ? { ...template, workloadOwnerKeyDigests: [] } : template;
-  await writeAtomically(manifest, (file) => file.writeFile(manifestText(first)));
+  await writeFileAtomic(manifest, manifestText(first));
   const files = {
     workloadOwner: owners.workload.keyPath,
     seedShareOwner: owners.seedShare.keyPath,

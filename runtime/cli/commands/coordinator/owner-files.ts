@@ -12,6 +12,7 @@ import { X509Certificate, createHash } from 'node:crypto';
 import { existsSync, readFileSync, readdirSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
+import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { isDigest } from '../../../../machines/kernel/ids.ts';
 import { pemOf } from '../../../coordinator/attested-tls/tls-identity.ts';
 import type { UserApiClient } from '../../../coordinator/rpc/client.ts';
@@ -19,7 +20,7 @@ import type {
   GetManifestsResponse,
   SetManifestResponse,
 } from '../../../coordinator/rpc/generated/user-api.ts';
-import { writeAtomically } from '../../../system/durable.ts';
+import { writeFileAtomic } from '../../../system/durable.ts';
 import { readSavedText } from '../../../system/saved-text.ts';
 import { cliError } from '../../errors.ts';
 
@@ -240,7 +241,7 @@ export function makeFolder(folder: string): void {
   try {
     mkdirSync(folder, { recursive: true, mode: 0o700 });
   } catch (cause) {
-    const found = cause instanceof Error ? cause.message : String(cause);
+    const found = errorMessage(cause);
     throw cliError('MESH_ERR_CLI_OUTPUT', `Making the folder ${folder}: ${found}.`, { cause });
   }
 }
@@ -254,7 +255,7 @@ export async function writeTo(
 ): Promise<string> {
   const path = join(folder, name);
   try {
-    await writeAtomically(path, (file) => file.writeFile(content), { mode });
+    await writeFileAtomic(path, content, { mode });
     return path;
   } catch (cause) {
     throw cliError('MESH_ERR_CLI_OUTPUT', `Writing ${path} failed.`, { cause });

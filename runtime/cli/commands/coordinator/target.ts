@@ -7,6 +7,7 @@ import { authoriseCoordinator } from '../../../../actors/coordinator/recover-sta
 import { readManifest } from '../../../../actors/coordinator/read-history.ts';
 import type { ProvenIdentity } from '../../../../actors/coordinator/ports/attestation.ts';
 import type { MeshManifest } from '../../../../machines/coordinator/mesh-manifest.schema.ts';
+import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { plainJson, savedText } from '../../../system/saved-text.ts';
 import { systemClock } from '../../../system/clock.system.ts';
@@ -117,7 +118,7 @@ export function readBytes(path: string): Uint8Array<ArrayBuffer> {
   try {
     return new Uint8Array(readFileSync(path));
   } catch (cause) {
-    const found = cause instanceof Error ? cause.message : String(cause);
+    const found = errorMessage(cause);
     throw cliError('MESH_ERR_CLI_INPUT', `Reading ${path}: ${found}.`, { cause });
   }
 }

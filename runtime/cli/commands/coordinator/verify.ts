@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { join, resolve } from 'node:path';
 import { encodeTransition } from '../../../../machines/coordinator/transition.ts';
-import { codeOf } from '../../../../machines/kernel/coded-error.ts';
+import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../../../machines/kernel/ids.ts';
 import type { GetManifestsResponse } from '../../../coordinator/rpc/generated/user-api.ts';
 import { readCertificate } from '../../../coordinator/x509/certificate-profile.ts';
@@ -70,7 +70,7 @@ export async function checked(name: MeshCheck['name'], check: () => unknown): Pr
     await check();
     return { name, ok: true };
   } catch (error) {
-    const message = error instanceof Error ? error.message : String(error);
+    const message = errorMessage(error);
     const code = codeOf(error);
     return { name, ok: false, message, ...(code !== undefined && { code }) };
   }

@@ -1,7 +1,7 @@
 /** One of several machines comes back as it was by `mesh up` alone: its options are kept in its state folder. */
 import { existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { writeAtomically } from '../../../system/durable.ts';
+import { writeFileAtomic } from '../../../system/durable.ts';
 import { homePaths } from '../../../system/home.ts';
 import type { Invocation } from '../../command.ts';
 import { loadSettings } from '../../config.ts';
@@ -65,7 +65,7 @@ export async function remember({ home, options }: Invocation): Promise<void> {
   });
   const [file, text] = [fileOf(home), JSON.stringify(Object.fromEntries(typed))];
   if (existsSync(file) && readFileSync(file, 'utf8') === text) return;
-  await writeAtomically(file, (handle) => handle.writeFile(text), { mode: 0o600 });
+  await writeFileAtomic(file, text, { mode: 0o600 });
 }
 
 /** The next start may be in another folder. */
