@@ -47,6 +47,11 @@ export const MACHINES: Readonly<Record<string, CatalogRow>> = {
     summary: 'what a peer has to send, and when it tries again',
     load: async () => (await import('../../machines/gossip/outbox.machine.ts')).outboxMachine,
   },
+  periodic: {
+    summary: 'a background task: waits, runs and times out',
+    load: async () =>
+      (await import('../../machines/background/periodic.machine.ts')).periodicMachine,
+  },
   recovery: {
     summary: 'a Coordinator without its state: whom it asks, and when it waits',
     load: async () =>
