@@ -3,7 +3,7 @@ import { fromCallback, fromPromise } from 'xstate';
 import { periodicMachine } from '../../machines/background/periodic.machine.ts';
 import type { Clock } from '../../machines/kernel/clock.ts';
 import { serialize } from '../../machines/kernel/serialize.ts';
-import { childSpec, type Backoff, type ChildSpec } from '../../supervisor/index.ts';
+import { childSpec, type Backoff, type ChildSpec, type Shutdown } from '../../supervisor/index.ts';
 
 export interface PeriodicTask {
   readonly id: string;
@@ -14,7 +14,9 @@ export interface PeriodicTask {
   /** A run that takes longer is aborted and counts as a crash. Default 10 minutes. */
   readonly timeoutMs?: number;
   /** How long a shutdown waits for an aborted run to settle. Default 5 seconds. */
-  readonly shutdownMs?: number;
+  readonly shutdown?: Shutdown;
+  /** The longest wait before a failed task is tried again. Default 30 seconds. */
+  readonly backoffMaxMs?: number;
   /** Does the work, and throws if it fails. A returned number replaces `everyMs` for the next wait. */
   run(this: void, signal: AbortSignal): number | void | Promise<number | void>;
   /** Subscribes to events that make the task run early. Returns the function that unsubscribes. */
@@ -36,7 +38,7 @@ type Bindings = Required<NonNullable<Parameters<typeof periodicMachine.provide>[
 
 /** Runs of one task never overlap: after a crash, the next run waits for the aborted one to settle. */
 export function periodic(clock: Clock, task: PeriodicTask): ChildSpec {
-  const { id, everyMs, firstDelayMs = 0, timeoutMs = TIMEOUT_MS_DEFAULT, shutdownMs } = task;
+  const { id, everyMs, firstDelayMs = 0, timeoutMs = TIMEOUT_MS_DEFAULT, shutdown } = task;
   const inTurn = serialize();
   const actors: Omit<Bindings, 'crash'> = {
     watchTriggers: fromCallback(({ sendBack }) => task.watch?.(() => sendBack({ type: 'run' }))),
@@ -51,7 +53,7 @@ export function periodic(clock: Clock, task: PeriodicTask): ChildSpec {
     logic: periodicMachine.provide({ actors }),
     input: ({ incarnation }) => ({ delayMs: incarnation === 1 ? firstDelayMs : 0, timeoutMs }),
     restart: 'permanent',
-    backoff: BACKGROUND_BACKOFF,
-    ...(shutdownMs !== undefined && { shutdown: shutdownMs }),
+    backoff: { ...BACKGROUND_BACKOFF, maxMs: task.backoffMaxMs ?? BACKGROUND_BACKOFF.maxMs },
+    ...(shutdown !== undefined && { shutdown }),
   });
 }

@@ -4,6 +4,7 @@ import type { Slot } from '../../machines/workload/plan.ts';
 export const ROOT = 'mesh';
 export const AGENTS = `${ROOT}/agents`;
 export const ROLLOUTS = `${ROOT}/rollouts`;
+export const BACKGROUND_ID = 'background';
 export const EDGE = `${ROOT}/edge`;
 
 export const nodePath = (node: string): string => `${AGENTS}/${node}`;

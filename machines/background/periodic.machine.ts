@@ -70,8 +70,11 @@ export const periodicMachine = setup({
       on: { run: { actions: 'requestRun' }, 'mesh.stop': 'stopping' },
       after: { timeout: 'timedOut' },
     },
-    // Leaving `running` aborts the task. The child spec's `shutdown` limits this wait.
-    stopping: { invoke: { src: 'awaitTask', input: {}, onDone: 'stopped' } },
+    // Leaving `running` aborts the task. The child spec's `shutdown` usually ends this wait first.
+    stopping: {
+      invoke: { src: 'awaitTask', input: {}, onDone: 'stopped' },
+      after: { timeout: 'stopped' },
+    },
     stopped: { type: 'final' },
     timedOut: {
       invoke: {

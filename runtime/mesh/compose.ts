@@ -17,7 +17,14 @@ import {
 import { withTimeout, type Clock } from '../../machines/kernel/clock.ts';
 import type { Random } from '../../machines/kernel/random.ts';
 import { ONLY_MACHINE } from '../../machines/workload/plan.ts';
-import { createTree, type Journal, type Logger, type Tree } from '../../supervisor/index.ts';
+import {
+  createTree,
+  type Journal,
+  type Logger,
+  type SupervisorSpec,
+  type Tree,
+  type TreeOptions,
+} from '../../supervisor/index.ts';
 import type {
   MeshIdentities,
   MeshIdentitiesOptions,
@@ -55,7 +62,7 @@ import { createSporeFiles, type SporeFilesOnDisk } from '../workload/spore/spore
 import { createTrustStore } from '../workload/spore/trust.fs.ts';
 import { composeEdge, httpsOf, type EdgeSettings } from './ingress/compose-edge.ts';
 import type { LastEdge } from './ingress/last-edge.ts';
-import { findMachines } from './servers/find-machines.ts';
+import { findMachines, forgetMesh } from './servers/find-machines.ts';
 import type { Servers } from './servers/servers.ts';
 import type { MachineOptions } from './servers/open-machines.ts';
 import type { MeshPeerOptions } from './mesh-peer.ts';
@@ -116,6 +123,7 @@ export interface MeshParts {
   readonly machines: Servers | undefined;
   readonly nodes: readonly string[];
   readonly clock: Clock;
+  /** Not available until `buildTree` was called. */
   readonly tree: Tree;
   readonly fabric: Fabric;
   /** Of the actors that remember more than the fabric holds; closed after the tree has ended. */
@@ -161,10 +169,12 @@ async function createPorts(
   tree: Supervision,
   coordinator: CoordinatorParts | undefined,
   machines: Servers | undefined,
+  stack: AsyncDisposableStack,
 ) {
   const { clock = systemClock, random = systemRandom, rootApps = [] } = options;
   const warn = noticeOf(options);
   const { pool, threads } = createSupervisedWorkerPool({ clock });
+  stack.defer(() => pool.close());
   const trust = createTrustStore(paths.trust);
   const ownRepo = await createRepo(paths.repo, pool, { trust });
   const repo = machines?.share(ownRepo) ?? ownRepo;
@@ -179,12 +189,8 @@ async function createPorts(
     }),
     onListenerError: (error) => warn('a listener of the fabric', error),
   });
-  try {
-    checkPageHost(options, fabric, machines);
-  } catch (error) {
-    await fabric.close();
-    throw error;
-  }
+  stack.defer(() => fabric.close());
+  checkPageHost(options, fabric, machines);
   const link = options.coordinator;
   const { logger, builtInCoordinator = false } = options;
   const machine = machines?.identity.settings.name;
@@ -193,6 +199,7 @@ async function createPorts(
     : undefined;
   const basics = { paths, repo, clock, random, warn, logger, machine };
   const identities = await identitiesOf({ ...basics, link, own: coordinator, builtIn });
+  stack.defer(() => identities?.builtIn?.close());
   const secrets = createSecrets(paths.secrets);
   const picker = createPortPicker({ clock, random });
   const hasPredecessor = options.predecessorDrained !== undefined;
@@ -315,24 +322,41 @@ const journalOf = (paths: HomePaths, { clock, warn }: WorkloadPorts): Journal =>
     onCorrupt: (error) => warn('the journal of actors', error),
   });
 
-/** Composes a mesh; nothing runs before `tree.start()`. */
-export async function composeMesh(options: MeshOptions): Promise<MeshParts> {
+/** What a mesh has opened, to be closed in reverse order. */
+export class MeshResources extends AsyncDisposableStack {
+  /** Why they are closed: the start failed, or this method of `Mesh` was called. */
+  reason: 'failed' | 'stop' | 'detach' | 'handOver' = 'failed';
+}
+
+export interface ComposedMesh {
+  readonly parts: MeshParts;
+  /** Creates `parts.tree`. This is a second step, because the background work is made from the parts. */
+  buildTree(this: void, background: SupervisorSpec): Tree;
+}
+
+/** Composes a mesh, and registers all that it opens on `stack`. Nothing runs before `tree.start()`. */
+export async function composeMesh(
+  options: MeshOptions,
+  stack: MeshResources,
+): Promise<ComposedMesh> {
   const paths = ensureHome(options.home);
   const https = httpsOf(options, paths);
-  const { fill, supervision } = createTreeReference();
+  const { fill, supervision, tree } = createTreeReference();
   const machines = await findMachines({ ...options, paths, warn: noticeOf(options) });
+  stack.defer(async () => {
+    await machines?.close(stack.reason === 'stop' || stack.reason === 'failed');
+    await forgetMesh(machines, paths);
+  });
   const coordinator = await ownCoordinatorOf(options, supervision);
+  stack.defer(() => coordinator?.close());
   const { ports, kept, threads, identities } = await createPorts(
     options,
     paths,
     supervision,
     coordinator,
     machines,
-  ).catch(async (error: unknown) => {
-    await machines?.close(true);
-    await coordinator?.close();
-    throw error;
-  });
+    stack,
+  );
   const { repo, routes, services } = kept;
   // Before the edge listens: nobody is to hear that there is no such host.
   if (options.edge?.pageHost !== undefined) publishPage(routes, options.edge.pageHost);
@@ -347,7 +371,7 @@ export async function composeMesh(options: MeshOptions): Promise<MeshParts> {
     { ...edgeParts, settings: options.edge ?? {} },
     options.port ?? EDGE_PORT_DEFAULT,
   );
-  const spec = meshTree({
+  const children = {
     pool: workerPoolSpec(threads),
     ...(coordinator && { coordinator: coordinator.spec }),
     listener: edgeChildSpec(edgeLogic),
@@ -358,9 +382,9 @@ export async function composeMesh(options: MeshOptions): Promise<MeshParts> {
     })),
     rollouts: rolloutsSpec(createRolloutLogic({ fabric })),
     controller: deploymentControllerChildSpec(createDeploymentController(ports)),
-  });
-  const journal = journalOf(paths, ports);
-  const tree = createTree(spec, {
+  };
+  const journal = stack.adopt(journalOf(paths, ports), (opened) => opened.close());
+  const treeOptions: TreeOptions = {
     journal,
     clock,
     random,
@@ -369,15 +393,16 @@ export async function composeMesh(options: MeshOptions): Promise<MeshParts> {
     },
     attribute: nodeAttribution,
     ...(options.logger === undefined ? {} : { logger: options.logger }),
-  });
-  fill(tree);
-  return {
+  };
+  const parts: MeshParts = {
     paths,
     machine: machines?.identity.settings.name ?? ONLY_MACHINE,
     machines,
     nodes,
     clock,
-    tree,
+    get tree() {
+      return tree();
+    },
     fabric,
     journal,
     ports,
@@ -388,5 +413,12 @@ export async function composeMesh(options: MeshOptions): Promise<MeshParts> {
     identities,
     pageHost: options.edge?.pageHost,
     ...edgeOfMesh,
+  };
+  return {
+    parts,
+    buildTree: (background) => {
+      fill(createTree(meshTree({ ...children, background }), treeOptions));
+      return tree();
+    },
   };
 }

@@ -14,6 +14,7 @@
  *     │     ├─ @instances        one actor per OS process
  *     │     ├─ @agent            follows the node's assignments
  *     │     └─ hello …           one agent/app pair per slot
+ *     ├─ background              one_for_one: jobs, alerts, backups and more; see background.ts
  *     ├─ rollouts                one actor per pending deployment
  *     └─ deployment-controller   starts rollouts, ends leases
  */
@@ -28,6 +29,7 @@ export interface MeshChildren {
   /** Of a mesh with a Coordinator, whose instances have certificates, too. */
   readonly edgeCertificate?: ChildSpec;
   readonly agents: readonly { readonly node: string; readonly agent: ChildSpec }[];
+  readonly background: SupervisorSpec;
   readonly rollouts: SupervisorSpec;
   readonly controller: ChildSpec;
 }
@@ -66,6 +68,7 @@ export const meshTree = ({
   listener,
   edgeCertificate,
   agents,
+  background,
   rollouts,
   controller,
 }: MeshChildren): SupervisorSpec => ({
@@ -90,6 +93,8 @@ export const meshTree = ({
         nodeSpec(node, agent, edgeCertificate !== undefined),
       ),
     },
+    // Before `rollouts`, so that a restart of the deployment controller does not end running jobs.
+    background,
     rollouts,
     controller,
   ],

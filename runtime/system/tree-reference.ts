@@ -4,6 +4,8 @@ import type { Tree } from '../../supervisor/index.ts';
 /** The port on a tree that is made later: actors are made before the tree that they are in. */
 export interface TreeReference {
   readonly supervision: Supervision;
+  /** Throws until `fill` was called. */
+  readonly tree: () => Tree;
   /** To be called once, before the tree starts. */
   fill(tree: Tree): void;
 }
@@ -15,6 +17,7 @@ export function createTreeReference(): TreeReference {
     return made;
   };
   return {
+    tree,
     fill: (filled) => {
       made = filled;
     },

@@ -1,7 +1,7 @@
 /** Certificates for the hosts of apps, ordered and renewed by themselves, and by one machine for all. */
 import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
+import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { Authority, BusyError, type AcmeSettings, type Suggestion } from './acme-client.ts';
@@ -90,7 +90,6 @@ interface Held extends CertifiedKey {
 
 const HOUR_MS = 3_600_000;
 /** How often the hosts are looked at. */
-const POLL_MS = 1_000;
 /** How often other machines are asked while nothing is due: one may have missed an announcement. */
 const COMPARE_MS = 60_000;
 const ORDERS_MAX = 4;
@@ -139,23 +138,24 @@ export class AcmeOrders {
   #isComparing = false;
   /** Hosts that were due at the last comparison. */
   #wereDue: readonly string[] = [];
-  #timer: TimerId = undefined;
-  #isStopped = false;
+  #state: 'new' | 'started' | 'stopped' = 'new';
 
   constructor(options: AcmeOptions) {
     this.#options = options;
     this.#authority = new Authority(options, options.folder);
   }
 
+  /** To be called once the edge listens. Idempotent. */
   start(): void {
+    if (this.#state !== 'new') return;
     mkdirSync(this.#options.folder, { recursive: true, mode: 0o700 });
-    this.#poll();
+    this.#state = 'started';
+    this.poll();
   }
 
   /** An order that is under way goes on, and its result is kept for the next start. */
   stop(): void {
-    this.#isStopped = true;
-    this.#options.clock.clearTimeout(this.#timer);
+    this.#state = 'stopped';
   }
 
   certificateOf(host: string): HostCertificate {
@@ -201,17 +201,18 @@ export class AcmeOrders {
   /** An order of another machine has ended. */
   announced(): void {
     this.#compareMs = 0;
-    if (this.peers && this.#timer !== undefined && !this.#isComparing)
+    if (this.peers && this.#state === 'started' && !this.#isComparing)
       void this.#compare(this.peers);
   }
 
   #wanted(): readonly string[] {
-    return this.#isStopped ? [] : this.#options.hosts().filter(canProve);
+    return this.#state === 'stopped' ? [] : this.#options.hosts().filter(canProve);
   }
 
-  #poll(): void {
-    const { clock } = this.#options;
-    const nowMs = clock.now();
+  /** Starts the orders and renewals that are due. To be called about once a second. */
+  poll(): void {
+    if (this.#state !== 'started') return;
+    const nowMs = this.#options.clock.now();
     const wanted = this.#wanted();
     for (const [host, { isUnderWay }] of this.#orders)
       if (!isUnderWay && !wanted.includes(host)) this.#orders.delete(host);
@@ -226,7 +227,6 @@ export class AcmeOrders {
     if (this.peers === null) for (const host of due) this.#orderUnlessBusy(host);
     else if (!this.#isComparing && (due.some(isFree) || this.#compareMs <= nowMs))
       void this.#compare(this.peers);
-    if (!this.#isStopped) this.#timer = clock.setTimeout(() => this.#poll(), POLL_MS);
   }
 
   #isDue(host: string, nowMs: number): boolean {

@@ -1,6 +1,6 @@
 /** Certificates that an operator keeps in files, such as those of certbot or a company's own authority. */
 import { statSync } from 'node:fs';
-import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
+import type { Clock } from '../../../machines/kernel/clock.ts';
 import { causeOf } from '../../../machines/kernel/coded-error.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import { readSavedText } from '../../system/saved-text.ts';
@@ -25,14 +25,12 @@ interface CertificateFilesOptions {
 export interface CertificateFiles {
   /** Why files are not used as they are now. */
   problems(): readonly string[];
-  stop(): void;
+  /** Reads the files that have changed. */
+  reload(this: void): void;
 }
 
-/** How often the files are looked at. */
-const POLL_MS = 5_000;
-
 /**
- * Reads the files, and reads them again when they change. One that cannot be used keeps no other from being shown.
+ * Reads the files. One that cannot be used keeps no other from being shown.
  * One that is out of its time is shown unless there is a former one: an app that clients are warned of is better than
  * none, and the clock may be wrong until the network is there.
  */
@@ -41,8 +39,7 @@ export function useCertificateFiles(options: CertificateFilesOptions): Certifica
   const seen = new Map<CertificateFile, string>();
   const shown = new Set<CertificateFile>();
   const problems = new Map<CertificateFile, string>();
-  let timer: TimerId;
-  const look = (): void => {
+  const reload = (): void => {
     for (const file of files) {
       // First, as the file may change while it is read.
       const stamp = stampOf(file);
@@ -59,10 +56,9 @@ export function useCertificateFiles(options: CertificateFilesOptions): Certifica
         onError(error);
       }
     }
-    if (files.length > 0) timer = clock.setTimeout(look, POLL_MS);
   };
-  look();
-  return { problems: () => [...problems.values()], stop: () => clock.clearTimeout(timer) };
+  reload();
+  return { problems: () => [...problems.values()], reload };
 }
 
 /** For who can still correct them. `isRestart`: their time does not count. MESH_ERR_EDGE_CERTIFICATE. */

@@ -33,7 +33,8 @@ export interface Https {
   readonly orders: AcmeOrders | undefined;
   /** Begins to order, once the edge listens. Idempotent. */
   start(hosts: () => readonly string[]): void;
-  stop(): void;
+  /** Reads the certificate files that have changed; undefined if there are no such files. */
+  readonly reloadFiles: (() => void) | undefined;
   certificateOf(host: string): HostCertificate;
 }
 
@@ -59,19 +60,14 @@ export function openHttps(options: HttpsOptions): Https | undefined {
       hosts: () => hosts(),
       onTrouble: (host, error) => warn(`ordering a certificate for ${host}`, error),
     });
-  let isStarted = false;
   return {
     certificates,
     orders,
     start(claimed) {
       hosts = claimed;
-      if (!isStarted) orders?.start();
-      isStarted = true;
+      orders?.start();
     },
-    stop() {
-      fromFiles.stop();
-      orders?.stop();
-    },
+    reloadFiles: files.length > 0 ? fromFiles.reload : undefined,
     certificateOf(host) {
       if (orders) return orders.certificateOf(host);
       const endMs = certificates.endOf(host);

@@ -5,12 +5,12 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
 import type { Warn } from '../../../actors/workload/ports/instance.ts';
+import { serialize } from '../../../machines/kernel/serialize.ts';
 import type { Plan } from '../../../machines/workload/plan.ts';
 import { RepoFolder } from '../../workload/spore/repo-folder.fs.ts';
 
 /** Who has published a package, or removed an app and not its data, may still want to run it. */
 const UNUSED_KEPT_MS = 30 * 86_400_000;
-const SWEEP_MS = 600_000;
 /** Histories that are read before others have their turn. */
 const APPS_A_TURN = 10;
 
@@ -40,11 +40,10 @@ export class Packages {
   readonly #starting: string[] = [];
   /** Undefined while they are not known: then nothing is removed. */
   #plans: readonly Plan[] | undefined;
-  #work: Promise<void> = Promise.resolve();
+  readonly #queue = serialize();
   #isLookDue = false;
   #onChange: (app: string) => Promise<void> = () => Promise.resolve();
   #unwatch = (): void => undefined;
-  #timer: NodeJS.Timeout | undefined;
 
   constructor(parts: PackagesParts) {
     this.#parts = parts;
@@ -52,7 +51,7 @@ export class Packages {
   }
 
   /** `onChange` is told of each app that was deployed again or removed. */
-  start(onChange = this.#onChange): void {
+  watch(onChange = this.#onChange): void {
     this.#onChange = onChange;
     this.#unwatch = this.#parts.fabric.watchPlans((plans) => {
       this.#plans = plans;
@@ -61,14 +60,12 @@ export class Packages {
       this.#isLookDue = true;
       void this.#inTurn(() => this.#removeDropped());
     });
-    this.#timer = setInterval(() => void this.sweep(), SWEEP_MS).unref();
   }
 
-  async stop(): Promise<void> {
+  async close(): Promise<void> {
     this.#unwatch();
-    clearInterval(this.#timer);
     this.#plans = undefined;
-    await this.#work;
+    await this.#queue.idle();
   }
 
   /** Keeps a package until `work` has published a plan with it, or has failed. */
@@ -95,7 +92,7 @@ export class Packages {
 
   /** Also removes those that were never deployed, or were left by an earlier run of the mesh, once they are old. */
   sweep(): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#queue(async () => {
       await this.#removeDropped();
       const stored = new Set(await this.#repo.digests());
       for (const [app, digest] of this.#last) if (!stored.has(digest)) this.#last.delete(app);
@@ -107,14 +104,14 @@ export class Packages {
 
   /** Of each app. */
   async versions(): Promise<readonly Named[]> {
-    await this.#work;
+    await this.#queue.idle();
     return [...this.#named.values()];
   }
 
   #inTurn(work: () => Promise<void>): Promise<void> {
-    return (this.#work = this.#work.then(work).catch((error: unknown) => {
+    return this.#queue(work).catch((error: unknown) => {
       this.#parts.warn('removing unused packages', error);
-    }));
+    });
   }
 
   /** Until no plan has changed meanwhile; resolves to the count of changes that it has seen. */

@@ -4,7 +4,7 @@
  */
 import { runOnce } from '../../../actors/workload/app-process.ts';
 import { EDGE_CERTIFICATE, certificatePath, instancePath } from '../../../actors/workload/paths.ts';
-import { pause } from '../../../machines/kernel/clock.ts';
+import { serialize } from '../../../machines/kernel/serialize.ts';
 import {
   BY_RENEWAL,
   renewAtMs,
@@ -41,40 +41,21 @@ export class CertificateReloader {
   /** Instances that are being seen to; a slow command holds up no other. */
   readonly #busy = new Map<string, Promise<void>>();
   readonly #over = new AbortController();
-  readonly #running: Promise<void>;
   #pauseMs = ROUND_MS;
   /** One at a time: the instances of an app are renewed together, and need one restart. */
-  #restarting = Promise.resolve(true);
+  readonly #restartInTurn = serialize();
 
-  /** Begins at once; it does nothing in a mesh without a Coordinator. */
   constructor(parts: MeshParts) {
     this.#parts = parts;
-    this.#running = parts.identities ? this.#run(parts.identities) : Promise.resolve();
   }
 
-  async stop(): Promise<void> {
+  async close(): Promise<void> {
     this.#over.abort();
-    await this.#running;
     await Promise.all(this.#busy.values());
   }
 
-  async #run(identities: MeshIdentities): Promise<void> {
-    const { clock, ports } = this.#parts;
-    const { signal } = this.#over;
-    for (let isFailing = false; ;) {
-      await pause(clock, this.#pauseMs, signal);
-      if (signal.aborted) return;
-      try {
-        await this.#round(identities);
-        isFailing = false;
-      } catch (error) {
-        if (!isFailing) ports.warn('looking for renewed certificates', error);
-        isFailing = true;
-      }
-    }
-  }
-
-  async #round(identities: MeshIdentities): Promise<void> {
+  /** Handles the certificates that were renewed. Resolves to the time until the next call. */
+  async poll(identities: MeshIdentities): Promise<number> {
     const { fabric, ports } = this.#parts;
     this.#pauseMs = ROUND_MS;
     this.#heldAt(EDGE_CERTIFICATE);
@@ -95,6 +76,7 @@ export class CertificateReloader {
         .finally(() => this.#busy.delete(instance));
       this.#busy.set(instance, work);
     }
+    return this.#pauseMs;
   }
 
   /** Has it renewed where that is due: its own timer misses a clock that was set, or a sleep, for up to a minute. */
@@ -175,9 +157,9 @@ export class CertificateReloader {
   }
 
   /** As `mesh restart`, without the release command. False while another deployment is under way or was just asked for. */
-  async #restart({ app, digest, restart }: InstanceRecord): Promise<boolean> {
+  #restart({ app, digest, restart }: InstanceRecord): Promise<boolean> {
     const { fabric, ports } = this.#parts;
-    const mine = this.#restarting.then(async () => {
+    return this.#restartInTurn(async () => {
       const [newest] = await fabric.history(app);
       const plan = await fabric.plan(app);
       const isWanted = plan?.intent === 'run' && plan.digest === digest && plan.restart === restart;
@@ -187,11 +169,9 @@ export class CertificateReloader {
       const same = { app, digest, version, min, max, strategy, nutrients };
       await fabric.publishPlan({ ...same, restart: true, origin });
       return true;
-    });
-    this.#restarting = mine.catch((error: unknown) => {
+    }).catch((error: unknown) => {
       ports.warn(`restarting ${app} for its new certificate`, error);
       return true;
     });
-    return this.#restarting;
   }
 }

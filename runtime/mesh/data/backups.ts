@@ -1,7 +1,6 @@
 /** Backups of the whole mesh, by hand and on a schedule. The machine on which they were set up makes them. */
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { pause } from '../../../machines/kernel/clock.ts';
 import { VERSION } from '../../system/version.ts';
 import { dataError } from '../../workload/data/errors.ts';
 import { usersOf } from '../../workload/data/names.ts';
@@ -25,7 +24,6 @@ import {
 import { Restic } from './restic.ts';
 import { askMachine } from './transfer.ts';
 
-const POLL_MS = 10_000;
 /** A scheduled backup that failed is tried again after this, unless its next time comes first. */
 const RETRY_MS = 3_600_000;
 const STATUS_TIMEOUT_MS = 1_000;
@@ -59,35 +57,27 @@ export class Backups {
   readonly #data: AppData;
   readonly #ending = new AbortController();
   #running: Promise<BackupResult> | undefined;
+  /** The last scheduled attempt. On a full disk, its failure cannot be written to the settings. */
+  #tried: { readonly dueMs: number; readonly atMs: number } | undefined;
 
   constructor(mesh: MeshParts, data: AppData) {
     this.#mesh = mesh;
     this.#data = data;
   }
 
-  /** Until `stop`. Never rejects. */
-  async followSchedule(): Promise<void> {
-    const { clock, paths, ports } = this.#mesh;
-    const { signal } = this.#ending;
-    // On a full disk not even the failure can be written down.
-    let triedMs: number | undefined;
-    for (let waitMs = POLL_MS; ;) {
-      await pause(clock, waitMs, signal);
-      if (signal.aborted) return;
-      try {
-        const settings = readBackupSettings(paths.home);
-        const dueMs = (settings && nextBackupMs(settings)) ?? Infinity;
-        waitMs = dueMs === triedMs ? RETRY_MS : POLL_MS;
-        if (dueMs > clock.now() || this.#running) continue;
-        triedMs = dueMs;
-        await this.runHere({});
-      } catch (error) {
-        ports.warn('the scheduled backup', error);
-      }
-    }
+  /** Makes the scheduled backup if it is due. Rejects if that backup fails. */
+  async runIfDue(): Promise<void> {
+    const { clock, paths } = this.#mesh;
+    const settings = readBackupSettings(paths.home);
+    const dueMs = (settings && nextBackupMs(settings)) ?? Infinity;
+    const nowMs = clock.now();
+    const retryMs = this.#tried?.dueMs === dueMs ? this.#tried.atMs + RETRY_MS : dueMs;
+    if (retryMs > nowMs || this.#running) return;
+    this.#tried = { dueMs, atMs: nowMs };
+    await this.runHere({});
   }
 
-  async stop(): Promise<void> {
+  async close(): Promise<void> {
     this.#ending.abort();
     await Promise.allSettled([this.#running]);
   }

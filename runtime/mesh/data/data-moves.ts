@@ -15,9 +15,9 @@ import type { InstanceView } from '../../workload/mesh-status.ts';
 import type { MeshParts } from '../compose.ts';
 import { fetchFolder, sendFolder } from './transfer.ts';
 import { machineError } from '../servers/errors.ts';
+import type { MachineRoute } from '../servers/machine-server.ts';
 import type { Servers } from '../servers/servers.ts';
 
-const POLL_MS = 1_000;
 /** Then the data stays where it is, and the app goes on there. */
 const FAILING_MS_MAX = 60_000;
 
@@ -26,42 +26,30 @@ type Parts = Pick<MeshParts, 'fabric' | 'machine' | 'machines' | 'paths' | 'port
 export class DataMoves {
   readonly #mesh: Parts;
   readonly #machines: Servers;
-  readonly #ending = new AbortController();
   /** Since when a move fails, and how it failed last, by app. */
   readonly #failures = new Map<string, { readonly sinceMs: number; readonly text?: string }>();
-  #timer: NodeJS.Timeout | undefined;
-  #running: Promise<void> = Promise.resolve();
 
   constructor(mesh: Parts, machines: Servers) {
     this.#mesh = mesh;
     this.#machines = machines;
   }
 
-  start(): void {
-    this.#timer = setTimeout(() => {
-      this.#running = this.#poll()
-        .catch((error: unknown) => this.#mesh.ports.warn('moving data', error))
-        .finally(() => {
-          if (!this.#ending.signal.aborted) this.start();
-        });
-    }, POLL_MS);
-  }
+  /** Answers the server that data moves to. */
+  readonly route: MachineRoute = ({ method, machine = '', url, response }) => {
+    const app = url.pathname.split('/')[2] ?? '';
+    return method === 'POST' ? this.#forget(machine, app) : this.#send(machine, app, response);
+  };
 
-  async stop(): Promise<void> {
-    clearTimeout(this.#timer);
-    this.#ending.abort();
-    await this.#running;
-  }
-
-  async #poll(): Promise<void> {
+  /** Fetches the data of each app that is moving to this server. */
+  async fetchAll(signal: AbortSignal): Promise<void> {
     const { fabric, machine, ports } = this.#mesh;
     for (const home of await fabric.dataHomes())
       if (home.next === machine)
         try {
-          await this.#fetch(home);
+          await this.#fetch(home, signal);
           this.#failures.delete(home.app);
         } catch (error) {
-          if (this.#ending.signal.aborted) return;
+          if (signal.aborted) return;
           const { sinceMs, text } = this.#failures.get(home.app) ?? { sinceMs: performance.now() };
           this.#failures.set(home.app, { sinceMs, text: String(error) });
           if (text !== String(error))
@@ -72,7 +60,7 @@ export class DataMoves {
         }
   }
 
-  async #fetch(home: DataHome): Promise<void> {
+  async #fetch(home: DataHome, signal: AbortSignal): Promise<void> {
     const { fabric, machine, paths } = this.#mesh;
     const { links } = this.#machines;
     const { app, machine: from } = home;
@@ -82,12 +70,7 @@ export class DataMoves {
     const [data, next] = [join(paths.data, app), join(paths.data, `.move-${app}`)];
     await rm(next, { recursive: true, force: true });
     try {
-      await fetchFolder(
-        this.#mesh,
-        { machine: from, path: `/data/${app}` },
-        next,
-        this.#ending.signal,
-      );
+      await fetchFolder(this.#mesh, { machine: from, path: `/data/${app}` }, next, signal);
       // All of it, before anybody is told that it is here.
       const { execa } = await import('execa');
       await execa('sync', ['-f', next]);
@@ -107,7 +90,7 @@ export class DataMoves {
   }
 
   /** Sends the data of an app that is moved to the machine that asks. */
-  async send(machine: string, app: string, response: ServerResponse): Promise<undefined> {
+  async #send(machine: string, app: string, response: ServerResponse): Promise<undefined> {
     const { fabric, paths } = this.#mesh;
     const home = await this.#homeOf(app);
     const users = await usersOf(fabric, app);
@@ -120,7 +103,7 @@ export class DataMoves {
   }
 
   /** Removes what another machine has now. */
-  async forget(machine: string, app: string): Promise<object> {
+  async #forget(machine: string, app: string): Promise<object> {
     const home = await this.#homeOf(app);
     if (home?.machine !== machine || home.next !== null)
       throw machineError('MESH_ERR_MACHINE_DATA', `${machine} does not keep the data of ${app}.`);

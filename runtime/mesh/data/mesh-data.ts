@@ -5,19 +5,25 @@ import { AppData } from './app-data.ts';
 import { Backups } from './backups.ts';
 import type { BackupRequest, DataControl } from './data-control.ts';
 import { rescueHere } from './data-guards.ts';
+import { DataMoves } from './data-moves.ts';
 import { answering } from './transfer.ts';
 
 export interface MeshData {
   readonly control: DataControl;
   readonly routes: Readonly<Record<string, MachineRoute>>;
-  start(): Promise<void>;
-  stop(): Promise<void>;
+  readonly backups: Backups;
+  /** Only with several servers. */
+  readonly moves: DataMoves | undefined;
+  open(): Promise<void>;
 }
 
 export function meshData(mesh: MeshParts): MeshData {
   const data = new AppData(mesh);
   const backups = new Backups(mesh, data);
+  const moves = mesh.machines && new DataMoves(mesh, mesh.machines);
   return {
+    backups,
+    moves,
     control: {
       copyData: (app, signal) => data.lend(app, signal),
       importData: (step) => data.import(step),
@@ -30,13 +36,9 @@ export function meshData(mesh: MeshParts): MeshData {
       'data-rescue': answering((app: string) => rescueHere(mesh, app)),
       backup: answering((request: BackupRequest) => backups.runHere(request)),
       'backup-status': answering(() => backups.statusHere()),
+      ...(moves && { data: moves.route }),
     },
-    async start() {
-      await data
-        .open()
-        .catch((error: unknown) => mesh.ports.warn('looking at the data of apps', error));
-      void backups.followSchedule();
-    },
-    stop: () => backups.stop(),
+    open: () =>
+      data.open().catch((error: unknown) => mesh.ports.warn('looking at the data of apps', error)),
   };
 }

@@ -4,7 +4,8 @@ import { connect } from 'node:net';
 import { hostname } from 'node:os';
 import { rm } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
-import type { TimerId } from '../../../machines/kernel/clock.ts';
+import { withTimeout } from '../../../machines/kernel/clock.ts';
+import { serialize } from '../../../machines/kernel/serialize.ts';
 import type { MeshParts } from '../compose.ts';
 import {
   NEW_PACE,
@@ -45,8 +46,6 @@ import {
 } from './trouble-ledger.ts';
 import { connectionProblem, postWebhook } from './webhook.ts';
 
-/** How often the state of the mesh is looked at. */
-const POLL_MS = 5_000;
 /** One cause has several effects: what is found within this goes as one message. */
 const GATHER_MS = 4_000;
 const MAIL_HINT = 'See --smtp, --smtp-user and --from in `mesh help notify add`.';
@@ -84,11 +83,9 @@ export class Notices implements NoticeControl {
   /** The one on disk. */
   #kept: NoticeState;
   #isDiskFailing = false;
-  #writing: Promise<void> = Promise.resolve();
+  readonly #write = serialize();
   /** One change of the receivers at a time. */
-  #changing: Promise<unknown> = Promise.resolve();
-  #looking: Promise<void> = Promise.resolve();
-  #timer: TimerId;
+  readonly #change = serialize();
   #warned = '';
   readonly #elsewhere: () => ReadonlyMap<string, NoticesView>;
 
@@ -103,43 +100,31 @@ export class Notices implements NoticeControl {
     this.#shared = new SharedReceivers(parts);
   }
 
-  start(): void {
-    this.#looking = this.#poll();
-  }
-
-  /** What was not delivered is at the next start. */
-  async stop(): Promise<void> {
+  /** Undelivered alerts are retried after a restart. */
+  async close(): Promise<void> {
     const { clock, paths, machines } = this.#parts;
     this.#observer.stop();
-    clock.clearTimeout(this.#timer);
-    const timer = setTimeout(() => this.#ending.abort(), STOP_MS);
-    await Promise.all(this.#sending.values());
-    clearTimeout(timer);
+    await withTimeout(clock, STOP_MS, Promise.all(this.#sending.values()));
     this.#ending.abort();
-    await this.#looking;
-    clock.clearTimeout(this.#timer);
+    await Promise.all(this.#sending.values());
     await this.#keep();
     // Its addresses were sealed with the key of the others.
     if (machines?.hasLeft === true) await rm(noticesPath(paths), { force: true });
   }
 
-  async #poll(): Promise<void> {
-    const { clock } = this.#parts;
-    try {
-      const contact = await this.#shared.contact();
-      this.#sender = contact.teller;
-      this.#there = contact.there;
-      await this.#followReceivers().catch((error: unknown) => this.#warnOnce('who is told', error));
-      const open = this.#state.episodes.filter(({ endedMs }) => endedMs === null);
-      const keys = new Set(open.map(({ key }) => key));
-      const withDeployed = this.#state.receivers.some(({ only }) => only?.includes('deployed'));
-      this.#note(await this.#observer.look(keys, contact, withDeployed));
-      if (!this.#ending.signal.aborted) this.#notify();
-      await this.#keep();
-    } catch (error) {
-      this.#warnOnce('looking for troubles', error);
-    }
-    if (!this.#ending.signal.aborted) this.#timer = clock.setTimeout(() => this.start(), POLL_MS);
+  /** Checks the mesh for problems, and starts to send the alerts that are due. */
+  async poll(signal: AbortSignal): Promise<void> {
+    const contact = await this.#shared.contact();
+    this.#sender = contact.teller;
+    this.#there = contact.there;
+    // The channels that are already known must still get their alerts.
+    await this.#followReceivers().catch((error: unknown) => this.#warnOnce('who is told', error));
+    const open = this.#state.episodes.filter(({ endedMs }) => endedMs === null);
+    const keys = new Set(open.map(({ key }) => key));
+    const withDeployed = this.#state.receivers.some(({ only }) => only?.includes('deployed'));
+    this.#note(await this.#observer.look(keys, contact, withDeployed));
+    if (!signal.aborted) this.#notify();
+    await this.#keep();
   }
 
   /** The next look may fail for the same reason. */
@@ -313,15 +298,7 @@ export class Notices implements NoticeControl {
         this.#isDiskFailing = true;
       }
     };
-    this.#writing = this.#writing.then(write);
-    return this.#writing;
-  }
-
-  #change<Result>(work: () => Promise<Result>): Promise<Result> {
-    const mine = this.#changing.then(work);
-    // The caller is told; the next change does not depend on it.
-    this.#changing = mine.catch(() => undefined);
-    return mine;
+    return this.#write(write);
   }
 
   /** Of all machines, as far as they have answered lately. */

@@ -4,6 +4,7 @@ import { realpath, stat, statfs } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { setImmediate as turn } from 'node:timers/promises';
 import { stripVTControlCharacters } from 'node:util';
+import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { SECRET, withoutPasswords } from '../../../machines/kernel/secrets.ts';
@@ -417,13 +418,12 @@ export class Observer {
     if (this.#asked.has(folder)) return 'late';
     this.#asked.add(folder);
     const answer = roomAt(folder).finally(() => this.#asked.delete(folder));
-    const late = Promise.withResolvers<'late'>();
-    const timer = setTimeout(() => late.resolve('late'), DISK_TIMEOUT_MS);
-    try {
-      return await Promise.race([answer, late.promise]);
-    } finally {
-      clearTimeout(timer);
-    }
+    const found = await withTimeout(
+      this.#parts.clock,
+      DISK_TIMEOUT_MS,
+      answer.then((room) => ({ room })),
+    );
+    return found ? found.room : 'late';
   }
 
   #lookAtBackup({ troubles, ends }: Found): void {

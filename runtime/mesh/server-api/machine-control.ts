@@ -4,11 +4,9 @@ import { join } from 'node:path';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
-import { rootsFile } from '../../coordinator/built-in/roots.fs.ts';
 import type { MeshParts } from '../compose.ts';
 import { connectControl } from '../control/client.ts';
 import type { LogRequest, MeshControl } from '../control/mesh-control.ts';
-import { DataMoves } from '../data/data-moves.ts';
 import type { MeshData } from '../data/mesh-data.ts';
 import { answering, askMachine } from '../data/transfer.ts';
 import { EXEC, execFor } from '../jobs/machine-exec.ts';
@@ -29,11 +27,10 @@ export async function serveMachines(
   parts: MeshParts,
   measurements: Measurements,
   inspect: () => Promise<Invitation>,
-  dataRoutes: MeshData['routes'],
-): Promise<DataMoves | undefined> {
+  data: MeshData,
+): Promise<void> {
   const { machines } = parts;
-  if (machines === undefined) return undefined;
-  const moves = new DataMoves(parts, machines);
+  if (machines === undefined) return;
   let inspectorPort: number | undefined;
   let lastRecords: readonly InstanceRecord[] | undefined;
   await machines.serve({
@@ -73,7 +70,7 @@ export async function serveMachines(
         return ownInstanceRows(parts, app === null ? {} : { app });
       },
       ...viewRoutes(parts),
-      ...dataRoutes,
+      ...data.routes,
       inspector: async () => {
         const invitation = await inspect();
         inspectorPort = invitation.port;
@@ -92,14 +89,8 @@ export async function serveMachines(
       ),
       // By its own socket, so that it is allowed and logged as if it was typed here.
       send: answering((request: SendRequest) => connectControl(parts.paths.home).send(request)),
-      data: ({ method, machine = '', url, response }) => {
-        const app = url.pathname.split('/')[2] ?? '';
-        return method === 'POST' ? moves.forget(machine, app) : moves.send(machine, app, response);
-      },
     },
   });
-  moves.start();
-  return moves;
 }
 
 type AfterFirst<List> = List extends [unknown, ...infer Rest] ? Rest : never;
@@ -193,15 +184,6 @@ async function machineViews({ machines, fabric }: MeshParts): Promise<readonly M
 export async function leaveFabric({ machines, fabric, machine }: MeshParts): Promise<void> {
   // Without contact it was removed by the others, who have done that.
   if (machines?.hasLeft === true && !machines.agreement.isAway) await fabric.removeMachine(machine);
-}
-
-/** Of a machine that has left its mesh: the next start is that of one machine alone. */
-export async function forgetMesh({ machines, paths }: MeshParts): Promise<void> {
-  if (machines?.hasLeft !== true) return;
-  for (const file of [paths.fabric, `${paths.fabric}-wal`, `${paths.fabric}-shm`, paths.secrets])
-    await rm(file, { force: true });
-  await rm(rootsFile(paths.home), { force: true });
-  await rm(paths.machine, { recursive: true, force: true });
 }
 
 function machinesOf({ machines, paths }: MeshParts): Servers {

@@ -1,6 +1,8 @@
 import { existsSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import type { Warn } from '../../../actors/workload/ports/instance.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
+import { rootsFile } from '../../coordinator/built-in/roots.fs.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import type { HomePaths } from '../../system/home.ts';
 import type { Servers } from './servers.ts';
@@ -23,4 +25,12 @@ export async function findMachines(given: FindMachines): Promise<Servers | undef
   if (isOne && !existsSync(paths.machine)) return undefined;
   const { openMachines } = await import('./open-machines.ts');
   return openMachines({ paths, clock, wanted, nodes, warn });
+}
+
+/** Deletes what a server shared with the mesh that it has left, so that it next starts as a single server. */
+export async function forgetMesh(servers: Servers | undefined, paths: HomePaths): Promise<void> {
+  if (servers?.hasLeft !== true) return;
+  const { fabric, secrets, home, machine } = paths;
+  for (const path of [fabric, `${fabric}-wal`, `${fabric}-shm`, secrets, rootsFile(home), machine])
+    await rm(path, { recursive: true, force: true });
 }

@@ -6,7 +6,6 @@ import { statfsSync } from 'node:fs';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { MachineLinks } from './machine-links.ts';
 
-const ASK_MS = 2_000;
 const ANSWER_MS = 3_000;
 /** Two questions in a row. */
 const UNHEARD_MS = 6_000;
@@ -52,19 +51,12 @@ export class Heartbeats {
   readonly #parts: HearingParts;
   readonly #known = new Map<string, Known>();
   readonly #closing = new AbortController();
-  #timer: NodeJS.Timeout | undefined;
 
   constructor(parts: HearingParts) {
     this.#parts = parts;
   }
 
-  start(): void {
-    this.#timer = setInterval(() => this.#round(), ASK_MS).unref();
-    this.#round();
-  }
-
   close(): void {
-    clearInterval(this.#timer);
     this.#closing.abort();
   }
 
@@ -116,7 +108,8 @@ export class Heartbeats {
     if (heardMs > (known.heardMs ?? -Infinity)) Object.assign(known, { heardMs, heardBy });
   }
 
-  #round(): void {
+  /** Asks the other servers, without waiting for their answers. To be called every two seconds. */
+  round(): void {
     const others = this.#parts.others();
     for (const machine of this.#known.keys())
       if (!others.includes(machine)) this.#known.delete(machine);

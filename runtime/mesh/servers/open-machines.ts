@@ -51,6 +51,7 @@ export async function openMachines(given: OpenMachines): Promise<Servers | undef
   const { name: machine, nodes } = identity.settings;
   renameNodes(paths.fabric, clock, { machine, nodes });
   const machines = new Servers({
+    clock,
     identity,
     warn,
     processes: createProcesses({ clock }),

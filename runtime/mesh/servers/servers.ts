@@ -2,15 +2,19 @@
 import type { X509Certificate } from 'node:crypto';
 import { createReadStream, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
+import { periodic } from '../../../actors/background/periodic.actor.ts';
 import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
 import type { Processes } from '../../../actors/workload/ports/process.ts';
 import type { Repo, TrustStore } from '../../../actors/workload/ports/spore.ts';
+import { pause, withTimeout, type Clock } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { isDigest, isName } from '../../../machines/kernel/ids.ts';
+import { serialize } from '../../../machines/kernel/serialize.ts';
 import type { TrustEntry } from '../../../machines/workload/spore-rules.ts';
+import type { ChildSpec } from '../../../supervisor/index.ts';
 import type { Edge } from '../../edge/edge.ts';
 import { sharedRoots, type KeptRoots } from '../../coordinator/built-in/roots.fs.ts';
+import { systemClock } from '../../system/clock.system.ts';
 import { EtcdClient, EtcdError } from '../../system/etcd/etcd-client.ts';
 import { VERSION, commit } from '../../system/version.ts';
 import { EtcdControlPlane, unavailable } from '../../workload/fabric/agreement.etcd.ts';
@@ -39,7 +43,9 @@ import { SharedList, type Identify } from './shared-list.ts';
 import { shareRepo } from './shared-repo.ts';
 
 const ROUND_MS = 2_000;
-const FAILURES_REPORTED = 5;
+const ATTEMPTS_MAX = 5;
+/** Short, because a revoked key or user must reach every server soon after an outage. */
+const BACKOFF_MAX_MS = 5_000;
 const CONTACT_TIMEOUT_MS = 10_000;
 /** A new runtime reads its settings first. */
 const RENAME_MS = 65_000;
@@ -52,6 +58,9 @@ const ELECTION_MS = 5_000;
 const AGAIN_MS = 250;
 
 export type { MachineView };
+
+/** For a step of the start that a child of `background/servers` repeats. That child reports a lasting failure. */
+const leaveToChildren = (): void => undefined;
 
 /** As a machine tells the others of itself. */
 function releaseOf(about = '{}'): Pick<MachineView, 'version' | 'commit'> {
@@ -83,6 +92,7 @@ export interface MachineServices {
 
 export interface MachinesOptions {
   readonly identity: MachineIdentity;
+  readonly clock: Clock;
   readonly processes: Processes;
   readonly warn: (about: string, error: unknown) => void;
   readonly trustFile: string;
@@ -121,11 +131,9 @@ export class Servers {
   /** The edge goes on while another runtime takes over, and needs the other machines as they need it. */
   #isLingering = false;
   #repo: Repo | undefined;
-  #timer: NodeJS.Timeout | undefined;
-  #round: Promise<void> = Promise.resolve();
-  /** Rounds in a row. */
-  #failures = 0;
-  #isClosed = false;
+  /** The tasks that are in progress, by their id. */
+  readonly #running = new Map<string, Promise<void>>();
+  readonly #renewInTurn = serialize();
   #hasLeft = false;
   readonly #removed = Promise.withResolvers<void>();
 
@@ -201,12 +209,11 @@ export class Servers {
    * MESH_ERR_MACHINE_VOTERS.
    */
   async start(isLast = false): Promise<void> {
-    await this.#try(() => this.#renew());
+    await this.#renew().catch(leaveToChildren);
     if (this.identity.store === undefined) {
       if (isLast) await this.#goOnAlone();
       await (this.#process.hasData ? this.#startEtcd(isLast) : this.#beginAlone());
     }
-    this.#arm();
   }
 
   #startEtcd(isLast = false): Promise<void> {
@@ -237,14 +244,18 @@ export class Servers {
 
   /** Resolves once the plans were read, or after ten seconds without: then with what is known here. */
   async contact(): Promise<void> {
-    let timer: NodeJS.Timeout | undefined;
-    const late = new Promise<void>((resolve) => {
-      timer = setTimeout(resolve, CONTACT_TIMEOUT_MS);
-    });
+    const { clock } = this.#options;
     const { contact, standing } = this.agreement;
-    await Promise.race([Promise.all([contact, standing.first]), this.removed, late]);
-    clearTimeout(timer);
-    await this.#try(() => this.#membership.enter());
+    const ready = Promise.race([Promise.all([contact, standing.first]), this.removed]).then(
+      () => true,
+    );
+    for (let waitedMs = 0; waitedMs < CONTACT_TIMEOUT_MS; waitedMs += ROUND_MS) {
+      if (await withTimeout(clock, ROUND_MS, ready)) break;
+      // The members may have moved, or removed this server. With an expired certificate, etcd does not answer.
+      void this.#once('membership', () => this.#followMembership()).catch(leaveToChildren);
+      void this.#once('machine-certificate', () => this.#renew()).catch(leaveToChildren);
+    }
+    await this.#membership.enter().catch(leaveToChildren);
   }
 
   /** What is not there is taken from another machine. */
@@ -348,7 +359,6 @@ export class Servers {
       } satisfies MachineServices['routes']),
     });
     await this.#server.listen();
-    this.#hearing.start();
   }
 
   /** The machine of a node; undefined for this one. */
@@ -384,7 +394,8 @@ export class Servers {
     const deadlineMs = performance.now() + LEASE_END_MS;
     const isEnding = (): boolean =>
       this.#hearing.isUnreachable(name) && records.has(`here/${name}`);
-    while (isEnding() && performance.now() < deadlineMs) await pause(LEASE_LOOK_MS);
+    while (isEnding() && performance.now() < deadlineMs)
+      await pause(this.#options.clock, LEASE_LOOK_MS);
     await retryEtcd(() => this.#membership.remove(name));
   }
 
@@ -479,45 +490,78 @@ export class Servers {
     return all.map((one) => ({ ...one, problems: problemsOf(one, all) }));
   }
 
-  #arm(): void {
-    if (this.#isClosed) return;
-    this.#timer = setTimeout(() => {
-      this.#round = this.#try(async () => {
-        if (this.agreement.isAway) await this.#membership.lookForVoters();
-        // With an expired certificate there is no contact with etcd.
-        if (!this.isRemoved) await this.#renew();
-        if (this.isRemoved) return this.#leave();
-        await this.#beginAlone();
-        if (this.agreement.isAway) return;
-        // It was renamed in etcd, and the answer was lost.
-        const { ownName = this.identity.settings.name } = this.#membership;
-        if (ownName !== this.identity.settings.name) return this.#takeName(ownName);
-        await this.#membership.follow();
-        await this.#membership.vote();
-        await this.#services?.look();
-        await this.#trust.sync();
-        await this.#people.sync();
-        // Only a write shows that it has room again.
-        if (this.#etcd.isFull) await this.#etcd.grant(ROUND_MS / 1_000);
-        await this.#roots.sync();
-      }).finally(() => this.#arm());
-    }, ROUND_MS);
+  /** The children of `background/servers`. Each one fails and restarts independently of the others. */
+  children(): readonly ChildSpec[] {
+    const { clock } = this.#options;
+    const inContact = (work: () => Promise<unknown>) => async () => {
+      if (!this.isRemoved && !this.agreement.isAway) await work();
+    };
+    const tasks = {
+      membership: () => this.#followMembership(),
+      'machine-certificate': async () => (this.isRemoved ? undefined : this.#renew()),
+      trust: inContact(() => this.#trust.sync()),
+      people: inContact(() => this.#people.sync()),
+      roots: inContact(() => this.#roots.sync()),
+      'disk-check': inContact(() =>
+        Promise.all([
+          this.#services?.look(),
+          // Only a write shows that etcd has room again.
+          this.#etcd.isFull && this.#etcd.grant(ROUND_MS / 1_000),
+        ]),
+      ),
+    };
+    return [
+      periodic(clock, { id: 'heartbeats', everyMs: ROUND_MS, run: () => this.#hearing.round() }),
+      ...Object.entries(tasks).map(([id, work]) =>
+        periodic(clock, {
+          id,
+          everyMs: ROUND_MS,
+          firstDelayMs: ROUND_MS,
+          backoffMaxMs: BACKOFF_MAX_MS,
+          // Calls to etcd cannot be aborted. `close` waits for all of them at once.
+          shutdown: 'brutal_kill',
+          run: (signal) => this.#retry(() => this.#once(id, work), signal),
+        }),
+      ),
+    ];
   }
 
-  /**
-   * What fails is tried again in the next round, and reported if it goes on: etcd changes one member at a time, and
-   * refuses the others meanwhile.
-   */
-  async #try(work: () => Promise<void>): Promise<void> {
-    try {
-      await work();
-      this.#failures = 0;
-    } catch (error) {
-      if (++this.#failures === FAILURES_REPORTED) this.#options.warn('among the machines', error);
-    }
+  /** Each step depends on the ones before it. */
+  async #followMembership(): Promise<void> {
+    if (this.agreement.isAway) await this.#membership.lookForVoters();
+    if (this.isRemoved) return this.#leave();
+    await this.#beginAlone();
+    if (this.agreement.isAway) return;
+    // It was renamed in etcd, and the answer was lost.
+    const { ownName = this.identity.settings.name } = this.#membership;
+    if (ownName !== this.identity.settings.name) return this.#takeName(ownName);
+    await this.#membership.follow();
+    await this.#membership.vote();
   }
 
-  async #renew(): Promise<void> {
+  /** A few failures in a row are normal: etcd changes one member at a time, and refuses other changes meanwhile. */
+  async #retry(work: () => Promise<void>, signal: AbortSignal): Promise<void> {
+    for (let attempt = 1; !signal.aborted; attempt++)
+      try {
+        return await work();
+      } catch (error) {
+        if (attempt === ATTEMPTS_MAX) throw error;
+        await pause(this.#options.clock, ROUND_MS, signal);
+      }
+  }
+
+  /** Starts the task, or joins the run of it that is in progress. */
+  #once(id: string, work: () => Promise<void>): Promise<void> {
+    const run = this.#running.get(id) ?? work().finally(() => this.#running.delete(id));
+    this.#running.set(id, run);
+    return run;
+  }
+
+  #renew(): Promise<void> {
+    return this.#renewInTurn(() => this.#renewIfDue());
+  }
+
+  async #renewIfDue(): Promise<void> {
     const { identity } = this;
     const { mesh, name, address, listen } = identity.settings;
     const { authority, certificate } = identity;
@@ -554,11 +598,9 @@ export class Servers {
 
   /** `isStopping` ends etcd, too; else it is left for the mesh that comes next. */
   async close(isStopping: boolean): Promise<void> {
-    this.#isClosed = true;
     this.#fence?.close(isStopping);
-    clearTimeout(this.#timer);
-    // A round waits for etcd, which may wait for others.
-    await Promise.race([this.#round, pause(ROUND_MS)]);
+    // A task waits for etcd, which may wait for other servers.
+    await withTimeout(this.#options.clock, ROUND_MS, Promise.allSettled(this.#running.values()));
     this.#hearing.close();
     if (!this.#isLingering) await this.#disconnect(this.#server?.close());
     if (isStopping) await this.#process.stop();
@@ -604,7 +646,7 @@ export class Servers {
 
 /** Gives the failure of etcd the code that decisions have, after trying for `againMs`; MESH_ERR_FABRIC_UNAVAILABLE. */
 async function retryEtcd<Result>(work: () => Promise<Result>, againMs = 0): Promise<Result> {
-  for (const deadlineMs = performance.now() + againMs; ; await pause(AGAIN_MS))
+  for (const deadlineMs = performance.now() + againMs; ; await pause(systemClock, AGAIN_MS))
     try {
       return await work();
     } catch (cause) {

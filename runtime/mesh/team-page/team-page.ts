@@ -1,11 +1,15 @@
 /**
  * The page at a host of its own: a thread that serves it on a Unix socket, and a route of the edge that leads there.
- * Where the thread ends by itself, another one takes its place.
+ * The thread belongs to a child of the tree, so its supervisor restarts it.
  */
+import { once } from 'node:events';
 import { join } from 'node:path';
 import { MessageChannel, Worker } from 'node:worker_threads';
-import { pause } from '../../../machines/kernel/clock.ts';
+import { fromPromise } from 'xstate';
+import { BACKGROUND_BACKOFF, periodic } from '../../../actors/background/periodic.actor.ts';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { serialize } from '../../../machines/kernel/serialize.ts';
+import type { ChildSpec } from '../../../supervisor/index.ts';
 import { inspectError } from '../../inspector/errors.ts';
 import { serveInThread } from '../../inspector/inspector.ts';
 import { pageDir } from '../../inspector/page-dir.ts';
@@ -24,11 +28,8 @@ import { callsOverPort } from './port-calls.ts';
 
 /** Megabytes of heap of its thread; beyond that it ends, and nothing else does. */
 const HEAP_MB_MAX = 1_024;
-/** Between two looks at who has access. */
+/** Between two checks of who has access. */
 const PEOPLE_MS = 1_000;
-/** Before another thread starts; twice as long after each that did not serve. */
-const RESTART_MS_MIN = 1_000;
-const RESTART_MS_MAX = 60_000;
 
 interface Served {
   readonly session: Session;
@@ -37,6 +38,8 @@ interface Served {
 }
 
 export interface TeamPage extends PageControl {
+  /** The thread, and the task that keeps its list of users current. */
+  readonly children: readonly ChildSpec[];
   close(): Promise<void>;
 }
 
@@ -47,7 +50,7 @@ export function openTeamPage(
   info: () => Promise<MeshInfo>,
 ): TeamPage {
   return parts.pageHost === undefined
-    ? { pageLink: noHost, pageLogOut: noHost, close: async () => undefined }
+    ? { pageLink: noHost, pageLogOut: noHost, children: [], close: async () => undefined }
     : new ServedPage(parts, parts.pageHost, sources, info);
 }
 
@@ -71,14 +74,15 @@ class ServedPage implements TeamPage {
   readonly #host: string;
   readonly #sources: InspectorSources;
   readonly #info: () => Promise<MeshInfo>;
-  readonly #closing = new AbortController();
+  readonly children: readonly ChildSpec[];
+  /** A new thread waits until the previous one has released the socket. */
+  readonly #inTurn = serialize();
   readonly #socket: { readonly path: string; close(): void };
-  #served: Promise<Served>;
+  #served: Promise<Served> | undefined;
   /** As the thread was told them last. */
   #people = '';
   /** Whether the list of people could not be read the last time. */
   #isListBad = false;
-  #timer: NodeJS.Timeout | undefined;
 
   constructor(
     parts: MeshParts,
@@ -93,13 +97,30 @@ class ServedPage implements TeamPage {
     const { path, close } = openSocketPath(join(parts.paths.home, 'page.sock'));
     // Other processes of the edge reach it, too.
     this.#socket = { path: path.replace('/proc/self/', `/proc/${process.pid}/`), close };
-    this.#served = this.#serve();
-    void this.#keepServing();
-    this.#timer = setInterval(() => void this.#tellPeople(), PEOPLE_MS).unref();
+    this.children = [
+      {
+        id: 'team-page',
+        logic: fromPromise(({ signal }) => this.#inTurn(() => this.#run(signal))),
+        restart: 'permanent',
+        backoff: BACKGROUND_BACKOFF,
+      },
+      periodic(parts.clock, {
+        id: 'team-page-users',
+        everyMs: PEOPLE_MS,
+        firstDelayMs: PEOPLE_MS,
+        shutdown: 'brutal_kill',
+        run: () => this.#tellPeople(),
+      }),
+    ];
+  }
+
+  async #calls(): Promise<Remote<PageThread>> {
+    if (this.#served !== undefined) return (await this.#served).calls;
+    throw inspectError('MESH_ERR_INSPECT_FAILED', `The page at ${this.#host} has not started.`);
   }
 
   async pageLink(request: PageLinkRequest) {
-    const { calls } = await this.#served;
+    const calls = await this.#calls();
     const owner = await this.#ownerOf(request);
     await this.#tellPeople();
     const { secret, untilMs } = await answered(calls.invite(owner));
@@ -112,19 +133,13 @@ class ServedPage implements TeamPage {
   }
 
   async pageLogOut(request: PageLinkRequest) {
-    const { calls } = await this.#served;
+    const calls = await this.#calls();
     return { ended: await answered(calls.logOut(await this.#ownerOf(request))) };
   }
 
+  /** To be called after the children have stopped. */
   async close(): Promise<void> {
-    this.#closing.abort();
-    clearInterval(this.#timer);
-    publishPage(this.#parts.routes, this.#host);
-    try {
-      await (await this.#served).session.close();
-    } catch {
-      // It did not start, as the log says, and has nothing to close.
-    }
+    await this.#inTurn.idle();
     this.#socket.close();
   }
 
@@ -162,27 +177,21 @@ class ServedPage implements TeamPage {
     return { address, problem: why };
   }
 
-  /** For as long as the mesh runs. */
-  async #keepServing(): Promise<void> {
-    const { clock, ports, routes } = this.#parts;
-    for (let pauseMs = RESTART_MS_MIN; ; pauseMs = Math.min(RESTART_MS_MAX, pauseMs * 2)) {
-      try {
-        const { ended } = await this.#served;
-        pauseMs = RESTART_MS_MIN;
-        if (this.#closing.signal.aborted) return;
-        publishPage(routes, this.#host, this.#socket.path);
-        await ended;
-        if (!this.#closing.signal.aborted)
-          ports.warn(`the page at ${this.#host}`, 'Its thread has ended. Another one starts.');
-      } catch (error) {
-        ports.warn(`the page at ${this.#host}`, error);
-      }
-      if (this.#closing.signal.aborted) return;
-      publishPage(routes, this.#host);
-      await pause(clock, pauseMs, this.#closing.signal);
-      if (this.#closing.signal.aborted) return;
-      this.#served = this.#serve();
-    }
+  /** Serves the page until `signal` is aborted. Rejects if the thread does not start, or exits. */
+  async #run(signal: AbortSignal): Promise<void> {
+    if (signal.aborted) return;
+    const { routes } = this.#parts;
+    const aborted = once(signal, 'abort');
+    const { session, ended } = await (this.#served = this.#serve());
+    if (!signal.aborted) publishPage(routes, this.#host, this.#socket.path);
+    await Promise.race([ended, aborted]);
+    publishPage(routes, this.#host);
+    await session.close();
+    if (!signal.aborted)
+      throw inspectError(
+        'MESH_ERR_INSPECT_FAILED',
+        `The thread of the page at ${this.#host} exited.`,
+      );
   }
 
   async #serve(): Promise<Served> {
@@ -229,7 +238,7 @@ class ServedPage implements TeamPage {
     const text = JSON.stringify(people);
     if (text === this.#people) return;
     try {
-      await (await this.#served).calls.setPeople(people);
+      await (await this.#calls()).setPeople(people);
       this.#people = text;
     } catch {
       // The thread has ended, which is logged where another one is started; that one is told.

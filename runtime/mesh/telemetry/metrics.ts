@@ -109,6 +109,7 @@ const ROWS: readonly (readonly [RegExp, string])[] = [
   [/^mesh\/agents\/[^/]+\/@certificates\/[^/]+$/, 'certificate'],
   [/^mesh\/agents\/[^/]+\/@instances\/[^/]+$/, 'instance'],
   [/^mesh\/agents\/[^/]+\/[^@/][^/]*$/, 'agent-app'],
+  [/^mesh\/background\//, 'background'],
   [/^mesh\/rollouts\/[^/]+$/, 'rollout'],
   [/^mesh\/deployment-controller$/, 'deployment-controller'],
   [/^mesh\/gossip\/requesters\/[^/]+$/, 'requester'],

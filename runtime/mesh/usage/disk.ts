@@ -2,6 +2,7 @@
 import { execFile } from 'node:child_process';
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { dataNameOf } from '../../../machines/workload/ties.ts';
 import type { AppDisk, VersionDisk } from '../../inspector/ui/views.types.ts';
@@ -45,10 +46,7 @@ export class Disk {
         if (!this.#ending.signal.aborted) this.#parts.ports.warn('measuring the disk', error);
       })
       .finally(() => (this.#measuring = undefined));
-    const late = Promise.withResolvers<void>();
-    const timer = setTimeout(late.resolve, PATIENCE_MS);
-    await Promise.race([this.#measuring, late.promise]);
-    clearTimeout(timer);
+    await withTimeout(this.#parts.clock, PATIENCE_MS, this.#measuring);
     return this.#last?.apps ?? null;
   }
 

@@ -83,8 +83,7 @@ export class Measurements {
   #diskAsked = { atMs: -Infinity, changes: -1 };
   /** The generation of each app that there is. */
   #generations: ReadonlyMap<string, number> = new Map();
-  #timer: NodeJS.Timeout | undefined;
-  #unwatch = (): void => undefined;
+  readonly #unwatch: () => void;
 
   readonly control: UsageControl = {
     diskUsage: () => this.#disk.all(),
@@ -105,6 +104,7 @@ export class Measurements {
     this.#parts = parts;
     this.#disk = new Disk(parts);
     this.#past = new TrafficHistory(parts, (app) => this.#generations.has(app));
+    this.#unwatch = parts.fabric.watchPlans((plans) => this.#forgetRemoved(plans));
   }
 
   /** What the other machines have said last, by their names. */
@@ -115,18 +115,7 @@ export class Measurements {
       ),
     );
 
-  /** Samples from now on. */
-  start(): void {
-    this.#unwatch = this.#parts.fabric.watchPlans((plans) => this.#forgetRemoved(plans));
-    const sample = (): void => {
-      this.#sample().catch((error: unknown) => this.#parts.ports.warn('measuring the apps', error));
-    };
-    this.#timer = setInterval(sample, SAMPLE_MS).unref();
-    sample();
-  }
-
-  async stop(): Promise<void> {
-    clearInterval(this.#timer);
+  async close(): Promise<void> {
     this.#unwatch();
     this.#disk.stop();
     await this.#past.close();
@@ -184,7 +173,8 @@ export class Measurements {
     }
   }
 
-  async #sample(): Promise<void> {
+  /** Adds one sample to the histories. To be called every `SAMPLE_MS`. */
+  async sample(): Promise<void> {
     const atMs = performance.now();
     const own = await this.own();
     const { apps, machines } = await this.all();

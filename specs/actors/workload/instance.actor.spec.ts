@@ -8,7 +8,7 @@ import type { Ownership, ProbeResult } from '../../../actors/workload/ports/proc
 import type { ProcessExit } from '../../../machines/workload/instance-record.ts';
 import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
 import { instanceMachine } from '../../../machines/workload/instance.machine.ts';
-import { composeMesh } from '../../../runtime/mesh/compose.ts';
+import { MeshResources, composeMesh } from '../../../runtime/mesh/compose.ts';
 import { planRequest } from '../../support/fabric-world.ts';
 import { HELD } from '../../support/model/certificate-model.ts';
 import type { Gates } from '../../support/model/gates.ts';
@@ -134,7 +134,9 @@ const GONE = { pid: 1, startTicks: 1, bootId: 'another', token: '00'.repeat(16) 
 describe('instance', () => {
   it('says of a recorded process that does not run any more that it is gone', async () => {
     using dir = scratch();
-    const parts = await composeMesh({ home: dir.path, port: 0, nodes: 1 });
+    await using stack = new MeshResources();
+    const { parts, buildTree } = await composeMesh({ home: dir.path, port: 0, nodes: 1 }, stack);
+    buildTree({ id: 'background', type: 'supervisor' });
     const record = instanceRecord({ role: 'active', process: GONE, port: 9 });
     await parts.fabric.recordInstance(record);
     const logic = createInstanceLogic(parts.ports);
@@ -143,8 +145,6 @@ describe('instance', () => {
     actor.start();
     expect(await ended).toMatchObject({ failure: { code: 'MESH_ERR_INSTANCE_GONE' } });
     expect(await parts.fabric.instances()).toEqual([]);
-    await parts.pool.close();
-    await parts.fabric.close();
   });
 });
 

@@ -16,6 +16,7 @@ import { Certificates } from '../../../runtime/edge/tls/certificates.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { systemRandom } from '../../../runtime/system/random.system.ts';
 import { needs } from '../../support/needs.ts';
+import { repeatedly } from '../../support/repeatedly.ts';
 import { scratch } from '../../support/scratch.ts';
 import { until } from '../../support/until.ts';
 import { theAuthority } from '../../runtime/edge/edge-certificates.ts';
@@ -32,7 +33,7 @@ async function startWorld(configuration = {}) {
   const port = (await edge.listen()).ports[0] ?? 0;
   const pebble = await startPebble(folder, port, configuration);
   const troubles: string[] = [];
-  const started: AcmeOrders[] = [];
+  const started = new DisposableStack();
   let aheadMs = 0;
   const clock: Clock = { ...systemClock, now: () => Date.now() + aheadMs };
   return {
@@ -58,7 +59,8 @@ async function startWorld(configuration = {}) {
         onTrouble: (host, error) => troubles.push(`${host}: ${String(error)}`),
       });
       orders.start();
-      started.push(orders);
+      started.defer(() => orders.stop());
+      started.defer(repeatedly(clock, 1_000, () => orders.poll()));
       return orders;
     },
     certified: (host: string): Promise<void> =>
@@ -79,7 +81,7 @@ async function startWorld(configuration = {}) {
       return certificate;
     },
     async [Symbol.asyncDispose]() {
-      for (const orders of started) orders.stop();
+      started.dispose();
       await edge.close(0);
       await pebble[Symbol.asyncDispose]();
       folder[Symbol.dispose]();

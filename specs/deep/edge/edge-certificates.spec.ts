@@ -13,6 +13,7 @@ import { systemRandom } from '../../../runtime/system/random.system.ts';
 import { createSecrets } from '../../../runtime/workload/secrets.fs.ts';
 import { freePort } from '../../support/mesh/free-port.ts';
 import { needs } from '../../support/needs.ts';
+import { repeatedly } from '../../support/repeatedly.ts';
 import { scratch } from '../../support/scratch.ts';
 import { until } from '../../support/until.ts';
 import { startPebble } from '../../runtime/edge/pebble.ts';
@@ -67,7 +68,8 @@ async function startMachines() {
     } as unknown as SharingParts['machines'];
     shareCertificates({ machines, https, isPublic: true, secrets });
     https.start(() => ['shop.test']);
-    stack.defer(() => https.stop());
+    stack.defer(() => https.orders.stop());
+    stack.defer(repeatedly(systemClock, 1_000, () => https.orders.poll()));
     return https;
   };
   return {
@@ -80,7 +82,7 @@ async function startMachines() {
     accountOf: (name: string) => readFileSync(folder.file(`${name}/acme/account.key`), 'utf8'),
     goAhead: (ms: number) => (aheadMs += ms),
     lose(name: string, https: Https) {
-      https.stop();
+      https.orders.stop();
       routes.delete(name);
     },
     async serve({ certificates }: Https) {

@@ -224,7 +224,7 @@ describe('a certificate', needs('openssl'), () => {
       writeFileSync(file.key, save(clean.key));
       const certificates = new Certificates();
       const onError = (error: unknown) => expect.unreachable(String(error));
-      useCertificateFiles({ files: [file], certificates, clock: systemClock, onError }).stop();
+      useCertificateFiles({ files: [file], certificates, clock: systemClock, onError });
       expect(certificates.first).toMatchObject(clean);
     }
   });
@@ -250,7 +250,6 @@ describe('a certificate', needs('openssl'), () => {
       random: systemRandom,
       warn: (_, error) => void told.push(String(error)),
     });
-    https?.stop();
     const causes = ['damaged certificate (2 of 2)', 'is binary', 'ENOENT', 'ended on'];
     expect(told).toEqual(causes.map((cause) => expect.stringContaining(cause)));
     expect(https?.certificates.covers('old.test')).toBe(true);

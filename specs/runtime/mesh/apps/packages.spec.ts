@@ -25,7 +25,7 @@ async function world() {
       history: (app) => (read.push(app), fabric.history(app)),
     },
   });
-  packages.start();
+  packages.watch();
   const publish = (app, nth) =>
     fabric.publishPlan({
       app,
@@ -62,7 +62,7 @@ async function world() {
     stored: () =>
       readdirSync(folder).flatMap((name) => (name.endsWith('.spore') ? parseInt(name) : [])),
     async [Symbol.asyncDispose]() {
-      await packages.stop();
+      await packages.close();
       await fabric.close();
       dir[Symbol.dispose]();
       expect(warnings).toEqual([]);

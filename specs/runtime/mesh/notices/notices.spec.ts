@@ -8,6 +8,7 @@ import { InstanceEvents } from '../../../../runtime/workload/instance-events.ts'
 import { createSecrets } from '../../../../runtime/workload/secrets.fs.ts';
 import { inMemory, join, planRequest, slotReport } from '../../../support/fabric-world.ts';
 import { startHook } from '../../../support/notices/receivers.ts';
+import { repeatedly } from '../../../support/repeatedly.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { until } from '../../../support/until.ts';
 
@@ -40,9 +41,10 @@ async function world() {
   await join(control, 'node-1');
   await fabric.publishPlan(planRequest({ min: 1, max: 1 }));
   await fabric.endDeployment('hello', 1, 'succeeded', null);
+  let stopPolling;
   const start = (): Notices => {
     const notices = new Notices(parts, () => new Map());
-    notices.start();
+    stopPolling = repeatedly(clock, POLL_MS, (signal) => notices.poll(signal));
     return notices;
   };
   const at = {
@@ -61,12 +63,16 @@ async function world() {
       }, holds.toString()),
     /** What has arrived, without first messages. */
     texts: () => hook.posted.flatMap(({ body }) => (body.test === true ? [] : [body.text])),
+    stop(): Promise<void> {
+      stopPolling();
+      return at.notices.close();
+    },
     async restart(): Promise<void> {
-      await at.notices.stop();
+      await at.stop();
       at.notices = start();
     },
     async [Symbol.asyncDispose](): Promise<void> {
-      await at.notices.stop();
+      await at.stop();
       await control[Symbol.asyncDispose]();
       await hook[Symbol.asyncDispose]();
       dir[Symbol.dispose]();
@@ -82,7 +88,7 @@ describe('Notices', () => {
     await at.report('crash_looping');
     await at.passUntil(() => at.texts().length === 1);
     await at.restart();
-    await at.notices.stop();
+    await at.stop();
     // It is over while nobody looks.
     await at.report('serving');
     await at.restart();

@@ -14,7 +14,7 @@ it('knows who has heard a machine that it cannot reach, and that an earlier rele
     return b.answer('a');
   };
   const a = new Heartbeats({ name: 'a', address: '', own, others, links: { json } });
-  a.start();
+  a.round();
   await until(() => a.isUnreachable('gone') && a.isHeard('c'));
   a.close();
   expect(others().map((name) => a.of(name))).toMatchObject([

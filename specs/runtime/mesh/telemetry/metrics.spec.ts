@@ -1,12 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import type { AppCountersSnapshot } from '../../../../runtime/edge/telemetry.ts';
-import { composeMesh } from '../../../../runtime/mesh/compose.ts';
-import {
-  createMetrics,
-  machineOf,
-  meshMetrics,
-} from '../../../../runtime/mesh/telemetry/metrics.ts';
+import { startMesh } from '../../../../runtime/mesh/mesh.ts';
+import { createMetrics, machineOf } from '../../../../runtime/mesh/telemetry/metrics.ts';
 import { createFakeMesh } from '../../../support/control/fake-mesh.ts';
 import { EPOCH_MS } from '../../../support/control/records.ts';
 import { scratch } from '../../../support/scratch.ts';
@@ -159,22 +155,18 @@ describe('machineOf', () => {
   });
 });
 
-describe('meshMetrics', () => {
+describe('the metrics of a mesh', () => {
   it('reads the tree of a real mesh, with a machine for every actor', async () => {
     using dir = scratch();
-    const parts = await composeMesh({ home: dir.path, port: 0, nodes: 2 });
-    const metrics = meshMetrics(parts);
-    await parts.tree.start();
-    const text = await metrics.text();
-    await parts.tree.stop();
-    await parts.pool.close();
-    await parts.fabric.close();
+    const mesh = await startMesh({ home: dir.path, port: 0, nodes: 2 });
+    const text = await mesh.metrics().finally(() => mesh.stop());
     const actors = text.split('\n').filter((line) => line.startsWith('mesh_actors{'));
     expect(actors.toSorted()).toEqual([
       'mesh_actors{machine="agent",status="running"} 2',
+      'mesh_actors{machine="background",status="running"} 4',
       'mesh_actors{machine="deployment-controller",status="running"} 1',
       'mesh_actors{machine="edge",status="running"} 1',
-      'mesh_actors{machine="supervisor",status="running"} 8',
+      'mesh_actors{machine="supervisor",status="running"} 9',
       'mesh_actors{machine="worker-pool",status="running"} 1',
     ]);
   });

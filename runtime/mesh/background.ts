@@ -1,0 +1,91 @@
+/**
+ * The features that work in the background of a mesh, and the children of the tree that drive them. A feature keeps its
+ * logic and answers the control socket. Its child decides when it runs, and restarts after a failure.
+ */
+import { periodic, type PeriodicTask } from '../../actors/background/periodic.actor.ts';
+import { BACKGROUND_ID } from '../../actors/workload/paths.ts';
+import type { AnyChildSpec, SupervisorSpec } from '../../supervisor/index.ts';
+import { SAMPLE_MS } from '../inspector/views/usage-history.ts';
+import { pruneVersions } from './apps/orphans.ts';
+import { CertificateReloader } from './certificates/certificate-reloader.ts';
+import type { MeshParts } from './compose.ts';
+import { meshData, type MeshData } from './data/mesh-data.ts';
+import { Jobs } from './jobs/jobs.ts';
+import { Notices } from './notices/notices.ts';
+import type { TeamPage } from './team-page/team-page.ts';
+import { Measurements } from './usage/measurements.ts';
+
+export interface Features {
+  readonly data: MeshData;
+  readonly jobs: Jobs;
+  readonly measurements: Measurements;
+  readonly notices: Notices;
+  readonly reloader: CertificateReloader;
+}
+
+/** Far more than the children can reach with their backoff: a failing backup must never restart the mesh. */
+const INTENSITY = 1_000;
+/** For copying the data of apps, which has no useful upper limit. */
+const COPY_TIMEOUT_MS = 7 * 86_400_000;
+
+const supervisor = (id: string, children: readonly AnyChildSpec[]): SupervisorSpec => ({
+  id,
+  type: 'supervisor',
+  intensity: INTENSITY,
+  children,
+});
+
+/** Registers each feature's clean-up on `stack`. */
+export function openFeatures(parts: MeshParts, stack: AsyncDisposableStack): Features {
+  const open = <Feature extends { close(): Promise<void> }>(feature: Feature): Feature =>
+    stack.adopt(feature, () => feature.close());
+  const data = meshData(parts);
+  open(data.backups);
+  const jobs = stack.adopt(new Jobs(parts), (opened) => opened.stop());
+  const reloader = open(new CertificateReloader(parts));
+  stack.defer(() => parts.https?.orders?.stop());
+  // The server that was asked for a deployment removes unpacked files itself.
+  open(parts.packages).watch(parts.machines && ((app) => pruneVersions(parts, app)));
+  const measurements = open(new Measurements(parts));
+  const notices = open(new Notices(parts, measurements.noticesElsewhere));
+  measurements.notices = () => notices.own();
+  return { data, jobs, measurements, notices, reloader };
+}
+
+/** `mesh/background`. A feature that is not configured has no child. */
+export function backgroundSpec(
+  { clock, machines, https, identities, packages }: MeshParts,
+  { data: { backups, moves }, measurements, notices, reloader }: Features,
+  page: TeamPage,
+): SupervisorSpec {
+  const task = (
+    id: string,
+    everyMs: number,
+    run: PeriodicTask['run'],
+    more?: Partial<PeriodicTask>,
+  ) => periodic(clock, { id, everyMs, firstDelayMs: everyMs, run, ...more });
+  const copying = { timeoutMs: COPY_TIMEOUT_MS };
+  const atOnce = { firstDelayMs: 0 };
+  const children = [
+    machines &&
+      moves &&
+      supervisor('servers', [
+        ...machines.children(),
+        task('data-moves', 1_000, (signal) => moves.fetchAll(signal), copying),
+      ]),
+    https?.orders && task('acme', 1_000, () => https.orders?.poll()),
+    https?.reloadFiles && task('certificate-files', 5_000, https.reloadFiles),
+    // `Backups.close` aborts a backup, whether it was scheduled or requested.
+    task('backups', 10_000, () => backups.runIfDue(), { ...copying, shutdown: 'brutal_kill' }),
+    task('package-gc', 600_000, () => packages.sweep()),
+    identities && task('certificate-reload', 2_000, () => reloader.poll(identities)),
+    task('usage', SAMPLE_MS, () => measurements.sample(), atOnce),
+    ...page.children,
+    // Stops first, so that the shutdown of the others raises no alert.
+    task('notices', 5_000, (signal) => notices.poll(signal), atOnce),
+  ];
+  return supervisor(
+    BACKGROUND_ID,
+    children.filter((child) => child !== undefined),
+  );
+}

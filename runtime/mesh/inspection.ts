@@ -1,0 +1,62 @@
+/** Inspecting a running mesh: its inspectors, its team page, recordings, and sending events to its actors. */
+import { inspectError } from '../inspector/errors.ts';
+import { Inspectors, type SendRequest } from '../inspector/inspectors.ts';
+import { recordTree } from '../inspector/recording/record-tree.ts';
+import type { MeshSource } from '../inspector/views/mesh-source.types.ts';
+import type { MeshOptions, MeshParts } from './compose.ts';
+import type { MeshControl } from './control/mesh-control.ts';
+import { sendElsewhere } from './server-api/machine-control.ts';
+import { MachineInspectors } from './server-api/machine-inspectors.ts';
+import type { PageControl } from './team-page/page-control.ts';
+import { openTeamPage, type TeamPage } from './team-page/team-page.ts';
+
+export type InspectionControl = Pick<MeshControl, 'inspect' | 'record' | 'send'> & PageControl;
+
+/** `source` answers for the pages beside the tree. Registers the clean-up on `stack`. */
+export function openInspection(
+  parts: MeshParts,
+  { allowSend = false, allowedHosts = [], logger }: MeshOptions,
+  source: MeshSource,
+  stack: AsyncDisposableStack,
+): { readonly control: InspectionControl; readonly page: TeamPage } {
+  const title = parts.machines && { title: `mesh on ${parts.machine}` };
+  const onAudit = (path: string, text: string): void =>
+    logger?.({ level: 'warn', message: `audit: ${path}: ${text}` });
+  // The tree does not exist yet, because the team page is one of its children.
+  let opened: Inspectors | undefined;
+  const inspectors = (): Inspectors => (opened ??= new Inspectors(parts.tree, sources));
+  stack.defer(() => opened?.close());
+  const others = stack.adopt(new MachineInspectors(parts), (one) => one.close());
+  const mesh = { ...source, inspectorOf: others.urlOf };
+  const sources = { mesh, coverageDir: parts.paths.coverage, onAudit };
+  const page = stack.adopt(
+    openTeamPage(parts, sources, () => source.info()),
+    (one) => one.close(),
+  );
+  const control: InspectionControl = {
+    pageLink: (request) => page.pageLink(request),
+    pageLogOut: (request) => page.pageLogOut(request),
+    inspect: async ({ machines = false, ...options } = {}) => {
+      const own = await inspectors().invite({ allowedHosts, ...title, ...options });
+      return machines ? others.invite(own) : own;
+    },
+    record: ({ forMs } = {}, signal) => {
+      const signals = [signal, forMs === undefined ? undefined : AbortSignal.timeout(forMs)];
+      const over = signals.filter((one) => one !== undefined);
+      return recordTree(parts.tree, { signal: AbortSignal.any(over) });
+    },
+    send: async (request) => {
+      if (await sendElsewhere(parts, request)) return;
+      if (!allowSend && !inspectors().isSending) throw readOnly(request);
+      onAudit(request.path, `${request.event.type} is sent from the command line`);
+      await inspectors().send(request);
+    },
+  };
+  return { control, page };
+}
+
+const readOnly = ({ path, event }: SendRequest) =>
+  inspectError(
+    'MESH_ERR_INSPECT_READ_ONLY',
+    `Sending ${event.type} to ${path} was refused: this mesh may be looked at, and not touched.`,
+  );
