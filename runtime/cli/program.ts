@@ -46,7 +46,7 @@ export async function runCli(argv: readonly string[]): Promise<ExitCode> {
   });
   try {
     const target = await targetOf(argv);
-    const there = target && (await (await import('./commands/over-ssh.ts')).runOverSsh(target));
+    const there = target && (await (await import('./remote/over-ssh.ts')).runOverSsh(target));
     if (typeof there === 'number') return there;
     await program.parseAsync(there ?? argv, { from: 'user' });
     return exitCode;

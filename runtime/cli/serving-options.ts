@@ -2,8 +2,8 @@ import type { OptionSpec } from './command.ts';
 import { addressText, coversAddress } from '../edge/listen-address.ts';
 import type { Settings } from './config.ts';
 import { cliError } from './errors.ts';
-import { NODE_PEER } from './gossip-commands.ts';
-import { SEVERAL_MACHINES } from './commands/node/node-commands.ts';
+import { NODE_PEER } from './commands/gossip/table.ts';
+import { SEVERAL_MACHINES } from './commands/node/table.ts';
 
 /** What `mesh up` and `mesh dev` have in common. */
 export const SERVING: readonly OptionSpec[] = [

@@ -4,7 +4,7 @@ import { parse as parseToml } from 'smol-toml';
 import { describe, expect, it } from 'vitest';
 import { shellWord } from '../../machines/kernel/shell-word.ts';
 import { jsonText, plainText } from '../../machines/kernel/terminal-text.ts';
-import { keyLinesIn, lineFor } from '../../runtime/cli/access/authorized-keys.ts';
+import { keyLinesIn, lineFor } from '../../runtime/cli/commands/access/authorized-keys.ts';
 import { parseProject, projectText } from '../../runtime/cli/project/apps-file.ts';
 import { draftOf } from '../../runtime/cli/project/compose-file.ts';
 import { changedSettings } from '../../runtime/cli/remote/setup-settings.ts';

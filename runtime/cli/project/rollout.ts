@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Origin, Plan } from '../../../machines/workload/plan.ts';
 import type { MeshControl } from '../../mesh/control/mesh-control.ts';
-import { noteRelease } from '../commands/run.ts';
+import { noteRelease } from '../commands/app/run.ts';
 import { cliError } from '../errors.ts';
 import { deploymentError } from '../output/deployment-error.ts';
 import { watchDeployment } from '../output/follow-deployment.ts';

@@ -9,7 +9,7 @@ import { patched, readManifest, versionOf } from '../../workload/folder-manifest
 import { withProcesses } from '../../workload/procfile-processes.ts';
 import { findStart, findStartOfFile, type FoundStart } from '../../workload/start-command.ts';
 import { runtimeOf, withPortVariables } from '../../workload/start-line.ts';
-import { isSource } from '../commands/run.ts';
+import { isSource } from '../commands/app/run.ts';
 import { MANIFEST_FIELDS, projectError, type Project, type ProjectApp } from './apps-file.ts';
 
 interface Source {

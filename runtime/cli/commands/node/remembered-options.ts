@@ -6,7 +6,7 @@ import { homePaths } from '../../../system/home.ts';
 import type { Invocation } from '../../command.ts';
 import { loadSettings } from '../../config.ts';
 import { UP_OPTIONS } from '../../serving-options.ts';
-import { SEVERAL_MACHINES } from './node-commands.ts';
+import { SEVERAL_MACHINES } from './table.ts';
 
 type Options = Readonly<Record<string, string | true>>;
 

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import { rm, set } from '../../../../runtime/cli/access/access.ts';
+import { rm, set } from '../../../../runtime/cli/commands/access/access.ts';
 import { changePeople } from '../../../../runtime/mesh/access/people.ts';
 import { trustSigner } from '../../../../runtime/mesh/access/signers.ts';
 import { homePaths } from '../../../../runtime/system/home.ts';

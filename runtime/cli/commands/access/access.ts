@@ -1,0 +1,360 @@
+/** `mesh access`: who may do what. The list of people decides; lines of authorized_keys only lead to it. */
+import { readFileSync, statSync } from 'node:fs';
+import { basename } from 'node:path';
+import { isName } from '../../../../machines/kernel/ids.ts';
+import { accessError } from '../../../mesh/access/errors.ts';
+import {
+  changePeople,
+  personIn,
+  readPeople,
+  type PersonRecord,
+} from '../../../mesh/access/people.ts';
+import { rightsText, type Person } from '../../../mesh/access/rights.ts';
+import { distrustSigners, trustSigner } from '../../../mesh/access/signers.ts';
+import { fingerprintOf, sshKeysIn } from '../../../mesh/access/ssh-keys.ts';
+import { connectControl } from '../../../mesh/control/client.ts';
+import { ensureHome, homePaths } from '../../../system/home.ts';
+import { savedText } from '../../../system/saved-text.ts';
+import { readPublicKey } from '../../../workload/spore/keys.fs.ts';
+import { createTrustStore } from '../../../workload/spore/trust.fs.ts';
+import { findSandbox } from '../../../workload/process/sandbox.ts';
+import type { Invocation, Run } from '../../command.ts';
+import { appsBy } from '../package/trust.ts';
+import { cliError } from '../../errors.ts';
+import { text } from '../../option-values.ts';
+import type { Output } from '../../output/output.ts';
+import { readStdin } from '../../stdin.ts';
+import {
+  keyLinesIn,
+  lineFor,
+  readAuthorizedKeys,
+  replaceLines,
+  type KeyLine,
+} from './authorized-keys.ts';
+import { addressHere, findLogin, findProgram, type Login } from './login.ts';
+
+/** Fifty keys of the longest kind. */
+const KEYS_BYTES_MAX = 256 * 1024;
+/** What `ssh-keygen` calls a key unless it is told otherwise: it says nothing of a person. */
+const DEFAULT_NAMES = /^(?:id[_-].*|key|keys|authorized_keys)$/;
+
+interface GivenKeys {
+  readonly keys: readonly string[];
+  /** Made by `mesh keygen`: it signs, and logs nobody in. */
+  readonly signing: Uint8Array | null;
+  readonly names: readonly string[];
+}
+
+async function keysOf(file: string): Promise<GivenKeys> {
+  const isStdin = file === '-';
+  const bytes = isStdin ? await readStdin(KEYS_BYTES_MAX) : readKeys(file);
+  const source = isStdin ? 'What stdin has' : file;
+  // A key is ASCII, whatever its comment is.
+  const content = savedText(bytes, source, { isLenient: true });
+  if (!isStdin && content.includes('BEGIN PUBLIC KEY')) {
+    const { name, publicKey } = readPublicKey(file);
+    return { keys: [], signing: publicKey, names: [name] };
+  }
+  const found = sshKeysIn(content, source);
+  const names = [isStdin ? '' : basename(file).replace(/\.(?:pub|keys|txt)$/, '')];
+  return {
+    keys: found.map(({ key }) => key),
+    signing: null,
+    names: [
+      ...names.filter((name) => !DEFAULT_NAMES.test(name)),
+      found[0]?.comment.split('@')[0] ?? '',
+    ],
+  };
+}
+
+function readKeys(file: string): Buffer {
+  try {
+    const stats = statSync(file);
+    if (stats.isFile() && stats.size <= KEYS_BYTES_MAX) return readFileSync(file);
+  } catch (cause) {
+    throw cliError('MESH_ERR_CLI_INPUT', `${file} cannot be read.`, { cause });
+  }
+  throw accessError('MESH_ERR_ACCESS_KEY', `${file} is no file of public keys.`);
+}
+
+/** The first that can be a name: `Alice Smith` is none, `Alice` is alice. */
+function nameFor(said: string | undefined, found: readonly string[]): string {
+  const name = said ?? found.map((one) => one.toLowerCase().replaceAll(/[_.]/g, '-')).find(isName);
+  if (name !== undefined && isName(name)) return name;
+  throw cliError(
+    'MESH_ERR_CLI_USAGE',
+    said === undefined
+      ? 'Neither the file nor the key says whose it is: add --name NAME.'
+      : `"${said}" is no name: lower-case letters, digits and inner hyphens.`,
+  );
+}
+
+const listOf = (value: unknown): readonly string[] | undefined =>
+  typeof value === 'string' ? [...new Set(value.split(','))] : undefined;
+
+function appsOf({ options }: Invocation): readonly string[] | undefined {
+  const apps = listOf(options['app']);
+  const wrong = apps?.find((app) => !isName(app));
+  if (wrong === undefined) return apps;
+  throw cliError('MESH_ERR_CLI_USAGE', `--app "${wrong}" is not the name of an app.`);
+}
+
+/** Hosts are compared as `mesh run --host` writes them. */
+async function hostsOf(invocation: Invocation): Promise<readonly string[] | undefined> {
+  if (invocation.options['host'] === undefined) return undefined;
+  const { hostsOf: claimsOf } = await import('../app/run.ts');
+  return (await claimsOf(invocation))?.map(({ host }) => host);
+}
+
+/** The mesh runs as the owner of its folder, and sshd starts commands as him. */
+function refuseOtherUser(home: string): void {
+  const { uid } = statSync(ensureHome(home).home);
+  if (uid === process.geteuid?.()) return;
+  throw accessError(
+    'MESH_ERR_ACCESS_FILE',
+    `This mesh runs as the user with the number ${uid}, whose authorized_keys it is about.`,
+    { hint: `Run the command as that user, without sudo or by: sudo -u '#${uid}' mesh access …` },
+  );
+}
+
+/** A key says who somebody is, and sshd takes the first line that has it. */
+function refuseTaken(
+  { name, keys }: PersonRecord,
+  people: readonly PersonRecord[],
+  { user, file }: Login,
+  home: string,
+): void {
+  const refusal = (key: string, why: string): Error =>
+    accessError('MESH_ERR_ACCESS_KEY_TAKEN', `The key ${fingerprintOf(key)} ${why}.`);
+  for (const other of people)
+    for (const key of other.keys)
+      if (other.name !== name && keys.includes(key)) throw refusal(key, `belongs to ${other.name}`);
+  for (const { key, ours, line } of keyLinesIn(readAuthorizedKeys(file))) {
+    if (!keys.includes(key) || (ours?.home === home && ours.name === name)) continue;
+    const whose =
+      ours === null
+        ? `already logs in as ${user}`
+        : `leads to ${ours.name} of the mesh in ${ours.home}`;
+    throw refusal(key, `${whose}: line ${line} of ${file}`);
+  }
+}
+
+/** Keeps what `decide` makes of a person, and gives his keys their lines. */
+async function put(
+  { home, out }: Invocation,
+  name: string,
+  decide: (known: PersonRecord | undefined) => PersonRecord,
+): Promise<PersonRecord> {
+  refuseOtherUser(home);
+  const [login, program] = await Promise.all([findLogin(), findProgram()]);
+  let record: PersonRecord | undefined;
+  await changePeople(
+    home,
+    (people) => {
+      const known = people.find((one) => one.name === name);
+      const made = (record = decide(known));
+      refuseTaken(made, people, login, home);
+      return known === undefined
+        ? [...people, made]
+        : people.map((one) => (one === known ? made : one));
+    },
+    async () => {
+      const lines = (record?.keys ?? []).map((key) => lineFor(program, { home, name, key }));
+      await replaceLines(login.file, { home, name }, lines);
+    },
+  );
+  for (const problem of login.problems) out.note(`warning: ${problem}`);
+  if (record?.may === 'deploy' && process.getuid?.() !== 0 && (await findSandbox()).bwrap === null)
+    out.note(
+      `warning: Apps run as ${login.user} here, as the mesh does: whoever deploys one can change all of them. ` +
+        'Install bubblewrap, or run the mesh as root.',
+    );
+  return record as PersonRecord;
+}
+
+const shown = ({ name, apps, may, hosts = [], since, keys }: PersonRecord) => ({
+  name,
+  apps,
+  may,
+  hosts,
+  since,
+  keys: keys.map(fingerprintOf),
+});
+
+export const add: Run = async (invocation) => {
+  const { args, options, home, out } = invocation;
+  const { keys, signing, names } = await keysOf(args['file'] ?? '');
+  const name = nameFor(text(options['name']), names);
+  const hosts = await hostsOf(invocation);
+  const rights: Person = {
+    name,
+    apps: appsOf(invocation) ?? null,
+    may: options['look'] === true ? 'look' : 'deploy',
+    ...(hosts && { hosts }),
+  };
+  const record = await put(invocation, name, (known) => {
+    const made = { ...rights, since: new Date().toISOString(), keys, signers: [] };
+    if (known === undefined) return made;
+    const facts = (one: PersonRecord): string =>
+      JSON.stringify([one.apps, one.may, one.hosts ?? [], one.keys]);
+    if (facts(known) === facts(made)) return known;
+    throw accessError(
+      'MESH_ERR_ACCESS_KNOWN',
+      `${name} is there already, and may ${rightsText(known)}${facts({ ...made, keys: known.keys }) === facts(known) ? ' with another key' : ''}.`,
+    );
+  });
+  if (signing !== null)
+    for (const app of record.apps ?? [null]) await trustSigner(home, name, signing, app);
+  out.data(shown(record), () => name);
+  out.note(`${name} may ${rightsText(record)}, and nothing else.`);
+  if (signing !== null) out.note('This key signs packages. Logging in takes an SSH key, too.');
+  else if (record.may === 'deploy')
+    out.note(
+      `From their machine: mesh --host ${await whereToLogIn()} run ${record.apps?.[0] ?? 'APP'} FOLDER`,
+    );
+  if ((await invocation.settings()).edge.pageHost !== undefined)
+    out.note(`For a login to the page: mesh access link ${name}`);
+};
+
+const whereToLogIn = async (): Promise<string> => `${(await findLogin()).user}@${addressHere()}`;
+
+/** Without options it writes his lines again. */
+export const set: Run = async (invocation) => {
+  const { args, options, home, out } = invocation;
+  const name = args['name'] ?? '';
+  const [apps, hosts] = [appsOf(invocation), await hostsOf(invocation)];
+  const isAll = options['allApps'] === true;
+  const isLook = options['look'] === true;
+  const isDeploy = options['deploy'] === true;
+  if ((isAll && apps !== undefined) || (isLook && isDeploy))
+    throw cliError('MESH_ERR_CLI_USAGE', 'These options say the opposite of each other.');
+  const file = text(options['key']);
+  const keys = file === undefined ? undefined : (await keysOf(file)).keys;
+  const record = await put(invocation, name, (known) => ({
+    ...personIn(known === undefined ? [] : [known], name),
+    ...(isAll ? { apps: null } : apps && { apps }),
+    ...(isLook && { may: 'look' }),
+    ...(isDeploy && { may: 'deploy' }),
+    ...(hosts && { hosts }),
+    ...(keys && { keys }),
+  }));
+  const { apps: signed } = await takeBackTrust(home, record.signers, record);
+  out.data(shown(record), () => name);
+  out.note(`${name} may ${rightsText(record)}, and nothing else.`);
+  noteSigned(out, signed);
+};
+
+/** Keys that were trusted for somebody's deployments, and the apps that run what was signed with them. */
+async function takeBackTrust(home: string, signers: readonly string[], person: Person | null) {
+  const removed = await distrustSigners(home, signers, person);
+  const left = await createTrustStore(homePaths(home).trust).list();
+  const apps = removed.length === 0 ? [] : await appsBy(removed, left, connectControl(home));
+  return { removed, apps };
+}
+
+function noteSigned(out: Output, apps: readonly string[]): void {
+  if (apps.length === 0) return;
+  out.note(
+    'These run what they signed. They go on, but cannot start again once they have ended. Deploy them yourself, or ' +
+      `stop them:\n${apps.map((app) => `  mesh stop ${app}`).join('\n')}`,
+  );
+}
+
+type LoginState = 'ok' | 'missing' | 'edited' | 'open' | '-';
+
+/** Whether sshd still lets him in by our lines alone. */
+function stateOf(
+  { keys, name }: PersonRecord,
+  lines: readonly KeyLine[],
+  home: string,
+  program: readonly string[],
+): LoginState {
+  const states = keys.map((key): LoginState => {
+    // sshd takes the first.
+    const first = lines.find((one) => one.key === key);
+    if (first === undefined) return 'missing';
+    if (first.ours?.home !== home || first.ours.name !== name) return 'open';
+    return first.text === lineFor(program, { home, name, key }) ? 'ok' : 'edited';
+  });
+  const worst = (['open', 'edited', 'missing', 'ok'] as const).find((one) => states.includes(one));
+  return worst ?? '-';
+}
+
+const ADVICE: { readonly [State in LoginState]?: string } = {
+  missing: 'has no line',
+  edited: 'has another line than this `mesh` writes',
+  open: 'has a line before ours, by which the key may do EVERYTHING',
+};
+
+/** Whose lines lead to nobody any more. */
+const linesLeft = (text: string, home: string, people: readonly PersonRecord[]): string[] =>
+  keyLinesIn(text).flatMap(({ ours }) =>
+    ours?.home === home && !people.some(({ name }) => name === ours.name) ? [ours.name] : [],
+  );
+
+export const ls: Run = async ({ home, out }) => {
+  const people = await readPeople(home);
+  if (people.length === 0)
+    out.note('Nobody was added. Let somebody in: mesh access add KEY.pub --app APP');
+  const [login, program] = await Promise.all([findLogin(), findProgram()]);
+  const text = readAuthorizedKeys(login.file);
+  for (const name of new Set(linesLeft(text, home, people)))
+    out.note(
+      `A line of ${name} is left in ${login.file}, and leads to nothing: mesh access rm ${name}`,
+    );
+  if (people.length === 0 && !out.json) return;
+  const lines = keyLinesIn(text);
+  const rows = people.map((one) => ({ ...shown(one), login: stateOf(one, lines, home, program) }));
+  const { table } = await import('../../output/table.ts');
+  out.data(rows, (rows) =>
+    table(
+      ['name', 'may', 'apps', 'hosts', 'keys', 'login'],
+      rows.map(({ name, may, apps, hosts, keys, login: state }) => [
+        name,
+        may,
+        apps?.join(', ') ?? '(all)',
+        hosts.join(', ') || '-',
+        keys.length,
+        state,
+      ]),
+    ),
+  );
+  for (const { name, login: state } of rows)
+    if (ADVICE[state] !== undefined)
+      out.note(
+        `warning: ${name} ${ADVICE[state]} in ${login.file}. Look at it, then: mesh access set ${name}`,
+      );
+  for (const problem of login.problems) out.note(`warning: ${problem}`);
+};
+
+export const rm: Run = async ({ args, home, out }) => {
+  const name = args['name'] ?? '';
+  refuseOtherUser(home);
+  const login = await findLogin();
+  let record: PersonRecord | undefined;
+  let failure: unknown;
+  await changePeople(
+    home,
+    (people) => {
+      // Removed on another machine, where the line of this one was out of reach.
+      const isLeft = linesLeft(readAuthorizedKeys(login.file), home, people).includes(name);
+      record = isLeft ? undefined : personIn(people, name);
+      return people.filter((one) => one !== record);
+    },
+    // He may do nothing from here on, also where his line stays.
+    () =>
+      replaceLines(login.file, { home, name }, []).catch((error: unknown) => {
+        failure = error;
+      }),
+  );
+  const { keys = [], signers = [] } = record ?? {};
+  const { removed, apps } = await takeBackTrust(home, signers, null);
+  out.data({ name, signers: removed.map(({ id }) => id), apps }, () =>
+    [name, ...apps.map((app) => `${app}: still runs what ${name} signed`)].join('\n'),
+  );
+  for (const { key, line } of keyLinesIn(readAuthorizedKeys(login.file)))
+    if (keys.includes(key))
+      out.note(`warning: the key still logs in as ${login.user}: line ${line} of ${login.file}.`);
+  if (failure !== undefined) throw failure;
+  noteSigned(out, apps);
+};

@@ -1,0 +1,132 @@
+/** Our lines in an authorized_keys file, sshd(8): each lets one key run one command. All others stay byte for byte. */
+import {
+  chmodSync,
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  readFileSync,
+  realpathSync,
+  statSync,
+} from 'node:fs';
+import { dirname } from 'node:path';
+import { CodedError, codeOf } from '../../../../machines/kernel/coded-error.ts';
+import { accessError } from '../../../mesh/access/errors.ts';
+import { fingerprintOf } from '../../../mesh/access/ssh-keys.ts';
+import { writeAtomically } from '../../../system/durable.ts';
+import { quoted } from '../../output/format.ts';
+import { checkIsOurs } from '../../safe-folder.ts';
+
+/** A key that logs in, whoever wrote its line. */
+export interface KeyLine {
+  /** From 1. */
+  readonly line: number;
+  readonly text: string;
+  /** `ssh-ed25519 AAAA…` */
+  readonly key: string;
+  /** Whose it is, of which mesh; null for a line of somebody else. */
+  readonly ours: { readonly home: string; readonly name: string } | null;
+}
+
+const KEY = /^(?:(?:ssh|ecdsa|sk)-[\w@.-]+) +[A-Za-z0-9+/]+=*(?=\s|$)/;
+/** Up to a space that is not in quotes; `\"` is a quote in them. */
+const OPTIONS = /^(?:[^\s"]|"(?:\\"|[^"])*")+[ \t]+/;
+const COMMAND = /(?:^|,)command="((?:\\"|[^"])*)"/i;
+/** The end of the command that `lineFor` writes. */
+const OURS = /access shell --home ('(?:[^']|'\\'')*') ([a-z0-9-]+)(?: SHA256:\S+)?$/;
+
+const unquoted = (text: string): string => text.slice(1, -1).replaceAll(String.raw`'\''`, "'");
+
+/** Of bytes that were read as characters. */
+const textOf = (bytes: string): string => Buffer.from(bytes, 'latin1').toString();
+
+/** With a terminal, so that `logs -f` ends with Ctrl-C and a secret is not shown; without forwarding, X11 or ~/.ssh/rc. */
+export function lineFor(
+  program: readonly string[],
+  { home, name, key }: { readonly home: string; readonly name: string; readonly key: string },
+): string {
+  if (/[\r\n]/.test(home))
+    throw accessError(
+      'MESH_ERR_ACCESS_FILE',
+      `The name of the state folder has a line end: ${home}`,
+    );
+  const command = `${program.map(quoted).join(' ')} access shell --home ${quoted(home)} ${name} ${fingerprintOf(key)}`;
+  const line = `restrict,pty,command="${command.replaceAll('"', String.raw`\"`)}" ${key} mesh:${name}`;
+  return Buffer.from(line).toString('latin1');
+}
+
+/** `text`: as `readAuthorizedKeys` gives it. */
+export function keyLinesIn(text: string): readonly KeyLine[] {
+  return text.split('\n').flatMap((whole, index) => {
+    const line = whole.trim();
+    if (line === '' || line.startsWith('#')) return [];
+    const options = KEY.test(line) ? '' : (OPTIONS.exec(line)?.[0] ?? '');
+    const key = KEY.exec(line.slice(options.length))?.[0].replace(/ +/, ' ');
+    if (key === undefined) return [];
+    const command = COMMAND.exec(options)?.[1]?.replaceAll(String.raw`\"`, '"') ?? '';
+    const [, home, name = ''] = OURS.exec(command) ?? [];
+    const ours = home === undefined ? null : { home: textOf(unquoted(home)), name };
+    return [{ line: index + 1, text: whole.replace(/\r$/, ''), key, ours }];
+  });
+}
+
+/** Bytes as characters, so that comments in any encoding survive. Empty where there is no such file. */
+export function readAuthorizedKeys(file: string): string {
+  try {
+    return readFileSync(file, 'latin1');
+  } catch (cause) {
+    if (codeOf(cause) === 'ENOENT') return '';
+    throw accessError('MESH_ERR_ACCESS_FILE', `${file} could not be read.`, { cause });
+  }
+}
+
+/** Replaces the lines of one person of one mesh. MESH_ERR_ACCESS_FILE where sshd would ignore the file. */
+export async function replaceLines(
+  file: string,
+  { home, name }: { readonly home: string; readonly name: string },
+  wanted: readonly string[],
+): Promise<void> {
+  const before = readAuthorizedKeys(file);
+  const his = new Set(
+    keyLinesIn(before)
+      .filter(({ ours }) => ours?.home === home && ours.name === name)
+      .map(({ line }) => line),
+  );
+  const lines = before.split('\n');
+  const kept = lines.filter((_, index) => !his.has(index + 1)).join('\n');
+  const end = kept === '' || kept.endsWith('\n') ? '' : '\n';
+  const after = kept + end + wanted.map((line) => `${line}\n`).join('');
+  if (after === before) return;
+  refuseIgnored(file);
+  const folder = dirname(file);
+  try {
+    if (!existsSync(folder)) {
+      mkdirSync(folder, { recursive: true, mode: 0o700 });
+      chmodSync(folder, 0o700);
+    }
+    // A link stays one.
+    const place = lstatSync(file, { throwIfNoEntry: false }) ? realpathSync(file) : file;
+    const mode = statSync(place, { throwIfNoEntry: false })?.mode ?? 0o600;
+    await writeAtomically(
+      place,
+      async (handle) => {
+        await handle.writeFile(after, 'latin1');
+        await handle.chmod(mode & 0o777);
+      },
+      { mode: 0o600 },
+    );
+  } catch (cause) {
+    throw accessError('MESH_ERR_ACCESS_FILE', `${file} could not be written.`, { cause });
+  }
+}
+
+/** sshd reads no keys that others could have written (StrictModes). */
+function refuseIgnored(file: string): void {
+  try {
+    checkIsOurs(file, 'The file');
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    throw accessError('MESH_ERR_ACCESS_FILE', `sshd ignores its keys: ${error.message}`, {
+      hint: 'Look through the file, then take the right to write from others with `chmod go-w`.',
+    });
+  }
+}

@@ -1,0 +1,91 @@
+/** `mesh access shell NAME`: what sshd starts for the key of a person, whatever he asks for. */
+import { setInterval } from 'node:timers';
+import { codeOf } from '../../../../machines/kernel/coded-error.ts';
+import { accessError } from '../../../mesh/access/errors.ts';
+import { readPeople, readPerson } from '../../../mesh/access/people.ts';
+import { rightsText, type Person } from '../../../mesh/access/rights.ts';
+import { fingerprintOf } from '../../../mesh/access/ssh-keys.ts';
+import { COMMANDS } from '../../command-table.ts';
+import type { Run } from '../../command.ts';
+import { asPerson } from '../../../mesh/access/current-person.ts';
+import { exitCodeOf } from '../../exit-code.ts';
+import { serveGit } from '../git/repository.ts';
+import { Output } from '../../output/output.ts';
+import { ALLOWED, requestIn, wordsIn } from './allowed-commands.ts';
+
+/** How long a session goes on after somebody has changed what its person may do. */
+const POLL_MS = 1_000;
+/** Column of the summaries in the help. */
+const SUMMARY_AT = 38;
+/** They would lead to another mesh, or machine. */
+const LEADING_AWAY = ['MESH_HOME', 'MESH_CONFIG', 'MESH_HOST'];
+
+/** Only `SSH_ORIGINAL_COMMAND` says what is to be done: there is no shell on the way. */
+export const run: Run = async ({ args, options, home }) => {
+  const line = process.env['SSH_ORIGINAL_COMMAND'] ?? '';
+  const words = wordsIn(line);
+  const json = options['json'] === true || words?.includes('--json') === true;
+  const out = new Output({ json, progress: 'auto' });
+  try {
+    const { name, apps, may, hosts, since, keys } = await readPerson(home, args['name'] ?? '');
+    // A line may be left over, also from a change on another machine.
+    if (!keys.some((key) => fingerprintOf(key) === args['key']))
+      throw accessError('MESH_ERR_ACCESS_REFUSED', `This key is not one of ${name} any more.`);
+    const person: Person = { name, apps, may, since, ...(hosts && { hosts }) };
+    const request = requestIn(person, words);
+    if (request.kind === 'help') {
+      out.text(helpFor(person));
+      return;
+    }
+    for (const variable of LEADING_AWAY) delete process.env[variable];
+    Object.assign(process.env, asPerson(person));
+    // A digest is never taken for a file that lies in somebody's home.
+    process.chdir('/');
+    endWithRights(home, person, out);
+    if (request.kind === 'git') return await serveGit({ home, ...request });
+    const { argv } = request;
+    const { runCli } = await import('../../program.ts');
+    const end = argv.indexOf('--');
+    const at = end === -1 ? argv.length : end;
+    return await runCli([...argv.slice(0, at), `--home=${home}`, ...argv.slice(at)]);
+  } catch (error) {
+    out.error(error);
+    return exitCodeOf(error);
+  }
+};
+
+function helpFor(person: Person): string {
+  const rows = COMMANDS.flatMap(({ name, summary, isHidden }) => {
+    const { needs, isForAll } = ALLOWED.get(name) ?? { needs: undefined };
+    if (needs === undefined || isHidden || (needs === 'change' && person.may === 'look')) return [];
+    const app = isForAll === true ? ' [APP]' : ' APP';
+    return [`  mesh --host HOST ${name}${needs === null ? '' : app}`.padEnd(SUMMARY_AT) + summary];
+  });
+  return `${person.name} may ${rightsText(person)}. There is no shell. From your own machine:\n\n${rows.join('\n')}`;
+}
+
+/** Also a session that follows logs ends when its person is removed. */
+function endWithRights(home: string, person: Person, out: Output): void {
+  const timer = setInterval(() => {
+    void readPeople(home).then(
+      (people) => {
+        const now = people.find(({ name }) => name === person.name);
+        const isSame =
+          now !== undefined &&
+          (['since', 'may', 'apps', 'hosts'] as const).every(
+            (key) => JSON.stringify(now[key]) === JSON.stringify(person[key]),
+          );
+        if (!isSame)
+          end(accessError('MESH_ERR_ACCESS_REFUSED', `What ${person.name} may do was changed.`));
+      },
+      (error: unknown) => {
+        if (codeOf(error) !== undefined) end(error);
+      },
+    );
+  }, POLL_MS);
+  timer.unref();
+  const end = (error: unknown): never => {
+    out.error(error);
+    process.exit(exitCodeOf(error));
+  };
+}

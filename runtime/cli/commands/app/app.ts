@@ -1,0 +1,109 @@
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import type { Deployment } from '../../../../machines/workload/plan.ts';
+import { processApp } from '../../../../machines/workload/ties.ts';
+import { connectControl } from '../../../mesh/control/client.ts';
+import { APP_INSTANCES_MAX } from '../../../mesh/control/operations.ts';
+import { homePaths } from '../../../system/home.ts';
+import type { Invocation, Run } from '../../command.ts';
+import { cliError } from '../../errors.ts';
+import { count } from '../../option-values.ts';
+import { originHere, withOrigin } from '../../origin.ts';
+import { followDeployment } from '../../output/follow-deployment.ts';
+import { shortDigest } from '../../output/format.ts';
+import { historyText } from '../../output/history-text.ts';
+
+export const restart: Run = async (invocation) => {
+  const control = connectControl(invocation.home);
+  const plan = await withOrigin(originHere(), (origin) =>
+    control.restart(invocation.args['app'] ?? '', origin),
+  );
+  return followDeployment(invocation, control, plan);
+};
+
+export const rollback: Run = async (invocation) => {
+  const { args, options, home } = invocation;
+  const said = args['generation'];
+  if (said !== undefined && !/^[1-9]\d{0,8}$/.test(said))
+    throw cliError('MESH_ERR_CLI_USAGE', `"${said}" is not a generation, such as 3.`);
+  const generation = said === undefined ? undefined : Number(said);
+  const control = connectControl(home);
+  const app = args['app'] ?? '';
+  // A mesh of an earlier release does not know it, and must not ignore it.
+  const withSettings = options['settings'] === true ? true : undefined;
+  const plan = await withOrigin(originHere(), (origin) =>
+    control.rollback(app, generation, withSettings, origin),
+  );
+  const exitCode = await followDeployment(invocation, control, plan);
+  await noteKept(invocation, await control.history(app), plan.generation);
+  return exitCode;
+};
+
+/** The code of an earlier version may have run with other settings. */
+async function noteKept(
+  { args, out }: Invocation,
+  history: readonly Deployment[],
+  generation: number,
+): Promise<void> {
+  const changes = history.find((one) => one.generation === generation)?.changes ?? [];
+  const rollback = changes.find((change) => change.kind === 'rollback');
+  if (rollback === undefined || rollback.kept.length === 0) return;
+  const to = String(rollback.generation);
+  out.note(
+    `Variables and secrets stay as they are. Not as in generation ${to}: ${rollback.kept.join(', ')}. ` +
+      `Take them back, too: mesh rollback ${args['app'] ?? ''} ${to} --settings`,
+  );
+}
+
+const COUNTS = { min: 0, max: APP_INSTANCES_MAX };
+
+export const scale: Run = async (invocation) => {
+  const given = invocation.args['count'] ?? invocation.options['min'];
+  // `worker=3`, as people know it from Heroku.
+  const [, process = 'web', said = given] = /^([a-z][a-z0-9-]*)=(.*)$/.exec(String(given)) ?? [];
+  const named = invocation.args['app'] ?? '';
+  if (said === undefined)
+    throw cliError('MESH_ERR_CLI_USAGE', 'Say how many instances, as in: mesh scale shop 3');
+  const min = count({ options: { min: said } }, 'min', COUNTS) ?? 1;
+  const max = count(invocation, 'max', COUNTS) ?? min;
+  if (min > max)
+    throw cliError('MESH_ERR_CLI_USAGE', `--min ${String(min)} is over --max ${String(max)}.`);
+  const control = connectControl(invocation.home);
+  const range = { app: process === 'web' ? named : processApp(named, process), min, max };
+  const plan = await withOrigin(originHere(), (origin) =>
+    control.scale({ ...range, ...(origin && { origin }) }),
+  );
+  return followDeployment(invocation, control, plan);
+};
+
+/** Resolves when the plan is published; the instances drain after that. */
+export const stop: Run = async ({ args, home, out }) => {
+  const control = connectControl(home);
+  const plan = await withOrigin(originHere(), (origin) =>
+    control.stopApp(args['app'] ?? '', origin),
+  );
+  out.data(plan, () => `${plan.app} generation ${String(plan.generation)} stops`);
+  out.note(
+    `Its instances finish their requests and stop. Run it again: mesh run ${plan.app} ${shortDigest(plan.digest)}`,
+  );
+};
+
+/** Resolves when the instances are gone and the app is forgotten. */
+export const rm: Run = async ({ args, options, home, out }) => {
+  const app = args['app'] ?? '';
+  const withData = options['data'] === true;
+  const control = connectControl(home);
+  await control.remove(app, withData);
+  out.data({ app, removed: true }, () => app);
+  const data = join(homePaths(home).data, app);
+  if (!withData && existsSync(data))
+    out.note(`Its data stays in ${data}; delete it with \`mesh rm ${app} --data\`.`);
+  for (const { name, isHere, data: kept } of withData ? [] : await control.machines())
+    if (!isHere && kept.some((one) => one.app === app))
+      out.note(`Its data stays on ${name}; delete it with \`mesh rm ${app} --data\`.`);
+};
+
+export const history: Run = async ({ args, home, out }) => {
+  const history = await connectControl(home).history(args['app'] ?? '');
+  out.data(history, (history) => historyText(history, Date.now()));
+};

@@ -1,0 +1,136 @@
+import { isUtf8 } from 'node:buffer';
+import { readFileSync } from 'node:fs';
+import { connectControl } from '../../../mesh/control/client.ts';
+import type { ConfigureRequest } from '../../../mesh/control/mesh-control.ts';
+import { savedText, trimmed } from '../../../system/saved-text.ts';
+import type { Invocation, Run } from '../../command.ts';
+import { parseEnvFile } from '../../env-file.ts';
+import { cliError } from '../../errors.ts';
+import { EXIT, type ExitCode } from '../../exit-code.ts';
+import { count, text, variablesIn } from '../../option-values.ts';
+import { originHere, withOrigin } from '../../origin.ts';
+import { followDeployment } from '../../output/follow-deployment.ts';
+import type { Output } from '../../output/output.ts';
+import { readHidden, readStdin } from '../../stdin.ts';
+
+/** More than the mesh takes. */
+const SECRET_BYTES_MAX = 1024 * 1024;
+const GENERATION_MAX = 999_999_999;
+
+async function configure(
+  invocation: Invocation,
+  change: Omit<ConfigureRequest, 'app'>,
+): Promise<ExitCode> {
+  const { args, home, out } = invocation;
+  const app = args['app'] ?? '';
+  const control = connectControl(home);
+  const plan = await withOrigin(originHere(), (origin) =>
+    control.configure({ app, ...change, ...(origin && { origin }) }),
+  );
+  if (plan !== undefined) return followDeployment(invocation, control, plan);
+  out.data({ app, deployed: false }, () => app);
+  out.note(`${app} does not run; it gets this at its next start.`);
+  return EXIT.ok;
+}
+
+/** Values of secrets never leave the mesh. */
+export const ls: Run = async (invocation) => {
+  const { args, home, out } = invocation;
+  const generation = count(invocation, 'generation', { min: 1, max: GENERATION_MAX });
+  const settings = await connectControl(home).settings(args['app'] ?? '', generation);
+  const lines = [
+    ...Object.entries(settings.env).map(([name, value]) => `${name}=${value}`),
+    ...settings.secrets.map((name) => `${name}=••••••`),
+  ];
+  if (lines.length === 0) out.note('No variables are set.');
+  if (lines.length > 0 || out.json) out.data(settings, () => lines.toSorted().join('\n'));
+};
+
+export const set: Run = (invocation) =>
+  configure(invocation, { env: variablesIn(invocation.operands.slice(1)) });
+
+export const rm: Run = (invocation) =>
+  configure(invocation, { remove: invocation.operands.slice(1) });
+
+/** Never from an argument, which everybody on the machine can read. The last newline is part of a file alone. */
+export const setSecret: Run = async (invocation) => {
+  // Whoever has to become root does so when the state folder is looked up, and stdin is read only once.
+  const { args, options, out, home: _home } = invocation;
+  const name = args['name'] ?? '';
+  const envFile = text(options['envFile']);
+  // What `mesh` on another machine read of a file there.
+  const isImport = options['import'] === true;
+  if ([envFile !== undefined, isImport, name !== ''].filter(Boolean).length !== 1)
+    throw cliError('MESH_ERR_CLI_USAGE', 'Give the name of a secret, or a file with --env-file.');
+  if (envFile !== undefined || isImport) {
+    const bytes = envFile === undefined ? await readStdin(SECRET_BYTES_MAX) : read(envFile);
+    return configure(invocation, { secrets: variablesOf(bytes, envFile ?? 'stdin', out) });
+  }
+  const path = text(options['fromFile']);
+  const ask = (): void => {
+    out.note(`Type or paste ${name}, then press Enter. It is not shown.`);
+  };
+  const typed = process.stdin.isTTY ? readHidden : readStdin;
+  const bytes = path === undefined ? await typed(SECRET_BYTES_MAX, ask) : read(path);
+  const asFiles = options['asFile'] === true;
+  const given = secretIn(bytes, path ?? name, asFiles);
+  const isLine = given.endsWith('\n') || (path === undefined && typed === readHidden);
+  const value = asFiles ? given : valueIn(given, isLine, name, out);
+  if (value === '') throw cliError('MESH_ERR_CLI_USAGE', `No value for ${name} was given.`);
+  return configure(invocation, { secrets: { [name]: value }, asFiles });
+};
+
+/** One line that a person saved or pasted loses what cannot be seen at its ends. Other values may be meant as they are. */
+export function valueIn(
+  given: string,
+  isLine: boolean,
+  name: string,
+  out: Pick<Output, 'warn'>,
+): string {
+  const value = given.replace(/\n$/, '');
+  const clean = trimmed(value);
+  if (clean === value) return value;
+  const found = `${name} begins or ends with a space, an empty line or an unseen character`;
+  const isCleaned = isLine && !clean.includes('\n');
+  out.warn(
+    isCleaned
+      ? `${found}, which is left out. To keep it, pipe the value in without a line end.`
+      : `${found}. It is kept.`,
+  );
+  return isCleaned ? clean : value;
+}
+
+function variablesOf(bytes: Buffer, source: string, out: Output): Record<string, string> {
+  const { variables, notes } = parseEnvFile(savedText(bytes, source), source);
+  for (const note of notes) out.warn(note);
+  const names = Object.keys(variables);
+  if (names.length === 0)
+    throw cliError('MESH_ERR_CLI_INPUT', `${source} has no lines NAME=VALUE.`);
+  if (names.includes('PORT')) out.note('PORT is left out: each instance gets one of its own.');
+  for (const name of names.filter((one) => one.startsWith('MESH_')))
+    out.warn(`${name} is left out: variables MESH_* are set by the mesh itself.`);
+  return Object.fromEntries(
+    Object.entries(variables).filter(([name]) => !/^(?:PORT$|MESH_)/.test(name)),
+  );
+}
+
+function read(path: string): Buffer {
+  try {
+    return readFileSync(path);
+  } catch (cause) {
+    throw cliError('MESH_ERR_CLI_INPUT', `${path} cannot be read.`, { cause });
+  }
+}
+
+/** A file in UTF-8 stays as it is, but for a byte order mark. */
+function secretIn(bytes: Buffer, source: string, isFile: boolean): string {
+  if (isFile && isUtf8(bytes)) return new TextDecoder().decode(bytes);
+  try {
+    return savedText(bytes, source, { isValue: true, keepsLineEnds: isFile });
+  } catch (cause) {
+    throw cliError('MESH_ERR_CLI_INPUT', `${source} is no text: a secret is UTF-8.`, {
+      cause,
+      hint: 'Save it as UTF-8. Encode what is no text, such as by base64, and decode it in the app.',
+    });
+  }
+}

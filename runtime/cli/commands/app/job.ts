@@ -1,0 +1,117 @@
+import { closeSync, existsSync, openSync, readSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import { connectControl } from '../../../mesh/control/client.ts';
+import type { ExecStep, JobRun } from '../../../mesh/control/mesh-control.ts';
+import { homePaths } from '../../../system/home.ts';
+import type { Invocation, Run } from '../../command.ts';
+import { EXIT, type ExitCode } from '../../exit-code.ts';
+import { noteMissing } from '../../output/all-machines.ts';
+import { counted, duration } from '../../output/format.ts';
+import { onSignals } from '../../signals.ts';
+
+export const ls: Run = async (invocation) => {
+  const { args, home, out } = invocation;
+  const job = await noteMissing(invocation, connectControl(home).job(args['app'] ?? ''));
+  const hasMachines = job.runs.some(({ machine }) => machine !== undefined);
+  const { table } = await import('../../output/table.ts');
+  out.note(`Next run: ${job.next ?? 'never'} (${job.schedule}, ${job.timeZone ?? 'UTC'}).`);
+  if (job.runs.length === 0 && !out.json) return;
+  out.data(job, ({ runs }) =>
+    table(
+      ['started', 'took', 'outcome', 'log', ...(hasMachines ? ['machine'] : [])],
+      runs.map((one) => [
+        one.startedAt ?? one.due ?? '-',
+        tookOf(one),
+        outcomeOf(one),
+        one.instance,
+        ...(hasMachines ? [one.machine ?? '-'] : []),
+      ]),
+    ),
+  );
+};
+
+const tookOf = ({ startedAt, endedAt }: JobRun): string =>
+  startedAt === null || endedAt === null
+    ? '-'
+    : duration(Date.parse(endedAt) - Date.parse(startedAt));
+
+function outcomeOf({ startedAt, endedAt, exitCode, signal, failure, missed }: JobRun): string {
+  if (startedAt === null) return `left out ${counted(missed, 'time')}`;
+  if (endedAt === null) return 'running, or lost';
+  if (failure !== null) return failure;
+  return signal === null ? `exit code ${String(exitCode)}` : `ended by ${signal}`;
+}
+
+const POLL_MS = 20;
+const BLOCK_BYTES = 65_536;
+
+/** Its exit code is that of the job. */
+export const runJob: Run = async (invocation) => {
+  const app = invocation.args['app'] ?? '';
+  const signals = onSignals();
+  try {
+    const steps = connectControl(invocation.home).runJob(app, signals.signal);
+    return await followCommand(invocation, app, steps);
+  } catch (error) {
+    if (signals.signal.aborted) return signals.exitCode();
+    throw error;
+  } finally {
+    signals.release();
+  }
+};
+
+/** Shows its output as it is written, and gives the exit code of the command. */
+async function followCommand(
+  { home, out }: Pick<Invocation, 'home' | 'out'>,
+  app: string,
+  steps: AsyncIterable<ExecStep>,
+): Promise<ExitCode> {
+  const reading = steps[Symbol.asyncIterator]();
+  const first = await reading.next();
+  const instance = first.done === true ? '' : first.value.instance;
+  const output = createTail(join(homePaths(home).logs, app, `${instance}.log`));
+  // The output of a run on another machine comes with the steps.
+  const lastStep = async (): Promise<ExecStep | undefined> => {
+    for (;;) {
+      const { value: step } = (await reading.next()) as { readonly value?: ExecStep };
+      if (step?.output === undefined) return step;
+      if (!out.json) process.stdout.write(step.output);
+    }
+  };
+  const ended = lastStep();
+  let isOver = false;
+  // What went wrong is thrown below, after the rest of the output.
+  const end = ended.finally(() => (isOver = true)).catch(() => undefined);
+  while (!isOver) {
+    if (!out.json) output.copy();
+    await Promise.race([pause(POLL_MS), end]);
+  }
+  if (!out.json) output.copy();
+  const last = await ended;
+  if (out.json) out.data(last, () => '');
+  if (typeof last?.signal === 'string') out.note(`It was ended by ${last.signal}.`);
+  return (last?.exitCode ?? EXIT.failed) as ExitCode;
+}
+
+/** Copies what was added to a file to stdout, also of one that appears later or begins again. */
+function createTail(path: string) {
+  let position = 0;
+  const block = Buffer.alloc(BLOCK_BYTES);
+  return {
+    copy(): void {
+      if (!existsSync(path)) return;
+      const fd = openSync(path, 'r');
+      try {
+        for (;;) {
+          const read = readSync(fd, block, 0, BLOCK_BYTES, position);
+          if (read === 0) return;
+          position += read;
+          process.stdout.write(Buffer.from(block.subarray(0, read)));
+        }
+      } finally {
+        closeSync(fd);
+      }
+    },
+  };
+}

@@ -1,0 +1,169 @@
+import { existsSync } from 'node:fs';
+import { readdir, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { codeOf } from '../../../../machines/kernel/coded-error.ts';
+import { isName } from '../../../../machines/kernel/ids.ts';
+import { logLineText } from '../../../../machines/kernel/terminal-text.ts';
+import { ACCESS_LINE_CHARS_MAX } from '../../../edge/telemetry.ts';
+import { currentPerson } from '../../../mesh/access/current-person.ts';
+import { mayLook } from '../../../mesh/access/rights.ts';
+import { connectControl } from '../../../mesh/control/client.ts';
+import { systemClock } from '../../../system/clock.system.ts';
+import { homePaths } from '../../../system/home.ts';
+import { isLiving } from '../../../system/socket/living.ts';
+import { createLogFiles, type LogFilesOnDisk } from '../../../workload/logs/log-files.fs.ts';
+import type { LogLine } from '../../../workload/logs/log-follow.ts';
+import { TAIL_LINES_MAX } from '../../../workload/logs/log-tail.ts';
+import type { Invocation, Run } from '../../command.ts';
+import { cliError } from '../../errors.ts';
+import { EXIT, type ExitCode } from '../../exit-code.ts';
+import { count, milliseconds, text } from '../../option-values.ts';
+import { accessText, readAccessLine } from '../../output/access-text.ts';
+import { logsOfAll } from '../../output/all-machines.ts';
+import { paint, type Output } from '../../output/output.ts';
+import { onSignals } from '../../signals.ts';
+
+const LINES_DEFAULT = 50;
+const SINCE_MS_MAX = 366 * 24 * 60 * 60 * 1_000;
+
+/** Files `FOLDER/GROUP/NAME.log`, and how their lines are shown. */
+interface Source {
+  readonly folder: string;
+  readonly group: string;
+  readonly files: Pick<LogFilesOnDisk, 'follow'>;
+  /** Whether a line is of a file that is wanted, and that may be seen. */
+  readonly isShown: (line: LogLine) => boolean;
+  readonly value: (line: LogLine) => unknown;
+  readonly text: (line: LogLine) => string;
+}
+
+/** Reads the files of the state folder, so that the logs of a mesh that ended are there, too. */
+export const run: Run = async (invocation) => {
+  const { args, options, home, out } = invocation;
+  const isAccess = options['access'] === true;
+  const app = args['app'] ?? (isAccess ? undefined : await onlyApp(home));
+  if (app !== undefined && !isName(app))
+    throw cliError('MESH_ERR_CLI_USAGE', `"${app}" is not the name of an app.`);
+  const isFollowing = options['follow'] === true;
+  const since = milliseconds(invocation, 'since', SINCE_MS_MAX);
+  const most = since === undefined ? LINES_DEFAULT : TAIL_LINES_MAX;
+  const lines = count(invocation, 'lines', { min: 0, max: TAIL_LINES_MAX }) ?? most;
+  const own = isAccess
+    ? accessLogs(home, app)
+    : instanceLogs(home, app ?? '', text(options['instance']));
+  const names = await logNames(own.folder, own.group);
+  if (app !== undefined && names.length === 0) await connectControl(home).status(app);
+  const sinceMs = since && Date.now() - since;
+  const source = existsSync(homePaths(home).machine)
+    ? { ...own, files: logsOfAll(invocation, { app, isAccess, isFollowing }, own.files) }
+    : own;
+  if (isFollowing) return followLines(invocation, source, { lines, sinceMs });
+  const all: LogLine[] = [];
+  for await (const line of source.files.follow(source.group, { lines, sinceMs }))
+    if (source.isShown(line)) all.push(line);
+  if (isAccess) all.splice(0, all.length - lines);
+  noteCut(all, lines, since === undefined ? undefined : out);
+  if (all.length === 0) out.note(`The logs of ${app ?? 'all apps'} are empty.`);
+  if (all.length > 0 || out.json)
+    out.data(all.map(source.value), () => all.map(source.text).join('\n'));
+  return EXIT.ok;
+};
+
+/** The app that is meant where there is one alone. MESH_ERR_CLI_USAGE names those that there are. */
+async function onlyApp(home: string): Promise<string> {
+  const person = currentPerson();
+  const { logs, machine, socket } = homePaths(home);
+  // One of several machines has the logs only of what it has run.
+  const all =
+    existsSync(machine) && (await isLiving(socket))
+      ? (await connectControl(home).apps()).map(({ app }) => app)
+      : await readdir(logs).catch(() => []);
+  const apps = all.filter((app) => person === undefined || mayLook(person, app));
+  const [only] = apps;
+  if (only !== undefined && apps.length === 1) return only;
+  throw cliError('MESH_ERR_CLI_USAGE', 'Name an app, or ask for all requests with --access.', {
+    ...(apps.length > 0 && { hint: `There are ${apps.toSorted().join(', ')}.` }),
+  });
+}
+
+/** Says of which instances there may be more lines of that time. */
+function noteCut(all: readonly LogLine[], lines: number, out: Output | undefined): void {
+  const found = new Map<string, number>();
+  for (const { instance } of all) found.set(instance, (found.get(instance) ?? 0) + 1);
+  for (const [instance, number] of found)
+    if (number === lines) out?.note(`Of ${instance} only the last ${lines} lines are shown.`);
+}
+
+function instanceLogs(home: string, app: string, only: string | undefined): Source {
+  const folder = homePaths(home).logs;
+  return {
+    folder,
+    group: app,
+    files: createLogFiles({ folder, clock: systemClock }),
+    isShown: ({ instance }) => only === undefined || only === instance,
+    value: ({ atMs, ...line }) => ({ at: new Date(atMs).toISOString(), ...line }),
+    text: ({ instance, line, atMs }) =>
+      `${timeText(atMs)} ${paint(process.stdout, 'cyan', instance)} ${logLineText(line)}`,
+  };
+}
+
+function accessLogs(home: string, only: string | undefined): Source {
+  const charsMax = ACCESS_LINE_CHARS_MAX;
+  const person = currentPerson();
+  return {
+    folder: home,
+    group: 'access',
+    files: createLogFiles({ folder: home, clock: systemClock, charsMax }),
+    // Files of requests are named for their apps.
+    isShown: ({ instance }) =>
+      (only === undefined || only === instance) &&
+      (person === undefined || mayLook(person, instance)),
+    value: ({ line }) => readAccessLine(line) ?? line,
+    text: ({ instance, line }) => {
+      const entry = readAccessLine(line);
+      const shown = logLineText(entry === null ? line : accessText(entry));
+      return only === undefined ? `${paint(process.stdout, 'cyan', instance)} ${shown}` : shown;
+    },
+  };
+}
+
+const pad = (number: number): string => String(number).padStart(2, '0');
+
+/** `09:05:00`, and `12-24 09:05:00` on another day. */
+function timeText(atMs: number): string {
+  const at = new Date(atMs);
+  const time = [at.getHours(), at.getMinutes(), at.getSeconds()].map(pad).join(':');
+  const isToday = at.toDateString() === new Date().toDateString();
+  return isToday ? time : `${pad(at.getMonth() + 1)}-${pad(at.getDate())} ${time}`;
+}
+
+async function followLines(
+  { out }: Invocation,
+  { files, group, isShown, value, text: shown }: Source,
+  from: { readonly lines: number; readonly sinceMs: number | undefined },
+): Promise<ExitCode> {
+  const signals = onSignals();
+  for await (const line of files.follow(group, { signal: signals.signal, ...from }))
+    if (isShown(line)) out.data(value(line), () => shown(line));
+  signals.release();
+  return signals.exitCode();
+}
+
+const SUFFIX = '.log';
+
+/** Instances of an app that have a log, the ones written last at the end. */
+async function logNames(folder: string, app: string): Promise<readonly string[]> {
+  let names: string[];
+  try {
+    names = await readdir(join(folder, app));
+  } catch (error) {
+    if (codeOf(error) === 'ENOENT') return [];
+    throw error;
+  }
+  const logs = await Promise.all(
+    names
+      .filter((name) => name.endsWith(SUFFIX))
+      .map(async (name) => ({ name, atMs: (await stat(join(folder, app, name))).mtimeMs })),
+  );
+  return logs.sort((a, b) => a.atMs - b.atMs).map(({ name }) => name.slice(0, -SUFFIX.length));
+}

@@ -1,0 +1,39 @@
+import { connectControl } from '../../../mesh/control/client.ts';
+import type { Run } from '../../command.ts';
+import { noteMissing } from '../../output/all-machines.ts';
+import { age } from '../../output/format.ts';
+import { certificateText, hasIdentities } from '../../output/identity-text.ts';
+
+/** Lists the instances in 80 columns; the JSON is the rows as the mesh gives them, with all fields. */
+export const run: Run = async (invocation) => {
+  const { home, out } = invocation;
+  const rows = await noteMissing(invocation, connectControl(home).ps());
+  if (rows.length === 0) out.note('No instance runs. Deploy an app: mesh run shop ./shop');
+  if (rows.length === 0 && !out.json) return;
+  const { table } = await import('../../output/table.ts');
+  const isCertified = hasIdentities(rows);
+  out.data(rows, (rows) =>
+    table(
+      [
+        'instance',
+        'node',
+        'state',
+        'port',
+        'version',
+        'restarts',
+        'age',
+        ...(isCertified ? ['cert'] : []),
+      ],
+      rows.map((row) => [
+        row.instance,
+        row.node,
+        row.state,
+        row.port ?? (row.socket === undefined ? '-' : 'socket'),
+        row.version,
+        row.restarts,
+        age(row.since, Date.now()),
+        ...(isCertified ? [certificateText(row, Date.now())] : []),
+      ]),
+    ),
+  );
+};

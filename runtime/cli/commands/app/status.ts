@@ -1,0 +1,234 @@
+import { codeOf } from '../../../../machines/kernel/coded-error.ts';
+import type { SlotReport } from '../../../../machines/workload/plan.ts';
+import type { EdgeFailure } from '../../../edge/telemetry.ts';
+import type { HostCertificate } from '../../../edge/tls/acme.ts';
+import type { AppDisk } from '../../../inspector/ui/views.types.ts';
+import { connectControl, type ControlClient } from '../../../mesh/control/client.ts';
+import { lastGoodText } from '../../../mesh/data/backup-settings.ts';
+import type { AppStatus } from '../../../workload/mesh-status.ts';
+import type { Run } from '../../command.ts';
+import { noteFailingReceivers } from '../notify/failing-receivers.ts';
+import { noteMissing } from '../../output/all-machines.ts';
+import { claimText } from '../../output/app-address.ts';
+import { hintFor } from '../../output/deployment-error.ts';
+import { disksOf, diskText, versionBytes } from '../../output/disk-text.ts';
+import { age, byteCount, duration, logFailureText, shortDigest } from '../../output/format.ts';
+import { servingText } from '../../output/history-text.ts';
+import { hasIdentities, identityText } from '../../output/identity-text.ts';
+import type { Output } from '../../output/output.ts';
+import { table } from '../../output/table.ts';
+
+/** Deployments that the text shows; `mesh history` has them all. */
+const RECENT = 5;
+
+/** The disk is absent until it was measured. */
+type Shown = AppStatus & { readonly disk?: AppDisk | undefined };
+
+/** One app in detail, or a line for each. */
+export const run: Run = async (invocation) => {
+  const { args, home, out } = invocation;
+  const control = connectControl(home);
+  const { app } = args;
+  const { logFailure, lastOverload } = await control.info();
+  if (logFailure !== undefined) out.note(`The mesh runs, but ${logFailureText(logFailure)}.`);
+  if (lastOverload !== undefined)
+    out.note(`${duration(Date.now() - lastOverload.atMs)} ago: ${lastOverload.message}`);
+  await noteFailingReceivers(control, out);
+  if (app === undefined) await noteBackup(control, out);
+  const asked = app === undefined ? control.apps() : control.status(app).then((one) => [one]);
+  const [found, disks] = await Promise.all([noteMissing(invocation, asked), disksOf(control)]);
+  const apps = found.map((one) => ({
+    ...one,
+    ...(disks.has(one.app) && { disk: disks.get(one.app) }),
+  }));
+  const [status] = apps;
+  if (app === undefined || status === undefined) return listApps(out, apps);
+  out.data(status, (status) => textOf(status, Date.now()));
+  const advice = adviceFor(status);
+  if (advice !== undefined) out.note(advice);
+  if (status.state === 'stopped')
+    out.note(`Run it again: mesh run ${status.app} ${shortDigest(status.plan.digest)}`);
+};
+
+async function noteBackup(control: ControlClient, out: Output): Promise<void> {
+  try {
+    const status = await control.backupStatus();
+    if (status?.failure) out.note(`The last backup failed: ${status.failure.message}`);
+    if (status) out.note(`${lastGoodText(status)}.`);
+  } catch (error) {
+    // A runtime of an earlier release makes none, and people with rights to some apps are not told.
+    if (!/_(?:UNKNOWN_ROUTE|ACCESS_REFUSED)$/.test(codeOf(error) ?? '')) throw error;
+  }
+}
+
+function listApps(out: Output, apps: readonly Shown[]): void {
+  if (apps.length === 0) out.note('There are no apps. Deploy one: mesh run shop ./shop');
+  if (apps.length === 0 && !out.json) return;
+  const sorted = inUrgency(apps);
+  const hasDisk = apps.some(({ disk }) => disk !== undefined);
+  out.data(sorted, (apps) =>
+    table(
+      [
+        'app',
+        'state',
+        'serving',
+        'version',
+        'digest',
+        'deployed',
+        ...(hasDisk ? ['disk'] : []),
+        'why',
+      ],
+      apps.map(({ app, state, endpoints, plan, deployments, disk, why }) => {
+        const deployed = deployments.find(({ changes }) => changes?.[0]?.kind !== 'stop');
+        return [
+          app,
+          stateText(state),
+          endpoints.length,
+          plan.version,
+          shortDigest(plan.digest),
+          deployed === undefined ? '-' : age(deployed.startedAtMs, Date.now()),
+          ...(hasDisk ? [disk ? byteCount(disk.totalBytes) : '-'] : []),
+          why ?? '',
+        ];
+      }),
+    ),
+  );
+  for (const status of sorted.slice(0, ADVISED)) {
+    const advice = adviceFor(status);
+    if (advice !== undefined) out.note(`${status.app}: ${advice}`);
+  }
+}
+
+/** Apps of whose failure the list says what to do. */
+const ADVISED = 3;
+const TROUBLED: readonly AppStatus['state'][] = ['crash_looping', 'failed', 'degraded'];
+
+/** Those that fail come first. */
+export function inUrgency<App extends Pick<AppStatus, 'app' | 'state'>>(
+  apps: readonly App[],
+): readonly App[] {
+  const rank = ({ state }: App): number => TROUBLED.indexOf(state) + 1 || TROUBLED.length + 1;
+  return apps.toSorted((a, b) => rank(a) - rank(b) || a.app.localeCompare(b.app));
+}
+
+/** What to do about an app that fails; undefined for others. */
+function adviceFor({ app, state, why, plan, slots, deployments }: AppStatus): string | undefined {
+  // Where its data is away, the reason names the commands.
+  if (!TROUBLED.includes(state) || why?.startsWith('Its data ')) return undefined;
+  // A job that is deployed, and whose run has failed.
+  if (state === 'failed' && plan.intent === 'run')
+    return `See what it printed: mesh logs ${app}. Run it again: mesh job run ${app}`;
+  const reason = slots.find((slot) => slot.reason !== null)?.reason ?? deployments[0]?.reason;
+  const last = deployments.find(({ outcome }) => outcome === 'succeeded');
+  const isWorse = deployments.some(
+    ({ outcome, digest }) => outcome === 'succeeded' && digest !== last?.digest,
+  );
+  return (
+    hintFor(reason ?? null).hint?.replaceAll(/\bAPP\b/g, app) ??
+    `See what it printed: mesh logs ${app}${isWorse ? `. The version before comes back with: mesh rollback ${app}` : ''}`
+  );
+}
+
+/** Log lines of the last end that the text shows. */
+const LOG_LINES = 10;
+
+const troubleText = ({ node, state, reason }: SlotReport): string[] => [
+  `${node} ${state.replaceAll('_', ' ')}: ${reason?.message ?? ''}`,
+  ...(reason?.logTail ?? []).slice(-LOG_LINES).map((line) => `  ${line}`),
+];
+
+const stateText = (state: AppStatus['state']): string => state.replaceAll('_', ' ');
+
+function certificateText(certificate: HostCertificate, nowMs: number): string {
+  const { host, validUntil, problem, nextTryAt } = certificate;
+  const until =
+    validUntil === null ? 'no certificate' : `certificate until ${validUntil.slice(0, 10)}`;
+  const next = nextTryAt === null ? '' : ` Next try in ${duration(Date.parse(nextTryAt) - nowMs)}.`;
+  return `https://${host}: ${until}${problem === null ? '' : `: ${problem}.${next}`}`;
+}
+
+const eventText = (
+  what: string,
+  { atMs, message, instance }: Pick<EdgeFailure, 'atMs' | 'message' | 'instance'>,
+  nowMs: number,
+): string =>
+  `last ${what}, ${age(atMs, nowMs)} ago: ${message}${instance === null ? '' : ` [${instance}]`}`;
+
+function textOf(status: Shown, nowMs: number): string {
+  const { plan, instances, slots, deployments, lastEnd, lastFailure, certificates = [] } = status;
+  const isCertified = hasIdentities(instances);
+  const parts = [
+    `${status.app}: ${stateText(status.state)}${status.why === null ? '' : ` (${status.why})`}`,
+    `generation ${String(plan.generation)}, version ${plan.version}, ` +
+      `${shortDigest(plan.digest)}, ${String(plan.min)} to ${String(plan.max)} instances, ` +
+      plan.strategy,
+  ];
+  parts.push(...servingText(deployments, nowMs));
+  if (plan.hosts) parts.push(`hosts: ${plan.hosts.map(claimText).join(', ')}`);
+  if (status.disk) parts.push(diskText(status.disk));
+  if (instances.length > 0)
+    parts.push(
+      '',
+      table(
+        [
+          'instance',
+          'node',
+          'role',
+          'state',
+          'pid',
+          'port',
+          'restarts',
+          'age',
+          ...(isCertified ? ['certificate'] : []),
+        ],
+        instances.map((row) => [
+          row.instance,
+          row.node,
+          row.role,
+          row.state,
+          row.pid ?? '-',
+          row.port ?? (row.socket === undefined ? '-' : 'socket'),
+          row.restarts,
+          age(row.since, nowMs),
+          ...(isCertified ? [identityText(row, nowMs)] : []),
+        ]),
+      ),
+    );
+  const troubled = slots.filter(({ reason }) => reason !== null);
+  if (troubled.length > 0) parts.push('', ...troubled.flatMap(troubleText));
+  // Earlier releases, which may still run, leave this and the next one out.
+  else if (lastEnd) {
+    const message = lastEnd.reason?.message ?? '';
+    parts.push('', eventText('restart', { ...lastEnd, message }, nowMs));
+  }
+  if (certificates.length > 0)
+    parts.push('', ...certificates.map((one) => certificateText(one, nowMs)));
+  if (lastFailure) parts.push('', eventText('failed request', lastFailure, nowMs));
+  if (deployments.length > 0)
+    parts.push(
+      '',
+      table(
+        [
+          'generation',
+          'version',
+          'digest',
+          'outcome',
+          'age',
+          ...(status.disk ? ['disk'] : []),
+          'reason',
+        ],
+        deployments
+          .slice(0, RECENT)
+          .map((row) => [
+            row.generation,
+            row.version,
+            shortDigest(row.digest),
+            row.outcome,
+            age(row.startedAtMs, nowMs),
+            ...(status.disk ? [byteCount(versionBytes(status.disk, row.digest))] : []),
+            row.reason?.message ?? '',
+          ]),
+      ),
+    );
+  return parts.join('\n');
+}

@@ -1,0 +1,115 @@
+import { clearScreenDown, cursorTo } from 'node:readline';
+import { setTimeout as wait } from 'node:timers/promises';
+import { connectControl } from '../../../mesh/control/client.ts';
+import type { InstanceView } from '../../../workload/mesh-status.ts';
+import type { GroupUsage } from '../../../workload/process/usage.ts';
+import type { Run } from '../../command.ts';
+import { noteSilent } from '../../output/all-machines.ts';
+import { disksOf, versionBytes, type Disks } from '../../output/disk-text.ts';
+import { byteCount } from '../../output/format.ts';
+import { table } from '../../output/table.ts';
+import { onSignals } from '../../signals.ts';
+
+/** Processor time is counted in steps of 10 ms, so a shorter look would be rough. */
+const SPACING_MS = 1_000;
+/** The disk is measured at one of so many looks. */
+const DISK_LOOKS = 10;
+
+interface Look {
+  readonly rows: readonly InstanceView[];
+  /** By instance; `atMs` is on the clock of its machine. */
+  readonly usage: ReadonlyMap<string, GroupUsage & { readonly atMs: number }>;
+  readonly silent: readonly string[];
+}
+
+interface UsageRow extends Pick<InstanceView, 'app' | 'node' | 'instance' | 'pid'> {
+  /** 100 is one core. Null where it began, or ended, since the last look. */
+  readonly cpuPercent: number | null;
+  readonly memoryBytes: number | null;
+  /** On all machines: of its version, and of its app with all versions, data and logs. Null until it was measured. */
+  readonly versionDiskBytes: number | null;
+  readonly appDiskBytes: number | null;
+}
+
+/** Shows what the instances of all machines take: live on a terminal, else once. */
+export const run: Run = async ({ home, out }) => {
+  const control = connectControl(home);
+  const look = async (): Promise<Look> => {
+    const [rows, { answers, silent }] = await Promise.all([control.ps(), control.instanceUsage()]);
+    const usage = answers.flatMap(({ answer: { atMs, instances } }) =>
+      Object.entries(instances).map(([name, used]) => [name, { ...used, atMs }] as const),
+    );
+    return { rows, usage: new Map(usage), silent };
+  };
+  const isLive = process.stdout.isTTY && !out.json;
+  const signals = onSignals();
+  try {
+    let before = await look();
+    let disks: Disks = new Map();
+    for (let looks = 0; ; looks++) {
+      // It rejects for the signal alone.
+      const pause = wait(SPACING_MS, undefined, { signal: signals.signal }).catch(() => undefined);
+      if (looks % DISK_LOOKS === 0) disks = await disksOf(control);
+      await pause;
+      if (signals.signal.aborted) return signals.exitCode();
+      const now = await look();
+      const usage = usageBetween(before, now, disks);
+      before = now;
+      if (isLive) {
+        cursorTo(process.stdout, 0, 0);
+        clearScreenDown(process.stdout);
+      }
+      noteSilent(out, now.silent);
+      if (usage.length === 0) out.note('No instance runs.');
+      if (usage.length > 0 || out.json)
+        out.data(usage, (rows) =>
+          textOf(isLive ? rows.slice(0, linesFree(now.silent.length)) : rows),
+        );
+      if (!isLive) return;
+    }
+  } finally {
+    signals.release();
+  }
+};
+
+/** Beside notes, the head of the table and the cursor; some terminals do not know their height. */
+const linesFree = (notes: number): number => Math.max(1, (process.stdout.rows || 24) - 2 - notes);
+
+/** The busiest first. */
+function usageBetween(before: Look, now: Look, disks: Disks): readonly UsageRow[] {
+  const rows = now.rows.map(({ app, node, instance, pid, digest }) => {
+    const [old, usage] = [before.usage.get(instance), now.usage.get(instance)];
+    const cpuPercent =
+      old && usage && usage.atMs > old.atMs
+        ? Math.round((Math.max(0, usage.cpuMs - old.cpuMs) / (usage.atMs - old.atMs)) * 1_000) / 10
+        : null;
+    const disk = disks.get(app);
+    return {
+      app,
+      node,
+      instance,
+      pid,
+      cpuPercent,
+      memoryBytes: usage?.memoryBytes ?? null,
+      versionDiskBytes: disk ? versionBytes(disk, digest) : null,
+      appDiskBytes: disk?.totalBytes ?? null,
+    };
+  });
+  return rows.toSorted((a, b) => (b.cpuPercent ?? -1) - (a.cpuPercent ?? -1));
+}
+
+const bytesText = (bytes: number | null): string => (bytes === null ? '-' : byteCount(bytes));
+
+function textOf(rows: readonly UsageRow[]): string {
+  const hasDisk = rows.some(({ appDiskBytes }) => appDiskBytes !== null);
+  return table(
+    ['instance', 'node', 'pid', 'cpu', 'memory', ...(hasDisk ? ['version disk', 'app disk'] : [])],
+    rows.map(({ instance, node, pid, cpuPercent, memoryBytes, versionDiskBytes, appDiskBytes }) => [
+      instance,
+      node,
+      pid ?? '-',
+      cpuPercent === null ? '-' : `${cpuPercent.toFixed(1)}%`,
+      ...[memoryBytes, ...(hasDisk ? [versionDiskBytes, appDiskBytes] : [])].map(bytesText),
+    ]),
+  );
+}

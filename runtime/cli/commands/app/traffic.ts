@@ -1,0 +1,78 @@
+import type { Period, Traffic } from '../../../inspector/ui/views.types.ts';
+import { connectControl } from '../../../mesh/control/client.ts';
+import { PAST_MS } from '../../../mesh/usage/usage-control.ts';
+import type { Run } from '../../command.ts';
+import { milliseconds } from '../../option-values.ts';
+import { noteSilent } from '../../output/all-machines.ts';
+import { byteCount, counted } from '../../output/format.ts';
+import { table } from '../../output/table.ts';
+
+const DAY_MS = 86_400_000;
+const HOUR_MS = 3_600_000;
+
+/** Sums what an app has answered on all machines: by the hour for up to a day, else by the day. */
+export const run: Run = async (invocation) => {
+  const { args, home, out } = invocation;
+  const sinceMs = milliseconds(invocation, 'since', PAST_MS) ?? DAY_MS;
+  const startsMs = startsOf(Date.now(), Math.round(sinceMs));
+  const traffic = await connectControl(home).traffic({ app: args['app'] ?? '', startsMs });
+  out.data(traffic, () => textOf(traffic, sinceMs > DAY_MS));
+  noteSilent(out, traffic.silent);
+  if (!traffic.countsVisits)
+    out.note('The access log is off, so visitors and pages are not counted.');
+};
+
+/** The first period is what is left of its hour or day, in the time zone of this machine. */
+function startsOf(nowMs: number, sinceMs: number): number[] {
+  const startsMs = [];
+  for (let atMs = nowMs - sinceMs; atMs <= nowMs;) {
+    startsMs.push(atMs);
+    const at = new Date(atMs);
+    const intoHourMs = (at.getMinutes() * 60 + at.getSeconds()) * 1_000 + at.getMilliseconds();
+    atMs = sinceMs > DAY_MS ? at.setHours(24, 0, 0, 0) : atMs - intoHourMs + HOUR_MS;
+  }
+  return startsMs;
+}
+
+/** `2026-03-01 14:00`, local. */
+const timeText = (atMs: number): string =>
+  new Date(atMs - new Date(atMs).getTimezoneOffset() * 60_000)
+    .toISOString()
+    .slice(0, 16)
+    .replace('T', ' ');
+
+const figuresOf = (period: Period): (string | number)[] => [
+  period.visitors,
+  period.pages,
+  period.requests,
+  period.clientErrors,
+  period.errors,
+  period.p95Ms === null ? '-' : `${Number(period.p95Ms.toPrecision(2))}ms`,
+  period.cpuPercent === null ? '-' : `${period.cpuPercent.toFixed(1)}%`,
+  period.memoryBytes === null ? '-' : byteCount(period.memoryBytes),
+  period.restarts,
+];
+
+function textOf({ app, total, periods }: Traffic, isDaily: boolean): string {
+  const { fromMs, visitors, pages, errors, requests, bytesOut } = total;
+  const head =
+    `${app} since ${timeText(fromMs)}: ${counted(visitors, 'visitor')}, ${counted(pages, 'page')}, ` +
+    `${counted(errors, 'error')} in ${counted(requests, 'request')}, ${byteCount(bytesOut)} sent`;
+  // What lies before the first measurement is not known to have been quiet.
+  const first = periods.findIndex((one) => one.measuredMs + one.requests > 0);
+  const rows = periods
+    .slice(first)
+    .map((one) => [timeText(one.fromMs).slice(0, isDaily ? 10 : 16), ...figuresOf(one)]);
+  const columns = [
+    'visitors',
+    'pages',
+    'requests',
+    '4xx',
+    '5xx',
+    'p95',
+    'cpu',
+    'memory',
+    'restarts',
+  ];
+  return `${head}\n\n${table([isDaily ? 'day' : 'hour', ...columns], rows)}`;
+}

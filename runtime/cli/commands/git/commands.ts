@@ -1,0 +1,86 @@
+/** `mesh git create`, `ls` and `rm`, and the other end of a push. */
+import { isIPv6 } from 'node:net';
+import { hostname, userInfo } from 'node:os';
+import type { Run } from '../../command.ts';
+import { cliError } from '../../errors.ts';
+import { text } from '../../option-values.ts';
+import { table } from '../../output/table.ts';
+import { removeWorkplace } from './build.ts';
+import {
+  appOfRepository,
+  branchOf,
+  openRepository,
+  removeRepository,
+  repositoriesIn,
+  repositoryOf,
+  serveGit,
+} from './repository.ts';
+
+const SSH_PORT = '22';
+
+/** As the caller's SSH reaches it: by the address that it came to, unless it is said, such as by `mesh --host`. */
+function machineOf(said: string | undefined): string {
+  if (said !== undefined) {
+    const machine = said.replace(/^ssh:\/\//, '').replace(/\/$/, '');
+    if (/^[^\s/-][^\s/]*$/.test(machine)) return machine;
+    throw cliError('MESH_ERR_CLI_USAGE', `--machine takes USER@MACHINE, not "${said}".`);
+  }
+  const { SUDO_USER, SSH_CONNECTION = '' } = process.env;
+  const [, , address = hostname(), port = SSH_PORT] = SSH_CONNECTION.split(' ');
+  const host = isIPv6(address) ? `[${address}]` : address;
+  return `${SUDO_USER ?? userInfo().username}@${host}${port === SSH_PORT ? '' : `:${port}`}`;
+}
+
+export const create: Run = async ({ args, options, home, out }) => {
+  const app = args['app'] ?? '';
+  const machine = machineOf(text(options['machine']));
+  const repository = await openRepository(home, app, {
+    branch: text(options['branch']),
+    build: text(options['build']),
+    host: text(options['host']),
+  });
+  const branch = await branchOf(repository);
+  const url = `ssh://${machine}${encodeURI(repository)}`;
+  // Whoever is no root there becomes it by `mesh`, which is all that sudo may let him start.
+  const isSudo = process.env['SUDO_USER'] !== undefined && !machine.startsWith('root@');
+  const commands = [
+    `git remote add mesh ${url}`,
+    ...(isSudo ? [`git config remote.mesh.receivepack 'mesh git receive-pack'`] : []),
+    `git push mesh ${branch}`,
+  ];
+  out.data({ app, branch, url, repository, commands }, ({ commands }) => commands.join('\n'));
+  out.note(`Each push to ${branch} deploys ${app}. Call these in your clone.`);
+};
+
+/** In place of Git's own `git-receive-pack`, for somebody who may use sudo. */
+export const receive: Run = ({ args, home }) => {
+  const path = args['path'] ?? '';
+  const app = appOfRepository(path);
+  if (app !== undefined) return serveGit({ home, service: 'git-receive-pack', app });
+  throw cliError('MESH_ERR_CLI_USAGE', `${path} is no repository of an app.`);
+};
+
+export const ls: Run = async ({ home, out }) => {
+  const rows = await Promise.all(
+    repositoriesIn(home).map(async (app) => {
+      const repository = repositoryOf(home, app);
+      return { app, branch: await branchOf(repository), repository };
+    }),
+  );
+  if (rows.length === 0) out.note('There are none. Make one: mesh git create APP');
+  if (rows.length > 0 || out.json)
+    out.data(rows, (rows) =>
+      table(
+        ['app', 'branch', 'repository'],
+        rows.map(({ app, branch, repository }) => [app, branch, repository]),
+      ),
+    );
+};
+
+export const rm: Run = async ({ args, home, out }) => {
+  const app = args['app'] ?? '';
+  removeRepository(home, app);
+  removeWorkplace(home, app);
+  out.data({ app, removed: true }, () => app);
+  out.note(`${app} itself stays as it is; \`mesh rm ${app}\` removes it.`);
+};

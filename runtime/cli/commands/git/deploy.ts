@@ -1,0 +1,211 @@
+/** What the repository of an app does with a push: deploys its main branch, and keeps the others. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { pipeline } from 'node:stream/promises';
+import { setTimeout as pause } from 'node:timers/promises';
+import { shellWord } from '../../../../machines/kernel/shell-word.ts';
+import { CodedError, codeOf } from '../../../../machines/kernel/coded-error.ts';
+import { type Origin } from '../../../../machines/workload/plan.ts';
+import { connectControl } from '../../../mesh/control/client.ts';
+import { tryLock } from '../../../system/sqlite/file-lock.sqlite.ts';
+import { type Invocation, type Run } from '../../command.ts';
+import { run } from '../app/run.ts';
+import { cliError } from '../../errors.ts';
+import { type ExitCode, EXIT } from '../../exit-code.ts';
+import { type Output } from '../../output/output.ts';
+import { build, clearWorkplace, makeWorkplace } from './build.ts';
+import { pointersIn, removeOuter } from './pushed-files.ts';
+import { SETTINGS, branchOf, git, gitMaybe, gitProgram, repositoryOf } from './repository.ts';
+
+/** Longer than any deployment and its build. */
+const TURN_TIMEOUT_MS = 3_600_000;
+const TURN_POLL_MS = 200;
+/** Git takes the new state of a branch within milliseconds after its hook. */
+const TAKEN_TIMEOUT_MS = 2_000;
+const NAMES_MAX = 5;
+
+/** The hook `update` of a repository; Git refuses the branch where this fails, so that it can be pushed again. */
+export const deploy: Run = async (invocation) => {
+  const [app = '', ref = '', old = '', commit = ''] = invocation.operands;
+  const { home, out } = invocation;
+  const repository = repositoryOf(home, app);
+  const isGone = /^0+$/.test(commit);
+  const branch = ref.replace(/^refs\/(?:heads|tags)\//, '');
+  if (!isGone && ref === 'refs/heads/master' && (await isUnborn(repository)))
+    await git(repository, 'symbolic-ref', 'HEAD', ref);
+  const deployed = await branchOf(repository);
+  if (isGone || ref !== `refs/heads/${deployed}`) {
+    if (isGone) return EXIT.ok;
+    out.note(`${branch} is kept, and not deployed: only ${deployed} is.`);
+    if (await isUnborn(repository)) out.note(`Deploy it by: git push REMOTE ${branch}:${deployed}`);
+    return EXIT.ok;
+  }
+  const lock = await turnOf(invocation, repository);
+  try {
+    await refuseOvertaken(repository, ref, old);
+    const exitCode = await deployCommit(invocation, repository, app, commit);
+    if (exitCode === EXIT.ok) writeFileSync(join(repository, TAKEN), commit);
+    return exitCode;
+  } finally {
+    lock.release();
+  }
+};
+
+/** Nothing was pushed yet to the branch that is deployed unless it is said, and others call it `master`. */
+const isUnborn = async (repository: string): Promise<boolean> =>
+  (await branchOf(repository)) === 'main' &&
+  (await gitMaybe(repository, 'rev-parse', '--verify', '--quiet', 'refs/heads/main')) === undefined;
+
+async function turnOf({ out }: Invocation, repository: string) {
+  const deadline = performance.now() + TURN_TIMEOUT_MS;
+  for (let isFirst = true; ; isFirst = false) {
+    const lock = tryLock(join(repository, 'mesh-deploy.lock'));
+    if (lock !== undefined) return lock;
+    if (isFirst) out.note('Another push is being deployed; this one waits for it.');
+    if (performance.now() > deadline)
+      throw cliError('MESH_ERR_CLI_TIMED_OUT', 'Another push is still being deployed.');
+    await pause(TURN_POLL_MS);
+  }
+}
+
+/** The commit that was deployed last, which Git is about to take as the state of the branch. */
+const TAKEN = 'mesh-deployed';
+
+async function refuseOvertaken(repository: string, ref: string, old: string): Promise<void> {
+  const taken = join(repository, TAKEN);
+  const present = async (): Promise<string> =>
+    (await gitMaybe(repository, 'rev-parse', '--verify', '--quiet', ref)) ??
+    old.replaceAll(/./g, '0');
+  const deadline = performance.now() + TAKEN_TIMEOUT_MS;
+  while (existsSync(taken) && readFileSync(taken, 'utf8') !== (await present())) {
+    // Whoever pushed that was cut off before Git took it.
+    if (performance.now() > deadline) rmSync(taken);
+    else await pause(TURN_POLL_MS);
+  }
+  if ((await present()) === old) return;
+  throw cliError('MESH_ERR_CLI_INPUT', 'Somebody else has pushed to this branch meanwhile.', {
+    hint: 'Take it in and push again: git pull --rebase',
+  });
+}
+
+async function deployCommit(
+  { home, out, settings, options }: Invocation,
+  repository: string,
+  app: string,
+  commit: string,
+): Promise<ExitCode> {
+  const [subject = '', committedAt = ''] = (
+    await git(repository, 'log', '-1', '--format=%s%n%cI', commit)
+  ).split('\n');
+  await refuseSubmodules(repository, commit);
+  // Before anything is built for a mesh that does not run.
+  const isNew = !(await isKnown(home, app));
+  const host = isNew ? await gitMaybe(repository, 'config', SETTINGS.host) : undefined;
+  const place = makeWorkplace(home, app);
+  try {
+    await unpack(repository, commit, place.files);
+    leaveOutOuter(out, place.files);
+    refusePointers(place.files);
+    await build(out, place, await gitMaybe(repository, 'config', SETTINGS.build));
+    leaveOutOuter(out, place.files);
+    // A repository that the build has made could name any file of this machine as its ignore file.
+    rmSync(join(place.files, '.git'), { recursive: true, force: true });
+    const origin: Origin = { commit, subject, isChanged: false };
+    // Notes name files as the pusher does.
+    process.chdir(place.files);
+    const exitCode = await run({
+      args: { app, source: '.' },
+      operands: [app, '.'],
+      options: {
+        ...options,
+        origin: JSON.stringify(origin),
+        createdAt: `${new Date(committedAt).toISOString().slice(0, 19)}Z`,
+        ...(host !== undefined && { host }),
+      },
+      out,
+      home,
+      settings,
+    });
+    return exitCode ?? EXIT.ok;
+  } catch (error) {
+    throw asPushed(error, place.files);
+  } finally {
+    process.chdir(repository);
+    clearWorkplace(place);
+  }
+}
+
+/** Names files as the pusher does: the folder in which they are for a moment says nothing to him. */
+function asPushed(error: unknown, folder: string): unknown {
+  if (!(error instanceof CodedError)) return error;
+  const text = JSON.stringify(error.toJSON())
+    .replaceAll(`cd ${shellWord(folder)} && `, '')
+    .replaceAll(`${folder}/`, '');
+  return CodedError.fromJSON(JSON.parse(text.replaceAll(folder, 'what was pushed')));
+}
+
+async function isKnown(home: string, app: string): Promise<boolean> {
+  try {
+    return (await connectControl(home).history(app)).length > 0;
+  } catch (error) {
+    if (codeOf(error) === 'MESH_ERR_FABRIC_UNKNOWN_APP') return false;
+    throw error;
+  }
+}
+
+/** All files of the commit, with its time. */
+async function unpack(repository: string, commit: string, folder: string): Promise<void> {
+  const archive = spawn(gitProgram(), ['archive', '--format=tar', commit], { cwd: repository });
+  const tar = spawn('tar', ['-x', '--no-same-owner', '-C', folder]);
+  const said: Buffer[] = [];
+  for (const { stderr } of [archive, tar])
+    stderr.on('data', (bytes: Buffer) => void (said.length < 100 && said.push(bytes)));
+  const ends = Promise.all([archive, tar].map((child) => once(child, 'close')));
+  // One that fails says why itself, and the other one sees no more than the end of the pipe.
+  await pipeline(archive.stdout, tar.stdin).catch(() => undefined);
+  if ((await ends).every(([status]) => status === 0)) return;
+  throw cliError('MESH_ERR_CLI_OUTPUT', 'The files of the commit could not be written.', {
+    cause: new Error(Buffer.concat(said).toString('utf8').trim()),
+    hint: 'Look whether the disk of that machine is full (df -h), and push again.',
+  });
+}
+
+const namesText = (names: readonly string[]): string =>
+  names.slice(0, NAMES_MAX).join(', ') +
+  (names.length > NAMES_MAX ? ` and ${names.length - NAMES_MAX} more` : '');
+
+const FROM_A_CLONE = 'Deploy from a clone that has them: mesh --host USER@MACHINE run APP FOLDER';
+
+async function refuseSubmodules(repository: string, commit: string): Promise<void> {
+  const entries = (await git(repository, 'ls-tree', '-rz', commit)).split('\0');
+  const modules = entries
+    .filter((one) => one.startsWith('160000 '))
+    .map((one) => one.split('\t')[1] ?? '');
+  if (modules.length === 0) return;
+  throw cliError(
+    'MESH_ERR_CLI_INPUT',
+    `A push does not bring the files of submodules: ${namesText(modules)}.`,
+    { hint: FROM_A_CLONE },
+  );
+}
+
+function refusePointers(folder: string): void {
+  const pointers = pointersIn(folder);
+  if (pointers.length === 0) return;
+  throw cliError(
+    'MESH_ERR_CLI_INPUT',
+    `A push does not bring the files that Git LFS keeps elsewhere: ${namesText(pointers)}.`,
+    { hint: FROM_A_CLONE },
+  );
+}
+
+/** What a virtual environment has of this machine, which is not packed either. */
+const OF_MACHINE = /(?:^|\/)\.?venv\/bin\/python[\d.]*$/;
+
+function leaveOutOuter(out: Output, folder: string): void {
+  const removed = removeOuter(folder).filter((name) => !OF_MACHINE.test(name));
+  if (removed.length > 0)
+    out.note(`Left out, as they lead out of what was pushed: ${namesText(removed)}.`);
+}

@@ -1,0 +1,324 @@
+/** The commands of peers, relays and messages, as data; part of the table of all commands. */
+import type { CommandSpec, OptionSpec } from '../../command.ts';
+
+const MESH_ID: OptionSpec = {
+  flags: '--mesh-id <name>',
+  summary: 'name of the mesh that messages belong to (MESH_ID, default mesh)',
+};
+const RELAY: OptionSpec = {
+  flags: '--relay <url>',
+  summary: 'relay for messages, http://HOST:PORT, or several, comma-separated (MESH_RELAY)',
+};
+
+/** For the commands that run a node. */
+export const NODE_PEER: readonly OptionSpec[] = [
+  RELAY,
+  MESH_ID,
+  { flags: '--announce', summary: 'post news as public messages, also where nobody was invited' },
+];
+
+const PEER = { name: '<peer>', summary: 'name or id of a peer (an id may be shortened)' };
+const KEY = { name: '<key>', summary: 'public key of the peer in hex, or a file NAME.pub' };
+const AUTHOR = {
+  name: '<peer>',
+  summary: 'name or id of a peer or of any author (an id may be shortened)',
+};
+const TEXT = { name: '<text>', summary: 'text of the message, at most 64 KiB; - reads stdin' };
+const WRITING: readonly OptionSpec[] = [
+  { flags: '--ttl <seconds>', summary: 'lifetime of the message (default and maximum 604800)' },
+  { flags: '--reply-to <id>', summary: 'id of the message to reply to (may be shortened)' },
+  { flags: '--keep <time>', summary: 'forever: keep it here after the end of its lifetime' },
+  MESH_ID,
+];
+const READING: readonly OptionSpec[] = [
+  { flags: '--after <row>', summary: 'only messages after this row (as in --json)' },
+  MESH_ID,
+];
+
+const MESSAGE = { name: '<id>', summary: 'id of a message (may be shortened)' };
+const GROUP = { name: '<group>', summary: 'name of a group' };
+
+export const GOSSIP_GROUPS: Readonly<Record<string, string>> = {
+  group: 'share encrypted messages with several peers',
+  msg: 'send and read messages',
+  peer: 'run a peer and manage the peers it syncs with',
+  relay: 'run a relay, which stores messages for offline peers',
+};
+
+export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
+  {
+    name: 'relay start',
+    isService: true,
+    summary: 'run a relay in the foreground until SIGTERM or Ctrl-C',
+    options: [
+      { flags: '-p, --port <port>', summary: 'port to listen on (default: any free port)' },
+      { flags: '--host <address>', summary: 'address to listen on (default 127.0.0.1)' },
+      {
+        flags: '--public-url <urls>',
+        summary: 'URLs that peers use, if not the address to listen on (comma-separated)',
+      },
+      MESH_ID,
+    ],
+    examples: ['mesh relay start --port 7070'],
+    load: async () => (await import('./relay-start.ts')).run,
+  },
+  {
+    name: 'peer start',
+    isService: true,
+    summary: 'run a peer in the foreground until SIGTERM or Ctrl-C',
+    options: [
+      RELAY,
+      MESH_ID,
+      {
+        flags: '--feed-port <port>',
+        summary: 'serve the page of messages on this port (0: any free port)',
+      },
+    ],
+    examples: ['mesh peer start --relay http://127.0.0.1:7070 --feed-port 0'],
+    load: async () => (await import('./peer-start.ts')).run,
+  },
+  {
+    name: 'peer id',
+    summary: 'print the public key of this peer',
+    options: [MESH_ID],
+    load: async () => (await import('./peer.ts')).id,
+  },
+  {
+    name: 'peer status',
+    summary: 'show stored, waiting and refused messages of this peer',
+    options: [MESH_ID],
+    load: async () => (await import('./peer.ts')).status,
+  },
+  {
+    name: 'peer invite',
+    summary: 'print a line by which somebody gets the news and messages of this peer',
+    args: [{ name: '<name>', summary: 'what to call the guest here' }],
+    options: [
+      {
+        flags: '--at <address>',
+        summary:
+          'HOST or HOST:PORT at which guests reach the relay of this mesh (default: its first address, port 7070)',
+      },
+      RELAY,
+      MESH_ID,
+    ],
+    examples: ['mesh peer invite alice', 'mesh peer invite alice --at mesh.example.com'],
+    load: async () => (await import('./invite.ts')).invite,
+  },
+  {
+    name: 'peer join',
+    summary: 'accept an invitation: both peers add each other',
+    args: [{ name: '<line>', summary: 'what `mesh peer invite` printed; - reads stdin' }],
+    options: [
+      { flags: '--name <name>', summary: 'name for the one who invites (default: its machine)' },
+      {
+        flags: '--timeout <seconds>',
+        summary: 'wait at most this long for its answer (default 30)',
+      },
+      MESH_ID,
+    ],
+    load: async () => (await import('./invite.ts')).join,
+  },
+  {
+    name: 'peer add',
+    summary: 'start syncing with a peer',
+    args: [KEY],
+    options: [{ flags: '--name <name>', summary: 'name for the peer' }, MESH_ID],
+    examples: ['mesh peer add "$(mesh peer id --home ../other)" --name other'],
+    load: async () => (await import('./peer.ts')).add,
+  },
+  {
+    name: 'peer ls',
+    summary: 'list peers and their last sync',
+    options: [MESH_ID],
+    load: async () => (await import('./peer.ts')).ls,
+  },
+  {
+    name: 'peer rotate',
+    summary: 'replace the key of this peer; its contacts accept the new one',
+    options: [MESH_ID],
+    load: async () => (await import('./peer.ts')).rotate,
+  },
+  {
+    name: 'peer replace',
+    summary: 'accept a new key of a peer that has lost its former one',
+    args: [PEER, KEY],
+    options: [MESH_ID],
+    examples: ['mesh peer replace bob "$(ssh bob mesh peer id)"'],
+    load: async () => (await import('./peer.ts')).replace,
+  },
+  {
+    name: 'peer rm',
+    summary: 'stop syncing with a peer; its messages stay',
+    args: [PEER],
+    options: [MESH_ID],
+    load: async () => (await import('./peer.ts')).rm,
+  },
+  {
+    name: 'peer mute',
+    summary: 'hide the messages of an author, whoever delivers them',
+    args: [AUTHOR],
+    options: [MESH_ID],
+    load: async () => (await import('./peer.ts')).ruling('muted'),
+  },
+  {
+    name: 'peer block',
+    summary: 'delete the messages of an author and accept no more, whoever delivers them',
+    args: [AUTHOR],
+    options: [MESH_ID],
+    load: async () => (await import('./peer.ts')).ruling('blocked'),
+  },
+  {
+    name: 'peer unblock',
+    summary: 'show and accept the messages of a muted or blocked author again',
+    args: [AUTHOR],
+    options: [MESH_ID],
+    load: async () => (await import('./peer.ts')).ruling(null),
+  },
+  {
+    name: 'group create',
+    summary: 'create a group',
+    args: [GROUP],
+    options: [MESH_ID],
+    examples: ['mesh group create ops'],
+    load: async () => (await import('./group.ts')).changing('create'),
+  },
+  {
+    name: 'group invite',
+    summary: 'send the key of a group to a peer',
+    args: [GROUP, AUTHOR],
+    options: [MESH_ID],
+    examples: ['mesh group invite ops bob'],
+    load: async () => (await import('./group.ts')).changing('invite'),
+  },
+  {
+    name: 'group join',
+    summary: 'accept the latest invitation to a group',
+    args: [GROUP],
+    options: [MESH_ID],
+    load: async () => (await import('./group.ts')).changing('join'),
+  },
+  {
+    name: 'group rotate',
+    summary: 'give all members a new key, or all but one',
+    args: [GROUP, { ...AUTHOR, name: '[peer]', summary: 'member who does not get the new key' }],
+    options: [MESH_ID],
+    examples: ['mesh group rotate ops', 'mesh group rotate ops mallory'],
+    load: async () => (await import('./group.ts')).changing('rotate'),
+  },
+  {
+    name: 'group leave',
+    summary: 'delete the key of a group, and tell its members',
+    args: [GROUP],
+    options: [MESH_ID],
+    load: async () => (await import('./group.ts')).changing('leave'),
+  },
+  {
+    name: 'group ls',
+    summary: 'list groups and their members',
+    options: [MESH_ID],
+    load: async () => (await import('./group.ts')).list,
+  },
+  {
+    name: 'group send',
+    summary: 'send an encrypted message to all members of a group; prints its id',
+    args: [GROUP, TEXT],
+    options: WRITING,
+    examples: ['mesh group send ops "the code is 4711"'],
+    load: async () => (await import('./group.ts')).send,
+  },
+  {
+    name: 'msg reply',
+    summary: 'reply where the message was posted: in public, to its author or in its group',
+    args: [MESSAGE, TEXT],
+    options: WRITING.filter(({ flags }) => !flags.startsWith('--reply-to')),
+    examples: ['mesh msg reply 9f86d081 "it is closed again"'],
+    load: async () => (await import('./msg.ts')).reply,
+  },
+  {
+    name: 'msg keep',
+    summary: 'keep a message after the end of its lifetime',
+    args: [MESSAGE],
+    options: [{ flags: '--off', summary: 'let it expire again' }, MESH_ID],
+    load: async () => (await import('./msg.ts')).keep,
+  },
+  {
+    name: 'msg post',
+    summary: 'post a public message; prints its id',
+    args: [TEXT],
+    options: WRITING,
+    examples: ['mesh msg post "the door is open"', 'uptime | mesh msg post - --ttl 3600'],
+    load: async () => (await import('./msg.ts')).post,
+  },
+  {
+    name: 'msg send',
+    summary: 'send an encrypted message to one peer; prints its id',
+    args: [AUTHOR, TEXT],
+    options: [
+      ...WRITING,
+      { flags: '--group <name>', summary: 'encrypt it with the key of a group instead' },
+    ],
+    examples: ['mesh msg send bob "the code is 4711"'],
+    load: async () => (await import('./msg.ts')).send,
+  },
+  {
+    name: 'msg resend',
+    summary: 'send a message again now that has not arrived',
+    args: [MESSAGE],
+    options: [MESH_ID],
+    examples: ['mesh msg resend 9f86d081'],
+    load: async () => (await import('./msg.ts')).resend,
+  },
+  {
+    name: 'msg ls',
+    summary: 'list the latest messages',
+    options: [
+      { flags: '-n, --lines <count>', summary: 'number of messages (default 50)' },
+      { flags: '--unread', summary: 'only messages that were not listed before' },
+      {
+        flags: '--search <words>',
+        summary: 'only messages with all these words, in any letter case',
+      },
+      { flags: '--from <peer>', summary: 'only messages of this author, or `me`' },
+      { flags: '--kind <kind>', summary: 'only public, direct or group messages' },
+      { flags: '--group <name>', summary: 'only messages of this group' },
+      ...READING,
+    ],
+    examples: ['mesh msg ls --unread --kind direct', 'mesh msg ls --from bob --search "door code"'],
+    load: async () => (await import('./msg.ts')).ls,
+  },
+  {
+    name: 'msg tail',
+    summary: 'print messages as they arrive',
+    options: [
+      {
+        flags: '-n, --lines <count>',
+        summary: 'number of earlier messages to print first (default 10)',
+      },
+      ...READING,
+    ],
+    examples: ['mesh msg tail --json --after 1200'],
+    load: async () => (await import('./msg.ts')).tail,
+  },
+  {
+    name: 'msg feed',
+    summary: 'show the messages of a running peer in a browser',
+    options: [
+      { flags: '-p, --port <port>', summary: 'port to listen on (default: any free port)' },
+    ],
+    examples: ['mesh msg feed'],
+    load: async () => (await import('./msg.ts')).feed,
+  },
+  {
+    name: 'sync',
+    summary: 'fetch missed messages from peers now',
+    args: [{ ...PEER, name: '[peer]' }],
+    options: [
+      RELAY,
+      MESH_ID,
+      { flags: '--timeout <seconds>', summary: 'wait at most this long (default 600)' },
+    ],
+    examples: ['mesh sync', 'mesh sync bob --timeout 60'],
+    load: async () => (await import('./sync.ts')).run,
+  },
+];

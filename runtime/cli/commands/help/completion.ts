@@ -1,0 +1,166 @@
+import type { CommandSpec, Invocation, OptionSpec, Run } from '../../command.ts';
+import { COMMANDS, GLOBAL_OPTIONS, GROUPS, inOrder } from '../../command-table.ts';
+import { findHome } from '../../config.ts';
+import { cliError } from '../../errors.ts';
+import { Output } from '../../output/output.ts';
+
+/** Prints a script that the shell reads. It asks `complete` below, so that it never grows old. */
+export const run: Run = async ({ args, out }) => {
+  const shell = args['shell'] ?? '';
+  const script = Object.hasOwn(SCRIPTS, shell) ? SCRIPTS[shell] : undefined;
+  if (script === undefined)
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      `There is no completion for "${shell}"; choose one of ${Object.keys(SCRIPTS).join(', ')}.`,
+    );
+  out.data({ shell, script }, () => script);
+  return Promise.resolve();
+};
+
+/** Where nothing is found, each completes files. An empty MESH_HOST keeps a key press from waiting for SSH. */
+const SCRIPTS: Readonly<Record<string, string>> = {
+  bash: `_mesh() {
+  local word
+  COMPREPLY=()
+  while IFS= read -r word; do
+    COMPREPLY+=("\${word%%$'\\t'*}")
+  done < <(MESH_HOST= mesh complete -- "\${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)
+}
+complete -o default -F _mesh mesh`,
+  zsh: `#compdef mesh
+_mesh() {
+  local -a found
+  local line
+  for line in "\${(@f)$(MESH_HOST= mesh complete -- "\${(@)words[2,CURRENT]}" 2>/dev/null)}"; do
+    [[ -n "$line" ]] && found+=("\${\${line%%$'\\t'*}//:/\\\\:}:\${line#*$'\\t'}")
+  done
+  if (( $#found )); then _describe mesh found; else _files; fi
+}
+if [[ "$funcstack[1]" == _mesh ]]; then _mesh; else compdef _mesh mesh; fi`,
+  fish: `function __mesh_complete
+  set -l words (commandline -opc)
+  set -e words[1]
+  set -l found (MESH_HOST= mesh complete -- $words (commandline -ct) 2>/dev/null)
+  if test -n "$found"
+    printf '%s\\n' $found
+  else
+    __fish_complete_path (commandline -ct)
+  end
+end
+complete -c mesh -f -a '(__mesh_complete)'`,
+};
+
+/** A mesh that does not answer by then completes nothing. */
+const ANSWER_MS = 3_000;
+
+/** Prints what the last word can become, a line each, with a tab before what it means. */
+export const complete: Run = async (invocation) => {
+  const { out } = invocation;
+  // What another machine has is not asked for: SSH takes too long for a key press.
+  const isThere = invocation.operands[0] === '--host' && invocation.operands.length > 2;
+  const operands = invocation.operands.slice(isThere ? 2 : 0);
+  const current = operands.at(-1) ?? '';
+  const found = new Map(
+    await candidates(operands.slice(0, -1), current, isThere ? undefined : invocation),
+  );
+  const lines = [...found]
+    .filter(([word]) => word.startsWith(current))
+    .map(([word, summary]) => `${word}\t${summary}`);
+  if (lines.length > 0) out.text(lines.join('\n'));
+};
+
+type Candidate = readonly [word: string, summary: string];
+
+const isShown = ({ isHidden }: { readonly isHidden?: true }): boolean => isHidden !== true;
+const longFlag = ({ flags }: OptionSpec): string => /--[a-z-]+/.exec(flags)?.[0] ?? '';
+
+async function candidates(
+  before: readonly string[],
+  current: string,
+  invocation: Invocation | undefined,
+): Promise<readonly Candidate[]> {
+  const { words, values, isValue } = wordsOf(before);
+  if (isValue !== undefined) return (isValue.choices ?? []).map((choice) => [choice, '']);
+  const spec = commandOf(words);
+  if (current.startsWith('-'))
+    return [...(spec?.options ?? []), ...GLOBAL_OPTIONS]
+      .filter(isShown)
+      .map((option) => [longFlag(option), option.summary]);
+  const next = nextWords(words);
+  if (next.length > 0 || spec === undefined) return next;
+  const given = words.slice(spec.name.split(' ').length);
+  const args = spec.args ?? [];
+  const at = Math.min(given.length, args.length - 1);
+  const arg = args[at];
+  if (arg === undefined || (given.length > at && !arg.name.includes('...'))) return [];
+  if (invocation === undefined) return [];
+  const { operands, options, settings } = invocation;
+  // The getter of `home` may ask for a password.
+  const home = await findHome({ ...options, ...values });
+  return valuesOf(spec, arg, given[0], { operands, options, settings, home });
+}
+
+/** The words that are no options, the values of options, and the option whose value comes next. */
+function wordsOf(before: readonly string[]) {
+  const words: string[] = [];
+  const values: Record<string, string> = {};
+  let isValue: OptionSpec | undefined;
+  for (const word of before) {
+    if (isValue !== undefined) values[longFlag(isValue).slice(2)] = word;
+    else if (!word.startsWith('-')) words.push(word);
+    const options = [...(commandOf(words)?.options ?? []), ...GLOBAL_OPTIONS];
+    const option = options.find(({ flags }) => flags.split(/[ ,]+/).includes(word));
+    isValue = isValue === undefined && option?.flags.includes('<') === true ? option : undefined;
+  }
+  return { words, values, isValue };
+}
+
+/** The command with the longest name that these words begin with. */
+const commandOf = (words: readonly string[]): CommandSpec | undefined =>
+  COMMANDS.filter(({ name }) => `${words.join(' ')} `.startsWith(`${name} `)).toSorted(
+    (one, other) => other.name.length - one.name.length,
+  )[0];
+
+/** First words of commands, or the second ones of a group. */
+function nextWords(words: readonly string[]): readonly Candidate[] {
+  const start = words.map((word) => `${word} `).join('');
+  return inOrder(COMMANDS)
+    .filter((spec) => isShown(spec) && spec.name.startsWith(start))
+    .map(({ name, summary }) => {
+      const [word = '', ...more] = name.slice(start.length).split(' ');
+      return [word, more.length > 0 ? (GROUPS[word] ?? '') : summary];
+    });
+}
+
+/** What the list command says that the description of an argument names, such as "name from `mesh node ls`". */
+async function valuesOf(
+  { name }: CommandSpec,
+  arg: { readonly name: string; readonly summary: string },
+  app: string | undefined,
+  invocation: Omit<Invocation, 'args' | 'out'>,
+): Promise<readonly Candidate[]> {
+  const key = arg.name.replaceAll(/[^a-z]/g, '');
+  if (name === 'help') return nextWords([]);
+  if (name === 'completion') return Object.keys(SCRIPTS).map((shell) => [shell, '']);
+  const [, named] = /from `mesh ([a-z ]+)`/.exec(arg.summary) ?? [];
+  const list = COMMANDS.find((spec) => spec.name === (key === 'app' ? 'status' : named));
+  if (list === undefined) return [];
+  setTimeout(() => process.exit(), ANSWER_MS).unref();
+  let rows: unknown;
+  const out = new Output({ json: true, progress: 'quiet' });
+  out.data = (value) => (rows = value);
+  try {
+    const command = await list.load();
+    await command({ ...invocation, out, args: key === 'app' ? {} : { app: app ?? '' } });
+  } catch {
+    // Where no mesh runs there is nothing to choose from, and the line is being typed.
+  }
+  if (!Array.isArray(rows)) return [];
+  return rows.flatMap((row: Readonly<Record<string, unknown>>) => {
+    const value = row[key] ?? row['name'];
+    const { state, version } = row;
+    return typeof value === 'string' || typeof value === 'number'
+      ? [[String(value), [version, state].filter((one) => typeof one === 'string').join(' ')]]
+      : [];
+  });
+}

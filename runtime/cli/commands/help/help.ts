@@ -1,0 +1,42 @@
+import type { Command } from 'commander';
+import type { Run } from '../../command.ts';
+import { nearest } from '../../../../machines/kernel/did-you-mean.ts';
+import { cliError } from '../../errors.ts';
+import { insteadOf } from '../../other-words.ts';
+
+/** Prints what `mesh COMMAND --help` does, or what `mesh` alone does. */
+export const run: Run = async ({ args, out }) => {
+  if (args['command'] === undefined) {
+    const { overview } = await import('../../overview.ts');
+    out.data({ help: overview() }, ({ help }) => help);
+    return;
+  }
+  const { buildProgram } = await import('../../program.ts');
+  let command = buildProgram({ json: false, onResult: () => undefined, onOutput: () => out });
+  const words = [args['command'], args['subcommand']].filter((word) => word !== undefined);
+  for (const word of words) {
+    const found = command.commands.find((known) => known.name() === word);
+    if (found === undefined) throw unknown(words, word, command);
+    command = found;
+  }
+  let help = '';
+  command.configureOutput({ writeOut: (text) => (help += text) }).outputHelp();
+  out.data({ help }, () => help);
+};
+
+export const version: Run = async ({ out }) => {
+  const { release } = await import('../../../system/version.ts');
+  out.data({ version: release() }, ({ version }) => version);
+};
+
+function unknown(words: readonly string[], word: string, { commands }: Command): Error {
+  const instead = insteadOf(word);
+  if (instead !== undefined)
+    return cliError('MESH_ERR_CLI_USAGE', `There is no command ${words.join(' ')}.`, {
+      hint: `Did you mean: ${instead}`,
+    });
+  const names = commands.map((command) => command.name());
+  const near = nearest(word, names);
+  const advice = near === undefined ? '' : ` Did you mean ${near}?`;
+  return cliError('MESH_ERR_CLI_USAGE', `There is no command ${words.join(' ')}.${advice}`);
+}

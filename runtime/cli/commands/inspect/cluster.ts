@@ -1,0 +1,174 @@
+import { createReadStream, existsSync } from 'node:fs';
+import { text } from 'node:stream/consumers';
+import { once } from '../../../../supervisor/cluster/loop.ts';
+import { findActors, overviewOf } from '../../../../supervisor/cluster/records.ts';
+import type { ClusterStore } from '../../../../supervisor/cluster/store.ts';
+import type { ClusterOverview, Journal, KeyedActorView } from '../../../../supervisor/index.ts';
+import { systemClock } from '../../../system/clock.system.ts';
+import { importActors } from '../../../system/keyed-store/import.postgres.ts';
+import {
+  postgresJournal,
+  type PostgresJournal,
+} from '../../../system/keyed-store/postgres-journal.ts';
+import { openPostgresStore } from '../../../system/keyed-store/store.postgres.ts';
+import { openSqliteStore } from '../../../system/keyed-store/store.sqlite.ts';
+import { databaseOf, openJournal } from '../../../system/journal/journal.sqlite.ts';
+import type { Database } from '../../../system/sqlite/database.ts';
+import type { Invocation, Run } from '../../command.ts';
+import { cliError } from '../../errors.ts';
+import { age, duration } from '../../output/format.ts';
+import { table } from '../../output/table.ts';
+
+export const ls: Run = (invocation) =>
+  withStore(invocation, async (store) => {
+    const { options, out } = invocation;
+    const overview = await overviewOf(store);
+    const key = options['find'];
+    if (typeof key === 'string') {
+      const found = await findActors(store, overview.supervisors, key);
+      if (found.length === 0) out.note(`No key starts with ${key}.`);
+      if (found.length > 0 || out.json) out.data(found, actorsText);
+    } else {
+      if (overview.processes.length === 0) out.note('No process is running.');
+      out.data(overview, overviewText);
+    }
+  });
+
+export const restore: Run = (invocation) =>
+  withStore(invocation, async (store) => {
+    const { args, out } = invocation;
+    const { path = '' } = args;
+    const result = await once(`Restoring ${path}`, () => store.restore(path));
+    if (result === 'not_found')
+      throw cliError('MESH_ERR_CLI_INPUT', `Restoring ${path}: no state of it was set aside.`, {
+        hint: 'List what there is with `mesh cluster ls`.',
+      });
+    if (result === 'owned')
+      throw cliError('MESH_ERR_CLI_INPUT', `Restoring ${path}: a running process owns it.`, {
+        hint: 'Stop the processes that own actors first. Mail waits meanwhile.',
+      });
+    out.data({ path }, () => path);
+    out.note('The actor continues from it at the next start. The state that it had is set aside.');
+  });
+
+export const importFile: Run = async (invocation) => {
+  const { args, out } = invocation;
+  const { file = '' } = args;
+  const target = postgresOf(invocation);
+  await withFile(file, async (store, journal) => {
+    if ((await store.overview()).supervisors.length === 0)
+      throw cliError('MESH_ERR_CLI_INPUT', `Importing ${file}: it has no keyed actors.`, {
+        hint: 'Add `keyed` to the spec, and start the program once with this file.',
+      });
+    const actors = await importActors(databaseOf(journal) as Database, target);
+    out.data({ actors }, () => `Actors imported: ${actors}.`);
+  });
+};
+
+function placeOf({ args }: Invocation): string {
+  const place = args['journal'] ?? process.env['DATABASE_URL'];
+  if (!place) throw cliError('MESH_ERR_CLI_USAGE', 'Name the journal, or set DATABASE_URL.');
+  return place;
+}
+
+function postgresOf(invocation: Invocation): PostgresJournal {
+  const { schema } = invocation.options;
+  return postgresJournal({
+    url: placeOf(invocation),
+    ...(typeof schema === 'string' && { schema }),
+  });
+}
+
+async function withStore(
+  invocation: Invocation,
+  use: (store: ClusterStore) => Promise<void>,
+): Promise<void> {
+  const place = placeOf(invocation);
+  if (!place.includes('://')) return withFile(place, use);
+  const store = await openPostgresStore(postgresOf(invocation), { creates: false });
+  return use(store).finally(() => store.close());
+}
+
+async function withFile(
+  path: string,
+  use: (store: ClusterStore, journal: Journal) => Promise<void>,
+): Promise<void> {
+  if (!existsSync(path))
+    throw cliError('MESH_ERR_CLI_INPUT', `Opening the journal ${path}: there is no such file.`);
+  // Opening a file that is no database would rename it as damaged.
+  if (!(await text(createReadStream(path, { end: 5 })).catch(() => '')).startsWith('SQLite'))
+    throw cliError(
+      'MESH_ERR_CLI_INPUT',
+      `Opening the journal ${path}: it cannot be read as SQLite.`,
+    );
+  const journal = openJournal({
+    path,
+    clock: systemClock,
+    onCorrupt(error) {
+      throw error;
+    },
+  });
+  try {
+    await use(openSqliteStore(systemClock, journal), journal);
+  } finally {
+    journal.close();
+  }
+}
+
+function overviewText(overview: ClusterOverview): string {
+  const { processes, supervisors, mail, deadLetters, quarantined } = overview;
+  const section: typeof table = (head, rows) => (rows.length > 0 ? table(head, rows) : '');
+  const lease = (ms: number | null) => (ms === null ? '-' : ms < 0 ? 'over' : duration(ms));
+  return [
+    section(
+      ['process', 'node', 'lease', 'slots', 'awake', 'commit', 'runs'],
+      processes.map(({ name, node, leaseLeftMs, slots, awake, commitMs, versions }) => [
+        name,
+        node,
+        lease(leaseLeftMs),
+        slots,
+        awake,
+        `${Math.round(commitMs)} ms`,
+        Object.entries(versions)
+          .map((pair) => pair.join(' ').trim())
+          .join(', ') || '-',
+      ]),
+    ),
+    section(
+      ['supervisor', 'actors', 'slots', 'without owner'],
+      supervisors.map(({ path, actors, slots, unowned }) => [path, actors, slots, unowned]),
+    ),
+    `Waiting mail: ${mail.waiting}. Dead letters: ${deadLetters.count}.`,
+    section(
+      ['oldest mail for', 'event', 'age'],
+      mail.oldest.map(({ path, event, ageMs }) => [path, event.type, duration(ageMs)]),
+    ),
+    section(
+      ['dead letter for', 'event', 'age', 'reason'],
+      deadLetters.newest.map((one) => [one.path, one.event.type, duration(one.ageMs), one.reason]),
+    ),
+    section(
+      ['state set aside of', 'age', 'because of'],
+      quarantined.map(({ path, ageMs, code }) => [path, duration(ageMs), code]),
+    ),
+  ]
+    .filter(Boolean)
+    .join('\n\n');
+}
+
+function actorsText(actors: readonly KeyedActorView[]): string {
+  const nowMs = Date.now();
+  const wakes = (ms: number | null) =>
+    ms === null ? '-' : ms > nowMs ? `in ${duration(ms - nowMs)}` : 'now';
+  return table(
+    ['actor', 'state', 'process', 'saved', 'due', 'mail'],
+    actors.map(({ path, state, process, savedAtMs, wakeAtMs, waiting }) => [
+      path,
+      state,
+      process ?? '-',
+      savedAtMs > 0 ? `${age(savedAtMs, nowMs)} ago` : '-',
+      wakes(wakeAtMs),
+      waiting,
+    ]),
+  );
+}

@@ -1,0 +1,63 @@
+import { existsSync } from 'node:fs';
+import {
+  stateText,
+  restoreState,
+  type QuarantinedRecord,
+  type Journal,
+} from '../../../../supervisor/index.ts';
+import { systemClock } from '../../../system/clock.system.ts';
+import { openJournal } from '../../../system/journal/journal.sqlite.ts';
+import type { Run } from '../../command.ts';
+import { cliError } from '../../errors.ts';
+import { age } from '../../output/format.ts';
+import { table } from '../../output/table.ts';
+
+export const ls: Run = async ({ args, out }) => {
+  const rows = withJournal(args['file'] ?? '', (journal) => journal.quarantined());
+  if (rows.length === 0) out.note('No saved state was set aside.');
+  if (rows.length === 0 && !out.json) return;
+  out.data(rows, (rows) =>
+    table(
+      ['actor', 'state', 'set aside', 'because of'],
+      rows.map((row) => [row.path, stateOf(row), `${age(row.atMs, Date.now())} ago`, row.code]),
+    ),
+  );
+};
+
+function stateOf({ record }: QuarantinedRecord): string {
+  try {
+    const { snapshot } = JSON.parse(record) as { snapshot: { value?: unknown; status?: string } };
+    return snapshot.value === undefined ? String(snapshot.status) : stateText(snapshot.value);
+  } catch {
+    // It may have been set aside for its damage.
+    return '?';
+  }
+}
+
+/** Puts the saved state of an actor back, for a program that can continue from it now. */
+export const restore: Run = async ({ args, out }) => {
+  const { file = '', path = '' } = args;
+  const isRestored = withJournal(file, (journal) => restoreState(journal, path, Date.now()));
+  if (!isRestored)
+    throw cliError(
+      'MESH_ERR_CLI_INPUT',
+      `Restoring ${path}: ${file} has set nothing of it aside.`,
+      {
+        hint: 'List what there is with `mesh journal ls FILE`.',
+      },
+    );
+  out.data({ path }, () => path);
+  out.note('The actor continues from it at its next start. The state that it had is set aside.');
+};
+
+/** Calls `use` with the journal in that file, which must exist and be used by no other program. */
+function withJournal<Result>(path: string, use: (journal: Journal) => Result): Result {
+  if (!existsSync(path))
+    throw cliError('MESH_ERR_CLI_INPUT', `Opening the journal ${path}: there is no such file.`);
+  const journal = openJournal({ path, clock: systemClock });
+  try {
+    return use(journal);
+  } finally {
+    journal.close();
+  }
+}

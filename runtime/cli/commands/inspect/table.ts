@@ -1,0 +1,109 @@
+/** The commands that inspect actors and their saved states. */
+import type { CommandSpec, OptionSpec } from '../../command.ts';
+
+const CLUSTER_JOURNAL = {
+  name: '[journal]',
+  summary: 'postgres://…, or the file of a stopped tree (default: DATABASE_URL)',
+};
+const SCHEMA: OptionSpec = { flags: '--schema <name>', summary: 'in PostgreSQL (default mesh)' };
+
+export const INSPECT_COMMANDS: readonly CommandSpec[] = [
+  {
+    name: 'tree',
+    summary: 'print the supervision tree with states and restarts',
+    load: async () => (await import('./tree.ts')).run,
+  },
+  {
+    name: 'inspect',
+    summary: 'open the inspector: actors and their state charts in a browser',
+    options: [
+      { flags: '--port <port>', summary: 'port on 127.0.0.1 (default: any free port)' },
+      { flags: '--allow-send', summary: 'allow the page to send events; every event is logged' },
+      { flags: '--stately', summary: 'also open a socket for clients of @statelyai/inspect' },
+    ],
+    examples: ['mesh inspect', 'mesh inspect --port 9091 --allow-send'],
+    load: async () => (await import('./inspect.ts')).show,
+  },
+  {
+    name: 'inspect record',
+    summary: 'record all events of a running mesh until Ctrl-C',
+    options: [
+      {
+        flags: '-o, --out <file>',
+        summary: 'output file, which must not exist (default mesh-TIME.jsonl)',
+      },
+      { flags: '--for <time>', summary: 'stop after this time, such as 30s, 5min or 2h' },
+    ],
+    examples: ['mesh inspect record --for 30s', 'mesh inspect record -o night.jsonl'],
+    load: async () => (await import('./inspect.ts')).record,
+  },
+  {
+    name: 'inspect open',
+    isService: true,
+    summary: 'show a recording in a browser; no running mesh needed',
+    args: [{ name: '<file>', summary: 'recording made by `mesh inspect record`' }],
+    options: [{ flags: '--port <port>', summary: 'port on 127.0.0.1 (default: any free port)' }],
+    examples: ['mesh inspect open night.jsonl'],
+    load: async () => (await import('./inspect.ts')).openRecording,
+  },
+  {
+    name: 'send',
+    summary: 'send an event to an actor; needs a mesh started with --allow-send',
+    args: [
+      { name: '<path>', summary: 'path of the actor, as in `mesh tree`' },
+      { name: '<event>', summary: 'event as JSON, or a JSON file' },
+    ],
+    examples: [
+      `mesh send mesh/agents/node-1/hello '{"type":"mesh.stop"}'`,
+      'mesh send mesh/edge event.json',
+    ],
+    load: async () => (await import('./send.ts')).run,
+  },
+  {
+    name: 'journal ls',
+    summary: 'list the saved states of actors that were set aside',
+    args: [{ name: '<file>', summary: 'the journal of a tree that is not running' }],
+    examples: ['mesh journal ls shop.sqlite', 'mesh journal ls shop.sqlite --json'],
+    load: async () => (await import('./journal.ts')).ls,
+  },
+  {
+    name: 'journal restore',
+    summary: 'let an actor continue from the state that was set aside',
+    args: [
+      { name: '<file>', summary: 'the journal of a tree that is not running' },
+      { name: '<path>', summary: 'of the actor, as in `mesh journal ls`' },
+    ],
+    examples: ['mesh journal restore shop.sqlite shop/order-17'],
+    load: async () => (await import('./journal.ts')).restore,
+  },
+  {
+    name: 'cluster ls',
+    summary: 'list processes, slots, waiting mail and dead letters',
+    args: [CLUSTER_JOURNAL],
+    options: [
+      { flags: '--find <key>', summary: 'list actors whose key or path starts so' },
+      SCHEMA,
+    ],
+    examples: ['mesh cluster ls', 'mesh cluster ls postgres://shop@db/shop --find 42'],
+    load: async () => (await import('./cluster.ts')).ls,
+  },
+  {
+    name: 'cluster import',
+    summary: 'copy keyed actors from a SQLite file into PostgreSQL',
+    args: [
+      { name: '<file>', summary: 'the journal of a stopped tree' },
+      { name: '[journal]', summary: 'postgres://… (default: DATABASE_URL)' },
+    ],
+    options: [SCHEMA],
+    examples: ['mesh cluster import shop.sqlite'],
+    load: async () => (await import('./cluster.ts')).importFile,
+  },
+  {
+    name: 'cluster restore',
+    summary: 'let a keyed actor continue from the state that was set aside',
+    args: [{ name: '<path>', summary: 'of the actor, as in `mesh cluster ls`' }, CLUSTER_JOURNAL],
+    options: [SCHEMA],
+    examples: ['mesh cluster restore shop/order/42'],
+    load: async () => (await import('./cluster.ts')).restore,
+  },
+];

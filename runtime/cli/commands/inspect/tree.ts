@@ -1,0 +1,45 @@
+import type { TreeNode } from '../../../../supervisor/index.ts';
+import { connectControl } from '../../../mesh/control/client.ts';
+import type { Run } from '../../command.ts';
+import { noteSilent } from '../../output/all-machines.ts';
+import { age, counted } from '../../output/format.ts';
+import { paint } from '../../output/output.ts';
+
+/** Draws the supervision tree, of several machines one below the other. */
+export const run: Run = async ({ home, out }) => {
+  const { answers, silent } = await connectControl(home).trees();
+  noteSilent(out, silent);
+  const draw = (root: TreeNode): string => drawTree(root, Date.now()).join('\n');
+  const trees = answers.map(({ machine, answer }) => ({ machine, tree: answer }));
+  const [only] = trees;
+  if (only && trees.length + silent.length === 1) out.data(only.tree, draw);
+  else
+    out.data(trees, (trees) =>
+      trees.map(({ machine, tree }) => `${machine}:\n${draw(tree)}`).join('\n\n'),
+    );
+};
+
+/** One line a node: its name, its state, its restarts, how long it has been so, its last error. */
+export function drawTree(node: TreeNode, nowMs: number, first = '', rest = ''): string[] {
+  const restarts = node.restarts === 0 ? '' : `, ${counted(node.restarts, 'restart')}`;
+  const facts = `${stateOf(node)}${restarts}, ${age(node.sinceMs, nowMs)}${errorOf(node)}`;
+  const name = node.kind === 'supervisor' ? paint(process.stdout, 'bold', node.id) : node.id;
+  const lines = [`${first}${name}  ${paint(process.stdout, 'dim', facts)}`];
+  const lastIndex = node.children.length - 1;
+  for (const [index, child] of node.children.entries()) {
+    const isLast = index === lastIndex;
+    const [branch, below] = isLast ? ['└─ ', '   '] : ['├─ ', '│  '];
+    lines.push(...drawTree(child, nowMs, `${rest}${branch}`, `${rest}${below}`));
+  }
+  return lines;
+}
+
+const stateOf = ({ state, status }: TreeNode): string =>
+  state === undefined || state === status ? status : `${status} ${state}`;
+
+/** With its code, for `mesh explain`. */
+function errorOf({ lastError }: TreeNode): string {
+  if (lastError === undefined) return '';
+  const code = 'code' in lastError ? ` (${lastError.code})` : '';
+  return `, last error: ${lastError.message}${code}`;
+}

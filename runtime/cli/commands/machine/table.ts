@@ -1,0 +1,74 @@
+/** The commands that list, draw and test state machines. */
+import type { CommandSpec } from '../../command.ts';
+
+export const MACHINE_COMMANDS: readonly CommandSpec[] = [
+  {
+    name: 'machine ls',
+    summary: 'list the state machines of this package',
+    load: async () => (await import('./charts.ts')).ls,
+  },
+  {
+    name: 'machine graph',
+    summary: 'draw the chart of a state machine; no running mesh needed',
+    args: [{ name: '<machine>', summary: 'name from `mesh machine ls`, or MODULE#EXPORT' }],
+    options: [
+      {
+        flags: '--format <format>',
+        summary: 'output format (default: by the file extension, else mermaid)',
+        choices: ['svg', 'mermaid', 'json'],
+      },
+      { flags: '-o, --out <file>', summary: 'output file (default stdout)' },
+    ],
+    examples: [
+      'mesh machine graph rollout -o rollout.svg',
+      'mesh machine graph ./door.machine.ts#doorMachine --format mermaid',
+    ],
+    load: async () => (await import('./charts.ts')).graph,
+  },
+  {
+    name: 'machine check',
+    summary: 'check that saved actors can continue with a new release of their machine',
+    args: [
+      {
+        name: '<old>',
+        summary: 'chart of the old release, from `mesh machine graph --format json`',
+      },
+      { name: '<new>', summary: 'the new machine, as MODULE#EXPORT' },
+    ],
+    options: [
+      {
+        flags: '--migrate <module>',
+        summary: 'function for older snapshots, as MODULE#EXPORT (default export name: migrate)',
+      },
+    ],
+    examples: [
+      'mesh machine graph ./order.machine.ts --format json -o order.json',
+      'mesh machine check order.json ./order.machine.ts',
+      'mesh machine check order.json ./order.machine.ts --migrate ./order.machine.ts',
+    ],
+    load: async () => (await import('./charts.ts')).check,
+  },
+  {
+    name: 'machine test',
+    summary: 'test all transitions of a state machine; no running mesh needed',
+    args: [{ name: '<machine>', summary: 'name from `mesh machine ls`, or MODULE#EXPORT' }],
+    options: [
+      {
+        flags: '--model <module>',
+        summary: 'test model as MODULE#EXPORT: input, sample events, outputs of effects',
+      },
+      {
+        flags: '--coverage [file]',
+        summary:
+          'save which transitions were taken (default: in the state folder); as lcov if it ends with .info',
+      },
+      { flags: '--min <percent>', summary: 'fail when fewer of the transitions are taken' },
+    ],
+    examples: [
+      'mesh machine test ./door.machine.ts',
+      'mesh machine test ./door.machine.ts --model ./door.model.ts#doorModel --coverage',
+      'mesh machine test ./door.machine.ts --coverage door.info && genhtml door.info -o html',
+    ],
+    load: async () => (await import('./test.ts')).run,
+  },
+];

@@ -1,0 +1,21 @@
+import { codeOf } from '../../../../machines/kernel/coded-error.ts';
+import type { MeshControl } from '../../../mesh/control/mesh-control.ts';
+import type { Output } from '../../output/output.ts';
+
+/** Says on stderr who should be told of failures and is not reached: nobody else would. */
+export async function noteFailingReceivers(
+  control: Pick<MeshControl, 'notices'>,
+  out: Pick<Output, 'note'>,
+): Promise<void> {
+  try {
+    const { receivers } = await control.notices();
+    for (const { name, address, problem } of receivers)
+      if (problem !== null)
+        out.note(
+          `Notices to ${name} (${address}) are not delivered: ${problem}. See: mesh notify ls`,
+        );
+  } catch (error) {
+    // A runtime of an earlier version tells nobody.
+    if (codeOf(error) !== 'MESH_ERR_CONTROL_UNKNOWN_ROUTE') throw error;
+  }
+}

@@ -1,0 +1,177 @@
+import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import { connectControl } from '../../../mesh/control/client.ts';
+import type { NoticesView, ReceiverView } from '../../../mesh/notices/notice-control.ts';
+import {
+  ADDRESS_CHARS_MAX,
+  type AddReceiverRequest,
+  type ReceiverKind,
+} from '../../../mesh/notices/receivers.ts';
+import { TROUBLE_KINDS, type TroubleKind } from '../../../mesh/notices/trouble-ledger.ts';
+import { readSavedText, savedText, trimmed } from '../../../system/saved-text.ts';
+import type { Invocation, OptionValue, Run } from '../../command.ts';
+import { cliError } from '../../errors.ts';
+import { text } from '../../option-values.ts';
+import { age, duration } from '../../output/format.ts';
+import { table } from '../../output/table.ts';
+import { readHidden, readStdin } from '../../stdin.ts';
+
+/** Values that were given one by one, or with commas. */
+const listOf = (value: OptionValue): readonly string[] | undefined =>
+  text(value)
+    ?.split(',')
+    .map((one) => one.trim())
+    .filter((one) => one !== '');
+
+/** The first line of stdin, which is a secret: it is in no list of processes, and not on the screen. */
+async function lineFromStdin({ out }: Invocation, what: string): Promise<string> {
+  const ask = (): void => out.note(`Type or paste ${what}, then press Enter. It is not shown.`);
+  const bytes = await (process.stdin.isTTY
+    ? readHidden(ADDRESS_CHARS_MAX, ask)
+    : readStdin(ADDRESS_CHARS_MAX));
+  return savedText(bytes, 'stdin', { isValue: true })
+    .replace(/^\n+/, '')
+    .replace(/\n[^]*$/, '');
+}
+
+function kindsIn(value: OptionValue): readonly TroubleKind[] | undefined {
+  if (listOf(value)?.includes('all')) return TROUBLE_KINDS;
+  return listOf(value)?.map((one) => {
+    const kind = TROUBLE_KINDS.find((known) => known === one);
+    if (kind !== undefined) return kind;
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      `--only takes ${TROUBLE_KINDS.join(', ')} or all, not "${one}".`,
+    );
+  });
+}
+
+async function smtpOf(invocation: Invocation): Promise<Pick<AddReceiverRequest, 'smtp'>> {
+  const { options } = invocation;
+  const [server, user, from] = [options['smtp'], options['smtpUser'], options['from']].map(text);
+  const file = text(options['passwordFile']);
+  if (server === undefined && user === undefined && from === undefined && file === undefined)
+    return {};
+  const password =
+    file !== undefined
+      ? passwordIn(file)
+      : user === undefined
+        ? undefined
+        : await lineFromStdin(invocation, `the password of ${user}`);
+  return {
+    smtp: {
+      ...(server !== undefined && { server }),
+      ...(user !== undefined && { user }),
+      ...(from !== undefined && { from }),
+      ...(password && { password }),
+    },
+  };
+}
+
+function passwordIn(path: string): string {
+  try {
+    return readSavedText(path, { isValue: true }).replace(/\n+$/, '');
+  } catch (cause) {
+    throw cliError('MESH_ERR_CLI_INPUT', `${path} cannot be read.`, { cause });
+  }
+}
+
+export const add: Run = async (invocation) => {
+  const { args, options, home, out } = invocation;
+  const given = args['address'];
+  const only = kindsIn(options['only']);
+  const apps = listOf(options['app']);
+  const name = text(options['name']);
+  const kind = text(options['kind']) as ReceiverKind | undefined;
+  const address =
+    given === undefined || given === '-'
+      ? trimmed(await lineFromStdin(invocation, 'the address of the webhook'))
+      : given;
+  const added = await connectControl(home).addReceiver({
+    address,
+    ...(name !== undefined && { name }),
+    ...(kind !== undefined && { kind }),
+    ...(apps && { apps }),
+    ...(only && { only }),
+    ...(options['untested'] === true && { isUntested: true }),
+    ...(await smtpOf(invocation)),
+  });
+  out.data(added, () => added.name);
+  out.note(
+    options['untested'] === true
+      ? `${added.address} is told of failures. Try it: mesh notify test ${added.name}`
+      : `${added.address} is told of failures. A first message has just arrived there.`,
+  );
+};
+
+export const rm: Run = async ({ args, home, out }) => {
+  const name = args['name'] ?? '';
+  await connectControl(home).removeReceiver(name);
+  out.data({ name }, () => name);
+  out.note(`${name} is told no more.`);
+};
+
+export const test: Run = async ({ args, home, out }) => {
+  const control = connectControl(home);
+  const { receivers } = await control.notices();
+  const names = args['name'] === undefined ? receivers.map(({ name }) => name) : [args['name']];
+  if (names.length === 0)
+    throw cliError('MESH_ERR_CLI_USAGE', 'Nobody is told of failures yet.', {
+      hint: 'Add somebody: mesh notify add ADDRESS',
+    });
+  const failures: unknown[] = [];
+  for (const name of names)
+    try {
+      await control.testReceiver(name);
+      out.note(`A message to ${name} was delivered.`);
+    } catch (error) {
+      failures.push(error);
+      if (names.length > 1) out.note(errorMessage(error));
+    }
+  if (failures.length > 0) throw failures[0];
+  out.data({ delivered: names }, () => names.join('\n'));
+};
+
+const stateOf = ({ problem, lastSentAt, nextTryAt }: ReceiverView, nowMs: number): string => {
+  if (problem !== null) {
+    const next = Date.parse(nextTryAt ?? '') - nowMs;
+    return `not delivered: ${problem}${next > 0 ? `; next try in ${duration(next)}` : ''}`;
+  }
+  return lastSentAt === null ? 'no message yet' : `last message ${age(lastSentAt, nowMs)} ago`;
+};
+
+const interestOf = ({ apps, only }: ReceiverView): string =>
+  [apps?.join(', '), only?.join(', ')].filter(Boolean).join('; ') || 'everything';
+
+/** What `mesh notify ls` prints. */
+function textOf({ receivers, troubles }: NoticesView, nowMs: number): string {
+  const parts: string[] = [];
+  if (receivers.length > 0)
+    parts.push(
+      table(
+        ['name', 'address', 'told of', 'state'],
+        receivers.map((one) => [one.name, one.address, interestOf(one), stateOf(one, nowMs)]),
+      ),
+    );
+  if (troubles.length > 0)
+    parts.push(
+      table(
+        ['since', 'fails now', 'see'],
+        troubles.map(({ since, machine, text: what, command }) => [
+          age(since, nowMs),
+          machine === null ? what : `${machine}: ${what}`,
+          command,
+        ]),
+      ),
+    );
+  return parts.join('\n\n');
+}
+
+export const ls: Run = async ({ home, out }) => {
+  const view = await connectControl(home).notices();
+  const { receivers, troubles } = view;
+  if (receivers.length === 0)
+    out.note('Nobody is told of failures. Add somebody: mesh notify add ADDRESS');
+  else if (troubles.length === 0) out.note('Nothing fails now.');
+  if (receivers.length + troubles.length > 0 || out.json)
+    out.data(view, () => textOf(view, Date.now()));
+};

@@ -1,0 +1,31 @@
+import { existsSync, statSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { shellWord } from '../../../../machines/kernel/shell-word.ts';
+import { FOLDER_MANIFEST, appNameOf } from '../../../workload/folder-manifest.ts';
+import { findStart } from '../../../workload/start-command.ts';
+import type { Run } from '../../command.ts';
+import { cliError } from '../../errors.ts';
+
+/** Writes down how the program in a folder starts, to be edited and committed. */
+export const run: Run = async ({ args, out }) => {
+  const folder = resolve(args['folder'] ?? '.');
+  const path = join(folder, FOLDER_MANIFEST);
+  if (!existsSync(folder) || !statSync(folder).isDirectory())
+    throw cliError('MESH_ERR_CLI_USAGE', `${folder} is no folder.`);
+  if (existsSync(path))
+    throw cliError('MESH_ERR_CLI_USAGE', `${path} is there already.`, {
+      hint: 'Edit it, or remove it first.',
+    });
+  const found = findStart(folder, appNameOf(folder) ?? 'app');
+  // Its name is given to `mesh run`, and its version is that of package.json, also when that changes.
+  const {
+    from,
+    manifest: { name: _name, version: _version, ...manifest },
+  } = found;
+  writeFileSync(path, `${JSON.stringify(manifest, null, 2)}\n`, { flag: 'wx' });
+  out.data({ path, from, manifest }, () => path);
+  out.note(
+    `Found ${from}. Edit the file as you like; \`mesh run NAME ${shellWord(folder)}\` uses it.`,
+  );
+  for (const note of found.notes ?? []) out.warn(note);
+};

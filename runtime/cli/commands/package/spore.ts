@@ -1,0 +1,75 @@
+import { shellWord } from '../../../../machines/kernel/shell-word.ts';
+import type { SporeCheck } from '../../../../actors/workload/ports/spore.ts';
+import type { Digest } from '../../../../machines/kernel/ids.ts';
+import { manifestView } from '../../../../machines/workload/manifest.schema.ts';
+import { SPORE_ERRORS } from '../../../../machines/workload/spore-errors.ts';
+import { homePaths } from '../../../system/home.ts';
+import { verifySpore } from '../../../workload/spore/verify.ts';
+import { generateKey } from '../../../workload/spore/keys.fs.ts';
+import { createTrustStore } from '../../../workload/spore/trust.fs.ts';
+import type { Run } from '../../command.ts';
+import { isDigestOrBeginning, publishedDigest } from '../../digests.ts';
+import { cliError } from '../../errors.ts';
+import { text } from '../../option-values.ts';
+import { paint } from '../../output/output.ts';
+import { createByteProgress } from '../../output/progress.ts';
+import { publishFile } from '../../publish-source.ts';
+import { withPool } from '../../worker-pool.ts';
+
+/** Makes NAME.key and NAME.pub in the working folder; never overwrites. */
+export const keygen: Run = async ({ args, out }) => {
+  const { name, id, keyPath, publicKeyPath } = await generateKey(args['name'] ?? '');
+  out.data({ name, id, keyPath, publicKeyPath }, () => `${keyPath}\n${publicKeyPath}`);
+  out.note(`Keep ${keyPath} secret. Trust its spores: mesh trust add ${shellWord(publicKeyPath)}`);
+};
+
+/** Prints the five checks, and fails with MESH_ERR_CLI_VERIFICATION_FAILED unless all hold. */
+export const verify: Run = async ({ args, options, home, out }) => {
+  const file = args['file'] ?? '';
+  const app = text(options['app']);
+  const expectedDigest = await digestOf(text(options['digest']), home);
+  const trust = createTrustStore(homePaths(home).trust);
+  const { onProgress, end } = createByteProgress(out, `Verifying ${file}`);
+  const { manifest, ...found } = await withPool((pool) =>
+    verifySpore(pool, file, {
+      trust,
+      onProgress,
+      ...(app === undefined ? {} : { app }),
+      ...(expectedDigest === undefined ? {} : { expectedDigest }),
+    }),
+  ).finally(end);
+  const report = manifest ? { ...found, manifest: manifestView(manifest) } : found;
+  if (report.ok || !out.json) out.data(report, ({ checks }) => checks.map(lineOf).join('\n'));
+  if (report.ok) return;
+  const failed = report.checks.filter(({ ok, code }) => !ok && code !== UNCHECKED);
+  throw cliError(
+    'MESH_ERR_CLI_VERIFICATION_FAILED',
+    `Verifying ${file} failed: ${failed.map(({ name }) => name).join(', ')}.`,
+    {
+      details: { report },
+      ...(failed[0]?.code === CONTAINER && { hint: SPORE_ERRORS[CONTAINER].hint }),
+    },
+  );
+};
+
+const UNCHECKED = 'MESH_ERR_SPORE_UNCHECKED';
+const CONTAINER = 'MESH_ERR_SPORE_CONTAINER';
+
+function lineOf({ name, ok, code, message }: SporeCheck): string {
+  if (ok) return `${paint(process.stdout, 'green', 'ok  ')}  ${name}`;
+  if (code === UNCHECKED) return `${paint(process.stdout, 'dim', '-   ')}  ${name}: not checked`;
+  return `${paint(process.stdout, 'red', 'FAIL')}  ${name}: ${message ?? ''} (${code ?? ''})`;
+}
+
+/** A shortened one stands for a published spore: by itself it would prove too little. */
+async function digestOf(said: string | undefined, home: string): Promise<Digest | undefined> {
+  if (said === undefined) return undefined;
+  if (isDigestOrBeginning(said)) return publishedDigest(said, home);
+  throw cliError('MESH_ERR_CLI_USAGE', `--digest takes a digest in lower-case hex, not "${said}".`);
+}
+
+/** Prints the digest alone; works without a running mesh. */
+export const publish: Run = async ({ args, home, out }) => {
+  const digest = await publishFile(home, args['file'] ?? '');
+  out.data({ digest }, () => digest);
+};

@@ -1,0 +1,84 @@
+import { codeOf } from '../../../../machines/kernel/coded-error.ts';
+import { isTrustedBy, type TrustEntry } from '../../../../machines/workload/spore-rules.ts';
+import { connectControl } from '../../../mesh/control/client.ts';
+import type { MeshControl } from '../../../mesh/control/mesh-control.ts';
+import { ensureHome, homePaths } from '../../../system/home.ts';
+import { readPublicKey } from '../../../workload/spore/keys.fs.ts';
+import { createTrustStore } from '../../../workload/spore/trust.fs.ts';
+import type { Run } from '../../command.ts';
+import { isDigestOrBeginning, wholeDigest } from '../../digests.ts';
+import { text } from '../../option-values.ts';
+import { table } from '../../output/table.ts';
+
+export const add: Run = async ({ args, options, home, out }) => {
+  const { name, publicKey } = readPublicKey(args['file'] ?? '');
+  const app = text(options['app']);
+  const store = createTrustStore(ensureHome(home).trust);
+  const entry = await store.add(publicKey, { name, ...(app === undefined ? {} : { app }) });
+  out.data(entry, () => entry.id);
+  out.note(`${name} is trusted for ${app ?? 'all apps'}.`);
+};
+
+export const ls: Run = async ({ home, out }) => {
+  const entries = await createTrustStore(homePaths(home).trust).list();
+  if (entries.length === 0) out.note('There are no trusted keys. Add one: mesh trust add NAME.pub');
+  if (entries.length === 0 && !out.json) return;
+  out.data(entries, (entries) =>
+    table(
+      ['name', 'app', 'id'],
+      entries.map(({ name, app, id }) => [name, app ?? '(all)', id]),
+    ),
+  );
+};
+
+/** Removes a key, and names the apps that run by it: they go on until somebody stops them. */
+export const rm: Run = async ({ args, options, home, out }) => {
+  const store = createTrustStore(homePaths(home).trust);
+  const name = await nameOf(args['name'] ?? '', await store.list());
+  const removed = await store.remove(name);
+  const control = connectControl(home);
+  const apps = await appsBy(removed, await store.list(), control);
+  if (options['stop'] === true) for (const app of apps) await control.stopApp(app);
+  const isStopped = options['stop'] === true;
+  out.data(
+    removed.map((entry) => ({ ...entry, apps, isStopped })),
+    () =>
+      [
+        ...removed.map(({ id }) => id),
+        ...apps.map((app) => `${app}: ${isStopped ? 'stopped' : 'still runs by this key'}`),
+      ].join('\n'),
+  );
+  if (apps.length > 0 && !isStopped)
+    out.note(
+      'They keep running, but cannot start again once they have ended. Stop them now:\n' +
+        apps.map((app) => `  mesh stop ${app}`).join('\n'),
+    );
+};
+
+/** A name, or the id that begins so. */
+async function nameOf(given: string, entries: readonly TrustEntry[]): Promise<string> {
+  const isName = entries.some(({ name }) => name === given);
+  if (isName || !isDigestOrBeginning(given)) return given;
+  const ids = [...new Set(entries.map(({ id }) => id))];
+  return (await wholeDigest(given, ids)) ?? given;
+}
+
+/** Apps that run what one of these keys signed, and that no other entry trusts it for. */
+export async function appsBy(
+  removed: readonly TrustEntry[],
+  left: readonly TrustEntry[],
+  control: MeshControl,
+): Promise<readonly string[]> {
+  const keys = new Map(removed.map(({ id, publicKey }) => [id, publicKey]));
+  try {
+    return (await control.apps())
+      .filter(({ app, signedBy, instances }) => {
+        const key = keys.get(signedBy ?? '');
+        return key !== undefined && instances.length > 0 && !isTrustedBy(left, key, app);
+      })
+      .map(({ app }) => app);
+  } catch (error) {
+    if (codeOf(error) === 'MESH_ERR_CONTROL_UNREACHABLE') return [];
+    throw error;
+  }
+}

@@ -1,0 +1,132 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { shellWord } from '../../../../machines/kernel/shell-word.ts';
+import { homePaths } from '../../../system/home.ts';
+import { removeTree } from '../../../workload/spore/unpacked.fs.ts';
+import type { Mesh } from '../../../mesh/mesh.ts';
+import { createLogger } from '../../../mesh/telemetry/logger.ts';
+import type { CoordinatorView } from '../../../coordinator/coordinator-view.ts';
+import type { Invocation, Run } from '../../command.ts';
+import {
+  coordinatorText,
+  devCoordinator,
+  prepareDevCoordinator,
+} from '../../dev/dev-coordinator.ts';
+import { deployDemo, prepareDemo, type Demo } from '../../dev/demo.ts';
+import type { ExitCode } from '../../exit-code.ts';
+import { freePort } from '../../free-port.ts';
+import { devPeer } from '../../node-peer.ts';
+import { count } from '../../option-values.ts';
+import { shortDigest } from '../../output/format.ts';
+import { paint } from '../../output/output.ts';
+import { serve } from '../../serve.ts';
+
+/** The first run: a whole mesh here with a sample service on it, until Ctrl-C. */
+export const run: Run = async (invocation) => {
+  if (invocation.options['ephemeral'] !== true) return runIn(invocation, invocation.home);
+  const home = mkdtempSync(join(tmpdir(), 'mesh-'));
+  const { instances } = homePaths(home);
+  try {
+    return await runIn(invocation, home);
+  } finally {
+    rmSync(home, { recursive: true, force: true });
+    await removeTree(instances);
+  }
+};
+
+async function runIn(invocation: Invocation, home: string): Promise<ExitCode> {
+  const { out } = invocation;
+  const settings = await invocation.settings();
+  const { nodes, onRuntimeDeath, rootApps, nodeCapacity, adminPort, allowedHosts } = settings;
+  const feedPort = count(invocation, 'feedPort', { min: 0, max: 65_535 });
+  // Lines of the log belong into a log: this command is for looking on.
+  const logger = createLogger({
+    level: settings.sources['log'] === 'default' ? 'warn' : settings.log,
+  });
+  const port = await freePort(settings.port);
+  if (port !== settings.port)
+    out.note(`Port ${String(settings.port)} is in use, so the edge uses ${String(port)}.`);
+  const inspectPort = count(invocation, 'inspectPort', { min: 0, max: 65_535 });
+  const allowSend = invocation.options['allowSend'] === true;
+  const [demo] = await Promise.all([prepareDemo(home, out), prepareDevCoordinator(home)]);
+  const workloads = demo.digests.map((digest) => ({ digest, app: 'hello' }));
+  const ownCoordinator = await devCoordinator(home, workloads, settings.port === 0);
+  const of = {
+    home,
+    port,
+    nodes,
+    onRuntimeDeath,
+    rootApps,
+    nodeCapacity,
+    allowedHosts,
+    edge: settings.edge,
+    allowSend,
+    logger: logger.line,
+  };
+  return serve({
+    mesh: { ...of, ownCoordinator, peer: await devPeer(settings) },
+    adminPort,
+    logger,
+    onServing: async (mesh, signal, adminUrl) => {
+      await deployDemo(mesh, demo, out, signal);
+      const { url: inspectUrl } = await mesh.inspect({
+        allowSend,
+        ...(inspectPort === undefined ? {} : { port: inspectPort }),
+      });
+      const coordinator = await mesh.coordinator();
+      const feed = await mesh.peer?.feed(feedPort === undefined ? {} : { port: feedPort });
+      const feedUrl = feed?.url ?? null;
+      const all = { ...urls(mesh, adminUrl), inspectUrl, feedUrl, coordinator };
+      if (out.json) out.data({ ...(await mesh.info()), ...all, demo }, () => '');
+      out.note(banner(invocation, home, demo, all));
+    },
+    onStopping: () => {
+      out.note(
+        'Stopping. Instances finish their requests; press Ctrl-C again to stop them immediately.',
+      );
+    },
+  });
+}
+
+interface Urls {
+  readonly appUrl: string;
+  readonly adminUrl: string | null;
+  /** Works once. */
+  readonly inspectUrl: string;
+  /** Works once. */
+  readonly feedUrl: string | null;
+  readonly coordinator: CoordinatorView | undefined;
+}
+
+const urls = (mesh: Mesh, adminUrl: string | null): Pick<Urls, 'appUrl' | 'adminUrl'> => ({
+  appUrl: `${mesh.edgeUrl}/hello/`,
+  adminUrl,
+});
+
+function banner(
+  { options }: Invocation,
+  home: string,
+  demo: Demo,
+  { appUrl, adminUrl, inspectUrl, feedUrl, coordinator }: Urls,
+): string {
+  const strong = (text: string): string => paint(process.stderr, 'bold', text);
+  const command = process.env['npm_lifecycle_event'] === undefined ? 'mesh' : 'npm run -s mesh --';
+  const isElsewhere = options['ephemeral'] === true || options['home'] !== undefined;
+  const mesh$ = isElsewhere ? `${command} --home ${shellWord(home)}` : command;
+  const rows: readonly (readonly [string, string])[] = [
+    ['app', strong(appUrl)],
+    ['page', `${strong(inspectUrl)}   (what runs, and each part of it)`],
+    ...(feedUrl === null ? [] : [['messages', strong(feedUrl)] as const]),
+    ...(adminUrl === null ? [] : [['metrics', `${adminUrl}/metrics`] as const]),
+    ['coordinator', coordinatorText(coordinator)],
+    ['try', `curl -s ${appUrl}`],
+    ['', `${mesh$} status`],
+    ['', `${mesh$} logs hello -f`],
+    ['', `${mesh$} run hello ${shortDigest(demo.digests[0])} --older   (back to 1.0.0)`],
+    ['your own', `${mesh$} run shop FOLDER   (docs/first-app.md)`],
+    ['stop', 'Ctrl-C'],
+  ];
+  const lines = rows.map(([name, value]) => `  ${name.padEnd(11)} ${value}`);
+  return ['', strong('The mesh is up: hello 2.0.0 serves.'), ...lines, ''].join('\n');
+}

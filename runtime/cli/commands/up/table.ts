@@ -1,0 +1,48 @@
+/** The commands that run a mesh in the foreground. */
+import type { CommandSpec } from '../../command.ts';
+import { ALLOW_SEND, SERVING, UP_OPTIONS } from '../../serving-options.ts';
+import { VARIABLE } from '../app/table.ts';
+import { NODE_PEER } from '../gossip/table.ts';
+
+export const UP_COMMANDS: readonly CommandSpec[] = [
+  {
+    name: 'dev',
+    isService: true,
+    summary: 'start a complete local mesh with a sample service',
+    options: [
+      ...SERVING,
+      ALLOW_SEND,
+      { flags: '--inspect-port <port>', summary: 'port of the inspector (default: any free port)' },
+      ...NODE_PEER,
+      {
+        flags: '--feed-port <port>',
+        summary: 'port of the page of messages (default: any free port)',
+      },
+      { flags: '--ephemeral', summary: 'use a temporary state folder and delete it at the end' },
+    ],
+    examples: ['mesh dev', 'mesh dev --ephemeral --nodes 5 --port 9000'],
+    load: async () => (await import('./dev.ts')).run,
+  },
+  {
+    name: 'up',
+    isService: true,
+    summary: 'run a mesh in the foreground until SIGTERM or Ctrl-C',
+    args: [
+      { name: '[app]', summary: 'name of an app to deploy at once, as `mesh run` does' },
+      { name: '[source]', summary: 'what it is, such as a folder' },
+    ],
+    options: [
+      ...UP_OPTIONS,
+      { flags: '--host <name>', summary: 'host that this app answers at', isList: true },
+      VARIABLE,
+    ],
+    examples: [
+      'mesh up shop ./shop',
+      'mesh up --port 8080 --nodes 3',
+      'MESH_HOME=/var/lib/mesh mesh up',
+      'mesh up --address 10.0.0.1',
+      'mesh up shop ./shop --host shop.example.com --listen :80 --listen :443 --email me@example.com',
+    ],
+    load: async () => (await import('./up.ts')).run,
+  },
+];

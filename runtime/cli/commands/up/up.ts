@@ -1,0 +1,164 @@
+import { spawn } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { relayInUse } from '../../../gossip/message-view.ts';
+import { machineNotes } from '../../../mesh/servers/machine-notes.ts';
+import { createLogger } from '../../../mesh/telemetry/logger.ts';
+import type { Invocation, Run } from '../../command.ts';
+import type { Settings } from '../../config.ts';
+import { cliError } from '../../errors.ts';
+import type { ExitCode } from '../../exit-code.ts';
+import { upPeer } from '../../node-peer.ts';
+import { text } from '../../option-values.ts';
+import { serve } from '../../serve.ts';
+import { checkListen } from '../../serving-options.ts';
+import { checkCertificateFiles } from '../../../edge/tls/certificate-files.ts';
+import { findPredecessor, type Predecessor } from '../../service/successor.ts';
+import { areSocketsHeld, isManaged } from '../../service/systemd.ts';
+import { invitationOf } from '../node/invitation.ts';
+import { remember, withRemembered } from '../node/remembered-options.ts';
+
+/** How many agents, and whether there are other machines. */
+async function machineOf(options: Invocation['options'], { nodes, sources, etcd }: Settings) {
+  const keys = ['address', 'advertise', 'name'];
+  const [address, advertise, name] = keys.map((key) => text(options[key]));
+  const invitation = await invitationOf(options);
+  return {
+    // The default depends on whether there are other machines.
+    ...(sources['nodes'] !== 'default' && { nodes }),
+    machine: {
+      ...(address !== undefined && { address }),
+      ...(advertise !== undefined && { advertise }),
+      ...(invitation !== undefined && { invitation }),
+      ...(name !== undefined && { name }),
+      ...(options['lastStore'] === true && { isLast: true }),
+      ...(etcd && { etcd }),
+    },
+  };
+}
+
+/** MESH_ERR_CLI_USAGE for an app that could not be deployed whatever is in it. */
+async function checkApp(invocation: Invocation): Promise<void> {
+  const { args, options } = invocation;
+  const { app, source } = args;
+  if (app === undefined && options['host'] === undefined && options['env'] === undefined) return;
+  if (app === undefined || source === undefined)
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      'An app needs a name and a source, as in: mesh up shop ./shop',
+    );
+  const { hostsOf, planOf } = await import('../app/run.ts');
+  planOf(invocation);
+  await hostsOf(invocation);
+  if (!existsSync(source)) throw cliError('MESH_ERR_CLI_USAGE', `There is no file "${source}".`);
+}
+
+/** As `mesh run` in another terminal, which also says how it went. */
+function deploy({ args, options, home, out }: Invocation, signal: AbortSignal): void {
+  const { app = '', source = '' } = args;
+  const host = text(options['host']);
+  const flags = host === undefined ? [] : ['--host', host];
+  const output = [...(out.json ? ['--json'] : []), '--progress', out.progress];
+  const variables = text(options['env'])?.split('\0') ?? [];
+  const env = variables.map((variable) => `--env=${variable}`);
+  const command = ['run', '--home', home, ...output, ...flags, ...env, '--', app, source];
+  spawn(process.execPath, [...process.execArgv, process.argv[1] ?? '', ...command], {
+    stdio: ['ignore', 'inherit', 'inherit'],
+    // Ctrl-C is for the mesh, which ends this. By itself it would say that the deployment continues.
+    detached: true,
+    signal,
+    killSignal: 'SIGKILL',
+  })
+    // It was ended with the mesh.
+    .on('error', () => undefined)
+    .on('exit', (exitCode) => {
+      const at = options['home'] === undefined ? [] : ['--home', home];
+      // Values may be secrets.
+      const named = variables.map((variable) => `--env ${variable.replace(/=.*/s, '=…')}`);
+      const again = ['mesh run', app, source, ...flags, ...named, ...at].join(' ');
+      if (exitCode && !signal.aborted) out.note(`The mesh goes on. Try again with: ${again}`);
+    });
+}
+
+/** Serves until SIGTERM (exit 0) or Ctrl-C (exit 130); then no process of it is left. */
+export const run: Run = async (invocation) => {
+  const predecessor = findPredecessor();
+  try {
+    // A service has all of its options in its unit.
+    return await up(isManaged() ? invocation : withRemembered(invocation), predecessor);
+  } catch (error) {
+    predecessor?.failed(error);
+    throw error;
+  }
+};
+
+async function up(invocation: Invocation, predecessor: Predecessor | null): Promise<ExitCode> {
+  const { out, options } = invocation;
+  const settings = await invocation.settings();
+  const { home } = invocation;
+  const { port, onRuntimeDeath, rootApps, nodeCapacity, log, adminPort, allowedHosts } = settings;
+  checkListen(settings);
+  // While the other runtime still serves.
+  if (predecessor !== null) checkCertificateFiles(settings.edge.certificateFiles, true);
+  await checkApp(invocation);
+  const logger = createLogger({ level: log });
+  // One that replaces another has its apps.
+  let isDeployed = invocation.args['app'] === undefined || predecessor !== null;
+  const allowSend = options['allowSend'] === true;
+  return serve({
+    mesh: {
+      home,
+      port,
+      // One that replaces another is the machine that this was, and its stdin has been read.
+      ...(await machineOf(predecessor === null ? options : {}, settings)),
+      onRuntimeDeath,
+      rootApps,
+      nodeCapacity,
+      allowedHosts,
+      edge: settings.edge,
+      allowSend,
+      logger: logger.line,
+      ...upPeer(settings),
+      builtInCoordinator: settings.builtInCoordinator,
+      ...(settings.coordinator && { coordinator: settings.coordinator }),
+    },
+    adminPort,
+    logger,
+    predecessor,
+    onServing: async (mesh, signal, adminUrl) => {
+      const info = await mesh.info();
+      if (!isManaged())
+        await remember(invocation).catch((error: unknown) =>
+          out.note(`Its options are not kept for the next start: ${String(error)}`),
+        );
+      if (out.json) out.data({ ...info, adminUrl }, () => '');
+      out.note(
+        `The mesh serves at ${info.edgeUrl}, with its state in ${info.home}.${isManaged() ? '' : ' Press Ctrl-C to stop it.'}`,
+      );
+      // Of the others it has heard nothing yet.
+      const here = (await mesh.machines()).filter(({ isHere }) => isHere);
+      for (const note of machineNotes(here)) out.note(note);
+      const peer = await mesh.peer?.info();
+      if (peer !== undefined)
+        out.note(
+          `Its peer is ${peer.peerId}, its relay ${relayInUse(peer.relays)?.url ?? 'none'}.`,
+        );
+      if (adminUrl !== null) out.note(`Metrics at ${adminUrl}/metrics.`);
+      // It serves once more after an upgrade that has failed.
+      if (!isDeployed) deploy(invocation, signal);
+      isDeployed = true;
+    },
+    onLeft: () =>
+      out.note(
+        'This machine does not belong to the mesh any more. Its instances end, then `mesh up` ends.',
+      ),
+    onStopping: (name) => {
+      // How far a deployment was.
+      if (out.progress === 'tty') out.line('');
+      out.note(
+        areSocketsHeld() && onRuntimeDeath === 'keep'
+          ? `${name}: stopping. Apps go on, and the next start finds them.`
+          : `${name}: stopping. Instances finish their requests; repeat it to stop them immediately.`,
+      );
+    },
+  });
+}

@@ -1,0 +1,164 @@
+/**
+ * `mesh access` as whoever runs a mesh types it.
+ * @module-tag slow
+ */
+import { execFileSync } from 'node:child_process';
+import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { describe, expect, it } from 'vitest';
+import { EXIT } from '../../../../../runtime/cli/exit-code.ts';
+import { readPeople } from '../../../../../runtime/mesh/access/people.ts';
+import { distrustSigners, trustSigner } from '../../../../../runtime/mesh/access/signers.ts';
+import { createTrustStore } from '../../../../../runtime/workload/spore/trust.fs.ts';
+import { mesh } from '../../../../support/mesh/command.ts';
+import { needs } from '../../../../support/needs.ts';
+import { scratchPerSpec } from '../../../../support/scratch-per-spec.ts';
+
+describe('mesh access', needs('ssh-keygen'), () => {
+  const folder = scratchPerSpec();
+
+  const home = () => folder.file('home');
+  const lines = () => readFileSync(folder.file('authorized_keys'), 'utf8');
+  const access = (...args) => {
+    const env = { MESH_HOME: home(), MESH_AUTHORIZED_KEYS: folder.file('authorized_keys') };
+    return mesh(['access', ...args], { cwd: folder.path, env });
+  };
+  /** A public key, as the one that has it would send it. */
+  const keyOf = (name, comment = `${name}@laptop`) => {
+    const file = folder.file(name);
+    execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-C', comment, '-f', file]);
+    return `${name}.pub`;
+  };
+  const failure = async (...args) => {
+    const { exitCode, stdout } = await access(...args, '--json');
+    expect(exitCode).not.toBe(EXIT.ok);
+    return JSON.parse(stdout).error;
+  };
+
+  it('lets somebody in, changes what he may do, and lets him in no more', async () => {
+    const key = keyOf('id_ed25519', 'Alice.Smith@laptop');
+    expect(await access('add', key, '--app', 'site')).toMatchObject({
+      exitCode: EXIT.ok,
+      stdout: 'alice-smith\n',
+      stderr: expect.stringContaining('may deploy and look at site, and nothing else'),
+    });
+    const first = lines();
+    expect(first).toMatch(
+      /^restrict,pty,command="[^"]+ access shell --home '[^"]+' alice-smith SHA256:[^" ]+" /,
+    );
+    // The same again changes nothing, and brings back a line that is gone.
+    writeFileSync(folder.file('authorized_keys'), '');
+    expect(await access('add', key, '--app', 'site')).toMatchObject({ exitCode: EXIT.ok });
+    expect(lines()).toBe(first);
+    await access('set', 'alice-smith', '--look', '--app', 'site', '--app', 'shop');
+    expect(await readPeople(home())).toMatchObject([{ apps: ['site', 'shop'], may: 'look' }]);
+    expect(await access('rm', 'alice-smith')).toMatchObject({ stdout: 'alice-smith\n' });
+    expect([lines(), await readPeople(home())]).toEqual(['', []]);
+    expect(await failure('rm', 'alice-smith')).toMatchObject({ code: 'MESH_ERR_ACCESS_UNKNOWN' });
+  });
+
+  it('never gives the rights of one to another of the same name', async () => {
+    await access('add', keyOf('deploy'), '--app', 'site');
+    const before = lines();
+    const other = keyOf('other');
+    const known = await failure('add', other, '--name', 'deploy', '--app', 'site');
+    expect(known).toMatchObject({
+      code: 'MESH_ERR_ACCESS_KNOWN',
+      message: expect.stringMatching(/deploy.*site.*another key/),
+    });
+    expect(await failure('add', 'deploy.pub')).toMatchObject({ code: 'MESH_ERR_ACCESS_KNOWN' });
+    expect(await failure('add', 'deploy.pub', '--name', 'two')).toMatchObject({
+      code: 'MESH_ERR_ACCESS_KEY_TAKEN',
+      message: expect.stringMatching(/SHA256:\S+ .*deploy/),
+    });
+    expect(lines()).toBe(before);
+  });
+
+  it('refuses a key that already has a shell', async () => {
+    const key = keyOf('admin');
+    writeFileSync(folder.file('authorized_keys'), readFileSync(folder.file(key)));
+    expect(await failure('add', key, '--app', 'site')).toMatchObject({
+      code: 'MESH_ERR_ACCESS_KEY_TAKEN',
+      message: expect.stringMatching(/line 1 .*authorized_keys/),
+    });
+    expect(await readPeople(home())).toEqual([]);
+  });
+
+  it('says whose line was changed, removed, or comes too late', async () => {
+    for (const name of ['ann', 'ben', 'cem', 'dan']) await access('add', keyOf(name));
+    const [ann, ben, , dan] = lines().split('\n');
+    const open = readFileSync(folder.file('dan.pub'), 'utf8');
+    writeFileSync(
+      folder.file('authorized_keys'),
+      `${open}${ann}\n${ben.replace('restrict,', '')}\n${dan}\n`,
+    );
+    const { stdout, stderr } = await access('ls', '--json');
+    expect(JSON.parse(stdout).map(({ name, login }) => [name, login])).toEqual([
+      ['ann', 'ok'],
+      ['ben', 'edited'],
+      ['cem', 'missing'],
+      ['dan', 'open'],
+    ]);
+    expect(stderr).toMatch(/dan .*before/);
+    expect((await access('rm', 'dan')).stderr).toMatch(/line 1 .*authorized_keys/);
+    // As if another machine had removed her.
+    writeFileSync(folder.file('home/people.json'), '{"kind":"People","version":1,"people":[]}');
+    expect((await access('ls')).stderr).toContain('mesh access rm ann');
+    expect(await access('rm', 'ann')).toMatchObject({ exitCode: EXIT.ok });
+    expect(lines()).not.toContain('mesh:ann');
+  });
+
+  it('loses nothing when several are added at once', async () => {
+    const names = ['ann', 'ben', 'cem', 'dan', 'eve'];
+    const keys = names.map((name) => keyOf(name));
+    await Promise.all(keys.map((key) => access('add', key, '--app', 'site')));
+    expect((await readPeople(home())).map(({ name }) => name).toSorted()).toEqual(names);
+    expect(lines().trim().split('\n')).toHaveLength(names.length);
+  });
+
+  it('trusts keys on behalf of somebody for as long as he is there', async () => {
+    await mesh(['keygen', 'alice'], { cwd: folder.path });
+    const said = await access('add', 'alice.pub', '--app', 'site');
+    expect(said.stderr).toContain('This key signs packages.');
+    const trust = createTrustStore(folder.file('home/trust.json'));
+    const [entry] = await trust.list();
+    expect(entry).toMatchObject({
+      name: expect.stringMatching(/^alice-[0-9a-f]{8}$/),
+      app: 'site',
+    });
+    const key = Buffer.from(entry.publicKey, 'hex');
+    await trustSigner(home(), 'alice', key, 'site');
+    await trust.add(key, { name: 'by-hand', app: 'shop' });
+    await expect(trustSigner(home(), 'bob', key, 'blog')).rejects.toMatchObject({
+      code: 'MESH_ERR_ACCESS_UNKNOWN',
+    });
+    const byHand = { ...entry, name: 'by-hand', app: 'shop' };
+    await access('set', 'alice', '--app', 'site', '--app', 'blog');
+    await trustSigner(home(), 'alice', key, 'blog');
+    await access('set', 'alice', '--app', 'blog');
+    expect(await trust.list()).toEqual([byHand, { ...entry, app: 'blog' }]);
+    await access('rm', 'alice');
+    expect(await trust.list()).toEqual([byHand]);
+    expect(await distrustSigners(home(), ['alice'], null)).toEqual([]);
+  });
+
+  it('refuses what is no key or no name, and lets nobody in by a damaged list', async () => {
+    writeFileSync(folder.file('note.pub'), 'hello');
+    expect(await failure('add', 'note.pub')).toMatchObject({ code: 'MESH_ERR_ACCESS_KEY' });
+    expect(await failure('add', '.')).toMatchObject({ code: 'MESH_ERR_ACCESS_KEY' });
+    expect(await failure('add', 'nowhere.pub')).toMatchObject({ code: 'MESH_ERR_CLI_INPUT' });
+    const key = keyOf('id_ed25519', '');
+    expect(await failure('add', key)).toMatchObject({ message: expect.stringContaining('--name') });
+    expect(await failure('add', key, '--name', 'A B')).toMatchObject({
+      code: 'MESH_ERR_CLI_USAGE',
+    });
+    await access('add', key, '--name', 'alice');
+    expect(await failure('shell', 'alice', 'SHA256:x')).toMatchObject({
+      code: 'MESH_ERR_ACCESS_REFUSED',
+      message: expect.stringMatching(/key.*alice/),
+    });
+    appendFileSync(folder.file('home/people.json'), '}');
+    expect(await failure('shell', 'alice', 'SHA256:x')).toMatchObject({
+      code: 'MESH_ERR_ACCESS_FILE',
+    });
+  });
+});

@@ -1,0 +1,18 @@
+import { describe, expect, it } from 'vitest';
+import { valueIn } from '../../../../../runtime/cli/commands/app/env.ts';
+
+describe('valueIn', () => {
+  it.each([
+    ['a b\n', 'a b', /^$/],
+    ['hush \n', 'hush', /left out/],
+    ['\n\u200Bhush\n\n', 'hush', /left out/],
+    [' hush ', ' hush ', /It is kept/],
+    [' a\nb\n\n', ' a\nb\n', /It is kept/],
+  ])('takes %j as %j', (given, value, told) => {
+    const warnings: string[] = [];
+    const out = { warn: (text: string) => void warnings.push(text) };
+    expect(valueIn(given, given.endsWith('\n'), 'KEY', out)).toBe(value);
+    expect(warnings.join()).toMatch(told);
+    expect(warnings.join()).not.toContain('hush');
+  });
+});
