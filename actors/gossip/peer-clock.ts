@@ -11,7 +11,7 @@ export class PeerClock implements Clock {
   readonly #clock: Clock;
   /** How far the relay was ahead at its last answer; null before the first. */
   #aheadMs: number | null = null;
-  /** Of the wall clock over the monotonic one at that moment: another value says that it jumped, or slept. */
+  /** The wall clock minus the monotonic clock at that moment. It changes when the wall clock is set or the computer sleeps. */
   #leadMs = 0;
   /** It has gone by a time that nobody has confirmed. */
   #isDoubtful = true;
@@ -30,7 +30,7 @@ export class PeerClock implements Clock {
     this.#aheadMs = relayNowMs - wallMs;
     this.#leadMs = wallMs - this.#clock.monotonicNow();
     if (Math.abs((before ?? 0) - this.#aheadMs) > CORRECTED_FROM_MS) this.#isDoubtful = true;
-    this.#known();
+    this.#known(wallMs);
   }
 
   /** Calls `notify` each time that `corrections` grows, until what it returns is called. */
@@ -40,8 +40,9 @@ export class PeerClock implements Clock {
   }
 
   now(): number {
-    const aheadMs = this.#known() ?? 0;
-    return this.#clock.now() + (Math.abs(aheadMs) > CORRECTED_FROM_MS ? aheadMs : 0);
+    const wallMs = this.#clock.now();
+    const aheadMs = this.#known(wallMs) ?? 0;
+    return wallMs + (Math.abs(aheadMs) > CORRECTED_FROM_MS ? aheadMs : 0);
   }
 
   /**
@@ -49,8 +50,9 @@ export class PeerClock implements Clock {
    * the own one has jumped since.
    */
   provenNow(): number | null {
-    const aheadMs = this.#known();
-    return aheadMs === null ? null : this.#clock.now() + Math.min(0, aheadMs);
+    const wallMs = this.#clock.now();
+    const aheadMs = this.#known(wallMs);
+    return aheadMs === null ? null : wallMs + Math.min(0, aheadMs);
   }
 
   monotonicNow(): number {
@@ -65,10 +67,11 @@ export class PeerClock implements Clock {
     this.#clock.clearTimeout(id);
   }
 
-  #known(): number | null {
-    const leadMs = this.#clock.now() - this.#clock.monotonicNow();
-    const isJumped = Math.abs(leadMs - this.#leadMs) > CORRECTED_FROM_MS;
-    if (isJumped || this.#aheadMs === null) {
+  /** How far the relay's clock is ahead of `wallMs`, or null if that is unknown. */
+  #known(wallMs: number): number | null {
+    // The monotonic clock has fractions of a millisecond, but timestamps in messages must be integers.
+    const stepMs = Math.round(wallMs - this.#clock.monotonicNow() - this.#leadMs);
+    if (Math.abs(stepMs) > CORRECTED_FROM_MS || this.#aheadMs === null) {
       this.#isDoubtful = true;
       return null;
     }
@@ -78,6 +81,7 @@ export class PeerClock implements Clock {
       this.corrections++;
       for (const notify of this.#listeners) notify();
     }
-    return this.#aheadMs;
+    // Setting the wall clock does not move the relay's clock.
+    return this.#aheadMs - stepMs;
   }
 }

@@ -111,8 +111,6 @@ export class BadLuck {
   }
 
   #setClock(peer: SimPeer, skewMs: number): void {
-    const world = this.#world;
-    world.oracle.jumped(peer.id, skewMs - peer.wallSkewMs);
     peer.wallSkewMs = skewMs;
     if (peer.clock) peer.clock.skewMs = skewMs;
   }

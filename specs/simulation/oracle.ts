@@ -22,17 +22,16 @@ export interface Watched {
   readonly disk: PeerDisk;
   /** How far the time that it goes by is off. */
   readonly skewMs: number;
-  /** How far the clock of its machine is off, which is all that it knows right after its start. */
-  readonly wallSkewMs: number;
+  /** How many times the peer has been started. */
+  readonly incarnation: number;
 }
 
 interface Query {
   readonly session: string;
   readonly atMs: number;
-  /** How far the asker's clock had been set forward by then. */
-  readonly forwardMs: number;
-  /** How far the clock of its machine was off. */
-  readonly offMs: number;
+  /** The error of the timestamp that the asker stored for this query. */
+  readonly skewMs: number;
+  readonly incarnation: number;
   wasSilent: boolean;
 }
 
@@ -41,6 +40,9 @@ interface Query {
  * them. Until the relay confirms one, a peer rightly goes on asking.
  */
 const TIMES_ASKED_MAX = 4 * ATTEMPTS_MAX;
+
+/** Once a peer has heard from a relay, its time is off by at most one minute plus the delay of the relay's answer. */
+const SKEW_MAX_MS = 65_000;
 
 export class Oracle {
   readonly violations: string[] = [];
@@ -51,7 +53,6 @@ export class Oracle {
   readonly #questions = new Map<string, Set<string>>();
   readonly #confirmed = new Map<string, number>();
   readonly #answers = new Map<string, number>();
-  readonly #forwardMs = new Map<string, number>();
   checks = 0;
 
   constructor(now: () => number) {
@@ -60,11 +61,6 @@ export class Oracle {
 
   signed(envelope: Envelope): void {
     if (envelope.header.kind !== 'meta') this.genuine.set(envelope.header.message_id, envelope);
-  }
-
-  /** The clock of that peer was set forward. */
-  jumped(peer: string, byMs: number): void {
-    this.#forwardMs.set(peer, (this.#forwardMs.get(peer) ?? 0) + Math.max(0, byMs));
   }
 
   /** Its database is gone, and with it what it knows of its queries. */
@@ -85,14 +81,16 @@ export class Oracle {
   opened(peer: Watched, asked: string, session: string): void {
     const key = `${peer.id} ${asked}`;
     const before = this.#queries.get(key);
-    const forwardMs = this.#forwardMs.get(peer.id) ?? 0;
+    const { skewMs, incarnation } = peer;
     const atMs = this.#now();
-    const offMs = Math.abs(peer.wallSkewMs);
-    this.#queries.set(key, { session, atMs, forwardMs, offMs, wasSilent: false });
-    if (before === undefined || before.wasSilent || !peer.isHonest) return;
-    // A program that was down while its wall clock was set forward cannot know.
-    const leastMs =
-      QUERY_INTERVAL_MS - (forwardMs - before.forwardMs) - before.offMs - Math.abs(peer.wallSkewMs);
+    this.#queries.set(key, { session, atMs, skewMs, incarnation, wasSilent: false });
+    if (!peer.isHonest) return;
+    if (Math.abs(skewMs) > SKEW_MAX_MS)
+      this.#violate(peer, `asked ${short(asked)} while its time was off by ${skewMs} ms`);
+    if (before === undefined || before.wasSilent) return;
+    // A running peer measures the interval on its monotonic clock. A restarted one compares its time with the stored timestamp.
+    const allowanceMs = incarnation === before.incarnation ? 0 : SKEW_MAX_MS - before.skewMs;
+    const leastMs = QUERY_INTERVAL_MS - allowanceMs;
     if (atMs - before.atMs < leastMs)
       this.#violate(peer, `asked ${short(asked)} again after ${atMs - before.atMs} ms`);
   }

@@ -65,9 +65,9 @@ export class SimPeer implements Watched {
   clock: PartyClock | undefined;
   tree: Tree | undefined;
   ports: GossipPorts | undefined;
+  incarnation = 0;
   #journal: MemoryJournal | undefined;
   #image: DiskImage | undefined;
-  #incarnation = 0;
   #boot = { id: 1, atMs: 0 };
 
   constructor(world: PeerWorld, number: number, key: PeerKey, isHonest: boolean) {
@@ -114,11 +114,11 @@ export class SimPeer implements Watched {
     const journal = new MemoryJournal(this.#image);
     this.clock = clock;
     this.#journal = journal;
-    this.#incarnation++;
+    this.incarnation++;
     const late = (): Tree => tree;
     const ports = this.#portsOn(clock, late);
     this.ports = ports;
-    const random = seededRandom(this.#number * 7919 + this.#incarnation);
+    const random = seededRandom(this.#number * 7919 + this.incarnation);
     const tree: Tree = createTree(gossipTree(ports), { clock, random, journal });
     this.tree = tree;
     tree.onReport((report) => {
@@ -163,7 +163,7 @@ export class SimPeer implements Watched {
     );
     const honest: GossipPorts = {
       clock,
-      random: seededRandom(this.#number * 104_729 + this.#incarnation),
+      random: seededRandom(this.#number * 104_729 + this.incarnation),
       store,
       ...this.#relaysOn(party, clock),
       signer: this.#watchedSigner(),

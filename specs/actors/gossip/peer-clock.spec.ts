@@ -1,5 +1,8 @@
 import { describe, expect, it } from 'vitest';
+import { PeerClock } from '../../../actors/gossip/peer-clock.ts';
+import { PartyClock } from '../../simulation/party-clock.ts';
 import { PuppetWorld } from '../../support/gossip/puppet-world.ts';
+import { VirtualClock } from '../../support/virtual-clock.ts';
 
 const SECOND = 1_000;
 const DAY = 86_400 * SECOND;
@@ -21,6 +24,34 @@ const postsFor = (world: PuppetWorld) =>
     .lease(world.puppet.id, 1000)
     .map(({ envelope }) => envelope as ReturnType<PuppetWorld['make']>)
     .filter(({ header }) => header.kind === 'public');
+
+describe('PeerClock', () => {
+  // All values are seconds relative to the relay's clock.
+  it.each([
+    { before: 120, after: 61, now: 0, proven: 0 },
+    { before: -120, after: -179, now: 0, proven: -179 },
+    { before: 50, after: 109, now: 0, proven: 0 },
+    { before: 100, after: 41, now: 41, proven: 0 },
+    { before: 0, after: 59, now: 59, proven: 0 },
+  ])('accounts for a step from $before s to $after s without asking the relay', (row) => {
+    const relay = new VirtualClock();
+    const wall = new PartyClock(relay, row.before * SECOND);
+    const clock = new PeerClock(wall);
+    clock.observe(relay.now());
+    wall.skewMs = row.after * SECOND;
+    expect(clock.now()).toBe(relay.now() + row.now * SECOND);
+    expect(clock.provenNow()).toBe(relay.now() + row.proven * SECOND);
+  });
+
+  it('returns whole milliseconds although the monotonic clock has fractions', () => {
+    const wall = new VirtualClock();
+    const clock = new PeerClock(wall);
+    clock.observe(wall.now() - DAY);
+    const laterMs = wall.monotonicNow() + 0.25;
+    wall.monotonicNow = () => laterMs;
+    expect([clock.now(), clock.provenNow()]).toEqual([wall.now() - DAY, wall.now() - DAY]);
+  });
+});
 
 describe('a peer whose clock is wrong', () => {
   it.each([30 * DAY, -30 * DAY])('loses nothing over a jump of %d ms', async (jumpMs) => {

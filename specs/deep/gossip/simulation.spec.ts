@@ -21,6 +21,11 @@ describe('a simulated mesh of five peers', () => {
     expect(broken).toEqual([]);
   });
 
+  it('keeps the query interval when a peer restarts after its clock was set back by 59 seconds', async () => {
+    const { violations } = await runSeed({ seed: 662_801_266, peers: 5 });
+    expect(violations).toEqual([]);
+  });
+
   it('breaks no rule with two relays, of which each dies at times', async () => {
     for (let seed = 201; seed <= 204; seed++) {
       const { violations } = await runSeed({ seed, peers: 5, relays: 2 });
