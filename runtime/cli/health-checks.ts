@@ -7,6 +7,7 @@ import { shellWord } from '../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { DEFAULT_LIMITS, connectionBounds, openFilesMax } from '../edge/limits.ts';
 import { connectControl } from '../mesh/control/client.ts';
+import type { MeshTreeNode } from '../mesh/telemetry/tree-health.ts';
 import { homePaths } from '../system/home.ts';
 import { initAdvice } from '../system/init-process.ts';
 import type { MeshInfo } from '../workload/mesh-status.ts';
@@ -68,6 +69,7 @@ export async function checkAll(settings: Settings): Promise<readonly Finding[]> 
     checkSpace(settings.home),
     mesh.finding,
     ...(mesh.info === null ? [] : await checkMachines(settings.home)),
+    ...(mesh.info === null ? [] : await checkSupervision(settings.home)),
     checkInit(mesh.info?.pid ?? process.pid),
     await checkPort(settings.port, mesh.info),
     checkConnections(settings, mesh.info),
@@ -211,6 +213,31 @@ async function runningMesh(home: string): Promise<{ finding: Finding; info: Mesh
       ? notice('mesh', 'no mesh is running in this state folder', hint)
       : failed('mesh', message, hint);
     return { finding, info: null };
+  }
+}
+
+/** One finding for each actor that keeps crashing, on any server that answers. */
+async function checkSupervision(home: string): Promise<readonly Finding[]> {
+  const check = 'supervision';
+  const looping = (node: MeshTreeNode): readonly MeshTreeNode[] => [
+    ...(node.isCrashLooping ? [node] : []),
+    ...node.children.flatMap(looping),
+  ];
+  try {
+    const { answers } = await connectControl(home).trees();
+    const findings = answers.flatMap(({ machine, answer }) =>
+      looping(answer).map(({ path, restarts, lastError }) =>
+        failed(
+          check,
+          `${path}${answers.length > 1 ? ` on ${machine}` : ''} keeps crashing (${counted(restarts, 'restart')}): ${lastError?.message ?? 'see the log'}`,
+          'Fix the cause of this error; the supervisor keeps retrying. `mesh tree` shows the current state.',
+        ),
+      ),
+    );
+    return findings.length > 0 ? findings : [ok(check, 'no actor keeps crashing')];
+  } catch (thrown) {
+    const { message, hint } = asCoded(thrown);
+    return [notice(check, message, hint)];
   }
 }
 

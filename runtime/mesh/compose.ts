@@ -69,6 +69,7 @@ import type { MeshPeerOptions } from './mesh-peer.ts';
 import { Packages } from './apps/packages.ts';
 import { appAt, publishPage } from './team-page/page-host.ts';
 import { Services } from './services/services.ts';
+import { watchTreeHealth, type MeshTreeNode } from './telemetry/tree-health.ts';
 import { meshTree } from './tree.ts';
 
 export interface MeshOptions {
@@ -125,6 +126,8 @@ export interface MeshParts {
   readonly clock: Clock;
   /** Not available until `buildTree` was called. */
   readonly tree: Tree;
+  /** The tree, with the health of its parts. */
+  describe(): MeshTreeNode;
   readonly fabric: Fabric;
   /** Of the actors that remember more than the fabric holds; closed after the tree has ended. */
   readonly journal: Journal;
@@ -394,6 +397,7 @@ export async function composeMesh(
     attribute: nodeAttribution,
     ...(options.logger === undefined ? {} : { logger: options.logger }),
   };
+  let describe: () => MeshTreeNode = () => tree().describe();
   const parts: MeshParts = {
     paths,
     machine: machines?.identity.settings.name ?? ONLY_MACHINE,
@@ -403,6 +407,7 @@ export async function composeMesh(
     get tree() {
       return tree();
     },
+    describe: () => describe(),
     fabric,
     journal,
     ports,
@@ -418,6 +423,7 @@ export async function composeMesh(
     parts,
     buildTree: (background) => {
       fill(createTree(meshTree({ ...children, background }), treeOptions));
+      describe = watchTreeHealth(tree(), clock);
       return tree();
     },
   };

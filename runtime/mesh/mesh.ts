@@ -270,7 +270,7 @@ function controlOf(
       Promise.all((await appStatuses(parts)).map((one) => withLastRun(one, control.job))),
     status: async (app) => withLastRun(await appStatus(parts, app), control.job),
     history: async (app) => (await appStatus(parts, app)).deployments,
-    describe: () => Promise.resolve(parts.tree.describe()),
+    describe: () => Promise.resolve(parts.describe()),
     metrics: () => metrics.text(),
     coordinator: async () => (parts.coordinator ?? parts.identities?.builtIn)?.view(),
     notices: notices.notices,

@@ -1,6 +1,6 @@
 /** Who was let in on one machine is known on all of them, and who was removed on one is gone from all. */
 import { execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, it, vi } from 'vitest';
 import { openLab } from '../support/mesh/lab.ts';
@@ -31,6 +31,8 @@ it('shares people among machines', needs('root', 'ip', 'etcd'), async () => {
       for (const machine of lab.machines) expect(peopleOn(machine)).toEqual(people);
     });
 
+  // A step that fails on one server must not keep that server from syncing its users.
+  writeFileSync(join(beta.home, 'trust.json'), '{');
   alpha.mesh('access', 'add', keyOf('alice'), '--app', 'site');
   await bothHave('alice deploy');
   beta.mesh('access', 'add', keyOf('bob'), '--app', 'site');
@@ -42,4 +44,5 @@ it('shares people among machines', needs('root', 'ip', 'etcd'), async () => {
   beta.mesh('access', 'add', keyOf('cem'), '--app', 'site');
   beta.plug(true);
   await bothHave('bob deploy', 'cem deploy');
+  await eventually(() => expect(beta.mesh('tree')).toMatch(/─ trust .*last error/));
 });

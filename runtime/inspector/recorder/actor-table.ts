@@ -1,6 +1,12 @@
 /** All actors of a tree that a viewer may see, and which of them changed since they were last told. */
 import type { Snapshot } from 'xstate';
-import type { InspectedActor, Tree, TreeInspection, TreeNode } from '../../../supervisor/index.ts';
+import type {
+  InspectedActor,
+  LastError,
+  Tree,
+  TreeInspection,
+  TreeNode,
+} from '../../../supervisor/index.ts';
 import { leavesOf } from '../ui/names.ts';
 import type { ActorRow, LogRow, Step } from '../ui/wire.types.ts';
 import {
@@ -34,6 +40,7 @@ export interface Actor {
   /** Of a supervisor, which has no snapshot of a machine. */
   state: string | undefined;
   restarts: number;
+  lastError?: LastError;
   events: number;
   sinceMs: number;
   /** Its line is other than the one that was last told. */
@@ -235,8 +242,8 @@ export class ActorTable {
 
   #describe(node: TreeNode): void {
     const actor = this.at(node.path, node.kind, node.sinceMs);
-    const { status, restarts, sinceMs, state, incarnation } = node;
-    Object.assign(actor, { status, restarts, sinceMs, state, incarnation });
+    const { status, restarts, sinceMs, state, incarnation, lastError } = node;
+    Object.assign(actor, { status, restarts, sinceMs, state, incarnation, lastError });
     for (const child of node.children) this.#describe(child);
   }
 

@@ -3,6 +3,7 @@
  * last steps of each. Each event costs a constant; contexts are read only of what is looked at.
  */
 import type { AnyMachineSnapshot, EventObject } from 'xstate';
+import { lastRunOf } from '../../../machines/background/periodic.machine.ts';
 import type { ErrorCause } from '../../../machines/kernel/coded-error.ts';
 import type { SupervisorReport, Tree, TreeInspection } from '../../../supervisor/index.ts';
 import type {
@@ -121,14 +122,24 @@ export class Recorder {
   detailsOf(path: string): ActorDetails | undefined {
     const actor = this.#table.get(path);
     if (actor === undefined) return undefined;
-    const { snapshot, chart, incarnation, status, steps, timed } = actor;
+    const { snapshot, chart, incarnation, status, steps, timed, lastError } = actor;
     const timers = (timed?.timers?.() ?? [])
       .filter(({ dueAtMs }) => Number.isFinite(dueAtMs))
       .toSorted((a, b) => a.dueAtMs - b.dueAtMs)
       .slice(0, TIMERS_MAX)
       .map(({ event: { type }, dueAtMs }) => ({ event: chart?.names.get(type) ?? type, dueAtMs }));
     const shownSteps = steps.map((step) => (step.shown ??= shownStep(step, chart)));
-    return { path, incarnation, status, ...factsOf(snapshot, chart), steps: shownSteps, timers };
+    const lastRunAtMs = lastRunOf(snapshot);
+    return {
+      path,
+      incarnation,
+      status,
+      ...factsOf(snapshot, chart),
+      steps: shownSteps,
+      timers,
+      ...(typeof lastRunAtMs === 'number' && { lastRunAtMs }),
+      ...(lastError && { lastError: { atMs: lastError.atMs, message: reasonOf(lastError) } }),
+    };
   }
 
   /** Everything known of the actors, as it is inside. */
@@ -278,6 +289,7 @@ export class Recorder {
       const text = `${type}: ${JSON.stringify(shown(reason)).slice(0, 200)}`;
       write('crash', reason.cause ? reasonOf(reason.cause) : reason.type, { text });
       if (actor) actor.status = 'crashed';
+      if (actor && reason.cause) actor.lastError = { ...reason.cause, atMs };
     } else if (type === 'backoff')
       write('timer', `attempt ${report.attempt}`, { dueAtMs: atMs + report.delayMs });
     else if ('cause' in report) write('lost', reasonOf(report.cause));

@@ -105,6 +105,9 @@ export interface ActorDetails {
   readonly steps: readonly Step[];
   /** Of a keyed actor that is not awake in this process: all of this is from its last commit. */
   readonly saved?: KeyedActorView;
+  /** When a background task last ran successfully. */
+  readonly lastRunAtMs?: number;
+  readonly lastError?: { readonly atMs: number; readonly message: string };
   /** Delayed events, the next one first. */
   readonly timers?: readonly { readonly event: string; readonly dueAtMs: number }[];
 }

@@ -1,11 +1,11 @@
 /** Questions that every machine of a mesh answers for itself. */
-import type { TreeNode } from '../../../supervisor/index.ts';
 import { readIssued } from '../../coordinator/client/issued.fs.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
 import { usageOf } from '../../workload/process/usage.ts';
 import { certificateRows } from '../certificates/certificate-view.ts';
 import type { MeshParts } from '../compose.ts';
 import type { FromMachines, MachineUsage } from '../control/mesh-control.ts';
+import { broadcast } from '../servers/broadcast.ts';
 import { machineError } from '../servers/errors.ts';
 import type { MachineRoute } from '../servers/machine-server.ts';
 
@@ -25,7 +25,7 @@ async function usageHere({ fabric, nodes }: MeshParts): Promise<MachineUsage> {
 }
 
 const QUESTIONS = {
-  tree: async ({ tree }: MeshParts): Promise<TreeNode> => tree.describe(),
+  tree: async (parts: MeshParts) => parts.describe(),
   usage: usageHere,
   certificates: (parts: MeshParts) => certificateRows(parts),
   issued: ({ paths }: MeshParts) => readIssued(paths.home),
@@ -50,24 +50,18 @@ export async function askAll<Name extends Question>(
   question: Name,
 ): Promise<FromMachines<AnswerTo<Name>>> {
   type Answer = AnswerTo<Name>;
-  const { machines, machine: here, ports } = parts;
-  const silent: string[] = [];
-  const ask = async (machine: string): Promise<readonly { machine: string; answer: Answer }[]> => {
-    if (machines === undefined || machine === here)
-      return [{ machine, answer: (await QUESTIONS[question](parts)) as Answer }];
-    try {
-      const call = { timeoutMs: ANSWER_MS, signal: AbortSignal.timeout(ANSWER_MS) };
-      return [
-        { machine, answer: await machines.links.json<Answer>(machine, `/${question}`, call) },
-      ];
-    } catch (error) {
-      ports.warn(`${question} of ${machine}`, error);
-      silent.push(machine);
-      return [];
-    }
+  const [own, { answers, silent }] = await Promise.all([
+    QUESTIONS[question](parts) as Promise<Answer>,
+    broadcast<Answer>(parts, `/${question}`, { asksAll: true }),
+  ]);
+  const all = new Map(answers).set(parts.machine, own);
+  const names = parts.machines?.view().map(({ name }) => name) ?? [parts.machine];
+  return {
+    answers: names.flatMap((machine) =>
+      all.has(machine) ? [{ machine, answer: all.get(machine) as Answer }] : [],
+    ),
+    silent,
   };
-  const names = machines?.view().map(({ name }) => name) ?? [here];
-  return { answers: (await Promise.all(names.map(ask))).flat(), silent };
 }
 
 /**

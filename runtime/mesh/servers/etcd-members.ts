@@ -1,5 +1,6 @@
 /** The members of the etcd that a mesh runs itself. With an etcd that it was given, nothing of this does anything. */
-import { setTimeout as pause } from 'node:timers/promises';
+import { pause } from '../../../machines/kernel/clock.ts';
+import { systemClock } from '../../system/clock.system.ts';
 import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
 import { peerUrlOf, type EtcdProcess } from './etcd-process.ts';
 import type { MachineIdentity } from './machine-identity.ts';
@@ -61,7 +62,7 @@ export class EtcdMembers {
       // It is refused until it has what the others have.
       await etcd.admin('cluster/member/promote', { ID }).catch(async (error: unknown) => {
         if (tries >= PROMOTION_TRIES) throw error;
-        await pause(PROMOTION_PAUSE_MS);
+        await pause(systemClock, PROMOTION_PAUSE_MS);
       });
     }
   }

@@ -10,10 +10,11 @@ import {
   type ServerResponse,
 } from 'node:http';
 import { connect, type Server, type Socket } from 'node:net';
-import { setTimeout as pause } from 'node:timers/promises';
 import { createServer, type Server as TlsServer, type TLSSocket } from 'node:tls';
+import { pause } from '../../../machines/kernel/clock.ts';
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { NOBODY_LISTENS } from '../../edge/upstream-tls.ts';
+import { systemClock } from '../../system/clock.system.ts';
 import { machineError } from './errors.ts';
 import { offerMachineSocket, openMachineSocket } from './machine-socket.ts';
 import { MACHINE_PORT, type MachineIdentity } from './machine-identity.ts';
@@ -253,7 +254,7 @@ export class MachineServer {
       const passedMs = performance.now() - beganMs;
       return passedMs > timeoutMs || (passedMs > NEWS_MS && !this.#tunnels.has(instance));
     };
-    while (!isOver()) await pause(DRAIN_LOOK_MS);
+    while (!isOver()) await pause(systemClock, DRAIN_LOOK_MS);
   }
 
   /** Accepts no more, from this turn on. Requests get `deadlineMs` to end by themselves, other tunnels `othersMs`. */
@@ -265,7 +266,7 @@ export class MachineServer {
     while (this.#sockets.size > 0 && performance.now() - beganMs < patienceMs()) {
       // What goes on for longer, such as following logs, asks again.
       if (performance.now() - beganMs > NEWS_MS) for (const call of this.#calls) call.destroy();
-      await pause(DRAIN_LOOK_MS);
+      await pause(systemClock, DRAIN_LOOK_MS);
     }
     for (const socket of this.#sockets) socket.destroy();
   }

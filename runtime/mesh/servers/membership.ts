@@ -5,8 +5,9 @@
 import { X509Certificate, createPublicKey, timingSafeEqual } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
-import { setTimeout as pause } from 'node:timers/promises';
+import { pause } from '../../../machines/kernel/clock.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
+import { systemClock } from '../../system/clock.system.ts';
 import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
 import type { EtcdControlPlane } from '../../workload/fabric/agreement.etcd.ts';
 import type { Neighbours } from '../../workload/fabric/neighbours.ts';
@@ -433,7 +434,7 @@ export class Membership {
     while (this.#isJoiningEtcd || this.voters.has(name) || process.hasData) {
       if (performance.now() > deadlineMs)
         throw machineError('MESH_ERR_MACHINE_VOTERS', `No other machine has taken over the plans.`);
-      await pause(HANDOVER_LOOK_MS);
+      await pause(systemClock, HANDOVER_LOOK_MS);
     }
   }
 

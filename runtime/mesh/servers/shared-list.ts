@@ -6,6 +6,7 @@
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { serialize } from '../../../machines/kernel/serialize.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
 import type { MachineIdentity } from './machine-identity.ts';
@@ -58,7 +59,7 @@ export function mergeLists<Item>(
 
 export class SharedList<Item> {
   readonly #parts: SharedListParts<Item>;
-  #turn: Promise<void> = Promise.resolve();
+  readonly #inTurn = serialize();
 
   constructor(parts: SharedListParts<Item>) {
     this.#parts = parts;
@@ -66,10 +67,7 @@ export class SharedList<Item> {
 
   /** Brings what was changed here to the others, and the reverse. */
   sync(): Promise<void> {
-    const mine = this.#turn.then(() => this.#sync());
-    // The caller is told; the next call tries again.
-    this.#turn = mine.catch(() => {});
-    return mine;
+    return this.#inTurn(() => this.#sync());
   }
 
   async #sync(): Promise<void> {

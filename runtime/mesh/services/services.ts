@@ -11,8 +11,9 @@ import { isUnavailable, type Fabric } from '../../../actors/workload/ports/fabri
 import type { Warn } from '../../../actors/workload/ports/instance.ts';
 import type { PortPicker } from '../../../actors/workload/ports/process.ts';
 import type { Repo } from '../../../actors/workload/ports/spore.ts';
-import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
+import { withTimeout, type Clock, type TimerId } from '../../../machines/kernel/clock.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
+import { serialize } from '../../../machines/kernel/serialize.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
@@ -84,7 +85,7 @@ export class Services implements PortPicker, Routes {
   #plans: ReadonlyMap<string, Plan> = new Map();
   #endpoints: ReadonlyMap<string, readonly Endpoint[]> = new Map();
   #ways = new Map<string, { readonly plan: Plan; readonly way: RoutingMode }>();
-  #work: Promise<unknown> = Promise.resolve();
+  readonly #inTurn = serialize();
   #next: Promise<void> | undefined;
   #retry: TimerId;
 
@@ -127,12 +128,8 @@ export class Services implements PortPicker, Routes {
 
   /** As `#settle`, once the packages of all plans are read, or that time has passed. */
   async #settleAll(waitMs: number): Promise<void> {
-    const { clock } = this.#options;
-    const late = Promise.withResolvers<void>();
-    const timer = clock.setTimeout(late.resolve, waitMs);
     const read = Promise.all(this.#plans.values().map((plan) => this.#read(plan)));
-    await Promise.race([read, late.promise]);
-    clock.clearTimeout(timer);
+    await withTimeout(this.#options.clock, waitMs, read);
     await this.#settle();
   }
 
@@ -141,7 +138,7 @@ export class Services implements PortPicker, Routes {
     this.#adopt = undefined;
     for (const end of this.#ends.splice(0)) end();
     this.#options.clock.clearTimeout(this.#retry);
-    await this.#work;
+    await this.#inTurn.idle();
     const closed = [...this.#listeners.values()].map((door) => once(door.close(), 'close'));
     this.#listeners.clear();
     this.#options.tls?.close();
@@ -304,13 +301,6 @@ export class Services implements PortPicker, Routes {
       );
     this.#reading.set(digest, reading);
     return reading;
-  }
-
-  #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
-    const result = this.#work.then(work);
-    // Its caller hears of a failure.
-    this.#work = result.catch(() => undefined);
-    return result;
   }
 
   /** Resolves when addresses, routes and names are as the plans of this moment want them. Never rejects. */

@@ -7,6 +7,7 @@ import { hash, randomBytes } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import * as z from 'zod';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { serialize } from '../../../machines/kernel/serialize.ts';
 import { inspectError } from '../../inspector/errors.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { type Person } from '../access/rights.ts';
@@ -70,7 +71,7 @@ export class Logins {
   readonly #now: () => number;
   #kept: Kept;
   #people: readonly Person[] = [];
-  #saving: Promise<void> = Promise.resolve();
+  readonly #inTurn = serialize();
 
   private constructor(path: string, kept: Kept, now: () => number) {
     this.#path = path;
@@ -239,10 +240,9 @@ export class Logins {
       const text = `${JSON.stringify(this.#kept, undefined, 2)}\n`;
       await writeFileAtomic(this.#path, text, { mode: 0o600 });
     };
-    // After a failure the next one writes all.
-    this.#saving = this.#saving.then(write, write);
     try {
-      await this.#saving;
+      // After a failure the next one writes all.
+      await this.#inTurn(write);
     } catch (error) {
       // Where the file is, is for the log of the mesh: strangers are told of a login that fails.
       process.emitWarning(error instanceof Error ? error : String(error));

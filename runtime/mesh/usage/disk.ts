@@ -10,7 +10,7 @@ import { instanceFolder } from '../../system/home.ts';
 import { partsOf } from '../../workload/logs/log-rotation.ts';
 import { unpackedIn, unpackedName } from '../../workload/spore/unpacked.fs.ts';
 import type { MeshParts } from '../compose.ts';
-import { askOthers } from './ask-others.ts';
+import { broadcast } from '../servers/broadcast.ts';
 import type { DiskUsage } from './usage-control.ts';
 
 /** Who asks is given the last figures rather than waits longer. */
@@ -53,7 +53,7 @@ export class Disk {
   async all(): Promise<DiskUsage> {
     const [own, others] = await Promise.all([
       this.own(),
-      askOthers<readonly AppDisk[] | null>(this.#parts, '/disk'),
+      broadcast<readonly AppDisk[] | null>(this.#parts, '/disk', { method: 'POST', body: {} }),
     ]);
     const answers = [[this.#parts.machine, own] as const, ...others.answers];
     const rows = answers.flatMap(([, apps]) => apps ?? []);

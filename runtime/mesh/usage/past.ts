@@ -7,7 +7,7 @@ import type { Traffic, UsageLine } from '../../inspector/ui/views.types.ts';
 import { SAMPLE_MS } from '../../inspector/views/usage-history.ts';
 import type { MeshParts } from '../compose.ts';
 import { unknownApp } from '../apps/mesh-view.ts';
-import { askOthers } from './ask-others.ts';
+import { broadcast } from '../servers/broadcast.ts';
 import { FINE_MS, HOUR_MS, Tallies, tallyStartOf } from './tallies.sqlite.ts';
 import { NOTHING, answeredSince, beside, periodOf, sumOf, visitsIn, type Tally } from './tally.ts';
 import type { TrafficRequest } from './usage-control.ts';
@@ -69,7 +69,7 @@ export class TrafficHistory {
     if ((await fabric.plan(app)) === null) throw unknownApp(app);
     const [own, { answers, silent }] = await Promise.all([
       this.own(request),
-      askOthers<readonly Tally[]>(this.#parts, '/tallies', request),
+      broadcast<readonly Tally[]>(this.#parts, '/tallies', { method: 'POST', body: request }),
     ]);
     const tallies = own.map((tally, at) =>
       [...answers.values()].reduce((sum, other) => beside(sum, other[at] ?? NOTHING), tally),

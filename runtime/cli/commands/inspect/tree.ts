@@ -1,5 +1,5 @@
-import type { TreeNode } from '../../../../supervisor/index.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
+import type { MeshTreeNode } from '../../../mesh/telemetry/tree-health.ts';
 import type { Run } from '../../command.ts';
 import { noteSilent } from '../../output/all-machines.ts';
 import { age, counted } from '../../output/format.ts';
@@ -9,7 +9,7 @@ import { paint } from '../../output/output.ts';
 export const run: Run = async ({ home, out }) => {
   const { answers, silent } = await connectControl(home).trees();
   noteSilent(out, silent);
-  const draw = (root: TreeNode): string => drawTree(root, Date.now()).join('\n');
+  const draw = (root: MeshTreeNode): string => drawTree(root, Date.now()).join('\n');
   const trees = answers.map(({ machine, answer }) => ({ machine, tree: answer }));
   const [only] = trees;
   if (only && trees.length + silent.length === 1) out.data(only.tree, draw);
@@ -19,10 +19,10 @@ export const run: Run = async ({ home, out }) => {
     );
 };
 
-/** One line a node: its name, its state, its restarts, how long it has been so, its last error. */
-export function drawTree(node: TreeNode, nowMs: number, first = '', rest = ''): string[] {
+/** One line a node: its name, its state, its restarts, how long it has been so, its last run and error. */
+export function drawTree(node: MeshTreeNode, nowMs: number, first = '', rest = ''): string[] {
   const restarts = node.restarts === 0 ? '' : `, ${counted(node.restarts, 'restart')}`;
-  const facts = `${stateOf(node)}${restarts}, ${age(node.sinceMs, nowMs)}${errorOf(node)}`;
+  const facts = `${stateOf(node)}${restarts}, ${age(node.sinceMs, nowMs)}${runOf(node, nowMs)}${errorOf(node, nowMs)}`;
   const name = node.kind === 'supervisor' ? paint(process.stdout, 'bold', node.id) : node.id;
   const lines = [`${first}${name}  ${paint(process.stdout, 'dim', facts)}`];
   const lastIndex = node.children.length - 1;
@@ -34,12 +34,15 @@ export function drawTree(node: TreeNode, nowMs: number, first = '', rest = ''): 
   return lines;
 }
 
-const stateOf = ({ state, status }: TreeNode): string =>
+const stateOf = ({ state, status }: MeshTreeNode): string =>
   state === undefined || state === status ? status : `${status} ${state}`;
 
+const runOf = ({ lastRunAtMs }: MeshTreeNode, nowMs: number): string =>
+  typeof lastRunAtMs === 'number' ? `, last run ${age(lastRunAtMs, nowMs)} ago` : '';
+
 /** With its code, for `mesh explain`. */
-function errorOf({ lastError }: TreeNode): string {
+function errorOf({ lastError }: MeshTreeNode, nowMs: number): string {
   if (lastError === undefined) return '';
   const code = 'code' in lastError ? ` (${lastError.code})` : '';
-  return `, last error: ${lastError.message}${code}`;
+  return `, last error: ${lastError.message}${code}, ${age(lastError.atMs, nowMs)} ago`;
 }

@@ -115,6 +115,20 @@ function Numbers({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
           <dd class={row && row.restarts > 0 ? 'hot' : ''} data-count="restarts">
             {row?.restarts ?? 0}
           </dd>
+          {shown.lastRunAtMs !== undefined && (
+            <>
+              <dt>last run</dt>
+              <dd data-fact="last-run">{ago(shown.lastRunAtMs, shownAtMs.value)}</dd>
+            </>
+          )}
+          {shown.lastError && (
+            <>
+              <dt>last error</dt>
+              <dd class="hot" data-fact="last-error">
+                {shown.lastError.message} ({ago(shown.lastError.atMs, shownAtMs.value)})
+              </dd>
+            </>
+          )}
           <dt>events</dt>
           <dd>{row?.events ?? 0}</dd>
         </>

@@ -6,7 +6,7 @@ import { EPOCH_MS, treeOf } from '../../../../support/control/records.ts';
 describe('drawTree', () => {
   it('draws what supervises what, with states and restarts', () => {
     const root = treeOf('mesh', [
-      treeOf('mesh/edge', [treeOf('mesh/edge/listener')]),
+      treeOf('mesh/edge', [{ ...treeOf('mesh/edge/listener'), lastRunAtMs: EPOCH_MS + 60_000 }]),
       treeOf('mesh/agents', [
         {
           ...treeOf('mesh/agents/a', [], 2),
@@ -19,9 +19,9 @@ describe('drawTree', () => {
     expect(lines).toEqual([
       'mesh  running, 1m 5s',
       '├─ edge  running, 1m 5s',
-      '│  └─ listener  running, 1m 5s',
+      '│  └─ listener  running, 1m 5s, last run 5.0s ago',
       '└─ agents  running, 1m 5s',
-      '   └─ a  running ready.steady, 2 restarts, 1m 5s, last error: The disk is full. (MESH_ERR_X)',
+      '   └─ a  running ready.steady, 2 restarts, 1m 5s, last error: The disk is full. (MESH_ERR_X), 1m 5s ago',
     ]);
   });
 });

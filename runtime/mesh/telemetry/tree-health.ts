@@ -1,0 +1,46 @@
+/** The tree as `mesh tree` and `mesh doctor` get it: with each task's last run, and the parts that keep crashing. */
+import { lastRunOf } from '../../../machines/background/periodic.machine.ts';
+import type { Clock } from '../../../machines/kernel/clock.ts';
+import type { Tree, TreeNode } from '../../../supervisor/index.ts';
+
+export interface MeshTreeNode extends TreeNode {
+  readonly children: readonly MeshTreeNode[];
+  /** When a background task last ran successfully; null if it has not since its last start. */
+  readonly lastRunAtMs?: number | null;
+  /** The actor crashed three times within an hour, and has not recovered since. */
+  readonly isCrashLooping?: true;
+}
+
+const LOOP_CRASHES = 3;
+const LOOP_WINDOW_MS = 3_600_000;
+/** An actor has recovered if it stayed up for twice the longest backoff. A task must also have completed a run. */
+const RECOVERY_MS = 60_000;
+/** Paths contain the names of instances and peers, so there is no natural limit to their number. */
+const PATHS_MAX = 1_000;
+
+/** Starts to count crashes, and returns the function that describes the tree. */
+export function watchTreeHealth(tree: Tree, clock: Clock): () => MeshTreeNode {
+  const crashes = new Map<string, readonly number[]>();
+  tree.onReport(({ type, path, atMs }) => {
+    if (type !== 'crash' && type !== 'start_error') return;
+    const times = [...(crashes.get(path) ?? []), atMs].slice(-LOOP_CRASHES);
+    crashes.delete(path);
+    crashes.set(path, times);
+    for (const oldest of crashes.keys().take(Math.max(0, crashes.size - PATHS_MAX)))
+      crashes.delete(oldest);
+  });
+  const describe = (node: TreeNode): MeshTreeNode => {
+    const lastRunAtMs = lastRunOf(tree.snapshotOf(node.path));
+    const ages = (crashes.get(node.path) ?? []).map((atMs) => clock.now() - atMs);
+    const isCrashLooping =
+      ages.filter((ageMs) => ageMs < LOOP_WINDOW_MS).length === LOOP_CRASHES &&
+      (Math.min(...ages) < RECOVERY_MS || lastRunAtMs === null);
+    return {
+      ...node,
+      ...(lastRunAtMs !== undefined && { lastRunAtMs }),
+      ...(isCrashLooping && { isCrashLooping }),
+      children: node.children.map(describe),
+    };
+  };
+  return () => describe(tree.describe());
+}
