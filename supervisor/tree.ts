@@ -356,6 +356,19 @@ export class RootedTree implements Tree {
     return operations.deleteChild(this.supervisorAt(path), id);
   }
 
+  kill(path: string): Promise<boolean> {
+    return new Promise((resolve) => {
+      const run = (): number => {
+        const found = this.#find(path);
+        const isAlive = !(found instanceof Supervisor) && found?.isAlive && !found.cell?.exit;
+        if (isAlive) found.kill();
+        resolve(isAlive === true);
+        return 1;
+      };
+      this.#scope.queue.post({ run });
+    });
+  }
+
   changeFlags(path: string, flags: operations.ChangedFlags) {
     return operations.changeFlags(this.supervisorAt(path), flags);
   }

@@ -97,6 +97,11 @@ export interface Tree {
   terminateChild(supervisorPath: string, id: string): Promise<TerminateChildResult>;
   restartChild(supervisorPath: string, id: string): Promise<RestartChildResult>;
   deleteChild(supervisorPath: string, id: string): Promise<DeleteChildResult>;
+  /**
+   * Kills an actor, or a supervisor with everything below it, as OTP's `exit(Pid, kill)` does. Its supervisor treats
+   * that as a crash. Resolves to false if the path is the root or names no living child.
+   */
+  kill(path: string): Promise<boolean>;
   /** Changes flags of a running supervisor. Rejects with `MESH_ERR_SUPERVISOR_SPEC_INVALID`. */
   changeFlags(supervisorPath: string, flags: ChangedFlags): Promise<ChangeResult>;
   /**

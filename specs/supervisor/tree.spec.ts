@@ -1,6 +1,32 @@
 import { describe, expect, it } from 'vitest';
 import { SupervisedWorld, child } from '../support/supervised.ts';
 
+describe('kill', () => {
+  const inner = { id: 'inner', type: 'supervisor', children: [child('b')] } as const;
+
+  it('crashes a worker, which its supervisor restarts', async () => {
+    await using world = await SupervisedWorld.up([child('a', { restart: 'transient' }), inner]);
+    expect(await world.tree.kill('root/a')).toBe(true);
+    expect(world.reports[0]).toMatchObject({ type: 'crash', reason: { type: 'killed' } });
+    expect(world.children()).toEqual(['a:2', 'inner:1']);
+  });
+
+  it('crashes a supervisor, which comes back with its static children only', async () => {
+    await using world = await SupervisedWorld.up([child('a'), inner]);
+    await world.tree.startChild('root/inner', child('added'));
+    expect(await world.tree.kill('root/inner')).toBe(true);
+    expect(world.children()).toEqual(['a:1', 'inner:2']);
+    expect(world.children('root/inner')).toEqual(['b:2']);
+  });
+
+  it.each(['root', 'root/a', 'root/nobody'])('does nothing to %s', async (path) => {
+    await using world = await SupervisedWorld.up([child('a'), inner]);
+    await world.tree.terminateChild('root', 'a');
+    expect(await world.tree.kill(path)).toBe(false);
+    expect(world.children()).toEqual(['a:stopped', 'inner:1']);
+  });
+});
+
 describe('an event', () => {
   it.each([
     undefined,

@@ -379,6 +379,11 @@ class KeyedTree extends RootedTree {
     return super.deleteChild(this.#notKeyed('deleteChild', path), id);
   }
 
+  override async kill(path: string) {
+    if (this.#kindAt(path)) throw unsupported('kill', path);
+    return super.kill(path);
+  }
+
   override async changeChild(path: string, id: string, fields: ChangedChild) {
     return super.changeChild(this.#notKeyed('changeChild', path), id, fields);
   }
