@@ -42,6 +42,7 @@ type InstanceLogic = ReturnType<typeof createInstanceLogic>;
 
 interface Pair {
   readonly slot: Slot;
+  readonly unwatch: () => void;
   desired: Assignment | null;
 }
 
@@ -58,48 +59,58 @@ function reportSlot(ports: WorkloadPorts, report: ReturnType<typeof reportOf>): 
 const contextOf = (tree: Supervision, slot: Slot): AgentAppContext | undefined =>
   (tree.snapshotOf(pairPath(slot)) as { context?: AgentAppContext } | undefined)?.context;
 
-/** The pairs of one node: one actor per slot, started, told what is wanted, forgotten at the end. */
+type PairKeeper = ReturnType<typeof createPairKeeper>;
+
+/**
+ * Keeps one pair for each slot of a node. The pairs are children of the node's supervisor and end with it, so a keeper
+ * serves only one incarnation of that supervisor and is closed afterwards.
+ */
 function createPairKeeper(ports: WorkloadPorts, node: string, instance: InstanceLogic) {
   const { tree } = ports;
   const pairs = new Map<string, Pair>();
   const goneListeners = new Set<() => void>();
   const keepers: InstanceKeepers = new Map();
   const logic = createAgentAppLogic(ports, instance, keepers);
+  /** Slots with recorded instances. They wait for the assignments, because a pair without one ends its instances. */
+  let found: readonly Slot[] = [];
+  let isClosed = false;
+  const unwatchNode = tree.watch(nodePath(node), ({ type }) => {
+    if (type === 'up') return;
+    isClosed = true;
+    unwatchNode();
+    for (const { unwatch } of pairs.values()) unwatch();
+    pairs.clear();
+  });
 
-  const forget = (id: string): void => {
-    const pair = pairs.get(id);
-    tree
-      .deleteChild(nodePath(node), id)
-      .then(() => {
-        pairs.delete(id);
-        keepers.delete(id);
-        // It was wanted again while it was on its way out.
-        if (pair?.desired) keep(pair.slot, pair.desired);
-        else if (pairs.size === 0) for (const listener of goneListeners) listener();
-      })
-      .catch((error: unknown) => ports.warn(`forgetting the pair ${id}`, error));
+  const remove = (pair: Pair): void => {
+    pair.unwatch();
+    pairs.delete(pairId(pair.slot));
+    keepers.delete(pairId(pair.slot));
+    if (pairs.size === 0 && !isClosed) for (const listener of goneListeners) listener();
+  };
+
+  const forget = async (pair: Pair): Promise<void> => {
+    await tree.deleteChild(nodePath(node), pairId(pair.slot));
+    remove(pair);
+    // It was wanted again while it was on its way out.
+    if (pair.desired) keep(pair.slot, pair.desired);
   };
 
   const start = async (pair: Pair): Promise<void> => {
-    const id = pairId(pair.slot);
-    const unwatch = tree.watch(pairPath(pair.slot), ({ type, reason }) => {
-      if (type === 'up' || reason?.type !== 'normal') return;
-      unwatch();
-      forget(id);
-    });
     // Called from an action, in which XState would take the new actor's `raise` for the action's own.
     await Promise.resolve();
+    if (isClosed) return;
     const spec = agentAppChildSpec(logic, pair.slot, () => pair.desired);
     const started = await tree.startChild(nodePath(node), spec);
-    if (!started.ok && started.reason !== 'already_started') {
-      unwatch();
-      throw new Error(`The pair ${id} could not be started: ${started.reason}.`);
-    }
+    if (isClosed) return;
+    if (!started.ok && started.reason !== 'already_started')
+      throw new Error(`The pair ${spec.id} could not be started: ${started.reason}.`);
     // What was assigned while it started is not in its input.
     tree.send(pairPath(pair.slot), { type: 'assign', desired: pair.desired });
   };
 
   const keep = (slot: Slot, desired: Assignment | null): void => {
+    if (isClosed) return;
     const known = pairs.get(pairId(slot));
     if (known) {
       // With each change of one app all assignments of the node come again.
@@ -108,20 +119,30 @@ function createPairKeeper(ports: WorkloadPorts, node: string, instance: Instance
       tree.send(pairPath(slot), { type: 'assign', desired });
       return;
     }
-    const pair: Pair = { slot, desired };
+    const unwatch = tree.watch(pairPath(slot), ({ reason }) => {
+      if (reason?.type !== 'normal') return;
+      unwatch();
+      forget(pair).catch((error: unknown) =>
+        ports.warn(`forgetting the pair ${pairId(slot)}`, error),
+      );
+    });
+    const pair: Pair = { slot, desired, unwatch };
     pairs.set(pairId(slot), pair);
     start(pair).catch((error: unknown) => {
-      pairs.delete(pairId(slot));
+      remove(pair);
       ports.warn(`starting the pair of ${slot.app} on ${node}`, error);
     });
   };
 
   return {
+    isClosed: () => isClosed,
     assign(assignments: readonly Assignment[]): void {
-      const wanted = new Map(assignments.map((one) => [pairId(one), one]));
+      const wanted = new Set(assignments.map(pairId));
       for (const [id, pair] of pairs) if (!wanted.has(id)) keep(pair.slot, null);
       for (const one of assignments)
         keep({ app: one.app, node: one.node, ordinal: one.ordinal }, one);
+      for (const slot of found) if (!pairs.has(pairId(slot))) keep(slot, null);
+      found = [];
     },
     /** The reports of a node went with it when it was taken for lost, and a pair tells only what is new. */
     reportAgain(): void {
@@ -130,10 +151,10 @@ function createPairKeeper(ports: WorkloadPorts, node: string, instance: Instance
         if (context !== undefined) reportSlot(ports, reportOf(context));
       }
     },
-    /** Slots of which only instances are left, from a time before this runtime. */
+    /** Finds the slots whose instances were started by an earlier runtime or an earlier keeper. */
     async resume(): Promise<void> {
-      for (const { app, ordinal } of await ports.fabric.instances({ node }))
-        if (!pairs.has(pairId({ app, ordinal }))) keep({ app, node, ordinal }, null);
+      const records = await ports.fabric.instances({ node });
+      found = records.map(({ app, ordinal }) => ({ app, node, ordinal }));
     },
     watchGone(listener: () => void): () => void {
       goneListeners.add(listener);
@@ -144,17 +165,20 @@ function createPairKeeper(ports: WorkloadPorts, node: string, instance: Instance
 }
 
 export function createAgentLogic(ports: WorkloadPorts, node: string, instance: InstanceLogic) {
-  const keeper = createPairKeeper(ports, node, instance);
+  let current: PairKeeper | undefined;
+  const keeper = (): PairKeeper =>
+    current?.isClosed() === false ? current : (current = createPairKeeper(ports, node, instance));
   const actors: Bindings = {
     crash,
-    joinMesh: fromPromise(async ({ input }) => {
+    joinMesh: fromPromise(async ({ input, signal }) => {
       // Instances that live are looked after all the same: heartbeats register the node later.
       await ports.fabric.registerNode(input).catch((error: unknown) => {
         if (!isUnavailable(error)) throw error;
         ports.warn(`joining as ${node}`, error);
       });
-      keeper.reportAgain();
-      await keeper.resume();
+      signal.throwIfAborted();
+      keeper().reportAgain();
+      await keeper().resume();
     }),
     watchAssignments: fromCallback<AgentEvent, { node: string }>(({ sendBack }) =>
       ports.fabric.watchAssignments(node, (assignments) =>
@@ -163,12 +187,12 @@ export function createAgentLogic(ports: WorkloadPorts, node: string, instance: I
     ),
     sendHeartbeats: createHeartbeats(ports),
     watchPairs: fromCallback<AgentEvent, { node: string }>(({ sendBack }) =>
-      keeper.watchGone(() => sendBack({ type: 'pairs.gone' })),
+      keeper().watchGone(() => sendBack({ type: 'pairs.gone' })),
     ),
   };
   return agentMachine.provide({
     actors,
-    actions: { assignPairs: (_, { assignments }) => keeper.assign(assignments) },
+    actions: { assignPairs: (_, { assignments }) => keeper().assign(assignments) },
   });
 }
 
@@ -179,6 +203,8 @@ export const agentChildSpec = (logic: ReturnType<typeof createAgentLogic>, input
     logic,
     input,
     restart: 'transient',
+    // An agent that is still joining would take a leftover `retire` and end without ending its pairs.
+    mailbox: 'drop',
     ready: (snapshot) => snapshot.value !== 'joining',
     backoff: { minMs: 50, maxMs: 5_000, factor: 2, jitter: 0.2, resetAfterMs: 30_000 },
   });
@@ -233,11 +259,13 @@ function createInstanceKeeper(ports: WorkloadPorts, slot: Slot, logic: InstanceL
 
   return {
     /** All records of the slot; actors of an earlier incarnation let go of their processes. */
-    async recover(): Promise<readonly InstanceRecord[]> {
+    async recover(signal: AbortSignal): Promise<readonly InstanceRecord[]> {
       const all = await ports.fabric.instances({ app: slot.app, node: slot.node });
       const records = all.filter(({ ordinal }) => ordinal === slot.ordinal);
       found.clear();
       for (const record of records) {
+        // After a crash, these actors belong to the next incarnation.
+        signal.throwIfAborted();
         found.set(record.instance, record);
         await tree.terminateChild(instancesPath(slot.node), record.instance);
       }
@@ -294,15 +322,16 @@ async function recordInstance(
 /** Role and traffic in one: no runtime that dies here leaves two that serve, or none. */
 async function switchTraffic(
   ports: WorkloadPorts,
-  slot: Slot,
-  to: Live | null,
-  from: Live | null,
+  { slot, to, from }: { slot: Slot; to: Live | null; from: Live | null },
+  signal: AbortSignal,
 ): Promise<Switch> {
   if (to === null) return { trialMs: 0, holdsPort: false };
   const { fabric } = ports;
   const records = await fabric.instances({ app: slot.app, node: slot.node });
   const { port = null, process = null } = records.find((one) => one.instance === to.instance) ?? {};
   const endpoint = await endpointOf(ports, { ...slot, ...to, port, process });
+  // After a crash, the next incarnation has read the old roles and is ending the candidate.
+  signal.throwIfAborted();
   await fabric.promote(endpoint, from?.instance ?? null);
   // A worker that stood by would go on with its work.
   const standsBy = from !== null && !/^(?:worker|tcp):/.test(endpoint.url);
@@ -328,11 +357,9 @@ export function createAgentAppLogic(
   };
   const actors: PairBindings = {
     crash,
-    recoverSlot: fromPromise(({ input }) => keeperOf(input).recover()),
+    recoverSlot: fromPromise(({ input, signal }) => keeperOf(input).recover(signal)),
     recordInstance: fromPromise(({ input }) => recordInstance(ports, input.slot, input.goal)),
-    switchTraffic: fromPromise(({ input }) =>
-      switchTraffic(ports, input.slot, input.to, input.from),
-    ),
+    switchTraffic: fromPromise(({ input, signal }) => switchTraffic(ports, input, signal)),
   };
   return agentAppMachine.provide({
     actors,

@@ -70,6 +70,8 @@ async function startProcess(
   const MESH_SLOT = `${record.app}/${record.node}/${record.ordinal}`;
   const process = await ports.processes.spawn({ ...spec, env: { ...spec.env, MESH_SLOT } });
   try {
+    // If this actor crashed during the spawn, its successor may have removed the record already.
+    signal.throwIfAborted();
     await ports.fabric.recordInstance({ ...record, process, port });
   } catch (error) {
     await killProcess(ports, process);

@@ -1,4 +1,4 @@
-import { BACKGROUND_ID, EDGE, ROOT, agentPath } from '../../actors/workload/paths.ts';
+import { BACKGROUND_ID, EDGE, ROOT } from '../../actors/workload/paths.ts';
 import type { Digest } from '../../machines/kernel/ids.ts';
 import { CLOSE_DEADLINE_MS } from '../../machines/workload/edge.machine.ts';
 import type { ExitReason, Tree } from '../../supervisor/index.ts';
@@ -27,6 +27,7 @@ import { appStatus, appStatuses, instanceRows, withLastRun } from './apps/mesh-v
 import { MeshPeer } from './mesh-peer.ts';
 import { execInApp } from './jobs/one-offs.ts';
 import { endStrays, removeOrphans } from './apps/orphans.ts';
+import { retireAgents } from './apps/retire-agents.ts';
 import { meshMetrics } from './telemetry/metrics.ts';
 
 /** A running mesh. */
@@ -54,33 +55,6 @@ export interface Mesh extends MeshControl {
    * caller closes it. `leaveMs`: how long clients may take to leave before, see `Edge`. Default 0.
    */
   handOver(leaveMs?: number): Promise<Edge | undefined>;
-}
-
-/** Instances, pairs and agents each have deadlines of their own; this is for a defect in them. */
-const RETIRE_TIMEOUT_MS = 7_560_000;
-
-/** Every agent ends what runs on its node; resolves when all are done. */
-async function retireAgents({ nodes, tree, clock }: MeshParts): Promise<void> {
-  await Promise.all(
-    nodes.map(
-      (node) =>
-        new Promise<void>((resolve) => {
-          const path = agentPath(node);
-          const timer = clock.setTimeout(finish, RETIRE_TIMEOUT_MS);
-          const unwatch = tree.watch(path, ({ type, reason }) => {
-            // A crashed one is restarted, and told again.
-            if (type === 'up') tree.send(path, { type: 'retire' });
-            else if (reason?.type !== 'error') finish();
-          });
-          function finish(): void {
-            clock.clearTimeout(timer);
-            unwatch();
-            resolve();
-          }
-          if (!tree.send(path, { type: 'retire' })) finish();
-        }),
-    ),
-  );
 }
 
 /** See `runtime/index.ts`. */
