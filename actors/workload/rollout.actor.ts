@@ -6,11 +6,11 @@ import { fromCallback, fromPromise } from 'xstate';
 import { pause } from '../../machines/kernel/clock.ts';
 import { crash } from '../../machines/kernel/unbound.ts';
 import { DEFAULT_SETTINGS } from '../../machines/workload/instance-rules.ts';
-import type { Deployment, Plan } from '../../machines/workload/plan.ts';
+import type { Deployment, Outcome, Plan } from '../../machines/workload/plan.ts';
 import { rolloutMachine, type RolloutEvent } from '../../machines/workload/rollout.machine.ts';
 import { childSpec, type SupervisorSpec } from '../../supervisor/index.ts';
 import { ROLLOUTS, rolloutId } from './paths.ts';
-import { isUnavailable, type AppView, type Fabric } from './ports/fabric.ts';
+import { isUnavailable, type Fabric } from './ports/fabric.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
 
 /** Leases last fifteen seconds, so one second decides little. */
@@ -113,9 +113,9 @@ export const deploymentControllerChildSpec = (
 type Provided = NonNullable<Parameters<typeof rolloutMachine.provide>[0]>;
 type Bindings = Required<NonNullable<Provided['actors']>>;
 
-const isPending = (view: AppView | null, generation: number): view is AppView =>
-  view !== null &&
-  view.deployments.some((one) => one.generation === generation && one.outcome === 'pending');
+/** A removed app has no deployments, and counts as stopped. */
+const outcomeOf = (deployments: readonly Deployment[], generation: number): Outcome =>
+  deployments.find((one) => one.generation === generation)?.outcome ?? 'stopped';
 
 export function createRolloutLogic({ fabric }: { readonly fabric: Fabric }) {
   const actors: Bindings = {
@@ -123,7 +123,9 @@ export function createRolloutLogic({ fabric }: { readonly fabric: Fabric }) {
     watchSlots: fromCallback<RolloutEvent, { app: string; generation: number }>(
       ({ input: { app, generation }, sendBack }) =>
         fabric.watchApp(app, (view) => {
-          if (!isPending(view, generation)) sendBack({ type: 'deployment.ended' });
+          const outcome = outcomeOf(view?.deployments ?? [], generation);
+          if (view === null || outcome !== 'pending')
+            sendBack({ type: 'deployment.ended', outcome });
           else
             sendBack({
               type: 'slots.changed',
@@ -136,7 +138,9 @@ export function createRolloutLogic({ fabric }: { readonly fabric: Fabric }) {
       fabric.permit(app, generation, slots, permission),
     ),
     endDeployment: fromPromise(async ({ input: { app, generation, outcome, reason } }) => {
-      await fabric.endDeployment(app, generation, outcome, reason);
+      const ended = await fabric.endDeployment(app, generation, outcome, reason);
+      // The request is ignored if the deployment has already ended in another way.
+      return ended?.outcome ?? outcomeOf(await fabric.history(app), generation);
     }),
   };
   return rolloutMachine.provide({ actors });

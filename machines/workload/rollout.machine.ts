@@ -5,6 +5,8 @@
  * goes slot by slot instead. When all slots serve they are watched for `stableMs`: a release that dies
  * in its first seconds must not replace one that works. Slots themselves are the agents'
  * matter; who may publish, the fabric's.
+ * The final state is always the outcome that the fabric has recorded. That may differ from the one that this machine
+ * asked for, and the watch may report it before the request returns.
  * Bound by `actors/workload/rollout.actor.ts`.
  */
 import { assign, setup } from 'xstate';
@@ -41,7 +43,7 @@ export type RolloutEvent =
       assignments: readonly Assignment[];
       reports: readonly SlotReport[];
     }
-  | { type: 'deployment.ended' }
+  | { type: 'deployment.ended'; outcome: Outcome }
   | { type: 'mesh.stop' };
 
 export interface RolloutOutput {
@@ -114,6 +116,19 @@ const SILENT: Reason = {
   message: 'The slots of this deployment did not report progress in ten minutes.',
 };
 
+/** The transitions to the final state for a recorded outcome. `failed` is a revert with no earlier version to return to. */
+const finishAs = <Args>(outcomeIn: (args: Args) => Outcome) => {
+  const params = (args: Args) => ({ outcome: outcomeIn(args) });
+  return [
+    { guard: { type: 'hasSucceeded', params }, target: '#rollout.succeeded' },
+    { guard: { type: 'wasReverted', params }, target: '#rollout.reverted' },
+    { guard: { type: 'wasStopped', params }, target: '#rollout.stopped' },
+    { target: '#rollout.superseded' },
+  ] as const;
+};
+const finishAsReported = finishAs(({ event }: { event: { outcome: Outcome } }) => event.outcome);
+const finishAsReturned = finishAs(({ event }: { event: { output: Outcome } }) => event.output);
+
 export const rolloutMachine = setup({
   types: {} as {
     input: RolloutInput;
@@ -129,7 +144,7 @@ export const rolloutMachine = setup({
       { app: string; generation: number; slots: readonly Slot[]; permission: Permission }
     >('permitSlots'),
     endDeployment: unbound<
-      void,
+      Outcome,
       {
         app: string;
         generation: number;
@@ -166,6 +181,10 @@ export const rolloutMachine = setup({
     areCandidatesReady: ({ context }) => areCandidatesReady(context),
     areAllServing: ({ context }) => areAllServing(context),
     isNextDue: ({ context }) => nextHeld(context) !== undefined && areAllowedServing(context),
+    hasSucceeded: (_, { outcome }: { outcome: Outcome }) => outcome === 'succeeded',
+    wasReverted: (_, { outcome }: { outcome: Outcome }) =>
+      outcome === 'reverted' || outcome === 'failed',
+    wasStopped: (_, { outcome }: { outcome: Outcome }) => outcome === 'stopped',
   },
   delays: {
     PHASE_TIMEOUT_MS,
@@ -185,7 +204,7 @@ export const rolloutMachine = setup({
       },
       on: {
         'slots.changed': { actions: { type: 'assignSlots', params: ({ event }) => event } },
-        'deployment.ended': 'superseded',
+        'deployment.ended': finishAsReported,
       },
       initial: 'choosing',
       states: {
@@ -259,7 +278,7 @@ export const rolloutMachine = setup({
               outcome: 'succeeded',
               reason: null,
             }),
-            onDone: '#rollout.succeeded',
+            onDone: finishAsReturned,
           },
         },
         reverting: {
@@ -273,7 +292,7 @@ export const rolloutMachine = setup({
               outcome: 'reverted',
               reason,
             }),
-            onDone: '#rollout.reverted',
+            onDone: finishAsReturned,
           },
         },
       },
@@ -281,6 +300,7 @@ export const rolloutMachine = setup({
     succeeded: { type: 'final' },
     reverted: { type: 'final' },
     superseded: { type: 'final' },
+    stopped: { type: 'final' },
     crashing: {
       invoke: { src: 'crash', input: { message: 'The fabric did not answer in thirty seconds.' } },
     },

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { createActor } from 'xstate';
 import type { AppView, Fabric } from '../../../actors/workload/ports/fabric.ts';
 import {
   createRolloutLogic,
@@ -8,7 +9,13 @@ import {
 import { PHASE_TIMEOUT_MS, rolloutMachine } from '../../../machines/workload/rollout.machine.ts';
 import { createFabric } from '../../../runtime/workload/fabric/fabric.sqlite.ts';
 import { createTree } from '../../../supervisor/index.ts';
-import { inMemory, join, planRequest, type FabricWorld } from '../../support/fabric-world.ts';
+import {
+  inMemory,
+  join,
+  planRequest,
+  slotReport,
+  type FabricWorld,
+} from '../../support/fabric-world.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
 import { rolloutModel } from '../../support/model/workload-models.ts';
@@ -29,14 +36,15 @@ modelWalk(rolloutMachine, {
         return () => undefined;
       },
       permit: () => gates.wait('permitSlots'),
-      endDeployment: () => gates.wait('endDeployment'),
+      endDeployment: async () => ({ outcome: await gates.wait('endDeployment') }),
     };
     return {
       logic: createRolloutLogic({ fabric: fabric as Fabric }),
       facts: {
         'slots.changed': (seen: Pick<AppView, 'assignments' | 'reports'>) =>
           notify?.({ ...seen, deployments: [PENDING] } as unknown as AppView),
-        'deployment.ended': () => notify?.(null),
+        'deployment.ended': ({ outcome }) =>
+          notify?.({ deployments: [{ ...PENDING, outcome }] } as unknown as AppView),
       },
     };
   },
@@ -52,6 +60,47 @@ async function runtime({ fabric }: FabricWorld, journal: MemoryJournal, clock: V
   await tree.startChild('rollouts', rolloutChild(plan));
   return tree;
 }
+
+describe.each([
+  { first: 'its watch', isWatchLate: false },
+  { first: 'its own request', isWatchLate: true },
+])('a rollout that learns the outcome from $first', ({ isWatchLate }) => {
+  const nothing = () => undefined;
+  const deploy = (fabric: Fabric) => fabric.publishPlan(planRequest({ version: '2.0.0' }));
+  const stop = (fabric: Fabric) => fabric.stopApp('hello');
+
+  it.each([
+    { slot: 'serving', meanwhile: nothing, state: 'succeeded' },
+    { slot: 'failed', meanwhile: nothing, state: 'reverted' },
+    { slot: 'serving', meanwhile: deploy, state: 'superseded' },
+    { slot: 'failed', meanwhile: deploy, state: 'superseded' },
+    { slot: 'serving', meanwhile: stop, state: 'stopped' },
+  ])('ends in $state when its slot is $slot', async ({ slot, meanwhile, state }) => {
+    await using world = inMemory();
+    const { fabric, clock } = world;
+    await join(world, 'node-1');
+    const plan = await fabric.publishPlan(planRequest({ max: 1 }));
+    let isEnding = false;
+    const racing: Partial<Fabric> = {
+      ...fabric,
+      watchApp: (app, listener) =>
+        fabric.watchApp(app, (view) => (isEnding && isWatchLate ? undefined : listener(view))),
+      endDeployment: async (...request) => {
+        isEnding = true;
+        await meanwhile(fabric);
+        const ended = await fabric.endDeployment(...request);
+        await settle();
+        return ended;
+      },
+    };
+    const logic = createRolloutLogic({ fabric: racing as Fabric });
+    const actor = createActor(logic, { clock, input: rolloutChild(plan, 0).input }).start();
+    await fabric.reportSlot(slotReport({ state: slot }));
+    await clock.advance(1_000);
+    await settle();
+    expect(actor.getSnapshot()).toMatchObject({ status: 'done', value: state });
+  });
+});
 
 describe('a rollout', () => {
   it('waits for silent slots no longer because its runtime was killed', async () => {

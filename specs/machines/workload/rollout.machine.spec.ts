@@ -90,9 +90,15 @@ const COMMON: Invariants = {
           : { code: s.on === 'after PHASE_TIMEOUT_MS' && 'MESH_ERR_ROLLOUT_TIMEOUT' },
       ),
   ),
-  'finishes with the outcome that it has recorded': iff(
-    'done endDeployment',
-    (s) => s.to === s.last('endDeployment')?.outcome,
+  'finishes with the outcome that the fabric has recorded, however it learns of it': when(
+    ['deployment.ended', 'done endDeployment'],
+    (s) =>
+      s.was('crashing') ||
+      s.to === (s.event.outcome ?? s.event.output).replace('failed', 'reverted'),
+  ),
+  'claims no outcome that the fabric has not reported': when(
+    (s) => s.is('succeeded', 'reverted', 'superseded', 'stopped'),
+    ['deployment.ended', 'done endDeployment'],
   ),
   'writes nothing once it is superseded or stopped': when(
     ['deployment.ended', 'mesh.stop'],

@@ -187,6 +187,8 @@ const seen = (permissions: Permission[], states: SlotState[]): RolloutEvent => (
   reports: states.map((state, ordinal) => reportOf(ordinal, state)),
 });
 
+const ENDINGS = ['succeeded', 'reverted', 'failed', 'superseded', 'stopped'] as const;
+
 /** A deployment over two slots. */
 export const rolloutModel = (strategy: Strategy): ModelOptions<typeof rolloutMachine> => ({
   input: { app: 'hello', generation: 1, strategy, stableMs: 5_000 },
@@ -200,9 +202,10 @@ export const rolloutModel = (strategy: Strategy): ModelOptions<typeof rolloutMac
     seen(['serve', 'hold'], ['serving', 'pending']),
     seen(['hold', 'hold'], ['pending', 'pending']),
     seen(['serve', 'hold'], ['crash_looping', 'pending']),
-    { type: 'deployment.ended' },
+    ...ENDINGS.map((outcome) => ({ type: 'deployment.ended', outcome }) as const),
     { type: 'mesh.stop' },
   ],
+  outputs: { endDeployment: ENDINGS },
   serialize: ({ assignments, reports, isSeen }) => [
     isSeen,
     assignments.map(({ permission }) => permission),
