@@ -19,6 +19,8 @@ export interface PeriodicTask {
   readonly backoffMaxMs?: number;
   /** Does the work, and throws if it fails. A returned number replaces `everyMs` for the next wait. */
   run(this: void, signal: AbortSignal): number | void | Promise<number | void>;
+  /** For a task that only sometimes has work: when it last did that work. Default: the end of the last run. */
+  lastRunAtMs?(this: void): number | null;
   /** Subscribes to events that make the task run early. Returns the function that unsubscribes. */
   watch?(this: void, trigger: () => void): () => void;
 }
@@ -44,7 +46,8 @@ export function periodic(clock: Clock, task: PeriodicTask): ChildSpec {
     watchTriggers: fromCallback(({ sendBack }) => task.watch?.(() => sendBack({ type: 'run' }))),
     runTask: fromPromise(async ({ signal }) => {
       const delayMs = await inTurn(() => (signal.aborted ? undefined : task.run(signal)));
-      return { endedAtMs: clock.now(), delayMs: delayMs ?? everyMs };
+      const endedAtMs = task.lastRunAtMs ? task.lastRunAtMs() : clock.now();
+      return { endedAtMs, delayMs: delayMs ?? everyMs };
     }),
     awaitTask: fromPromise(() => inTurn.idle()),
   };

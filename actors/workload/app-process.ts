@@ -9,7 +9,7 @@ import {
   type LaunchSettings,
   type PreparedFiles,
 } from '../../machines/workload/instance-rules.ts';
-import { PORT_PLACEHOLDER } from '../../machines/workload/manifest.schema.ts';
+import { PORT_PLACEHOLDER, type StopSignal } from '../../machines/workload/manifest.schema.ts';
 import type { Revision } from '../../machines/workload/plan.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
 import type { ProcessSpec } from './ports/process.ts';
@@ -120,10 +120,19 @@ const KILL_WAIT_MS = 2_000;
 
 type EndPorts = Pick<WorkloadPorts, 'processes' | 'clock' | 'warn'>;
 
-/** SIGTERM, time to comply, SIGKILL, and then what is left of its group. */
-export async function endProcess(ports: EndPorts, identity: ProcessIdentity): Promise<void> {
-  const isEnding = await ports.processes.signal(identity, 'SIGTERM');
-  if (isEnding && (await hasEnded(ports, identity, DEFAULT_SETTINGS.stopTimeoutMs)))
+interface StopSettings {
+  readonly stopSignal?: StopSignal | undefined;
+  readonly stopTimeoutMs?: number | undefined;
+}
+
+/** Sends the stop signal, then SIGKILL after the timeout, and then ends what is left of the process group. */
+export async function endProcess(
+  ports: EndPorts,
+  identity: ProcessIdentity,
+  { stopSignal = 'SIGTERM', stopTimeoutMs = DEFAULT_SETTINGS.stopTimeoutMs }: StopSettings = {},
+): Promise<void> {
+  const isEnding = await ports.processes.signal(identity, stopSignal);
+  if (isEnding && (await hasEnded(ports, identity, stopTimeoutMs)))
     await ports.processes.reap(identity);
   else await killProcess(ports, identity);
 }
@@ -174,6 +183,8 @@ export interface OneOff extends Revision {
   readonly command?: readonly string[];
   /** Further variables. */
   readonly env?: Readonly<Record<string, string>>;
+  /** Default: SIGTERM, and SIGKILL after 10 seconds. */
+  readonly stop?: StopSettings;
 }
 
 export const nameOneOff = ({ random }: Pick<WorkloadPorts, 'random'>, { app, kind }: OneOff) =>
@@ -248,15 +259,19 @@ export async function runOnce(
   one: OneOff,
   instance: string,
   signal: AbortSignal,
+  onSpawn?: (pid: number) => void,
 ): Promise<ProcessExit> {
   try {
     const spec = await specOfOnce(ports, one, recordOf(ports, one, instance), signal);
     const process = await ports.processes.spawn(spec, signal);
+    onSpawn?.(process.pid);
     const unlimit = ports.logs.limit(one.app, instance, (error) =>
       ports.warn(`keeping the log of ${instance} within its size`, error),
     );
     const stop = (): void => {
-      endProcess(ports, process).catch((error: unknown) => ports.warn(`ending ${instance}`, error));
+      endProcess(ports, process, one.stop).catch((error: unknown) =>
+        ports.warn(`ending ${instance}`, error),
+      );
     };
     signal.addEventListener('abort', stop, { once: true });
     if (signal.aborted) stop();

@@ -22,7 +22,7 @@ export interface PeriodicContext extends PeriodicInput {
 export type PeriodicEvent = { type: 'run' } | { type: 'mesh.stop' };
 
 export interface RunResult {
-  readonly endedAtMs: number;
+  readonly endedAtMs: number | null;
   readonly delayMs: number;
 }
 

@@ -42,6 +42,25 @@ export const FABRIC_ERRORS = {
       'Procfile. The version was not deployed, and the last one keeps running. What the command ' +
       'did before it failed is not undone.',
   },
+  MESH_ERR_FABRIC_JOB_RUNNING: {
+    retryable: true,
+    hint: 'Wait until the run has ended (`mesh ps` shows it), or set "overlap": true in mesh.json.',
+    explain:
+      'Another run of the job is active, on this server or on another one, and the manifest ' +
+      'does not allow runs to overlap. No run was started.',
+  },
+  MESH_ERR_FABRIC_JOB_TIMED_OUT: {
+    hint: 'Read its output with `mesh logs APP`, or raise "jobTimeoutMs" in mesh.json.',
+    explain:
+      'A run of a job took longer than `jobTimeoutMs` in its manifest, so the mesh ended it. ' +
+      'The run counts as failed, whatever its exit code is.',
+  },
+  MESH_ERR_FABRIC_JOB_HISTORY: {
+    hint: 'Delete the file that the message names. The job then starts a new history.',
+    explain:
+      'The file that lists the last runs of a job is damaged or unreadable. The job does not ' +
+      'run on this server, because the mesh cannot tell which scheduled times have already run.',
+  },
   MESH_ERR_FABRIC_SECRET: {
     hint: 'Put back the file `keys/secrets` of the state folder, or set the secret again.',
     explain:

@@ -235,6 +235,12 @@ const optional = {
   timeZone: z.string().max(64).exactOptional(),
   /** Whether a job may start while it still runs. Default: that time is left out. */
   overlap: z.boolean().exactOptional(),
+  /** A run of a job that takes longer is ended and counts as failed. At most a week. Default: no limit. */
+  jobTimeoutMs: z
+    .int()
+    .min(1)
+    .max(168 * HOUR_MS)
+    .exactOptional(),
   /** Of a job or worker on a machine that is cut off from the others. Default `stop`; with `run` it may run twice. */
   withoutMajority: z.enum(['stop', 'run']).exactOptional(),
   /** What asks an instance to end, such as SIGINT for PostgreSQL. Default: SIGTERM. */

@@ -41,7 +41,8 @@ export function openFeatures(parts: MeshParts, stack: AsyncDisposableStack): Fea
     stack.adopt(feature, () => feature.close());
   const data = meshData(parts);
   open(data.backups);
-  const jobs = stack.adopt(new Jobs(parts), (opened) => opened.stop());
+  open(parts.jobRuns);
+  const jobs = new Jobs(parts);
   const reloader = open(new CertificateReloader(parts));
   stack.defer(() => parts.https?.orders?.stop());
   // The server that was asked for a deployment removes unpacked files itself.
@@ -55,7 +56,7 @@ export function openFeatures(parts: MeshParts, stack: AsyncDisposableStack): Fea
 /** `mesh/background`. A feature that is not configured has no child. */
 export function backgroundSpec(
   { clock, machines, https, identities, packages }: MeshParts,
-  { data: { backups, moves }, measurements, notices, reloader }: Features,
+  { data: { backups, moves }, jobs, measurements, notices, reloader }: Features,
   page: TeamPage,
 ): SupervisorSpec {
   const task = (
@@ -73,6 +74,7 @@ export function backgroundSpec(
         ...machines.children(),
         task('data-moves', 1_000, (signal) => moves.fetchAll(signal), copying),
       ]),
+    jobs.spec(),
     https?.orders && task('acme', 1_000, () => https.orders?.poll()),
     https?.reloadFiles && task('certificate-files', 5_000, https.reloadFiles),
     // `Backups.close` aborts a backup, whether it was scheduled or requested.

@@ -66,6 +66,7 @@ import { findMachines, forgetMesh } from './servers/find-machines.ts';
 import type { Servers } from './servers/servers.ts';
 import type { MachineOptions } from './servers/open-machines.ts';
 import type { MeshPeerOptions } from './mesh-peer.ts';
+import { JobRuns } from './jobs/job-runs.ts';
 import { Packages } from './apps/packages.ts';
 import { appAt, publishPage } from './team-page/page-host.ts';
 import { Services } from './services/services.ts';
@@ -133,6 +134,7 @@ export interface MeshParts {
   readonly journal: Journal;
   readonly repo: Repo;
   readonly packages: Packages;
+  readonly jobRuns: JobRuns;
   readonly trust: TrustStore;
   readonly pool: WorkerPool;
   readonly ports: WorkloadPorts;
@@ -412,6 +414,7 @@ export async function composeMesh(
     journal,
     ports,
     ...kept,
+    jobRuns: new JobRuns(ports, paths.jobs),
     packages: new Packages({ fabric, folder: paths.repo, warn: ports.warn }),
     https,
     coordinator,

@@ -128,11 +128,11 @@ const runLines = (runs: readonly JobRun[]): JobLine['runs'] =>
     .filter(({ startedAt, failure }) => startedAt !== null || failure !== null)
     .slice(0, RUNS_MAX)
     .toReversed()
-    .map(({ startedAt, endedAt, exitCode, due }) => {
+    .map(({ startedAt, endedAt, exitCode, failure, due }) => {
       const startedAtMs = Date.parse(startedAt ?? due ?? '');
       return {
         startedAtMs,
         tookMs: endedAt === null ? null : Date.parse(endedAt) - startedAtMs,
-        isFailed: endedAt !== null && exitCode !== 0,
+        isFailed: endedAt !== null && (exitCode !== 0 || failure !== null),
       };
     });

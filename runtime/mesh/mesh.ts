@@ -116,7 +116,6 @@ async function openMesh(options: MeshOptions, stack: MeshResources): Promise<Mes
   await serveMachines(parts, features.measurements, () => control.inspect(), features.data);
   await tree.start();
   stack.defer(() => stopBackground(parts.tree));
-  features.jobs.start();
   const addresses = addressesOf(parts, options);
   info.resolve(infoOf(parts, addresses));
   // A node that cannot take part in messages as it was asked to does not start.
@@ -228,14 +227,11 @@ function controlOf(
     },
     upgrade,
     ...appCommands(parts),
-    job: (app) => jobs.viewOfAll(app),
+    job: (app) => jobs.view(app),
     runJob: (app, signal) => jobs.run(app, signal),
     exec: (request, signal) => execInApp(parts, request, signal),
-    remove: async (app, withData, keepsSettings) => {
-      await removeApp(parts, app, withData, keepsSettings);
-      jobs.forget(app);
-    },
-    ps: () => instanceRows(parts),
+    remove: (...request) => removeApp(parts, ...request),
+    ps: () => instanceRows(parts, { withJobs: true }),
     ...machineControl(parts),
     ...data.control,
     ...certificateControl(parts),

@@ -93,7 +93,7 @@ export const meshTree = ({
         nodeSpec(node, agent, edgeCertificate !== undefined),
       ),
     },
-    // Before `rollouts`, so that a restart of the deployment controller does not end running jobs.
+    // Before `rollouts`, so that a restart of the deployment controller does not abort background work.
     background,
     rollouts,
     controller,

@@ -15,6 +15,8 @@ export interface InstanceView {
   readonly app: string;
   readonly node: string;
   readonly instance: string;
+  /** Set for a run of a job, and absent for an instance. */
+  readonly kind?: 'job';
   readonly role: InstanceRole;
   readonly state: string;
   readonly pid: number | null;

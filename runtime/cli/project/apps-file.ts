@@ -20,7 +20,7 @@ const STDIN_BYTES_MAX = 16 * 1024 * 1024;
 /** Fields of mesh.json that an app may have here. They are checked with the rest of its manifest. */
 export const MANIFEST_FIELDS = (
   'type port ports data dataName keep backup release schedule timeZone overlap stopSignal stopTimeoutMs ' +
-  'withoutMajority drainTimeoutMs health nutrients edge serve security identity onRenewal'
+  'jobTimeoutMs withoutMajority drainTimeoutMs health nutrients edge serve security identity onRenewal'
 ).split(' ');
 
 export const hostText = ({ host, path, port }: HostClaim): string =>

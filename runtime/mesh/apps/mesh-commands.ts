@@ -408,17 +408,29 @@ export async function removeApp(
   if (plan !== null) await fabric.stopApp(app);
   for (const process of processes) await removeApp(mesh, process);
   const deadline = clock.monotonicNow() + REMOVE_TIMEOUT_MS;
-  while ((await instanceRows(mesh, { app })).length > 0 && clock.monotonicNow() < deadline)
+  while ((await instanceRows(mesh, { app, withJobs: true })).length > 0) {
+    if (clock.monotonicNow() > deadline) throw stillRunning(app);
     await pause(clock, REMOVE_POLL_MS);
+  }
   if (plan !== null) await fabric.removeApp(app, keepsSettings);
   if (withData && home !== undefined) await fabric.putDataHome(home, null);
   await forgetApp(mesh, app, withData);
+  await machines?.claims
+    .forget(app)
+    .catch((error: unknown) => ports.warn(`forgetting the scheduled times of ${app}`, error));
   const path = `/forget/${app}${withData ? '?data' : ''}`;
   for (const machine of machines?.others() ?? [])
     await machines?.links.json(machine, path, { method: 'POST' }).catch((error: unknown) => {
       ports.warn(`removing what ${machine} has of ${app}`, error);
     });
 }
+
+const stillRunning = (app: string): Error =>
+  fabricError(
+    'MESH_ERR_FABRIC_APP_RUNNING',
+    `${app} was stopped, but not all of its processes have exited yet.`,
+    { details: { app } },
+  );
 
 /** Data is deleted by its own name, and not under apps that stay. */
 async function refuseSharedData(
@@ -458,6 +470,7 @@ export async function forgetRemoved(
 /** What this machine keeps of an app that was removed. */
 async function forgetApp(mesh: MeshParts, app: string, withData: boolean): Promise<void> {
   const { ports, accessLog, services, paths } = mesh;
+  await mesh.jobRuns.forget(app);
   await ports.logs.discard(app);
   for (const name of [app, ...(await services.forget(app))]) await accessLog?.discard(name);
   if (withData) await removeData(paths, app);

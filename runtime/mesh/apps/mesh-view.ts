@@ -1,7 +1,7 @@
 /** What a running mesh says of itself: rows and states, read from the fabric and the tree. */
 import { instancePath } from '../../../actors/workload/paths.ts';
 import type { AppView } from '../../../actors/workload/ports/fabric.ts';
-import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
@@ -13,8 +13,10 @@ import type { Https } from '../../edge/tls/https.ts';
 import { keyId } from '../../workload/spore/signing.ts';
 import { certificateOf } from '../certificates/certificate-view.ts';
 import type { MeshParts } from '../compose.ts';
-import type { DeploymentProgress, JobRun, JobView } from '../control/mesh-control.ts';
+import type { DeploymentProgress, JobView } from '../control/mesh-control.ts';
 import { whyDataIsAway } from '../data/data-guards.ts';
+import { failureOf, wasInterrupted } from '../jobs/job-history.ts';
+import { manifestOfPlan } from '../jobs/jobs.ts';
 import { ANSWER_MS } from '../server-api/machine-views.ts';
 import type { AppState, AppStatus, InstanceView } from '../../workload/mesh-status.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
@@ -29,15 +31,23 @@ function instanceState({ tree }: MeshParts, { node, instance }: InstanceRecord):
   return stateText(snapshot.value).split('.').at(-1) ?? 'unattended';
 }
 
+interface RowFilter {
+  readonly app?: string;
+  /** Whether active job runs are listed too. Default false. */
+  readonly withJobs?: boolean;
+}
+
 /** Of all machines; those that do not answer in time are left out, and `silentMachines` names them. */
 export async function instanceRows(
   mesh: MeshParts,
-  filter: { readonly app?: string } = {},
+  filter: RowFilter = {},
 ): Promise<InstanceView[]> {
   const own = ownInstanceRows(mesh, filter);
   const { machines } = mesh;
   if (machines === undefined) return own;
-  const path = `/instances?${new URLSearchParams(filter).toString()}`;
+  const { app, withJobs } = filter;
+  const query = new URLSearchParams({ ...(app && { app }), ...(withJobs && { jobs: '' }) });
+  const path = `/instances?${query.toString()}`;
   const others = machines.others().map((machine) =>
     machines.links
       .json<InstanceView[]>(machine, path, { timeoutMs: ANSWER_MS })
@@ -52,7 +62,7 @@ export async function instanceRows(
 
 export async function ownInstanceRows(
   mesh: MeshParts,
-  filter: { readonly app?: string } = {},
+  { withJobs = false, ...filter }: RowFilter = {},
 ): Promise<InstanceView[]> {
   const records = await mesh.fabric.instances(filter);
   const reports = new Map<string, SlotReport>();
@@ -75,7 +85,8 @@ export async function ownInstanceRows(
     since: new Date(record.createdAtMs).toISOString(),
     identity: identityOf(mesh, record),
   }));
-  return (await Promise.all(rows)).toSorted((a, b) => rank(a).localeCompare(rank(b)));
+  const runs = withJobs ? mesh.jobRuns.rows(filter.app) : [];
+  return [...(await Promise.all(rows)), ...runs].toSorted((a, b) => rank(a).localeCompare(rank(b)));
 }
 
 /** Where it listens; its port if its manifest cannot be read any more. */
@@ -148,31 +159,27 @@ async function signerOf({ repo }: MeshParts, digest: Digest): Promise<string | n
   try {
     const { integrity } = await repo.manifest(digest);
     return keyId(Buffer.from(integrity.public_key, 'base64'));
-  } catch (error) {
-    // A spore that was removed or damaged is no reason to say nothing of its app.
-    if (codeOf(error)?.startsWith('MESH_ERR_') === true) return null;
-    throw error;
+  } catch {
+    // An app is still listed if its package is missing or damaged.
+    return null;
   }
 }
 
 /** A job that waits for its time is not stopped. */
 async function stateOfApp(mesh: MeshParts, view: AppView): Promise<Verdict> {
-  const { repo, clock } = mesh;
   const verdict = verdictOf(view);
   const { plan } = view;
   const away = plan.intent === 'run' ? await whyDataIsAway(mesh, plan.app) : undefined;
   if (away !== undefined) return { state: 'degraded', why: away };
   if (verdict.state !== 'stopped' || plan.intent === 'stop') return verdict;
-  const schedule = scheduleOf(await repo.manifest(plan.digest));
-  const next = schedule && nextRunMs(schedule, clock.now());
+  const schedule = scheduleOf(await manifestOfPlan(mesh, plan));
+  const next = schedule && nextRunMs(schedule, mesh.clock.now());
   return next === null
     ? verdict
     : { state: 'scheduled', why: `It runs next at ${new Date(next).toISOString()}.` };
 }
 
-/** Somebody has ended it, or the mesh was stopped: that says nothing of the job. */
-const wasEnded = ({ exitCode, signal }: JobRun): boolean =>
-  exitCode === 130 || exitCode === 143 || signal === 'SIGINT' || signal === 'SIGTERM';
+const failedWith = (error: unknown): Verdict => ({ state: 'failed', why: errorMessage(error) });
 
 /** A job is `failed` from a run that fails until one succeeds. */
 export async function withLastRun(
@@ -180,24 +187,32 @@ export async function withLastRun(
   jobOf: (app: string) => Promise<JobView>,
 ): Promise<AppStatus> {
   if (status.state !== 'scheduled') return status;
-  const { runs } = await jobOf(status.app).catch((error: unknown) => {
-    // Its schedule is read a moment after it was deployed.
-    if (codeOf(error) === 'MESH_ERR_FABRIC_INVALID') return { runs: [] };
-    throw error;
-  });
-  const last = runs.find((run) => run.endedAt !== null && !wasEnded(run));
-  if (last === undefined || last.exitCode === 0) return status;
-  const { startedAt, failure, signal, exitCode } = last;
-  const end = signal === null ? `exited with code ${exitCode}.` : `was ended by ${signal}.`;
-  const how = failure === null ? end : `could not start: ${failure}`;
-  return { ...status, state: 'failed', why: `Its run of ${startedAt} ${how} ${status.why}` };
+  try {
+    const { runs } = await jobOf(status.app);
+    const last = runs.find((run) => run.endedAt !== null && !wasInterrupted(run));
+    const failure = last && failureOf(last);
+    if (!last || !failure) return status;
+    const why = `The run of ${last.startedAt} failed. ${failure} ${status.why}`;
+    return { ...status, state: 'failed', why };
+  } catch (error) {
+    // The job was stopped in the meantime.
+    if (codeOf(error) === 'MESH_ERR_FABRIC_INVALID') return status;
+    return { ...status, ...failedWith(error) };
+  }
 }
 
 /** Of all apps; the other machines are asked once. */
 export async function appStatuses(mesh: MeshParts): Promise<readonly AppStatus[]> {
   const [apps, rows] = await Promise.all([mesh.fabric.apps(), instanceRows(mesh)]);
   const byApp = Map.groupBy(rows, ({ app }) => app);
-  return Promise.all(apps.map((app) => appStatus(mesh, app, byApp.get(app) ?? [])));
+  const statuses = apps.map((app) =>
+    appStatus(mesh, app, byApp.get(app) ?? []).catch((error: unknown) => {
+      // The app was removed in the meantime.
+      if (codeOf(error) === 'MESH_ERR_FABRIC_UNKNOWN_APP') return [];
+      throw error;
+    }),
+  );
+  return (await Promise.all(statuses)).flat();
 }
 
 /** What a silent machine has reported is the past. */
@@ -215,7 +230,7 @@ export async function appStatus(
   const view = { ...all, reports: all.reports.filter((one) => isHeard(mesh, one)) };
   return {
     app,
-    ...(await stateOfApp(mesh, view)),
+    ...(await stateOfApp(mesh, view).catch(failedWith)),
     plan: view.plan,
     signedBy: await signerOf(mesh, view.plan.digest),
     budget: await mesh.fabric.budget(app),

@@ -105,8 +105,10 @@ export interface JobRun {
   readonly endedAt: string | null;
   readonly exitCode: number | null;
   readonly signal: string | null;
-  /** Why it could not be started. */
+  /** Why it failed, if its exit does not tell: it could not start, exceeded its time limit, or its end was not recorded. */
   readonly failure: string | null;
+  /** A user or a shutdown ended it, so it does not count as a failure of the job. */
+  readonly isInterrupted?: boolean;
   /** Only where there are several. */
   readonly machine?: string;
   /** Times before it that were left out. */
@@ -237,7 +239,7 @@ export interface MeshControl
   exec(request: ExecRequest, signal?: AbortSignal): AsyncIterable<CommandLine>;
   /** When a job runs next, and what came of its last runs. MESH_ERR_FABRIC_INVALID for an app that is no job. */
   job(app: string): Promise<JobView>;
-  /** Runs a job now; `signal` ends it. */
+  /** Runs a job now; `signal` ends it. MESH_ERR_FABRIC_JOB_RUNNING, MESH_ERR_FABRIC_JOB_TIMED_OUT. */
   runJob(app: string, signal?: AbortSignal): AsyncIterable<ExecStep>;
   /** Variables, and names of secrets: of now, or of a generation in its history. MESH_ERR_FABRIC_NO_ROLLBACK. */
   settings(app: string, generation?: number): Promise<AppSettings>;
@@ -257,7 +259,7 @@ export interface MeshControl
   restart(app: string, origin?: Origin): Promise<Plan>;
   stopApp(app: string, origin?: Origin): Promise<Plan>;
   /**
-   * Stops, waits until the instances are gone, and forgets the app. `keepsSettings`: its variables and secrets stay for
+   * Stops, waits until the instances and job runs are gone, and forgets the app. `keepsSettings`: its variables and secrets stay for
    * the next app of that name. Both default to false.
    */
   remove(app: string, withData?: boolean, keepsSettings?: boolean): Promise<void>;
@@ -265,7 +267,7 @@ export interface MeshControl
   follow(app: string, generation: number, signal?: AbortSignal): AsyncIterable<DeploymentProgress>;
   /** Of all machines: first what is there, in the order of its times, then lines as they are written. */
   logs(request: LogRequest, signal?: AbortSignal): AsyncIterable<LogStep>;
-  /** Of all machines that answer within a second. */
+  /** The instances and job runs of all servers that answer within two seconds. */
   ps(): Promise<readonly InstanceView[]>;
   /** In the order in which they joined; none for a mesh on one machine. */
   machines(): Promise<readonly MachineView[]>;

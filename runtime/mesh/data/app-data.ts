@@ -265,12 +265,16 @@ export class AppData {
   }
 
   async #importHere({ app, id, step }: ImportStep): Promise<void> {
-    const { paths, fabric } = this.#mesh;
+    const { paths, fabric, jobRuns } = this.#mesh;
     const [data, other] = [this.#pathOf(app), this.#pathOf(`.import-${id}`, UNDER_WAY)];
     if (step === 'drop') return remove(other);
     const { execa } = await import('execa');
     if (step === 'stage') return void (await execa('sync', ['-f', other]));
-    const [running] = await this.#instancesOf(await usersOf(fabric, app));
+    const users = await usersOf(fabric, app);
+    const [running] = [
+      ...(await this.#instancesOf(users)),
+      ...users.flatMap((user) => jobRuns.rows(user)),
+    ];
     if (running !== undefined)
       throw fabricError(
         'MESH_ERR_FABRIC_APP_RUNNING',

@@ -21,7 +21,7 @@ import type { Servers } from '../servers/servers.ts';
 /** Then the data stays where it is, and the app goes on there. */
 const FAILING_MS_MAX = 60_000;
 
-type Parts = Pick<MeshParts, 'fabric' | 'machine' | 'machines' | 'paths' | 'ports'>;
+type Parts = Pick<MeshParts, 'fabric' | 'jobRuns' | 'machine' | 'machines' | 'paths' | 'ports'>;
 
 export class DataMoves {
   readonly #mesh: Parts;
@@ -91,12 +91,15 @@ export class DataMoves {
 
   /** Sends the data of an app that is moved to the machine that asks. */
   async #send(machine: string, app: string, response: ServerResponse): Promise<undefined> {
-    const { fabric, paths } = this.#mesh;
+    const { fabric, jobRuns, paths } = this.#mesh;
     const home = await this.#homeOf(app);
     const users = await usersOf(fabric, app);
     const running = (await fabric.instances()).filter((one) => users.includes(one.app));
     if (home?.machine !== this.#mesh.machine || home.next !== machine || running.length > 0)
       throw machineError('MESH_ERR_MACHINE_DATA', `The data of ${app} is not to go to ${machine}.`);
+    // A move stops every process that uses the data, and no run starts until the move is over.
+    if ((await Promise.all(users.map((user) => jobRuns.end(user)))).includes(false))
+      throw machineError('MESH_ERR_MACHINE_DATA', `A job still uses the data of ${app}.`);
     checkData(paths, app);
     await sendFolder(join(paths.data, app), response);
     return undefined;

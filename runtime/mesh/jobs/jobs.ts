@@ -1,82 +1,93 @@
-/** Apps with a schedule: they run at their times, once each, and what came of it is kept. */
-import { mkdirSync, readFileSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
-import { nameOneOff, runOnce, type OneOff } from '../../../actors/workload/app-process.ts';
-import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
+/**
+ * Cron jobs: decides when an app with a schedule runs. `job-runs.ts` owns the processes and the history.
+ *
+ *     jobs           one_for_one
+ *     ├─ @watcher    keeps one child per scheduled app
+ *     └─ report …    starts the runs of that app; reads the plan and the history each time
+ */
+import { periodic } from '../../../actors/background/periodic.actor.ts';
+import { nameOneOff, type OneOff } from '../../../actors/workload/app-process.ts';
+import { BACKGROUND_ID, ROOT } from '../../../actors/workload/paths.ts';
+import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import type { Plan } from '../../../machines/workload/plan.ts';
+import { manifestFor } from '../../../machines/workload/ties.ts';
+import type { ChildSpec, SupervisorSpec } from '../../../supervisor/index.ts';
+import { dataError } from '../../workload/data/errors.ts';
+import { dataHomeOf } from '../../workload/data/names.ts';
 import { nextRunMs, scheduleOf, type Schedule } from '../../workload/schedule.ts';
-import { writeFileAtomic } from '../../system/durable.ts';
 import type { MeshParts } from '../compose.ts';
 import type { ExecStep, JobRun, JobView } from '../control/mesh-control.ts';
+import { RUNS_KEPT } from './job-history.ts';
+import type { RunRequest } from './job-runs.ts';
 import { MachineJobs, dataElsewhere } from './machine-jobs.ts';
 
-/** Clocks are set, machines sleep: at least this often the time is compared anew. */
-const LOOK_MS_MAX = 30_000;
-/** A time that is older was missed: nobody expects it any more. */
+const JOBS_ID = 'jobs';
+const JOBS = `${ROOT}/${BACKGROUND_ID}/${JOBS_ID}`;
+/** No app name starts with `@`. */
+const WATCHER_ID = '@watcher';
+/** More than 1,000 failing jobs can reach with their backoff. */
+const INTENSITY = 10_000;
+/** Clocks get adjusted and servers sleep, so the schedule is checked at least this often. */
+const POLL_MS_MAX = 30_000;
+/** A scheduled time that is older than this is skipped. */
 const LATE_MS_MAX = 60_000;
-const RUNS_KEPT = 100;
-/** Times that are counted as missed; a job of each minute misses this in a week. */
+/** Limits the count of missed times. A job that runs every minute reaches it in a week. */
 const MISSED_MAX = 10_080;
+/** A package may have to come from another server. The watcher does not wait for that. */
+const MANIFEST_TIMEOUT_MS = 2_000;
 
 interface Job {
   readonly plan: Plan;
+  readonly manifest: SporeManifest;
   readonly schedule: Schedule;
-  readonly overlap: boolean;
-  /** It starts without a majority of the machines, too. */
-  readonly runsWithoutQuorum: boolean;
-  /** The last time that was seen to. */
-  lastMs: number;
-  running: number;
 }
+
+/** A job has this kind of plan, and so does an app that is scaled to zero. Only the manifest tells them apart. */
+export const mayBeJob = ({ intent, max }: Plan): boolean => intent === 'run' && max === 0;
+
+/** The processes of a Procfile share their app's package, but not its schedule. */
+export const manifestOfPlan = async ({ repo }: MeshParts, plan: Plan): Promise<SporeManifest> =>
+  manifestFor(plan.app, await repo.manifest(plan.digest), plan.ties);
 
 export class Jobs {
   readonly #mesh: MeshParts;
-  /** Undefined on one machine. */
+  /** Undefined on a single server. */
   readonly #others: MachineJobs | undefined;
-  readonly #jobs = new Map<string, Job>();
-  readonly #ending = new AbortController();
-  /** One change of a history at a time. */
-  #writing: Promise<unknown> = Promise.resolve();
-  #timer: unknown;
-  #unwatch = (): void => undefined;
 
   constructor(mesh: MeshParts) {
     this.#mesh = mesh;
     this.#others =
       mesh.machines &&
-      new MachineJobs(mesh, mesh.machines, {
-        runsOf: (app) => ({ runs: this.#runsOf(app), running: this.#jobs.get(app)?.running ?? 0 }),
-        run: (app, signal) => this.#runHere(app, signal),
-      });
+      new MachineJobs(mesh, mesh.machines, (app, signal) => this.#runHere(app, signal));
   }
 
-  start(): void {
-    this.#unwatch = this.#mesh.fabric.watchPlans((plans) => {
-      this.#take(plans).catch((error: unknown) => this.#warn('reading the schedules', error));
+  /** The subtree `mesh/background/jobs`. */
+  spec(): SupervisorSpec {
+    const { clock, fabric } = this.#mesh;
+    let plans: readonly Plan[] | undefined;
+    const watcher = periodic(clock, {
+      id: WATCHER_ID,
+      everyMs: POLL_MS_MAX,
+      watch: (trigger) =>
+        fabric.watchPlans((current) => {
+          plans = current;
+          trigger();
+        }),
+      run: (signal) => plans && this.#syncChildren(plans, signal),
     });
+    return { id: JOBS_ID, type: 'supervisor', intensity: INTENSITY, children: [watcher] };
   }
 
-  /** Ends what runs. */
-  async stop(): Promise<void> {
-    this.#unwatch();
-    this.#ending.abort();
-    this.#mesh.clock.clearTimeout(this.#timer);
-    await this.#writing;
-  }
-
-  /** MESH_ERR_FABRIC_UNKNOWN_APP; MESH_ERR_FABRIC_INVALID for an app without a schedule. */
-  view(app: string): JobView {
-    const { schedule, lastMs } = this.#jobOf(app);
-    const next = nextRunMs(schedule, Math.max(lastMs, this.#mesh.clock.now()));
-    return { app, ...schedule, next: next === null ? null : timeOf(next), runs: this.#runsOf(app) };
-  }
-
-  /** As `view`, with the runs of all machines that answer. */
-  async viewOfAll(app: string): Promise<JobView> {
-    const view = this.view(app);
+  /** Includes the runs of all servers that answer. Rejects with MESH_ERR_FABRIC_INVALID if the app is not a job. */
+  async view(app: string): Promise<JobView> {
+    const { clock, jobRuns, machine } = this.#mesh;
+    const { schedule } = await this.#requireJob(app);
+    const nextMs = nextRunMs(schedule, Math.max(jobRuns.lastDueMs(app), clock.now()));
+    const next = nextMs === null ? null : new Date(nextMs).toISOString();
+    const view = { app, ...schedule, next, runs: jobRuns.history(app) };
     if (this.#others === undefined) return view;
-    const { machine } = this.#mesh;
     const startOf = ({ startedAt, due }: JobRun): string => startedAt ?? due ?? '';
     const runs = [
       ...view.runs.map((run) => ({ ...run, machine })),
@@ -85,180 +96,168 @@ export class Jobs {
     return { ...view, runs: runs.slice(0, RUNS_KEPT) };
   }
 
-  /** Now, whatever its schedule says, and where its data is. Its name first, then its end. */
+  /** Runs the job now, on the server that has its data. Yields the name of the run first, and its end last. */
   async *run(app: string, signal?: AbortSignal): AsyncGenerator<ExecStep> {
-    this.#jobOf(app);
+    await this.#requireJob(app);
     const machine = this.#others && (await dataElsewhere(this.#mesh, app));
     if (this.#others === undefined || machine === undefined) yield* this.#runHere(app, signal);
     else yield* this.#others.runOn(machine, app, signal);
   }
 
-  async *#runHere(app: string, signal?: AbortSignal): AsyncGenerator<ExecStep> {
-    const job = this.#jobOf(app);
-    const one = this.#oneOff(job);
-    const instance = nameOneOff(this.#mesh.ports, one);
-    yield { instance };
-    const run = await this.#execute(job, one, { instance, due: null, missed: 0 }, signal);
-    yield { instance, exitCode: run.exitCode, signal: run.signal };
+  async #syncChildren(plans: readonly Plan[], signal: AbortSignal): Promise<void> {
+    const { clock, tree } = this.#mesh;
+    const wanted = new Map<string, Plan>();
+    const checks = plans.filter(mayBeJob).map(async (plan) => {
+      // If the manifest cannot be read, the app gets a child, which fails with the reason until it can.
+      const reading = manifestOfPlan(this.#mesh, plan).catch(() => undefined);
+      const manifest = await withTimeout(clock, MANIFEST_TIMEOUT_MS, reading);
+      if (manifest === undefined || manifest.schedule !== undefined) wanted.set(plan.app, plan);
+    });
+    await Promise.all(checks);
+    if (signal.aborted) return;
+    const present = new Set(tree.whichChildren(JOBS).map(({ id }) => id));
+    for (const plan of wanted.values())
+      if (!present.has(plan.app)) await tree.startChild(JOBS, this.#childSpec(plan));
+    for (const id of present) {
+      if (id === WATCHER_ID || wanted.has(id)) continue;
+      await tree.terminateChild(JOBS, id);
+      await tree.deleteChild(JOBS, id);
+    }
   }
 
-  forget(app: string): void {
-    rmSync(this.#pathOf(app), { force: true });
-    this.#mesh.machines?.claims
-      .forget(app)
-      .catch((error: unknown) => this.#warn(`forgetting the times of ${app}`, error));
-  }
-
-  #jobOf(app: string): Job {
-    const job = this.#jobs.get(app);
-    if (job) return job;
-    throw fabricError('MESH_ERR_FABRIC_INVALID', `${app} is no job that is deployed.`, {
-      hint: 'A job has a "schedule" in its mesh.json.',
+  #childSpec({ app, publishedAtMs }: Plan): ChildSpec {
+    const { clock, fabric, jobRuns } = this.#mesh;
+    // Covers the times that other servers took. The history and the claims are what prevents a second run.
+    let handledMs = publishedAtMs;
+    return periodic(clock, {
+      id: app,
+      everyMs: POLL_MS_MAX,
+      watch: (trigger) =>
+        fabric.watchApp(app, (view) => {
+          // Times that pass while the app is stopped are not missed.
+          if (view === null || !mayBeJob(view.plan)) handledMs = clock.now();
+          trigger();
+        }),
+      run: async (signal) => {
+        await jobRuns.recordLost(app);
+        const job = await this.#jobOf(app);
+        if (job === undefined) return undefined;
+        const sinceMs = Math.max(handledMs, jobRuns.lastDueMs(app));
+        const { count, dueMs } = timesOf(job.schedule, sinceMs, clock.now());
+        if (count > 0) await this.#runDue(job, dueMs, count - 1, signal);
+        signal.throwIfAborted();
+        handledMs = Math.max(handledMs, dueMs);
+        const nextMs = nextRunMs(job.schedule, dueMs) ?? Infinity;
+        return Math.max(1, Math.min(POLL_MS_MAX, nextMs - clock.now()));
+      },
+      lastRunAtMs: () => {
+        const starts = jobRuns.history(app).flatMap(({ startedAt }) => startedAt ?? []);
+        return starts.length === 0 ? null : Math.max(...starts.map(Date.parse));
+      },
     });
   }
 
-  async #take(plans: readonly Plan[]): Promise<void> {
-    const { repo, clock } = this.#mesh;
-    const known = new Set<string>();
-    for (const plan of plans) {
-      if (plan.intent !== 'run' || plan.max > 0) continue;
-      const manifest = await repo.manifest(plan.digest);
-      const schedule = scheduleOf(manifest);
-      if (schedule === null) continue;
-      known.add(plan.app);
-      const before = this.#jobs.get(plan.app);
-      const [last] = this.#runsOf(plan.app);
-      const lastMs =
-        before?.lastMs ?? Math.max(plan.publishedAtMs, Date.parse(last?.due ?? '') || 0);
-      const { overlap = false } = manifest;
-      const read = {
-        plan,
-        schedule,
-        overlap,
-        runsWithoutQuorum: manifest.withoutMajority === 'run',
-      };
-      // The very object, as what runs counts in it.
-      const job = before ?? { ...read, lastMs, running: 0 };
-      this.#jobs.set(plan.app, Object.assign(job, read));
-    }
-    for (const app of this.#jobs.keys()) if (!known.has(app)) this.#jobs.delete(app);
-    if (this.#ending.signal.aborted) return;
-    clock.clearTimeout(this.#timer);
-    this.#poll();
-  }
-
-  #poll(): void {
-    const nowMs = this.#mesh.clock.now();
-    let waitMs = LOOK_MS_MAX;
-    for (const job of this.#jobs.values()) {
-      this.#runIfDue(job, nowMs);
-      const next = nextRunMs(job.schedule, Math.max(job.lastMs, nowMs)) ?? Infinity;
-      waitMs = Math.min(waitMs, next - nowMs);
-    }
-    this.#timer = this.#mesh.clock.setTimeout(() => this.#poll(), Math.max(1, waitMs));
-  }
-
-  /** The newest time that is due, if it is not too late; the others were missed. */
-  #runIfDue(job: Job, nowMs: number): void {
-    const { count, dueMs } = timesOf(job.schedule, job.lastMs, nowMs);
-    if (count === 0) return;
-    job.lastMs = dueMs;
-    const isLate = nowMs - dueMs > LATE_MS_MAX;
-    this.#runDue(job, dueMs, count - 1, isLate).catch((error: unknown) =>
-      this.#warn(`running ${job.plan.app}`, error),
-    );
-  }
-
-  async #runDue(job: Job, dueMs: number, missedHere: number, isLate: boolean): Promise<void> {
-    const { plan, schedule, overlap, runsWithoutQuorum } = job;
+  /** Resolves when the run has started, was skipped, or belongs to another server. */
+  async #runDue(job: Job, dueMs: number, missedHere: number, signal: AbortSignal): Promise<void> {
+    const { clock, jobRuns, ports } = this.#mesh;
+    const { plan, schedule, manifest } = job;
     const { app } = plan;
-    const instance = nameOneOff(this.#mesh.ports, this.#oneOff(job));
+    const untilMs = dueMs + LATE_MS_MAX;
+    const isLate = clock.now() > untilMs;
+    const request = this.#requestOf(job, new Date(dueMs).toISOString());
     let missed = missedHere;
-    let running = 0;
     if (this.#others !== undefined) {
-      const time = { app, instance, dueMs, untilMs: dueMs + LATE_MS_MAX, runsWithoutQuorum };
-      const claim = await this.#others.claim(time, this.#ending.signal);
+      const runsWithoutQuorum = manifest.withoutMajority === 'run';
+      const time = { app, instance: request.instance, dueMs, untilMs, runsWithoutQuorum };
+      const claim = await this.#others.claim(time, signal);
+      // Nobody else can take a claimed time, so it runs even if this child has crashed in the meantime.
       if (claim === undefined) return;
-      const { before } = claim;
-      const sinceMs = before && Math.max(before.dueMs, plan.publishedAtMs);
+      const sinceMs = claim.before && Math.max(claim.before.dueMs, plan.publishedAtMs);
       if (sinceMs !== undefined) missed = timesOf(schedule, sinceMs, dueMs - 1).count;
-      if (!overlap) for (const one of await this.#others.elsewhere(app)) running += one.running;
-      // It may have been stopped meanwhile.
-      if (this.#jobs.get(app) !== job || this.#ending.signal.aborted) return;
     }
-    const due = timeOf(dueMs);
-    if (isLate || (running + job.running > 0 && !overlap))
-      await this.#record(app, { ...NOT_RUN, instance, due, missed: missed + 1 });
-    else {
-      const one = { ...this.#oneOff(job), env: { MESH_JOB_DUE: due } };
-      await this.#execute(job, one, { instance, due, missed });
-    }
+    const run = await jobRuns.start(
+      { ...request, missed },
+      async (isOverlapping) => !isLate && (await this.#allowsRun(job, isOverlapping)),
+    );
+    run?.ended.catch((error: unknown) => ports.warn(`running ${app}`, error));
   }
 
-  #oneOff({ plan: { app, digest, restart, version } }: Job): OneOff {
-    const [node = ''] = this.#mesh.nodes;
-    return { app, digest, restart, version, node, kind: 'job' };
-  }
-
-  async #execute(
-    job: Job,
-    one: OneOff,
-    begun: Pick<JobRun, 'instance' | 'due' | 'missed'>,
-    signal?: AbortSignal,
-  ): Promise<JobRun> {
-    const { ports, clock } = this.#mesh;
-    const started = { ...NOT_RUN, ...begun, startedAt: timeOf(clock.now()) };
-    job.running++;
-    try {
-      await this.#record(one.app, started);
-      const end = AbortSignal.any([this.#ending.signal, ...(signal ? [signal] : [])]);
-      const { exitCode, signal: endedBy } = await runOnce(ports, one, begun.instance, end);
-      const run = { ...started, exitCode, signal: endedBy, endedAt: timeOf(clock.now()) };
-      await this.#record(one.app, run);
-      return run;
-    } catch (error) {
-      const failure = errorMessage(error);
-      await this.#record(one.app, { ...started, failure, endedAt: timeOf(clock.now()) });
-      throw error;
-    } finally {
-      job.running--;
-    }
-  }
-
-  readonly #pathOf = (app: string): string => join(this.#mesh.paths.jobs, `${app}.json`);
-
-  /** Newest first. */
-  #runsOf(app: string): readonly JobRun[] {
-    try {
-      return JSON.parse(readFileSync(this.#pathOf(app), 'utf8')) as readonly JobRun[];
-    } catch (error) {
-      if (codeOf(error) === 'ENOENT') return [];
-      throw error;
-    }
-  }
-
-  /** Adds it, or replaces what was said of it. */
-  #record(app: string, run: JobRun): Promise<void> {
-    const write = async (): Promise<void> => {
-      const others = this.#runsOf(app).filter(({ instance }) => instance !== run.instance);
-      const runs = [run, ...others].slice(0, RUNS_KEPT);
-      mkdirSync(this.#mesh.paths.jobs, { recursive: true, mode: 0o700 });
-      await writeFileAtomic(this.#pathOf(app), JSON.stringify(runs), {
-        mode: 0o600,
+  async *#runHere(app: string, signal?: AbortSignal): AsyncGenerator<ExecStep> {
+    const { fabric, jobRuns, machine, tree } = this.#mesh;
+    const job = await this.#requireJob(app);
+    const request = this.#requestOf(job, null);
+    const run = await jobRuns.start({ ...request, signal }, async (isOverlapping) => {
+      if (!(await this.#allowsRun(job, isOverlapping)))
+        throw fabricError('MESH_ERR_FABRIC_JOB_RUNNING', `${app} is already running.`, {
+          details: { app },
+        });
+      const home = this.#others && (await dataHomeOf(fabric, app));
+      if (home === undefined || (home.machine === machine && home.next === null)) return true;
+      throw dataError('MESH_ERR_DATA_COPY', `The data of ${app} is being moved.`, {
+        hint: 'Run the job again after the move.',
       });
-    };
-    const written = this.#writing.then(write);
-    // The caller of the one before hears of its failure.
-    this.#writing = written.catch(() => undefined);
-    return written;
+    });
+    if (run === undefined) {
+      signal?.throwIfAborted();
+      throw notAJob(app);
+    }
+    // The failure is thrown below, unless the caller has stopped reading.
+    run.ended.catch(() => undefined);
+    // Updates the child's `lastRunAtMs`.
+    if (tree.snapshotOf(`${JOBS}/${app}`)) tree.send(`${JOBS}/${app}`, { type: 'run' });
+    const { instance } = request;
+    yield { instance };
+    const ended = await run.ended;
+    yield { instance, exitCode: ended.exitCode, signal: ended.signal };
   }
 
-  #warn(about: string, error: unknown): void {
-    if (!this.#ending.signal.aborted) this.#mesh.ports.warn(about, error);
+  /** Applies `overlap`. A server that does not answer counts as having no active run. */
+  async #allowsRun({ plan, manifest }: Job, isOverlappingHere: boolean): Promise<boolean> {
+    if (manifest.overlap === true) return true;
+    if (isOverlappingHere) return false;
+    const others = (await this.#others?.elsewhere(plan.app)) ?? [];
+    return others.every(({ running }) => running === 0);
+  }
+
+  #requestOf({ plan, manifest }: Job, due: string | null): RunRequest {
+    const { app, digest, restart, version } = plan;
+    const { stopSignal, stopTimeoutMs, jobTimeoutMs } = manifest;
+    const [node = ''] = this.#mesh.nodes;
+    const command: OneOff = {
+      app,
+      digest,
+      restart,
+      version,
+      node,
+      kind: 'job',
+      stop: { stopSignal, stopTimeoutMs },
+      ...(due !== null && { env: { MESH_JOB_DUE: due } }),
+    };
+    const instance = nameOneOff(this.#mesh.ports, command);
+    return { command, instance, due, missed: 0, timeoutMs: jobTimeoutMs };
+  }
+
+  async #jobOf(app: string): Promise<Job | undefined> {
+    const plan = await this.#mesh.fabric.plan(app);
+    if (plan === null || !mayBeJob(plan)) return undefined;
+    const manifest = await manifestOfPlan(this.#mesh, plan);
+    const schedule = scheduleOf(manifest);
+    return schedule === null ? undefined : { plan, manifest, schedule };
+  }
+
+  async #requireJob(app: string): Promise<Job> {
+    const job = await this.#jobOf(app);
+    if (job === undefined) throw notAJob(app);
+    return job;
   }
 }
 
-/** How many times there are after `sinceMs` and up to `untilMs`, and the last of them. */
+const notAJob = (app: string): Error =>
+  fabricError('MESH_ERR_FABRIC_INVALID', `${app} is not a deployed job.`, {
+    hint: 'A job has a "schedule" in its mesh.json, and is not stopped.',
+  });
+
+/** The number of scheduled times after `sinceMs` and up to `untilMs`, and the last of them (`sinceMs` if none). */
 function timesOf(schedule: Schedule, sinceMs: number, untilMs: number) {
   let [count, dueMs] = [0, sinceMs];
   for (; count <= MISSED_MAX; count++) {
@@ -268,6 +267,3 @@ function timesOf(schedule: Schedule, sinceMs: number, untilMs: number) {
   }
   return { count, dueMs };
 }
-
-const timeOf = (ms: number): string => new Date(ms).toISOString();
-const NOT_RUN = { startedAt: null, endedAt: null, exitCode: null, signal: null, failure: null };

@@ -30,10 +30,7 @@ export interface OwnRuns {
   readonly running: number;
 }
 
-export interface OwnJobs {
-  runsOf(app: string): OwnRuns;
-  run(app: string, signal: AbortSignal): AsyncGenerator<ExecStep>;
-}
+type RunHere = (app: string, signal: AbortSignal) => AsyncGenerator<ExecStep>;
 
 export interface JobTime {
   readonly app: string;
@@ -63,13 +60,16 @@ export async function dataElsewhere(
 export class MachineJobs {
   readonly #mesh: MeshParts;
   readonly #machines: Servers;
-  readonly #own: OwnJobs;
+  readonly #runHere: RunHere;
 
-  constructor(mesh: MeshParts, machines: Servers, own: OwnJobs) {
+  constructor(mesh: MeshParts, machines: Servers, runHere: RunHere) {
     this.#mesh = mesh;
     this.#machines = machines;
-    this.#own = own;
-    machines.route('runs', async ({ url }) => own.runsOf(appIn(url)));
+    this.#runHere = runHere;
+    machines.route('runs', async ({ url }): Promise<OwnRuns> => {
+      const app = appIn(url);
+      return { runs: mesh.jobRuns.history(app), running: mesh.jobRuns.rows(app).length };
+    });
     machines.route('run-job', (question) => this.#runFor(question));
   }
 
@@ -160,18 +160,22 @@ export class MachineJobs {
       if (!response.write(`${step === null ? '' : JSON.stringify(step)}\n`))
         await once(response, 'drain', { signal: left.signal });
     };
-    const steps = this.#own.run(app, left.signal);
-    const { instance } = (await steps.next()).value as ExecStep;
-    await send({ instance });
-    const end = steps.next().then(
-      ({ value }) => value as ExecStep,
-      (error: unknown) => ({
-        error:
-          error instanceof CodedError
-            ? error
-            : machineError('MESH_ERR_MACHINE_REFUSED', String(error)),
-      }),
-    );
+    const steps = this.#runHere(app, left.signal);
+    const nextStep = () =>
+      steps.next().then(
+        ({ value }) => value as ExecStep,
+        (error: unknown) => ({
+          error:
+            error instanceof CodedError
+              ? error
+              : machineError('MESH_ERR_MACHINE_REFUSED', String(error)),
+        }),
+      );
+    const first = await nextStep();
+    await send(first);
+    if ('error' in first) return void response.end();
+    const { instance } = first;
+    const end = nextStep();
     const added = addedTo(join(this.#mesh.paths.logs, app, `${instance}.log`));
     for (let last: object | void = undefined; ;) {
       last = await Promise.race([end, pause(this.#mesh.clock, OUTPUT_LOOK_MS)]);

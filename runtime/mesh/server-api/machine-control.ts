@@ -1,6 +1,4 @@
 /** What a mesh on several machines adds to the operations of one, and what it answers to the others. */
-import { rm } from 'node:fs/promises';
-import { join } from 'node:path';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
@@ -67,7 +65,8 @@ export async function serveMachines(
     routes: {
       instances: ({ url }) => {
         const app = url.searchParams.get('app');
-        return ownInstanceRows(parts, app === null ? {} : { app });
+        const withJobs = url.searchParams.has('jobs');
+        return ownInstanceRows(parts, { ...(app !== null && { app }), withJobs });
       },
       ...viewRoutes(parts),
       ...data.routes,
@@ -81,7 +80,6 @@ export async function serveMachines(
       forget: async ({ url }) => {
         const app = url.pathname.split('/')[2] ?? '';
         await forgetRemoved(parts, app, url.searchParams.has('data'));
-        await rm(join(parts.paths.jobs, `${app}.json`), { force: true });
         return {};
       },
       release: answering((asked: AfterFirst<Parameters<typeof release>>) =>

@@ -12,13 +12,17 @@ import type { MachineRoute } from '../servers/machine-server.ts';
 /** Whoever has not answered within this is silent. */
 export const ANSWER_MS = 2_000;
 
-/** What the processes of the instances here have taken since they began. */
-async function usageHere({ fabric, nodes }: MeshParts): Promise<MachineUsage> {
+/** What the processes of the instances and job runs here have taken since they began. */
+async function usageHere({ fabric, nodes, jobRuns }: MeshParts): Promise<MachineUsage> {
   // A process of another machine may have the same number.
   const records = (await fabric.instances()).filter(({ node }) => nodes.includes(node));
-  const groups = usageOf(new Set(records.flatMap(({ process }) => process?.pid ?? [])));
-  const instances = records.flatMap(({ instance, process }) => {
-    const usage = groups.get(process?.pid ?? 0);
+  const leaders = [
+    ...records.map(({ instance, process }) => ({ instance, pid: process?.pid })),
+    ...jobRuns.rows(),
+  ];
+  const groups = usageOf(new Set(leaders.flatMap(({ pid }) => pid ?? [])));
+  const instances = leaders.flatMap(({ instance, pid }) => {
+    const usage = groups.get(pid ?? 0);
     return usage ? [[instance, usage] as const] : [];
   });
   return { atMs: performance.now(), instances: Object.fromEntries(instances) };

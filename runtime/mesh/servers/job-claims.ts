@@ -3,7 +3,7 @@ import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
 import type { Neighbours } from '../../workload/fabric/neighbours.ts';
 
 /** A claim that is further ahead was made by a wrong clock, and would stop the job for as long. */
-const AHEAD_MS_MAX = 24 * 3_600_000;
+export const AHEAD_MS_MAX = 24 * 3_600_000;
 
 export interface JobClaim {
   readonly dueMs: number;

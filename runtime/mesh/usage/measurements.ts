@@ -1,8 +1,6 @@
 /** What apps, their instances and the machines take, now and before. */
-import { rmSync } from 'node:fs';
 import { statfs } from 'node:fs/promises';
 import { freemem, hostname, totalmem, uptime } from 'node:os';
-import { join } from 'node:path';
 import type { Plan } from '../../../machines/workload/plan.ts';
 import type { AppDisk, MachineLoad, Trend, UsageLine } from '../../inspector/ui/views.types.ts';
 import { AppUsage, type AppSample } from '../../inspector/views/app-usage.ts';
@@ -169,7 +167,11 @@ export class Measurements {
       this.#events = this.#events.filter((one) => one.app !== app);
       this.#history.forget(app);
       this.#past.forget(app);
-      rmSync(join(this.#parts.paths.jobs, `${app}.json`), { force: true });
+      this.#parts.jobRuns
+        .forget(app)
+        .catch((error: unknown) =>
+          this.#parts.ports.warn(`removing the job history of ${app}`, error),
+        );
     }
   }
 

@@ -38,7 +38,7 @@ const tookOf = ({ startedAt, endedAt }: JobRun): string =>
 
 function outcomeOf({ startedAt, endedAt, exitCode, signal, failure, missed }: JobRun): string {
   if (startedAt === null) return `left out ${counted(missed, 'time')}`;
-  if (endedAt === null) return 'running, or lost';
+  if (endedAt === null) return 'running';
   if (failure !== null) return failure;
   return signal === null ? `exit code ${String(exitCode)}` : `ended by ${signal}`;
 }

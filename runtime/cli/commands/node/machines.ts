@@ -71,7 +71,8 @@ async function appsOn(
   control: MeshControl,
   machine: MachineView | undefined,
 ): Promise<readonly string[]> {
-  const rows = await control.ps();
+  // A job run is not moved: it finishes where it started.
+  const rows = (await control.ps()).filter(({ kind }) => kind !== 'job');
   return [
     ...new Set(rows.filter(({ node }) => machine?.nodes.includes(node)).map(({ app }) => app)),
   ];

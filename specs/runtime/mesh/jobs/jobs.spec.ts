@@ -1,119 +1,158 @@
-/** @module-tag slow */
-import { describe, expect, it } from 'vitest';
-import type { ProcessExit } from '../../../../machines/workload/instance-record.ts';
-import type { MeshParts } from '../../../../runtime/mesh/compose.ts';
-import { Jobs } from '../../../../runtime/mesh/jobs/jobs.ts';
-import { inMemory, planRequest } from '../../../support/fabric-world.ts';
-import { scratch } from '../../../support/scratch.ts';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { describe, expect, it, vi } from 'vitest';
+import { failureOf, wasInterrupted } from '../../../../runtime/mesh/jobs/job-history.ts';
+import { JOBS, jobsWorld } from '../../../support/jobs-world.ts';
 import { until } from '../../../support/until.ts';
+import { settle } from '../../../support/virtual-clock.ts';
+import { DIGEST_B } from '../../../support/workload-samples.ts';
 
-const MINUTE_MS = 60_000;
+const STARTED = { startedAt: expect.any(String) };
+const childrenOf = ({ tree }) => tree.whichChildren(JOBS).map(({ id }) => id);
 
-/** Jobs of one app that is due each hour; its processes end when they are told to. `take`: as one of several machines. */
-async function world(take?: () => Promise<boolean>, manifest = {}) {
-  const dir = scratch();
-  const { fabric, clock, ...rest } = inMemory();
-  const running: ((exit: ProcessExit) => void)[] = [];
-  const times: string[] = [];
-  let count = 0;
-  const done = async () => undefined;
-  const ports = {
-    clock,
-    ports: {},
-    random: { hex: () => String(++count) },
-    files: {
-      prepare: async () => ({ command: 'job', args: [], env: {}, settings: {} }),
-      discard: done,
-    },
-    logs: { prepare: async () => '/log', limit: () => () => undefined },
-    variables: { of: async () => ({}) },
-    processes: {
-      spawn: async ({ env }) => void times.push(env.MESH_JOB_DUE),
-      watchExit: (_: unknown, listener: (exit: ProcessExit) => void) => running.push(listener),
-      signal: async () => false,
-      reap: async () => 0,
-    },
-    warn: (_: string, error: unknown) => {
-      throw error;
-    },
-  };
-  const repo = { manifest: async () => ({ schedule: '0 * * * *', ...manifest }) };
-  const paths = { jobs: dir.file('jobs') };
-  const claims = { last: () => undefined, take };
-  const machines = take && { claims, route: done, hasFullDisk: () => false, others: () => [] };
-  const parts = { fabric, clock, ports, repo, paths, machines, nodes: ['node-1'] };
-  const jobs = new Jobs(parts as unknown as MeshParts);
-  await fabric.publishPlan(planRequest({ app: 'clean', min: 0, max: 0 }));
-  jobs.start();
-  const isKnown = () => {
-    try {
-      return jobs.view('clean').next !== null;
-    } catch {
-      return false;
-    }
-  };
-  await until(isKnown);
-  return {
-    clock,
-    running,
-    times,
-    runs: () => jobs.view('clean').runs,
-    [Symbol.asyncDispose]: async () => {
-      await jobs.stop();
-      await rest[Symbol.asyncDispose]();
-      dir[Symbol.dispose]();
-    },
-  };
+/** Restarts everything below the root. */
+async function crashTree(world) {
+  world.tree.send('mesh/first', { type: 'crash' });
+  await until(() => world.tree.whichChildren('mesh')[1].incarnation > 1);
+  await world.scheduled(world);
 }
 
-describe('Jobs', () => {
-  it('tells a run the time that it is for', async () => {
-    await using at = await world();
-    await at.clock.advance(60 * MINUTE_MS);
-    await until(() => at.times.length === 1);
-    expect(at.times).toEqual([at.runs()[0].due]);
-    expect(at.times[0]).toMatch(/:00:00\.000Z$/);
-    at.running[0]({ exitCode: 0, signal: null });
+describe('a scheduled job', () => {
+  it('runs at its time, skips the next time while it runs, and records its end', async () => {
+    await using world = await jobsWorld();
+    const [{ due, startedAt }] = await world.nextMinute();
+    expect(world.host.running).toMatchObject([{ spec: { env: { MESH_JOB_DUE: due } } }]);
+    expect(await world.nextMinute()).toMatchObject([{ startedAt: null, missed: 1 }]);
+    expect(world.tree.snapshotOf(`${JOBS}/hello`).context.lastRunAtMs).toBe(Date.parse(startedAt));
+    await world.exit(3);
+    expect(world.history()[0]).toMatchObject({ due, exitCode: 3 });
+    expect(await world.nextMinute()).toMatchObject([STARTED]);
   });
 
-  it('runs at its time, leaves out the next while it runs, and keeps how it ended', async () => {
-    await using at = await world();
-    await at.clock.advance(60 * MINUTE_MS);
-    await until(() => at.running.length === 1);
-    await at.clock.advance(60 * MINUTE_MS);
-    await until(() => at.runs().length === 2);
-    expect(at.running).toHaveLength(1);
-    at.running[0]?.({ exitCode: 3, signal: null });
-    await until(() => at.runs().some(({ exitCode }) => exitCode === 3));
-    expect(at.runs()[1]).toMatchObject({ startedAt: null, missed: 1 });
-    await at.clock.advance(60 * MINUTE_MS);
-    await until(() => at.running.length === 2);
+  it('has a child only while it is deployed, and an app without a schedule has none', async () => {
+    await using world = await jobsWorld();
+    await world.fabric.stopApp('hello');
+    await until(() => childrenOf(world).length === 1);
+    const { manifest } = world.repo;
+    world.repo.manifest = async (digest) => (digest === DIGEST_B ? {} : manifest(digest));
+    await world.deploy({ app: 'idle', digest: DIGEST_B });
+    await world.deploy();
+    await world.scheduled(world);
+    expect(childrenOf(world)).toEqual(['@watcher', 'hello']);
   });
 
-  it('starts on several machines only the times that it has claimed', async () => {
-    const answers = [false, 'no majority', true];
-    await using at = await world(async () => {
-      const answer = answers.shift();
-      if (typeof answer === 'string') throw new Error(answer);
-      return answer;
+  it('keeps its run through a restart of the tree, and does not repeat the time', async () => {
+    await using world = await jobsWorld({ manifest: { overlap: true } });
+    await world.nextMinute();
+    await crashTree(world);
+    await world.exit(0);
+    expect(world.history()).toMatchObject([{ exitCode: 0, failure: null }]);
+    expect(await world.nextMinute()).toMatchObject([STARTED]);
+  });
+
+  it.each([1, 100])('does not repeat a time after %i manual runs and a restart', async (count) => {
+    await using world = await jobsWorld({ manifest: { overlap: true } });
+    const [run] = await world.nextMinute();
+    await world.stop();
+    const manual = Array.from({ length: count }, () => ({ ...world.history()[0], due: null }));
+    const runs = [...manual, run].slice(0, 100);
+    writeFileSync(world.folder.file('a/hello.json'), JSON.stringify(runs));
+    const restarted = await world.start('a');
+    expect(restarted.runs.rows()).toEqual([]);
+  });
+
+  it('closes the record of a run that a killed mesh left open', async () => {
+    await using world = await jobsWorld();
+    const open = await world.nextMinute();
+    await world.stop();
+    writeFileSync(world.folder.file('a/hello.json'), JSON.stringify(open));
+    await world.start('a');
+    const lost = { endedAt: expect.any(String), failure: expect.any(String), isInterrupted: true };
+    expect(world.history()).toMatchObject([lost]);
+  });
+
+  it.each(['package is lost', 'package never arrives', 'schedule is bad', 'history is damaged'])(
+    "runs although another job's %s",
+    async (fault) => {
+      await using world = await jobsWorld();
+      const { manifest } = world.repo;
+      const arrival = Promise.withResolvers();
+      world.repo.manifest = async (digest) => {
+        if (digest !== DIGEST_B) return manifest(digest);
+        if (fault === 'package is lost') throw new Error('lost');
+        if (fault === 'package never arrives') await arrival.promise;
+        return { schedule: fault === 'schedule is bad' ? 'never' : '* * * * *' };
+      };
+      const file = world.folder.file('a/bad.json');
+      mkdirSync(world.folder.file('a'));
+      if (fault === 'history is damaged') writeFileSync(file, '[null]');
+      await world.deploy({ app: 'bad', digest: DIGEST_B });
+      await world.deploy({ app: 'new' });
+      await world.finish(world.scheduled(world, 'new'), 500);
+      expect(await world.nextMinute('new')).toMatchObject([STARTED]);
+      expect(world.runs.rows('bad')).toEqual([]);
+      world.repo.manifest = manifest;
+      arrival.resolve();
+      rmSync(file, { force: true });
+      await world.finish(
+        until(() => world.runs.rows('bad').length > 0),
+        1_000,
+      );
+    },
+  );
+});
+
+describe('a job run', () => {
+  it('is listed as a process, and ends when its app is stopped', async () => {
+    await using world = await jobsWorld({ manifest: { stopSignal: 'SIGQUIT' } });
+    const [{ instance }] = await world.nextMinute();
+    const [{ pid }] = world.host.running.map(({ identity }) => identity);
+    expect(world.runs.rows()).toMatchObject([{ instance, pid, kind: 'job', state: 'running' }]);
+    const signal = vi.spyOn(world.processes, 'signal');
+    await world.fabric.stopApp('hello');
+    await world.finish(until(() => world.runs.rows().length === 0));
+    expect(world.host.running).toEqual([]);
+    expect(signal.mock.calls[0][1]).toBe('SIGQUIT');
+    expect(world.history()).toMatchObject([{ isInterrupted: true }]);
+  });
+
+  it('is killed before its app is forgotten, if it ignores SIGTERM', async () => {
+    await using world = await jobsWorld({ mode: 'no_listen,ignore_sigterm' });
+    await world.nextMinute();
+    const forgotten = world.runs.forget('hello');
+    await settle();
+    expect(world.runs.rows()).toMatchObject([{ state: 'stopping' }]);
+    await world.clock.advance(10_000);
+    await world.finish(forgotten);
+    expect([world.host.running, world.history()]).toEqual([[], []]);
+  });
+
+  it('is ended at its time limit, and counts as failed', async () => {
+    await using world = await jobsWorld({ manifest: { jobTimeoutMs: 5_000 } });
+    const { steps } = await world.runByHand();
+    await world.clock.advance(4_999);
+    expect(world.runs.rows()).toMatchObject([{ state: 'running' }]);
+    await expect(world.finish(steps)).rejects.toMatchObject({
+      code: 'MESH_ERR_FABRIC_JOB_TIMED_OUT',
     });
-    for (const left of [2, 1]) {
-      await at.clock.advance(60 * MINUTE_MS - (at.clock.now() % (60 * MINUTE_MS)));
-      await until(() => answers.length === left);
-    }
-    expect(at.runs()).toEqual([]);
-    await until(async () => {
-      if (answers.length > 0) await at.clock.advance(100);
-      return at.running.length === 1;
-    });
-    expect(at.runs()).toHaveLength(1);
+    const [run] = world.history();
+    expect(world.host.running).toEqual([]);
+    expect([wasInterrupted(run), failureOf(run)]).toEqual([false, expect.any(String)]);
   });
 
-  it('starts without a majority where its app chose so', async () => {
-    const take = () => Promise.reject(new Error('no majority'));
-    await using at = await world(take, { withoutMajority: 'run' });
-    await at.clock.advance(60 * MINUTE_MS);
-    await until(() => at.running.length === 1);
-    expect(at.runs()).toHaveLength(1);
+  it('is not started by hand while another run is active', async () => {
+    await using world = await jobsWorld();
+    const both = await Promise.allSettled([0, 1].map(() => world.jobs.run('hello').next()));
+    expect(both).toMatchObject([
+      { status: 'fulfilled' },
+      { reason: { code: 'MESH_ERR_FABRIC_JOB_RUNNING' } },
+    ]);
+    expect(world.history()).toHaveLength(1);
+  });
+
+  it('is started by hand beside another run if the manifest allows overlap', async () => {
+    await using world = await jobsWorld({ manifest: { overlap: true } });
+    await world.nextMinute();
+    await world.runByHand();
+    expect(world.host.running).toHaveLength(2);
   });
 });

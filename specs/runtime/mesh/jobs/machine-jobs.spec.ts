@@ -1,140 +1,87 @@
 import { describe, expect, it } from 'vitest';
-import { Jobs } from '../../../../runtime/mesh/jobs/jobs.ts';
 import { JobClaims } from '../../../../runtime/mesh/servers/job-claims.ts';
 import { etcdKey } from '../../../support/etcd-key.ts';
-import { inMemory, join, planRequest } from '../../../support/fabric-world.ts';
-import { FakeMachine } from '../../../support/fake-processes.ts';
-import { scratch } from '../../../support/scratch.ts';
-import { seededRandom } from '../../../support/supervised.ts';
+import { join } from '../../../support/fabric-world.ts';
+import { jobsWorld } from '../../../support/jobs-world.ts';
 import { until } from '../../../support/until.ts';
-import { settle } from '../../../support/virtual-clock.ts';
-import { playedFiles } from '../../../support/workload-tree.ts';
 
-const MINUTE_MS = 60_000;
-const SERVERS = ['a', 'b', 'c'];
+const STARTED = { startedAt: expect.any(String) };
+const noMajority = () => Promise.reject(new Error('no majority'));
 
-/** Three servers with a job that is due every minute and runs until it is killed. */
-async function threeServers(manifest = {}, isReplicated = true) {
-  const folder = scratch();
-  const store = inMemory({ machine: 'a' });
-  const { fabric, clock } = store;
-  const host = new FakeMachine(clock);
-  const ports = {
-    clock,
-    random: seededRandom(1),
-    ports: host.portPicker(),
-    processes: host.processes(),
-    files: playedFiles(),
-    logs: { prepare: async () => '/log', limit: () => () => {} },
-    variables: { of: async () => ({}) },
-    warn: (_, error) => expect.fail(error),
-  };
-  const repo = { manifest: async () => ({ schedule: '* * * * *', ...manifest }) };
-  const etcd = etcdKey();
-  const routes = new Map();
-  const json = (server, path) =>
-    routes.get(`${server} ${path.split('/')[1]}`)({ url: new URL(path, 'https://server') });
-  const jobsOf = (machine, machines) => {
-    const paths = { jobs: folder.file(machine) };
-    return new Jobs({ fabric, clock, ports, repo, paths, machine, machines, nodes: [machine] });
-  };
-  const servers = SERVERS.map((machine) => {
-    const machines = {
-      claims: new JobClaims(etcd, '/mesh', { records: isReplicated ? etcd : new Map() }),
-      route: (name, handler) => routes.set(`${machine} ${name}`, handler),
-      others: () => SERVERS.filter((other) => other !== machine),
-      hasFullDisk: () => false,
-      links: { json },
-    };
-    return jobsOf(machine, machines);
-  });
-  await fabric.publishPlan(planRequest({ min: 0, max: 0 }));
-  for (const jobs of servers) jobs.start();
-  await settle();
-  return {
-    ...store,
-    servers,
-    jobsOf,
-    host,
-    /** Advances to the next scheduled time, and returns what the servers recorded for it. */
-    async nextMinute() {
-      await clock.advance(MINUTE_MS - (clock.now() % MINUTE_MS));
-      const due = new Date(clock.now()).toISOString();
-      const runs = () => servers.flatMap((jobs) => jobs.view('hello').runs);
-      const active = () => runs().filter(({ startedAt, endedAt }) => startedAt && !endedAt);
-      await until(
-        () => runs().some((run) => run.due === due) && active().length === host.running.length,
-      );
-      return runs().filter((run) => run.due === due);
-    },
-    async [Symbol.asyncDispose]() {
-      await Promise.all(servers.map((jobs) => jobs.stop()));
-      await store[Symbol.asyncDispose]();
-      folder[Symbol.dispose]();
-    },
-  };
-}
-
-/** Starts a run by hand on `jobs`, and returns a function that ends the run. */
-async function startRun({ host, clock }, jobs) {
-  const ended = Array.fromAsync(jobs.run('hello'));
-  await until(() => host.running.length === 1);
-  return async () => {
-    host.end(host.running[0].identity.pid);
-    await clock.advance(1);
-    await ended;
-  };
+async function threeServers(manifest = {}) {
+  const world = await jobsWorld({ names: ['a', 'b', 'c'], manifest });
+  // Only server a has a node, so it makes the scheduled runs.
+  await join(world, 'node-1');
+  return world;
 }
 
 describe('a job on several servers', () => {
-  it.each(['b', 'c'])(
-    'is skipped while a run is active on %s, and not afterwards',
-    async (name) => {
-      await using world = await threeServers();
-      // Only server a has a node, so it makes the scheduled runs.
-      await join(world, 'node-1');
-      const endRun = await startRun(world, world.servers[SERVERS.indexOf(name)]);
-      expect(await world.nextMinute()).toMatchObject([{ startedAt: null, missed: 1 }]);
-      await endRun();
-      expect(await world.nextMinute()).toMatchObject([{ startedAt: expect.any(String) }]);
-    },
-  );
+  it.each([1, 2])('starts no run while one is active on server %i', async (at) => {
+    await using world = await threeServers();
+    await world.runByHand(world.servers[at]);
+    expect(await world.nextMinute()).toMatchObject([{ startedAt: null, missed: 1 }]);
+    await expect(world.jobs.run('hello').next()).rejects.toMatchObject({
+      code: 'MESH_ERR_FABRIC_JOB_RUNNING',
+    });
+    await world.exit();
+    expect(await world.nextMinute()).toMatchObject([STARTED]);
+  });
 
   it('overlaps if its manifest allows it', async () => {
     await using world = await threeServers({ overlap: true });
-    await join(world, 'node-1');
-    await startRun(world, world.servers[1]);
-    expect(await world.nextMinute()).toMatchObject([{ startedAt: expect.any(String) }]);
+    await world.runByHand(world.servers[1]);
+    expect(await world.nextMinute()).toMatchObject([STARTED]);
   });
 
   it.each([true, false])(
     'runs once per scheduled time (claims replicated: %s)',
     async (isReplicated) => {
       // Without nodes, every server believes that it is its turn.
-      await using world = await threeServers({ overlap: true }, isReplicated);
+      const names = ['a', 'b', 'c'];
+      await using world = await jobsWorld({ names, manifest: { overlap: true }, isReplicated });
       await world.nextMinute();
       await world.nextMinute();
       // Stopping waits until every started run is recorded.
-      await Promise.all(world.servers.map((jobs) => jobs.stop()));
-      expect(world.servers.flatMap((jobs) => jobs.view('hello').runs)).toHaveLength(2);
+      await Promise.all(world.servers.map(({ stop }) => stop()));
+      expect(world.history()).toHaveLength(2);
     },
   );
-});
 
-describe('a job on a single server', () => {
-  it('does not repeat its last run after a restart, or after a second one', async () => {
-    await using world = await threeServers({ overlap: true });
-    await join(world, 'node-1');
-    await world.nextMinute();
-    await world.servers[0].stop();
-    for (let restart = 0; restart < 2; restart++) {
-      // Without claims, only the server's own history says what has run.
-      const jobs = world.jobsOf('a');
-      jobs.start();
-      await settle();
-      await jobs.stop();
-      expect(jobs.view('hello').runs).toHaveLength(1);
-    }
+  it('starts only once a majority has confirmed its claim', async () => {
+    await using world = await threeServers();
+    world.claims.take = noMajority;
+    await world.toNextMinute();
+    for (let second = 0; second < 3; second++) await world.clock.advance(1_000);
+    expect(world.history()).toEqual([]);
+    delete world.claims.take;
+    await world.finish(
+      until(() => world.host.running.length === 1),
+      100,
+    );
+  });
+
+  it('starts without a majority if its manifest allows it', async () => {
+    await using world = await threeServers({ withoutMajority: 'run' });
+    world.claims.take = noMajority;
+    expect(await world.nextMinute()).toMatchObject([STARTED]);
+  });
+
+  it('runs a time that was claimed while the tree restarted, and runs it once', async () => {
+    await using world = await threeServers({ overlap: true, withoutMajority: 'run' });
+    const answers = [];
+    world.claims.take = () => new Promise((_, reject) => answers.push(reject));
+    await world.toNextMinute();
+    await until(() => answers.length === 1);
+    world.tree.send('mesh/first', { type: 'crash' });
+    await world.finish(
+      until(() => answers.length === 2),
+      1_000,
+    );
+    answers[0](new Error('no majority'));
+    await until(() => world.host.running.length === 1);
+    answers[1](new Error('no majority'));
+    await world.scheduled(world);
+    expect(world.history()).toHaveLength(1);
   });
 });
 

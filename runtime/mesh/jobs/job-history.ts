@@ -1,0 +1,51 @@
+/** The last runs of a job on this server, stored as `jobs/APP.json`, and what they say about the job. */
+import { mkdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
+import type { JobRun } from '../control/mesh-control.ts';
+
+export const RUNS_KEPT = 100;
+
+export const historyPath = (folder: string, app: string): string => join(folder, `${app}.json`);
+
+/** Newest first. Throws MESH_ERR_FABRIC_JOB_HISTORY if the file is damaged. */
+export function readHistory(folder: string, app: string): readonly JobRun[] {
+  const path = historyPath(folder, app);
+  try {
+    const runs: unknown = JSON.parse(readFileSync(path, 'utf8'));
+    if (Array.isArray(runs) && runs.every((run) => typeof run?.instance === 'string'))
+      return runs as readonly JobRun[];
+    throw new Error('it is not a list of runs');
+  } catch (cause) {
+    if (codeOf(cause) === 'ENOENT') return [];
+    throw fabricError(
+      'MESH_ERR_FABRIC_JOB_HISTORY',
+      `The run history ${path} cannot be read: ${errorMessage(cause)}.`,
+      { cause, details: { app } },
+    );
+  }
+}
+
+export async function writeHistory(
+  folder: string,
+  app: string,
+  runs: readonly JobRun[],
+): Promise<void> {
+  mkdirSync(folder, { recursive: true, mode: 0o700 });
+  const text = JSON.stringify(runs.slice(0, RUNS_KEPT));
+  await writeFileAtomic(historyPath(folder, app), text, { mode: 0o600 });
+}
+
+/** Whether a user or a shutdown ended the run. Such a run says nothing about the health of the job. */
+export const wasInterrupted = ({ isInterrupted, failure, exitCode, signal }: JobRun): boolean =>
+  isInterrupted === true ||
+  (failure === null &&
+    (signal === 'SIGINT' || signal === 'SIGTERM' || exitCode === 130 || exitCode === 143));
+
+/** Why a finished run failed, as a sentence. Null if it succeeded. */
+export function failureOf({ failure, exitCode, signal }: JobRun): string | null {
+  if (failure !== null || exitCode === 0) return failure;
+  return `The process ${signal === null ? `exited with code ${exitCode}` : `was ended by ${signal}`}.`;
+}
