@@ -14,7 +14,7 @@ import { generateKey, readKey } from '../../workload/spore/keys.fs.ts';
 import { createRepo } from '../../workload/spore/repo.fs.ts';
 import { createTrustStore } from '../../workload/spore/trust.fs.ts';
 import { cliError } from '../errors.ts';
-import { deploymentError } from '../output/deployment-error.ts';
+import { deploymentError } from '../../deploy/deployment-error.ts';
 import { watchDeployment } from '../output/follow-deployment.ts';
 import { shortDigest } from '../output/format.ts';
 import type { Output } from '../output/output.ts';

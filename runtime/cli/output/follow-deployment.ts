@@ -9,7 +9,7 @@ import { EXIT, type ExitCode } from '../exit-code.ts';
 import { count } from '../option-values.ts';
 import { onSignals } from '../signals.ts';
 import { noteAddress } from './app-address.ts';
-import { deploymentError } from './deployment-error.ts';
+import { deploymentError } from '../../deploy/deployment-error.ts';
 import { duration, shortDigest } from './format.ts';
 import type { Output } from './output.ts';
 import { createProgress } from './progress.ts';

@@ -94,10 +94,10 @@ async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
 /** Sends the packages of a project, and then the project with their digests. */
 async function apply(host: string, line: CommandLine): Promise<ExitCode> {
   const { APPS_FILE, parseProject, projectText, readText } =
-    await import('../project/apps-file.ts');
-  const { publishProject } = await import('../project/sources.ts');
+    await import('../../deploy/apps-file.ts');
+  const { publishProject } = await import('../../deploy/sources.ts');
   const { publishThere } = await import('./publish.ts');
-  const { originOf } = await import('../origin.ts');
+  const { originOf } = await import('../../deploy/origin.ts');
   const [file = APPS_FILE] = line.operands;
   const written = parseProject(await readText(file), file);
   const project = await publishProject(written, file, async ({ app, path, start }) => {

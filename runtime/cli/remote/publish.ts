@@ -10,10 +10,10 @@ import { generateKey, keyInText, readKey } from '../../workload/spore/keys.fs.ts
 import { removeLeftovers, tempName } from '../../workload/spore/repo-temp.fs.ts';
 import type { KeyFile } from '../../workload/spore/signing.ts';
 import { text } from '../option-values.ts';
-import { originOf } from '../origin.ts';
+import { originOf } from '../../deploy/origin.ts';
 import { byteCount } from '../output/format.ts';
 import { Output } from '../output/output.ts';
-import { packSource, type SourceOptions } from '../publish-source.ts';
+import { packSource, type SourceOptions } from '../../deploy/publish.ts';
 import { withPool } from '../worker-pool.ts';
 import type { CommandLine } from './command-line.ts';
 import { RemoteFiles } from './files.ts';

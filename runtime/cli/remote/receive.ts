@@ -23,7 +23,7 @@ import { currentPerson } from '../../mesh/access/current-person.ts';
 import { EXIT, exitCodeOf } from '../exit-code.ts';
 import { byteCount } from '../output/format.ts';
 import { asCoded } from '../output/output.ts';
-import { publishReceived, trustFor } from '../publish-source.ts';
+import { publishReceived, trustFor } from '../../deploy/publish.ts';
 import { Channel } from './channel.ts';
 import { requestSchema, type Answer, type PackageRequest } from './messages.ts';
 import { receiveFile, sendFile, type Offer } from './transfer.ts';

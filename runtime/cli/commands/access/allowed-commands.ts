@@ -6,9 +6,9 @@ import { refuseOther, type Need, type Person } from '../../../mesh/access/rights
 import { COMMANDS, GLOBAL_OPTIONS } from '../../command-table.ts';
 import type { CommandSpec, OptionSpec } from '../../command.ts';
 import { nearest } from '../../../../machines/kernel/did-you-mean.ts';
-import { isDigestOrBeginning } from '../../digests.ts';
+import { isDigestOrBeginning } from '../../../deploy/digests.ts';
 import { cliError } from '../../errors.ts';
-import { appOfRepository, type GitRequest } from '../git/repository.ts';
+import { appOfRepository, type GitRequest } from '../../../deploy/git/repository.ts';
 import { ALIASES } from '../../other-words.ts';
 
 interface Allowed {

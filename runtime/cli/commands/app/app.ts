@@ -8,7 +8,7 @@ import { homePaths } from '../../../system/home.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { count } from '../../option-values.ts';
-import { originHere, withOrigin } from '../../origin.ts';
+import { originHere, withOrigin } from '../../../deploy/origin.ts';
 import { followDeployment } from '../../output/follow-deployment.ts';
 import { shortDigest } from '../../output/format.ts';
 import { historyText } from '../../output/history-text.ts';

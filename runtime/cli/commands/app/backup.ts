@@ -26,7 +26,7 @@ import { dataError } from '../../../workload/data/errors.ts';
 import { lonelyState } from '../../../workload/fabric/own-nodes.ts';
 import { createSecrets } from '../../../workload/secrets.fs.ts';
 import type { Invocation, Run } from '../../command.ts';
-import { parseEnvFile } from '../../env-file.ts';
+import { parseEnvFile } from '../../../deploy/env-file.ts';
 import { cliError } from '../../errors.ts';
 import { EXIT, type ExitCode } from '../../exit-code.ts';
 import { text } from '../../option-values.ts';

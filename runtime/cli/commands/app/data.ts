@@ -24,7 +24,7 @@ import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { EXIT, type ExitCode } from '../../exit-code.ts';
 import { text } from '../../option-values.ts';
-import { originHere, withOrigin } from '../../origin.ts';
+import { originHere, withOrigin } from '../../../deploy/origin.ts';
 import { followDeployment } from '../../output/follow-deployment.ts';
 import { duration, byteCount } from '../../output/format.ts';
 import type { Output } from '../../output/output.ts';

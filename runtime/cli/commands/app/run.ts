@@ -14,7 +14,7 @@ import { findStartOfFile } from '../../../workload/start-command.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { count, text, variablesIn } from '../../option-values.ts';
-import { originHere, originOf, withOrigin } from '../../origin.ts';
+import { originHere, originOf, withOrigin } from '../../../deploy/origin.ts';
 import { followDeployment } from '../../output/follow-deployment.ts';
 import { noteLimit } from '../../output/machine-notes.ts';
 
@@ -104,7 +104,7 @@ async function whatIsRun(
     const digest = await digestOf(invocation, source);
     return options['older'] === true ? { digest } : { digest, newerOnly: true };
   }
-  const { publishSource } = await import('../../publish-source.ts');
+  const { publishSource } = await import('../../../deploy/publish.ts');
   const process = text(options['process']);
   return {
     digest: await publishSource(invocation, {
@@ -121,8 +121,8 @@ async function whatIsRun(
 async function digestOf({ args, home }: Invocation, spore: string): Promise<string> {
   if (isDigest(spore)) return spore;
   if (existsSync(spore))
-    return (await import('../../publish-source.ts')).publishFile(home, spore, args['app']);
-  const { isDigestOrBeginning, publishedDigest } = await import('../../digests.ts');
+    return (await import('../../../deploy/publish.ts')).publishFile(home, spore, args['app']);
+  const { isDigestOrBeginning, publishedDigest } = await import('../../../deploy/digests.ts');
   if (isDigestOrBeginning(spore)) return publishedDigest(spore, home);
   throw cliError('MESH_ERR_CLI_USAGE', `There is no file "${spore}", and it is not a digest.`);
 }

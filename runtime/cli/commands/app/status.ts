@@ -10,7 +10,7 @@ import type { Run } from '../../command.ts';
 import { noteFailingReceivers } from '../notify/failing-receivers.ts';
 import { noteMissing } from '../../output/all-machines.ts';
 import { claimText } from '../../output/app-address.ts';
-import { hintFor } from '../../output/deployment-error.ts';
+import { hintFor } from '../../../deploy/deployment-error.ts';
 import { disksOf, diskText, versionBytes } from '../../output/disk-text.ts';
 import { age, byteCount, duration, logFailureText, shortDigest } from '../../output/format.ts';
 import { servingText } from '../../output/history-text.ts';

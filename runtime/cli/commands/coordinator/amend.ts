@@ -28,7 +28,7 @@ import { createRepo } from '../../../workload/spore/repo.fs.ts';
 import { createTrustStore } from '../../../workload/spore/trust.fs.ts';
 import { verifySpore } from '../../../workload/spore/verify.ts';
 import type { Invocation, Run } from '../../command.ts';
-import { isDigestOrBeginning, publishedDigest } from '../../digests.ts';
+import { isDigestOrBeginning, publishedDigest } from '../../../deploy/digests.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
 import { shortDigest } from '../../output/format.ts';

@@ -20,7 +20,7 @@ import { connectControl } from '../../../mesh/control/client.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
-import { originHere } from '../../origin.ts';
+import { originHere } from '../../../deploy/origin.ts';
 import { counted } from '../../output/format.ts';
 import { table } from '../../output/table.ts';
 import { amendInForce } from './amend.ts';

@@ -10,7 +10,7 @@ import type { UserApiClient } from '../../../coordinator/rpc/client.ts';
 import type { SetManifestResponse } from '../../../coordinator/rpc/generated/user-api.ts';
 import { systemClock } from '../../../system/clock.system.ts';
 import type { Invocation, Run } from '../../command.ts';
-import { isDigestOrBeginning, wholeDigest } from '../../digests.ts';
+import { isDigestOrBeginning, wholeDigest } from '../../../deploy/digests.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
 import { shortDigest } from '../../output/format.ts';

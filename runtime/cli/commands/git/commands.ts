@@ -5,7 +5,7 @@ import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
 import { table } from '../../output/table.ts';
-import { removeWorkplace } from './build.ts';
+import { removeWorkplace } from '../../../deploy/git/build.ts';
 import {
   appOfRepository,
   branchOf,
@@ -14,7 +14,7 @@ import {
   repositoriesIn,
   repositoryOf,
   serveGit,
-} from './repository.ts';
+} from '../../../deploy/git/repository.ts';
 
 const SSH_PORT = '22';
 

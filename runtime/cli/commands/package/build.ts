@@ -22,7 +22,7 @@ import { text } from '../../option-values.ts';
 import { byteCount } from '../../output/format.ts';
 import type { Output } from '../../output/output.ts';
 import { createByteProgress } from '../../output/progress.ts';
-import { packSource, sporeNameOf } from '../../publish-source.ts';
+import { packSource, sporeNameOf } from '../../../deploy/publish.ts';
 import { withPool } from '../../worker-pool.ts';
 
 /** RFC 3339 in whole UTC seconds, as the manifest of a spore wants it. */

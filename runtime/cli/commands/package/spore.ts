@@ -8,12 +8,12 @@ import { verifySpore } from '../../../workload/spore/verify.ts';
 import { generateKey } from '../../../workload/spore/keys.fs.ts';
 import { createTrustStore } from '../../../workload/spore/trust.fs.ts';
 import type { Run } from '../../command.ts';
-import { isDigestOrBeginning, publishedDigest } from '../../digests.ts';
+import { isDigestOrBeginning, publishedDigest } from '../../../deploy/digests.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
 import { paint } from '../../output/output.ts';
 import { createByteProgress } from '../../output/progress.ts';
-import { publishFile } from '../../publish-source.ts';
+import { publishFile } from '../../../deploy/publish.ts';
 import { withPool } from '../../worker-pool.ts';
 
 /** Makes NAME.key and NAME.pub in the working folder; never overwrites. */

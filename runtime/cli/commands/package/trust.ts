@@ -6,7 +6,7 @@ import { ensureHome, homePaths } from '../../../system/home.ts';
 import { readPublicKey } from '../../../workload/spore/keys.fs.ts';
 import { createTrustStore } from '../../../workload/spore/trust.fs.ts';
 import type { Run } from '../../command.ts';
-import { isDigestOrBeginning, wholeDigest } from '../../digests.ts';
+import { isDigestOrBeginning, wholeDigest } from '../../../deploy/digests.ts';
 import { text } from '../../option-values.ts';
 import { table } from '../../output/table.ts';
 

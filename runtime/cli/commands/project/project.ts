@@ -15,11 +15,11 @@ import { createTrustStore } from '../../../workload/spore/trust.fs.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
-import { originHere, originOf } from '../../origin.ts';
+import { originHere, originOf } from '../../../deploy/origin.ts';
 import { timeoutOf } from '../../output/follow-deployment.ts';
 import { counted } from '../../output/format.ts';
 import type { Output } from '../../output/output.ts';
-import { publishFile, publishSource } from '../../publish-source.ts';
+import { publishFile, publishSource } from '../../../deploy/publish.ts';
 import { onSignals } from '../../signals.ts';
 import { withPool } from '../../worker-pool.ts';
 import {
@@ -30,10 +30,10 @@ import {
   readText,
   type Project,
   type WrittenApp,
-} from '../../project/apps-file.ts';
-import { rollOut } from '../../project/rollout.ts';
-import { publishProject } from '../../project/sources.ts';
-import { countsIn, hostsIn, settingsIn, stepsOf, type MeshState } from '../../project/steps.ts';
+} from '../../../deploy/apps-file.ts';
+import { rollOut } from '../../../deploy/apply.ts';
+import { publishProject } from '../../../deploy/sources.ts';
+import { countsIn, hostsIn, settingsIn, stepsOf, type MeshState } from '../../../deploy/steps.ts';
 
 export const apply: Run = async (invocation) => {
   const { args, options, home, out } = invocation;
@@ -153,7 +153,7 @@ function exported(plan: Plan, mesh: MeshState): WrittenApp {
 }
 
 export const convert: Run = async ({ args: { file = '' }, out }) => {
-  const { draftOf } = await import('../../project/compose-file.ts');
+  const { draftOf } = await import('../../../deploy/compose-file.ts');
   print(out, draftOf(await readText(file), file));
   out.note('This is a draft. Do what its comments say, then: mesh apply --plan');
 };

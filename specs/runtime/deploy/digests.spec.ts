@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { wholeDigest } from '../../../runtime/cli/digests.ts';
+import { wholeDigest } from '../../../runtime/deploy/digests.ts';
 import { errorWith } from '../../support/thrown-code.ts';
 
 const [first, second, other] = ['abcd1', 'abcd2', 'ef'].map((start) => start.padEnd(64, '0'));

@@ -1,12 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import type { Outcome } from '../../../../machines/workload/plan.ts';
-import type { DeploymentProgress } from '../../../../runtime/mesh/control/mesh-control.ts';
-import {
-  deploymentError,
-  evidence,
-  hintFor,
-} from '../../../../runtime/cli/output/deployment-error.ts';
-import type { Output } from '../../../../runtime/cli/output/output.ts';
+import type { Outcome } from '../../../machines/workload/plan.ts';
+import type { DeploymentProgress } from '../../../runtime/mesh/control/mesh-control.ts';
+import { deploymentError, evidence, hintFor } from '../../../runtime/deploy/deployment-error.ts';
+import type { Output } from '../../../runtime/cli/output/output.ts';
 
 const hintOf = (...logTail: string[]): string | undefined => hintAfter('failed', logTail);
 const hintAfter = (outcome: Outcome, logTail: readonly string[] = []): string | undefined => {

@@ -1,11 +1,11 @@
-import type { CodedError } from '../../../machines/kernel/coded-error.ts';
-import { logLineText, plainText } from '../../../machines/kernel/terminal-text.ts';
-import type { Outcome, Plan, Reason } from '../../../machines/workload/plan.ts';
-import type { DeploymentProgress } from '../../mesh/control/mesh-control.ts';
-import { missingDataHint } from '../../workload/data/errors.ts';
-import { CLI_ERRORS, cliError } from '../errors.ts';
-import { counted, shortDigest } from './format.ts';
-import { paint, type Output } from './output.ts';
+import type { CodedError } from '../../machines/kernel/coded-error.ts';
+import { logLineText, plainText } from '../../machines/kernel/terminal-text.ts';
+import type { Outcome, Plan, Reason } from '../../machines/workload/plan.ts';
+import type { DeploymentProgress } from '../mesh/control/mesh-control.ts';
+import { missingDataHint } from '../workload/data/errors.ts';
+import { CLI_ERRORS, cliError } from '../cli/errors.ts';
+import { counted, shortDigest } from '../cli/output/format.ts';
+import { paint, type Output } from '../cli/output/output.ts';
 
 const CODES: Readonly<Record<Outcome, keyof typeof CLI_ERRORS>> = {
   // A stream that ends without an outcome was cut by a plan that removed the app.

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { parseProject } from '../../../../runtime/cli/project/apps-file.ts';
-import { stepsOf } from '../../../../runtime/cli/project/steps.ts';
-import { errorWith } from '../../../support/thrown-code.ts';
+import { parseProject } from '../../../runtime/deploy/apps-file.ts';
+import { stepsOf } from '../../../runtime/deploy/steps.ts';
+import { errorWith } from '../../support/thrown-code.ts';
 
 const manifest = (files, more = {}) => ({
   name: 'shop',

@@ -8,23 +8,23 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
-import { codeOf } from '../../../../machines/kernel/coded-error.ts';
-import { logLineText } from '../../../../machines/kernel/terminal-text.ts';
-import { homeIdOf, homePaths } from '../../../system/home.ts';
-import { appUser } from '../../../workload/process/app-user.ts';
-import { commandLineOf } from '../../../workload/process/processes.execa.ts';
-import { PATH_DEFAULT } from '../../../workload/process/program.ts';
-import { findStart } from '../../../workload/start-command.ts';
-import { has } from '../../../workload/start/found.ts';
+import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { logLineText } from '../../../machines/kernel/terminal-text.ts';
+import { homeIdOf, homePaths } from '../../system/home.ts';
+import { appUser } from '../../workload/process/app-user.ts';
+import { commandLineOf } from '../../workload/process/processes.execa.ts';
+import { PATH_DEFAULT } from '../../workload/process/program.ts';
+import { findStart } from '../../workload/start-command.ts';
+import { has } from '../../workload/start/found.ts';
 import {
   languagesOf,
   lockedToolOf,
   missingIn,
   type NodeTool,
-} from '../../../workload/start/packages.ts';
-import { packageIn, scriptOf, workspacesOf } from '../../../workload/workspace.ts';
-import { cliError } from '../../errors.ts';
-import { type Output } from '../../output/output.ts';
+} from '../../workload/start/packages.ts';
+import { packageIn, scriptOf, workspacesOf } from '../../workload/workspace.ts';
+import { cliError } from '../../cli/errors.ts';
+import { type Output } from '../../cli/output/output.ts';
 
 /** A large program is compiled in minutes. */
 const BUILD_TIMEOUT_MS = 1_800_000;

@@ -1,12 +1,12 @@
 /** Deploys the steps of a project one after the other, and takes all of them back if one fails. */
 import { isDeepStrictEqual } from 'node:util';
-import type { Origin, Plan } from '../../../machines/workload/plan.ts';
-import type { MeshControl } from '../../mesh/control/mesh-control.ts';
-import { noteRelease } from '../commands/app/run.ts';
-import { cliError } from '../errors.ts';
-import { deploymentError } from '../output/deployment-error.ts';
-import { watchDeployment } from '../output/follow-deployment.ts';
-import { asCoded, type Output } from '../output/output.ts';
+import type { Origin, Plan } from '../../machines/workload/plan.ts';
+import type { MeshControl } from '../mesh/control/mesh-control.ts';
+import { noteRelease } from '../cli/commands/app/run.ts';
+import { cliError } from '../cli/errors.ts';
+import { deploymentError } from './deployment-error.ts';
+import { watchDeployment } from '../cli/output/follow-deployment.ts';
+import { asCoded, type Output } from '../cli/output/output.ts';
 import { countsIn, hostsIn, settingsIn, type MeshState, type Step } from './steps.ts';
 
 interface Rollout {

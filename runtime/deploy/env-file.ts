@@ -3,7 +3,7 @@
  * stays as it is written, and a note says so. No note and no error has a value in it.
  */
 import { trimmed } from '../system/saved-text.ts';
-import { cliError } from './errors.ts';
+import { cliError } from '../cli/errors.ts';
 
 export interface EnvFile {
   readonly variables: Record<string, string>;

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { parseEnvFile } from '../../../runtime/cli/env-file.ts';
+import { parseEnvFile } from '../../../runtime/deploy/env-file.ts';
 import { errorWith, thrownBy } from '../../support/thrown-code.ts';
 
 const { raw } = String;

@@ -1,8 +1,8 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { pointersIn, removeOuter } from '../../../../../runtime/cli/commands/git/pushed-files.ts';
-import { scratch } from '../../../../support/scratch.ts';
+import { pointersIn, removeOuter } from '../../../../runtime/deploy/git/pushed-files.ts';
+import { scratch } from '../../../support/scratch.ts';
 
 describe('removeOuter', () => {
   it('leaves nothing by which a file outside could be read, and no pipe', () => {

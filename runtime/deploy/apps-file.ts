@@ -3,15 +3,15 @@ import { readFileSync } from 'node:fs';
 import { domainToASCII } from 'node:url';
 import { parse, stringify, TomlError } from 'smol-toml';
 import { z } from 'zod';
-import { pastedIn } from '../../../machines/kernel/pasted.ts';
-import { shellWord } from '../../../machines/kernel/shell-word.ts';
-import { nearest } from '../../../machines/kernel/did-you-mean.ts';
-import type { HostClaim } from '../../../machines/workload/plan.ts';
-import { APP_INSTANCES_MAX } from '../../mesh/control/operations.ts';
-import { savedText } from '../../system/saved-text.ts';
-import { hostClaimSchema, nameSchema, variables } from '../../workload/fabric/arguments.schema.ts';
-import { cliError } from '../errors.ts';
-import { readStdin } from '../stdin.ts';
+import { pastedIn } from '../../machines/kernel/pasted.ts';
+import { shellWord } from '../../machines/kernel/shell-word.ts';
+import { nearest } from '../../machines/kernel/did-you-mean.ts';
+import type { HostClaim } from '../../machines/workload/plan.ts';
+import { APP_INSTANCES_MAX } from '../mesh/control/operations.ts';
+import { savedText } from '../system/saved-text.ts';
+import { hostClaimSchema, nameSchema, variables } from '../workload/fabric/arguments.schema.ts';
+import { cliError } from '../cli/errors.ts';
+import { readStdin } from '../cli/stdin.ts';
 
 export const APPS_FILE = 'apps.toml';
 /** Far more than a thousand apps take. */

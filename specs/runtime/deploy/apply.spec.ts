@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { Output } from '../../../../runtime/cli/output/output.ts';
-import { rollOut } from '../../../../runtime/cli/project/rollout.ts';
-import { deploy, meshWorld } from '../../../support/mesh/world.ts';
+import { Output } from '../../../runtime/cli/output/output.ts';
+import { rollOut } from '../../../runtime/deploy/apply.ts';
+import { deploy, meshWorld } from '../../support/mesh/world.ts';
 
 /** Apps without instances deploy without starting a process. */
 const NO_INSTANCES = { min: 0, max: 0 };

@@ -7,8 +7,8 @@ import { connectControl } from '../mesh/control/client.ts';
 import { homePaths } from '../system/home.ts';
 import { isLiving } from '../system/socket/living.ts';
 import { createRepo } from '../workload/spore/repo.fs.ts';
-import { cliError } from './errors.ts';
-import { withPool } from './worker-pool.ts';
+import { cliError } from '../cli/errors.ts';
+import { withPool } from '../cli/worker-pool.ts';
 
 /** A shorter one would be a mistyped word. */
 const BEGINNING = /^[0-9a-f]{4,63}$/;

@@ -8,7 +8,7 @@ import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { type Origin } from '../../machines/workload/plan.ts';
 import { type Person } from '../mesh/access/rights.ts';
 import { currentPerson } from '../mesh/access/current-person.ts';
-import { cliError } from './errors.ts';
+import { cliError } from '../cli/errors.ts';
 
 export { type Origin };
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { parseProject, projectText } from '../../../../runtime/cli/project/apps-file.ts';
-import { draftOf } from '../../../../runtime/cli/project/compose-file.ts';
-import { errorWith } from '../../../support/thrown-code.ts';
+import { parseProject, projectText } from '../../../runtime/deploy/apps-file.ts';
+import { draftOf } from '../../../runtime/deploy/compose-file.ts';
+import { errorWith } from '../../support/thrown-code.ts';
 
 const COMPOSE = `
 x-app: &app

@@ -8,13 +8,13 @@ import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } 
 import { constants } from 'node:os';
 import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
-import { isName } from '../../../../machines/kernel/ids.ts';
-import { processError } from '../../../../machines/workload/process-errors.ts';
-import { ensureHome } from '../../../system/home.ts';
-import { programOnPath } from '../../../workload/process/program.ts';
-import { cliError } from '../../errors.ts';
-import type { ExitCode } from '../../exit-code.ts';
-import { quoted } from '../../output/format.ts';
+import { isName } from '../../../machines/kernel/ids.ts';
+import { processError } from '../../../machines/workload/process-errors.ts';
+import { ensureHome } from '../../system/home.ts';
+import { programOnPath } from '../../workload/process/program.ts';
+import { cliError } from '../../cli/errors.ts';
+import type { ExitCode } from '../../cli/exit-code.ts';
+import { quoted } from '../../cli/output/format.ts';
 
 const ENDING = '.git';
 const BRANCH_DEFAULT = 'main';

@@ -1,9 +1,9 @@
 /** A first draft of `apps.toml` from a compose file (https://compose-spec.io). What is not taken over becomes a comment. */
 import { parse, type YAMLError } from 'yaml';
 import { z } from 'zod';
-import { pastedIn } from '../../../machines/kernel/pasted.ts';
-import { variables } from '../../workload/fabric/arguments.schema.ts';
-import { inCapitals } from '../../workload/services.fs.ts';
+import { pastedIn } from '../../machines/kernel/pasted.ts';
+import { variables } from '../workload/fabric/arguments.schema.ts';
+import { inCapitals } from '../workload/services.fs.ts';
 import { projectError, type WrittenApp } from './apps-file.ts';
 
 /** Images that speak no HTTP. */

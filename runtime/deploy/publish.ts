@@ -31,12 +31,12 @@ import {
 } from '../workload/spore/unpacked.fs.ts';
 import { findStart, findStartOfFile, type FoundStart } from '../workload/start-command.ts';
 import { startedIn, workspaceRoot } from '../workload/workspace.ts';
-import { cliError } from './errors.ts';
-import { byteCount, counted } from './output/format.ts';
-import { noteLimit } from './output/machine-notes.ts';
-import type { Output } from './output/output.ts';
-import { createByteProgress } from './output/progress.ts';
-import { withPool } from './worker-pool.ts';
+import { cliError } from '../cli/errors.ts';
+import { byteCount, counted } from '../cli/output/format.ts';
+import { noteLimit } from '../cli/output/machine-notes.ts';
+import type { Output } from '../cli/output/output.ts';
+import { createByteProgress } from '../cli/output/progress.ts';
+import { withPool } from '../cli/worker-pool.ts';
 
 /** The key with which a mesh signs what it packs itself. */
 const KEY_NAME = 'this-mesh';

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { watchDeployment } from '../../../../runtime/cli/output/follow-deployment.ts';
-import { Output } from '../../../../runtime/cli/output/output.ts';
-import { controlError } from '../../../../runtime/system/socket/errors.ts';
-import { DIGEST_1, deploymentOf, progressOf } from '../../../support/control/records.ts';
+import { watchDeployment } from '../../../runtime/cli/output/follow-deployment.ts';
+import { Output } from '../../../runtime/cli/output/output.ts';
+import { controlError } from '../../../runtime/system/socket/errors.ts';
+import { DIGEST_1, deploymentOf, progressOf } from '../../support/control/records.ts';
 
 const OUT = new Output({ json: false, progress: 'quiet' });
 const SIGNAL = new AbortController().signal;

@@ -13,7 +13,7 @@ import {
   rmSync,
 } from 'node:fs';
 import { join, relative, sep } from 'node:path';
-import { codeOf } from '../../../../machines/kernel/coded-error.ts';
+import { codeOf } from '../../../machines/kernel/coded-error.ts';
 
 /** All below it. Node's own recursion follows links. */
 const entriesIn = (folder: string): Dirent[] =>

@@ -1,15 +1,15 @@
 /** Makes published packages of the sources that a project names. */
 import { existsSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { CodedError } from '../../../machines/kernel/coded-error.ts';
-import { isDigest } from '../../../machines/kernel/ids.ts';
-import { parseManifestSource } from '../../../machines/workload/manifest.schema.ts';
-import { typedPath } from '../../system/saved-text.ts';
-import { patched, readManifest, versionOf } from '../../workload/folder-manifest.ts';
-import { withProcesses } from '../../workload/procfile-processes.ts';
-import { findStart, findStartOfFile, type FoundStart } from '../../workload/start-command.ts';
-import { runtimeOf, withPortVariables } from '../../workload/start-line.ts';
-import { isSource } from '../commands/app/run.ts';
+import { CodedError } from '../../machines/kernel/coded-error.ts';
+import { isDigest } from '../../machines/kernel/ids.ts';
+import { parseManifestSource } from '../../machines/workload/manifest.schema.ts';
+import { typedPath } from '../system/saved-text.ts';
+import { patched, readManifest, versionOf } from '../workload/folder-manifest.ts';
+import { withProcesses } from '../workload/procfile-processes.ts';
+import { findStart, findStartOfFile, type FoundStart } from '../workload/start-command.ts';
+import { runtimeOf, withPortVariables } from '../workload/start-line.ts';
+import { isSource } from '../cli/commands/app/run.ts';
 import { MANIFEST_FIELDS, projectError, type Project, type ProjectApp } from './apps-file.ts';
 
 interface Source {

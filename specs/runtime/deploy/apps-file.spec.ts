@@ -1,8 +1,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { parseProject, projectText, readText } from '../../../../runtime/cli/project/apps-file.ts';
-import { scratch } from '../../../support/scratch.ts';
-import { errorWith } from '../../../support/thrown-code.ts';
+import { parseProject, projectText, readText } from '../../../runtime/deploy/apps-file.ts';
+import { scratch } from '../../support/scratch.ts';
+import { errorWith } from '../../support/thrown-code.ts';
 
 const app = (name, lines = '') => `[apps.${name}]\nsource = "."\n${lines}\n`;
 
@@ -46,7 +46,7 @@ describe('parseProject', () => {
   });
 
   it('reads the example of the manual, and the same again from what is written of it', () => {
-    const page = readFileSync(new URL('../../../../docs/projects.md', import.meta.url), 'utf8');
+    const page = readFileSync(new URL('../../../docs/projects.md', import.meta.url), 'utf8');
     const project = parseProject(/toml apps.toml\n([^`]*)/.exec(page)[1], '');
     expect([...project.keys()]).toEqual(['db', 'shop', 'report']);
     const text = projectText([...project].map(([name, fields]) => ({ app: name, fields })));

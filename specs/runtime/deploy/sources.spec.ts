@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { parseProject } from '../../../../runtime/cli/project/apps-file.ts';
-import { publishProject } from '../../../../runtime/cli/project/sources.ts';
-import { scratch } from '../../../support/scratch.ts';
-import { errorWith } from '../../../support/thrown-code.ts';
+import { parseProject } from '../../../runtime/deploy/apps-file.ts';
+import { publishProject } from '../../../runtime/deploy/sources.ts';
+import { scratch } from '../../support/scratch.ts';
+import { errorWith } from '../../support/thrown-code.ts';
 
 describe('publishProject', () => {
   it.each([
