@@ -3,6 +3,7 @@
  * first called, so that a tree of actors does not pay for certificates and gRPC.
  */
 import type { KeyObject } from 'node:crypto';
+import { resolve } from 'node:path';
 import type { Issuer, Validator } from '../actors/coordinator/ports/attestation.ts';
 import type { ReferenceValues } from '../machines/coordinator/mesh-manifest.schema.ts';
 import type { ProcessFacts } from './coordinator/attest/process-evidence.ts';
@@ -18,9 +19,13 @@ import type {
   UserApiConnectOptions,
 } from './coordinator/rpc/client.ts';
 import type { Coordinator } from './coordinator/start-coordinator.ts';
+import type { ApplyProjectOptions, ApplyProjectResult } from './deploy/apply.ts';
+import type { DeployTarget } from './deploy/deploy-context.ts';
+import type { DeployFolderOptions } from './deploy/deploy-folder.ts';
 import type { Peer, PeerOptions } from './gossip/peer/start-peer.ts';
 import type { Relay, RelayOptions } from './gossip/relay/relay.ts';
 import type { MeshOptions } from './mesh/compose.ts';
+import type { DeploymentProgress } from './mesh/control/mesh-control.ts';
 import type { Mesh } from './mesh/mesh.ts';
 import { systemClock } from './system/clock.system.ts';
 
@@ -38,6 +43,9 @@ export type {
   RunRequest,
   ScaleRequest,
 } from './mesh/control/mesh-control.ts';
+export type { ApplyProjectOptions, ApplyProjectResult } from './deploy/apply.ts';
+export type { DeployEvent, DeployTarget } from './deploy/deploy-context.ts';
+export type { DeployFolderOptions } from './deploy/deploy-folder.ts';
 export type { MeshInfo } from './workload/mesh-status.ts';
 export type {
   AppState,
@@ -72,6 +80,55 @@ export type { Relay, RelayOptions } from './gossip/relay/relay.ts';
  */
 export const startMesh = async (options: MeshOptions): Promise<Mesh> =>
   (await import('./mesh/mesh.ts')).startMesh(options);
+
+/**
+ * Connects to the mesh that runs in the state directory `home` on this server. Each call opens its own connection, so
+ * there is nothing to close. Rejects with MESH_ERR_CONTROL_UNREACHABLE if no mesh runs there.
+ *
+ * @example
+ * const mesh = await connectMesh({ home: '.mesh' });
+ * for (const { app, state } of await mesh.apps()) console.log(app, state);
+ */
+export async function connectMesh(options: { readonly home: string }): Promise<DeployTarget> {
+  const { connectControl } = await import('./mesh/control/client.ts');
+  const mesh = connectControl(resolve(options.home));
+  await mesh.info();
+  return mesh;
+}
+
+/**
+ * Packs and signs a folder, deploys it, and resolves when the deployment has succeeded, like `mesh run APP FOLDER`.
+ *
+ * Rejects with MESH_ERR_CLI_DEPLOYMENT_REVERTED, _FAILED or _OVERTAKEN if the deployment does not succeed, and with the
+ * code of whatever prevented it from starting. If `signal` is aborted before the deployment has started, the code is
+ * MESH_ERR_DEPLOY_CANCELLED and no app was changed. After MESH_ERR_CLI_DETACHED (a later abort) or
+ * MESH_ERR_CLI_TIMED_OUT, the deployment continues in the mesh.
+ *
+ * @example
+ * const mesh = await connectMesh({ home: '.mesh' });
+ * const { deployment } = await deployFolder(mesh, { app: 'shop', folder: './shop', min: 2 });
+ */
+export const deployFolder = async (
+  mesh: DeployTarget,
+  options: DeployFolderOptions,
+): Promise<DeploymentProgress> =>
+  (await import('./deploy/deploy-folder.ts')).deployFolder(mesh, options);
+
+/**
+ * Deploys the apps of a project file that differ from what the mesh runs, like `mesh apply`.
+ *
+ * Rejects with MESH_ERR_CLI_PROJECT_INVALID or MESH_ERR_DEPLOY_CANCELLED before any app is changed. If a deployment fails
+ * or times out, or `signal` is aborted during one, all changed apps are rolled back and the code is
+ * MESH_ERR_CLI_PROJECT_FAILED. Its `details.left` lists what could not be rolled back.
+ *
+ * @example
+ * const mesh = await connectMesh({ home: '.mesh' });
+ * const { apps } = await applyProject(mesh, { file: 'apps.toml', dryRun: true });
+ */
+export const applyProject = async (
+  mesh: DeployTarget,
+  options?: ApplyProjectOptions,
+): Promise<ApplyProjectResult> => (await import('./deploy/apply.ts')).applyProject(mesh, options);
 
 /**
  * Starts a peer: it asks the peers that were added for what it has missed, answers theirs, and sends

@@ -8,3 +8,6 @@ export const isDigest = (text: string): text is Digest => DIGEST.test(text);
 
 /** The name of an app, a spore or a node: one DNS label (RFC 1123 §2.1), lower case. */
 export const isName = (text: string): boolean => NAME.test(text);
+
+/** Enough of a digest to tell it from the others of one mesh. */
+export const shortDigest = (digest: string): string => digest.slice(0, 12);

@@ -85,3 +85,16 @@ export function withUnits(settings: unknown): unknown {
     ]),
   );
 }
+
+const BINARY_UNITS = ['B', 'KiB', 'MiB', 'GiB'];
+
+/** `1.5 MiB`. */
+export function byteCount(bytes: number): string {
+  const power = Math.min(BINARY_UNITS.length - 1, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+  const scaled = bytes / 1024 ** power;
+  return `${power === 0 ? String(bytes) : scaled.toFixed(1)} ${BINARY_UNITS[power] ?? 'B'}`;
+}
+
+/** `1 instance`, `2 instances`. */
+export const counted = (count: number, noun: string): string =>
+  `${String(count)} ${noun}${count === 1 ? '' : 's'}`;

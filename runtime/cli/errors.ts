@@ -1,13 +1,9 @@
 import { errorsOf } from '../../machines/kernel/coded-error.ts';
+import { DEPLOY_ERRORS } from '../deploy/errors.ts';
 
 /** What the command itself has to say; everything else comes from the domain that found it. */
 export const CLI_ERRORS = {
-  MESH_ERR_CLI_USAGE: {
-    hint: 'See `mesh --help`, or `mesh help COMMAND`.',
-    explain:
-      'The command line is invalid: an unknown command or option, a missing argument, or a ' +
-      'value out of range. Nothing was done.',
-  },
+  ...DEPLOY_ERRORS,
   MESH_ERR_CLI_CONFIG_INVALID: {
     hint: 'Correct the line that the message names.',
     explain:
@@ -18,20 +14,6 @@ export const CLI_ERRORS = {
   MESH_ERR_CLI_CONFIG_UNREADABLE: {
     hint: 'Give the path of a readable file.',
     explain: 'The project file `mesh.toml`, or the one named with --config, cannot be read.',
-  },
-  MESH_ERR_CLI_PROJECT_INVALID: {
-    hint: 'Correct what the message names. No app was changed.',
-    explain:
-      'The file given to `mesh apply` or `mesh convert` is malformed, or does not fit the mesh: ' +
-      'an unknown key or app, apps that wait for each other, two apps with one host, a source ' +
-      'that is not there, or a secret that is not set.',
-  },
-  MESH_ERR_CLI_PROJECT_FAILED: {
-    hint: 'See what is still to do with `mesh apply --plan`.',
-    explain:
-      '`mesh apply` could not deploy one of the apps, or was interrupted. Those that it had ' +
-      'changed were taken back, last one first; the message names any for which that failed. ' +
-      'What apps and release commands wrote to their data stays.',
   },
   MESH_ERR_CLI_UNSAFE_FOLDER: {
     hint: 'Choose another folder with --home, or allow this one with MESH_SAFE_HOME.',
@@ -51,25 +33,6 @@ export const CLI_ERRORS = {
     explain:
       'At least one of the five checks of `mesh verify` failed: format, digest, signature, ' +
       'trust, policy. Each failed check has its own code, which `mesh explain` describes.',
-  },
-  MESH_ERR_CLI_DEPLOYMENT_REVERTED: {
-    hint: 'Fix the error above, then build and deploy again.',
-    explain:
-      'The new instances did not start, so the previous version keeps running. No request was ' +
-      'lost. The details have the exit code, the last health check and the last lines of the ' +
-      'log.',
-  },
-  MESH_ERR_CLI_DEPLOYMENT_FAILED: {
-    hint: 'Fix the error above, then build and deploy again. See also `mesh logs APP`.',
-    explain:
-      'The new instances did not start, and there is no previous version to go back to. The ' +
-      'app is not running.',
-  },
-  MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN: {
-    hint: 'See `mesh history APP` for the newer deployment.',
-    explain:
-      'A newer command for the same app (run, scale, rollback or stop) replaced this ' +
-      'deployment before it was complete.',
   },
   MESH_ERR_CLI_HOST: {
     hint: 'Try `ssh USER@MACHINE mesh --version`.',
@@ -92,27 +55,6 @@ export const CLI_ERRORS = {
       'Files were on their way between this machine and the one of `mesh --host`, and the connection ended, was ' +
       'silent for a minute, or carried something else. Nothing was deployed or changed there, and no part of the ' +
       'files stays.',
-  },
-  MESH_ERR_CLI_INPUT: {
-    hint: 'Name a readable file of the right kind.',
-    explain: 'An input file could not be read, or has the wrong format.',
-  },
-  MESH_ERR_CLI_OUTPUT: {
-    hint: 'Name a file in an existing, writable folder.',
-    explain: 'The output file could not be written. The cause has the error of the system.',
-  },
-  MESH_ERR_CLI_TIMED_OUT: {
-    retryable: true,
-    hint: 'Check `mesh status APP`, or wait longer with --timeout.',
-    explain:
-      'The deployment was not complete within the time limit of the command. It continues in ' +
-      'the mesh.',
-  },
-  MESH_ERR_CLI_DETACHED: {
-    hint: 'See the result with `mesh status APP`.',
-    explain:
-      'The command was interrupted while it waited for a deployment. The deployment continues ' +
-      'in the mesh.',
   },
   MESH_ERR_CLI_MESH_ENDED: {
     hint: 'Look at the log above, then start the mesh again.',
@@ -141,15 +83,6 @@ export const CLI_ERRORS = {
   MESH_ERR_CLI_UNHEALTHY: {
     hint: 'Follow the advice below each failed check.',
     explain: '`mesh doctor` found at least one problem that keeps a mesh from running here.',
-  },
-  MESH_ERR_CLI_FILE_SYSTEM: {
-    hint: 'Check that the path exists, that its disk is mounted, and that this user may use it.',
-    explain:
-      'The operating system refused to read or write a file or a folder. The message names it and the reason.',
-  },
-  MESH_ERR_CLI_DEFECT: {
-    hint: 'Report it with the command line and the stack, which MESH_DEBUG=1 prints.',
-    explain: 'The command failed with an unexpected error, which is a bug in `mesh`.',
   },
 } as const;
 

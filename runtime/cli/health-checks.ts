@@ -18,7 +18,7 @@ import { checkMachines } from './commands/node/checks.ts';
 import type { Settings } from './config.ts';
 import { becomeOwner } from './machine-owner.ts';
 import { byteCount, counted, logFailureText } from './output/format.ts';
-import { asCoded } from './output/output.ts';
+import { asCoded } from '../deploy/errors.ts';
 import { checkIsOurs } from './safe-folder.ts';
 
 export interface Finding {

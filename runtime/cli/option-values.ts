@@ -4,6 +4,7 @@ import {
   inUnitOf,
   orWithUnit,
 } from '../../machines/kernel/quantities.ts';
+import type { Origin } from '../../machines/workload/plan.ts';
 import { cliError } from './errors.ts';
 import type { Invocation, OptionValue } from './command.ts';
 import { duration } from './output/format.ts';
@@ -54,6 +55,19 @@ export function variablesIn(texts: readonly string[]): Record<string, string> {
     throw cliError('MESH_ERR_CLI_USAGE', `"${one}" is not of the form NAME=VALUE.`);
   });
   return Object.fromEntries(found) as Record<string, string>;
+}
+
+/** The value of `--origin`, if it was given. MESH_ERR_CLI_USAGE. */
+export function originOption({ options }: Pick<Invocation, 'options'>): Origin | undefined {
+  const given = text(options['origin']);
+  if (given === undefined) return undefined;
+  try {
+    const found: unknown = JSON.parse(given);
+    if (typeof found === 'object' && found !== null && !Array.isArray(found)) return found;
+  } catch {
+    // Invalid JSON gets the same error as JSON of another type.
+  }
+  throw cliError('MESH_ERR_CLI_USAGE', '--origin is a JSON object such as {"by":"alice"}.');
 }
 
 const kebab = (name: string): string =>

@@ -5,7 +5,7 @@ import { Command, CommanderError, Option } from 'commander';
 import { shellWord } from '../../machines/kernel/shell-word.ts';
 import { CodedError, codeOf } from '../../machines/kernel/coded-error.ts';
 import { isName } from '../../machines/kernel/ids.ts';
-import { isNoSpace } from '../system/durable.ts';
+import { fileError } from '../deploy/errors.ts';
 import { homePaths } from '../system/home.ts';
 import { release } from '../system/version.ts';
 import { COMMANDS, GLOBAL_OPTIONS, GROUPS, inOrder, topicOf } from './command-table.ts';
@@ -67,15 +67,6 @@ function endWithoutStdout(error: Error, exitCode: ExitCode): never {
   if (codeOf(error) === 'EPIPE') process.exit(exitCode);
   process.stderr.write(`error: The result could not be written to stdout: ${error.message}.\n`);
   process.exit(exitCode === EXIT.ok ? EXIT.failed : exitCode);
-}
-
-/** What the system says of a path is no defect of this program. A full disk has a code of its own. */
-function fileError(thrown: unknown): unknown {
-  const isOfPath = thrown instanceof Error && 'syscall' in thrown && 'path' in thrown;
-  if (!isOfPath || isNoSpace(thrown)) return thrown;
-  return cliError('MESH_ERR_CLI_FILE_SYSTEM', `The command failed: ${thrown.message}.`, {
-    cause: thrown,
-  });
 }
 
 function usageError(thrown: CommanderError): Error {
@@ -185,7 +176,7 @@ function addCommand(program: Command, spec: CommandSpec, options: ProgramOptions
     const flags = { ...all };
     // Commands need it only once they have changed something.
     if (all['timeout'] !== undefined)
-      (await import('./output/follow-deployment.ts')).timeoutOf({ options: all });
+      (await import('./output/follow-deployment.ts')).timeoutMsOf({ options: all });
     const run = await spec.load();
     // Only a command that uses the state folder fails because of it.
     const [home] = await Promise.allSettled([findHome(flags, spec.name)]);

@@ -10,7 +10,7 @@ export interface Signals {
   /** Aborts with the first signal. */
   readonly signal: AbortSignal;
   /** 129, 130 or 143, by the first signal. */
-  exitCode(): ExitCode;
+  readonly exitCode: () => ExitCode;
   /** Resolves with the first signal, by name. */
   readonly first: Promise<EndSignal>;
   /** Resolves when somebody asks again: they will not wait. */
@@ -33,8 +33,7 @@ export const serviceExitCode = (name: EndSignal): ExitCode =>
   name === 'SIGTERM' ? EXIT.ok : EXIT_CODES[name];
 
 /** Takes SIGINT, SIGTERM and SIGHUP until released. */
-export function onSignals(): Signals {
-  const aborter = new AbortController();
+export function onSignals(aborter = new AbortController()): Signals {
   const first = Promise.withResolvers<EndSignal>();
   const second = Promise.withResolvers<void>();
   let seen: { readonly name: EndSignal; readonly atMs: number } | undefined;

@@ -1,4 +1,12 @@
+import { readFileSync } from 'node:fs';
 import { cliError } from './errors.ts';
+
+/** Far more than a project of a thousand apps takes. */
+const FILE_BYTES_MAX = 16 * 1024 * 1024;
+
+/** The content of a file, or of standard input for `-`. */
+export const readFileOrStdin = async (file: string): Promise<Buffer> =>
+  file === '-' ? readStdin(FILE_BYTES_MAX) : readFileSync(file);
 
 /** All of standard input. MESH_ERR_CLI_INPUT as soon as it has more than `bytesMax`. */
 export async function readStdin(bytesMax: number): Promise<Buffer> {

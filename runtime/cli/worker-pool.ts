@@ -1,5 +1,8 @@
 import type { WorkerPool } from '../../actors/pool/ports.ts';
+import type { DeployContext } from '../deploy/deploy-context.ts';
 import { createWorkerPool } from '../system/pool/worker-pool.piscina.ts';
+import type { Invocation } from './command.ts';
+import { eventPrinter } from './output/deploy-events.ts';
 
 /** Gives `work` a pool of worker threads that ends with it. */
 export async function withPool<Result>(
@@ -11,4 +14,15 @@ export async function withPool<Result>(
   } finally {
     await pool.close();
   }
+}
+
+/** Gives `work` what the functions of `runtime/deploy` need to publish a package, and prints their events. */
+export async function withDeployContext<Result>(
+  { home, out }: Pick<Invocation, 'home' | 'out'>,
+  work: (context: DeployContext) => Promise<Result>,
+): Promise<Result> {
+  // Apps may run as other users, and must be able to read the files that are unpacked for them.
+  process.umask(process.umask() & 0o022);
+  using onProgress = eventPrinter(out);
+  return await withPool((pool) => work({ home, pool, onProgress }));
 }

@@ -1,43 +1,112 @@
-/** Deploys the steps of a project one after the other, and takes all of them back if one fails. */
+/** `mesh apply` as a function: deploys the apps of a project one after the other, and rolls all of them back if one fails. */
+import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import { codeOf } from '../../machines/kernel/coded-error.ts';
 import type { Origin, Plan } from '../../machines/workload/plan.ts';
 import type { MeshControl } from '../mesh/control/mesh-control.ts';
-import { noteRelease } from '../cli/commands/app/run.ts';
-import { cliError } from '../cli/errors.ts';
-import { deploymentError } from './deployment-error.ts';
-import { watchDeployment } from '../cli/output/follow-deployment.ts';
-import { asCoded, type Output } from '../cli/output/output.ts';
-import { countsIn, hostsIn, settingsIn, type MeshState, type Step } from './steps.ts';
+import { APPS_FILE, parseProject, readText } from './apps-file.ts';
+import { deployCall } from './deploy-call.ts';
+import { note, type DeployTarget, type ProjectChanges } from './deploy-context.ts';
+import {
+  reportRelease,
+  TIMEOUT_MS_DEFAULT,
+  waitForDeployment,
+  type WaitOptions,
+} from './deployment.ts';
+import { asCoded, deployError } from './errors.ts';
+import { readState } from './mesh-state.ts';
+import { originHere, originOf } from './origin.ts';
+import { publishFile, publishSource } from './publish.ts';
+import { publishProject } from './sources.ts';
+import { countsIn, hostsIn, settingsIn, stepsOf, type MeshState, type Step } from './steps.ts';
 
-interface Rollout {
+/** `timeoutMs` applies to each app. */
+export interface ApplyProjectOptions extends WaitOptions {
+  /** The project file. Sources are relative to it. Default `apps.toml`. */
+  readonly file?: string | undefined;
+  /** The project as TOML. If it is given, `file` is not read and need not exist. */
+  readonly text?: string | undefined;
+  /** Packs the sources and reports the changes, but deploys nothing. Default false. */
+  readonly dryRun?: boolean | undefined;
+  /** Recorded in the history of each app. Default: the current user and the Git commit of the file's folder. */
+  readonly origin?: Origin | undefined;
+}
+
+export interface ApplyProjectResult extends ProjectChanges {
+  /** False after a dry run. */
+  readonly applied: boolean;
+}
+
+/** Documented in `runtime/index.ts`. */
+export function applyProject(
+  control: DeployTarget,
+  options: ApplyProjectOptions = {},
+): Promise<ApplyProjectResult> {
+  const { file = APPS_FILE, dryRun = false, onProgress, signal, timeoutMs } = options;
+  return deployCall(control, options, async (context) => {
+    const written = parseProject(options.text ?? (await readText(file)), file);
+    const mesh = await control.info();
+    const origin = dryRun ? {} : originHere(options.origin ?? (await originOf(dirname(file))));
+    const project = await publishProject(written, file, ({ app, path, start }) =>
+      start ? publishSource(context, { app, path, start, mesh }) : publishFile(context, path, app),
+    );
+    const statuses = await control.apps();
+    const before = await readState(control, context, statuses, project);
+    const steps = stepsOf(project, before);
+    const apps = steps.map(({ app, changes }) => ({ app, changes }));
+    const others = [...before.plans.values()]
+      .filter(({ app, ties }) => !project.has(app) && ties?.partOf === undefined)
+      .map(({ app }) => app);
+    onProgress?.({ type: 'project.planned', apps, others });
+    if (others.length > 0) note(context, `Not in the file, and left alone: ${others.join(', ')}.`);
+    for (const { app, plan, state, why } of statuses) {
+      if (!project.has(plan.ties?.partOf ?? app)) continue;
+      // It is not known yet which version such an app would be rolled back to.
+      if (state === 'deploying' && !dryRun)
+        throw deployError(
+          'MESH_ERR_CLI_PROJECT_FAILED',
+          `${app} is being deployed. Nothing was changed.`,
+          {
+            hint: `Apply it again when that has ended: mesh status ${app}`,
+          },
+        );
+      if (state === 'degraded' || state === 'crash_looping')
+        note(context, `${app} is not healthy: ${why}`);
+    }
+    signal?.throwIfAborted();
+    const changed = steps.filter(({ changes }) => changes.length > 0);
+    if (!dryRun) await rollOut({ control, origin, before, onProgress, timeoutMs }, changed, signal);
+    return { apps, others, applied: !dryRun };
+  });
+}
+
+/** It has no signal, because rolling back must not be interrupted. */
+interface Rollout extends Omit<WaitOptions, 'signal'> {
   readonly control: MeshControl;
-  readonly out: Output;
   readonly origin: Origin;
   readonly before: MeshState;
-  /** For each deployment, in seconds. */
-  readonly timeoutS: number;
 }
 
 /** `signal` counts as a failure. MESH_ERR_CLI_PROJECT_FAILED says what could not be taken back, if anything. */
 export async function rollOut(
   rollout: Rollout,
   steps: readonly Step[],
-  signal: AbortSignal,
+  signal?: AbortSignal,
 ): Promise<void> {
-  const { control, out, origin } = rollout;
+  const { control, origin } = rollout;
   const published: Plan[] = [];
   for (const { app, request } of steps)
     try {
-      signal.throwIfAborted();
+      signal?.throwIfAborted();
       const plan = await control.run({ ...request, origin });
       published.push(plan);
       await succeeded(rollout, plan, signal);
     } catch (cause) {
-      noteRelease(rollout, cause);
-      const isInterrupted = signal.aborted;
+      reportRelease(rollout, cause);
+      const isInterrupted = signal?.aborted === true;
       const left: string[] = [];
       for (const plan of published.toReversed()) {
-        out.note(`Taking back ${plan.app}.`);
+        note(rollout, `Taking back ${plan.app}.`);
         await takeBack(rollout, plan).catch((error: unknown) =>
           left.push(`${plan.app} was not taken back: ${asCoded(error).message}`),
         );
@@ -46,7 +115,7 @@ export async function rollOut(
       const isKnown = published.at(-1)?.app === app;
       if (!isKnown && /CONTROL_(?!INVALID)|UNAVAILABLE/.test(asCoded(cause).code))
         left.push(`The mesh did not answer: see \`mesh status ${app}\`.`);
-      throw cliError(
+      throw deployError(
         'MESH_ERR_CLI_PROJECT_FAILED',
         `Deploying ${app} ${isInterrupted ? 'was interrupted' : 'failed'}. ${left.join(' ') || 'All apps are as they were.'}`,
         { details: { app, left }, ...(!isInterrupted && { cause, hint: asCoded(cause).hint }) },
@@ -55,20 +124,23 @@ export async function rollOut(
 }
 
 async function succeeded(
-  { control, out, timeoutS }: Rollout,
+  { control, onProgress, timeoutMs = TIMEOUT_MS_DEFAULT }: Rollout,
   plan: Plan,
   signal?: AbortSignal,
 ): Promise<void> {
-  for (const warning of plan.warnings ?? []) out.note(warning);
-  const deadline = AbortSignal.timeout(timeoutS * 1_000);
-  const over = signal ? AbortSignal.any([deadline, signal]) : deadline;
-  const last = await watchDeployment(out, control, plan, over).catch((error: unknown) => {
-    if (!deadline.aborted) throw error;
-    throw cliError('MESH_ERR_CLI_TIMED_OUT', `${plan.app} was not deployed after ${timeoutS} s.`, {
-      hint: 'Give it more time with --timeout.',
-    });
-  });
-  if (last?.deployment.outcome !== 'succeeded') throw deploymentError(out, plan, last);
+  await waitForDeployment(control, plan, { onProgress, timeoutMs, signal }).catch(
+    (error: unknown) => {
+      if (codeOf(error) !== 'MESH_ERR_CLI_TIMED_OUT') throw error;
+      // The default hint says that the deployment continues, but here it is rolled back.
+      throw deployError(
+        'MESH_ERR_CLI_TIMED_OUT',
+        `${plan.app} was not deployed after ${timeoutMs / 1_000} s.`,
+        {
+          hint: 'Give it more time with --timeout.',
+        },
+      );
+    },
+  );
 }
 
 async function takeBack(rollout: Rollout, { app, generation }: Plan): Promise<void> {
@@ -76,7 +148,10 @@ async function takeBack(rollout: Rollout, { app, generation }: Plan): Promise<vo
   const { plan: now, deployments } = await control.status(app);
   const [newest] = deployments;
   if (newest?.generation !== generation)
-    throw cliError('MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN', 'Somebody else has changed it meanwhile.');
+    throw deployError(
+      'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN',
+      'Somebody else has changed it meanwhile.',
+    );
   const then = before.plans.get(app);
   const { env } = settingsIn(before, app);
   if (then === undefined) {

@@ -10,12 +10,9 @@ import type { HostClaim } from '../../machines/workload/plan.ts';
 import { APP_INSTANCES_MAX } from '../mesh/control/operations.ts';
 import { savedText } from '../system/saved-text.ts';
 import { hostClaimSchema, nameSchema, variables } from '../workload/fabric/arguments.schema.ts';
-import { cliError } from '../cli/errors.ts';
-import { readStdin } from '../cli/stdin.ts';
+import { deployError } from './errors.ts';
 
 export const APPS_FILE = 'apps.toml';
-/** Far more than a thousand apps take. */
-const STDIN_BYTES_MAX = 16 * 1024 * 1024;
 
 /** Fields of mesh.json that an app may have here. They are checked with the rest of its manifest. */
 export const MANIFEST_FIELDS = (
@@ -76,17 +73,20 @@ export type ProjectApp = z.output<typeof appSchema>;
 export type Project = ReadonlyMap<string, ProjectApp>;
 
 export const projectError = (attempt: string, faults: readonly string[]): Error =>
-  cliError('MESH_ERR_CLI_PROJECT_INVALID', `${attempt}: ${faults.join('; ')}.`, {
+  deployError('MESH_ERR_CLI_PROJECT_INVALID', `${attempt}: ${faults.join('; ')}.`, {
     details: { faults },
   });
 
-/** Of a file, or of stdin for `-`; also as editors and shells of Windows save it. MESH_ERR_CLI_INPUT, MESH_ERR_FILE_ENCODING. */
-export async function readText(file: string): Promise<string> {
+/** Also reads the encodings of Windows editors and shells. Rejects with MESH_ERR_CLI_INPUT or MESH_ERR_FILE_ENCODING. */
+export async function readText(
+  file: string,
+  read: (file: string) => Buffer | Promise<Buffer> = (path) => readFileSync(path),
+): Promise<string> {
   let bytes: Buffer;
   try {
-    bytes = file === '-' ? await readStdin(STDIN_BYTES_MAX) : readFileSync(file);
+    bytes = await read(file);
   } catch (cause) {
-    throw cliError('MESH_ERR_CLI_INPUT', `${file} cannot be read.`, { cause });
+    throw deployError('MESH_ERR_CLI_INPUT', `${file} cannot be read.`, { cause });
   }
   return savedText(bytes, file === '-' ? 'stdin' : file);
 }

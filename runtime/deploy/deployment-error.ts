@@ -1,13 +1,11 @@
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
-import { logLineText, plainText } from '../../machines/kernel/terminal-text.ts';
+import { plainText } from '../../machines/kernel/terminal-text.ts';
 import type { Outcome, Plan, Reason } from '../../machines/workload/plan.ts';
 import type { DeploymentProgress } from '../mesh/control/mesh-control.ts';
 import { missingDataHint } from '../workload/data/errors.ts';
-import { CLI_ERRORS, cliError } from '../cli/errors.ts';
-import { counted, shortDigest } from '../cli/output/format.ts';
-import { paint, type Output } from '../cli/output/output.ts';
+import { DEPLOY_ERRORS, deployError } from './errors.ts';
 
-const CODES: Readonly<Record<Outcome, keyof typeof CLI_ERRORS>> = {
+const CODES: Readonly<Record<Outcome, keyof typeof DEPLOY_ERRORS>> = {
   // A stream that ends without an outcome was cut by a plan that removed the app.
   pending: 'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN',
   succeeded: 'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN',
@@ -200,22 +198,20 @@ export function hintFor(reason: Reason | null): { readonly hint?: string } {
   return isDone ? { hint: NOT_SERVING } : {};
 }
 
-/** The error of a deployment that did not succeed; what led to it is noted on stderr before. */
+/** The error of a deployment that did not succeed. */
 export function deploymentError(
-  out: Output,
   plan: Pick<Plan, 'app' | 'generation'>,
   last: DeploymentProgress | undefined,
 ): CodedError {
   const outcome = last?.deployment.outcome ?? 'pending';
   const reason = last?.reason ?? last?.deployment.reason ?? null;
-  if (!out.json && last !== undefined) for (const line of evidence(last, reason)) out.note(line);
   const why = reason === null ? '' : `: ${reason.message.replace(/\.$/, '')}`;
   const isFirstEnd =
     outcome === 'failed' && hasEnded(reason) && typeof reason?.exitCode === 'number';
   const hint = ENDED_BY_HAND.includes(outcome)
     ? RUN_AGAIN
-    : (hintFor(reason).hint ?? (isFirstEnd ? ENDED : CLI_ERRORS[CODES[outcome]].hint));
-  return cliError(
+    : (hintFor(reason).hint ?? (isFirstEnd ? ENDED : DEPLOY_ERRORS[CODES[outcome]].hint));
+  return deployError(
     CODES[outcome],
     `The deployment ${plan.app} generation ${String(plan.generation)} ${ENDS[outcome]}${why}.`,
     {
@@ -223,35 +219,4 @@ export function deploymentError(
       details: { deployment: last?.deployment, serving: last?.servingDigests ?? [], reason },
     },
   );
-}
-
-/** The last lines of the log, the last probe, and what serves now. */
-export function evidence(last: DeploymentProgress, reason: Reason | null): readonly string[] {
-  const dim = (text: string): string => paint(process.stderr, 'dim', text);
-  const lines: string[] = [];
-  const tail = reason?.logTail?.slice(-20) ?? [];
-  const where = [reason?.instance, reason?.node].filter((part) => part !== undefined).join(' on ');
-  if (tail.length > 0) {
-    lines.push(dim(`last ${counted(tail.length, 'line')} of the log of ${where}:`));
-    lines.push(...tail.map((line) => `  ${logLineText(line)}`));
-  } else if (where !== '') lines.push(dim(`the log of ${where} is empty`));
-  lines.push(...endOf(reason).map((text) => dim(plainText(text))));
-  lines.push(dim(servingNow(last)));
-  return lines;
-}
-
-function servingNow({ servingDigests, deployment }: DeploymentProgress): string {
-  if (servingDigests.length > 0)
-    return `still serving: ${servingDigests.map(shortDigest).join(', ')}`;
-  // It ended after the switch, and the version before is not known to serve yet.
-  if (deployment.outcome === 'reverted') return 'the version before takes over again';
-  return 'no instance is serving';
-}
-
-function endOf(reason: Reason | null): string[] {
-  const lines: string[] = [];
-  if (typeof reason?.exitCode === 'number') lines.push(`exit code: ${String(reason.exitCode)}`);
-  if (typeof reason?.signal === 'string') lines.push(`ended by: ${reason.signal}`);
-  if (typeof reason?.lastProbe === 'string') lines.push(`last probe: ${reason.lastProbe}`);
-  return lines;
 }

@@ -7,8 +7,8 @@ import { connectControl } from '../mesh/control/client.ts';
 import { homePaths } from '../system/home.ts';
 import { isLiving } from '../system/socket/living.ts';
 import { createRepo } from '../workload/spore/repo.fs.ts';
-import { cliError } from '../cli/errors.ts';
-import { withPool } from '../cli/worker-pool.ts';
+import type { DeployContext } from './deploy-context.ts';
+import { deployError } from './errors.ts';
 
 /** A shorter one would be a mistyped word. */
 const BEGINNING = /^[0-9a-f]{4,63}$/;
@@ -36,7 +36,7 @@ export async function wholeDigest(
   );
   const hidden = candidates.length - shown.length;
   const more = hidden > 0 ? `, and ${String(hidden)} more` : '';
-  throw cliError(
+  throw deployError(
     'MESH_ERR_CLI_USAGE',
     `${given} is the beginning of several: ${shown.map((one) => one.trim()).join(', ')}${more}.`,
     { hint: 'Type more digits of the one that you mean.', details: { candidates } },
@@ -55,20 +55,21 @@ async function deployedElsewhere(home: string): Promise<readonly string[]> {
  * The digest of a spore that was published in a state folder. MESH_ERR_REPO_UNKNOWN for a beginning
  * that none has; a whole digest is not looked up.
  */
-export async function publishedDigest(given: string, home: string): Promise<Digest> {
+export async function publishedDigest(
+  { home, pool }: DeployContext,
+  given: string,
+): Promise<Digest> {
   if (isDigest(given)) return given;
-  const found = await withPool(async (pool) => {
-    const repo = await createRepo(homePaths(home).repo, pool);
-    const stored = (await repo.ls()).map(({ digest }) => digest);
-    const known = [...new Set([...stored, ...(await deployedElsewhere(home))])];
-    return wholeDigest(given, known, async (digest) => {
-      try {
-        const { name, version } = await repo.manifest(digest as Digest);
-        return `(${name} ${version})`;
-      } catch (error) {
-        return `(${codeOf(error) ?? 'unreadable'})`;
-      }
-    });
+  const repo = await createRepo(homePaths(home).repo, pool);
+  const stored = (await repo.ls()).map(({ digest }) => digest);
+  const known = [...new Set([...stored, ...(await deployedElsewhere(home))])];
+  const found = await wholeDigest(given, known, async (digest) => {
+    try {
+      const { name, version } = await repo.manifest(digest as Digest);
+      return `(${name} ${version})`;
+    } catch (error) {
+      return `(${codeOf(error) ?? 'unreadable'})`;
+    }
   });
   if (found !== undefined) return found as Digest;
   throw sporeError(

@@ -3,7 +3,7 @@
  * stays as it is written, and a note says so. No note and no error has a value in it.
  */
 import { trimmed } from '../system/saved-text.ts';
-import { cliError } from '../cli/errors.ts';
+import { deployError } from './errors.ts';
 
 export interface EnvFile {
   readonly variables: Record<string, string>;
@@ -40,7 +40,7 @@ export function parseEnvFile(text: string, source: string): EnvFile {
       variables,
       note: (found) => notes.add(`${place}: ${name} ${found}.`),
       fault: (found, hint) =>
-        cliError('MESH_ERR_CLI_INPUT', `Reading ${place}: ${name} ${found}.`, { hint }),
+        deployError('MESH_ERR_CLI_INPUT', `Reading ${place}: ${name} ${found}.`, { hint }),
     };
     const whole = lines[index] ?? '';
     const first = whole.slice(whole.indexOf(start) + start.length);

@@ -8,9 +8,6 @@ import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { type Origin } from '../../machines/workload/plan.ts';
 import { type Person } from '../mesh/access/rights.ts';
 import { currentPerson } from '../mesh/access/current-person.ts';
-import { cliError } from '../cli/errors.ts';
-
-export { type Origin };
 
 const GIT_TIMEOUT_MS = 5_000;
 
@@ -63,27 +60,16 @@ export async function originOf(source: string): Promise<Origin> {
 }
 
 /**
- * What is kept of it: `said` comes from `mesh` on another machine. A person of `mesh access` is always named as he is
- * known here, whatever his machine calls him. MESH_ERR_CLI_USAGE.
+ * The origin to record. `origin` may come from `mesh` on another computer, so a user of `mesh access` is always recorded
+ * under the name that this mesh knows.
  */
 export function originHere(
-  said?: string | Origin,
+  origin: Origin = {},
   person: Person | undefined = currentPerson(),
 ): Origin {
-  const origin = typeof said === 'string' ? originIn(said) : (said ?? {});
   if (person === undefined) return { by: whoIsHere(), ...origin };
   const { by, onBehalfOf = by, ...commit } = origin;
   return { ...commit, by: person.name, ...(onBehalfOf !== undefined && { onBehalfOf }) };
-}
-
-function originIn(text: string): Origin {
-  try {
-    const found: unknown = JSON.parse(text);
-    if (typeof found === 'object' && found !== null && !Array.isArray(found)) return found;
-  } catch {
-    // Said below, as for JSON of another kind.
-  }
-  throw cliError('MESH_ERR_CLI_USAGE', '--origin is a JSON object such as {"by":"alice"}.');
 }
 
 /** A mesh that runs as an earlier release until `mesh upgrade` refuses what it does not know, and does nothing. */

@@ -1,8 +1,8 @@
-/** What a user names to `mesh run` (a folder, a script, a program, a spore) as a published spore. */
+/** Turns a source (a folder, a script, a program or a package) into a package in the state directory. */
 import { existsSync, lstatSync, mkdirSync, readdirSync, statSync } from 'node:fs';
 import { basename, dirname, join, relative, resolve } from 'node:path';
-import type { WorkerPool } from '../../actors/pool/ports.ts';
 import type { Digest } from '../../machines/kernel/ids.ts';
+import { byteCount, counted } from '../../machines/kernel/quantities.ts';
 import { shellWord } from '../../machines/kernel/shell-word.ts';
 import { plainText } from '../../machines/kernel/terminal-text.ts';
 import {
@@ -13,7 +13,6 @@ import {
 import { ensureHome, homePaths, type HomePaths } from '../system/home.ts';
 import { readSavedText } from '../system/saved-text.ts';
 import { withLikelyPrograms, withPrograms } from '../workload/find-programs.ts';
-import type { MeshInfo } from '../workload/mesh-status.ts';
 import { mapProcesses, withProcesses } from '../workload/procfile-processes.ts';
 import { generateKey, readKey } from '../workload/spore/keys.fs.ts';
 import { fileAt, lookAtFolder, type Listing } from '../workload/spore/list-folder.ts';
@@ -31,12 +30,9 @@ import {
 } from '../workload/spore/unpacked.fs.ts';
 import { findStart, findStartOfFile, type FoundStart } from '../workload/start-command.ts';
 import { startedIn, workspaceRoot } from '../workload/workspace.ts';
-import { cliError } from '../cli/errors.ts';
-import { byteCount, counted } from '../cli/output/format.ts';
-import { noteLimit } from '../cli/output/machine-notes.ts';
-import type { Output } from '../cli/output/output.ts';
-import { createByteProgress } from '../cli/output/progress.ts';
-import { withPool } from '../cli/worker-pool.ts';
+import { note, warn, type DeployContext, type ProgressOptions } from './deploy-context.ts';
+import { noteLimit } from './deployment.ts';
+import { deployError } from './errors.ts';
 
 /** The key with which a mesh signs what it packs itself. */
 const KEY_NAME = 'this-mesh';
@@ -64,15 +60,14 @@ export interface SourceOptions {
   /** Told the PATH that its manifest says. */
   readonly onOwnPath?: (PATH: string | undefined) => void;
   /** The mesh that it runs in; says which limits are not enforced there. */
-  readonly mesh?: MeshInfo;
+  readonly mesh?: { readonly limits: readonly string[] };
   /** RFC 3339 in whole UTC seconds. Default: when the newest of its files was changed. */
   readonly createdAt?: string | undefined;
 }
 
 /** Packs the files of a folder or a program with how they start. What `findStart` and `lookAtFolder` reject with. */
 export async function packSource(
-  out: Output,
-  pool: WorkerPool,
+  context: Omit<DeployContext, 'home'>,
   options: SourceOptions & {
     readonly key: KeyFile | Promise<KeyFile>;
     readonly outPath: string | undefined;
@@ -80,6 +75,7 @@ export async function packSource(
     readonly unpackTo?: string | undefined;
   },
 ): Promise<PackedSpore> {
+  const { pool, signal } = context;
   const place = resolve(options.path);
   const isFolder = statSync(place).isDirectory();
   const own = isFolder ? place : dirname(place);
@@ -103,34 +99,36 @@ export async function packSource(
   const listing = isFolder ? lookAtFolder(folder, wanted) : undefined;
   const files = listing?.files ?? [fileAt(folder, basename(place))];
   const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
-  if (isFolder) noteDotEnv(out, options);
+  if (isFolder) noteDotEnv(context, options);
   const around = shared === undefined ? '' : ` of all workspaces in ${shared}`;
   const amount = `${counted(files.length, 'file')}${around}, ${byteCount(bytes)}`;
-  out.note(`Found ${started.from}; packing ${amount}.${listing ? leftOutText(listing) : ''}`);
-  for (const note of started.notes ?? []) out.warn(note);
-  if (listing) warnOfUnfetched(out, folder, listing);
+  note(context, `Found ${started.from}; packing ${amount}.${listing ? leftOutText(listing) : ''}`);
+  for (const message of started.notes ?? []) warn(context, message);
+  if (listing) warnOfUnfetched(context, folder, listing);
   if (options.mesh && manifest.nutrients?.processes !== undefined)
-    noteLimit(out, options.mesh, 'processes');
+    noteLimit(context, options.mesh, 'processes');
   const newestMs = files.reduce((ms, { mtimeMs }) => Math.max(ms, mtimeMs), 0);
   const { createdAt = `${new Date(newestMs).toISOString().slice(0, 19)}Z` } = options;
-  const { onProgress, end } = createByteProgress(out, `Packing ${options.path}`);
+  const { path } = options;
+  const onProgress = (doneBytes: number, totalBytes: number): void =>
+    context.onProgress?.({ type: 'packing.progressed', path, doneBytes, totalBytes });
   try {
     const { outPath = sporeNameOf(manifest), unpackTo } = options;
     const key = await options.key;
     const unpack = unpackTo === undefined ? {} : { unpackTo };
     const what = { folder, files, manifest, key, outPath, createdAt, onProgress, ...unpack };
-    return await packFolder(pool, what);
+    return await packFolder(pool, { ...what, ...(signal && { signal }) });
   } finally {
-    end();
+    context.onProgress?.({ type: 'packing.ended', path });
   }
 }
 
-function noteDotEnv(out: Output, { app, path }: SourceOptions): void {
+function noteDotEnv(context: ProgressOptions, { app, path }: SourceOptions): void {
   const file = join(path, DOT_ENV);
   // Python's virtual environments are called so, too.
   if (statSync(file, { throwIfNoEntry: false })?.isFile() !== true) return;
   const how = `${hasNodeOptions(file) ? '--import <' : '--env-file'} ${shellWord(file)}`;
-  out.note(`${DOT_ENV} stays here. Its variables: mesh secret set ${app} ${how}`);
+  note(context, `${DOT_ENV} stays here. Its variables: mesh secret set ${app} ${how}`);
 }
 
 /** `npx` and its like would take these for themselves from the file of `--env-file`. */
@@ -163,15 +161,17 @@ function leftOutText({ byGitignore, byMeshignore, emptyFolders }: Listing): stri
     .join('');
 }
 
-function warnOfUnfetched(out: Output, folder: string, listing: Listing): void {
+function warnOfUnfetched(context: ProgressOptions, folder: string, listing: Listing): void {
   const { lfsPointers, submodules } = listing;
   const git = `git -C ${shellWord(folder)}`;
   if (lfsPointers.length > 0)
-    out.warn(
+    warn(
+      context,
       `Git LFS has left pointers in place of ${namesText(lfsPointers)}. Fetch the files: ${git} lfs pull`,
     );
   if (submodules.length > 0)
-    out.warn(
+    warn(
+      context,
       `These submodules have no files: ${namesText(submodules)}. Fetch them: ${git} submodule update --init --recursive`,
     );
 }
@@ -204,7 +204,7 @@ function startOf(place: string, isFolder: boolean, options: SourceOptions): Foun
   const found = isFolder ? findStart(place, app, process) : findStartOfFile(place, app);
   if (found !== undefined)
     return isFolder && process === undefined ? withProcesses(place, found) : found;
-  throw cliError('MESH_ERR_CLI_USAGE', `How ${basename(place)} is started is not known.`, {
+  throw deployError('MESH_ERR_CLI_USAGE', `How ${basename(place)} is started is not known.`, {
     hint: 'Make it executable, or put it into a folder with a mesh.json: `mesh init`.',
   });
 }
@@ -214,36 +214,39 @@ function startOf(place: string, isFolder: boolean, options: SourceOptions): Foun
  * give the same digest. What `packSource` and the repo reject with.
  */
 export async function publishSource(
-  { home, out }: { readonly home: string; readonly out: Output },
+  context: DeployContext,
   options: SourceOptions,
 ): Promise<Digest> {
-  const paths = ensureHome(home);
+  const paths = ensureHome(context.home);
   const isForHere = !existsSync(paths.machine);
   const findPrograms = isForHere ? withPrograms : withLikelyPrograms;
-  return withUnpacked(paths, isForHere && options.app, (unpackTo) =>
-    withPool((pool) => {
-      const key = ownKey(paths);
-      // Met when it is needed; files are listed meanwhile.
-      key.catch(() => undefined);
-      return storePacked(paths.repo, (outPath) =>
-        packSource(out, pool, { ...options, findPrograms, key, outPath, unpackTo }),
-      );
-    }),
-  );
+  return withUnpacked(paths, isForHere && options.app, (unpackTo) => {
+    const key = ownKey(paths);
+    // Met when it is needed; files are listed meanwhile.
+    key.catch(() => undefined);
+    return storePacked(paths.repo, (outPath) =>
+      packSource(context, { ...options, findPrograms, key, outPath, unpackTo }),
+    );
+  });
 }
 
 /**
  * Verifies a spore and puts it into the repo of a state folder; a mesh need not run. `app`: what it is about to run as.
  */
-export async function publishFile(home: string, file: string, app?: string): Promise<Digest> {
+export async function publishFile(
+  { home, pool, signal }: DeployContext,
+  file: string,
+  app?: string,
+): Promise<Digest> {
   const paths = ensureHome(home);
   const trust = createTrustStore(paths.trust);
-  return withUnpacked(paths, !existsSync(paths.machine) && app, (unpackTo) =>
-    withPool(async (pool) => {
-      const repo = await createRepo(paths.repo, pool, { trust });
-      return repo.put(file, unpackTo === undefined ? {} : { unpackTo });
-    }),
-  );
+  return withUnpacked(paths, !existsSync(paths.machine) && app, async (unpackTo) => {
+    const repo = await createRepo(paths.repo, pool, { trust });
+    return repo.put(file, {
+      ...(unpackTo !== undefined && { unpackTo }),
+      ...(signal && { signal }),
+    });
+  });
 }
 
 /**
@@ -251,7 +254,7 @@ export async function publishFile(home: string, file: string, app?: string): Pro
  * signer is trusted for this app from now on. What `publishFile` rejects with; then nobody is trusted.
  */
 export async function publishReceived(
-  { home, out }: { readonly home: string; readonly out: Output },
+  context: DeployContext,
   of: {
     readonly file: string;
     readonly digest: Digest;
@@ -264,27 +267,28 @@ export async function publishReceived(
   },
 ): Promise<{ readonly programs: string | null | undefined }> {
   const { file, digest, app, ownPath, trustSigner } = of;
-  const paths = ensureHome(home);
+  const paths = ensureHome(context.home);
   const trust = createTrustStore(paths.trust);
   const findPrograms = existsSync(paths.machine) ? withLikelyPrograms : withPrograms;
   const folderOf = (name: string): string =>
     join(unpackedIn(paths.instances), unpackedName(digest, name), APP_FOLDER);
-  const manifest = await withPool(async (pool) => {
-    const repo = await createRepo(paths.repo, pool, trustSigner ? {} : { trust });
-    // A package that is stored already may have been unpacked long ago, or never.
-    const isStored = file === join(paths.repo, `${digest}.spore`);
-    if (!isStored || (app !== undefined && !existsSync(folderOf(app))))
-      await withUnpacked(paths, app, (unpackTo) =>
-        repo.put(file, unpackTo === undefined ? {} : { unpackTo }),
-      );
-    return repo.manifest(digest);
-  });
+  const repo = await createRepo(paths.repo, context.pool, trustSigner ? {} : { trust });
+  // A package that is stored already may have been unpacked long ago, or never.
+  const isStored = file === join(paths.repo, `${digest}.spore`);
+  if (!isStored || (app !== undefined && !existsSync(folderOf(app))))
+    await withUnpacked(paths, app, (unpackTo) =>
+      repo.put(file, unpackTo === undefined ? {} : { unpackTo }),
+    );
+  const manifest = await repo.manifest(digest);
   if (app === undefined) return { programs: undefined };
   const publicKey = Buffer.from(manifest.integrity.public_key, 'base64');
   if (trustSigner && !(await trust.isTrusted(publicKey, app))) {
     await trustSigner(publicKey);
     const { name } = (await trust.list()).find(({ id }) => id === keyId(publicKey)) ?? {};
-    out.note(`The key ${name ?? ''} is trusted for ${app} from now on. See \`mesh trust ls\`.`);
+    note(
+      context,
+      `The key ${name ?? ''} is trusted for ${app} from now on. See \`mesh trust ls\`.`,
+    );
   }
   const folder = folderOf(app);
   // What was packed before says itself where its programs are.
@@ -322,9 +326,10 @@ async function withUnpacked(
 ): Promise<Digest> {
   const unpacked = unpackedIn(instances);
   const owner = lstatSync(unpacked, { throwIfNoEntry: false })?.uid;
-  if (typeof app !== 'string' || owner !== process.getuid?.()) return publish(undefined);
-  // Apps may be other users, and have to read their files.
-  process.umask(process.umask() & 0o022);
+  // Apps may run as other users, who could not read files that were created under a stricter umask.
+  const isReadable = (process.umask() & ~0o022) === 0;
+  if (typeof app !== 'string' || owner !== process.getuid?.() || !isReadable)
+    return publish(undefined);
   const partial = partialIn(unpacked);
   mkdirSync(partial, { mode: 0o700 });
   try {

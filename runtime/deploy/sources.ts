@@ -9,8 +9,8 @@ import { patched, readManifest, versionOf } from '../workload/folder-manifest.ts
 import { withProcesses } from '../workload/procfile-processes.ts';
 import { findStart, findStartOfFile, type FoundStart } from '../workload/start-command.ts';
 import { runtimeOf, withPortVariables } from '../workload/start-line.ts';
-import { isSource } from '../cli/commands/app/run.ts';
 import { MANIFEST_FIELDS, projectError, type Project, type ProjectApp } from './apps-file.ts';
+import { isSource } from './source-kind.ts';
 
 interface Source {
   readonly app: string;

@@ -1,11 +1,11 @@
 /** What has to change so that a mesh runs a project, and in which order. */
 import { isDeepStrictEqual } from 'node:util';
+import { shortDigest } from '../../machines/kernel/ids.ts';
 import type { SporeManifest } from '../../machines/workload/manifest.schema.ts';
 import type { Plan } from '../../machines/workload/plan.ts';
 import { processApp } from '../../machines/workload/ties.ts';
 import type { AppSettings, RunRequest } from '../mesh/control/mesh-control.ts';
 import { faultOf, scheduleOf } from '../workload/schedule.ts';
-import { shortDigest } from '../cli/output/format.ts';
 import {
   claimIn,
   hostText,

@@ -1,3 +1,4 @@
+import type { WorkerPool } from '../../actors/pool/ports.ts';
 import { BACKGROUND_ID, EDGE, ROOT } from '../../actors/workload/paths.ts';
 import type { Digest } from '../../machines/kernel/ids.ts';
 import { CLOSE_DEADLINE_MS } from '../../machines/workload/edge.machine.ts';
@@ -34,6 +35,10 @@ import { meshMetrics } from './telemetry/metrics.ts';
 export interface Mesh extends MeshControl {
   /** `http://127.0.0.1:PORT`; an app answers at `/{app}/`. */
   readonly edgeUrl: string;
+  /** The absolute path of the state directory. */
+  readonly home: string;
+  /** The worker threads that hash, pack and verify. The mesh closes the pool when it stops. */
+  readonly pool: WorkerPool;
   /** Where the edge listens. */
   addresses(): readonly ListenAddress[];
   /** The supervision tree, for whoever wants to look or to add children of their own. */
@@ -124,6 +129,8 @@ async function openMesh(options: MeshOptions, stack: MeshResources): Promise<Mes
     ...control,
     ...endingsOf(parts, stack),
     edgeUrl: addresses.edgeUrl,
+    home: parts.paths.home,
+    pool: parts.pool,
     addresses: () => parts.edge()?.addresses ?? [],
     tree,
     ended: tree.ended,

@@ -1,5 +1,5 @@
 /** Each example is a whole program: it is run as a reader of the README runs it, and must say so. */
-import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
 import { describe, expect, it } from 'vitest';
@@ -48,6 +48,15 @@ const EXAMPLES: Readonly<Record<string, Example>> = {
   'start-mesh.ts': {
     says: '…\nsucceeded: 2 of 2 serve\nhello from node-…, version 1.0.0',
     prepare: buildSpore,
+  },
+  'deploy-folder.ts': {
+    says: 'Found …; packing 2 files, …\ngeneration 1 succeeded',
+    async prepare(folder) {
+      const manifest = { name: 'shop', version: '1.0.0', health: { warmupMs: 20, stableMs: 20 } };
+      mkdirSync(folder.file('shop'));
+      writeFileSync(folder.file('shop/index.html'), '<h1>shop</h1>');
+      writeFileSync(folder.file('shop/mesh.json'), JSON.stringify(manifest));
+    },
   },
   'look-inside.ts': {
     says: 'Open http://127.0.0.1:…/?token=…\nThe crossing ended: shutdown',

@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
 import type { SporeManifestSource } from '../../../machines/workload/manifest.schema.ts';
+import { waitForDeployment } from '../../deploy/deployment.ts';
 import type { MeshControl } from '../../mesh/control/mesh-control.ts';
 import { ensureHome, type HomePaths } from '../../system/home.ts';
 import { packSpore } from '../../workload/spore/pack.ts';
@@ -14,8 +15,7 @@ import { generateKey, readKey } from '../../workload/spore/keys.fs.ts';
 import { createRepo } from '../../workload/spore/repo.fs.ts';
 import { createTrustStore } from '../../workload/spore/trust.fs.ts';
 import { cliError } from '../errors.ts';
-import { deploymentError } from '../../deploy/deployment-error.ts';
-import { watchDeployment } from '../output/follow-deployment.ts';
+import { eventPrinter } from '../output/deploy-events.ts';
 import { shortDigest } from '../output/format.ts';
 import type { Output } from '../output/output.ts';
 import { withPool } from '../worker-pool.ts';
@@ -96,10 +96,9 @@ async function deploy(
 ): Promise<void> {
   const { nodes } = await mesh.info();
   const plan = await mesh.run({ app: APP, digest, min: 1, max: nodes.length });
-  const deadline = AbortSignal.any([signal, AbortSignal.timeout(DEPLOY_TIMEOUT_MS)]);
-  const last = await watchDeployment(out, mesh, plan, deadline);
-  if (last?.deployment.outcome !== 'succeeded') throw deploymentError(out, plan, last);
-  const { deployment, serving } = last;
+  using onProgress = eventPrinter(out);
+  const wait = { onProgress, signal, timeoutMs: DEPLOY_TIMEOUT_MS };
+  const { deployment, serving } = await waitForDeployment(mesh, plan, wait);
   out.note(`hello ${deployment.version} serves on ${String(serving)} nodes.`);
 }
 

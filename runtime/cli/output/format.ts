@@ -1,5 +1,9 @@
 /** Values as people read them. */
+import { byteCount, counted } from '../../../machines/kernel/quantities.ts';
 import type { OutputFailure } from '../../system/log-output.ts';
+
+export { shortDigest } from '../../../machines/kernel/ids.ts';
+export { byteCount, counted };
 
 const STEPS: readonly (readonly [string, number])[] = [
   ['d', 86_400_000],
@@ -26,22 +30,6 @@ export const logFailureText = ({ code, sinceMs, linesLost }: OutputFailure): str
 /** How long ago, for a time in RFC 3339 or milliseconds. */
 export const age = (since: string | number, nowMs: number): string =>
   duration(nowMs - (typeof since === 'string' ? Date.parse(since) : since));
-
-/** Enough of a digest to tell it from the others of one mesh. */
-export const shortDigest = (digest: string): string => digest.slice(0, 12);
-
-const UNITS = ['B', 'KiB', 'MiB', 'GiB'];
-
-/** `1.5 MiB`. */
-export function byteCount(bytes: number): string {
-  const power = Math.min(UNITS.length - 1, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
-  const scaled = bytes / 1024 ** power;
-  return `${power === 0 ? String(bytes) : scaled.toFixed(1)} ${UNITS[power] ?? 'B'}`;
-}
-
-/** `1 instance`, `2 instances`. */
-export const counted = (count: number, noun: string): string =>
-  `${String(count)} ${noun}${count === 1 ? '' : 's'}`;
 
 /** As one word of a shell. */
 export const quoted = (text: string): string => `'${text.replaceAll("'", `'\\''`)}'`;

@@ -1,18 +1,5 @@
 import type { InstanceView } from '../../workload/instance-view.types.ts';
-import type { MeshInfo } from '../../workload/mesh-status.ts';
 import type { Output } from './output.ts';
-
-const CONTROLLERS = { cpu_milli: 'cpu', processes: 'pids' } as const;
-
-/** Says that the mesh does not enforce a limit of a manifest. */
-export function noteLimit(
-  out: Output,
-  { limits }: MeshInfo,
-  field: keyof typeof CONTROLLERS,
-): void {
-  if (!limits.includes(CONTROLLERS[field]))
-    out.note(`nutrients.${field} is not enforced on this machine: see \`mesh doctor\`.`);
-}
 
 /** Says that others can reach an app without the edge. Instances of other machines are not looked at. */
 export async function noteOpenPorts(

@@ -1,20 +1,14 @@
 /** The two streams: stdout is data, stderr is for people. */
-import { isNoSpace, fileFailure } from '../../system/durable.ts';
 import { styleText } from 'node:util';
-import {
-  CodedError,
-  codeOf,
-  errorMessage,
-  type ErrorJson,
-} from '../../../machines/kernel/coded-error.ts';
+import type { CodedError, ErrorJson } from '../../../machines/kernel/coded-error.ts';
 import {
   colouredText,
   jsonText,
   plainText,
   plainValue,
 } from '../../../machines/kernel/terminal-text.ts';
+import { asCoded } from '../../deploy/errors.ts';
 import { stderrOutput } from '../../system/log-output.ts';
-import { cliError } from '../errors.ts';
 
 export type ProgressMode = 'auto' | 'tty' | 'plain' | 'quiet';
 type Style = Parameters<typeof styleText>[0];
@@ -78,7 +72,8 @@ export class Output {
     const error = asCoded(thrown);
     if (this.json) process.stdout.write(`${jsonText({ error: error.toJSON() })}\n`);
     else this.#stderr.write(`${errorText(error)}\n`);
-    const stack = thrown instanceof Error ? thrown.stack : undefined;
+    const source = error.code === 'MESH_ERR_CLI_DEFECT' ? error.cause : thrown;
+    const stack = source instanceof Error ? source.stack : undefined;
     if (process.env['MESH_DEBUG'] !== undefined && stack !== undefined)
       this.#stderr.write(`${plainText(stack)}\n`);
   }
@@ -98,14 +93,5 @@ function errorText(error: CodedError): string {
 
 const nextCause = (cause: NonNullable<ErrorJson['cause']>): ErrorJson['cause'] =>
   'code' in cause ? cause.cause : undefined;
-
-/** Anything thrown as a coded error; what has no code of ours is a defect, but for a full disk. */
-export function asCoded(thrown: unknown): CodedError {
-  if (thrown instanceof CodedError) return thrown;
-  if (codeOf(thrown)?.startsWith('MESH_ERR_') === true) return CodedError.fromJSON(thrown);
-  const message = errorMessage(thrown);
-  if (isNoSpace(thrown)) return fileFailure('The command failed', thrown);
-  return cliError('MESH_ERR_CLI_DEFECT', `The command failed: ${message}`, { cause: thrown });
-}
 
 const withNewline = (text: string): string => (text.endsWith('\n') ? text : `${text}\n`);

@@ -3,7 +3,6 @@ import { existsSync, mkdirSync, rmSync, statSync } from 'node:fs';
 import { homedir, hostname, userInfo } from 'node:os';
 import { basename, join } from 'node:path';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
-import type { MeshInfo } from '../../workload/mesh-status.ts';
 import { readStart } from '../../workload/spore/file-identity.ts';
 import { KIND_BYTES, whatIs } from '../../workload/spore/file-kind.ts';
 import { generateKey, keyInText, readKey } from '../../workload/spore/keys.fs.ts';
@@ -11,6 +10,7 @@ import { removeLeftovers, tempName } from '../../workload/spore/repo-temp.fs.ts'
 import type { KeyFile } from '../../workload/spore/signing.ts';
 import { text } from '../option-values.ts';
 import { originOf } from '../../deploy/origin.ts';
+import { eventPrinter } from '../output/deploy-events.ts';
 import { byteCount } from '../output/format.ts';
 import { Output } from '../output/output.ts';
 import { packSource, type SourceOptions } from '../../deploy/publish.ts';
@@ -66,7 +66,7 @@ async function packThere(
   removeLeftovers(folder);
   const outPath = join(folder, tempName());
   const { limits } = files.hello;
-  const mesh = limits === null ? {} : { mesh: { limits } as unknown as MeshInfo };
+  const mesh = limits === null ? {} : { mesh: { limits } };
   try {
     return await withPool(async (pool) => {
       const pack = async (to: Output, programs?: string): Promise<Answer> => {
@@ -74,8 +74,9 @@ async function packThere(
         let ownPath: string | null = null;
         const onOwnPath = (PATH = ''): void => void (ownPath = PATH || null);
         const what = { app, path: source, process, key, outPath, programs, onOwnPath, ...mesh };
-        await packSource(to, pool, { ...what, start });
-        return files.publish(outPath, { name: app, signer: key.name, ownPath });
+        using onProgress = eventPrinter(to);
+        await packSource({ pool, onProgress }, { ...what, start });
+        return await files.publish(outPath, { name: app, signer: key.name, ownPath });
       };
       // Its package says where its programs are. Only the other machine knows that, and most often it is as the last time.
       let answer = await pack(out, files.hello.programs);

@@ -22,7 +22,8 @@ import { type Invocation, type Run } from '../command.ts';
 import { currentPerson } from '../../mesh/access/current-person.ts';
 import { EXIT, exitCodeOf } from '../exit-code.ts';
 import { byteCount } from '../output/format.ts';
-import { asCoded } from '../output/output.ts';
+import { asCoded } from '../../deploy/errors.ts';
+import { withDeployContext } from '../worker-pool.ts';
 import { publishReceived, trustFor } from '../../deploy/publish.ts';
 import { Channel } from './channel.ts';
 import { requestSchema, type Answer, type PackageRequest } from './messages.ts';
@@ -156,7 +157,9 @@ class ReceivedFiles {
           : trustSigner(home, person.name, publicKey, app ?? null);
       const by = signer === null || app === undefined ? {} : { trustSigner: trust };
       const what = { file, digest, app, ownPath, ...by };
-      const { programs } = await publishReceived({ home, out }, what);
+      const { programs } = await withDeployContext({ home, out }, (context) =>
+        publishReceived(context, what),
+      );
       const atMs = Date.now();
       const found = programs === undefined ? {} : { programs };
       return { state: 'done', digest, path: stored, atMs, ...found };

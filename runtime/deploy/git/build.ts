@@ -23,8 +23,8 @@ import {
   type NodeTool,
 } from '../../workload/start/packages.ts';
 import { packageIn, scriptOf, workspacesOf } from '../../workload/workspace.ts';
-import { cliError } from '../../cli/errors.ts';
-import { type Output } from '../../cli/output/output.ts';
+import { note, type ProgressOptions } from '../deploy-context.ts';
+import { deployError } from '../errors.ts';
 
 /** A large program is compiled in minutes. */
 const BUILD_TIMEOUT_MS = 1_800_000;
@@ -121,7 +121,11 @@ function missingCommands(folder: string, app: string): readonly string[] {
 }
 
 /** `command`: in place of what is found. MESH_ERR_CLI_INPUT where one fails, or its program is missing. */
-export async function build(out: Output, place: Workplace, command?: string): Promise<void> {
+export async function build(
+  options: ProgressOptions,
+  place: Workplace,
+  command?: string,
+): Promise<void> {
   const { files, app, user } = place;
   const found = command === undefined ? nodeCommands(files) : [command];
   // A program in another language may have a package.json for its scripts and styles.
@@ -136,7 +140,7 @@ export async function build(out: Output, place: Workplace, command?: string): Pr
     });
     await give(user, [files, place.home, place.temp]);
   }
-  for (const one of commands) await runIn(out, place, one);
+  for (const one of commands) await runIn(options, place, one);
   // Nobody else may change what is packed as this user.
   if (user !== null) await give(process.getuid?.() ?? 0, [files]);
 }
@@ -144,7 +148,7 @@ export async function build(out: Output, place: Workplace, command?: string): Pr
 const give = (user: number, folders: readonly string[]) =>
   promisify(execFile)('chown', ['-hR', `${user}:${user}`, '--', ...folders]);
 
-async function runIn(out: Output, place: Workplace, command: string): Promise<void> {
+async function runIn(options: ProgressOptions, place: Workplace, command: string): Promise<void> {
   const { app, files, home, temp, passwd, user, hidden, readable } = place;
   const own = [process.env['PATH'] ?? PATH_DEFAULT, dirname(process.execPath)].join(':');
   const line = await commandLineOf(
@@ -181,7 +185,7 @@ async function runIn(out: Output, place: Workplace, command: string): Promise<vo
     },
     { prlimit: null, groups: null },
   );
-  out.note(`$ ${command}`);
+  note(options, `$ ${command}`);
   const child = spawn(line.file, line.args, {
     env: line.env,
     cwd: line.cwd,
@@ -197,13 +201,15 @@ async function runIn(out: Output, place: Workplace, command: string): Promise<vo
   child.once('exit', end);
   process.once('exit', end);
   for (const stream of [child.stdout, child.stderr])
-    createInterface({ input: stream }).on('line', (text) => out.note(`  ${logLineText(text)}`));
+    createInterface({ input: stream }).on('line', (text) =>
+      note(options, `  ${logLineText(text)}`),
+    );
   const [status, signal] = (await once(child, 'close')) as [number | null, string | null];
   clearTimeout(deadline);
   process.off('exit', end);
   if (status === 0) return;
   const how = signal === null ? `exited with code ${String(status)}` : `was ended by ${signal}`;
-  throw cliError('MESH_ERR_CLI_INPUT', `Building ${app} failed: \`${command}\` ${how}.`, {
+  throw deployError('MESH_ERR_CLI_INPUT', `Building ${app} failed: \`${command}\` ${how}.`, {
     hint:
       status === NOT_FOUND
         ? 'Install that program on this machine, or deploy from one that has it: mesh --host USER@MACHINE run APP FOLDER'

@@ -10,11 +10,8 @@ import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import { type Origin } from '../../../machines/workload/plan.ts';
 import { connectControl } from '../../mesh/control/client.ts';
 import { tryLock } from '../../system/sqlite/file-lock.sqlite.ts';
-import { type Invocation, type Run } from '../../cli/command.ts';
-import { run } from '../../cli/commands/app/run.ts';
-import { cliError } from '../../cli/errors.ts';
-import { type ExitCode, EXIT } from '../../cli/exit-code.ts';
-import { type Output } from '../../cli/output/output.ts';
+import { note, type ProgressOptions } from '../deploy-context.ts';
+import { deployError } from '../errors.ts';
 import { build, clearWorkplace, makeWorkplace } from './build.ts';
 import { pointersIn, removeOuter } from './pushed-files.ts';
 import { SETTINGS, branchOf, git, gitMaybe, gitProgram, repositoryOf } from './repository.ts';
@@ -26,10 +23,32 @@ const TURN_POLL_MS = 200;
 const TAKEN_TIMEOUT_MS = 2_000;
 const NAMES_MAX = 5;
 
-/** The hook `update` of a repository; Git refuses the branch where this fails, so that it can be pushed again. */
-export const deploy: Run = async (invocation) => {
-  const [app = '', ref = '', old = '', commit = ''] = invocation.operands;
-  const { home, out } = invocation;
+/** One call of Git's `update` hook. */
+export interface Push extends Pick<ProgressOptions, 'onProgress'> {
+  readonly home: string;
+  readonly app: string;
+  readonly ref: string;
+  /** The commit that the ref had before. */
+  readonly old: string;
+  readonly commit: string;
+}
+
+/** The built files of a commit. They exist only until `deploy` has settled. */
+export interface Checkout {
+  readonly folder: string;
+  readonly origin: Origin;
+  /** The time of the commit, because its files were written just now. */
+  readonly createdAt: string;
+  /** The hosts of `mesh git create --host`, if the app is new. */
+  readonly host: string | undefined;
+}
+
+/** Resolves to whether the deployment succeeded. */
+type Deploy = (checkout: Checkout) => Promise<boolean>;
+
+/** Builds a push to the deployed branch and passes it to `deploy`, one push at a time. Other refs are only stored. */
+export async function receivePush(options: Push, deploy: Deploy): Promise<void> {
+  const { home, app, ref, old, commit } = options;
   const repository = repositoryOf(home, app);
   const isGone = /^0+$/.test(commit);
   const branch = ref.replace(/^refs\/(?:heads|tags)\//, '');
@@ -37,35 +56,35 @@ export const deploy: Run = async (invocation) => {
     await git(repository, 'symbolic-ref', 'HEAD', ref);
   const deployed = await branchOf(repository);
   if (isGone || ref !== `refs/heads/${deployed}`) {
-    if (isGone) return EXIT.ok;
-    out.note(`${branch} is kept, and not deployed: only ${deployed} is.`);
-    if (await isUnborn(repository)) out.note(`Deploy it by: git push REMOTE ${branch}:${deployed}`);
-    return EXIT.ok;
+    if (isGone) return;
+    note(options, `${branch} is kept, and not deployed: only ${deployed} is.`);
+    if (await isUnborn(repository))
+      note(options, `Deploy it by: git push REMOTE ${branch}:${deployed}`);
+    return;
   }
-  const lock = await turnOf(invocation, repository);
+  const lock = await turnOf(options, repository);
   try {
     await refuseOvertaken(repository, ref, old);
-    const exitCode = await deployCommit(invocation, repository, app, commit);
-    if (exitCode === EXIT.ok) writeFileSync(join(repository, TAKEN), commit);
-    return exitCode;
+    if (await deployCommit(options, repository, deploy))
+      writeFileSync(join(repository, TAKEN), commit);
   } finally {
     lock.release();
   }
-};
+}
 
 /** Nothing was pushed yet to the branch that is deployed unless it is said, and others call it `master`. */
 const isUnborn = async (repository: string): Promise<boolean> =>
   (await branchOf(repository)) === 'main' &&
   (await gitMaybe(repository, 'rev-parse', '--verify', '--quiet', 'refs/heads/main')) === undefined;
 
-async function turnOf({ out }: Invocation, repository: string) {
+async function turnOf(options: ProgressOptions, repository: string) {
   const deadline = performance.now() + TURN_TIMEOUT_MS;
   for (let isFirst = true; ; isFirst = false) {
     const lock = tryLock(join(repository, 'mesh-deploy.lock'));
     if (lock !== undefined) return lock;
-    if (isFirst) out.note('Another push is being deployed; this one waits for it.');
+    if (isFirst) note(options, 'Another push is being deployed; this one waits for it.');
     if (performance.now() > deadline)
-      throw cliError('MESH_ERR_CLI_TIMED_OUT', 'Another push is still being deployed.');
+      throw deployError('MESH_ERR_CLI_TIMED_OUT', 'Another push is still being deployed.');
     await pause(TURN_POLL_MS);
   }
 }
@@ -85,17 +104,13 @@ async function refuseOvertaken(repository: string, ref: string, old: string): Pr
     else await pause(TURN_POLL_MS);
   }
   if ((await present()) === old) return;
-  throw cliError('MESH_ERR_CLI_INPUT', 'Somebody else has pushed to this branch meanwhile.', {
+  throw deployError('MESH_ERR_CLI_INPUT', 'Somebody else has pushed to this branch meanwhile.', {
     hint: 'Take it in and push again: git pull --rebase',
   });
 }
 
-async function deployCommit(
-  { home, out, settings, options }: Invocation,
-  repository: string,
-  app: string,
-  commit: string,
-): Promise<ExitCode> {
+async function deployCommit(options: Push, repository: string, deploy: Deploy): Promise<boolean> {
+  const { home, app, commit } = options;
   const [subject = '', committedAt = ''] = (
     await git(repository, 'log', '-1', '--format=%s%n%cI', commit)
   ).split('\n');
@@ -106,33 +121,18 @@ async function deployCommit(
   const place = makeWorkplace(home, app);
   try {
     await unpack(repository, commit, place.files);
-    leaveOutOuter(out, place.files);
+    leaveOutOuter(options, place.files);
     refusePointers(place.files);
-    await build(out, place, await gitMaybe(repository, 'config', SETTINGS.build));
-    leaveOutOuter(out, place.files);
+    await build(options, place, await gitMaybe(repository, 'config', SETTINGS.build));
+    leaveOutOuter(options, place.files);
     // A repository that the build has made could name any file of this machine as its ignore file.
     rmSync(join(place.files, '.git'), { recursive: true, force: true });
     const origin: Origin = { commit, subject, isChanged: false };
-    // Notes name files as the pusher does.
-    process.chdir(place.files);
-    const exitCode = await run({
-      args: { app, source: '.' },
-      operands: [app, '.'],
-      options: {
-        ...options,
-        origin: JSON.stringify(origin),
-        createdAt: `${new Date(committedAt).toISOString().slice(0, 19)}Z`,
-        ...(host !== undefined && { host }),
-      },
-      out,
-      home,
-      settings,
-    });
-    return exitCode ?? EXIT.ok;
+    const createdAt = `${new Date(committedAt).toISOString().slice(0, 19)}Z`;
+    return await deploy({ folder: place.files, origin, createdAt, host });
   } catch (error) {
     throw asPushed(error, place.files);
   } finally {
-    process.chdir(repository);
     clearWorkplace(place);
   }
 }
@@ -166,7 +166,7 @@ async function unpack(repository: string, commit: string, folder: string): Promi
   // One that fails says why itself, and the other one sees no more than the end of the pipe.
   await pipeline(archive.stdout, tar.stdin).catch(() => undefined);
   if ((await ends).every(([status]) => status === 0)) return;
-  throw cliError('MESH_ERR_CLI_OUTPUT', 'The files of the commit could not be written.', {
+  throw deployError('MESH_ERR_CLI_OUTPUT', 'The files of the commit could not be written.', {
     cause: new Error(Buffer.concat(said).toString('utf8').trim()),
     hint: 'Look whether the disk of that machine is full (df -h), and push again.',
   });
@@ -184,7 +184,7 @@ async function refuseSubmodules(repository: string, commit: string): Promise<voi
     .filter((one) => one.startsWith('160000 '))
     .map((one) => one.split('\t')[1] ?? '');
   if (modules.length === 0) return;
-  throw cliError(
+  throw deployError(
     'MESH_ERR_CLI_INPUT',
     `A push does not bring the files of submodules: ${namesText(modules)}.`,
     { hint: FROM_A_CLONE },
@@ -194,7 +194,7 @@ async function refuseSubmodules(repository: string, commit: string): Promise<voi
 function refusePointers(folder: string): void {
   const pointers = pointersIn(folder);
   if (pointers.length === 0) return;
-  throw cliError(
+  throw deployError(
     'MESH_ERR_CLI_INPUT',
     `A push does not bring the files that Git LFS keeps elsewhere: ${namesText(pointers)}.`,
     { hint: FROM_A_CLONE },
@@ -204,8 +204,8 @@ function refusePointers(folder: string): void {
 /** What a virtual environment has of this machine, which is not packed either. */
 const OF_MACHINE = /(?:^|\/)\.?venv\/bin\/python[\d.]*$/;
 
-function leaveOutOuter(out: Output, folder: string): void {
+function leaveOutOuter(options: ProgressOptions, folder: string): void {
   const removed = removeOuter(folder).filter((name) => !OF_MACHINE.test(name));
   if (removed.length > 0)
-    out.note(`Left out, as they lead out of what was pushed: ${namesText(removed)}.`);
+    note(options, `Left out, as they lead out of what was pushed: ${namesText(removed)}.`);
 }

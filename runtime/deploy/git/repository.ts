@@ -2,19 +2,15 @@
  * Bare repositories in the state folder, one for each app that is deployed by `git push`. HEAD names the branch that is
  * deployed, as it names the one that a clone gets.
  */
-import { execFile, spawn } from 'node:child_process';
-import { once } from 'node:events';
+import { execFile } from 'node:child_process';
 import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { constants } from 'node:os';
 import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
 import { isName } from '../../../machines/kernel/ids.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { ensureHome } from '../../system/home.ts';
 import { programOnPath } from '../../workload/process/program.ts';
-import { cliError } from '../../cli/errors.ts';
-import type { ExitCode } from '../../cli/exit-code.ts';
-import { quoted } from '../../cli/output/format.ts';
+import { deployError } from '../errors.ts';
 
 const ENDING = '.git';
 const BRANCH_DEFAULT = 'main';
@@ -80,7 +76,8 @@ export async function openRepository(
   app: string,
   { branch, ...settings }: RepositoryOptions = {},
 ): Promise<string> {
-  if (!isName(app)) throw cliError('MESH_ERR_CLI_USAGE', `"${app}" cannot be the name of an app.`);
+  if (!isName(app))
+    throw deployError('MESH_ERR_CLI_USAGE', `"${app}" cannot be the name of an app.`);
   ensureHome(home);
   mkdirSync(folderOf(home), { recursive: true, mode: 0o700 });
   const repository = repositoryOf(home, app);
@@ -88,7 +85,7 @@ export async function openRepository(
     branch !== undefined &&
     (await gitMaybe(home, 'check-ref-format', '--branch', branch)) === undefined
   )
-    throw cliError('MESH_ERR_CLI_USAGE', `"${branch}" cannot be the name of a branch.`);
+    throw deployError('MESH_ERR_CLI_USAGE', `"${branch}" cannot be the name of a branch.`);
   const isNew = !existsSync(join(repository, 'HEAD'));
   if (isNew) await git(home, 'init', '--quiet', '--bare', repository);
   chmodSync(repository, 0o700);
@@ -103,55 +100,14 @@ export async function openRepository(
   // All files, whatever an archive of the sources would leave out.
   mkdirSync(join(repository, 'info'), { recursive: true });
   writeFileSync(join(repository, 'info/attributes'), '* -export-ignore -export-subst\n');
-  writeHook(repository, home, app);
   return repository;
-}
-
-/** Git calls it for each branch and tag, before it takes the new state, which it leaves where the hook fails. */
-function writeHook(repository: string, home: string, app: string): void {
-  const [node, script] = [process.execPath, process.argv[1] ?? ''].map(quoted);
-  const apps = process.env['MESH_APPS_DIR'];
-  const args = `--home ${quoted(home)} git deploy ${app} "$@"`;
-  mkdirSync(join(repository, 'hooks'), { recursive: true });
-  writeFileSync(
-    join(repository, 'hooks/update'),
-    `#!/bin/sh
-# Written by \`mesh git create\`: deploys what is pushed to the branch that HEAD names.
-${apps ? `export MESH_APPS_DIR=${quoted(apps)}\n` : ''}[ -x ${node} ] && [ -e ${script} ] && exec ${node} ${script} ${args}
-exec mesh ${args}
-`,
-    { mode: 0o700 },
-  );
 }
 
 export function removeRepository(home: string, app: string): void {
   const repository = repositoryOf(home, app);
   if (!isName(app) || !existsSync(repository))
-    throw cliError('MESH_ERR_CLI_USAGE', `There is no repository of an app "${app}".`, {
+    throw deployError('MESH_ERR_CLI_USAGE', `There is no repository of an app "${app}".`, {
       hint: 'List them with `mesh git ls`.',
     });
   rmSync(repository, { recursive: true });
-}
-
-export interface GitRequest {
-  readonly home: string;
-  readonly service: 'git-receive-pack' | 'git-upload-pack';
-  readonly app: string;
-}
-
-/**
- * Answers `git push`, `git fetch` and `git clone` of somebody without a shell, with the streams of this process.
- * The caller has checked the rights; a repository is made by the first push. MESH_ERR_CLI_USAGE.
- */
-export async function serveGit({ home, service, app }: GitRequest): Promise<ExitCode> {
-  if (service === 'git-upload-pack' && !repositoriesIn(home).includes(app))
-    throw cliError('MESH_ERR_CLI_USAGE', `Nothing was pushed to ${app} yet.`, {
-      hint: 'The first push makes its repository: git push',
-    });
-  const repository = await openRepository(home, app);
-  const child = spawn(gitProgram(), [service.replace('git-', ''), repository], {
-    stdio: 'inherit',
-  });
-  const [status, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals | null];
-  return (status ?? 128 + constants.signals[signal ?? 'SIGKILL']) as ExitCode;
 }

@@ -6,6 +6,8 @@ import type { MeshControl } from './mesh-control.ts';
 import { MESH_API } from './operations.ts';
 
 export interface ControlClient extends MeshControl {
+  /** The state directory of the mesh. */
+  readonly home: string;
   /** Frees what the client holds; idempotent. */
   close(): void;
 }
@@ -15,5 +17,5 @@ export function connectControl(home: string): ControlClient {
   const control = connectSocket(homePaths(home).socket, MESH_API);
   const person = currentPerson();
   const limited = person === undefined ? control : limitedControl(control, person);
-  return { ...limited, close: () => undefined };
+  return { ...limited, home, close: () => undefined };
 }

@@ -1,5 +1,4 @@
 import { describe, expect, it } from 'vitest';
-import { Output } from '../../../runtime/cli/output/output.ts';
 import { rollOut } from '../../../runtime/deploy/apply.ts';
 import { deploy, meshWorld } from '../../support/mesh/world.ts';
 
@@ -28,12 +27,9 @@ describe('rollOut', () => {
       { app: 'api', digest: broken },
       { app: 'unreached', digest: next },
     ].map((request) => ({ app: request.app, request: { ...request, anyName: true } }));
-    const out = new Output({ json: false, progress: 'quiet' });
     const before = { plans, settings: new Map(), manifests: new Map() };
 
-    await expect(
-      rollOut({ control, out, before, timeoutS: 3_600 }, steps, new AbortController().signal),
-    ).rejects.toMatchObject({
+    await expect(rollOut({ control, before }, steps)).rejects.toMatchObject({
       code: 'MESH_ERR_CLI_PROJECT_FAILED',
       details: { app: 'api', left: [] },
     });

@@ -1,16 +1,15 @@
 import { describe, expect, it } from 'vitest';
 import type { Outcome } from '../../../machines/workload/plan.ts';
 import type { DeploymentProgress } from '../../../runtime/mesh/control/mesh-control.ts';
-import { deploymentError, evidence, hintFor } from '../../../runtime/deploy/deployment-error.ts';
-import type { Output } from '../../../runtime/cli/output/output.ts';
+import { deploymentError, hintFor } from '../../../runtime/deploy/deployment-error.ts';
+import { evidence } from '../../../runtime/cli/output/deployment-evidence.ts';
 
 const hintOf = (...logTail: string[]): string | undefined => hintAfter('failed', logTail);
 const hintAfter = (outcome: Outcome, logTail: readonly string[] = []): string | undefined => {
   const reason = { code: 'MESH_ERR_INSTANCE_EXITED', message: 'It exited.', logTail };
   const last = { deployment: { outcome }, reason, servingDigests: [] };
-  const out = { json: true } as Output;
   const plan = { app: 'shop', generation: 1 };
-  return deploymentError(out, plan, last as unknown as DeploymentProgress).hint;
+  return deploymentError(plan, last as unknown as DeploymentProgress).hint;
 };
 
 describe('deploymentError', () => {
@@ -90,6 +89,6 @@ describe('evidence', () => {
     ['failed', [], 'no instance is serving'],
   ] as const)('of a deployment that was %s with %j says: %s', (outcome, servingDigests, text) => {
     const last = { deployment: { outcome }, servingDigests } as unknown as DeploymentProgress;
-    expect(evidence(last, null).at(-1)).toBe(text);
+    expect(evidence(last).at(-1)).toBe(text);
   });
 });

@@ -1,11 +1,9 @@
+import { once } from 'node:events';
 import { expect, it } from 'vitest';
-import { watchDeployment } from '../../../runtime/cli/output/follow-deployment.ts';
-import { Output } from '../../../runtime/cli/output/output.ts';
+import { waitForDeployment } from '../../../runtime/deploy/deployment.ts';
 import { controlError } from '../../../runtime/system/socket/errors.ts';
 import { DIGEST_1, deploymentOf, progressOf } from '../../support/control/records.ts';
 
-const OUT = new Output({ json: false, progress: 'quiet' });
-const SIGNAL = new AbortController().signal;
 const PLAN = { app: 'shop', generation: 1 };
 
 const PENDING = deploymentOf({ ...PLAN, digest: DIGEST_1 }, PLAN.generation, 'pending');
@@ -17,12 +15,12 @@ it('follows a deployment while the runtime is replaced', async () => {
   const control = {
     async *follow() {
       const code = answers[asked++];
-      yield step(code === null ? 1 : 0);
+      yield code === null ? progressOf({ ...PENDING, outcome: 'succeeded' }, 1) : step(0);
       if (code) throw controlError(code, 'The runtime is replaced.');
     },
   };
-  const last = await watchDeployment(OUT, control, PLAN, SIGNAL);
-  expect([asked, last?.serving]).toEqual([3, 1]);
+  const last = await waitForDeployment(control, PLAN, {});
+  expect([asked, last.serving]).toEqual([3, 1]);
 });
 
 it('rejects at once with what no other runtime would answer otherwise', async () => {
@@ -32,7 +30,20 @@ it('rejects at once with what no other runtime would answer otherwise', async ()
       throw controlError('MESH_ERR_CONTROL_TIMED_OUT', 'No answer.');
     },
   };
-  await expect(watchDeployment(OUT, control, PLAN, SIGNAL)).rejects.toMatchObject({
+  await expect(waitForDeployment(control, PLAN, {})).rejects.toMatchObject({
     code: 'MESH_ERR_CONTROL_TIMED_OUT',
+  });
+});
+
+it('stops waiting for a deployment that does not end in time', async () => {
+  const control = {
+    async *follow(_app, _generation, signal) {
+      yield step(0);
+      if (!signal.aborted) await once(signal, 'abort');
+    },
+  };
+  await expect(waitForDeployment(control, PLAN, { timeoutMs: 1 })).rejects.toMatchObject({
+    code: 'MESH_ERR_CLI_TIMED_OUT',
+    details: PLAN,
   });
 });

@@ -19,6 +19,7 @@ const ANYTHING = 'any of the dependencies';
 /** Rooms of `runtime/`: each may import itself and those after it; what stands side by side, not each other. */
 const ROOMS: readonly (readonly string[])[] = [
   ['cli'],
+  ['deploy'],
   ['mesh'],
   ['inspector'],
   ['coordinator', 'gossip'],

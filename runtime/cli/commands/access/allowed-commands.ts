@@ -8,7 +8,8 @@ import type { CommandSpec, OptionSpec } from '../../command.ts';
 import { nearest } from '../../../../machines/kernel/did-you-mean.ts';
 import { isDigestOrBeginning } from '../../../deploy/digests.ts';
 import { cliError } from '../../errors.ts';
-import { appOfRepository, type GitRequest } from '../../../deploy/git/repository.ts';
+import { appOfRepository } from '../../../deploy/git/repository.ts';
+import type { GitRequest } from '../git/hook.ts';
 import { ALIASES } from '../../other-words.ts';
 
 interface Allowed {

@@ -9,7 +9,7 @@ import { COMMANDS } from '../../command-table.ts';
 import type { Run } from '../../command.ts';
 import { asPerson } from '../../../mesh/access/current-person.ts';
 import { exitCodeOf } from '../../exit-code.ts';
-import { serveGit } from '../../../deploy/git/repository.ts';
+import { serveGit } from '../git/hook.ts';
 import { Output } from '../../output/output.ts';
 import { ALLOWED, requestIn, wordsIn } from './allowed-commands.ts';
 

@@ -1,25 +1,18 @@
-import { existsSync, statSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { domainToASCII } from 'node:url';
-import { codeOf } from '../../../../machines/kernel/coded-error.ts';
-import { isDigest, isName } from '../../../../machines/kernel/ids.ts';
-import { logLineText } from '../../../../machines/kernel/terminal-text.ts';
-import type { HostClaim, Strategy } from '../../../../machines/workload/plan.ts';
-import { connectControl } from '../../../mesh/control/client.ts';
+import { isDigest } from '../../../../machines/kernel/ids.ts';
+import type { HostClaim, Plan, Strategy } from '../../../../machines/workload/plan.ts';
+import { assertAppName, startDeployment } from '../../../deploy/deployment.ts';
+import { isSource } from '../../../deploy/source-kind.ts';
+import { connectControl, type ControlClient } from '../../../mesh/control/client.ts';
 import type { RunRequest } from '../../../mesh/control/mesh-control.ts';
 import { AMOUNT_MAX, APP_INSTANCES_MAX } from '../../../mesh/control/operations.ts';
-import type { MeshInfo } from '../../../workload/mesh-status.ts';
-import { readStart } from '../../../workload/spore/file-identity.ts';
-import { KIND_BYTES, whatIs } from '../../../workload/spore/file-kind.ts';
-import { findStartOfFile } from '../../../workload/start-command.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { count, text, variablesIn } from '../../option-values.ts';
-import { originHere, originOf, withOrigin } from '../../../deploy/origin.ts';
+import { count, originOption, text, variablesIn } from '../../option-values.ts';
+import { eventPrinter } from '../../output/deploy-events.ts';
 import { followDeployment } from '../../output/follow-deployment.ts';
-import { noteLimit } from '../../output/machine-notes.ts';
 
-/** Of a manifest that says nothing, which is no limit. */
-const CPU_DEFAULT = 100;
 const COUNTS = { min: 0, max: APP_INSTANCES_MAX };
 const AMOUNTS = { min: 0, max: AMOUNT_MAX };
 
@@ -27,34 +20,49 @@ const AMOUNTS = { min: 0, max: AMOUNT_MAX };
 export const run: Run = async (invocation) => {
   const { args, home } = invocation;
   const hosts = await hostsOf(invocation);
-  const wanted = { ...rangeOf(invocation), ...planOf(invocation), ...(hosts && { hosts }) };
+  const origin = originOption(invocation);
+  const wanted = {
+    ...rangeOf(invocation),
+    ...planOf(invocation),
+    ...(hosts && { hosts }),
+    ...(origin && { origin }),
+  };
   const control = connectControl(home);
-  // Before anything is verified and stored for a mesh that does not run.
-  const mesh = await control.info();
   const source = args['source'] ?? '';
-  const said = text(invocation.options['origin']);
-  // Git looks while files are packed. What a stored spore was made of is known from its first deployment.
-  const [origin, what] = await Promise.all([
-    said === undefined && existsSync(source) && isSource(source) ? originOf(source) : said,
-    whatIsRun(invocation, mesh, source),
-  ]);
-  const request = { ...wanted, ...what };
-  const plan = await withOrigin(originHere(origin), (origin) =>
-    control.run({ ...request, ...(origin && { origin }) }),
-  ).catch((error: unknown) => {
-    noteRelease(invocation, error);
-    throw error;
-  });
-  if (plan.nutrients.cpuMilli !== CPU_DEFAULT) noteLimit(invocation.out, mesh, 'cpu_milli');
-  return followDeployment(invocation, control, plan);
+  const start = existsSync(source) && isSource(source) ? startSource : startPackage;
+  return followDeployment(invocation, control, await start(invocation, control, source, wanted));
 };
 
-/** What a release command said before it failed. */
-export function noteRelease({ out }: Pick<Invocation, 'out'>, error: unknown): void {
-  if (codeOf(error) !== 'MESH_ERR_FABRIC_RELEASE' || out.json) return;
-  const { logTail = [] } = (error as { details?: { logTail?: readonly string[] } }).details ?? {};
-  for (const line of logTail) out.note(`  ${logLineText(line)}`);
-}
+type Start = (
+  invocation: Invocation,
+  control: ControlClient,
+  source: string,
+  wanted: Omit<RunRequest, 'digest'>,
+) => Promise<Plan>;
+
+const startSource: Start = async (invocation, control, folder, wanted) => {
+  const [{ startFolder }, { withDeployContext }] = await Promise.all([
+    import('../../../deploy/deploy-folder.ts'),
+    import('../../worker-pool.ts'),
+  ]);
+  const process = text(invocation.options['process']);
+  return withDeployContext(invocation, ({ pool, onProgress }) =>
+    startFolder({ ...control, pool }, { ...wanted, folder, process, onProgress }),
+  );
+};
+
+/** A package may be an old one that somebody brings back by mistake, so it must be newer unless `--older` is given. */
+const startPackage: Start = async (invocation, control, source, wanted) => {
+  // Nothing is verified or stored for a mesh that is not running.
+  const info = await control.info();
+  const digest = await digestOf(invocation, source);
+  const request = {
+    ...wanted,
+    digest,
+    ...(invocation.options['older'] !== true && { newerOnly: true }),
+  };
+  return startDeployment(control, info, request, { onProgress: eventPrinter(invocation.out) });
+};
 
 function rangeOf(invocation: Invocation): Pick<RunRequest, 'min' | 'max'> {
   const min = count(invocation, 'min', COUNTS);
@@ -69,11 +77,7 @@ export function planOf(
   invocation: Invocation,
 ): Omit<RunRequest, 'digest' | 'newerOnly' | 'min' | 'max'> {
   const app = invocation.args['app'] ?? '';
-  if (!isName(app))
-    throw cliError(
-      'MESH_ERR_CLI_USAGE',
-      `"${app}" cannot be the name of an app: lower-case letters, digits and inner hyphens.`,
-    );
+  assertAppName(app);
   const strategy = text(invocation.options['strategy']) as Strategy | undefined;
   const budget = Object.fromEntries(
     [
@@ -93,45 +97,19 @@ export function planOf(
   };
 }
 
-/** A spore may be an old one that somebody brings back; what is packed here is what its user has now. */
-async function whatIsRun(
-  invocation: Invocation,
-  mesh: MeshInfo,
-  source: string,
-): Promise<Pick<RunRequest, 'digest' | 'newerOnly'>> {
-  const { args, options } = invocation;
-  if (!existsSync(source) || !isSource(source)) {
-    const digest = await digestOf(invocation, source);
-    return options['older'] === true ? { digest } : { digest, newerOnly: true };
-  }
-  const { publishSource } = await import('../../../deploy/publish.ts');
-  const process = text(options['process']);
-  return {
-    digest: await publishSource(invocation, {
-      app: args['app'] ?? '',
-      path: source,
-      process,
-      mesh,
-      // Of a commit; its files were written just now.
-      createdAt: text(options['createdAt']),
-    }),
-  };
-}
-
-async function digestOf({ args, home }: Invocation, spore: string): Promise<string> {
+async function digestOf(invocation: Invocation, spore: string): Promise<string> {
   if (isDigest(spore)) return spore;
-  if (existsSync(spore))
-    return (await import('../../../deploy/publish.ts')).publishFile(home, spore, args['app']);
+  const { withDeployContext } = await import('../../worker-pool.ts');
+  if (existsSync(spore)) {
+    const { publishFile } = await import('../../../deploy/publish.ts');
+    return withDeployContext(invocation, (context) =>
+      publishFile(context, spore, invocation.args['app']),
+    );
+  }
   const { isDigestOrBeginning, publishedDigest } = await import('../../../deploy/digests.ts');
-  if (isDigestOrBeginning(spore)) return publishedDigest(spore, home);
+  if (isDigestOrBeginning(spore))
+    return withDeployContext(invocation, (context) => publishedDigest(context, spore));
   throw cliError('MESH_ERR_CLI_USAGE', `There is no file "${spore}", and it is not a digest.`);
-}
-
-/** A folder or a program, which is packed first; anything else has to be a spore. */
-export function isSource(path: string): boolean {
-  if (statSync(path).isDirectory()) return true;
-  const isSpore = whatIs(path, readStart(path, KIND_BYTES)) === 'a spore';
-  return !isSpore && findStartOfFile(path, '') !== undefined;
 }
 
 /** Of `--host` and `--path`; `none` takes all hosts from the app. MESH_ERR_CLI_USAGE. */
@@ -144,6 +122,11 @@ export async function hostsOf({ options }: Invocation): Promise<HostClaim[] | un
     if (path === undefined) return undefined;
     throw cliError('MESH_ERR_CLI_USAGE', '--path needs --host: it is a path of that host.');
   }
+  return claimsOf(said, path);
+}
+
+/** Parses a comma-separated list of hosts. MESH_ERR_CLI_USAGE. */
+export async function claimsOf(said: string, path?: string): Promise<HostClaim[]> {
   if (said === 'none') return [];
   const { hostClaimSchema } = await import('../../../workload/fabric/arguments.schema.ts');
   const claims = said.split(',').map((one) => {

@@ -60,7 +60,9 @@ export const allow: Run = async (invocation) => {
 async function verified(given: string, home: string) {
   const paths = homePaths(home);
   const isPublished = !existsSync(given) && isDigestOrBeginning(given);
-  const digest = isPublished ? await publishedDigest(given, home) : undefined;
+  const digest = isPublished
+    ? await withPool((pool) => publishedDigest({ home, pool }, given))
+    : undefined;
   const report = await withPool(async (pool) => {
     const file = digest ? await (await createRepo(paths.repo, pool)).path(digest) : given;
     return verifySpore(pool, file, { trust: createTrustStore(paths.trust) });

@@ -9,12 +9,11 @@ import { removeWorkplace } from '../../../deploy/git/build.ts';
 import {
   appOfRepository,
   branchOf,
-  openRepository,
   removeRepository,
   repositoriesIn,
   repositoryOf,
-  serveGit,
 } from '../../../deploy/git/repository.ts';
+import { openWithHook, serveGit } from './hook.ts';
 
 const SSH_PORT = '22';
 
@@ -34,7 +33,7 @@ function machineOf(said: string | undefined): string {
 export const create: Run = async ({ args, options, home, out }) => {
   const app = args['app'] ?? '';
   const machine = machineOf(text(options['machine']));
-  const repository = await openRepository(home, app, {
+  const repository = await openWithHook(home, app, {
     branch: text(options['branch']),
     build: text(options['build']),
     host: text(options['host']),

@@ -55,6 +55,6 @@ export const GIT_COMMANDS: readonly CommandSpec[] = [
       { name: '<old>', summary: 'commit that it had' },
       { name: '<new>', summary: 'commit that it gets' },
     ],
-    load: async () => (await import('../../../deploy/git/push.ts')).deploy,
+    load: async () => (await import('./deploy.ts')).deploy,
   },
 ];

@@ -1,7 +1,7 @@
 import { connectControl } from '../../../mesh/control/client.ts';
 import { machineNotes } from '../../../mesh/servers/machine-notes.ts';
 import { counted } from '../../output/format.ts';
-import { asCoded } from '../../output/output.ts';
+import { asCoded } from '../../../deploy/errors.ts';
 
 /** For `mesh doctor`, of a mesh that runs: what is wrong with any of its machines. Never rejects. */
 export async function checkMachines(home: string) {

@@ -19,6 +19,7 @@ import { packSpore, type PackOptions, type PackedSpore } from '../../../workload
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
+import { eventPrinter } from '../../output/deploy-events.ts';
 import { byteCount } from '../../output/format.ts';
 import type { Output } from '../../output/output.ts';
 import { createByteProgress } from '../../output/progress.ts';
@@ -40,6 +41,7 @@ export const run: Run = async ({ args, options, out }) => {
     });
   const outPath = text(options['out']);
   const source = manifestPath === undefined ? undefined : manifestIn(manifestPath, isFolder);
+  using onProgress = eventPrinter(out);
   const packed = await withPool((pool) => {
     if (source !== undefined && !isFolder)
       return packProgram(out, pool, {
@@ -50,7 +52,10 @@ export const run: Run = async ({ args, options, out }) => {
         createdAt,
       });
     const app = appNameOf(resolve(path)) ?? 'app';
-    return packSource(out, pool, { app, path, manifest: source, key, outPath, createdAt });
+    return packSource(
+      { pool, onProgress },
+      { app, path, manifest: source, key, outPath, createdAt },
+    );
   });
   const { digest, bytes, manifest } = packed;
   out.data(

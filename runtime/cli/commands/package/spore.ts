@@ -64,12 +64,12 @@ function lineOf({ name, ok, code, message }: SporeCheck): string {
 /** A shortened one stands for a published spore: by itself it would prove too little. */
 async function digestOf(said: string | undefined, home: string): Promise<Digest | undefined> {
   if (said === undefined) return undefined;
-  if (isDigestOrBeginning(said)) return publishedDigest(said, home);
+  if (isDigestOrBeginning(said)) return withPool((pool) => publishedDigest({ home, pool }, said));
   throw cliError('MESH_ERR_CLI_USAGE', `--digest takes a digest in lower-case hex, not "${said}".`);
 }
 
 /** Prints the digest alone; works without a running mesh. */
 export const publish: Run = async ({ args, home, out }) => {
-  const digest = await publishFile(home, args['file'] ?? '');
+  const digest = await withPool((pool) => publishFile({ home, pool }, args['file'] ?? ''));
   out.data({ digest }, () => digest);
 };

@@ -1,0 +1,46 @@
+import { deployFolder } from '../../../deploy/deploy-folder.ts';
+import { receivePush, type Checkout } from '../../../deploy/git/push.ts';
+import { connectControl } from '../../../mesh/control/client.ts';
+import type { Invocation, Run } from '../../command.ts';
+import { EXIT, type ExitCode } from '../../exit-code.ts';
+import { eventPrinter } from '../../output/deploy-events.ts';
+import { showDeployment } from '../../output/follow-deployment.ts';
+import { withDeployContext } from '../../worker-pool.ts';
+import { claimsOf } from '../app/run.ts';
+
+/** The `update` hook of a repository. If it fails, Git rejects the branch, so that it can be pushed again. */
+export const deploy: Run = async (invocation) => {
+  const [app = '', ref = '', old = '', commit = ''] = invocation.operands;
+  const { home, out } = invocation;
+  let exitCode: ExitCode = EXIT.ok;
+  await receivePush(
+    { home, app, ref, old, commit, onProgress: eventPrinter(out) },
+    async (checkout) => {
+      exitCode = await deployCheckout(invocation, app, checkout);
+      return exitCode === EXIT.ok;
+    },
+  );
+  return exitCode;
+};
+
+async function deployCheckout(
+  invocation: Invocation,
+  app: string,
+  { folder, host, ...source }: Checkout,
+): Promise<ExitCode> {
+  const hosts = host === undefined ? undefined : await claimsOf(host);
+  const request = { app, folder: '.', ...source, ...(hosts && { hosts }) };
+  const control = connectControl(invocation.home);
+  const before = process.cwd();
+  // With a relative path, notes name the files as they are named in the repository.
+  process.chdir(folder);
+  try {
+    return await withDeployContext(invocation, ({ pool }) =>
+      showDeployment(invocation, control, (wait) =>
+        deployFolder({ ...control, pool }, { ...request, ...wait }),
+      ),
+    );
+  } finally {
+    process.chdir(before);
+  }
+}

@@ -1,0 +1,57 @@
+/** Connects the repository of an app to this command: through its hook, and through the streams of an SSH session. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { constants } from 'node:os';
+import { join } from 'node:path';
+import { gitProgram, openRepository, repositoriesIn } from '../../../deploy/git/repository.ts';
+import { cliError } from '../../errors.ts';
+import type { ExitCode } from '../../exit-code.ts';
+import { quoted } from '../../output/format.ts';
+
+/** As `openRepository`, and installs the hook that deploys each push. */
+export const openWithHook: typeof openRepository = async (home, app, options) => {
+  const repository = await openRepository(home, app, options);
+  writeHook(repository, home, app);
+  return repository;
+};
+
+/** Git calls it for each branch and tag, before it takes the new state, which it leaves where the hook fails. */
+function writeHook(repository: string, home: string, app: string): void {
+  const [node, script] = [process.execPath, process.argv[1] ?? ''].map(quoted);
+  const apps = process.env['MESH_APPS_DIR'];
+  const args = `--home ${quoted(home)} git deploy ${app} "$@"`;
+  mkdirSync(join(repository, 'hooks'), { recursive: true });
+  writeFileSync(
+    join(repository, 'hooks/update'),
+    `#!/bin/sh
+# Written by \`mesh git create\`: deploys what is pushed to the branch that HEAD names.
+${apps ? `export MESH_APPS_DIR=${quoted(apps)}\n` : ''}[ -x ${node} ] && [ -e ${script} ] && exec ${node} ${script} ${args}
+exec mesh ${args}
+`,
+    { mode: 0o700 },
+  );
+}
+
+export interface GitRequest {
+  readonly home: string;
+  readonly service: 'git-receive-pack' | 'git-upload-pack';
+  readonly app: string;
+}
+
+/**
+ * Answers `git push`, `git fetch` and `git clone` of somebody without a shell, with the streams of this process.
+ * The caller has checked the rights; a repository is made by the first push. MESH_ERR_CLI_USAGE.
+ */
+export async function serveGit({ home, service, app }: GitRequest): Promise<ExitCode> {
+  if (service === 'git-upload-pack' && !repositoriesIn(home).includes(app))
+    throw cliError('MESH_ERR_CLI_USAGE', `Nothing was pushed to ${app} yet.`, {
+      hint: 'The first push makes its repository: git push',
+    });
+  const repository = await openWithHook(home, app);
+  const child = spawn(gitProgram(), [service.replace('git-', ''), repository], {
+    stdio: 'inherit',
+  });
+  const [status, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals | null];
+  return (status ?? 128 + constants.signals[signal ?? 'SIGKILL']) as ExitCode;
+}

@@ -1,0 +1,52 @@
+/** Prints the events of `runtime/deploy` as notes and progress lines. */
+import { logLineText } from '../../../machines/kernel/terminal-text.ts';
+import type { DeployEvent, OnProgress } from '../../deploy/deploy-context.ts';
+import { deploymentName } from '../../deploy/deployment.ts';
+import type { DeploymentProgress } from '../../mesh/control/mesh-control.ts';
+import { evidence } from './deployment-evidence.ts';
+import type { Output } from './output.ts';
+import { createByteProgress, createProgress, type Progress } from './progress.ts';
+
+/** Disposing of the printer removes a progress line that is still shown. */
+export function eventPrinter(out: Output): OnProgress & Disposable {
+  let packing: ReturnType<typeof createByteProgress> | undefined;
+  let deploying: Progress | undefined;
+  const endLines = (): void => {
+    packing?.end();
+    deploying?.end();
+    packing = deploying = undefined;
+  };
+  const print = (event: DeployEvent): void => {
+    if (event.type === 'packing.progressed') {
+      packing ??= createByteProgress(out, `Packing ${event.path}`);
+      packing.onProgress(event.doneBytes, event.totalBytes);
+    } else if (event.type === 'deployment.progressed') {
+      const { wanted, serving } = event.progress;
+      deploying ??= createProgress(out);
+      deploying.update(stepOf(event.progress), wanted === 0 ? 1 : serving / wanted);
+    } else {
+      endLines();
+      if (event.type === 'note') out.note(event.message);
+      else if (event.type === 'warning') out.warn(event.message);
+      else if (!out.json) for (const line of failureLines(event)) out.note(line);
+    }
+  };
+  return Object.assign(print, { [Symbol.dispose]: endLines });
+}
+
+/** With `--json`, the details of the error contain the same facts. */
+function failureLines(event: DeployEvent): readonly string[] {
+  if (event.type === 'release.failed') return event.logTail.map((line) => `  ${logLineText(line)}`);
+  if (event.type !== 'deployment.ended' || event.progress.deployment.outcome === 'succeeded')
+    return [];
+  return evidence(event.progress);
+}
+
+function stepOf({ deployment, wanted, ready, serving }: DeploymentProgress): string {
+  const total = String(wanted);
+  const isWatched = deployment.outcome === 'pending' && wanted > 0 && serving === wanted;
+  return (
+    `${deploymentName(deployment)} (${deployment.version}): ${String(ready)}/${total} ready, ` +
+    `${String(serving)}/${total} serving, ${isWatched ? 'watched before it counts as deployed' : deployment.outcome}`
+  );
+}

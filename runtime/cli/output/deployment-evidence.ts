@@ -1,0 +1,37 @@
+import { logLineText, plainText } from '../../../machines/kernel/terminal-text.ts';
+import type { Reason } from '../../../machines/workload/plan.ts';
+import type { DeploymentProgress } from '../../mesh/control/mesh-control.ts';
+import { counted, shortDigest } from './format.ts';
+import { paint } from './output.ts';
+
+/** The last lines of the log, the last probe, and what serves now. */
+export function evidence(last: DeploymentProgress): readonly string[] {
+  const reason = last.reason ?? last.deployment.reason ?? null;
+  const dim = (text: string): string => paint(process.stderr, 'dim', text);
+  const lines: string[] = [];
+  const tail = reason?.logTail?.slice(-20) ?? [];
+  const where = [reason?.instance, reason?.node].filter((part) => part !== undefined).join(' on ');
+  if (tail.length > 0) {
+    lines.push(dim(`last ${counted(tail.length, 'line')} of the log of ${where}:`));
+    lines.push(...tail.map((line) => `  ${logLineText(line)}`));
+  } else if (where !== '') lines.push(dim(`the log of ${where} is empty`));
+  lines.push(...endOf(reason).map((text) => dim(plainText(text))));
+  lines.push(dim(servingNow(last)));
+  return lines;
+}
+
+function servingNow({ servingDigests, deployment }: DeploymentProgress): string {
+  if (servingDigests.length > 0)
+    return `still serving: ${servingDigests.map(shortDigest).join(', ')}`;
+  // It ended after the switch, and the version before is not known to serve yet.
+  if (deployment.outcome === 'reverted') return 'the version before takes over again';
+  return 'no instance is serving';
+}
+
+function endOf(reason: Reason | null): string[] {
+  const lines: string[] = [];
+  if (typeof reason?.exitCode === 'number') lines.push(`exit code: ${String(reason.exitCode)}`);
+  if (typeof reason?.signal === 'string') lines.push(`ended by: ${reason.signal}`);
+  if (typeof reason?.lastProbe === 'string') lines.push(`last probe: ${reason.lastProbe}`);
+  return lines;
+}

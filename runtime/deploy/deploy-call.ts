@@ -1,0 +1,36 @@
+/** What the exported functions have in common: a checked timeout, a worker pool, and only coded errors. */
+import { createWorkerPool } from '../system/pool/worker-pool.piscina.ts';
+import type { DeployContext, DeployTarget } from './deploy-context.ts';
+import { TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX, type WaitOptions } from './deployment.ts';
+import { asCoded, deployError, fileError } from './errors.ts';
+
+/** Rejects with MESH_ERR_DEPLOY_CANCELLED if `work` is aborted while the mesh is still unchanged. */
+export async function deployCall<Result>(
+  mesh: DeployTarget,
+  { onProgress, signal, timeoutMs = TIMEOUT_MS_DEFAULT }: WaitOptions,
+  work: (context: DeployContext) => Promise<Result>,
+): Promise<Result> {
+  if (!Number.isInteger(timeoutMs) || timeoutMs < 1 || timeoutMs > TIMEOUT_MS_MAX)
+    throw deployError(
+      'MESH_ERR_CLI_USAGE',
+      `timeoutMs must be an integer from 1 to ${TIMEOUT_MS_MAX}, got ${timeoutMs}.`,
+    );
+  const pool = mesh.pool ?? createWorkerPool();
+  try {
+    signal?.throwIfAborted();
+    return await work({ home: mesh.home, pool, onProgress, signal });
+  } catch (thrown) {
+    const error = asCoded(fileError(thrown));
+    const isCancelled = thrown === signal?.reason || error.code === 'MESH_ERR_POOL_CANCELLED';
+    if (!signal?.aborted || !isCancelled) throw error;
+    throw deployError(
+      'MESH_ERR_DEPLOY_CANCELLED',
+      'The deployment was cancelled before it started.',
+      {
+        cause: signal.reason,
+      },
+    );
+  } finally {
+    if (pool !== mesh.pool) await pool.close();
+  }
+}

@@ -1,0 +1,61 @@
+/** Packs a folder and deploys it: `mesh run APP FOLDER` as a function. */
+import { existsSync } from 'node:fs';
+import type { Plan } from '../../machines/workload/plan.ts';
+import type { DeploymentProgress, RunRequest } from '../mesh/control/mesh-control.ts';
+import { deployCall } from './deploy-call.ts';
+import type { DeployTarget } from './deploy-context.ts';
+import {
+  assertAppName,
+  startDeployment,
+  waitForDeployment,
+  type WaitOptions,
+} from './deployment.ts';
+import { deployError } from './errors.ts';
+import { originOf } from './origin.ts';
+import { publishSource } from './publish.ts';
+
+/** `origin` defaults to the current user and the folder's Git commit. */
+export interface DeployFolderOptions extends Omit<RunRequest, 'digest' | 'newerOnly'>, WaitOptions {
+  /** The folder to pack, or a single script or program. A relative path starts at the working directory. */
+  readonly folder: string;
+  /** Runs only this line of the folder's Procfile. Default: all lines. */
+  readonly process?: string | undefined;
+  /** The time in the signed manifest, such as `2026-01-02T03:04:05Z`. Default: when the newest file was changed. */
+  readonly createdAt?: string | undefined;
+}
+
+/** Documented in `runtime/index.ts`. */
+export async function deployFolder(
+  mesh: DeployTarget,
+  options: DeployFolderOptions,
+): Promise<DeploymentProgress> {
+  const plan = await startFolder(mesh, options);
+  return waitForDeployment(mesh, plan, options);
+}
+
+/** The first half of `deployFolder`: resolves when the mesh has accepted the plan. */
+export function startFolder(mesh: DeployTarget, options: DeployFolderOptions): Promise<Plan> {
+  const {
+    folder,
+    process,
+    createdAt,
+    onProgress: _onProgress,
+    signal,
+    timeoutMs: _timeoutMs,
+    ...request
+  } = options;
+  return deployCall(mesh, options, async (context) => {
+    const { app } = request;
+    assertAppName(app);
+    if (!existsSync(folder))
+      throw deployError('MESH_ERR_CLI_INPUT', `There is no folder "${folder}".`);
+    // Nothing is packed or stored for a mesh that is not running.
+    const info = await mesh.info();
+    const [origin, digest] = await Promise.all([
+      request.origin ?? originOf(folder),
+      publishSource(context, { app, path: folder, process, createdAt, mesh: info }),
+    ]);
+    signal?.throwIfAborted();
+    return startDeployment(mesh, info, { ...request, digest, origin }, context);
+  });
+}

@@ -1,0 +1,100 @@
+import { CodedError, codeOf, errorMessage, errorsOf } from '../../machines/kernel/coded-error.ts';
+import { fileFailure, isNoSpace } from '../system/durable.ts';
+
+/** Scripts get the same codes as the command line, which is why most of them have `CLI` in their name. */
+export const DEPLOY_ERRORS = {
+  MESH_ERR_CLI_USAGE: {
+    hint: 'See `mesh --help`, or `mesh help COMMAND`.',
+    explain:
+      'The command line is invalid: an unknown command or option, a missing argument, or a ' +
+      'value out of range. Nothing was done.',
+  },
+  MESH_ERR_CLI_INPUT: {
+    hint: 'Name a readable file of the right kind.',
+    explain: 'An input file could not be read, or has the wrong format.',
+  },
+  MESH_ERR_CLI_OUTPUT: {
+    hint: 'Name a file in an existing, writable folder.',
+    explain: 'The output file could not be written. The cause has the error of the system.',
+  },
+  MESH_ERR_CLI_PROJECT_INVALID: {
+    hint: 'Correct what the message names. No app was changed.',
+    explain:
+      'The file given to `mesh apply` or `mesh convert` is malformed, or does not fit the mesh: ' +
+      'an unknown key or app, apps that wait for each other, two apps with one host, a source ' +
+      'that is not there, or a secret that is not set.',
+  },
+  MESH_ERR_CLI_PROJECT_FAILED: {
+    hint: 'See what is still to do with `mesh apply --plan`.',
+    explain:
+      '`mesh apply` could not deploy one of the apps, or was interrupted. Those that it had ' +
+      'changed were taken back, last one first; the message names any for which that failed. ' +
+      'What apps and release commands wrote to their data stays.',
+  },
+  MESH_ERR_CLI_DEPLOYMENT_REVERTED: {
+    hint: 'Fix the error above, then build and deploy again.',
+    explain:
+      'The new instances did not start, so the previous version keeps running. No request was ' +
+      'lost. The details have the exit code, the last health check and the last lines of the ' +
+      'log.',
+  },
+  MESH_ERR_CLI_DEPLOYMENT_FAILED: {
+    hint: 'Fix the error above, then build and deploy again. See also `mesh logs APP`.',
+    explain:
+      'The new instances did not start, and there is no previous version to go back to. The ' +
+      'app is not running.',
+  },
+  MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN: {
+    hint: 'See `mesh history APP` for the newer deployment.',
+    explain:
+      'A newer command for the same app (run, scale, rollback or stop) replaced this ' +
+      'deployment before it was complete.',
+  },
+  MESH_ERR_CLI_TIMED_OUT: {
+    retryable: true,
+    hint: 'Check `mesh status APP`, or wait longer with --timeout.',
+    explain:
+      'The deployment was not complete within the time limit of the command. It continues in ' +
+      'the mesh.',
+  },
+  MESH_ERR_CLI_DETACHED: {
+    hint: 'See the result with `mesh status APP`.',
+    explain:
+      'The command was interrupted while it waited for a deployment. The deployment continues ' +
+      'in the mesh.',
+  },
+  MESH_ERR_CLI_FILE_SYSTEM: {
+    hint: 'Check that the path exists, that its disk is mounted, and that this user may use it.',
+    explain:
+      'The operating system refused to read or write a file or a folder. The message names it and the reason.',
+  },
+  MESH_ERR_CLI_DEFECT: {
+    hint: 'Report it with the command line and the stack, which MESH_DEBUG=1 prints.',
+    explain: 'The command failed with an unexpected error, which is a bug in `mesh`.',
+  },
+  MESH_ERR_DEPLOY_CANCELLED: {
+    hint: 'Repeat the call to deploy.',
+    explain:
+      'The signal given to `deployFolder` or `applyProject` was aborted before a deployment had started. No app was changed.',
+  },
+} as const;
+
+export const deployError = errorsOf(DEPLOY_ERRORS);
+
+/** Anything thrown as a coded error; what has no code of ours is a defect, but for a full disk. */
+export function asCoded(thrown: unknown): CodedError {
+  if (thrown instanceof CodedError) return thrown;
+  if (codeOf(thrown)?.startsWith('MESH_ERR_') === true) return CodedError.fromJSON(thrown);
+  const message = errorMessage(thrown);
+  if (isNoSpace(thrown)) return fileFailure('The command failed', thrown);
+  return deployError('MESH_ERR_CLI_DEFECT', `The command failed: ${message}`, { cause: thrown });
+}
+
+/** What the system says of a path is no defect of this program. A full disk has a code of its own. */
+export function fileError(thrown: unknown): unknown {
+  const isOfPath = thrown instanceof Error && 'syscall' in thrown && 'path' in thrown;
+  if (!isOfPath || isNoSpace(thrown)) return thrown;
+  return deployError('MESH_ERR_CLI_FILE_SYSTEM', `The command failed: ${thrown.message}.`, {
+    cause: thrown,
+  });
+}

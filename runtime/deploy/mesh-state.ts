@@ -1,0 +1,82 @@
+/** Reads what a mesh runs, to compare it with a project or to write it down as one. */
+import { existsSync } from 'node:fs';
+import { codeOf } from '../../machines/kernel/coded-error.ts';
+import type { Digest } from '../../machines/kernel/ids.ts';
+import type { SporeManifest } from '../../machines/workload/manifest.schema.ts';
+import type { Plan } from '../../machines/workload/plan.ts';
+import { isTrustedBy } from '../../machines/workload/spore-rules.ts';
+import type { AppSettings, MeshControl } from '../mesh/control/mesh-control.ts';
+import { homePaths } from '../system/home.ts';
+import type { AppStatus } from '../workload/mesh-status.ts';
+import { createRepo } from '../workload/spore/repo.fs.ts';
+import { createTrustStore } from '../workload/spore/trust.fs.ts';
+import { projectError, type Project, type WrittenApp } from './apps-file.ts';
+import { note, type DeployContext } from './deploy-context.ts';
+import { countsIn, hostsIn, settingsIn, type MeshState } from './steps.ts';
+
+/** With settings and manifests of the apps of `project`, by default of all. */
+export async function readState(
+  control: MeshControl,
+  { home, pool }: DeployContext,
+  statuses: readonly AppStatus[],
+  project?: Project,
+): Promise<MeshState> {
+  const paths = homePaths(home);
+  const plans = new Map(statuses.map(({ app, plan }) => [app, plan]));
+  const settings = new Map<string, AppSettings>();
+  const manifests = new Map<string, SporeManifest>();
+  const trusted = await createTrustStore(paths.trust).list();
+  const distrusted = new Set<string>();
+  const repo = await createRepo(paths.repo, pool);
+  for (const app of (project ?? plans).keys()) {
+    settings.set(app, await control.settings(app));
+    const wanted = project?.get(app)?.source;
+    for (const digest of [wanted, plans.get(app)?.digest].filter((one) => one !== undefined))
+      try {
+        const manifest = await repo.manifest(digest as Digest);
+        manifests.set(digest, manifest);
+        const key = Buffer.from(manifest.integrity.public_key, 'base64').toString('hex');
+        if (!isTrustedBy(trusted, key, manifest.name)) distrusted.add(digest);
+      } catch (error) {
+        if (codeOf(error) !== 'MESH_ERR_REPO_UNKNOWN') throw error;
+        // Of several machines, another one may have it.
+        if (digest === wanted && !existsSync(paths.machine))
+          throw projectError(`Looking for the source of ${app}`, [
+            `this mesh has no package ${digest}`,
+          ]);
+      }
+  }
+  return { plans, settings, manifests, distrusted };
+}
+
+/** The apps that are not stopped, as entries of a project file. */
+export async function exportProject(
+  control: MeshControl,
+  context: DeployContext,
+): Promise<readonly WrittenApp[]> {
+  const mesh = await readState(control, context, await control.apps());
+  const { run = [], stop = [] } = Object.groupBy(mesh.plans.values(), ({ intent, ties }) =>
+    ties?.partOf === undefined ? intent : 'process',
+  );
+  if (stop.length > 0)
+    note(context, `Stopped, and left out: ${stop.map(({ app }) => app).join(', ')}.`);
+  // The mesh does not know what needs what, but apps look for databases when they start.
+  const rank = ({ digest }: Plan): number => (mesh.manifests.get(digest)?.type === 'tcp' ? 0 : 1);
+  return run.toSorted((one, other) => rank(one) - rank(other)).map((plan) => exported(plan, mesh));
+}
+
+function exported(plan: Plan, mesh: MeshState): WrittenApp {
+  const { app, digest, version, min, max, strategy } = plan;
+  const { type, data, dataName, schedule } = mesh.manifests.get(digest) ?? {};
+  const packed = Object.entries({ version, type, data, dataName, schedule })
+    .filter(([, value]) => value !== undefined)
+    .map(([key, value]) => `${key} = ${JSON.stringify(value)}`);
+  const fields = {
+    source: digest,
+    hosts: hostsIn(plan),
+    ...(schedule === undefined && { instances: min === max ? min : { min, max }, strategy }),
+    processes: countsIn(mesh, plan),
+    ...settingsIn(mesh, app),
+  };
+  return { app, fields, comments: [`The package has ${packed.join(', ')}.`] };
+}
