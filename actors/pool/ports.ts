@@ -44,6 +44,8 @@ export interface WorkerTask<Payload, Result> {
   readonly name: string;
   readonly module: URL;
   readonly idempotent: boolean;
+  /** It takes less time than starting a thread, so a short-lived process may run it on the calling thread. Default false. */
+  readonly isSmall?: boolean;
   /** Phantoms that carry the types; never read. */
   readonly payload?: Payload;
   readonly result?: Result;

@@ -8,7 +8,7 @@ import { eventPrinter } from './output/deploy-events.ts';
 export async function withPool<Result>(
   work: (pool: WorkerPool) => Promise<Result>,
 ): Promise<Result> {
-  const pool = createWorkerPool();
+  const pool = createWorkerPool({ runsSmallTasksInline: true });
   try {
     return await work(pool);
   } finally {

@@ -256,6 +256,6 @@ export class TaskQueue {
   }
 }
 
-function cancelled({ name }: Job): CodedError {
+export function cancelled({ name }: Pick<Job, 'name'>): CodedError {
   return poolError('MESH_ERR_POOL_CANCELLED', `Running ${name}: cancelled by its caller.`);
 }

@@ -19,6 +19,8 @@ import type { WorkerPoolFact } from '../../../machines/pool/worker-pool.machine.
 import { systemClock } from '../clock.system.ts';
 import { Backlog, type BacklogLimits } from './backlog.ts';
 import { packChecks } from './signature-batch.ts';
+import { cancelled } from './task-queue.ts';
+import type { Run } from './task.worker.ts';
 import { workerModule } from './worker-module.ts';
 import {
   createWorkerThreads,
@@ -32,6 +34,8 @@ export interface WorkerPoolOptions extends ThreadLimits, BacklogLimits {
   readonly clock?: Clock;
   /** Milliseconds that `close` waits for accepted work. Default 30,000. */
   readonly closeTimeoutMs?: number;
+  /** Runs tasks marked `isSmall` on the calling thread. Only for a process that serves nobody meanwhile. Default false. */
+  readonly runsSmallTasksInline?: boolean;
   /** Told every fact about the threads: for the log and the metrics. */
   readonly onFact?: (fact: WorkerPoolFact) => void;
 }
@@ -110,6 +114,11 @@ class Pool implements WorkerPool {
   ): Promise<Result> {
     this.#refuseClosed(task.name);
     const { signal, onProgress, transfer = [] } = options;
+    if (task.isSmall && this.#options.runsSmallTasksInline) {
+      const { run } = (await import(task.module.href)) as { run: Run<Payload, Result> };
+      if (signal?.aborted) throw cancelled(task);
+      return run(payload, onProgress ?? (() => undefined));
+    }
     return new Promise((resolve, reject) => {
       this.#backlog.submit({
         name: task.name,

@@ -4,32 +4,18 @@ import { closeSync } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
-import { buffer } from 'node:stream/consumers';
 import { crc32 } from 'node:zlib';
 import type { WorkerPool, WorkerTask } from '../../../actors/pool/ports.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
-import {
-  parseManifestSource,
-  parseSporeManifest,
-  type SporeManifest,
-} from '../../../machines/workload/manifest.schema.ts';
+import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import { sporeError } from '../../../machines/workload/spore-errors.ts';
 import {
   BINARY_BYTES_FORMAT_MAX,
   FOLDER_BYTES_MAX,
-  MANIFEST_BYTES_MAX,
 } from '../../../machines/workload/spore-limits.ts';
-import { canonicalJsonBytes } from '../../system/canonical-json.ts';
 import { writeAtomically } from '../../system/durable.ts';
 import { workerModule } from '../../system/pool/worker-module.ts';
-import {
-  changedError,
-  contentOf,
-  openRegular,
-  tooLarge,
-  writeFully,
-  type ListedFile,
-} from './file-identity.ts';
+import { changedError, openRegular, tooLarge, type ListedFile } from './file-identity.ts';
 import {
   APP_PREFIX,
   BINARY_NAME,
@@ -43,10 +29,11 @@ import {
   hashedLine,
   localHeader,
   localLength,
-  type FolderMode,
 } from './layout.ts';
 import { SMALL_FOLDER, tooMuch } from './list-folder.ts';
-import { signManifest, type KeyFile } from './signing.ts';
+import { signed, sizeOf } from './signed-manifest.ts';
+import type { KeyFile } from './signing.ts';
+import type { SmallPayload, SmallSpore } from './small-pack.worker.ts';
 import {
   SEGMENT_BYTES,
   type deflateSegment,
@@ -56,7 +43,7 @@ import {
   type DigestPayload,
   type FilesPayload,
 } from './spore-pack.worker.ts';
-import { APP_FOLDER, NewFiles, finishFolder, joinFacts, type FileFacts } from './unpacked.fs.ts';
+import { APP_FOLDER, joinFacts, type FileFacts } from './unpacked.fs.ts';
 import { finishTask } from './verify.ts';
 
 /** What one thread packs at once, in memory. */
@@ -134,68 +121,25 @@ export async function packFolder(
     );
   const isSmall = files.length <= SMALL_FOLDER.files && bytes <= SMALL_FOLDER.bytes;
   const hasLinks = files.some(({ mode }) => mode === MODES.link);
-  return isSmall && !hasLinks ? packSmall(options) : packOnThreads(pool, options, 'folder');
+  return isSmall && !hasLinks ? packSmall(pool, options) : packOnThreads(pool, options, 'folder');
 }
 
-const sizeOf = (files: readonly ListedFile[]): number =>
-  files.reduce((sum, file) => sum + file.bytes, 0);
-
-/** The manifest for content with that hash, and its bytes. */
-function signed(options: FolderPackOptions, kind: 'program' | 'folder', sha256: string) {
-  const { files, key, createdAt } = options;
-  const integrity = {
-    ...(kind === 'folder' && { files: files.length }),
-    binary_sha256: sha256,
-    binary_size: sizeOf(files),
-    created_at: createdAt,
-    public_key: Buffer.from(key.publicKey).toString('base64'),
-  };
-  const source = parseManifestSource(options.manifest, kind);
-  const manifest = parseSporeManifest(signManifest({ ...source, integrity }, key));
-  const text = Buffer.from(canonicalJsonBytes(manifest));
-  if (text.length > MANIFEST_BYTES_MAX)
-    throw tooLarge('the manifest', text.length, MANIFEST_BYTES_MAX);
-  return { manifest, text };
-}
-
-/**
- * archiver writes it, and unzipper unpacks what was written. All entries are stored: archiver ends a deflated one with
- * a data descriptor, which would let two readers disagree about where the data ends.
- */
-async function packSmall(options: FolderPackOptions): Promise<PackedSpore> {
-  const { folder, files, outPath, unpackTo, signal } = options;
-  const entries = files.map((file) => ({
-    ...file,
-    name: APP_PREFIX + file.path,
-    data: contentOf(join(folder, file.path), file, Buffer.alloc(file.bytes)),
-  }));
-  const lines = entries.map((entry) => hashedLine(entry, hash('sha256', entry.data)));
-  const { manifest, text } = signed(options, 'folder', hash('sha256', lines.join('')));
-  const archive = new (await import('archiver')).ZipArchive({ store: true });
-  const date = new Date(Date.UTC(1980, 0, 1));
-  archive.append(text, { name: MANIFEST_NAME, mode: MODES.file, date });
-  for (const { data, name, mode } of entries) archive.append(data, { name, mode, date });
-  const [zip] = await Promise.all([buffer(archive), archive.finalize()]);
-  signal?.throwIfAborted();
-  await writeSpore(outPath, async (out) => {
+function packSmall(pool: WorkerPool, options: FolderPackOptions): Promise<PackedSpore> {
+  const { folder, files, manifest, key, createdAt, outPath, unpackTo, signal } = options;
+  const payload = { folder, files, manifest, key, createdAt, unpackTo };
+  return writeSpore(outPath, async (out) => {
+    const task = { ...smallTask, idempotent: unpackTo === undefined };
+    const { zip, ...packed } = await pool.run(task, payload, signal ? { signal } : {});
     await out.writeFile(zip);
-    if (unpackTo !== undefined) await unpackSmall(zip, unpackTo);
+    return { path: outPath, bytes: zip.length, ...packed };
   });
-  return { path: outPath, digest: hash('sha256', zip) as Digest, bytes: zip.length, manifest };
 }
 
-/** Only for a zip that was just made here: unzipper checks nothing. */
-async function unpackSmall(zip: Buffer, partial: string): Promise<void> {
-  const { default: unzipper } = await import('unzipper');
-  const copies = new NewFiles(join(partial, APP_FOLDER));
-  for (const entry of (await unzipper.Open.buffer(zip)).files.slice(1)) {
-    const data = await entry.buffer();
-    const mode = (entry.externalFileAttributes >>> 16) as FolderMode;
-    copies.write({ path: entry.path.slice(APP_PREFIX.length), mode }, (fd) => writeFully(fd, data));
-  }
-  finishFolder(partial, { links: [], stamps: copies.stamps });
-}
-
+const smallTask: Omit<WorkerTask<SmallPayload, SmallSpore>, 'idempotent'> = {
+  name: 'small-folder-pack',
+  module: workerModule('./small-pack', import.meta.url),
+  isSmall: true,
+};
 const taskOf = <Payload, Result>(
   name: string,
   idempotent: boolean,

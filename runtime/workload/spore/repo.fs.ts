@@ -134,7 +134,7 @@ class FsRepo implements Repo {
     if (known) return known;
     // Whose it is was judged when it was stored, and is judged again by whoever runs it.
     const questions = { ...this.#questions(path), expectedDigest: digest };
-    const manifest = await judgeKnown(questions);
+    const manifest = await judgeKnown(this.#pool, questions);
     remember(this.#manifests, digest, manifest);
     return manifest;
   }

@@ -36,6 +36,8 @@ const verifyTask: WorkerTask<VerifyPayload, VerifyResult> = {
 /** Verifies a spore, and extracts or copies what it verifies to files that must not exist yet. */
 const takeTask: typeof verifyTask = { ...verifyTask, name: 'spore-take', idempotent: false };
 
+const manifestTask: typeof verifyTask = { ...verifyTask, name: 'manifest-verify', isSmall: true };
+
 const about = { module: workerModule('./folder-unpack', import.meta.url), idempotent: false };
 const checkTask: WorkerTask<FolderPayload, boolean> = { ...about, name: 'folder-check' };
 const partTask: WorkerTask<FolderPayload, FileFacts> = { ...about, name: 'folder-unpack' };
@@ -106,7 +108,7 @@ export const unpackSpore = (pool: WorkerPool, path: string, options: ExtractOpti
     const { destDir } = options;
     const questions = await questionsOf(path, options);
     if (await pool.run(checkTask, { task: 'check', folder: destDir }, taskOptions(options)))
-      return judgeKnown(questions);
+      return judgeKnown(pool, questions, options);
     const { manifest, parts = [] } = await takeSpore(
       pool,
       { ...questions, isUnpacked: true },
@@ -167,13 +169,17 @@ export async function unpackParts(
   await pool.run(finishTask, { task: 'finish', partial, links, stamps }, limits);
 }
 
-/**
- * Judges the manifest of a spore whose content was verified before and is unchanged. That is little, and done on this
- * thread, which has loaded what it takes. Throws the first failed check.
- */
-export async function judgeKnown(questions: Questions): Promise<SporeManifest> {
-  const { run } = await import('./spore-verify.worker.ts');
-  const report = await run({ ...questions, isStrict: true, isKnown: true }, () => undefined);
+/** Checks only the manifest of a spore whose content was verified before and is unchanged. Throws the first failed check. */
+export async function judgeKnown(
+  pool: WorkerPool,
+  questions: Questions,
+  options: TaskOptions = {},
+): Promise<SporeManifest> {
+  const report = await pool.run(
+    manifestTask,
+    { ...questions, isStrict: true, isKnown: true },
+    taskOptions(options),
+  );
   return passed(questions.path, report);
 }
 
