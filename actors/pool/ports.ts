@@ -51,6 +51,17 @@ export interface WorkerTask<Payload, Result> {
   readonly result?: Result;
 }
 
+/** What a pool has counted for one kind of task. */
+export interface TaskStats {
+  readonly outcomes: Readonly<Record<'succeeded' | 'failed' | 'cancelled', number>>;
+  /** The time until a task was given to a worker. `counts` has one more entry than `boundsMs`, for longer times. */
+  readonly queueTime: {
+    readonly boundsMs: readonly number[];
+    readonly counts: readonly number[];
+    readonly sumMs: number;
+  };
+}
+
 /** How a pool stands now. All counters start with the pool and only go up. */
 export interface WorkerPoolStats {
   /** `bulk` tasks that no worker has begun. */
@@ -64,6 +75,8 @@ export interface WorkerPoolStats {
   readonly workerDeaths: number;
   readonly retries: number;
   readonly refusals: number;
+  /** By the name of the task. A batch of signatures counts as one `verify-signatures`. */
+  readonly tasks: Readonly<Record<string, TaskStats>>;
 }
 
 /**

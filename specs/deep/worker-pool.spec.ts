@@ -196,6 +196,46 @@ describe('cancelling', () => {
   });
 });
 
+describe('the counts of tasks', () => {
+  it('have the outcomes and the queue time of each kind', async () => {
+    const clock = new VirtualClock();
+    await using world = createWorld({ threads: 1, clock });
+    const [cells, stop] = [createCells(), new AbortController()];
+    const ended = Promise.allSettled([
+      world.pool.run(ONCE, { do: 'spin', cells }),
+      world.pool.run(REPEATABLE, { do: 'failCoded' }),
+      world.pool.run(ONCE, { do: 'echo', value: 1 }, { signal: stop.signal }),
+      world.pool.verifySignatures(checksOf(2)),
+    ]);
+    await clock.advance(100);
+    stop.abort();
+    Atomics.store(cells, 1, 1);
+    await ended;
+    expect(world.pool.stats().tasks).toMatchObject({
+      once: {
+        outcomes: { succeeded: 1, failed: 0, cancelled: 1 },
+        queueTime: { counts: [1, 0, 0, 0, 0, 0, 0, 0], sumMs: 0 },
+      },
+      repeatable: {
+        outcomes: { succeeded: 0, failed: 1, cancelled: 0 },
+        queueTime: { counts: [0, 0, 0, 1, 0, 0, 0, 0], sumMs: 100 },
+      },
+      'verify-signatures': { outcomes: { succeeded: 1 }, queueTime: { sumMs: 1 } },
+    });
+  });
+});
+
+describe('a small task', () => {
+  it.each([
+    [false, 1],
+    [true, 0],
+  ])('with runsSmallTasksInline %s starts %i threads', async (runsSmallTasksInline, workers) => {
+    await using world = createWorld({ runsSmallTasksInline });
+    expect(await world.pool.run({ ...ONCE, isSmall: true }, { do: 'echo', value: 7 })).toBe(7);
+    expect(world.pool.stats().workers).toBe(workers);
+  });
+});
+
 describe('a full queue', () => {
   const busy = { code: 'MESH_ERR_POOL_BUSY', retryable: true };
 
@@ -401,6 +441,7 @@ describe('a worker that dies under its task', () => {
     const threads = createWorkerThreads({ threads: 1 }, () => {});
     const nothing = (): void => {};
     const queue = new TaskQueue({
+      clock: new VirtualClock(),
       waitingMax: 9,
       onRoom: nothing,
       onFilled: nothing,
@@ -412,6 +453,8 @@ describe('a worker that dies under its task', () => {
         const order = () => ({ module: ONCE.module, payload, transfer: [] });
         const job: Job = {
           name: 'job',
+          kind: 'job',
+          queuedAtMs: 0,
           lane: 'verify',
           isRepeatable: true,
           order,

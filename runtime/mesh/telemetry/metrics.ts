@@ -1,4 +1,5 @@
 import type { Registry } from 'prom-client';
+import type { WorkerPoolStats } from '../../../actors/pool/ports.ts';
 import type { Deployment } from '../../../machines/workload/plan.ts';
 import type { SupervisorReport, TreeNode } from '../../../supervisor/index.ts';
 import type { CoordinatorView } from '../../coordinator/coordinator-view.ts';
@@ -24,6 +25,7 @@ export interface MetricsSource {
   readonly startedAtMs: number;
   /** Counters of the edge by app, or undefined while it has none. */
   edge(): Readonly<Record<string, AppCountersSnapshot>> | undefined;
+  pool?(): WorkerPoolStats;
   /** What the node's peer counts, where it has one. */
   peer?(): Promise<PeerCounts | undefined>;
   /** Where the mesh has a Coordinator. */
@@ -60,6 +62,7 @@ export function meshMetrics(
       return (await Promise.all(apps.map((app) => fabric.history(app)))).flat();
     },
     edge: () => edge()?.counters().apps,
+    pool: () => parts.pool.stats(),
     ...(peer && { peer }),
     ...(notices && { notices }),
     ...(parts.coordinator && { coordinator: parts.coordinator.view }),

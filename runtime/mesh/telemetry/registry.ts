@@ -1,5 +1,6 @@
 /** The metrics of a mesh as Prometheus has them. */
 import { Counter, Gauge, Histogram, Registry, type Metric } from 'prom-client';
+import type { TaskStats, WorkerPoolStats } from '../../../actors/pool/ports.ts';
 import type { TreeNode } from '../../../supervisor/index.ts';
 import { coordinatorMetrics } from '../../coordinator/coordinator-metrics.ts';
 import type { CertificateView } from '../../workload/mesh-status.ts';
@@ -36,6 +37,7 @@ export function registryOf(
     ...(source.serving === undefined ? [] : [servingGauge(source.serving)]),
     deploySeconds(source),
     requestsCounter(source),
+    ...(source.pool === undefined ? [] : poolMetrics(source.pool)),
     ...(source.peer === undefined ? [] : peerMetrics(source.peer)),
     ...(source.certificates === undefined ? [] : certificateMetrics(source.certificates)),
     ...(source.coordinator === undefined ? [] : coordinatorMetrics(source.coordinator)),
@@ -113,28 +115,76 @@ const requestsCounter = (source: MetricsSource): Metric =>
     },
   });
 
-/** The edge has counted into buckets already, which a histogram of this library cannot take. Its registry only calls `get`. */
-function latencyHistogram(source: MetricsSource): Metric {
-  const name = 'mesh_edge_request_duration_seconds';
-  const help = 'From the end of a request head to the end of its response, by app.';
+const latencyHistogram = (source: MetricsSource): Metric =>
+  countedHistogram(
+    'mesh_edge_request_duration_seconds',
+    'From the end of a request head to the end of its response, by app.',
+    () => Object.entries(source.edge() ?? {}).map(([app, { latency }]) => [{ app }, latency]),
+  );
+
+/** For times that are already counted into buckets, which a histogram of this library cannot take. Its registry only calls `get`. */
+function countedHistogram(
+  name: string,
+  help: string,
+  read: () => readonly (readonly [labels: object, TaskStats['queueTime']])[],
+): Metric {
   const values = () =>
-    Object.entries(source.edge() ?? {}).flatMap(([app, { latency }]) => {
+    read().flatMap(([labels, { boundsMs, counts, sumMs }]) => {
       let total = 0;
-      const buckets = latency.counts.map((count, index) => {
+      const buckets = counts.map((count, index) => {
         total += count;
-        const boundMs = latency.boundsMs[index];
+        const boundMs = boundsMs[index];
         const le = boundMs === undefined ? '+Inf' : boundMs / 1_000;
-        return { metricName: `${name}_bucket`, labels: { le, app }, value: total };
+        return { metricName: `${name}_bucket`, labels: { le, ...labels }, value: total };
       });
       return [
         ...buckets,
-        { metricName: `${name}_sum`, labels: { app }, value: latency.sumMs / 1_000 },
-        { metricName: `${name}_count`, labels: { app }, value: total },
+        { metricName: `${name}_sum`, labels, value: sumMs / 1_000 },
+        { metricName: `${name}_count`, labels, value: total },
       ];
     });
   const get = async () => ({ name, help, type: 'histogram', aggregator: 'sum', values: values() });
   return { name, get } as unknown as Metric;
 }
+
+const poolMetrics = (pool: () => WorkerPoolStats): Metric[] => [
+  new Counter({
+    name: 'mesh_pool_tasks_total',
+    help: 'Tasks of the worker pool that have ended, by kind and outcome.',
+    labelNames: ['kind', 'outcome'],
+    registers: [],
+    collect() {
+      this.reset();
+      for (const [kind, { outcomes }] of Object.entries(pool().tasks))
+        for (const [outcome, count] of Object.entries(outcomes)) this.inc({ kind, outcome }, count);
+    },
+  }),
+  countedHistogram(
+    'mesh_pool_queue_seconds',
+    'How long tasks waited until they were given to a worker, by kind.',
+    () => Object.entries(pool().tasks).map(([kind, { queueTime }]) => [{ kind }, queueTime]),
+  ),
+  new Gauge({
+    name: 'mesh_pool_tasks_pending',
+    help: 'Tasks of the worker pool that are waiting or running.',
+    labelNames: ['state'],
+    registers: [],
+    collect() {
+      const { waitingTasks, running } = pool();
+      this.set({ state: 'waiting' }, waitingTasks);
+      this.set({ state: 'running' }, running);
+    },
+  }),
+  new Counter({
+    name: 'mesh_pool_refusals_total',
+    help: 'Tasks that the worker pool refused because its queue was full.',
+    registers: [],
+    collect() {
+      this.reset();
+      this.inc(pool().refusals);
+    },
+  }),
+];
 
 /** Observes each deployment once, at the first reading after its end. */
 function deploySeconds(source: MetricsSource): Metric {

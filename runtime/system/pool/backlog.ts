@@ -33,6 +33,7 @@ export class Backlog {
     this.#clock = clock;
     this.#outageMs = limits.outageMs ?? 10_000;
     this.#queue = new TaskQueue({
+      clock,
       waitingMax: limits.waitingTasksMax ?? 1024,
       onRoom: () => this.#onRoom(),
       onFilled: (waiting) => notify({ type: 'queue.filled', waiting }),
@@ -57,6 +58,7 @@ export class Backlog {
       running: this.#queue.running,
       retries: this.#queue.retries,
       refusals: this.#queue.refusals + this.#batches.refusals,
+      tasks: this.#queue.counts.snapshot(),
     };
   }
 

@@ -26,6 +26,7 @@ const MODULE = workerModule('./verify-signatures', import.meta.url);
 
 interface Call {
   readonly checks: readonly SignatureCheck[];
+  readonly queuedAtMs: number;
   readonly verdicts: boolean[];
   readonly resolve: (verdicts: boolean[]) => void;
   readonly reject: (error: unknown) => void;
@@ -83,6 +84,7 @@ export class SignatureBatches {
       const onAbort = (): void => this.#drop(call, cancelled(checks.length));
       const call: Call = {
         checks,
+        queuedAtMs: this.#options.clock.monotonicNow(),
         verdicts: Array.from({ length: checks.length }, () => false),
         resolve,
         reject,
@@ -167,6 +169,8 @@ function batchJob(slices: readonly Slice[]): Job {
     call.checks.slice(from, from + count);
   return {
     name: `a batch of ${slices.reduce((sum, { count }) => sum + count, 0)} signatures`,
+    kind: 'verify-signatures',
+    queuedAtMs: Math.min(...slices.map(({ call }) => call.queuedAtMs)),
     lane: 'verify',
     isRepeatable: true,
     order: () => {

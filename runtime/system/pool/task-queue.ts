@@ -3,8 +3,10 @@
  * worker had begun waits for the next set, what one had begun is tried again once if it may be.
  */
 import { MessageChannel, type MessagePort } from 'node:worker_threads';
+import type { Clock } from '../../../machines/kernel/clock.ts';
 import { codeOf, type CodedError } from '../../../machines/kernel/coded-error.ts';
 import { poolError } from '../../../machines/pool/errors.ts';
+import { TaskCounts, type TaskOutcome } from './task-counts.ts';
 import type { Lane, WorkerThreads } from './worker-threads.piscina.ts';
 
 /** What one attempt of a job sends to a worker. */
@@ -19,6 +21,10 @@ interface JobOrder {
 export interface Job {
   /** For messages: what is being done. */
   readonly name: string;
+  /** The label of its metrics, from a small fixed set. */
+  readonly kind: string;
+  /** When its caller submitted it, on the monotonic clock. */
+  readonly queuedAtMs: number;
   readonly lane: Lane;
   /** It may run again after its worker died. */
   readonly isRepeatable: boolean;
@@ -53,6 +59,7 @@ interface Entry {
 }
 
 interface TaskQueueOptions {
+  readonly clock: Clock;
   /** `bulk` jobs that may wait. */
   readonly waitingMax: number;
   /** Called after room has become free or threads were attached. */
@@ -67,6 +74,7 @@ export class TaskQueue {
   readonly #begun = new Set<Entry>();
   #attached: Attachment | undefined;
   #isFull = false;
+  readonly counts = new TaskCounts();
   retries = 0;
   refusals = 0;
 
@@ -128,7 +136,7 @@ export class TaskQueue {
     const entries = [...this.#waiting.splice(0), ...(begun ? this.#begun : [])];
     for (const entry of entries) {
       entry.ending.abort();
-      this.#settle(entry, () => entry.job.reject(makeError(entry.job.name)));
+      this.#settle(entry, 'failed', () => entry.job.reject(makeError(entry.job.name)));
     }
     this.#noteDrained();
   }
@@ -173,13 +181,14 @@ export class TaskQueue {
     const at = this.#waiting.indexOf(entry);
     if (at >= 0) this.#waiting.splice(at, 1);
     entry.ending.abort();
-    this.#settle(entry, () => entry.job.reject(cancelled(entry.job)));
+    this.#settle(entry, 'cancelled', () => entry.job.reject(cancelled(entry.job)));
     this.#noteDrained();
   }
 
-  #settle(entry: Entry, settle: () => void): void {
+  #settle(entry: Entry, outcome: TaskOutcome, settle: () => void): void {
     if (entry.isSettled) return;
     entry.isSettled = true;
+    this.counts.countEnd(entry.job.kind, outcome);
     entry.forget();
     settle();
   }
@@ -196,6 +205,9 @@ export class TaskQueue {
   }
 
   #begin(entry: Entry, attached: Attachment, lane: Lane): void {
+    const { kind, queuedAtMs } = entry.job;
+    if (entry.attempts === 0)
+      this.counts.countBegin(kind, this.#options.clock.monotonicNow() - queuedAtMs);
     attached.running[lane]++;
     this.#begun.add(entry);
     void this.#attempt(entry, attached, lane).finally(() => {
@@ -216,7 +228,7 @@ export class TaskQueue {
         transfer: progress ? [...transfer, progress.far] : transfer,
         ...(lane === 'bulk' ? { signal: entry.ending.signal } : {}),
       });
-      this.#settle(entry, () => job.resolve(value));
+      this.#settle(entry, 'succeeded', () => job.resolve(value));
     } catch (thrown) {
       this.#fail(entry, thrown);
     } finally {
@@ -234,7 +246,7 @@ export class TaskQueue {
         onProgress(done, total);
       } catch (thrown) {
         // The listener's owner is the one who waits for the result.
-        this.#settle(entry, () => entry.job.reject(thrown));
+        this.#settle(entry, 'failed', () => entry.job.reject(thrown));
         entry.ending.abort();
       }
     });
@@ -246,7 +258,7 @@ export class TaskQueue {
     const { job, attempts } = entry;
     const hasDied = codeOf(thrown) === 'MESH_ERR_POOL_WORKER_DIED';
     if (!hasDied || !job.isRepeatable || attempts + 1 >= ATTEMPTS_MAX || entry.isSettled) {
-      this.#settle(entry, () => job.reject(thrown));
+      this.#settle(entry, 'failed', () => job.reject(thrown));
       return;
     }
     entry.forget();

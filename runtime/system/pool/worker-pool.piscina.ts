@@ -122,6 +122,8 @@ class Pool implements WorkerPool {
     return new Promise((resolve, reject) => {
       this.#backlog.submit({
         name: task.name,
+        kind: task.name,
+        queuedAtMs: this.#clock.monotonicNow(),
         lane: 'bulk',
         isRepeatable: task.idempotent && transfer.length === 0,
         order: () => ({ module: task.module, payload, transfer }),

@@ -83,6 +83,17 @@ describe('deployFolder', () => {
 
     expect(await deploy(abortedAt('deployment.started'))).toBe('MESH_ERR_CLI_DETACHED');
     expect((await deploymentOf(mesh, 'shop', 1)).deployment.outcome).toBe('succeeded');
+
+    // In a running mesh, even the smallest tasks go through its worker pool.
+    expect((await mesh.metrics()).split('\n')).toEqual(
+      expect.arrayContaining([
+        'mesh_pool_tasks_total{kind="small-folder-pack",outcome="succeeded"} 2',
+        'mesh_pool_queue_seconds_count{kind="small-folder-pack"} 2',
+        expect.stringMatching(
+          /^mesh_pool_tasks_total\{kind="manifest-verify",outcome="succeeded"\} [1-9]/,
+        ),
+      ]),
+    );
   });
 });
 

@@ -51,6 +51,7 @@ describe('createMetrics', () => {
       serving: async () => new Map([['shop', 0]]),
       edge: () => undefined,
       notices: () => undefined,
+      pool: () => ({ tasks: {}, waitingTasks: 0, running: 0, refusals: 0 }),
       peer: async () => undefined,
       coordinator: async () => ({
         state: 'ready',
