@@ -1,0 +1,254 @@
+/** Exports, replaces and moves the data of an app, from outside the mesh's process. */
+import { closeSync, existsSync, fsyncSync, mkdirSync, openSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import { execa } from 'execa';
+import { randomBytes } from 'node:crypto';
+import { codeOf } from '../../machines/kernel/coded-error.ts';
+import { isName } from '../../machines/kernel/ids.ts';
+import type { Plan } from '../../machines/workload/plan.ts';
+import { dataNameOf } from '../../machines/workload/ties.ts';
+import { connectControl } from '../mesh/control/client.ts';
+import type { MeshControl } from '../mesh/control/mesh-control.ts';
+import type { ImportStep, SavedData } from '../mesh/data/data-control.ts';
+import { machineError } from '../mesh/servers/errors.ts';
+import { homeIdOf, ensureHome, homePaths } from '../system/home.ts';
+import { isLiving } from '../system/socket/living.ts';
+import { renewDataFolder } from '../workload/data-folder.fs.ts';
+import { dataError } from '../workload/data/errors.ts';
+import { checkData } from '../workload/data/records.ts';
+import { snapshot } from '../workload/data/snapshot.ts';
+import { readEnvironment } from '../workload/process/proc.ts';
+import { findStrays } from '../workload/process/process-group.ts';
+import { note, type DeployTarget, type ProgressOptions } from './deploy-context.ts';
+import { deployError } from './errors.ts';
+import { originHere, withOrigin } from './origin.ts';
+
+const STOP_POLL_MS = 50;
+/** As long as an instance may take to drain and to exit. */
+const STOP_TIMEOUT_MS = 330_000;
+const POLL_MS = 250;
+/** After this time, the app's state says what is wrong. */
+const START_TIMEOUT_MS = 60_000;
+
+/** Writes the data of an app to a new `.tar.gz`. The mesh need not be running. No file is left after a failure. */
+export async function exportAppData(home: string, app: string, path: string): Promise<SavedData> {
+  if (!isName(app)) throw noData(app);
+  const output = openOutput(path);
+  let saved: SavedData | undefined;
+  try {
+    for await (const copy of copyOf(home, app)) {
+      await runTar(`Saving the data of ${app}`, ['-cz', '-C', copy.folder, '.'], output);
+      // A mesh that stops removes its copy, even while tar reads it.
+      if (existsSync(copy.folder)) saved = copy;
+      break;
+    }
+    if (saved === undefined)
+      throw dataError('MESH_ERR_DATA_COPY', `The mesh ended while the data of ${app} was saved.`);
+    fsyncSync(output);
+    return saved;
+  } finally {
+    closeSync(output);
+    if (saved === undefined) rmSync(path, { force: true });
+  }
+}
+
+const noData = (app: string): Error =>
+  deployError('MESH_ERR_CLI_USAGE', `${app} keeps no data.`, {
+    hint: 'An app keeps data if its mesh.json has "data": true.',
+  });
+
+/** By the mesh; from the files of the state folder where none runs, or one of an earlier release. */
+async function* copyOf(home: string, app: string): ReturnType<MeshControl['copyData']> {
+  const paths = homePaths(home);
+  try {
+    if (await isLiving(paths.socket)) return yield* connectControl(home).copyData(app);
+  } catch (error) {
+    if (codeOf(error) === 'MESH_ERR_FABRIC_UNKNOWN_APP') throw noData(app);
+    if (codeOf(error) !== 'MESH_ERR_CONTROL_UNKNOWN_ROUTE') throw error;
+  }
+  checkData(paths, app);
+  if (!existsSync(join(paths.data, app))) throw noData(app);
+  const folder = join(paths.data, `.export-${process.pid}`);
+  // Apps outlive their mesh. One that has overwritten its environment may be this one.
+  const writers = async (): Promise<readonly number[]> =>
+    (await findStrays(homeIdOf(home), new Set()))
+      .map(({ pid }) => pid)
+      .filter((pid) => hasData(readEnvironment(pid), app));
+  try {
+    const pausedMs = await snapshot(join(paths.data, app), folder, { writers });
+    yield { app, folder, byCommand: false, pausedMs };
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+const hasData = (env: ReturnType<typeof readEnvironment>, name: string): boolean =>
+  (env?.get('MESH_DATA_NAME') ?? env?.get('MESH_APP') ?? name) === name;
+
+function openOutput(path: string): number {
+  try {
+    return openSync(path, 'wx', 0o600);
+  } catch (cause) {
+    throw deployError('MESH_ERR_CLI_OUTPUT', `${path} cannot be written, or is there already.`, {
+      cause,
+    });
+  }
+}
+
+/** Creates `folder` with the new content of the data called `name`. */
+export type FillData = (folder: string, name: string) => Promise<void>;
+
+/** Reads a file that `exportAppData` wrote. */
+export const fromArchive =
+  (file: string): FillData =>
+  async (folder) => {
+    mkdirSync(folder, { mode: 0o700 });
+    await runTar(`Reading ${file}`, ['-xzf', file, '-C', folder, '--no-same-owner']);
+  };
+
+interface ReplaceOptions<Result> extends Pick<ProgressOptions, 'onProgress'> {
+  readonly fill: FillData;
+  /** Waits for the deployments that start the apps again. If it rejects, the old data is put back. */
+  readonly follow: (plans: readonly Plan[]) => Promise<Result>;
+}
+
+/** Stops the apps that use the data, swaps it, and starts them again. Resolves to undefined if none of them was running. */
+export async function replaceAppData<Result>(
+  control: DeployTarget,
+  app: string,
+  options: ReplaceOptions<Result>,
+): Promise<Result | undefined> {
+  if (!isName(app)) throw deployError('MESH_ERR_CLI_USAGE', `"${app}" is not the name of an app.`);
+  const { name, users } = await dataOf(control, app);
+  const paths = ensureHome(control.home);
+  const id = randomBytes(8).toString('hex');
+  const folder = join(paths.data, `.import-${id}`);
+  const take = (step: ImportStep['step']): Promise<void> => control.importData({ app, id, step });
+  renewDataFolder(paths);
+  try {
+    await options.fill(folder, name);
+    await take('stage');
+    await stopped(control, users);
+  } catch (error) {
+    rmSync(folder, { recursive: true, force: true });
+    throw error;
+  }
+  // From here on that folder has the old data, which no failure may remove.
+  await take('swap');
+  const running = toStart(users);
+  let result: Result | undefined;
+  try {
+    if (running.length > 0) result = await options.follow(await restartAll(control, running));
+  } catch (error) {
+    await stopped(control, users);
+    await take('swap');
+    await take('drop');
+    await restartAll(control, running);
+    note(options, `The old data of ${app} was put back.`);
+    throw error;
+  }
+  await take('drop');
+  return result;
+}
+
+/** Gives an app whose data is missing an empty folder. Resolves to the plans that restart the apps that use it. */
+export async function initAppData(
+  control: MeshControl,
+  app: string,
+  options: ProgressOptions,
+): Promise<readonly Plan[]> {
+  await control.initData(app);
+  note(options, `${app} begins with an empty folder.`);
+  return restartAll(control, toStart((await dataOf(control, app)).users));
+}
+
+/** The name of the data of an app, or of shared data, and the apps that have it. */
+async function dataOf(control: MeshControl, app: string) {
+  const plans = (await control.apps()).map(({ plan }) => plan);
+  const name = dataNameOf(plans.find((plan) => plan.app === app) ?? { app });
+  return { name, users: plans.filter((plan) => dataNameOf(plan) === name) };
+}
+
+/** Those that ran; processes start with their app. */
+function toStart(users: readonly Plan[]): readonly string[] {
+  const running = users.filter(({ intent }) => intent === 'run');
+  return running
+    .filter(({ ties }) => !running.some(({ app }) => app === ties?.partOf))
+    .map(({ app }) => app);
+}
+
+/** Does not wait for one before it restarts the next, because each may need the others. */
+async function restartAll(control: MeshControl, apps: readonly string[]): Promise<readonly Plan[]> {
+  const plans = [];
+  for (const app of apps) plans.push(await control.restart(app));
+  return plans;
+}
+
+async function stopped(control: MeshControl, users: readonly Plan[]): Promise<void> {
+  for (const { app } of users) await control.stopApp(app);
+  const deadlineMs = performance.now() + STOP_TIMEOUT_MS;
+  for (; ; await pause(STOP_POLL_MS)) {
+    const left = (await control.ps()).find((row) => users.some(({ app }) => app === row.app));
+    if (left === undefined) return;
+    if (performance.now() > deadlineMs)
+      throw deployError('MESH_ERR_CLI_TIMED_OUT', `The instances of ${left.app} do not end.`);
+  }
+}
+
+/**
+ * Moves the data of an app to another server, and resolves to the state of each app that uses it. `onMoving` is called
+ * repeatedly until the data has arrived. The move continues in the mesh if the caller exits.
+ */
+export async function moveAppData(
+  control: MeshControl,
+  asked: string,
+  machine: string,
+  onMoving: (name: string, from: string) => void,
+): Promise<ReadonlyMap<string, string>> {
+  const { name: app, users } = await dataOf(control, asked);
+  await withOrigin(originHere(), (origin) => control.moveData(app, machine, origin));
+  for (;;) {
+    const all = await control.machines();
+    const from = all.find(({ data }) => data.some((one) => one.app === app));
+    if (from?.data.every((one) => one.app !== app || one.next === null) !== false) {
+      if (from?.name === machine) break;
+      throw machineError(
+        'MESH_ERR_MACHINE_DATA',
+        `The data of ${app} did not move and is on ${from?.name ?? 'no machine'}.`,
+        { hint: `Read in the log of ${machine} why, then repeat it.` },
+      );
+    }
+    onMoving(app, from.name);
+    await pause(POLL_MS);
+  }
+  const deadlineMs = performance.now() + START_TIMEOUT_MS;
+  const states = new Map<string, string>();
+  for (const { app: user } of users) {
+    while ((await control.status(user)).state === 'degraded' && performance.now() < deadlineMs)
+      await pause(POLL_MS);
+    states.set(user, (await control.status(user)).state);
+  }
+  return states;
+}
+
+/** Runs it with these arguments; `attempt` begins the message of what went wrong. */
+async function runTar(
+  attempt: string,
+  args: readonly string[],
+  stdout: number | 'ignore' = 'ignore',
+): Promise<void> {
+  const { cause, stderr, failed, exitCode } = await execa('tar', args, {
+    stdin: 'ignore',
+    stdout: stdout as 'ignore',
+    reject: false,
+  });
+  if (!failed) return;
+  const isMissing = codeOf(cause) === 'ENOENT';
+  const said = stderr.trim().split('\n')[0] ?? '';
+  throw deployError(
+    'MESH_ERR_CLI_INPUT',
+    `${attempt}: ${isMissing ? 'there is no program tar' : said || `tar ended with ${String(exitCode)}`}.`,
+    isMissing ? { hint: 'Install tar.' } : {},
+  );
+}

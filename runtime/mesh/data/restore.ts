@@ -1,0 +1,204 @@
+/** Restores a whole mesh, or the data of one app, from a backup. It runs in the caller's process, with or without a running mesh. */
+import { existsSync, readdirSync } from 'node:fs';
+import { mkdir, rename, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { execa } from 'execa';
+import { pause } from '../../../machines/kernel/clock.ts';
+import { errorMessage, RetryableError } from '../../../machines/kernel/coded-error.ts';
+import { isName } from '../../../machines/kernel/ids.ts';
+import { systemClock } from '../../system/clock.system.ts';
+import { lockHome } from '../../system/home-lock.ts';
+import { homePaths, type HomePaths } from '../../system/home.ts';
+import { isLiving } from '../../system/socket/living.ts';
+import { tryLock } from '../../system/sqlite/file-lock.sqlite.ts';
+import { renewDataFolder } from '../../workload/data-folder.fs.ts';
+import { dataError } from '../../workload/data/errors.ts';
+import { lonelyState } from '../../workload/fabric/own-nodes.ts';
+import { createSecrets } from '../../workload/secrets.fs.ts';
+import { connectControl } from '../control/client.ts';
+import type { UpgradeRequest } from '../control/mesh-control.ts';
+import { FORMATS, finishRestore, meshIdOf, restoredIn } from './backup-format.ts';
+import { readBackupSettings, writeBackupSettings, type TargetAccess } from './backup-settings.ts';
+import { Restic, targetText, type Backup } from './restic.ts';
+
+const POLL_MS = 250;
+/** Databases recover first, and apps that need them fail until then. */
+const START_TIMEOUT_MS = 180_000;
+
+export interface RestoreSource {
+  /** The state directory to restore into. It must exist. */
+  readonly home: string;
+  readonly access: TargetAccess;
+  readonly backup: Backup;
+  /** Stops the download. Nothing has been changed until the download is complete. */
+  readonly signal?: AbortSignal;
+}
+
+export interface RestoredMesh {
+  readonly apps: readonly string[];
+  /** Whether a mesh was running in the state directory. It has then been restarted with the restored state. */
+  readonly isRunning: boolean;
+  /** Apps that did not come up in that mesh. */
+  readonly failing: readonly string[];
+  /** The backup schedule of the original mesh. It is turned off in the restored one. */
+  readonly schedule: string | null;
+}
+
+const refused = (message: string, hint: string): Error =>
+  dataError('MESH_ERR_BACKUP_REFUSED', message, { hint });
+
+const stagingIn = ({ data }: HomePaths): string => join(data, '.restoring');
+
+/** The backup with this id, or the newest one. Rejects with MESH_ERR_BACKUP_REFUSED or MESH_ERR_BACKUP_TARGET. */
+export async function findBackup(
+  { target, variables }: TargetAccess,
+  id?: string,
+): Promise<Backup> {
+  const restic = new Restic(target, variables);
+  const found = (await restic.list()).find((one) => id === undefined || one.id === id);
+  if (found === undefined)
+    throw dataError(
+      'MESH_ERR_BACKUP_REFUSED',
+      `${restic.target} has no backup ${id ?? 'of a mesh'}.`,
+    );
+  if (found.format <= FORMATS.format && found.fabric <= FORMATS.fabric) return found;
+  throw refused(
+    `The backup ${found.id} was made by a newer release, ${found.release}.`,
+    'Install that release or a later one, and repeat it.',
+  );
+}
+
+/** Rejects with MESH_ERR_BACKUP_REFUSED if a restore would overwrite apps or data. */
+export async function assertEmpty(paths: HomePaths): Promise<void> {
+  const planned = (await isLiving(paths.socket))
+    ? (await connectControl(paths.home).apps()).map(({ app }) => app)
+    : lonelyState(paths.fabric, systemClock).apps;
+  const apps = new Set([
+    ...planned,
+    ...(existsSync(paths.data) ? readdirSync(paths.data).filter(isName) : []),
+  ]);
+  if (apps.size > 0)
+    throw refused(
+      `The mesh in ${paths.home} is not empty: it has ${[...apps].join(', ')}.`,
+      'Bring back the data of one app by --app APP, or restore all into another state folder (--home).',
+    );
+  if (existsSync(paths.machine))
+    throw refused(
+      `${paths.home} belongs to a mesh of several machines.`,
+      'Restore into an empty state folder, start it by `mesh up --address ADDRESS`, and let the others join.',
+    );
+}
+
+/** Calls `replace` with a function that downloads the data called `name` into the new folder `to`. */
+export async function withAppData<Result>(
+  source: RestoreSource,
+  app: string,
+  replace: (extract: (to: string, name: string) => Promise<void>) => Promise<Result>,
+): Promise<Result> {
+  const { id, mesh } = source.backup;
+  if (mesh !== meshIdOf(homePaths(source.home)))
+    throw refused(
+      `The backup ${id} is of another mesh.`,
+      'Restore it into an empty state folder (--home), and take the data from there by `mesh data export`.',
+    );
+  return withStaging(source, (folder, restic) =>
+    replace(async (to, name) => {
+      await restic.restore(id, folder, [`/data/${name}`]);
+      if (!existsSync(join(folder, 'data', name)))
+        throw refused(
+          `The backup ${id} has no data of ${app}.`,
+          'Choose another one of `mesh backup ls` by --id.',
+        );
+      await rename(join(folder, 'data', name), to);
+    }),
+  );
+}
+
+/** Restores into an empty state directory. If a mesh is running there, `upgrade` names the program that replaces it. */
+export const restoreMesh = (
+  source: RestoreSource,
+  upgrade: UpgradeRequest,
+): Promise<RestoredMesh> =>
+  withStaging(source, async (folder, restic) => {
+    await restic.restore(source.backup.id, folder);
+    return installBackup(source, folder, upgrade);
+  });
+
+/** Gives `work` an empty folder beside the data, and keeps other restores out until it has settled. */
+async function withStaging<Result>(
+  { home, access, signal }: RestoreSource,
+  work: (folder: string, restic: Restic) => Promise<Result>,
+): Promise<Result> {
+  const paths = homePaths(home);
+  const lock = tryLock(join(home, 'restore.lock'));
+  if (lock === undefined) throw refused('Another restore is under way.', 'Wait for its end.');
+  const folder = stagingIn(paths);
+  try {
+    renewDataFolder(paths);
+    await rm(folder, { recursive: true, force: true });
+    await mkdir(folder, { mode: 0o700 });
+    return await work(folder, new Restic(access.target, access.variables, signal));
+  } finally {
+    await rm(folder, { recursive: true, force: true }).finally(() => lock.release());
+  }
+}
+
+async function installBackup(
+  { home, access, backup: { id, at } }: RestoreSource,
+  folder: string,
+  upgrade: UpgradeRequest,
+): Promise<RestoredMesh> {
+  const [paths, saved] = [homePaths(home), homePaths(join(folder, 'state'))];
+  const settings = readBackupSettings(saved.home);
+  if (settings === undefined || !existsSync(saved.fabric) || !existsSync(join(folder, 'data')))
+    throw dataError('MESH_ERR_BACKUP_REFUSED', `The backup ${id} is not complete.`);
+  const { apps } = lonelyState(saved.fabric, systemClock);
+  const sealed = await createSecrets(saved.secrets).seal(JSON.stringify(access));
+  // The backups of a restore that is only a trial would pass for those of the original.
+  await writeBackupSettings(saved.home, {
+    ...settings,
+    target: targetText(access.target),
+    sealed,
+    schedule: null,
+    lastGood: { id, at },
+  });
+  await execa('sync', ['-f', folder]);
+  await assertEmpty(paths);
+  const isRunning = await isLiving(paths.socket);
+  const lock = isRunning ? undefined : lockHome(home);
+  await rename(folder, restoredIn(paths));
+  if (lock !== undefined) await finishRestore(paths).finally(() => lock.release());
+  const failing = isRunning ? await restartMesh(paths, upgrade) : [];
+  return { apps, isRunning, failing, schedule: settings.schedule };
+}
+
+/** A new runtime finishes the restore before it opens anything. Resolves to the apps that do not come up. */
+async function restartMesh(paths: HomePaths, upgrade: UpgradeRequest): Promise<readonly string[]> {
+  const control = connectControl(paths.home);
+  const { pid } = await control.upgrade(upgrade).catch(async (cause: unknown) => {
+    await rename(restoredIn(paths), stagingIn(paths));
+    throw refused(
+      `The mesh that runs here cannot start anew: ${errorMessage(cause)}`,
+      'Stop it, and repeat the restore.',
+    );
+  });
+  const deadlineMs = systemClock.monotonicNow() + START_TIMEOUT_MS;
+  for (; ; await pause(systemClock, POLL_MS)) {
+    const isLate = systemClock.monotonicNow() > deadlineMs;
+    // Nobody answers between the two runtimes.
+    const [info] = await Promise.allSettled([control.info()]);
+    if (info.status === 'fulfilled' && info.value.pid === pid) {
+      const failing = (await control.apps()).filter(({ state }) =>
+        ['deploying', 'degraded', 'crash_looping'].includes(state),
+      );
+      if (failing.length === 0 || isLate) return failing.map(({ app }) => app);
+    } else if (isLate)
+      throw new RetryableError(
+        'MESH_ERR_CLI_TIMED_OUT',
+        'The mesh did not start after the restore.',
+        {
+          hint: 'Read its log, then start it: mesh up',
+        },
+      );
+  }
+}
