@@ -15,3 +15,21 @@ export function serialize(): Serializer {
   };
   return Object.assign(enqueue, { idle: async () => void (await last) });
 }
+
+/** As `serialize`, with one queue for each key. A key is forgotten once its queue is empty. */
+export function serializeByKey(): <Result>(
+  key: string,
+  task: () => Promise<Result>,
+) => Promise<Result> {
+  const tails = new Map<string, Promise<unknown>>();
+  return async (key, task) => {
+    // The caller of the previous task receives its failure.
+    const result = (tails.get(key) ?? Promise.resolve()).then(task, task);
+    tails.set(key, result);
+    try {
+      return await result;
+    } finally {
+      if (tails.get(key) === result) tails.delete(key);
+    }
+  };
+}

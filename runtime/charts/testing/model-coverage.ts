@@ -7,6 +7,7 @@ import {
   type AnyActorScope,
   type InspectionEvent,
 } from 'xstate';
+import { serialize } from '../../../machines/kernel/serialize.ts';
 import { chartOf, statesOf, triggerOf, transitionIdOf, type Chart } from '../chart.ts';
 import { coverageOf, writeCoverage, type Coverage } from '../coverage.ts';
 
@@ -14,7 +15,7 @@ import { coverageOf, writeCoverage, type Coverage } from '../coverage.ts';
 export class ModelCoverage {
   readonly chart: Chart;
   readonly #counts = new Map<string, number>();
-  #writing: Promise<void> = Promise.resolve();
+  readonly #inTurn = serialize();
 
   constructor(machine: AnyStateMachine) {
     this.chart = chartOf(machine);
@@ -40,10 +41,7 @@ export class ModelCoverage {
 
   /** One after the other; the last one has everything. MESH_ERR_CHART_COVERAGE. */
   write(file: string): Promise<void> {
-    const written = this.#writing.then(() => writeCoverage(file, this.coverage()));
-    // The one who asked is told of a failure; the next one begins anew.
-    this.#writing = written.catch(() => undefined);
-    return written;
+    return this.#inTurn(() => writeCoverage(file, this.coverage()));
   }
 }
 

@@ -3,10 +3,11 @@ import { lookup } from 'node:dns/promises';
 import { existsSync } from 'node:fs';
 import { BlockList, isIPv6 } from 'node:net';
 import { hostname, networkInterfaces } from 'node:os';
-import { setTimeout as pause } from 'node:timers/promises';
+import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { HostClaim, Plan } from '../../../machines/workload/plan.ts';
 import type { MeshControl } from '../../mesh/control/mesh-control.ts';
+import { systemClock } from '../../system/clock.system.ts';
 import { homePaths } from '../../system/home.ts';
 import { appAddress } from '../../workload/app-address.ts';
 import type { AppStatus, MeshAddresses } from '../../workload/mesh-status.ts';
@@ -99,10 +100,7 @@ export function addressIn(info: MeshAddresses, status: Reached): string | undefi
 /** Says that the name leads nowhere, or elsewhere; undefined where it may be right. */
 async function misledName(host: string): Promise<string | undefined> {
   try {
-    const found = await Promise.race([
-      lookup(host, { all: true }),
-      pause(LOOKUP_MS, [], { ref: false }),
-    ]);
+    const found = (await withTimeout(systemClock, LOOKUP_MS, lookup(host, { all: true }))) ?? [];
     const own = Object.values(networkInterfaces()).flatMap((of) => of ?? []);
     return nameWarning(
       host,

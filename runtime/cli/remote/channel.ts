@@ -11,8 +11,10 @@
 import { type Readable, type Writable } from 'node:stream';
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import { type z } from 'zod';
+import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { parseStrictJsonBytes } from '../../../machines/workload/strict-json.ts';
+import { systemClock } from '../../system/clock.system.ts';
 import { cliError } from '../errors.ts';
 
 const MAGIC = Buffer.from('\nmesh-receive 1\n');
@@ -182,21 +184,17 @@ export class Channel implements Disposable {
 
   /** False at the end. MESH_ERR_CLI_TRANSFER after a long silence. */
   async #more(): Promise<boolean> {
-    const silence = Promise.withResolvers<never>();
-    const timer = setTimeout(() => {
-      silence.reject(this.#damaged(`it has been silent for ${this.#silenceMs / 1_000} s`));
-      this.#input.destroy();
-    }, this.#silenceMs);
-    try {
-      const { value, done } = await Promise.race([this.#chunks.next(), silence.promise]);
-      if (done === true) return false;
-      this.#ahead = this.#ahead.length === 0 ? value : Buffer.concat([this.#ahead, value]);
-      return true;
-    } catch (cause) {
+    const reading = this.#chunks.next().catch((cause: unknown) => {
       throw cause instanceof CodedError ? cause : this.#damaged('the connection ended', cause);
-    } finally {
-      clearTimeout(timer);
+    });
+    const next = await withTimeout(systemClock, this.#silenceMs, reading);
+    if (next === undefined) {
+      this.#input.destroy();
+      throw this.#damaged(`it has been silent for ${this.#silenceMs / 1_000} s`);
     }
+    if (next.done === true) return false;
+    this.#ahead = this.#ahead.length === 0 ? next.value : Buffer.concat([this.#ahead, next.value]);
+    return true;
   }
 
   #inflated(payload: Buffer): Buffer {
@@ -211,16 +209,12 @@ export class Channel implements Disposable {
     if (this.#output.destroyed || this.#output.writableEnded)
       throw this.#damaged('the connection ended');
     if (this.#put(type, payload)) return;
-    const stalled = Promise.withResolvers<never>();
-    const timer = setTimeout(
-      () => stalled.reject(this.#damaged('it takes nothing more')),
+    const hasRoom = await withTimeout(
+      systemClock,
       this.#silenceMs,
+      this.#room.promise.then(() => true),
     );
-    try {
-      await Promise.race([this.#room.promise, stalled.promise]);
-    } finally {
-      clearTimeout(timer);
-    }
+    if (!hasRoom) throw this.#damaged('it takes nothing more');
   }
 
   #put(type: FrameType, payload: Uint8Array): boolean {

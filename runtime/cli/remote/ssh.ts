@@ -5,8 +5,9 @@ import { once } from 'node:events';
 import { existsSync, lstatSync, mkdirSync, readFileSync } from 'node:fs';
 import { homedir, tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
+import { withTimeout } from '../../../machines/kernel/clock.ts';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
+import { systemClock } from '../../system/clock.system.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { programOnPath } from '../../workload/process/program.ts';
 import { cliError } from '../errors.ts';
@@ -151,8 +152,8 @@ export async function startSsh(
   const ended = (async () => {
     const [status, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals | null];
     // A connection that is kept for the next command may keep it open, too.
-    const rest = child.stderr?.readableEnded === false ? once(child.stderr, 'end') : undefined;
-    await Promise.race([rest, pause(LAST_WORDS_MS, undefined, { ref: false })]);
+    if (child.stderr?.readableEnded === false)
+      await withTimeout(systemClock, LAST_WORDS_MS, once(child.stderr, 'end'));
     child.stderr?.destroy();
     if (status === SSH_FAILED) {
       speak();

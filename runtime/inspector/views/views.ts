@@ -1,5 +1,7 @@
 /** The pages beside the tree, asked of the mesh when somebody opens one, and again while it is open. */
+import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { systemClock } from '../../system/clock.system.ts';
 import type { AppLogLine } from '../../workload/logs/app-log.ts';
 import type { Chart } from '../../charts/chart.ts';
 import { chartHash, countsOf, coverageIn, coverageOf } from '../../charts/coverage.ts';
@@ -174,10 +176,7 @@ class OpenLogs {
 
   /** The same, or what was read before, for whoever asks again anyway. */
   async linesSoon(app: string): Promise<readonly AppLogLine[] | null> {
-    const { promise: late, resolve } = Promise.withResolvers<void>();
-    const timer = setTimeout(resolve, PATIENCE_MS);
-    const lines = await Promise.race([this.lines(app), late]);
-    clearTimeout(timer);
+    const lines = await withTimeout(systemClock, PATIENCE_MS, this.lines(app));
     return lines ?? this.#open.get(app)?.lines ?? null;
   }
 

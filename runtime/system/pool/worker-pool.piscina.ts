@@ -12,7 +12,7 @@ import type {
   WorkerPoolThreads,
   WorkerTask,
 } from '../../../actors/pool/ports.ts';
-import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
+import { withTimeout, type Clock } from '../../../machines/kernel/clock.ts';
 import { CodedError, type ErrorJson } from '../../../machines/kernel/coded-error.ts';
 import { poolError } from '../../../machines/pool/errors.ts';
 import type { WorkerPoolFact } from '../../../machines/pool/worker-pool.machine.ts';
@@ -201,27 +201,17 @@ class Pool implements WorkerPool {
     if (threads === undefined) return this.#ending;
     this.#current = undefined;
     this.#backlog.detach();
-    this.#ending = this.#within(threads.end(), EXIT_TIMEOUT_MS);
+    this.#ending = withTimeout(this.#clock, EXIT_TIMEOUT_MS, threads.end());
     return this.#ending;
   }
 
   async #close(): Promise<void> {
     if (this.#backlog.isAttached)
-      await this.#within(this.#backlog.idle(), this.#options.closeTimeoutMs ?? 30_000);
+      await withTimeout(this.#clock, this.#options.closeTimeoutMs ?? 30_000, this.#backlog.idle());
     this.#backlog.abandon((name) =>
       poolError('MESH_ERR_POOL_CLOSED', `Running ${name}: the pool closed before its end.`),
     );
     await this.#end();
-  }
-
-  /** Waits for `work`, but no longer than `limitMs`. */
-  async #within(work: Promise<void>, limitMs: number): Promise<void> {
-    let timer: TimerId;
-    const limit = new Promise<void>((resolve) => {
-      timer = this.#clock.setTimeout(resolve, limitMs);
-    });
-    await Promise.race([work, limit]);
-    this.#clock.clearTimeout(timer);
   }
 
   #refuseClosed(name: string): void {

@@ -2,12 +2,14 @@ import { once } from 'node:events';
 import { chmodSync, rmSync } from 'node:fs';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import * as z from 'zod';
+import { withTimeout } from '../../../machines/kernel/clock.ts';
 import {
   CodedError,
   codeOf,
   errorMessage,
   type ErrorDetails,
 } from '../../../machines/kernel/coded-error.ts';
+import { systemClock } from '../clock.system.ts';
 import { controlError } from './errors.ts';
 import { argumentsIn, type Arguments, type Operation, type SocketApi } from './operation.ts';
 import { openSocketPath, type SocketPath } from './socket-path.ts';
@@ -135,16 +137,13 @@ function check(
 }
 
 async function inTime(work: Promise<unknown>, timeoutMs: number, what: string): Promise<unknown> {
-  const late = Promise.withResolvers<never>();
-  const timer = setTimeout(() => {
-    const message = `${what} within ${String(timeoutMs)} ms.`;
-    late.reject(controlError('MESH_ERR_CONTROL_TIMED_OUT', message));
-  }, timeoutMs);
-  try {
-    return await Promise.race([work, late.promise]);
-  } finally {
-    clearTimeout(timer);
-  }
+  const done = await withTimeout(
+    systemClock,
+    timeoutMs,
+    work.then((answer) => ({ answer })),
+  );
+  if (done !== undefined) return done.answer;
+  throw controlError('MESH_ERR_CONTROL_TIMED_OUT', `${what} within ${String(timeoutMs)} ms.`);
 }
 
 /** The JSON of a request; an empty body is an empty object. */

@@ -1,4 +1,6 @@
 /** Threads for actors on `node:worker_threads`: one for each incarnation, ended for good on demand. */
+import { withTimeout } from '../../../machines/kernel/clock.ts';
+import { systemClock } from '../clock.system.ts';
 import { threadEnv } from '../thread-env.ts';
 import { accessSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
@@ -79,11 +81,7 @@ class NodeThreads implements Threads {
 
   async settled(): Promise<void> {
     const ended = [...this.#threads].filter(({ isEnded }) => isEnded).map(({ gone }) => gone);
-    if (ended.length === 0) return;
-    const timeout = Promise.withResolvers<void>();
-    const timer = setTimeout(timeout.resolve, EXIT_TIMEOUT_MS);
-    await Promise.race([Promise.all(ended), timeout.promise]);
-    clearTimeout(timer);
+    if (ended.length > 0) await withTimeout(systemClock, EXIT_TIMEOUT_MS, Promise.all(ended));
   }
 
   #forget(path: string, thread: NodeThread): void {

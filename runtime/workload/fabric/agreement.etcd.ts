@@ -13,8 +13,11 @@
  */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
+import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { serialize } from '../../../machines/kernel/serialize.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+import { systemClock } from '../../system/clock.system.ts';
 import {
   EtcdError,
   type EtcdChange,
@@ -87,7 +90,7 @@ export class EtcdControlPlane {
   /** What was decided could not be stored here, as on a full disk. */
   #isBehind = false;
   readonly #foreign: ForeignChanges;
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #inTurn = serialize();
   #watch = new AbortController();
   #loops: readonly Promise<void>[] = [];
 
@@ -138,10 +141,7 @@ export class EtcdControlPlane {
    * throws is thrown. MESH_ERR_FABRIC_UNAVAILABLE when no majority answers.
    */
   decide<Result>(work: (db: Database) => Result): Promise<Result> {
-    const mine = this.#turn.then(() => this.#decide(work));
-    // The caller is told; the next decision does not depend on it.
-    this.#turn = mine.catch(() => {});
-    return mine;
+    return this.#inTurn(() => this.#decide(work));
   }
 
   async #decide<Result>(work: (db: Database) => Result): Promise<Result> {
@@ -159,7 +159,7 @@ export class EtcdControlPlane {
       if (failures > 0) await pause(Math.random() * Math.min(500, 20 * 2 ** failures));
       this.#closing.signal.throwIfAborted();
       if (this.#fence === undefined) {
-        await Promise.race([this.contact, pause(200)]);
+        await withTimeout(systemClock, 200, this.contact);
         continue;
       }
       let outcome: { result: Result; changes: readonly RowChange[] } | undefined;
@@ -445,13 +445,13 @@ export class EtcdControlPlane {
   async close(): Promise<void> {
     if (this.#closing.signal.aborted) return;
     this.standing.close();
-    if (!this.#isAway) await Promise.race([this.#reports.publish(), pause(1_000)]);
+    if (!this.#isAway) await withTimeout(systemClock, 1_000, this.#reports.publish());
     this.#closing.abort(
       fabricError('MESH_ERR_FABRIC_UNAVAILABLE', 'The control plane was closed.'),
     );
     this.#takeGathered();
     this.#contact.resolve();
-    await Promise.allSettled([...this.#loops, this.#turn]);
+    await Promise.allSettled([...this.#loops, this.#inTurn.idle()]);
     try {
       this.#lastNodes = this.#replica.machinesOfNodes();
     } catch {

@@ -7,6 +7,7 @@ import { mkdir, open, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { serialize } from '../../../machines/kernel/serialize.ts';
 import { LOG_BYTES_MAX } from './log-files.fs.ts';
 import { partsOf } from './log-rotation.ts';
 
@@ -38,7 +39,7 @@ export class AccessFiles {
   readonly #waiting = new Map<string, Waiting>();
   #waitingLength = 0;
   #timer: TimerId = undefined;
-  #flushing: Promise<void> = Promise.resolve();
+  readonly #inTurn = serialize();
   #hasFailed = false;
   /** Told of the lines of an app that are written together, whether or not the disk takes them. */
   onLines: ((app: string, lines: string) => void) | undefined;
@@ -60,8 +61,7 @@ export class AccessFiles {
 
   /** Resolves once what was written before is in the files, or lost. */
   flush(): Promise<void> {
-    this.#flushing = this.#flushing.then(() => this.#flush());
-    return this.#flushing;
+    return this.#inTurn(() => this.#flush());
   }
 
   /** Removes the log of an app. */

@@ -7,6 +7,7 @@ import type { LogFiles } from '../../../actors/workload/ports/process.ts';
 import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
+import { serializeByKey } from '../../../machines/kernel/serialize.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { followLogs, type LogLine } from './log-follow.ts';
 import { rotateLog } from './log-rotation.ts';
@@ -55,7 +56,7 @@ interface LogFilesOptions {
  */
 export function createLogFiles(options: LogFilesOptions): LogFilesOnDisk {
   const { folder, clock, bytesMax = LOG_BYTES_MAX, charsMax } = options;
-  const locked = createLocks();
+  const locked = serializeByKey();
   const folderOf = (app: string): string => {
     assert(isName(app), `"${app}" is not the name of an app.`);
     return join(folder, app);
@@ -128,21 +129,6 @@ function logsFailed(what: string, cause: unknown): unknown {
     cause,
     details: { errno },
   });
-}
-
-/** One piece of work at a time for each path. */
-function createLocks(): <T>(path: string, work: () => Promise<T>) => Promise<T> {
-  const tails = new Map<string, Promise<unknown>>();
-  return async (path, work) => {
-    // The one before has its own caller, who hears of its failure.
-    const run = (tails.get(path) ?? Promise.resolve()).then(work, work);
-    tails.set(path, run);
-    try {
-      return await run;
-    } finally {
-      if (tails.get(path) === run) tails.delete(path);
-    }
-  };
 }
 
 async function pruneLogs(folder: string, keep: ReadonlySet<string>): Promise<void> {

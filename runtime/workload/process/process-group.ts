@@ -4,6 +4,7 @@
  */
 import { pause, type Clock } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { serialize } from '../../../machines/kernel/serialize.ts';
 import type { ProcessIdentity } from '../../../machines/workload/instance-record.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { forwardsOf } from './own-network.ts';
@@ -95,7 +96,7 @@ class Seen {
   }
 }
 
-let lastLook: Promise<unknown> = Promise.resolve();
+const inTurn = serialize();
 /** It has not begun. */
 let nextLook: Promise<readonly Seen[]> | undefined;
 
@@ -104,8 +105,8 @@ let nextLook: Promise<readonly Seen[]> | undefined;
  * or end together would else read all of /proc once each.
  */
 function lookAtAll(): Promise<readonly Seen[]> {
-  if (nextLook !== undefined) return nextLook;
-  const look = lastLook.then(nextTurn).then(async () => {
+  nextLook ??= inTurn(async () => {
+    await nextTurn();
     nextLook = undefined;
     const seen: Seen[] = [];
     for (const [at, pid] of listPids().entries()) {
@@ -115,12 +116,7 @@ function lookAtAll(): Promise<readonly Seen[]> {
     }
     return seen;
   });
-  // Its failure is for those who asked.
-  lastLook = look.then(
-    () => undefined,
-    () => undefined,
-  );
-  return (nextLook = look);
+  return nextLook;
 }
 
 /**

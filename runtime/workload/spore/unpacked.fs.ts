@@ -22,6 +22,7 @@ import {
 import { chmod, readFile, readdir, readlink, rm, writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { serializeByKey } from '../../../machines/kernel/serialize.ts';
 import { writeFailure } from '../../system/durable.ts';
 import { MODES, type FolderMode } from './layout.ts';
 import { isLeftover, tempName } from './repo-temp.fs.ts';
@@ -251,21 +252,8 @@ export async function removeAbandoned(instances: string, home: string): Promise<
   }
 }
 
-/** The last of what was begun for each folder. */
-const last = new Map<string, Promise<unknown>>();
-
-/** Does one thing at a time with a folder, in the order in which it was asked for. */
-export async function inTurn<Result>(folder: string, work: () => Promise<Result>): Promise<Result> {
-  const before = last.get(folder) ?? Promise.resolve();
-  // Its failure is for whom it was done.
-  const mine = before.catch(() => undefined).then(work);
-  last.set(folder, mine);
-  try {
-    return await mine;
-  } finally {
-    if (last.get(folder) === mine) last.delete(folder);
-  }
-}
+/** Runs one task at a time for each folder. */
+export const inTurn = serializeByKey();
 
 /**
  * Removes unpacked folders that no instance uses and that are not in `named`: those of one app, or of all. Also what a
