@@ -13,6 +13,7 @@ import {
   createCertificateLogic,
   type CertificateChange,
 } from './certificate.actor.ts';
+import { keepChild, type KeptChild } from './keep-child.ts';
 import { certificatesPath } from './paths.ts';
 import type { Certificates } from './ports/certificates.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
@@ -158,10 +159,18 @@ function createKeeper(ports: KeeperPorts, certificates: Certificates): InstanceC
         (one.digest !== digest || one.restart !== restart),
     );
 
+  /** By instance. A certificate's actor outlives crashes of the instance's actor, as the process does. */
+  const actors = new Map<string, KeptChild>();
+
   const start = async (record: InstanceRecord): Promise<void> => {
+    if (actors.has(record.instance)) return;
     const input = { subject: subjectOf(record), jitter: random.fraction() };
     const spec = certificateChildSpec(record.instance, logic, input);
-    const started = await tree.startChild(certificatesPath(record.node), spec);
+    const kept = keepChild(tree, certificatesPath(record.node), spec, (error) =>
+      warn(`renewing for ${record.instance}`, error),
+    );
+    actors.set(record.instance, kept);
+    const started = await kept.started;
     if (started.ok || started.reason === 'already_started') return;
     throw certificateError(
       'MESH_ERR_CERTIFICATE_FAILED',
@@ -169,10 +178,10 @@ function createKeeper(ports: KeeperPorts, certificates: Certificates): InstanceC
     );
   };
   const release: InstanceCertificates['release'] = async (record) => {
-    const { node, instance } = record;
-    holders.delete(instance);
-    await tree.terminateChild(certificatesPath(node), instance);
-    await tree.deleteChild(certificatesPath(node), instance);
+    const kept = actors.get(record.instance);
+    holders.delete(record.instance);
+    actors.delete(record.instance);
+    await kept?.remove();
     // A key that is written into a folder that is being removed would stay behind.
     await certificates.settled(subjectOf(record));
   };

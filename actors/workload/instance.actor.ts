@@ -179,12 +179,14 @@ const createProcessWatch = (ports: WorkloadPorts) =>
 
 export function createInstanceLogic(ports: WorkloadPorts) {
   const identities = createInstanceCertificates(ports);
+  /** By app: the last instance that was given its turn to be replaced. */
+  const leaving = new Map<string, string>();
   const notify = (record: InstanceRecord, change: InstanceChange): void => {
     ports.tree.send(pairPath(record), change);
     ports.onInstance?.(record, change);
   };
   const actors: Bindings = {
-    awaitTurn: createTurns(ports),
+    awaitTurn: createTurns(ports, leaving),
     prepareFiles: fromPromise(async ({ input: { record }, signal }) => {
       await ports.processes.starts?.enter(record.instance, signal);
       return ports.files.prepare(record, signal);
@@ -194,7 +196,11 @@ export function createInstanceLogic(ports: WorkloadPorts) {
     })),
     startProcess: fromPromise(({ input, signal }) => startProcess(ports, input, signal)),
     prepareRetry: fromPromise(({ input }) => prepareRetry(ports, input.context)),
-    adoptProcess: fromPromise(({ input }) => adoptProcess(ports, identities, input.record)),
+    adoptProcess: fromPromise(({ input: { record } }) => {
+      // A crashed actor may have had its turn. This one judges the process anew.
+      if (leaving.get(record.app) === record.instance) leaving.delete(record.app);
+      return adoptProcess(ports, identities, record);
+    }),
     watchProcess: createProcessWatch(ports),
     watchStart: createStartWatch(ports),
     watchHealth: createHealthWatch(ports),
@@ -217,8 +223,11 @@ export function createInstanceLogic(ports: WorkloadPorts) {
     actions: {
       setAvailable: (_, { instance, isAvailable }) =>
         ports.requests.setAvailable(instance, isAvailable),
-      tellReady: (_, { record, port }) =>
-        notify(record, { type: 'instance.ready', instance: record.instance, port: port ?? 0 }),
+      tellReady: ({ context }, { record, port }) => {
+        // A crashed actor may have taken the process out of rotation.
+        if (context.adopt) ports.requests.setAvailable(record.instance, true);
+        notify(record, { type: 'instance.ready', instance: record.instance, port: port ?? 0 });
+      },
       tellEnded: (_, { record, reason }) => {
         const jitter = ports.random.fraction();
         const { instance, createdAtMs } = record;
@@ -263,23 +272,25 @@ const isUp = ({ tree }: WorkloadPorts, { node, instance }: InstanceRecord): bool
  * nobody else was given a turn that is not over. Where all of them fail for a reason of their own, such
  * as a database that is away, one after the other is tried and the rest stays.
  */
-function createTurns(ports: WorkloadPorts) {
+function createTurns(ports: WorkloadPorts, leaving: Map<string, string>) {
   const { fabric, clock } = ports;
-  const leaving = new Map<string, string>();
 
-  const isTurnOf = async ({ app, instance }: InstanceRecord): Promise<boolean> => {
+  const isTurnOf = async (
+    { app, instance }: InstanceRecord,
+    signal: AbortSignal,
+  ): Promise<boolean> => {
     const wanted = await fabric.assignments(app);
     const records = await fabric.instances({ app });
     // From here on in one turn, so that no two are given theirs by the same look.
     const last = leaving.get(app);
     if (last !== undefined && records.some((one) => one.instance === last)) return false;
     const up = records.filter((one) => one.role === 'active' && isUp(ports, one));
-    if (up.length < wanted.length) return false;
+    if (up.length < wanted.length || signal.aborted) return false;
     leaving.set(app, instance);
     return true;
   };
 
   return fromPromise<void, { record: InstanceRecord }>(async ({ input: { record }, signal }) => {
-    while (!signal.aborted && !(await isTurnOf(record))) await pause(clock, TURN_POLL_MS);
+    while (!signal.aborted && !(await isTurnOf(record, signal))) await pause(clock, TURN_POLL_MS);
   });
 }

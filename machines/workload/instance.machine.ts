@@ -6,7 +6,7 @@
  * `abort` end it. Source: the launch of an instance in flows B and E of the workload domain.
  * Bound by `actors/workload/instance.actor.ts`.
  */
-import { assertEvent, assign, setup } from 'xstate';
+import { and, assertEvent, assign, setup } from 'xstate';
 import { unbound, unboundAction, unboundWatch } from '../kernel/unbound.ts';
 import type { InstanceRecord, ProcessExit, ProcessIdentity } from './instance-record.ts';
 import {
@@ -367,7 +367,12 @@ export const instanceMachine = setup({
       },
     },
     started: {
-      always: [{ guard: 'isAsked', target: 'running.terminating' }, { target: 'running' }],
+      always: [
+        // An adopted process may have requests in progress.
+        { guard: and(['isAsked', 'isAdopting']), target: 'running.draining' },
+        { guard: 'isAsked', target: 'running.terminating' },
+        { target: 'running' },
+      ],
     },
     running: {
       invoke: {

@@ -207,6 +207,32 @@ describe('an instance that becomes unhealthy', () => {
     expect(await at.world.ports.fabric.endpoints('hello')).toHaveLength(1);
   });
 
+  it('comes back into the rotation although its actor crashed meanwhile', async () => {
+    await using at = await served(1);
+    at.answerAll(SLOW);
+    await at.world.clock.advance(FAILED_MS);
+    const [instance] = at.preferred.keys();
+    await at.world.tree.kill(`mesh/agents/node-1/@instances/${instance}`);
+    at.answerAll(OK);
+    await at.world.clock.advance(2 * intervalMs);
+    expect([...at.preferred.values()]).toEqual([true]);
+  });
+
+  it('is replaced although its actor crashed after it was given its turn', async () => {
+    await using at = await served(1);
+    const { requests } = at.world.ports;
+    const { drain } = requests;
+    requests.drain = async (instance) => {
+      requests.drain = drain;
+      await at.world.tree.kill(`mesh/agents/node-1/@instances/${instance}`);
+    };
+    at.answerAll(SLOW);
+    await at.world.clock.advance(FAILED_MS + replaceAfterMs + 2_000);
+    expect([requests.drain, at.left()]).toEqual([drain, 1]);
+    await at.world.clock.advance(DEFAULT_SETTINGS.startTimeoutMs + replaceAfterMs + 2_000);
+    expect(at.left()).toBe(0);
+  });
+
   it('has as long to open a port again that it closed', async () => {
     await using at = await served(1);
     at.answerAll(REFUSED);

@@ -177,6 +177,10 @@ machineSuite(instanceMachine, {
       () => true,
       (s) => !s.did('startProcess') && !s.did('prepareRetry'),
     ),
+    'drains a process whose end was requested during its adoption': when(
+      (s) => s.on === 'done adoptProcess' && s.after.isAsked,
+      (s) => s.is('draining'),
+    ),
     'keeps a process that may only be busy': when('after startTimeout', (s) =>
       s.is('unresponsive'),
     ),

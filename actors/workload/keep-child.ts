@@ -1,0 +1,33 @@
+/** A supervisor restarts with its static children only. This brings back a child that was added with `startChild`. */
+import type { ChildSpec, StartChildResult } from '../../supervisor/index.ts';
+import type { Supervision } from './ports/supervision.ts';
+
+export interface KeptChild {
+  /** The answer to the first start. The child is kept whatever it says. */
+  readonly started: Promise<StartChildResult>;
+  /** Stops and deletes the child for good. Idempotent. */
+  remove(): Promise<void>;
+}
+
+/** Starts a child under the supervisor at `path`, now and after each of its restarts. `onError` gets later failures. */
+export function keepChild(
+  tree: Supervision,
+  path: string,
+  spec: ChildSpec,
+  onError: (error: unknown) => void,
+): KeptChild {
+  const unwatch = tree.watch(path, ({ type }) => {
+    if (type !== 'up') return;
+    tree.startChild(path, spec).then((started) => {
+      if (!started.ok && started.reason === 'start_error') onError(started.cause);
+    }, onError);
+  });
+  return {
+    started: tree.startChild(path, spec),
+    remove: async () => {
+      unwatch();
+      await tree.terminateChild(path, spec.id);
+      await tree.deleteChild(path, spec.id);
+    },
+  };
+}
