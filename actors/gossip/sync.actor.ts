@@ -35,8 +35,6 @@ type Bindings = Required<NonNullable<Provided['actors']>>;
 
 /** 128 bits: nobody else's session can be meant. */
 const SESSION_ID_BYTES = 16;
-/** A requester that was restarted for so long is given up by its supervisor, too. */
-const LOST_AFTER_MS = 120_000;
 
 /*
  * When each peer may be asked again. The interval is measured on the monotonic clock; the store has the wall
@@ -89,53 +87,12 @@ class QueryPacer {
 }
 
 interface Session {
-  readonly unwatch: () => void;
   /** The peer did not answer the last time. */
   readonly isSilent: boolean;
-  lostAtMs: number | null;
 }
 
-/** The sessions that have an actor: each peer at most one. */
-class Running {
-  readonly #peers = new Map<string, Session>();
-  readonly #clock: GossipPorts['clock'];
-
-  constructor(clock: GossipPorts['clock']) {
-    this.#clock = clock;
-  }
-
-  get size(): number {
-    return this.#peers.size;
-  }
-
-  get silent(): number {
-    return [...this.#peers.values()].filter(({ isSilent }) => isSilent).length;
-  }
-
-  add(peer: string, session: Omit<Session, 'lostAtMs'>): void {
-    this.#peers.set(peer, { ...session, lostAtMs: null });
-  }
-
-  remove(peer: string): void {
-    this.#peers.get(peer)?.unwatch();
-    this.#peers.delete(peer);
-  }
-
-  /** It crashed and will be restarted, or was. */
-  note(peer: string, isUp: boolean): void {
-    const one = this.#peers.get(peer);
-    if (one) one.lostAtMs = isUp ? null : this.#clock.monotonicNow();
-  }
-
-  /** False also of one that crashed and never came back. */
-  has(peer: string): boolean {
-    const lostAtMs = this.#peers.get(peer)?.lostAtMs;
-    if (lostAtMs === undefined) return false;
-    if (lostAtMs === null || this.#clock.monotonicNow() - lostAtMs < LOST_AFTER_MS) return true;
-    this.remove(peer);
-    return false;
-  }
-}
+/** The sessions that have an actor, by peer. An entry ends with its actor or with that actor's supervisor. */
+type Running = Map<string, Session>;
 
 export function createSyncLogic(
   ports: GossipPorts,
@@ -143,7 +100,7 @@ export function createSyncLogic(
 ) {
   const { clock, store } = ports;
   const pacer = new QueryPacer(clock);
-  const running = new Running(clock);
+  const running: Running = new Map();
 
   const choosePeers = async (heard: readonly string[]): Promise<SyncChoice> => {
     // Since when to ask depends on the time; the inbox says when the relay has told it.
@@ -165,9 +122,11 @@ export function createSyncLogic(
   const actors: Bindings = {
     crash,
     choosePeers: fromPromise(({ input: { heard } }) => choosePeers(heard)),
-    startSessions: fromPromise(async ({ input: { starts } }) => {
+    startSessions: fromPromise(async ({ input: { starts }, signal }) => {
       for (const one of starts) {
         const session = await openSession(ports, one);
+        // After a crash, the next incarnation finds the open session and continues it.
+        signal.throwIfAborted();
         pacer.asked(one.peer, one.isSilent);
         await startRequester(
           ports,
@@ -190,7 +149,8 @@ export function createSyncLogic(
 /** As many as there is room for: those that were asked longest ago first, new ones before all. */
 function firstOf(due: readonly PeerRecord[], running: Running): readonly SyncStart[] {
   let places = REQUESTERS_MAX - running.size;
-  let silentPlaces = SILENT_REQUESTERS_MAX - running.silent;
+  let silentPlaces =
+    SILENT_REQUESTERS_MAX - [...running.values()].filter((one) => one.isSilent).length;
   const starts: SyncStart[] = [];
   for (const record of due.toSorted((a, b) => (a.queriedAtMs ?? 0) - (b.queriedAtMs ?? 0))) {
     const { peerId: peer, completedAtMs, open } = record;
@@ -231,25 +191,32 @@ async function startRequester(
   const { tree, root, warn } = ports;
   const { peer } = start;
   const supervisor = `${root}/${REQUESTERS_ID}`;
+  const forget = (): void => {
+    unwatchRequester();
+    unwatchSupervisor();
+    running.delete(peer);
+  };
   const ended = (): void => {
-    running.remove(peer);
+    forget();
     tree
       .deleteChild(supervisor, peer)
       .catch((error: unknown) => warn(`forgetting the requester of ${peer}`, error))
       .finally(() => tree.send(`${root}/${SYNC_ID}`, { type: 'session.ended', peer }));
   };
-  const unwatch = tree.watch(requesterPath(root, peer), ({ type, reason }) => {
-    const isFailed = reason?.type === 'error' || reason?.type === 'killed';
-    if (type === 'up' || isFailed) running.note(peer, type === 'up');
-    else ended();
+  const unwatchRequester = tree.watch(requesterPath(root, peer), ({ reason }) => {
+    // After a crash it is restarted.
+    if (reason?.type === 'normal' || reason?.type === 'shutdown') ended();
   });
-  running.add(peer, { unwatch, isSilent });
+  // The session is still open in the store, so the sync loop continues it.
+  const unwatchSupervisor = tree.watch(supervisor, ({ type }) => {
+    if (type === 'down') ended();
+  });
+  running.set(peer, { isSilent });
+  let isStarted = false;
   try {
-    const started = await tree.startChild(supervisor, requesterChildSpec(requester, start, ports));
-    if (!started.ok) running.remove(peer);
-  } catch (error) {
-    running.remove(peer);
-    throw error;
+    isStarted = (await tree.startChild(supervisor, requesterChildSpec(requester, start, ports))).ok;
+  } finally {
+    if (!isStarted) forget();
   }
 }
 

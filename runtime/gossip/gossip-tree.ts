@@ -29,8 +29,8 @@ import type { SupervisorSpec } from '../../supervisor/index.ts';
  */
 const SESSIONS_INTENSITY = 50;
 
-/** Each of the four loops may fail a few times over one outage; their back-off spreads that. */
-const LOOPS_INTENSITY = 20;
+/** Restarts within five seconds for each loop. Its backoff allows fewer, so an outage of the store never escalates. */
+const LOOP_INTENSITY = 8;
 
 /** What stands at `ports.root`. */
 export function gossipTree(ports: GossipPorts): SupervisorSpec & { readonly id: typeof GOSSIP_ID } {
@@ -39,7 +39,7 @@ export function gossipTree(ports: GossipPorts): SupervisorSpec & { readonly id: 
   return {
     id: GOSSIP_ID,
     type: 'supervisor',
-    intensity: LOOPS_INTENSITY,
+    intensity: LOOP_INTENSITY * (3 + ports.inboxes.length),
     children: [
       {
         id: REQUESTERS_ID,

@@ -2,13 +2,15 @@
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { WorkerPool } from '../../actors/pool/ports.ts';
-import { ROOT } from '../../actors/workload/paths.ts';
+import { keepChild, type KeptChild } from '../../actors/workload/keep-child.ts';
+import { BACKGROUND_ID, ROOT } from '../../actors/workload/paths.ts';
 import type { Fabric } from '../../actors/workload/ports/fabric.ts';
 import type { WorkloadPorts } from '../../actors/workload/ports/instance.ts';
 import type { Clock } from '../../machines/kernel/clock.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
+import { serialize } from '../../machines/kernel/serialize.ts';
 import type { Tree } from '../../supervisor/index.ts';
-import { Announcer } from '../gossip/announce/announcer.ts';
+import { announcerSpec } from '../gossip/announce/announcer.ts';
 import { peerError } from '../gossip/errors.ts';
 import type { KeptRelay } from '../gossip/peer/invitations.ts';
 import { peerPaths, type PeerPaths } from '../gossip/peer/peer-home.ts';
@@ -43,7 +45,7 @@ interface Parts {
   readonly pool: WorkerPool;
   readonly clock: Clock;
   readonly fabric: Fabric;
-  readonly ports: Pick<WorkloadPorts, 'warn'>;
+  readonly ports: Pick<WorkloadPorts, 'random' | 'warn'>;
 }
 
 const RELAY_PORT = 7070;
@@ -58,9 +60,9 @@ export class MeshPeer {
   readonly #options: MeshPeerOptions;
   readonly #paths: PeerPaths;
   #relay: Relay | undefined;
-  #announcer: Announcer | undefined;
+  #announcer: KeptChild | undefined;
   /** One start or stop at a time. */
-  #changing: Promise<unknown> = Promise.resolve();
+  readonly #change = serialize();
 
   constructor(parts: Parts, options: MeshPeerOptions) {
     this.#parts = parts;
@@ -70,7 +72,7 @@ export class MeshPeer {
 
   /** Rejects as `startPeer` and `startRelay` do, unless it runs only on demand. */
   async start(sinceMs: number, troubles: () => Promise<readonly TroubleView[]>): Promise<void> {
-    const { fabric, clock, ports } = this.#parts;
+    const { tree, fabric, clock, ports } = this.#parts;
     if (!this.#options.isOnDemand) await this.#open(await this.#kept());
     else if (existsSync(this.#paths.invited))
       await this.#kept()
@@ -83,7 +85,7 @@ export class MeshPeer {
       ports.warn('noting whether news are public', error);
     }
     if (!this.#options.announce) return;
-    this.#announcer = new Announcer({
+    const spec = announcerSpec({
       fabric,
       clock,
       sinceMs,
@@ -95,6 +97,10 @@ export class MeshPeer {
       },
       warn: ports.warn,
     });
+    this.#announcer = keepChild(tree, `${ROOT}/${BACKGROUND_ID}`, spec, (error) =>
+      ports.warn('starting the announcer', error),
+    );
+    await this.#announcer.started;
   }
 
   async #post(text: string): Promise<{ readonly id: string }> {
@@ -125,18 +131,14 @@ export class MeshPeer {
         kept?.own ? { ...kept.own, publicUrls: kept.urls } : { port: relayPort ?? 0 },
       );
     try {
-      const peer = await startPeer({
+      this.peer = await startPeer({
         createFeed,
         home: paths.home,
         relay: relay ?? `http://127.0.0.1:${this.#relay?.port}`,
-        host: { tree, path: ROOT, pool },
+        host: { tree, path: ROOT, pool, restart: 'permanent' },
         clock,
+        random: ports.random,
         ...(meshId !== undefined && { meshId }),
-      });
-      this.peer = peer;
-      // The node goes on without it, so somebody has to say that it is gone.
-      void peer.ended.then((reason) => {
-        if (this.peer === peer) ports.warn('the peer of this node ended', reason);
       });
     } catch (error) {
       await this.#close();
@@ -210,13 +212,6 @@ export class MeshPeer {
     }
   }
 
-  #change<Result>(work: () => Promise<Result>): Promise<Result> {
-    const mine = this.#changing.then(work);
-    // The caller is told; the next change does not depend on it.
-    this.#changing = mine.catch(() => undefined);
-    return mine;
-  }
-
   async #close(): Promise<void> {
     const [peer, relay] = [this.peer, this.#relay];
     [this.peer, this.#relay] = [undefined, undefined];
@@ -226,7 +221,7 @@ export class MeshPeer {
 
   /** Idempotent. */
   async stop(): Promise<void> {
-    await this.#announcer?.stop();
+    await this.#announcer?.remove();
     await this.#change(() => this.#close());
   }
 }

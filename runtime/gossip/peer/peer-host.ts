@@ -27,6 +27,11 @@ export interface HostTree {
   /** The supervisor to stand below. */
   readonly path: string;
   readonly pool: WorkerPool;
+  /**
+   * With `permanent`, that supervisor restarts the peer's actors like any other child. Default `temporary`: the host
+   * continues without the peer once its actors have ended.
+   */
+  readonly restart?: 'permanent' | 'temporary';
 }
 
 export interface PeerHost {
@@ -42,11 +47,8 @@ export interface PeerHost {
   readonly ended: Promise<unknown>;
 }
 
-/**
- * In another tree: what happens to the peer does not happen to its host, which goes on without it if
- * it gives up.
- */
-export function hostIn({ tree, path, pool }: HostTree): PeerHost {
+/** In an existing tree. */
+export function hostIn({ tree, path, pool, restart = 'temporary' }: HostTree): PeerHost {
   const ended = Promise.withResolvers<unknown>();
   let startedId: string | undefined;
   return {
@@ -55,19 +57,19 @@ export function hostIn({ tree, path, pool }: HostTree): PeerHost {
     supervision: tree,
     ended: ended.promise,
     start: async (spec) => {
-      const started = await tree.startChild(path, { ...spec, restart: 'temporary' });
+      const started = await tree.startChild(path, { ...spec, restart });
       if (!started.ok)
         throw started.cause ?? new Error(`The tree has no place for it: ${started.reason}.`);
       startedId = spec.id;
-      tree.monitor(`${path}/${spec.id}`, ({ reason }) => {
-        ended.resolve(reason);
-      });
+      if (restart === 'permanent') void tree.ended.then(ended.resolve);
+      else tree.monitor(`${path}/${spec.id}`, ({ reason }) => ended.resolve(reason));
       return tree;
     },
     stop: async () => {
       if (startedId === undefined) return;
       await tree.terminateChild(path, startedId);
       await tree.deleteChild(path, startedId);
+      ended.resolve({ type: 'shutdown' });
     },
   };
 }

@@ -149,14 +149,12 @@ describe('startMesh with a peer', () => {
     expect(lines).toContain('mesh_actors{machine="inbox",status="running"} 1');
   });
 
-  it('goes on without it when it gives up, and says so', async () => {
-    const said: string[] = [];
-    const mesh = await start({ peer: {}, logger: ({ message }) => said.push(message) });
-    await mesh.tree.terminateChild('mesh', 'gossip');
-    await until(() => said.some((line) => line.startsWith('the peer of this node ended')));
-    expect((await mesh.info()).nodes).toEqual(['node-1']);
-    // What is there can still be read.
-    expect(await mesh.peer?.messages()).toEqual([]);
+  it.each(['mesh/gossip', 'mesh/edge'])('brings it back after a crash of %s', async (path) => {
+    const mesh = await start({ peer: { announce: true } });
+    await mesh.tree.kill(path);
+    const paths = ['mesh/gossip/inbox', 'mesh/background/announcer'];
+    await until(() => paths.every((one) => mesh.tree.snapshotOf(one)?.status === 'active'));
+    expect(mesh.tree.whichChildren('mesh').at(-1)).toMatchObject({ id: 'gossip', incarnation: 2 });
   });
 
   it('does not start where its relay is none, and leaves nothing behind', async () => {

@@ -2,16 +2,19 @@ import nacl from 'tweetnacl';
 import { describe, expect, it } from 'vitest';
 import { BY_RENEWAL } from '../../../../machines/workload/certificate-rules.ts';
 import {
-  Announcer,
   BURST_MAX,
   POST_PERIOD_MS,
   TROUBLES_EVERY_MS,
+  announcerSpec,
 } from '../../../../runtime/gossip/announce/announcer.ts';
 import { createPeerApi } from '../../../../runtime/gossip/peer/peer-api.ts';
 import { peerPaths } from '../../../../runtime/gossip/peer/peer-home.ts';
 import { OwnKeys } from '../../../../runtime/gossip/signer.ts';
 import { openPeerStore } from '../../../../runtime/gossip/store/peer-store.sqlite.ts';
+import { createTree } from '../../../../supervisor/index.ts';
 import { inMemory, join, planRequest, slotReport } from '../../../support/fabric-world.ts';
+import { seededRandom } from '../../../support/supervised.ts';
+import { until } from '../../../support/until.ts';
 import { DIGEST_B } from '../../../support/workload-samples.ts';
 
 const { secretKey } = nacl.sign.keyPair.fromSeed(new Uint8Array(32).fill(5));
@@ -39,22 +42,33 @@ async function announcing() {
     clock,
     warn: (_: string, e: unknown) => noticed.push(e),
   };
-  let announcer = new Announcer(parts);
+  const start = async () => {
+    const spec = { id: 'root', type: 'supervisor', children: [announcerSpec(parts)] } as const;
+    const started = createTree(spec, { clock, random: seededRandom(1) });
+    await started.start();
+    return started;
+  };
+  let tree = await start();
   return {
     ...world,
     noticed,
     troubles,
-    announcer: () => announcer,
+    stop: () => tree.stop(),
     restart: async () => {
-      await announcer.stop();
-      announcer = new Announcer(parts);
+      await tree.stop();
+      tree = await start();
     },
     said: async () => {
-      await announcer.settled();
+      await until(
+        async () => (
+          await clock.advance(0),
+          tree.snapshotOf('root/announcer')?.value !== 'running'
+        ),
+      );
       return (await api.messages({ limit: 1_000 })).map(({ text }) => text);
     },
     [Symbol.asyncDispose]: async () => {
-      await announcer.stop();
+      await tree.stop();
       await store.close();
       await fabric.close();
     },
@@ -73,7 +87,7 @@ describe('Announcer', () => {
 
   it('posts nothing that ended before it began', async () => {
     await using world = await announcing();
-    await world.announcer().stop();
+    await world.stop();
     await world.fabric.publishPlan(planRequest());
     await world.fabric.endDeployment('hello', 1, 'reverted', reason);
     const since = new Date(world.clock.now()).toISOString();
@@ -160,10 +174,9 @@ describe('Announcer', () => {
     for (let app = 0; app < BURST_MAX + 4; app++) {
       await world.fabric.publishPlan(planRequest({ app: `app-${String(app)}` }));
       await world.fabric.endDeployment(`app-${String(app)}`, 1, 'succeeded', null);
-      await world.announcer().settled();
+      await world.said();
     }
     expect(await world.said()).toHaveLength(BURST_MAX);
-    expect(world.announcer().counts()).toEqual({ posted: BURST_MAX, withheld: 4 });
     await world.clock.advance(POST_PERIOD_MS);
     await world.fabric.publishPlan(planRequest({ app: 'last' }));
     await world.fabric.endDeployment('last', 1, 'succeeded', null);
@@ -176,7 +189,7 @@ describe('Announcer', () => {
     await world.fabric.publishPlan(planRequest());
     await world.fabric.stopApp('hello');
     await world.fabric.removeApp('hello');
-    await world.announcer().stop();
+    await world.stop();
     await world.fabric.publishPlan(planRequest());
     await world.fabric.endDeployment('hello', 1, 'succeeded', null);
     expect(await world.said()).toEqual([]);
