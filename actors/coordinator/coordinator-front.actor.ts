@@ -6,6 +6,7 @@ import {
   type FrontFact,
 } from '../../machines/coordinator/coordinator-front.machine.ts';
 import { messageOf } from '../../machines/coordinator/errors.ts';
+import { serialize } from '../../machines/kernel/serialize.ts';
 import { crash } from '../../machines/kernel/unbound.ts';
 import { childSpec } from '../../supervisor/index.ts';
 import { FRONT_ID } from './paths.ts';
@@ -91,6 +92,7 @@ const keepAnnounced = (
 
 export function createCoordinatorFrontLogic(ports: FrontActorPorts) {
   let front: OpenFront | undefined;
+  const inTurn = serialize();
   let withdrawn: Promise<void> = Promise.resolve();
   const opened = (): OpenFront => {
     if (front === undefined) throw new Error('A front that listens was opened.');
@@ -98,13 +100,17 @@ export function createCoordinatorFrontLogic(ports: FrontActorPorts) {
   };
   const actors: Bindings = {
     crash,
-    openFront: fromPromise(async () => {
-      // A crashed incarnation could not close its own.
-      await front?.drain(0);
-      front = await ports.front.open();
-      const { host, port } = front;
-      return { host, port };
-    }),
+    openFront: fromPromise(({ signal }) =>
+      inTurn(async () => {
+        // A crashed incarnation could not close its port, and may have been opening it.
+        await front?.drain(0);
+        signal.throwIfAborted();
+        front = await ports.front.open();
+        if (signal.aborted) await front.drain(0);
+        const { host, port } = front;
+        return { host, port };
+      }),
+    ),
     watchFront: fromCallback<FrontFact, Record<string, never>>(({ sendBack }) => {
       let isOver = false;
       void opened().ended.then(() => {

@@ -262,7 +262,11 @@ export function composeWith(
   };
   const logic = createCoordinatorFrontLogic({ ...ports, front: { open }, register: peers });
   const spec = coordinatorTree(ports, path.split('/').at(-1), [coordinatorFrontChildSpec(logic)]);
-  return { name, ports, view, spec, nodeKey, issue: front.issue, close: () => history.close() };
+  const close = async (): Promise<void> => {
+    await front.close();
+    await history.close();
+  };
+  return { name, ports, view, spec, nodeKey, issue: front.issue, close };
 }
 
 /**

@@ -69,6 +69,8 @@ export interface CoordinatorFront extends Front {
   /** For a caller in this process, which has nothing to prove over a connection. What `issueMeshCert` throws. */
   readonly issue: (state: CoordinatorState, to: ProvenIdentity, key: Uint8Array) => IssuedIdentity;
   counts(): CoordinatorView['connections'];
+  /** Closes the port, which is still open if its actor crashed and was not restarted. Idempotent. */
+  close(): Promise<void>;
 }
 
 /** For the handshake, the request and the reply each: ten round trips, and a slow verifier. */
@@ -238,6 +240,7 @@ export function createFront(options: FrontOptions): CoordinatorFront {
   return {
     open,
     issue,
+    close: async () => listener?.close(),
     counts: () => ({
       pending: 0,
       open: 0,

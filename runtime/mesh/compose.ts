@@ -200,7 +200,7 @@ async function createPorts(
   const { logger, builtInCoordinator = false } = options;
   const machine = machines?.identity.settings.name;
   const builtIn = builtInCoordinator
-    ? { share: machines?.syncRoots.bind(machines), fabric }
+    ? { share: machines?.syncRoots.bind(machines), fabric, tree }
     : undefined;
   const basics = { paths, repo, clock, random, warn, logger, machine };
   const identities = await identitiesOf({ ...basics, link, own: coordinator, builtIn });
@@ -378,7 +378,7 @@ export async function composeMesh(
   );
   const children = {
     pool: workerPoolSpec(threads),
-    ...(coordinator && { coordinator: coordinator.spec }),
+    coordinator: (coordinator ?? identities?.builtIn)?.spec,
     listener: edgeChildSpec(edgeLogic),
     ...(identities && { edgeCertificate: identities.edge }),
     agents: nodes.map((node) => ({

@@ -4,7 +4,7 @@
  *
  *     mesh                       rest_for_one: what stands below needs what stands above
  *     ├─ worker-pool             hashing, verifying, packing in threads
- *     ├─ coordinator             only where the mesh has one of its own; see coordinator/
+ *     ├─ coordinator             the built-in one, or the mesh's own; see coordinator/
  *     ├─ edge
  *     │  ├─ certificate          the edge's own; as @certificates, only with a Coordinator
  *     │  └─ listener             the port, and the routes behind it
@@ -24,7 +24,7 @@ import { CERTIFICATES_ID, INSTANCES_ID, ROOT } from '../../actors/workload/paths
 export interface MeshChildren {
   readonly pool: ChildSpec;
   /** Of a mesh that runs a Coordinator itself. */
-  readonly coordinator?: SupervisorSpec;
+  readonly coordinator: SupervisorSpec | undefined;
   readonly listener: ChildSpec;
   /** Of a mesh with a Coordinator, whose instances have certificates, too. */
   readonly edgeCertificate?: ChildSpec;

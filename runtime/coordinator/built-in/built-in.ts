@@ -4,9 +4,12 @@
  * runs its own, under the roots that all share. This file is small: the rest is loaded when it is first needed.
  */
 import { isDeepStrictEqual } from 'node:util';
+import { COORDINATOR_ID } from '../../../actors/coordinator/paths.ts';
 import { replaced, type Replacement, type Root } from '../../../machines/coordinator/roots.ts';
-import { pause } from '../../../machines/kernel/clock.ts';
+import { pause, withTimeout } from '../../../machines/kernel/clock.ts';
+import { serialize } from '../../../machines/kernel/serialize.ts';
 import { certificateError } from '../../../machines/workload/certificate-errors.ts';
+import type { SupervisorSpec } from '../../../supervisor/index.ts';
 import type { Certifier, Standing } from '../client/certifier.ts';
 import type { CoordinatorView } from '../coordinator-view.ts';
 import type { MemoryCoordinator, MemoryCoordinatorOptions } from './memory-coordinator.ts';
@@ -28,9 +31,13 @@ const SIGNERS_MAX = 4;
 const STANDING_KEPT_MS = 5_000;
 /** How long a start waits for the other machines, and for packages that may come from them. */
 const SHARE_WAIT_MS = 1_000;
+/** More restarts than its actors can reach with their backoff, so that they never restart the edge and the agents. */
+const INTENSITY = 100;
 
 export class BuiltInCoordinator implements Certifier {
   readonly isBuiltIn = true;
+  /** Its place in the mesh's tree. The actors are added when the Coordinator is first needed. */
+  readonly spec: SupervisorSpec = { id: COORDINATOR_ID, type: 'supervisor', intensity: INTENSITY };
   readonly #options: BuiltInOptions;
   /** Ids of the keys that have signed each app. */
   readonly #apps = new Map<string, readonly string[]>();
@@ -38,9 +45,9 @@ export class BuiltInCoordinator implements Certifier {
   readonly #due: Promise<unknown>;
   #running: MemoryCoordinator | undefined;
   #planned: Promise<void> | undefined;
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #inTurn = serialize();
   #seen: { readonly atMs: number; readonly standing: Promise<Standing | undefined> } | undefined;
-  #isClosed = false;
+  readonly #closing = new AbortController();
 
   constructor(options: BuiltInOptions) {
     this.#options = options;
@@ -104,27 +111,18 @@ export class BuiltInCoordinator implements Certifier {
 
   /** Idempotent. */
   async close(): Promise<void> {
-    this.#isClosed = true;
+    this.#closing.abort();
     this.#needed.abort();
-    await this.#turn;
+    await this.#inTurn.idle();
     await this.#running?.stop();
     this.#running = undefined;
   }
 
   /** A manifest costs as much as several certificates: after a start, one names all apps. */
   async #admitPlanned(): Promise<void> {
-    const planned = await this.#within(SHARE_WAIT_MS, this.#options.planned?.());
-    for (const [app, signer] of planned?.slice(0, APPS_MAX) ?? []) this.#admit(app, signer);
-  }
-
-  /** Undefined where it takes longer. */
-  async #within<Value>(ms: number, work: Promise<Value> | undefined): Promise<Value | void> {
-    const over = new AbortController();
-    try {
-      return await Promise.race([work, pause(this.#options.clock, ms, over.signal)]);
-    } finally {
-      over.abort();
-    }
+    const { clock, planned } = this.#options;
+    const apps = planned && (await withTimeout(clock, SHARE_WAIT_MS, planned()));
+    for (const [app, signer] of apps?.slice(0, APPS_MAX) ?? []) this.#admit(app, signer);
   }
 
   #admit(app: string, signer: string): void {
@@ -142,18 +140,15 @@ export class BuiltInCoordinator implements Certifier {
     isNamed: (running: MemoryCoordinator) => boolean = () => false,
     signal?: AbortSignal,
   ): Promise<Value> {
-    const answer = this.#turn.then(async () => {
+    return this.#inTurn(async () => {
       signal?.throwIfAborted();
       return work(await this.#current(isNamed));
     });
-    // The caller is told.
-    this.#turn = answer.catch(() => undefined);
-    return answer;
   }
 
   /** Running, with the roots of this moment. A new manifest names all apps that wait. */
   async #current(isNamed: (running: MemoryCoordinator) => boolean): Promise<MemoryCoordinator> {
-    if (this.#isClosed)
+    if (this.#closing.signal.aborted)
       throw certificateError('MESH_ERR_CERTIFICATE_UNAVAILABLE', 'The mesh is ending.');
     if (this.#running === undefined) await this.#tryToShare();
     const kept = await this.#roots();
@@ -162,7 +157,11 @@ export class BuiltInCoordinator implements Certifier {
       this.#running = undefined;
       await running?.stop();
       const { startMemoryCoordinator } = await import('./memory-coordinator.ts');
-      running = this.#running = await startMemoryCoordinator(this.#options, kept);
+      running = this.#running = await startMemoryCoordinator(
+        this.#options,
+        kept,
+        this.#closing.signal,
+      );
     } else if (isNamed(running)) return running;
     await running.name(this.#apps);
     return running;
@@ -180,9 +179,9 @@ export class BuiltInCoordinator implements Certifier {
 
   /** Instances start without the other machines, too: these go on sharing, and certificates follow. */
   async #tryToShare(): Promise<void> {
-    const { share, warn } = this.#options;
+    const { clock, share, warn } = this.#options;
     if (share === undefined) return;
     const shared = share().catch((error: unknown) => warn('sharing the root certificate', error));
-    await this.#within(SHARE_WAIT_MS, shared);
+    await withTimeout(clock, SHARE_WAIT_MS, shared);
   }
 }

@@ -7,18 +7,21 @@ import {
   type KeyObject,
 } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
+import { COORDINATOR_ID } from '../../../actors/coordinator/paths.ts';
 import { SEED_BYTES } from '../../../actors/coordinator/ports/keys.ts';
 import { Secret } from '../../../actors/coordinator/secret.ts';
 import { setManifest } from '../../../actors/coordinator/set-manifest.ts';
 import type { StateCell } from '../../../actors/coordinator/state-cell.ts';
+import { keepChild } from '../../../actors/workload/keep-child.ts';
+import { ROOT } from '../../../actors/workload/paths.ts';
 import type { Warn } from '../../../actors/workload/ports/instance.ts';
+import type { Supervision } from '../../../actors/workload/ports/supervision.ts';
 import { appraise } from '../../../machines/coordinator/appraisal.ts';
 import type { MeshManifest } from '../../../machines/coordinator/mesh-manifest.schema.ts';
 import { pause, type Clock } from '../../../machines/kernel/clock.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
-import { createTree, type Logger } from '../../../supervisor/index.ts';
-import { nodeAttribution } from '../../system/attribution.node.ts';
-import { createTreeReference } from '../../system/tree-reference.ts';
+import { certificateError } from '../../../machines/workload/certificate-errors.ts';
+import type { ChildSpec, Logger } from '../../../supervisor/index.ts';
 import { keyId, type KeyFile } from '../../workload/spore/signing.ts';
 import { appIdentity } from '../app-identity.ts';
 import { claimsOf, type ProcessFacts } from '../attest/process-evidence.ts';
@@ -36,6 +39,8 @@ import { withoutSecrets, type KeptRoots } from './roots.fs.ts';
 
 export interface MemoryCoordinatorOptions {
   readonly home: string;
+  /** The mesh's tree, which has `BuiltInCoordinator.spec` below its root. */
+  readonly tree: Supervision;
   readonly clock: Clock;
   readonly random: Random;
   readonly warn: Warn;
@@ -59,6 +64,7 @@ export interface MemoryCoordinator {
   stop(): Promise<void>;
 }
 
+const PATH = `${ROOT}/${COORDINATOR_ID}`;
 const TRUST_DOMAIN = 'mesh.local';
 /** Its history is in memory. */
 const GENERATIONS_MAX = 64;
@@ -134,7 +140,7 @@ function manifestFor(kept: KeptRoots, named: Named): MeshManifest {
 }
 
 /** Resolves when the guard says what is in memory, or at the deadline: then the next request says what is wrong. */
-async function guarded(cell: StateCell, clock: Clock): Promise<void> {
+async function guarded(cell: StateCell, clock: Clock, closing: AbortSignal): Promise<void> {
   const over = new AbortController();
   const look = (): void => {
     const { status, held } = cell.published;
@@ -142,7 +148,7 @@ async function guarded(cell: StateCell, clock: Clock): Promise<void> {
     if (cell.held === null ? status === 'empty' : isReady) over.abort();
   };
   const stop = cell.onStatus(look);
-  const waited = pause(clock, STATUS_TIMEOUT_MS, over.signal);
+  const waited = pause(clock, STATUS_TIMEOUT_MS, AbortSignal.any([over.signal, closing]));
   look();
   await waited;
   stop();
@@ -150,24 +156,38 @@ async function guarded(cell: StateCell, clock: Clock): Promise<void> {
 
 /** Resolves when it listens; it issues once it was given names. */
 export async function startMemoryCoordinator(
-  { home, clock, random, warn }: MemoryCoordinatorOptions,
+  { home, tree, clock, random, warn }: MemoryCoordinatorOptions,
   kept: KeptRoots,
+  closing: AbortSignal,
 ): Promise<MemoryCoordinator> {
   const logger: Logger = ({ level, message }) => {
     if (level === 'warn' || level === 'error') warn('the built-in Coordinator', message);
   };
-  const { fill, supervision } = createTreeReference();
   const parts = composeWith(
     memoryStores(),
     { folder: home, collateral: 'files', clock, random, logger },
-    { supervision, engineOfRoot: (id) => engineOf(kept, id) },
+    { supervision: tree, path: PATH, engineOfRoot: (id) => engineOf(kept, id) },
   );
-  const defer = (slice: () => void): void => void setImmediate(slice);
-  const tree = createTree(parts.spec, { clock, random, defer, attribute: nodeAttribution, logger });
-  fill(tree);
-  await tree.start();
-  let hasEnded = false;
-  void tree.ended.then(() => (hasEnded = true));
+  let hasFailed = false;
+  const onError = (error: unknown): void => {
+    hasFailed = true;
+    warn('restarting the built-in Coordinator', error);
+  };
+  await using stack = new AsyncDisposableStack();
+  stack.defer(() => parts.close());
+  for (const spec of parts.spec.children as readonly ChildSpec[]) {
+    // The history begins anew with each run, so a snapshot of an earlier run would be wrong.
+    const child = keepChild(tree, PATH, { ...spec, resume: 'fresh' }, onError);
+    stack.defer(() => child.remove());
+    const started = await child.started;
+    if (!started.ok)
+      throw certificateError(
+        'MESH_ERR_CERTIFICATE_UNAVAILABLE',
+        `The built-in Coordinator could not start ${spec.id}: ${started.reason}.`,
+        { cause: started.cause },
+      );
+  }
+  const opened = stack.move();
   const { cell } = parts.ports;
   const keys = { coordinatorKey: parts.nodeKey, nodeKey: hexOf(passingKey('node')) };
   const owner = randomBytes(KEY_BYTES);
@@ -178,7 +198,7 @@ export async function startMemoryCoordinator(
       if (isDeepStrictEqual(wanted, named)) return;
       const apps = new Map(wanted);
       const manifest = Buffer.from(manifestText(manifestFor(kept, { ...keys, apps, owner })));
-      await guarded(cell, clock);
+      await guarded(cell, clock, closing);
       await setManifest(parts.ports, {
         manifest,
         policies: [],
@@ -186,7 +206,7 @@ export async function startMemoryCoordinator(
         idempotencyKey: randomBytes(KEY_BYTES).toString('hex'),
         callerKey: owner,
       });
-      await guarded(cell, clock);
+      await guarded(cell, clock, closing);
       named = apps;
     },
     allows: (app, signer) => named?.get(app)?.includes(signer) === true,
@@ -209,7 +229,7 @@ export async function startMemoryCoordinator(
     }),
     isUsable: () => {
       const { held } = cell;
-      if (hasEnded || held === null || held.generation >= GENERATIONS_MAX) return false;
+      if (hasFailed || held === null || held.generation >= GENERATIONS_MAX) return false;
       // The clock may have been set back, too.
       const [issuing = held.authority] = authoritiesAt(held, clock.now());
       const { validFromDate, validToDate } = new X509Certificate(issuing.meshCertificate);
@@ -217,9 +237,6 @@ export async function startMemoryCoordinator(
       return validFromDate.getTime() <= nowMs && nowMs + LEFT_MS_MIN < validToDate.getTime();
     },
     view: () => parts.view(),
-    stop: async () => {
-      await tree.stop();
-      await parts.close();
-    },
+    stop: () => opened.disposeAsync(),
   };
 }

@@ -53,7 +53,9 @@ export interface MeshIdentitiesOptions extends Pick<
 > {
   readonly link: CoordinatorLink | undefined;
   readonly own: (CoordinatorParts & Pick<MeshCoordinator, 'replaceRoot'>) | undefined;
-  readonly builtIn?: (Pick<BuiltInOptions, 'share'> & { readonly fabric: Fabric }) | undefined;
+  readonly builtIn?:
+    | (Pick<BuiltInOptions, 'share' | 'tree'> & { readonly fabric: Fabric })
+    | undefined;
   /** This machine, as its nodes name it. */
   readonly machine?: string | undefined;
   readonly random: Random;

@@ -13,6 +13,8 @@ import { endWarnings } from '../../../../runtime/coordinator/read-view.ts';
 import { verifyLeaf } from '../../../../runtime/coordinator/x509/certificate-profile.ts';
 import { systemClock } from '../../../../runtime/system/clock.system.ts';
 import { systemRandom } from '../../../../runtime/system/random.system.ts';
+import { createTreeReference } from '../../../../runtime/system/tree-reference.ts';
+import { createTree } from '../../../../supervisor/index.ts';
 import { scratch } from '../../../support/scratch.ts';
 
 const going = new AbortController().signal;
@@ -28,13 +30,18 @@ const factsOf = (app: string, instance = `${app}-1`) => ({
 function builtIn(home: string, more = {}) {
   const time = { aheadMs: 0 };
   const clock = { ...systemClock, now: () => Date.now() + time.aheadMs };
+  const { fill, supervision, tree } = createTreeReference();
   const coordinator = new BuiltInCoordinator({
     home,
+    tree: supervision,
     clock,
     random: systemRandom,
     warn: () => {},
     ...more,
   });
+  const spec = { id: 'mesh', type: 'supervisor', children: [coordinator.spec] } as const;
+  fill(createTree(spec, { clock, random: systemRandom }));
+  void tree().start();
   const ask = async (app: string, instance?: string) => {
     const key = await newKey();
     const issued = await coordinator.ask(factsOf(app, instance), key, going);
@@ -49,7 +56,14 @@ function builtIn(home: string, more = {}) {
         return false;
       }
     });
-  return { coordinator, time, ask, accepts, [Symbol.asyncDispose]: () => coordinator.close() };
+  return {
+    coordinator,
+    tree: tree(),
+    time,
+    ask,
+    accepts,
+    [Symbol.asyncDispose]: () => coordinator.close(),
+  };
 }
 
 describe('BuiltInCoordinator', { tags: ['slow'] }, () => {
@@ -62,6 +76,20 @@ describe('BuiltInCoordinator', { tags: ['slow'] }, () => {
     expect(await at.coordinator.view()).toMatchObject({ generation: 1 });
     await at.ask('new');
     expect(await at.coordinator.view()).toMatchObject({ generation: 2 });
+  });
+
+  it('runs its actors in the given tree, and keeps its state when their supervisor crashes', async () => {
+    using home = scratch();
+    await using at = builtIn(home.path);
+    const actors = () => at.tree.whichChildren('mesh/coordinator').map(({ id }) => id);
+    expect(actors()).toEqual([]);
+    await at.ask('shop');
+    await at.tree.kill('mesh/coordinator');
+    expect(actors()).toEqual(['stateguard', 'history-watch', 'recovery', 'front']);
+    await at.ask('wiki');
+    expect(await at.coordinator.view()).toMatchObject({ state: 'ready', generation: 2 });
+    await at.coordinator.close();
+    expect(actors()).toEqual([]);
   });
 
   it('issues to apps of any name, and at its port to no node', async () => {
