@@ -375,6 +375,7 @@ export async function composeMesh(
   const { edgeLogic, ...edgeOfMesh } = composeEdge(
     { ...edgeParts, settings: options.edge ?? {} },
     options.port ?? EDGE_PORT_DEFAULT,
+    stack,
   );
   const children = {
     pool: workerPoolSpec(threads),

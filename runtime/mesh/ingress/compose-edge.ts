@@ -174,6 +174,7 @@ function openEdge(parts: EdgeParts, { port, accessLog, processOf }: OpenedWith):
     onFailure,
     processOf,
     clock,
+    random: ports.random,
     warn,
     others: processes - 1,
     settings: async () => ({
@@ -188,13 +189,14 @@ function openEdge(parts: EdgeParts, { port, accessLog, processOf }: OpenedWith):
 }
 
 /** The edge serves for as long as the mesh runs: requests go on while its actor restarts. */
-export function composeEdge(parts: EdgeParts, port: number) {
+export function composeEdge(parts: EdgeParts, port: number, stack: AsyncDisposableStack) {
   const { ports, routes, machines, https } = parts;
   const accessLog = accessLogOf(parts);
   const { fabric } = ports;
   if (machines) {
     const isPublic = parts.settings.listen !== undefined;
-    shareCertificates({ machines, https, isPublic, secrets: createSecrets(parts.paths.secrets) });
+    const secrets = createSecrets(parts.paths.secrets);
+    stack.use(shareCertificates({ machines, https, isPublic, secrets, clock: ports.clock }));
     machines.route(LEAVING, async ({ machine = '' }) => {
       renewTunnels(routes, machine);
       return {};

@@ -1,5 +1,5 @@
 /** What the machines of a mesh say to each other about HTTPS: one orders, and all answer and show the certificate. */
-import { setTimeout as pause } from 'node:timers/promises';
+import { pause, type Clock, type TimerId } from '../../../machines/kernel/clock.ts';
 import type { OrderPeers, OrdersReport } from '../../edge/tls/acme.ts';
 import type { Certificates, Challenge } from '../../edge/tls/certificates.ts';
 import type { Https } from '../../edge/tls/https.ts';
@@ -14,6 +14,7 @@ export interface SharingParts {
   readonly isPublic: boolean;
   /** With the key that all machines have. */
   readonly secrets: Secrets;
+  readonly clock: Clock;
 }
 
 type Question =
@@ -21,8 +22,12 @@ type Question =
   | { readonly kind: 'kept'; readonly host: string | null }
   | { readonly kind: 'answer'; readonly challenge: Challenge };
 
-/** Timers that withdraw the answers to challenges, by token or host. */
-type Ends = Map<string, NodeJS.Timeout>;
+interface Sharing extends SharingParts {
+  /** Timers that withdraw the answers to challenges, by token or host. */
+  readonly ends: Map<string, TimerId>;
+  /** Aborted when the mesh closes. */
+  readonly signal: AbortSignal;
+}
 
 const ROUTE = 'https';
 const ANSWER_MS = 5_000;
@@ -32,15 +37,24 @@ const AGAIN_MS = 1_000;
 /** Longer than an order takes: the machine that made it may never say that it is over. */
 const CHALLENGE_MS = 600_000;
 
-export function shareCertificates(parts: SharingParts): void {
-  const ends: Ends = new Map();
-  parts.machines.route(ROUTE, ({ body }) => replyTo(parts, body as Question, ends));
-  if (parts.https?.orders) parts.https.orders.peers = peersOf(parts);
+/** Disposing of the result cancels all timers, which would otherwise keep the process alive. */
+export function shareCertificates(parts: SharingParts): Disposable {
+  const closing = new AbortController();
+  const sharing: Sharing = { ...parts, ends: new Map(), signal: closing.signal };
+  parts.machines.route(ROUTE, ({ body }) => replyTo(sharing, body as Question));
+  if (parts.https?.orders) parts.https.orders.peers = peersOf(sharing);
+  return {
+    [Symbol.dispose]() {
+      closing.abort();
+      for (const timer of sharing.ends.values()) parts.clock.clearTimeout(timer);
+    },
+  };
 }
 
-async function replyTo({ https, isPublic, secrets }: SharingParts, question: Question, ends: Ends) {
+async function replyTo(sharing: Sharing, question: Question) {
+  const { https, isPublic, secrets } = sharing;
   if (question.kind === 'answer') {
-    if (https) answerFor(https.certificates, question.challenge, ends);
+    if (https) answerFor(sharing, https.certificates, question.challenge);
     return { isDeaf: isPublic && https === undefined };
   }
   if (question.kind === 'kept') {
@@ -53,18 +67,22 @@ async function replyTo({ https, isPublic, secrets }: SharingParts, question: Que
   return null;
 }
 
-function answerFor(certificates: Certificates, challenge: Challenge, ends: Ends): void {
+function answerFor(sharing: Sharing, certificates: Certificates, challenge: Challenge): void {
+  const { clock, ends, signal } = sharing;
   const isHttp = 'token' in challenge;
   const key = isHttp ? challenge.token : challenge.host;
-  clearTimeout(ends.get(key));
+  clock.clearTimeout(ends.get(key));
   ends.delete(key);
   certificates.apply(challenge);
-  if ((isHttp ? challenge.answer : challenge.proof) === null) return;
+  if (signal.aborted || (isHttp ? challenge.answer : challenge.proof) === null) return;
   const end = isHttp ? { token: key, answer: null } : { host: key, proof: null };
-  ends.set(key, setTimeout(() => answerFor(certificates, end, ends), CHALLENGE_MS).unref());
+  ends.set(
+    key,
+    clock.setTimeout(() => answerFor(sharing, certificates, end), CHALLENGE_MS),
+  );
 }
 
-function peersOf({ machines, https, secrets }: SharingParts): OrderPeers {
+function peersOf({ machines, https, secrets, clock, signal }: Sharing): OrderPeers {
   const ask = <Answer>(machine: string, body: Question): Promise<Answer> =>
     machines.links.json(machine, `/${ROUTE}`, {
       method: 'POST',
@@ -95,12 +113,12 @@ function peersOf({ machines, https, secrets }: SharingParts): OrderPeers {
       return machines.identity.settings.name;
     },
     async reports() {
-      const untilMs = performance.now() + PATIENCE_MS;
+      const untilMs = clock.monotonicNow() + PATIENCE_MS;
       for (;;) {
         const all = await askAll<OrdersReport | null>({ kind: 'report' });
-        if (isComplete(new Map(all)) || performance.now() > untilMs)
+        if (isComplete(new Map(all)) || signal.aborted || clock.monotonicNow() > untilMs)
           return new Map(all.flatMap(([machine, report]) => (report ? [[machine, report]] : [])));
-        await pause(AGAIN_MS, undefined, { ref: false });
+        await pause(clock, AGAIN_MS, signal);
       }
     },
     fetch: async (machine, host) => secrets.open(await ask(machine, { kind: 'kept', host })),

@@ -1,7 +1,10 @@
 /** An edge of several processes, which accept from the same sockets and have the same routes. */
 import { fork, type ChildProcess } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
+import { pause, type Clock, type TimerId } from '../../../machines/kernel/clock.ts';
+import type { Random } from '../../../machines/kernel/random.ts';
+import type { Backoff } from '../../../supervisor/index.ts';
+import { backoffDelayMs } from '../../../supervisor/supervisor.ts';
 import {
   sumOf,
   type AccessLog,
@@ -33,6 +36,7 @@ export interface EdgeGroupOptions {
   readonly onFailure: EdgeFailureListener;
   readonly processOf: EdgeRuntime['processOf'];
   readonly clock: Clock;
+  readonly random: Random;
   readonly warn: (about: string, error: unknown) => void;
 }
 
@@ -51,7 +55,13 @@ const SOCKETS_FD = 4;
 const ANSWER_MS = 10_000;
 /** To start, on a busy machine. */
 const START_MS = 60_000;
-const RESTART_MS = 1_000;
+const BACKOFF: Backoff = {
+  minMs: 1_000,
+  maxMs: 30_000,
+  factor: 2,
+  jitter: 0.2,
+  resetAfterMs: 60_000,
+};
 const COUNT_MS = 1_000;
 
 const NOTHING: EdgeCounters = { apps: {}, connections: 0, accepted: 0, refusals: {} };
@@ -63,7 +73,7 @@ class EdgeGroup implements Edge {
   #past = NOTHING;
   #timer: TimerId = undefined;
   #isStarted = false;
-  #isClosing = false;
+  readonly #closing = new AbortController();
 
   constructor(options: EdgeGroupOptions) {
     this.#options = options;
@@ -86,7 +96,7 @@ class EdgeGroup implements Edge {
     const listening = await this.#options.edge.listen();
     if (!this.#isStarted) {
       this.#isStarted = true;
-      for (let count = 0; count < this.#options.others; count++) void this.#start();
+      for (let count = 0; count < this.#options.others; count++) void this.#keepRunning();
       this.#count();
     }
     return listening;
@@ -101,7 +111,7 @@ class EdgeGroup implements Edge {
   }
 
   async close(deadlineMs: number, idleMs = 0): Promise<{ readonly cancelled: number }> {
-    this.#isClosing = true;
+    this.#closing.abort();
     this.#options.clock.clearTimeout(this.#timer);
     const [own, others] = await Promise.all([
       this.#options.edge.close(deadlineMs, idleMs),
@@ -131,10 +141,25 @@ class EdgeGroup implements Edge {
 
   readonly #apps = (): string[] => [...this.#options.routes.routes()].map(({ app }) => app);
 
-  async #start(): Promise<void> {
-    const { edge, routes, certificates, links, settings, clock } = this.#options;
+  /** Keeps one further process running. Each has its own backoff, like the child of a supervisor. */
+  async #keepRunning(): Promise<void> {
+    const { clock, random, warn } = this.#options;
+    const { signal } = this.#closing;
+    for (let failures = 0; !signal.aborted; failures++) {
+      const startedMs = clock.monotonicNow();
+      await this.#run().catch((error: unknown) => warn('starting a process of the edge', error));
+      if (signal.aborted) return;
+      if (clock.monotonicNow() - startedMs >= BACKOFF.resetAfterMs) failures = 0;
+      warn('the edge', 'One of its processes has ended. Another one starts.');
+      await pause(clock, backoffDelayMs(BACKOFF, failures, random), signal);
+    }
+  }
+
+  /** Starts a process, and resolves when it has exited. */
+  async #run(): Promise<void> {
+    const { edge, routes, certificates, links, settings } = this.#options;
     const given = await settings();
-    if (this.#isClosing) return;
+    if (this.#closing.signal.aborted) return;
     const listeners = ownListenersAt(edge.addresses);
     const sockets = listeners.map(({ host, port }, at) => ({ host, port, fd: SOCKETS_FD + at }));
     const child = fork(program(), {
@@ -145,9 +170,10 @@ class EdgeGroup implements Edge {
     const calls = callsOver<EdgeProcess, EdgeRuntime>(child, this.#runtimeFor(child));
     const member: Member = { child, calls, counters: null, isListening: false };
     this.#members.add(member);
-    // `exit` follows, or there was no process.
-    child.on('error', () => this.#ended(member, clock));
-    child.once('exit', () => this.#ended(member, clock));
+    // After `error`, either `exit` follows or there was no process.
+    const exited = new Promise((resolve) => child.on('error', resolve).once('exit', resolve)).then(
+      () => this.#forget(member),
+    );
     const port = edge.addresses[0]?.port ?? 0;
     this.#tellOne(member, (own) => own.open({ ...given, port, sockets }));
     for (const change of certificates?.all() ?? [])
@@ -166,8 +192,8 @@ class EdgeGroup implements Edge {
       for (const { isAvailable, target } of published)
         if (!isAvailable) this.#tellOne(member, (own) => own.setAvailable(target.instance, false));
     }
-    await this.#askOne(member, (own) => own.listen());
-    member.isListening = true;
+    void this.#askOne(member, (own) => own.listen()).then(() => (member.isListening = true));
+    await exited;
   }
 
   #runtimeFor(child: ChildProcess): EdgeRuntime {
@@ -185,8 +211,8 @@ class EdgeGroup implements Edge {
     };
   }
 
-  #ended(member: Member, clock: Clock): void {
-    if (!this.#members.delete(member)) return;
+  #forget(member: Member): void {
+    this.#members.delete(member);
     const apps = Object.entries(member.counters?.apps ?? {});
     const last = {
       ...(member.counters ?? NOTHING),
@@ -194,9 +220,6 @@ class EdgeGroup implements Edge {
       apps: Object.fromEntries(apps.map(([app, counted]) => [app, { ...counted, inFlight: 0 }])),
     };
     this.#past = together(this.#apps(), [this.#past, last]);
-    if (this.#isClosing) return;
-    this.#options.warn('the edge', 'One of its processes has ended. Another one starts.');
-    clock.setTimeout(() => void this.#start(), RESTART_MS);
   }
 
   #notify(call: (calls: Remote<EdgeProcess>) => Promise<unknown>): void {
@@ -239,7 +262,7 @@ class EdgeGroup implements Edge {
         member.counters =
           (await this.#askOne(member, (calls) => calls.counters())) ?? member.counters;
       });
-      void Promise.all(asked).then(() => this.#isClosing || this.#count());
+      void Promise.all(asked).then(() => this.#closing.signal.aborted || this.#count());
     }, COUNT_MS);
   }
 }

@@ -1,4 +1,5 @@
 /** One more process of the edge: `edge-group.ts` starts it, and tells it all that it has to know. */
+import type { TimerId } from '../../../machines/kernel/clock.ts';
 import type { ProcessIdentity } from '../../../machines/workload/instance-record.ts';
 import type { AccessLog, EdgeCounters, EdgeFailure } from '../../edge/telemetry.ts';
 import { createEdge, type Edge, type EdgeOptions } from '../../edge/edge.ts';
@@ -53,19 +54,19 @@ let certificates: Certificates | undefined;
 const silent = new Set<string>();
 
 const logged = new Map<string | null, string[]>();
-let logTimer: NodeJS.Timeout | undefined;
+let logTimer: TimerId;
 
 const accessLog: AccessLog = {
   write(app, line) {
     const lines = logged.get(app);
     if (lines) lines.push(line);
     else logged.set(app, [line]);
-    logTimer ??= setTimeout(flushLog, LOG_MS);
+    logTimer ??= systemClock.setTimeout(flushLog, LOG_MS);
   },
 };
 
 function flushLog(): void {
-  clearTimeout(logTimer);
+  systemClock.clearTimeout(logTimer);
   logTimer = undefined;
   for (const [app, lines] of logged) void runtime.log(app, lines.join('\n'));
   logged.clear();

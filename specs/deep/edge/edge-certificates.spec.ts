@@ -66,7 +66,7 @@ async function startMachines() {
           state: alive.has(one) ? 'alive' : 'silent',
         })),
     } as unknown as SharingParts['machines'];
-    shareCertificates({ machines, https, isPublic: true, secrets });
+    stack.use(shareCertificates({ machines, https, isPublic: true, secrets, clock: systemClock }));
     https.start(() => ['shop.test']);
     stack.defer(() => https.orders.stop());
     stack.defer(repeatedly(systemClock, 1_000, () => https.orders.poll()));

@@ -17,6 +17,7 @@ import type { AppSettings } from '../../../runtime/edge/routing-table.ts';
 import { startPublic } from '../../runtime/edge/public-edge.ts';
 import { needs } from '../../support/needs.ts';
 import { until } from '../../support/until.ts';
+import { VirtualClock } from '../../support/virtual-clock.ts';
 
 /** Its delays are a fifth of what they are. */
 const hastyClock: Clock = {
@@ -49,6 +50,7 @@ async function startGroup(
     // The instances of a spec are in its own process.
     processOf: async () => ({ pid: process.pid, startTicks, bootId: readBootId(), token: '' }),
     clock,
+    random: { fraction: () => 0 },
     warn: (_, error) => warnings.push(error),
     settings: async () => ({
       allowedHosts: [],
@@ -152,6 +154,20 @@ describe('createEdgeGroup', { ...needs('openssl'), tags: ['slow'] }, () => {
     const second = await world.secure('a.test', { maxVersion: 'TLSv1.2', session });
     expect(second.isSessionReused()).toBe(true);
     second.destroy();
+  });
+
+  it('doubles the wait before each restart of a process that keeps exiting', async () => {
+    const clock = new VirtualClock();
+    await using world = await startGroup({}, clock);
+    for (const [earlier, waitMs] of [1_000, 2_000, 4_000].entries()) {
+      await until(() => world.others().length > 0, 'the other process');
+      process.kill(world.others()[0], 'SIGKILL');
+      const exits = () => world.warnings.filter((one) => String(one).includes('Another one'));
+      await until(() => exits().length > earlier, 'its exit');
+      await clock.advance(waitMs - 1);
+      expect(world.others()).toEqual([]);
+      await clock.advance(1);
+    }
   });
 
   it('ends a process that does not answer, and starts another one', async () => {
