@@ -35,6 +35,10 @@ export const MACHINES: Readonly<Record<string, CatalogRow>> = {
     summary: 'the edge: listens, follows the endpoints, drains',
     load: async () => (await import('../../machines/workload/edge.machine.ts')).edgeMachine,
   },
+  etcd: {
+    summary: "a server's etcd process: adopted, restarted, reported as down or damaged",
+    load: async () => (await import('../../machines/servers/etcd.machine.ts')).etcdMachine,
+  },
   inbox: {
     summary: 'the mail of a peer: lease, handle, acknowledge',
     load: async () => (await import('../../machines/gossip/inbox.machine.ts')).inboxMachine,

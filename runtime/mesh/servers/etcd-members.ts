@@ -49,7 +49,7 @@ export class EtcdMembers {
       await etcd.admin('cluster/member/add', { peerURLs: [peerUrlOf(address)], isLearner: true });
     }
     const members = await this.#list();
-    if (!process.isRunning)
+    if (!process.isWanted)
       await process.start({
         // Only the addresses count. A member keeps the name that its machine had, which another may have now.
         members: members.map(

@@ -1,11 +1,15 @@
-/** etcd as a process of this machine: it outlives the mesh as instances do, and is found again. */
+/** This server's etcd process and its files. Like an instance, etcd outlives the runtime and is adopted by the next one. */
 import { execFile } from 'node:child_process';
 import { existsSync, readFileSync, readdirSync, statSync, truncateSync } from 'node:fs';
 import { rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { randomBytes } from 'node:crypto';
+import type { EtcdPort } from '../../../actors/servers/etcd.actor.ts';
 import type { Processes } from '../../../actors/workload/ports/process.ts';
+import { withTimeout, type Clock } from '../../../machines/kernel/clock.ts';
+import { serialize } from '../../../machines/kernel/serialize.ts';
+import type { EtcdExit, EtcdHealth, EtcdLaunch } from '../../../machines/servers/etcd.machine.ts';
 import type { ProcessIdentity } from '../../../machines/workload/instance-record.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { programOnPath } from '../../workload/process/program.ts';
@@ -16,23 +20,20 @@ import { machineError } from './errors.ts';
 import { freeBytesIn } from './heartbeats.ts';
 import { ETCD_PEER_PORT, ETCD_PORT, urlOf, type MachineIdentity } from './machine-identity.ts';
 
-const RESTART_MS = 1_000;
-const RESTART_MS_MAX = 10_000;
-/** One that has run for so long had started well. */
-const STARTED_MS = 10_000;
 /** A new one has written its first data by then, on a busy machine. */
 const FIRST_DATA_MS = 30_000;
-/** Starts in a row after which it counts as down. */
-const FAILURES_MAX = 3;
 /** With less it would end at once, and might damage what it has. */
 const FREE_BYTES_MIN = 4 * 1024 * 1024;
 /** How etcd ends over data that it cannot use. */
 const DAMAGED =
   /^(?:panic:|.*"level":"(?:fatal|panic)").*(?:\bwal\b|walpb|snap|corrupt|crc|bolt|invalid database|tocommit|page \d|already been bootstrapped)|permanently removed|data-dir used by this member must be removed/im;
 const NOT_THE_DATA = /no space left|address already in use|permission denied|read-only/i;
-const STOP_TIMEOUT_MS = 5_000;
+/** How long etcd gets to exit after each signal. */
+const STOP_SIGNALS = [
+  ['SIGTERM', 5_000],
+  ['SIGKILL', 30_000],
+] as const;
 const LOG_BYTES_MAX = 8 * 1024 * 1024;
-const LOG_LOOK_MS = 60_000;
 /** Certificates that etcd refuses. */
 const REVOKED = 'revoked.crl';
 
@@ -122,56 +123,46 @@ export function argumentsOf(
   return Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`);
 }
 
-/** Starts etcd, or finds the one that runs, and starts it again whenever it ends. */
-export class EtcdProcess {
+export interface EtcdProcessParts {
+  readonly identity: MachineIdentity;
+  readonly processes: Processes;
+  readonly clock: Clock;
+  readonly warn: (about: string, error: unknown) => void;
+}
+
+/** Starts, adopts and stops etcd, one operation at a time. Restarts are left to the `etcd` actor. */
+export class EtcdProcess implements EtcdPort {
   readonly #identity: MachineIdentity;
-  readonly #processes: Processes;
-  readonly #warn: (about: string, error: unknown) => void;
-  #start: EtcdStart = { members: [], isNew: false };
-  #process: ProcessIdentity | undefined;
+  readonly #parts: EtcdProcessParts;
+  readonly #inTurn = serialize();
+  readonly #listeners = new Set<(isWanted: boolean) => void>();
+  /** How etcd is to be started, and since when; undefined if it should not run. */
+  #wanted: { start: EtcdStart; readonly sinceMs: number } | undefined;
+  /** The latest process, which may have exited. `logFrom` is where its output begins in the log. */
+  #latest: { readonly process: ProcessIdentity; logFrom: number; isRecorded: boolean } | undefined;
+  #health: EtcdHealth = { isDown: false, isDamaged: false };
   /** What the list on the disk was made of. */
   #revoked = '';
-  #unwatch: () => void = () => {};
-  #timer: NodeJS.Timeout | undefined;
-  #logTimer: NodeJS.Timeout | undefined;
-  /** Whether it is to run. */
-  #isWanted = false;
-  #spawning: Promise<void> = Promise.resolve();
-  #isRecorded = true;
-  #wantedMs = 0;
-  #startedMs = 0;
-  /** Where the log of the last start begins. */
-  #logFrom = 0;
-  /** Starts in a row that ended soon, and how many of the last ones ended over its data. */
-  #failures = 0;
-  #damages = 0;
 
-  constructor(
-    identity: MachineIdentity,
-    processes: Processes,
-    warn: (about: string, error: unknown) => void,
-  ) {
-    this.#identity = identity;
-    this.#processes = processes;
-    this.#warn = warn;
+  constructor(parts: EtcdProcessParts) {
+    this.#identity = parts.identity;
+    this.#parts = parts;
   }
 
-  get isRunning(): boolean {
-    return this.#isWanted;
+  get isWanted(): boolean {
+    return this.#wanted !== undefined;
   }
 
-  /** It is to run, and does not. */
+  /** etcd should run, but keeps failing. */
   get isDown(): boolean {
-    const hasStarted =
-      this.#process !== undefined && performance.now() - this.#startedMs > STARTED_MS / 4;
-    return this.#isWanted && this.#failures >= FAILURES_MAX && !hasStarted;
+    return this.isWanted && this.#health.isDown;
   }
 
-  /** It has no data, or none that it can use. One that was just started for the first time has none yet. */
+  /** etcd has no usable data. A member that was just started for the first time has not lost any. */
   get hasLostData(): boolean {
-    if (this.#damages >= FAILURES_MAX) return true;
-    const isNew = this.#isWanted && performance.now() - this.#wantedMs < FIRST_DATA_MS;
-    return !this.hasData && !isNew;
+    if (this.#health.isDamaged) return true;
+    const wantedForMs = this.#parts.clock.monotonicNow() - (this.#wanted?.sinceMs ?? -Infinity);
+    return !this.hasData && wantedForMs >= FIRST_DATA_MS;
   }
 
   /** It has been a member before. */
@@ -192,27 +183,59 @@ export class EtcdProcess {
     return join(this.#identity.folder, 'etcd.json');
   }
 
-  /** Finds the one that a runtime before has left. */
-  async adopt(): Promise<void> {
-    if (this.#process !== undefined || !existsSync(this.#file)) return;
-    const known = JSON.parse(readFileSync(this.#file, 'utf8')) as ProcessIdentity;
-    if (await this.#processes.isAlive(known)) this.#follow(known);
+  /** Starts or adopts etcd, and has the actor keep it running. MESH_ERR_MACHINE_STORE. */
+  async start(start: EtcdStart): Promise<void> {
+    if (start.isLast === true) await this.stop();
+    this.#wanted = { start, sinceMs: this.#parts.clock.monotonicNow() };
+    await this.launch().finally(() => this.#notify());
   }
 
-  /** MESH_ERR_MACHINE_STORE. */
-  async start(start: EtcdStart): Promise<void> {
-    this.#start = start;
-    await this.adopt();
-    if (start.isLast === true) await this.stop();
-    [this.#isWanted, this.#wantedMs] = [true, performance.now()];
-    if (this.#process === undefined) await (this.#spawning = this.#spawn());
-    // Once is enough: without its data it must not begin a second cluster.
-    this.#start = { ...start, isNew: false, isLast: false };
-    clearInterval(this.#logTimer);
-    this.#logTimer = setInterval(() => {
+  launch(): Promise<EtcdLaunch> {
+    return this.#inTurn(async () => {
+      const wanted = this.#wanted;
+      if (wanted === undefined) return 'declined';
+      const result = (await this.#findRunning()) ? 'running' : await this.#spawn(wanted.start);
+      // These apply only once: if etcd loses its data, it must not found a second cluster.
+      if (result === 'running') wanted.start = { ...wanted.start, isNew: false, isLast: false };
+      return result;
+    });
+  }
+
+  watchWanted(listener: (isWanted: boolean) => void): () => void {
+    this.#listeners.add(listener);
+    listener(this.isWanted);
+    return () => this.#listeners.delete(listener);
+  }
+
+  #notify(): void {
+    for (const listener of this.#listeners) listener(this.isWanted);
+  }
+
+  watchExit(listener: (exit: EtcdExit) => void): () => void {
+    const latest = this.#latest;
+    if (latest === undefined) {
+      listener({ message: 'etcd has not been started.', isDamaged: false });
+      return () => undefined;
+    }
+    return this.#parts.processes.watchExit(latest.process, ({ exitCode, signal }) => {
+      const output = orGone(() => readFileSync(this.#log).toString('utf8', latest.logFrom)) ?? '';
+      listener({
+        message: `etcd exited with ${exitCode ?? signal ?? 'an unknown status'}; see ${this.#log}`,
+        isDamaged: signal !== 'SIGKILL' && DAMAGED.test(output) && !NOT_THE_DATA.test(output),
+      });
+    });
+  }
+
+  setHealth(health: EtcdHealth): void {
+    this.#health = health;
+  }
+
+  /** Limits the size of the log, and records the process if that failed earlier. */
+  maintainFiles(): Promise<void> {
+    return this.#inTurn(async () => {
       this.#limitLog();
-      void this.#record();
-    }, LOG_LOOK_MS).unref();
+      await this.#record();
+    });
   }
 
   /** Refuses the certificates of machines that were removed. */
@@ -225,40 +248,50 @@ export class EtcdProcess {
     this.#revoked = revoked;
   }
 
-  async #spawn(): Promise<void> {
+  /** The running process, which an earlier runtime may have started. */
+  async #findRunning(): Promise<ProcessIdentity | undefined> {
+    if (this.#latest === undefined && existsSync(this.#file)) {
+      const recorded = JSON.parse(readFileSync(this.#file, 'utf8')) as ProcessIdentity;
+      this.#latest = { process: recorded, logFrom: 0, isRecorded: true };
+    }
+    const known = this.#latest?.process;
+    return known && (await this.#parts.processes.isAlive(known)) ? known : undefined;
+  }
+
+  async #spawn(start: EtcdStart): Promise<EtcdLaunch> {
     const { folder } = this.#identity;
     const { program, version } = await findEtcd();
     this.#limitLog();
-    this.#startedMs = performance.now();
-    if ((freeBytesIn([folder]) ?? Infinity) < FREE_BYTES_MIN && this.#start.isLast !== true)
-      return this.#restart('it waits for room on the disk');
+    if ((freeBytesIn([folder]) ?? Infinity) < FREE_BYTES_MIN && start.isLast !== true)
+      return 'diskFull';
     if (!existsSync(join(folder, REVOKED))) await this.revoke([]);
+    if (!this.isWanted) return 'declined';
     this.#endUnrecorded();
-    this.#logFrom = statSync(this.#log, { throwIfNoEntry: false })?.size ?? 0;
-    const identity = await this.#processes.spawn({
+    const logFrom = statSync(this.#log, { throwIfNoEntry: false })?.size ?? 0;
+    const spawned = await this.#parts.processes.spawn({
       instance: 'etcd',
       command: program,
-      args: argumentsOf(this.#identity, this.#start, version),
+      args: argumentsOf(this.#identity, start, version),
       env: { PATH: '/usr/local/bin:/usr/bin:/bin', ETCD_UNSUPPORTED_ARCH: process.arch },
       cwd: folder,
       token: randomBytes(16).toString('hex'),
       logPath: this.#log,
       onRuntimeDeath: 'keep',
     });
-    this.#follow(identity);
-    this.#isRecorded = false;
+    this.#latest = { process: spawned, logFrom, isRecorded: false };
     await this.#record();
+    return 'running';
   }
 
   /** On a full disk it runs all the same; this is tried again. */
   async #record(): Promise<void> {
-    if (this.#isRecorded || this.#process === undefined) return;
-    const text = JSON.stringify(this.#process);
+    const latest = this.#latest;
+    if (latest === undefined || latest.isRecorded) return;
     try {
-      await writeFileAtomic(this.#file, text, { mode: 0o600 });
-      this.#isRecorded = true;
+      await writeFileAtomic(this.#file, JSON.stringify(latest.process), { mode: 0o600 });
+      latest.isRecorded = true;
     } catch (error) {
-      this.#warn('writing down the process of etcd', error);
+      this.#parts.warn('writing down the process of etcd', error);
     }
   }
 
@@ -271,79 +304,75 @@ export class EtcdProcess {
       orGone(() => process.kill(holder.pid, 'SIGKILL'));
   }
 
-  #follow(identity: ProcessIdentity): void {
-    this.#process = identity;
-    this.#unwatch = this.#processes.watchExit(identity, ({ exitCode, signal }) => {
-      this.#process = undefined;
-      const said = orGone(() => readFileSync(this.#log).toString('utf8', this.#logFrom)) ?? '';
-      const isDamaged = signal !== 'SIGKILL' && DAMAGED.test(said) && !NOT_THE_DATA.test(said);
-      this.#damages = isDamaged ? this.#damages + 1 : 0;
-      this.#restart(`it ended with ${exitCode ?? signal ?? 'no word'}; see ${this.#log}`);
-    });
-  }
-
-  #restart(why: unknown): void {
-    if (!this.#isWanted) return;
-    if (performance.now() - this.#startedMs > STARTED_MS) this.#failures = 0;
-    if (this.#failures < FAILURES_MAX) this.#warn('etcd', why);
-    const waitMs = Math.min(RESTART_MS_MAX, RESTART_MS * 2 ** this.#failures++);
-    this.#timer = setTimeout(() => {
-      this.#startedMs = performance.now();
-      this.#spawning = this.#spawn().catch((error: unknown) => this.#restart(error));
-    }, waitMs);
-  }
-
-  /** It appends, so what is cut off is the old part of the file, all at once. */
+  /** etcd appends to its log, so the file can be emptied while it runs. */
   #limitLog(): void {
     const size = statSync(this.#log, { throwIfNoEntry: false })?.size ?? 0;
-    if (size > LOG_BYTES_MAX) truncateSync(this.#log);
+    if (size <= LOG_BYTES_MAX) return;
+    truncateSync(this.#log);
+    if (this.#latest) this.#latest.logFrom = 0;
   }
 
-  /** Leaves it running, for a mesh that comes next. */
-  detach(): void {
-    this.#isWanted = false;
-    clearTimeout(this.#timer);
-    clearInterval(this.#logTimer);
-    this.#unwatch();
+  /** Leaves etcd running, but prevents restarts. Resolves when a start that is in progress has been recorded. */
+  detach(): Promise<void> {
+    this.#wanted = undefined;
+    this.#notify();
+    return this.#inTurn.idle();
   }
 
-  /** For good, with its data. */
-  async remove(): Promise<void> {
-    await this.adopt();
-    await this.stop();
-    [this.#failures, this.#damages] = [0, 0];
+  /** Stops etcd and keeps its data. MESH_ERR_MACHINE_STORE if it does not exit. */
+  stop(): Promise<void> {
+    return this.#stopThen(async () => undefined);
+  }
+
+  /** Stops etcd and deletes its data. */
+  remove(): Promise<void> {
+    return this.#stopThen(() => this.#delete());
+  }
+
+  /** Like `remove`, for data that no other server has: it is moved to `etcd.damaged`. */
+  setAside(): Promise<void> {
+    return this.#stopThen(async () => {
+      if (existsSync(this.#data)) {
+        await rm(`${this.#data}.damaged`, { recursive: true, force: true });
+        await rename(this.#data, `${this.#data}.damaged`);
+      }
+      await this.#delete();
+    });
+  }
+
+  async #delete(): Promise<void> {
     await rm(this.#data, { recursive: true, force: true });
     await rm(this.#file, { force: true });
+    this.#latest = undefined;
+    // The verdict was about the old data, and the actor may be down just now.
+    this.#health = { isDown: false, isDamaged: false };
   }
 
-  /** As `remove`, where no other machine has a copy: what is left of its data stays in `etcd.damaged`. */
-  async setAside(): Promise<void> {
-    await this.adopt();
-    await this.stop();
-    if (existsSync(this.#data)) {
-      await rm(`${this.#data}.damaged`, { recursive: true, force: true });
-      await rename(this.#data, `${this.#data}.damaged`);
-    }
-    await this.remove();
-  }
-
-  async stop(): Promise<void> {
-    this.detach();
-    // Its caller is told why it failed.
-    await this.#spawning.catch(() => {});
-    this.detach();
-    const identity = this.#process;
-    if (identity === undefined) return;
-    const ended = new Promise<void>((resolve) => {
-      this.#processes.watchExit(identity, () => resolve());
+  /** No start can come between the exit and `next`. */
+  #stopThen(next: () => Promise<void>): Promise<void> {
+    void this.detach();
+    return this.#inTurn(async () => {
+      const running = await this.#findRunning();
+      if (running) await this.#terminate(running);
+      await next();
     });
-    await this.#processes.signal(identity, 'SIGTERM');
-    const timer = setTimeout(
-      () => void this.#processes.signal(identity, 'SIGKILL'),
-      STOP_TIMEOUT_MS,
+  }
+
+  async #terminate(running: ProcessIdentity): Promise<void> {
+    const { processes, clock } = this.#parts;
+    const exited = Promise.withResolvers<unknown>();
+    const unwatch = processes.watchExit(running, exited.resolve);
+    try {
+      for (const [signal, timeoutMs] of STOP_SIGNALS) {
+        await processes.signal(running, signal);
+        if (await withTimeout(clock, timeoutMs, exited.promise)) return;
+      }
+    } finally {
+      unwatch();
+    }
+    throw machineError(
+      'MESH_ERR_MACHINE_STORE',
+      `etcd (pid ${running.pid}) did not exit after SIGKILL.`,
     );
-    await ended;
-    clearTimeout(timer);
-    this.#process = undefined;
   }
 }

@@ -361,7 +361,7 @@ export class Membership {
     // Else its data would count as lost until the next round.
     await identity.change({ voters: others.map(([, one]) => one) });
     // It ends when it hears of it.
-    process.detach();
+    await process.detach();
     await this.#members.remove(address);
     await process.remove();
     await identity.dropAuthority();

@@ -67,7 +67,7 @@ export async function openMachines(given: OpenMachines): Promise<Servers | undef
 async function goOn(identity: MachineIdentity, given: OpenMachines): Promise<MachineIdentity> {
   const { paths, clock, wanted, warn } = given;
   checkSame(identity, wanted);
-  const process = new EtcdProcess(identity, createProcesses({ clock }), warn);
+  const process = new EtcdProcess({ identity, processes: createProcesses({ clock }), clock, warn });
   const anew = await joinAgain(identity, process, given);
   if (anew !== undefined) return anew;
   await takeAddress(identity, process, wanted);
@@ -143,7 +143,6 @@ async function takeAddress(
     throw machineError('MESH_ERR_MACHINE_ADDRESS', `${name} still answers at ${before}.`, {
       hint: 'Stop it there. A copy of its state folder cannot be another machine: join with an empty one.',
     });
-  await process.adopt();
   await process.stop();
   await identity.change({
     address,

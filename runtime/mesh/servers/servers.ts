@@ -3,6 +3,7 @@ import type { X509Certificate } from 'node:crypto';
 import { createReadStream, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { periodic } from '../../../actors/background/periodic.actor.ts';
+import { etcdChildSpec } from '../../../actors/servers/etcd.actor.ts';
 import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
 import type { Processes } from '../../../actors/workload/ports/process.ts';
 import type { Repo, TrustStore } from '../../../actors/workload/ports/spore.ts';
@@ -43,6 +44,7 @@ import { SharedList, type Identify } from './shared-list.ts';
 import { shareRepo } from './shared-repo.ts';
 
 const ROUND_MS = 2_000;
+const ETCD_FILES_MS = 60_000;
 const ATTEMPTS_MAX = 5;
 /** Short, because a revoked key or user must reach every server soon after an outage. */
 const BACKOFF_MAX_MS = 5_000;
@@ -138,7 +140,7 @@ export class Servers {
   readonly #removed = Promise.withResolvers<void>();
 
   constructor(options: MachinesOptions) {
-    const { identity, processes, warn, trust, trustFile } = options;
+    const { identity, warn, trust, trustFile } = options;
     const { mesh, name, address, nodes } = identity.settings;
     const prefix = `/mesh/${mesh}`;
     this.#options = options;
@@ -158,7 +160,7 @@ export class Servers {
         warn('etcd', `Somebody who is no machine of this mesh has changed ${key}; it is not used.`),
     });
     this.claims = new JobClaims(this.#etcd, prefix, this.agreement.neighbours);
-    this.#process = new EtcdProcess(identity, processes, warn);
+    this.#process = new EtcdProcess(options);
     this.links = new MachineLinks(
       identity,
       (machine) => this.#membership.addressOf(machine),
@@ -251,6 +253,10 @@ export class Servers {
     );
     for (let waitedMs = 0; waitedMs < CONTACT_TIMEOUT_MS; waitedMs += ROUND_MS) {
       if (await withTimeout(clock, ROUND_MS, ready)) break;
+      // etcd may have exited, and its actor does not run yet.
+      void this.#once('etcd', async () => void (await this.#process.launch())).catch(
+        leaveToChildren,
+      );
       // The members may have moved, or removed this server. With an expired certificate, etcd does not answer.
       void this.#once('membership', () => this.#followMembership()).catch(leaveToChildren);
       void this.#once('machine-certificate', () => this.#renew()).catch(leaveToChildren);
@@ -492,7 +498,7 @@ export class Servers {
 
   /** The children of `background/servers`. Each one fails and restarts independently of the others. */
   children(): readonly ChildSpec[] {
-    const { clock } = this.#options;
+    const { clock, warn } = this.#options;
     const inContact = (work: () => Promise<unknown>) => async () => {
       if (!this.isRemoved && !this.agreement.isAway) await work();
     };
@@ -510,7 +516,16 @@ export class Servers {
         ]),
       ),
     };
+    const ownEtcd = [
+      etcdChildSpec(this.#process, warn),
+      periodic(clock, {
+        id: 'etcd-files',
+        everyMs: ETCD_FILES_MS,
+        run: () => this.#process.maintainFiles(),
+      }),
+    ];
     return [
+      ...(this.identity.store === undefined ? ownEtcd : []),
       periodic(clock, { id: 'heartbeats', everyMs: ROUND_MS, run: () => this.#hearing.round() }),
       ...Object.entries(tasks).map(([id, work]) =>
         periodic(clock, {
@@ -603,8 +618,7 @@ export class Servers {
     await withTimeout(this.#options.clock, ROUND_MS, Promise.allSettled(this.#running.values()));
     this.#hearing.close();
     if (!this.#isLingering) await this.#disconnect(this.#server?.close());
-    if (isStopping) await this.#process.stop();
-    else this.#process.detach();
+    await (isStopping ? this.#process.stop() : this.#process.detach());
   }
 
   async #disconnect(...ends: readonly (Promise<unknown> | undefined)[]): Promise<void> {
