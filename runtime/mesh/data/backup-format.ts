@@ -49,8 +49,12 @@ export const meshIdOf = ({ secrets }: HomePaths): string | undefined =>
         .slice(0, 16)
     : undefined;
 
-/** Writes the state of a running mesh as that of one machine on which nothing runs yet. */
-export async function saveState({ paths, repo }: MeshParts, to: string): Promise<void> {
+/** Writes the state of a running mesh as that of one server on which nothing runs yet. Skips packages that it cannot read. */
+export async function saveState(
+  { paths, repo }: MeshParts,
+  to: string,
+  onSkipped: (app: string, error: unknown) => void,
+): Promise<void> {
   await copyState(paths, '', to);
   if (existsSync(join(paths.home, 'git'))) await snapshot(join(paths.home, 'git'), join(to, 'git'));
   using fabric = new DatabaseSync(join(to, basename(paths.fabric)));
@@ -60,18 +64,18 @@ export async function saveState({ paths, repo }: MeshParts, to: string): Promise
   // What runs, and what `mesh rollback` goes back to.
   const packages = fabric
     .prepare(`
-    SELECT digest, NULL AS earlier FROM plans UNION
-    SELECT old.digest, max(old.generation) FROM deployments old JOIN plans USING (app)
+    SELECT app, digest, NULL AS earlier FROM plans UNION
+    SELECT app, old.digest, max(old.generation) FROM deployments old JOIN plans USING (app)
       WHERE outcome = 'succeeded' AND old.digest <> plans.digest GROUP BY app`)
-    .all() as { digest: Digest; earlier: number | null }[];
+    .all() as { app: string; digest: Digest; earlier: number | null }[];
   await mkdir(join(to, 'repo'), { mode: 0o700 });
-  for (const { digest, earlier } of packages)
+  for (const { app, digest, earlier } of packages)
     try {
       const path = await repo.path(digest);
       const copy = join(to, 'repo', basename(path));
       if (!existsSync(copy)) await copyFile(path, copy, constants.COPYFILE_FICLONE);
     } catch (error) {
-      if (earlier === null || codeOf(error) !== 'MESH_ERR_REPO_UNKNOWN') throw error;
+      if (earlier === null || codeOf(error) !== 'MESH_ERR_REPO_UNKNOWN') onSkipped(app, error);
     }
 }
 

@@ -1,6 +1,7 @@
 /** Backups of the whole mesh, by hand and on a schedule. The machine on which they were set up makes them. */
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { CodedError, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { VERSION } from '../../system/version.ts';
 import { dataError } from '../../workload/data/errors.ts';
 import { usersOf } from '../../workload/data/names.ts';
@@ -30,6 +31,16 @@ const STATUS_TIMEOUT_MS = 1_000;
 
 const refused = (message: string, hint: string): Error =>
   dataError('MESH_ERR_BACKUP_REFUSED', message, { hint });
+
+/** Keeps the code and the hint of the first failure. */
+function incomplete(id: string, skipped: ReadonlyMap<string, unknown>): Error {
+  const [cause] = skipped.values();
+  const apps = [...skipped.keys()].join(', ');
+  const message = `${errorMessage(cause)} The partial backup ${id} has all apps except ${apps}.`;
+  return cause instanceof CodedError
+    ? CodedError.fromJSON({ ...cause.toJSON(), message })
+    : dataError('MESH_ERR_DATA_COPY', message, { cause });
+}
 
 /** Counted from the last attempt, so that a time which the mesh has missed is made up for. */
 export function nextBackupMs({
@@ -184,9 +195,16 @@ export class Backups {
       await mkdir(join(folder, 'data'), { recursive: true, mode: 0o700 });
       const versions = await this.#versions();
       const data: SavedData[] = [];
+      const skipped = new Map<string, unknown>();
       for (const app of await this.#data.apps())
-        data.push(await this.#data.copy(app, join(folder, 'data', app), this.#ending.signal));
-      await saveState(this.#mesh, join(folder, 'state'));
+        try {
+          data.push(await this.#data.copy(app, join(folder, 'data', app), this.#ending.signal));
+        } catch (error) {
+          if (this.#ending.signal.aborted) throw error;
+          skipped.set(app, error);
+          await rm(join(folder, 'data', app), { recursive: true, force: true });
+        }
+      await saveState(this.#mesh, join(folder, 'state'), (app, error) => skipped.set(app, error));
       await writeBackupSettings(join(folder, 'state'), settings);
       // The new version may have migrated the data.
       const deployed = (await this.#versions()).find((one) => !versions.includes(one));
@@ -197,7 +215,13 @@ export class Backups {
           { hint: 'Repeat the backup.' },
         );
       const about = { ...FORMATS, mesh: meshIdOf(this.#mesh.paths) ?? '', release: VERSION };
-      return { ...(await restic.save(folder, about)), data };
+      if (skipped.size === 0) return { ...(await restic.save(folder, about)), data };
+      // The backup fails, but one app's fault must not leave the other apps without a recent copy.
+      const { id } = await restic.save(folder, { ...about, isPartial: true });
+      await restic
+        .removeOld(true)
+        .catch((error: unknown) => this.#mesh.ports.warn('removing old partial backups', error));
+      throw incomplete(id, skipped);
     } finally {
       await rm(folder, { recursive: true, force: true });
     }

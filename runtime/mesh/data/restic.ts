@@ -9,6 +9,8 @@ const ANSWER_TIMEOUT_MS = 90_000;
 const INHERITED = /^(?:PATH|HOME|TMPDIR|SSH_AUTH_SOCK|SSL_CERT_(?:FILE|DIR)|(?:HTTPS?|NO)_PROXY)$/i;
 const GIVEN = /^(?:RESTIC_PASSWORD|(?:AWS|B2|AZURE|GOOGLE|OS|RESTIC_REST)_\w+)$/;
 const TAG = 'mycelium-mesh';
+/** Incomplete backups have their own tag, so that they never displace a complete one, and earlier releases ignore them. */
+const PARTIAL_TAG = 'mycelium-mesh-partial';
 const KEPT = ['--keep-last=10', '--keep-daily=7', '--keep-weekly=4', '--keep-monthly=12'];
 const UNREADABLE = /Load\(<(?:data|index).*retrying.*(?:EOF|no such file)/;
 
@@ -22,6 +24,8 @@ export interface Backup {
   /** Of the backup, and of the plans in it. */
   readonly format: number;
   readonly fabric: number;
+  /** Set if the data or the package of an app is missing from it. */
+  readonly isPartial?: true;
 }
 
 /** Without a password that is part of it. */
@@ -54,7 +58,7 @@ export class Restic {
   /** Newest first. `mayCreate`: makes the repository where there is none. */
   async list(mayCreate = false): Promise<readonly Backup[]> {
     const quick = { timeout: ANSWER_TIMEOUT_MS };
-    const args = ['snapshots', '--json', '--no-lock', `--tag=${TAG}`];
+    const args = ['snapshots', '--json', '--no-lock', `--tag=${TAG}`, `--tag=${PARTIAL_TAG}`];
     const { stdout, stderr } = await this.#run('Opening', args, quick).catch(
       async (error: unknown) => {
         if (!mayCreate || !/unable to open config file/.test(String(error))) throw error;
@@ -88,14 +92,18 @@ export class Restic {
           release,
           format: Number(format),
           fabric: Number(fabric),
+          ...(tags.includes(PARTIAL_TAG) && { isPartial: true as const }),
         };
       })
       .toSorted((a, b) => b.at.localeCompare(a.at));
   }
 
   /** Resolves once the target has every piece that its backups name. */
-  async save(folder: string, about: Omit<Backup, 'id' | 'at'>) {
-    const tags = [TAG, ...Object.entries(about).map((pair) => pair.join('='))].join(',');
+  async save(folder: string, { isPartial, ...about }: Omit<Backup, 'id' | 'at'>) {
+    const tags = [
+      isPartial ? PARTIAL_TAG : TAG,
+      ...Object.entries(about).map((pair) => pair.join('=')),
+    ].join(',');
     // Only locks of processes that have ended.
     await this.#run('Opening', ['unlock']);
     const { stdout } = await this.#run(
@@ -118,14 +126,13 @@ export class Restic {
     };
   }
 
-  async removeOld(): Promise<void> {
+  async removeOld(isPartial = false): Promise<void> {
     await this.#run('Removing old backups from', [
       'forget',
       '--quiet',
       '--prune',
-      `--tag=${TAG}`,
       '--group-by=',
-      ...KEPT,
+      ...(isPartial ? [`--tag=${PARTIAL_TAG}`, '--keep-last=3'] : [`--tag=${TAG}`, ...KEPT]),
     ]);
   }
 

@@ -49,17 +49,19 @@ const refused = (message: string, hint: string): Error =>
 
 const stagingIn = ({ data }: HomePaths): string => join(data, '.restoring');
 
-/** The backup with this id, or the newest one. Rejects with MESH_ERR_BACKUP_REFUSED or MESH_ERR_BACKUP_TARGET. */
+/** The backup with this id, or the newest complete one. Rejects with MESH_ERR_BACKUP_REFUSED or MESH_ERR_BACKUP_TARGET. */
 export async function findBackup(
   { target, variables }: TargetAccess,
   id?: string,
 ): Promise<Backup> {
   const restic = new Restic(target, variables);
-  const found = (await restic.list()).find((one) => id === undefined || one.id === id);
+  const found = (await restic.list()).find((one) =>
+    id === undefined ? !one.isPartial : one.id === id,
+  );
   if (found === undefined)
     throw dataError(
       'MESH_ERR_BACKUP_REFUSED',
-      `${restic.target} has no backup ${id ?? 'of a mesh'}.`,
+      `${restic.target} has no ${id === undefined ? 'complete backup of a mesh' : `backup ${id}`}.`,
     );
   if (found.format <= FORMATS.format && found.fabric <= FORMATS.fabric) return found;
   throw refused(

@@ -138,7 +138,12 @@ export const ls: Run = async (invocation) => {
   invocation.out.data(await new Restic(target, variables).list(), (all) =>
     table(
       ['id', 'made', 'age', 'release'],
-      all.map(({ id, at, release }) => [id, at, age(at, Date.now()), release]),
+      all.map(({ id, at, release, isPartial }) => [
+        isPartial ? `${id} (partial)` : id,
+        at,
+        age(at, Date.now()),
+        release,
+      ]),
     ),
   );
 };
