@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { execa } from 'execa';
 import { randomBytes } from 'node:crypto';
+import { attemptAll } from '../../machines/kernel/attempt-all.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { isName } from '../../machines/kernel/ids.ts';
 import type { Plan } from '../../machines/workload/plan.ts';
@@ -180,8 +181,8 @@ function toStart(users: readonly Plan[]): readonly string[] {
 
 /** Does not wait for one before it restarts the next, because each may need the others. */
 async function restartAll(control: MeshControl, apps: readonly string[]): Promise<readonly Plan[]> {
-  const plans = [];
-  for (const app of apps) plans.push(await control.restart(app));
+  const plans: Plan[] = [];
+  await attemptAll(apps, async (app) => plans.push(await control.restart(app)));
   return plans;
 }
 
@@ -192,7 +193,7 @@ async function stopped(control: MeshControl, users: readonly Plan[]): Promise<vo
     const left = (await control.ps()).find((row) => users.some(({ app }) => app === row.app));
     if (left === undefined) return;
     if (performance.now() > deadlineMs)
-      throw deployError('MESH_ERR_CLI_TIMED_OUT', `The instances of ${left.app} do not end.`);
+      throw deployError('MESH_ERR_CLI_TIMED_OUT', `The processes of ${left.app} have not exited.`);
   }
 }
 

@@ -38,9 +38,11 @@ export async function readState(
         const key = Buffer.from(manifest.integrity.public_key, 'base64').toString('hex');
         if (!isTrustedBy(trusted, key, manifest.name)) distrusted.add(digest);
       } catch (error) {
+        // An app whose deployed package is missing or damaged can still be exported or replaced.
+        if (digest !== wanted) continue;
         if (codeOf(error) !== 'MESH_ERR_REPO_UNKNOWN') throw error;
         // Of several machines, another one may have it.
-        if (digest === wanted && !existsSync(paths.machine))
+        if (!existsSync(paths.machine))
           throw projectError(`Looking for the source of ${app}`, [
             `this mesh has no package ${digest}`,
           ]);

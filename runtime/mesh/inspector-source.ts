@@ -2,7 +2,6 @@
 import { gossipOf } from '../inspector/views/gossip-source.ts';
 import type { AppManifest, MeshSource } from '../inspector/views/mesh-source.types.ts';
 import type { JobLine, Members, TroubleLine } from '../inspector/ui/views.types.ts';
-import { codeOf } from '../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../machines/kernel/ids.ts';
 import type { Origin } from '../../machines/workload/plan.ts';
 import { FOLDER_PLACEHOLDER, SITE_PLACEHOLDER } from '../../machines/workload/manifest.schema.ts';
@@ -49,7 +48,14 @@ export function inspectorSource(
       return found;
     },
     jobLine: async (app) => {
-      const { schedule, next, runs } = await mesh().job(app);
+      const job = await mesh()
+        .job(app)
+        .catch(() => {
+          // The job is stopped or cannot be read, which its status already says.
+          return undefined;
+        });
+      if (job === undefined) return undefined;
+      const { schedule, next, runs } = job;
       return { schedule, nextMs: next === null ? null : Date.parse(next), runs: runLines(runs) };
     },
     events: (app) => measurements.eventsOf(app),
@@ -115,10 +121,9 @@ async function manifestOf({ repo }: MeshParts, digest: Digest): Promise<AppManif
       ([, value]) => !value.includes(FOLDER_PLACEHOLDER),
     );
     return { kind, env: Object.fromEntries(env) };
-  } catch (error) {
-    // A spore that was removed or damaged is no reason to say nothing of its app.
-    if (codeOf(error)?.startsWith('MESH_ERR_') === true) return undefined;
-    throw error;
+  } catch {
+    // An app is still shown if its package is missing or damaged.
+    return undefined;
   }
 }
 

@@ -47,6 +47,27 @@ it(
     alpha.mesh('run', 'shop', shop);
     expect(readFileSync(join(beta.home, 'data/shop/note'), 'utf8')).toBe('typed released\n');
 
+    const report = join(lab.folder, 'report');
+    const runtime = { command: 'sleep', args: ['600'] };
+    const job = { runtime, schedule: '0 0 29 2 *', data: true, dataName: 'shop' };
+    mkdirSync(report);
+    writeFileSync(join(report, 'mesh.json'), JSON.stringify(job));
+    alpha.mesh('run', 'report', report);
+    const jobRuns = async () => (await control.ps()).filter(({ kind }) => kind === 'job');
+    for (const command of [
+      ['data', 'move', 'shop', 'alpha'],
+      ['data', 'move', 'shop', 'beta'],
+      ['rm', 'report'],
+    ]) {
+      const steps = Array.fromAsync(control.runJob('report'));
+      await eventually(async () => expect(await jobRuns()).toMatchObject([{ state: 'running' }]));
+      const second = Array.fromAsync(control.runJob('report'));
+      await expect(second).rejects.toMatchObject({ code: 'MESH_ERR_FABRIC_JOB_RUNNING' });
+      alpha.mesh(...command);
+      expect(await jobRuns()).toEqual([]);
+      expect((await steps).at(-1)).toMatchObject({ signal: 'SIGTERM' });
+    }
+
     await control.backup({ target, variables: { RESTIC_PASSWORD: 'words' } });
     beta.get('/shop/?+new');
     await eventually(async () =>

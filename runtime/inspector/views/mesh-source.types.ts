@@ -67,7 +67,7 @@ export interface MeshSource {
   }>;
   /** Of a published digest; undefined where it cannot be read. */
   manifest?(digest: Digest): Promise<AppManifest | undefined>;
-  /** Undefined for an app that is no job. */
+  /** Undefined if the app is not a job, is stopped, or cannot be read. */
   jobLine?(app: string): Promise<JobLine | undefined>;
   /** On this machine, oldest first. */
   events?(app: string): readonly InstanceEvent[];

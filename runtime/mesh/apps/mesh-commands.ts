@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { compare } from 'semver';
+import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import type { AppView } from '../../../actors/workload/ports/fabric.ts';
 import { pause } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
@@ -406,7 +407,7 @@ export async function removeApp(
   const processes = (await processesOf(mesh, app)).map((one) => one.app);
   if (withData) await refuseSharedData(mesh, app, [app, ...processes]);
   if (plan !== null) await fabric.stopApp(app);
-  for (const process of processes) await removeApp(mesh, process);
+  await attemptAll(processes, (process) => removeApp(mesh, process));
   const deadline = clock.monotonicNow() + REMOVE_TIMEOUT_MS;
   while ((await instanceRows(mesh, { app, withJobs: true })).length > 0) {
     if (clock.monotonicNow() > deadline) throw stillRunning(app);
@@ -414,7 +415,6 @@ export async function removeApp(
   }
   if (plan !== null) await fabric.removeApp(app, keepsSettings);
   if (withData && home !== undefined) await fabric.putDataHome(home, null);
-  await forgetApp(mesh, app, withData);
   await machines?.claims
     .forget(app)
     .catch((error: unknown) => ports.warn(`forgetting the scheduled times of ${app}`, error));
@@ -423,6 +423,7 @@ export async function removeApp(
     await machines?.links.json(machine, path, { method: 'POST' }).catch((error: unknown) => {
       ports.warn(`removing what ${machine} has of ${app}`, error);
     });
+  await forgetApp(mesh, app, withData);
 }
 
 const stillRunning = (app: string): Error =>

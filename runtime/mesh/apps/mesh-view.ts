@@ -1,7 +1,7 @@
 /** What a running mesh says of itself: rows and states, read from the fabric and the tree. */
 import { instancePath } from '../../../actors/workload/paths.ts';
 import type { AppView } from '../../../actors/workload/ports/fabric.ts';
-import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { CodedError, codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
@@ -179,7 +179,10 @@ async function stateOfApp(mesh: MeshParts, view: AppView): Promise<Verdict> {
     : { state: 'scheduled', why: `It runs next at ${new Date(next).toISOString()}.` };
 }
 
-const failedWith = (error: unknown): Verdict => ({ state: 'failed', why: errorMessage(error) });
+const failedWith = (error: unknown): Verdict => ({
+  state: 'failed',
+  why: [errorMessage(error), ...(error instanceof CodedError ? [error.hint] : [])].join(' '),
+});
 
 /** A job is `failed` from a run that fails until one succeeds. */
 export async function withLastRun(

@@ -77,6 +77,9 @@ export async function removeOrphans(
   const records = await fabric.instances();
   const known = new Set(records.map(({ token }) => token));
   await endStrays(ports, known);
-  await files.sweep(new Set(records.map(({ instance }) => instance)));
-  await pruneVersions(parts);
+  // Files that cannot be removed must not keep the mesh from starting.
+  const warn = (error: unknown): void =>
+    ports.warn('removing the files of old instances and versions', error);
+  await files.sweep(new Set(records.map(({ instance }) => instance)), warn);
+  await pruneVersions(parts).catch(warn);
 }

@@ -3,6 +3,7 @@
  * app or an instance names it, or while it is being started. Each machine decides for its own repo.
  */
 import { setImmediate as turn } from 'node:timers/promises';
+import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
 import type { Warn } from '../../../actors/workload/ports/instance.ts';
 import { serialize } from '../../../machines/kernel/serialize.ts';
@@ -98,7 +99,7 @@ export class Packages {
       for (const [app, digest] of this.#last) if (!stored.has(digest)) this.#last.delete(app);
       for (const { versions } of this.#named.values())
         for (const digest of versions.keys()) stored.delete(digest);
-      for (const digest of stored) await this.#remove(digest, UNUSED_KEPT_MS);
+      await attemptAll(stored, (digest) => this.#remove(digest, UNUSED_KEPT_MS));
     });
   }
 
@@ -149,7 +150,9 @@ export class Packages {
       this.#last.set(app, last);
       if (!this.#isNamed(last)) this.#repo.renew(last);
     }
-    await this.#onChange(app);
+    await this.#onChange(app).catch((error: unknown) =>
+      this.#parts.warn(`removing old files of ${app}`, error),
+    );
   }
 
   #isNamed(digest: string): boolean {
@@ -159,7 +162,11 @@ export class Packages {
   async #removeDropped(): Promise<void> {
     await this.#readHistories();
     for (const digest of this.#dropped)
-      if (await this.#remove(digest, 0)) this.#dropped.delete(digest);
+      try {
+        if (await this.#remove(digest, 0)) this.#dropped.delete(digest);
+      } catch (error) {
+        this.#parts.warn(`removing the package ${digest}`, error);
+      }
   }
 
   /** False where it is to be looked at again. */

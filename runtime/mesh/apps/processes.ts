@@ -29,6 +29,12 @@ async function plansOf({ fabric }: MeshParts): Promise<readonly Plan[]> {
   return plans.filter((plan) => plan !== null);
 }
 
+const manifestOfOther = ({ repo }: MeshParts, { digest }: Plan) =>
+  repo.manifest(digest).catch(() => {
+    // Whatever is wrong with another app's package, it must not fail this deployment.
+    return undefined;
+  });
+
 export const processesOf = async (mesh: MeshParts, app: string): Promise<readonly Plan[]> =>
   (await plansOf(mesh)).filter(({ ties }) => ties?.partOf === app);
 
@@ -128,7 +134,7 @@ async function whyIdle(
 ): Promise<string | undefined> {
   if (BY_HAND.test(name)) return 'such a line is run by hand';
   for (const other of await plansOf(mesh))
-    if (processIn(manifest, await manifestOf(mesh, other.digest)) === name)
+    if (processIn(manifest, await manifestOfOther(mesh, other)) === name)
       return `${other.app} runs that line already`;
   const good = (await mesh.fabric.history(app)).find(({ outcome }) => outcome === 'succeeded');
   if (good === undefined || (await manifestOf(mesh, good.digest))?.processes) return undefined;
@@ -146,7 +152,7 @@ export async function twinOf(mesh: MeshParts, manifest: SporeManifest): Promise<
   const plans = (await plansOf(mesh)).toSorted((a, b) => b.publishedAtMs - a.publishedAtMs);
   for (const plan of plans) {
     const partOf = plan.intent === 'run' && plan.max > 0 ? plan.ties?.partOf : undefined;
-    const name = partOf && processIn(await manifestOf(mesh, plan.digest), manifest);
+    const name = partOf && processIn(await manifestOfOther(mesh, plan), manifest);
     if (partOf && name && processApp(partOf, name) === plan.app) return plan;
   }
   return undefined;

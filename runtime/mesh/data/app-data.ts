@@ -7,6 +7,7 @@ import { once } from 'node:events';
 import { existsSync, lstatSync, readdirSync, renameSync } from 'node:fs';
 import { mkdir, rename, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
+import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import { nameOneOff, runOnce, type OneOff } from '../../../actors/workload/app-process.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
@@ -96,9 +97,12 @@ export class AppData {
           )
         )
           expected.push(app);
-    await recordEarlierData(paths, expected);
-    for (const name of this.#namesHere())
-      if (name.startsWith('.copy-')) await remove(join(this.#mesh.paths.data, name));
+    try {
+      await recordEarlierData(paths, expected);
+    } finally {
+      const copies = this.#namesHere().filter((name) => name.startsWith('.copy-'));
+      await attemptAll(copies, (name) => remove(join(paths.data, name)));
+    }
   }
 
   newCopyPath(): string {

@@ -179,21 +179,21 @@ export class JobRuns {
     using stack = resources;
     const { clock } = this.#ports;
     const { command, instance, timeoutMs, stop } = run;
-    let failure: unknown;
+    let timeout: Error | undefined;
     if (timeoutMs !== undefined) {
       const timer = clock.setTimeout(() => {
-        if (!stop.signal.aborted) failure = timedOut(command.app, instance, timeoutMs);
+        if (!stop.signal.aborted) timeout = timedOut(command.app, instance, timeoutMs);
         stop.abort();
       }, timeoutMs);
       stack.defer(() => clock.clearTimeout(timer));
     }
-    let isInterrupted = false;
-    stop.signal.addEventListener('abort', () => (isInterrupted = failure === undefined));
-    isInterrupted = stop.signal.aborted;
+    let failure: unknown;
     const onSpawn = (pid: number): void => void (run.pid = pid);
     const exit = await runOnce(this.#ports, command, instance, stop.signal, onSpawn).catch(
-      (error: unknown) => void (failure ??= error),
+      (error: unknown) => void (failure = error),
     );
+    failure = timeout ?? failure;
+    const isInterrupted = stop.signal.aborted && timeout === undefined;
     const ended: JobRun = {
       ...started,
       endedAt: this.#now(),

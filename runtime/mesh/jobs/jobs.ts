@@ -24,7 +24,7 @@ import type { RunRequest } from './job-runs.ts';
 import { MachineJobs, dataElsewhere } from './machine-jobs.ts';
 
 const JOBS_ID = 'jobs';
-const JOBS = `${ROOT}/${BACKGROUND_ID}/${JOBS_ID}`;
+export const JOBS = `${ROOT}/${BACKGROUND_ID}/${JOBS_ID}`;
 /** No app name starts with `@`. */
 const WATCHER_ID = '@watcher';
 /** More than 1,000 failing jobs can reach with their backoff. */
@@ -126,8 +126,8 @@ export class Jobs {
   }
 
   #childSpec({ app, publishedAtMs }: Plan): ChildSpec {
-    const { clock, fabric, jobRuns } = this.#mesh;
-    // Covers the times that other servers took. The history and the claims are what prevents a second run.
+    const { clock, fabric, jobRuns, machines } = this.#mesh;
+    // Only saves work: the history and the claims are what prevents a second run.
     let handledMs = publishedAtMs;
     return periodic(clock, {
       id: app,
@@ -142,6 +142,8 @@ export class Jobs {
         await jobRuns.recordLost(app);
         const job = await this.#jobOf(app);
         if (job === undefined) return undefined;
+        const claimedMs = machines?.claims.last(app)?.dueMs ?? 0;
+        if (claimedMs <= clock.now()) handledMs = Math.max(handledMs, claimedMs);
         const sinceMs = Math.max(handledMs, jobRuns.lastDueMs(app));
         const { count, dueMs } = timesOf(job.schedule, sinceMs, clock.now());
         if (count > 0) await this.#runDue(job, dueMs, count - 1, signal);

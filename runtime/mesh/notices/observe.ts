@@ -1,7 +1,7 @@
 /** What is wrong in a mesh, read from the state that it has. */
-import { readFileSync, readdirSync, statSync, type StatsFs } from 'node:fs';
+import { readdirSync, statSync, type StatsFs } from 'node:fs';
 import { realpath, stat, statfs } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { dirname } from 'node:path';
 import { setImmediate as turn } from 'node:timers/promises';
 import { stripVTControlCharacters } from 'node:util';
 import { withTimeout } from '../../../machines/kernel/clock.ts';
@@ -23,6 +23,8 @@ import { certificateRows, certificateWarnings } from '../certificates/certificat
 import type { MeshParts } from '../compose.ts';
 import type { JobRun } from '../control/mesh-control.ts';
 import { lastGoodText, readBackupSettings } from '../data/backup-settings.ts';
+import { failureOf, readHistory, wasInterrupted } from '../jobs/job-history.ts';
+import { JOBS } from '../jobs/jobs.ts';
 import { MACHINE_CERTIFICATE_MS } from '../servers/ca.ts';
 import { oneLine, span } from './message.ts';
 import type { Contact } from './shared-receivers.ts';
@@ -73,7 +75,8 @@ export class Observer {
   readonly #parts: MeshParts;
   readonly #apps = new Map<string, KnownApp>();
   #plans: readonly Plan[] = [];
-  #jobs: { readonly stamp: string; readonly runs: ReadonlyMap<string, JobRun> } | undefined;
+  /** The files of the history folder, and the last run of each job, as of the folder's `stamp`. */
+  #jobs = { stamp: '', files: new Set<string>(), runs: new Map<string, JobRun | undefined>() };
   /** By the id of a run. */
   readonly #jobTexts = new Map<string, string>();
   /** What was said last of a source that cannot be read. */
@@ -107,38 +110,56 @@ export class Observer {
       machine: async () => this.#lookAtMachines(found, contact),
     } as const;
     for (const [kind, look] of Object.entries(sources))
-      try {
-        await look();
-        this.#warned.delete(kind);
-      } catch (error) {
-        // A disk that is full, or a database that is busy: the next look may be able to.
-        if (this.#warned.get(kind) !== String(error))
-          this.#parts.ports.warn(`looking for troubles (${kind})`, error);
-        this.#warned.set(kind, String(error));
+      await this.#isolate(kind, look, () => {
         found.unsure.add(kind);
         if (kind === 'crash') found.unsure.add('deployment').add('deployed');
-      }
+      });
     const troubles = found.troubles.filter(({ kind }) => withDeployed || kind !== 'deployed');
     return { ...found, troubles };
   }
 
+  /** Runs one check. If it fails, its incidents stay as they are, and the other checks still run. */
+  async #isolate(name: string, check: () => Promise<void>, markUnsure: () => void): Promise<void> {
+    try {
+      await check();
+      this.#warned.delete(name);
+    } catch (error) {
+      if (this.#warned.get(name) !== String(error))
+        this.#parts.ports.warn(`looking for troubles (${name})`, error);
+      this.#warned.set(name, String(error));
+      markUnsure();
+    }
+  }
+
   async #lookAtApps(found: Found, open: ReadonlySet<string>): Promise<void> {
-    const { fabric } = this.#parts;
     const plans = this.#plans;
     const names = new Set(plans.map(({ app }) => app));
     for (const app of this.#apps.keys()) if (!names.has(app)) this.#apps.delete(app);
     for (const [at, plan] of plans.entries()) {
       if (at % APPS_A_TURN === APPS_A_TURN - 1) await turn();
-      const { app, generation } = plan;
-      const known = this.#apps.get(app);
-      const isCurrent = known?.generation === generation && known.newest?.outcome !== 'pending';
-      const newest = isCurrent ? known.newest : (await fabric.history(app))[0];
-      this.#apps.set(app, { generation, newest });
-      await this.#lookAtDeployment(found, plan, newest);
-      // A deployment that is under way says itself how it ends.
-      if (newest?.outcome === 'pending') found.unsure.add(`crash ${app}`).add(`down ${app}`);
-      else await this.#lookAtSlots(found, plan, await fabric.slotReports(app), open);
+      const { app } = plan;
+      await this.#isolate(
+        `app ${app}`,
+        () => this.#lookAtApp(found, plan, open),
+        () => {
+          for (const kind of ['crash', 'down', 'deployment', 'deployed'])
+            found.unsure.add(`${kind} ${app}`);
+        },
+      );
     }
+  }
+
+  async #lookAtApp(found: Found, plan: Plan, open: ReadonlySet<string>): Promise<void> {
+    const { fabric } = this.#parts;
+    const { app, generation } = plan;
+    const known = this.#apps.get(app);
+    const isCurrent = known?.generation === generation && known.newest?.outcome !== 'pending';
+    const newest = isCurrent ? known.newest : (await fabric.history(app))[0];
+    this.#apps.set(app, { generation, newest });
+    await this.#lookAtDeployment(found, plan, newest);
+    // A deployment that is under way says itself how it ends.
+    if (newest?.outcome === 'pending') found.unsure.add(`crash ${app}`).add(`down ${app}`);
+    else await this.#lookAtSlots(found, plan, await fabric.slotReports(app), open);
   }
 
   async #lookAtDeployment(
@@ -259,41 +280,61 @@ export class Observer {
     }
   }
 
-  /** Those that ran here: a folder that has not changed is not read again. */
-  async #lookAtJobs({ troubles, unsure, ends }: Found): Promise<void> {
-    const { paths, ports } = this.#parts;
+  /** Covers the jobs of this server. Histories are read again only if their folder has changed. */
+  async #lookAtJobs(found: Found): Promise<void> {
+    const { paths, tree } = this.#parts;
     const folder = statSync(paths.jobs, { throwIfNoEntry: false });
-    if (folder === undefined) return;
-    const stamp = `${folder.mtimeMs} ${folder.ctimeMs}`;
-    if (this.#jobs?.stamp !== stamp) this.#jobs = { stamp, runs: lastRuns(paths.jobs) };
-    const planned = new Set(this.#plans.map(({ app }) => app));
-    for (const [app, run] of this.#jobs.runs) {
-      const { instance, exitCode, signal, failure, endedAt } = run;
+    const stamp = `${folder?.mtimeMs} ${folder?.ctimeMs}`;
+    if (this.#jobs.stamp !== stamp)
+      this.#jobs = { stamp, files: new Set(folder && readdirSync(paths.jobs)), runs: new Map() };
+    const children = new Map(tree.whichChildren(JOBS).map(({ id, status }) => [id, status]));
+    for (const { app } of this.#plans) {
       const key = `job ${app}`;
-      if (!planned.has(app)) continue;
-      if (endedAt === null) unsure.add(key);
-      else if (exitCode === 0) ends.set(key, `${app} ran without an error`);
-      else {
-        const how =
-          failure ?? (signal === null ? `exited with code ${exitCode}` : `was ended by ${signal}`);
-        const message = failure === null ? `The process ${how}.` : how;
-        let text = this.#jobTexts.get(instance);
-        if (text === undefined) {
-          const logTail = await ports.logs.tail(app, instance, LOG_LINES);
-          text = await this.#reasonOf(app, { message, logTail });
-          this.#jobTexts.clear();
-          this.#jobTexts.set(instance, text);
-        }
-        troubles.push({
+      if (children.get(app) === 'restarting')
+        found.troubles.push({
           key,
           kind: 'job',
           app,
-          text: `The job ${app} failed: ${text}`,
-          command: `mesh logs ${app}`,
+          text: `The job ${app} cannot be scheduled`,
+          command: `mesh status ${app}`,
           isShared: false,
+          graceMs: DOWN_MS,
         });
-      }
+      else if (this.#jobs.files.has(`${app}.json`))
+        await this.#isolate(
+          key,
+          () => this.#lookAtJob(found, app),
+          () => found.unsure.add(key),
+        );
     }
+  }
+
+  async #lookAtJob({ troubles, unsure, ends }: Found, app: string): Promise<void> {
+    const { paths, ports } = this.#parts;
+    const { runs } = this.#jobs;
+    const isTelling = (run: JobRun): boolean => run.startedAt !== null && !wasInterrupted(run);
+    if (!runs.has(app)) runs.set(app, readHistory(paths.jobs, app).find(isTelling));
+    const run = runs.get(app);
+    if (run === undefined) return;
+    const key = `job ${app}`;
+    if (run.endedAt === null) return void unsure.add(key);
+    const message = failureOf(run);
+    if (message === null) return void ends.set(key, `${app} ran without an error`);
+    let text = this.#jobTexts.get(run.instance);
+    if (text === undefined) {
+      const logTail = await ports.logs.tail(app, run.instance, LOG_LINES);
+      text = await this.#reasonOf(app, { message, logTail });
+      this.#jobTexts.clear();
+      this.#jobTexts.set(run.instance, text);
+    }
+    troubles.push({
+      key,
+      kind: 'job',
+      app,
+      text: `The job ${app} failed: ${text}`,
+      command: `mesh logs ${app}`,
+      isShared: false,
+    });
   }
 
   async #lookAtCertificates(found: Found, { teller }: Contact): Promise<void> {
@@ -492,25 +533,6 @@ const endText = (leftMs: number): string => (leftMs > 0 ? `ends in ${span(leftMs
 
 const bytesText = (bytes: number): string =>
   bytes >= GIB ? `${(bytes / GIB).toFixed(1)} GiB` : `${Math.round(bytes / 1024 ** 2)} MiB`;
-
-/** SIGTERM and SIGINT, as shells and many programs say it. */
-const ASKED_CODES: readonly (number | null)[] = [143, 130];
-const ASKED_SIGNALS: readonly (string | null)[] = ['SIGTERM', 'SIGINT'];
-
-/** The newest run of each job that says how it is: one that was asked to end, as with the mesh, does not. */
-function lastRuns(folder: string): ReadonlyMap<string, JobRun> {
-  const found = new Map<string, JobRun>();
-  for (const file of readdirSync(folder)) {
-    if (!file.endsWith('.json') || file.startsWith('.')) continue;
-    const runs = JSON.parse(readFileSync(join(folder, file), 'utf8')) as readonly JobRun[];
-    const last = runs.find(
-      ({ startedAt, exitCode, signal }) =>
-        startedAt !== null && !ASKED_CODES.includes(exitCode) && !ASKED_SIGNALS.includes(signal),
-    );
-    if (last) found.set(file.slice(0, -'.json'.length), last);
-  }
-  return found;
-}
 
 const REASON_CHARS_MAX = 150;
 /** Shorter values, such as `1` or `true`, are in many words. */

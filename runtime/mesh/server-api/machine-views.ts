@@ -1,4 +1,5 @@
 /** Questions that every machine of a mesh answers for itself. */
+import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import { readIssued } from '../../coordinator/client/issued.fs.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
 import { usageOf } from '../../workload/process/usage.ts';
@@ -100,16 +101,16 @@ export async function refuseFullDisks(
 export async function revertOnFullDisks({ fabric, machines, machine }: MeshParts): Promise<void> {
   const full = (await fabric.nodes()).filter((one) => machines?.hasFullDisk(one.machine));
   if (full.length === 0 || machines?.hasFullDisk(machine) === true) return;
-  for (const app of await fabric.apps()) {
+  await attemptAll(await fabric.apps(), async (app) => {
     const [newest] = await fabric.history(app);
-    if (newest?.outcome !== 'pending') continue;
+    if (newest?.outcome !== 'pending') return;
     const slots = await fabric.assignments(app);
     const needed = full.find(({ node }) => slots.some((slot) => slot.node === node));
-    if (needed === undefined) continue;
+    if (needed === undefined) return;
     await fabric.endDeployment(app, newest.generation, 'reverted', {
       code: 'MESH_ERR_FILE_NO_SPACE',
       message: `The disk of ${needed.machine} is full.`,
       node: needed.node,
     });
-  }
+  });
 }

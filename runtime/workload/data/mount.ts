@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs';
 import { chmod, lchown, lstat, mkdir, readdir, realpath } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
 import { DATA_PATH, type Confinement } from '../../../machines/workload/confinement.ts';
 import { homeIdOf, type HomePaths } from '../../system/home.ts';
@@ -31,15 +32,15 @@ async function localPath(
 /** Data without a record is of an earlier release: its app keeps the path that it knows. `expected` have had data here. */
 export async function recordEarlierData(paths: Paths, expected: readonly string[]): Promise<void> {
   const found = existsSync(paths.data) ? (await readdir(paths.data)).filter(isName) : [];
-  for (const app of [...found, ...expected]) {
-    if (dataRecord(paths, app) !== undefined) continue;
+  await attemptAll([...found, ...expected], async (app) => {
+    if (dataRecord(paths, app) !== undefined) return;
     const isThere = existsSync(join(paths.data, app));
     await recordData(
       paths,
       app,
       isThere ? await localPath(paths, app, appUser(homeIdOf(paths.home), app)) : undefined,
     );
-  }
+  });
 }
 
 /** Makes the folder at the first time. MESH_ERR_DATA_MISSING. */

@@ -68,8 +68,8 @@ export interface SporeFilesOptions {
 export type Version = Pick<InstanceRecord, 'digest' | 'app'>;
 
 export interface SporeFilesOnDisk extends SporeFiles {
-  /** Removes the folders of all instances but these; what a crash left behind. */
-  sweep(keep: ReadonlySet<string>): Promise<void>;
+  /** Removes the folders of all instances but these; what a crash left behind. With `onError`, one failure does not stop it. */
+  sweep(keep: ReadonlySet<string>, onError?: (error: unknown) => void): Promise<void>;
   /** Removes the unpacked files of all versions of an app, or of all apps, but these and those that have an instance. */
   prune(keep: readonly Version[], app?: string): Promise<void>;
 }
@@ -201,6 +201,7 @@ async function makeFolders(destDir: string, app: string, user: number | null): P
 async function removeOthers(
   folders: readonly string[],
   keep: ReadonlySet<string>,
+  onError?: (error: unknown) => void,
 ): Promise<boolean> {
   let isNoneLeft = true;
   for (const folder of folders) {
@@ -208,7 +209,7 @@ async function removeOthers(
     for (const entry of found) {
       if (!entry.isDirectory() || entry.name.startsWith('@')) continue;
       if (keep.has(entry.name)) isNoneLeft = false;
-      else await rm(join(folder, entry.name), { recursive: true, force: true });
+      else await rm(join(folder, entry.name), { recursive: true, force: true }).catch(onError);
     }
   }
   return isNoneLeft;
@@ -311,11 +312,11 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
     discard: remove,
     prune: (keep, app) =>
       removeUnused(instances, new Set(keep.map((one) => unpackedName(one.digest, one.app))), app),
-    async sweep(keep) {
+    async sweep(keep, onError) {
       secretFiles.sweep(keep);
       sockets.sweep(keep);
       await ensureUnpacked(paths);
-      const isIdle = await removeOthers([instances, oldInstances], keep);
+      const isIdle = await removeOthers([instances, oldInstances], keep, onError);
       if (isIdle) moveDataOutside(paths);
       const old = await readdir(oldInstances).catch(() => []);
       if (!old.some((name) => keep.has(name))) await removeTree(oldInstances);

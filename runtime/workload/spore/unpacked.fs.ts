@@ -21,6 +21,7 @@ import {
 } from 'node:fs';
 import { chmod, readFile, readdir, readlink, rm, writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
+import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { serializeByKey } from '../../../machines/kernel/serialize.ts';
 import { writeFailure } from '../../system/durable.ts';
@@ -266,7 +267,7 @@ export async function removeUnused(
   app?: string,
 ): Promise<void> {
   const unpacked = unpackedIn(instances);
-  for (const found of await namesIn(unpacked)) {
+  await attemptAll(await namesIn(unpacked), async (found) => {
     // One that was changed has been moved aside, and may still be in use.
     const [name = ''] = found.split('.');
     const isOurs = app === undefined || name === unpackedName(name.slice(0, DIGEST_DIGITS), app);
@@ -274,7 +275,7 @@ export async function removeUnused(
       await inTurn(join(unpacked, name), async () => {
         if (!(await usedBy(instances)).has(name)) await removeTree(join(unpacked, found));
       });
-  }
+  });
 }
 
 /** Names of the unpacked folders that instances run in. */

@@ -1,4 +1,4 @@
-import { codeOf } from '../../../../machines/kernel/coded-error.ts';
+import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import type { SlotReport } from '../../../../machines/workload/plan.ts';
 import type { EdgeFailure } from '../../../edge/telemetry.ts';
 import type { HostCertificate } from '../../../edge/tls/acme.ts';
@@ -57,7 +57,8 @@ async function noteBackup(control: ControlClient, out: Output): Promise<void> {
     if (status) out.note(`${lastGoodText(status)}.`);
   } catch (error) {
     // A runtime of an earlier release makes none, and people with rights to some apps are not told.
-    if (!/_(?:UNKNOWN_ROUTE|ACCESS_REFUSED)$/.test(codeOf(error) ?? '')) throw error;
+    if (!/_(?:UNKNOWN_ROUTE|ACCESS_REFUSED)$/.test(codeOf(error) ?? ''))
+      out.warn(`The backup status cannot be read: ${errorMessage(error)}`);
   }
 }
 
@@ -115,9 +116,11 @@ export function inUrgency<App extends Pick<AppStatus, 'app' | 'state'>>(
 function adviceFor({ app, state, why, plan, slots, deployments }: AppStatus): string | undefined {
   // Where its data is away, the reason names the commands.
   if (!TROUBLED.includes(state) || why?.startsWith('Its data ')) return undefined;
-  // A job that is deployed, and whose run has failed.
+  // A deployed job: either a run has failed, or the job cannot run and the reason says what to do.
   if (state === 'failed' && plan.intent === 'run')
-    return `See what it printed: mesh logs ${app}. Run it again: mesh job run ${app}`;
+    return why?.includes(' run of ')
+      ? `See what it printed: mesh logs ${app}. Run it again: mesh job run ${app}`
+      : undefined;
   const reason = slots.find((slot) => slot.reason !== null)?.reason ?? deployments[0]?.reason;
   const last = deployments.find(({ outcome }) => outcome === 'succeeded');
   const isWorse = deployments.some(

@@ -91,7 +91,7 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'ps',
-    summary: 'list instances',
+    summary: 'list instances and active job runs',
     load: async () => (await import('./ps.ts')).run,
   },
   {

@@ -1,6 +1,7 @@
 /** The certificates that a mesh has issued: who has which, and how they are taken back. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { attemptAll } from '../../../../machines/kernel/attempt-all.ts';
 import { parseMeshManifest } from '../../../../machines/coordinator/mesh-manifest.schema.ts';
 import {
   FIRST_ROOTS,
@@ -146,8 +147,8 @@ export const revoke: Run = async (invocation) => {
       `Revoked ${counted(serialNumbers.length, 'certificate')}: refused from ` +
       `${minuteOf(steps.oldTrustedUntil)} on, when the old root ends.`,
   );
-  for (const app of restarted) {
+  await attemptAll(restarted, async (app) => {
     await control.restart(app, originHere());
     out.note(`${app} is restarted, with a new key. See: mesh status ${app}`);
-  }
+  });
 };

@@ -1,6 +1,7 @@
 /** `mesh git create`, `ls` and `rm`, and the other end of a push. */
 import { isIPv6 } from 'node:net';
 import { hostname, userInfo } from 'node:os';
+import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
@@ -63,7 +64,11 @@ export const ls: Run = async ({ home, out }) => {
   const rows = await Promise.all(
     repositoriesIn(home).map(async (app) => {
       const repository = repositoryOf(home, app);
-      return { app, branch: await branchOf(repository), repository };
+      const branch = await branchOf(repository).catch((error: unknown) => {
+        out.warn(`The repository of ${app} cannot be read: ${errorMessage(error)}`);
+        return null;
+      });
+      return { app, branch, repository };
     }),
   );
   if (rows.length === 0) out.note('There are none. Make one: mesh git create APP');
@@ -71,7 +76,7 @@ export const ls: Run = async ({ home, out }) => {
     out.data(rows, (rows) =>
       table(
         ['app', 'branch', 'repository'],
-        rows.map(({ app, branch, repository }) => [app, branch, repository]),
+        rows.map(({ app, branch, repository }) => [app, branch ?? '-', repository]),
       ),
     );
 };

@@ -1,3 +1,4 @@
+import { attemptAll } from '../../../../machines/kernel/attempt-all.ts';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { isTrustedBy, type TrustEntry } from '../../../../machines/workload/spore-rules.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
@@ -38,7 +39,7 @@ export const rm: Run = async ({ args, options, home, out }) => {
   const removed = await store.remove(name);
   const control = connectControl(home);
   const apps = await appsBy(removed, await store.list(), control);
-  if (options['stop'] === true) for (const app of apps) await control.stopApp(app);
+  if (options['stop'] === true) await attemptAll(apps, (app) => control.stopApp(app));
   const isStopped = options['stop'] === true;
   out.data(
     removed.map((entry) => ({ ...entry, apps, isStopped })),
@@ -71,10 +72,11 @@ export async function appsBy(
 ): Promise<readonly string[]> {
   const keys = new Map(removed.map(({ id, publicKey }) => [id, publicKey]));
   try {
+    const running = new Set((await control.ps()).map(({ app }) => app));
     return (await control.apps())
-      .filter(({ app, signedBy, instances }) => {
+      .filter(({ app, signedBy }) => {
         const key = keys.get(signedBy ?? '');
-        return key !== undefined && instances.length > 0 && !isTrustedBy(left, key, app);
+        return key !== undefined && running.has(app) && !isTrustedBy(left, key, app);
       })
       .map(({ app }) => app);
   } catch (error) {

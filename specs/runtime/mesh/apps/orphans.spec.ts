@@ -21,8 +21,9 @@ describe('removeOrphans', () => {
       fabric: world.fabric,
       machine: ONLY_MACHINE,
       nodes: ['node-1'],
-      ports: { processes: { strays: async () => [] } },
-      files: { sweep: async () => {}, prune: async () => {} },
+      ports: { processes: { strays: async () => [] }, warn: () => {} },
+      // A folder that cannot be removed does not fail the start.
+      files: { sweep: async () => {}, prune: () => Promise.reject(new Error('busy')) },
     } as unknown as MeshParts;
     await removeOrphans({ ...parts, paths: homePaths(folder.path) });
     expect((await world.fabric.nodes()).map(({ node }) => node)).toEqual(['beta', 'node-1']);

@@ -41,6 +41,7 @@ async function world() {
     storePacked(folder, async (path) => (writeFileSync(path, ''), { digest: digestOf(nth) }));
   return {
     packages,
+    folder,
     read,
     store,
     publish,
@@ -95,6 +96,17 @@ describe('Packages', () => {
     expect(at.stored()).toEqual([2, 3]);
     await at.packages.forget('shop', true);
     expect(at.stored()).toEqual([2]);
+  });
+
+  it('removes the other old packages if one cannot be removed', async () => {
+    await using at = await world();
+    for (const nth of [1, 2, 3]) await at.store(nth);
+    // A folder in place of its marker file makes the removal of a package fail.
+    const marker = `${at.folder}/.${digestOf(1)}.wanted`;
+    mkdirSync(marker);
+    at.age(31);
+    await expect(at.packages.sweep()).rejects.toThrow(marker);
+    expect(at.stored()).toEqual([]);
   });
 
   it('keeps one that loses its last name while a start of it is under way', async () => {

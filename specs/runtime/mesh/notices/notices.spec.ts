@@ -30,7 +30,7 @@ async function world() {
     machine: 'local',
     secrets: createSecrets(paths.secrets),
     instanceEvents: new InstanceEvents(),
-    tree: { snapshotOf: () => undefined },
+    tree: { snapshotOf: () => undefined, whichChildren: () => [] },
     ports: {
       clock,
       random: { fraction: () => 0 },

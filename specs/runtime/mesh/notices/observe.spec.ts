@@ -32,7 +32,7 @@ async function world(home?: string) {
     machine: 'alpha',
     secrets,
     instanceEvents: new InstanceEvents(),
-    tree: { snapshotOf: () => undefined },
+    tree: { snapshotOf: () => undefined, whichChildren: () => [] },
     ports: {
       logs: { tail: async () => ['Error: no disk'] },
       warn: (about: string, error: unknown) => {
@@ -122,6 +122,8 @@ describe('Observer', () => {
     // The mesh ended, or somebody pressed Ctrl-C: the run before counts.
     [{ signal: 'SIGTERM' }, undefined],
     [{ exitCode: 143 }, undefined],
+    [{ signal: 'SIGKILL', isInterrupted: true }, undefined],
+    [{ exitCode: 0, failure: 'It is late.' }, 'The job hello failed: it is late (Error: no disk)'],
   ])('reads from the last run of a job %j how it is', async (end, text) => {
     await using at = await world();
     const time = '2026-01-01T00:00:00.000Z';
@@ -133,6 +135,26 @@ describe('Observer', () => {
     mkdirSync(at.paths.jobs);
     writeFileSync(pathOf(at.paths.jobs, 'hello.json'), JSON.stringify(runs));
     expect((await at.look()).texts).toEqual(text === undefined ? [] : [text]);
+  });
+
+  it('reports the other apps if one cannot be read, and a job that cannot be scheduled', async () => {
+    await using at = await world();
+    const warnings = [];
+    at.parts.ports.warn = (_, error) => warnings.push(error.code);
+    at.parts.tree.whichChildren = () => [{ id: 'lost', status: 'restarting' }];
+    for (const app of ['bad', 'lost', 'zulu'])
+      await at.fabric.publishPlan(planRequest({ app, min: 0, max: 0 }));
+    await at.fabric.reportSlot(slotReport({ state: 'crash_looping', reason: reasonOf() }));
+    const { history } = at.fabric;
+    at.fabric.history = (app) => history(app === 'bad' ? 'not a name' : app);
+    mkdirSync(at.paths.jobs);
+    writeFileSync(pathOf(at.paths.jobs, 'bad.json'), '{');
+    const run = { instance: 'a', exitCode: 3, signal: null, failure: null };
+    writeFileSync(pathOf(at.paths.jobs, 'zulu.json'), JSON.stringify([run]));
+    const { troubles, unsure } = await at.look();
+    expect(troubles.map(({ key }) => key)).toEqual(['crash hello', 'job lost', 'job zulu']);
+    expect(unsure).toEqual(expect.arrayContaining(['deployment bad', 'job bad']));
+    expect(warnings).toEqual(['MESH_ERR_FABRIC_INVALID', 'MESH_ERR_FABRIC_JOB_HISTORY']);
   });
 
   it('tells of certificates that are missing, not renewed, or near their end', async () => {
