@@ -45,7 +45,7 @@ interface Job {
 }
 
 /** A job has this kind of plan, and so does an app that is scaled to zero. Only the manifest tells them apart. */
-export const mayBeJob = ({ intent, max }: Plan): boolean => intent === 'run' && max === 0;
+const mayBeJob = ({ intent, max }: Plan): boolean => intent === 'run' && max === 0;
 
 /** The processes of a Procfile share their app's package, but not its schedule. */
 export const manifestOfPlan = async ({ repo }: MeshParts, plan: Plan): Promise<SporeManifest> =>

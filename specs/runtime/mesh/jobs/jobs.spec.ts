@@ -44,6 +44,7 @@ describe('a scheduled job', () => {
     await using world = await jobsWorld({ manifest: { overlap: true } });
     await world.nextMinute();
     await crashTree(world);
+    expect(world.history()).toMatchObject([{ endedAt: null }]);
     await world.exit(0);
     expect(world.history()).toMatchObject([{ exitCode: 0, failure: null }]);
     expect(await world.nextMinute()).toMatchObject([STARTED]);
