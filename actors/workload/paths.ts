@@ -5,6 +5,8 @@ export const ROOT = 'mesh';
 export const AGENTS = `${ROOT}/agents`;
 export const ROLLOUTS = `${ROOT}/rollouts`;
 export const BACKGROUND_ID = 'background';
+export const JOBS_ID = 'jobs';
+export const JOBS = `${ROOT}/${BACKGROUND_ID}/${JOBS_ID}`;
 export const EDGE = `${ROOT}/edge`;
 
 export const nodePath = (node: string): string => `${AGENTS}/${node}`;

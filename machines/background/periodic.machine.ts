@@ -13,8 +13,8 @@ export interface PeriodicInput {
 }
 
 export interface PeriodicContext extends PeriodicInput {
-  /** When the last successful run ended, in milliseconds since the epoch. */
-  readonly lastRunAtMs: number | null;
+  /** When the last successful run ended, in milliseconds since the epoch. Undefined if the task works but has had nothing to do. */
+  readonly lastRunAtMs: number | null | undefined;
   /** A run was requested during the current run, which may have missed the reason for the request. */
   readonly isRunRequested: boolean;
 }
@@ -22,7 +22,7 @@ export interface PeriodicContext extends PeriodicInput {
 export type PeriodicEvent = { type: 'run' } | { type: 'mesh.stop' };
 
 export interface RunResult {
-  readonly endedAtMs: number | null;
+  readonly endedAtMs: number | undefined;
   readonly delayMs: number;
 }
 

@@ -67,6 +67,7 @@ import type { Servers } from './servers/servers.ts';
 import type { MachineOptions } from './servers/open-machines.ts';
 import type { MeshPeerOptions } from './mesh-peer.ts';
 import { JobRuns } from './jobs/job-runs.ts';
+import { lastFailedRun } from './jobs/job-history.ts';
 import { Packages } from './apps/packages.ts';
 import { appAt, publishPage } from './team-page/page-host.ts';
 import { Services } from './services/services.ts';
@@ -427,7 +428,7 @@ export async function composeMesh(
     parts,
     buildTree: (background) => {
       fill(createTree(meshTree({ ...children, background }), treeOptions));
-      describe = watchTreeHealth(tree(), clock);
+      describe = watchTreeHealth(tree(), clock, (path) => lastFailedRun(paths.jobs, path));
       return tree();
     },
   };

@@ -80,6 +80,11 @@ describe('a mesh', () => {
       return `${state}: ${why}`;
     };
     expect(await stateAfter(2)).toMatch(/^failed: .* exited with code 2\. It runs next/);
+    const { children } = (await mesh.describe()).children.find(({ id }) => id === 'background');
+    expect(children.find(({ id }) => id === 'jobs').children[1]).toMatchObject({
+      id: 'hello',
+      lastError: { message: expect.stringContaining('code 2') },
+    });
     expect(await stateAfter(0)).toMatch(/^scheduled/);
   });
 });

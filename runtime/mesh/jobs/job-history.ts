@@ -1,8 +1,10 @@
 /** The last runs of a job on this server, stored as `jobs/APP.json`, and what they say about the job. */
 import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { JOBS } from '../../../actors/workload/paths.ts';
 import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+import type { LastError } from '../../../supervisor/index.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import type { JobRun } from '../control/mesh-control.ts';
 
@@ -48,4 +50,19 @@ export const wasInterrupted = ({ isInterrupted, failure, exitCode, signal }: Job
 export function failureOf({ failure, exitCode, signal }: JobRun): string | null {
   if (failure !== null || exitCode === 0) return failure;
   return `The process ${signal === null ? `exited with code ${exitCode}` : `was ended by ${signal}`}.`;
+}
+
+/** The last failed run on this server, if `path` is the actor of a job. */
+export function lastFailedRun(folder: string, path: string): LastError | undefined {
+  if (!path.startsWith(`${JOBS}/`)) return undefined;
+  try {
+    for (const run of readHistory(folder, path.slice(JOBS.length + 1))) {
+      const message = failureOf(run);
+      if (run.endedAt !== null && message !== null && !wasInterrupted(run))
+        return { message, atMs: Date.parse(run.endedAt) };
+    }
+  } catch {
+    // A damaged history crashes the job's actor, so the tree already shows that error.
+  }
+  return undefined;
 }

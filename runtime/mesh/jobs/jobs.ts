@@ -7,7 +7,7 @@
  */
 import { periodic } from '../../../actors/background/periodic.actor.ts';
 import { nameOneOff, type OneOff } from '../../../actors/workload/app-process.ts';
-import { BACKGROUND_ID, ROOT } from '../../../actors/workload/paths.ts';
+import { JOBS, JOBS_ID } from '../../../actors/workload/paths.ts';
 import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
@@ -23,8 +23,6 @@ import { RUNS_KEPT } from './job-history.ts';
 import type { RunRequest } from './job-runs.ts';
 import { MachineJobs, dataElsewhere } from './machine-jobs.ts';
 
-const JOBS_ID = 'jobs';
-export const JOBS = `${ROOT}/${BACKGROUND_ID}/${JOBS_ID}`;
 /** No app name starts with `@`. */
 const WATCHER_ID = '@watcher';
 /** More than 1,000 failing jobs can reach with their backoff. */
@@ -154,7 +152,7 @@ export class Jobs {
       },
       lastRunAtMs: () => {
         const starts = jobRuns.history(app).flatMap(({ startedAt }) => startedAt ?? []);
-        return starts.length === 0 ? null : Math.max(...starts.map(Date.parse));
+        return starts.length === 0 ? undefined : Math.max(...starts.map(Date.parse));
       },
     });
   }

@@ -1,7 +1,7 @@
 /** The tree as `mesh tree` and `mesh doctor` get it: with each task's last run, and the parts that keep crashing. */
 import { lastRunOf } from '../../../machines/background/periodic.machine.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
-import type { Tree, TreeNode } from '../../../supervisor/index.ts';
+import type { LastError, Tree, TreeNode } from '../../../supervisor/index.ts';
 
 export interface MeshTreeNode extends TreeNode {
   readonly children: readonly MeshTreeNode[];
@@ -18,8 +18,12 @@ const RECOVERY_MS = 60_000;
 /** Paths contain the names of instances and peers, so there is no natural limit to their number. */
 const PATHS_MAX = 1_000;
 
-/** Starts to count crashes, and returns the function that describes the tree. */
-export function watchTreeHealth(tree: Tree, clock: Clock): () => MeshTreeNode {
+/** Starts to count crashes, and returns the function that describes the tree. `failureAt` adds errors that are not crashes. */
+export function watchTreeHealth(
+  tree: Tree,
+  clock: Clock,
+  failureAt: (path: string) => LastError | undefined,
+): () => MeshTreeNode {
   const crashes = new Map<string, readonly number[]>();
   tree.onReport(({ type, path, atMs }) => {
     if (type !== 'crash' && type !== 'start_error') return;
@@ -35,8 +39,10 @@ export function watchTreeHealth(tree: Tree, clock: Clock): () => MeshTreeNode {
     const isCrashLooping =
       ages.filter((ageMs) => ageMs < LOOP_WINDOW_MS).length === LOOP_CRASHES &&
       (Math.min(...ages) < RECOVERY_MS || lastRunAtMs === null);
+    const failure = failureAt(node.path);
     return {
       ...node,
+      ...(failure && failure.atMs > (node.lastError?.atMs ?? 0) && { lastError: failure }),
       ...(lastRunAtMs !== undefined && { lastRunAtMs }),
       ...(isCrashLooping && { isCrashLooping }),
       children: node.children.map(describe),

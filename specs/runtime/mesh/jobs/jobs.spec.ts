@@ -38,6 +38,8 @@ describe('a scheduled job', () => {
     await world.deploy();
     await world.scheduled(world);
     expect(childrenOf(world)).toEqual(['@watcher', 'hello']);
+    // Null would tell `mesh doctor` that the actor has not recovered from a crash.
+    expect(world.tree.snapshotOf(`${JOBS}/hello`).context.lastRunAtMs).toBeUndefined();
   });
 
   it('keeps its run through a restart of the tree, and does not repeat the time', async () => {
