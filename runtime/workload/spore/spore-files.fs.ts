@@ -158,8 +158,8 @@ async function placeFiles(
     root: user === null || rootApps?.includes(app) === true,
   };
   const asked = { trust, app, expectedDigest: digest, signal, policy };
-  const { integrity } = await repo.manifest(digest);
-  if (integrity.files === undefined) {
+  const verified = await repo.manifest(digest);
+  if (verified.integrity.files === undefined) {
     const { binaryPath, manifest } = await extractSpore(pool, path, { ...asked, destDir });
     if (user !== null) await admit(binaryPath, user);
     const names = { [BINARY_PLACEHOLDER]: binaryPath };
@@ -170,7 +170,7 @@ async function placeFiles(
   await mkdir(destDir, { recursive: true, mode: 0o700 });
   // First, so that nobody takes the files for unused.
   await symlink(files, join(destDir, APP_FOLDER));
-  const manifest = await unpackSpore(pool, path, { ...asked, destDir: unpacked });
+  const manifest = await unpackSpore(pool, path, { ...asked, destDir: unpacked, verified });
   if (user !== null) {
     await chmod(dirname(unpacked), 0o711);
     await admit(unpacked, user);

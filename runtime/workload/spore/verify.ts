@@ -10,7 +10,11 @@ import type { Digest } from '../../../machines/kernel/ids.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import { sporeError, type SporeErrorCode } from '../../../machines/workload/spore-errors.ts';
 import { FOLDER_BYTES_MAX } from '../../../machines/workload/spore-limits.ts';
-import type { SporePolicy } from '../../../machines/workload/spore-rules.ts';
+import {
+  isTrustedBy,
+  policyObjections,
+  type SporePolicy,
+} from '../../../machines/workload/spore-rules.ts';
 import { writeFailure } from '../../system/durable.ts';
 import { workerModule } from '../../system/pool/worker-module.ts';
 import type { FolderPayload } from './folder-unpack.worker.ts';
@@ -62,6 +66,11 @@ interface ExtractOptions extends VerifyOptions {
   readonly destDir: string;
 }
 
+interface UnpackOptions extends ExtractOptions {
+  /** The manifest of `expectedDigest`, if its signature has been verified. Restarting an instance then needs no second check. */
+  readonly verified?: SporeManifest;
+}
+
 type Questions = Omit<VerifyPayload, 'isStrict'>;
 
 /**
@@ -103,12 +112,14 @@ export async function extractSpore(pool: WorkerPool, path: string, options: Extr
  * As `extractSpore`, of a folder: `destDir` is made with all files below `app`, read-only, whole or not at all. Where
  * it is there already it is kept. Of several that ask for one folder at once the first unpacks it.
  */
-export const unpackSpore = (pool: WorkerPool, path: string, options: ExtractOptions) =>
+export const unpackSpore = (pool: WorkerPool, path: string, options: UnpackOptions) =>
   inTurn(options.destDir, async (): Promise<SporeManifest> => {
-    const { destDir } = options;
+    const { destDir, verified } = options;
     const questions = await questionsOf(path, options);
     if (await pool.run(checkTask, { task: 'check', folder: destDir }, taskOptions(options)))
-      return judgeKnown(pool, questions, options);
+      return verified && isAllowed(verified, questions)
+        ? verified
+        : judgeKnown(pool, questions, options);
     const { manifest, parts = [] } = await takeSpore(
       pool,
       { ...questions, isUnpacked: true },
@@ -128,6 +139,15 @@ export const unpackSpore = (pool: WorkerPool, path: string, options: ExtractOpti
     }
     return manifest;
   });
+
+/** Trust and policy can change at any time, so they are checked at each start. */
+function isAllowed(
+  manifest: SporeManifest,
+  { trusted = [], app = manifest.name, policy }: Questions,
+): boolean {
+  const key = Buffer.from(manifest.integrity.public_key, 'base64').toString('hex');
+  return isTrustedBy(trusted, key, app) && policyObjections(manifest, policy).length === 0;
+}
 
 interface Unpacking {
   readonly path: string;

@@ -159,6 +159,26 @@ describe('a spore of a folder', () => {
     await removeTree(folder.path);
   });
 
+  it('needs no second signature check once it is unpacked, but must still be trusted and allowed', async () => {
+    const { trust, pack } = await world({ 'server.js': FILES['server.js'] });
+    const { path, digest, manifest } = await pack(folder.file('a.spore'));
+    const options = {
+      trust,
+      expectedDigest: digest,
+      destDir: folder.file('unpacked'),
+      verified: manifest,
+    };
+    await unpackSpore(pool, path, options);
+    expect(await unpackSpore(pool, path, options)).toBe(manifest);
+    const nobody = createTrustStore(folder.file('nobody.json'));
+    await expect(unpackSpore(pool, path, { ...options, trust: nobody })).rejects.toMatchObject({
+      code: 'MESH_ERR_SPORE_UNTRUSTED',
+    });
+    const root = { ...manifest, security: { ...manifest.security, root: true } };
+    expect(await unpackSpore(pool, path, { ...options, verified: root })).not.toBe(root);
+    await removeTree(options.destDir);
+  });
+
   it('is unpacked anew when somebody changed what was unpacked', async () => {
     const { trust, pack } = await world();
     const { path, digest } = await pack(folder.file('a.spore'));
