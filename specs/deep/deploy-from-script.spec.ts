@@ -2,10 +2,10 @@
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { applyProject, connectMesh, deployFolder } from '../../../runtime/index.ts';
-import { serveControl } from '../../../runtime/mesh/control/server.ts';
-import { homePaths } from '../../../runtime/system/home.ts';
-import { deploymentOf, meshWorld } from '../../support/mesh/world.ts';
+import { applyProject, connectMesh, deployFolder } from '../../runtime/index.ts';
+import { serveControl } from '../../runtime/mesh/control/server.ts';
+import { homePaths } from '../../runtime/system/home.ts';
+import { deploymentOf, meshWorld } from '../support/mesh/world.ts';
 
 const serverOf = (text: string): string =>
   `require('http').createServer((q, s) => s.end('${text}')).listen(process.env.PORT, '127.0.0.1');`;
