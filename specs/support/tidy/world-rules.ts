@@ -190,4 +190,47 @@ const noSleep: Rule = {
   },
 };
 
-export const WORLD_RULES: readonly Rule[] = [noWorld, noSleep];
+/** Files of `runtime/mesh` that may set a timer of their own, and why a child of the tree cannot replace it. */
+const OWN_TIMERS: Readonly<Record<string, string>> = {
+  'data/transfer.ts': 'keeps one long request alive',
+  'ingress/edge-process.ts': 'runs in another process',
+  'server-api/machine-logs.ts': 'the timeout and retry of one log stream',
+  'servers/fenced-workers.ts': 'must stop workers even if the tree has failed',
+  'servers/join-mesh.ts': 'socket timeouts, before the tree exists',
+  'servers/machine-links.ts':
+    'socket timeouts and reconnects, which outlive the tree in a hand-over',
+  'servers/machine-server.ts': 'the timeout of one handshake',
+  'team-page/team-door.ts': 'runs in the thread of a supervised child',
+};
+
+const noOwnTimers: Rule = {
+  name: 'the mesh sets no timer of its own',
+  reason: 'Nobody restarts or sees work that runs on a timer outside of the supervision tree.',
+  check: perFile(
+    (file) =>
+      isSourceIn('runtime/mesh/')(file) && !(file.path.slice('runtime/mesh/'.length) in OWN_TIMERS),
+    (file, report) => {
+      const message = 'Use `periodic` for repeated work, or the Clock port for one timeout.';
+      walk(file.program, (node, ancestors) => {
+        const isImport = node.type === 'ImportSpecifier';
+        const use = isImport ? nameOf(nodeIn(node, 'imported')) : worldUse(node, ancestors);
+        if (
+          ancestors.at(-1)?.type !== 'ImportSpecifier' &&
+          (use === 'setTimeout' || use === 'setInterval')
+        )
+          report(file.lineAt(node.start), message);
+      });
+    },
+  ),
+  planted: [
+    'setInterval(b, 1);',
+    'setTimeout(b, 1);',
+    "import { setTimeout as pause } from 'node:timers/promises';",
+  ].map((use) => ({ files: { 'runtime/mesh/a.ts': `${use}\n` }, at: 'runtime/mesh/a.ts:1' })),
+  clean: {
+    'runtime/mesh/a.ts': 'clock.setTimeout(b, 1);\n',
+    'runtime/mesh/data/transfer.ts': 'setInterval(b, 1);\n',
+  },
+};
+
+export const WORLD_RULES: readonly Rule[] = [noWorld, noSleep, noOwnTimers];
