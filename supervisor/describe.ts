@@ -25,6 +25,10 @@ export interface TreeNode {
   readonly mailbox?: MailboxInfo;
   /** Of a child that has failed. */
   readonly lastError?: LastError;
+  /** Only from a mesh: when a background task last ran successfully; null if it has not since its last start. */
+  readonly lastRunAtMs?: number | null;
+  /** Only from a mesh: the actor crashed three times within an hour, and has not recovered since. */
+  readonly isCrashLooping?: true;
 }
 
 /** The tree as it is at this moment. */

@@ -1,12 +1,13 @@
 /** Binds the edge to its listener, and the routing table to the endpoints of the fabric. */
 import { fromCallback, fromPromise } from 'xstate';
-import { causeOf } from '../../machines/kernel/coded-error.ts';
+import { causeOf, codeOf } from '../../machines/kernel/coded-error.ts';
 import { crash } from '../../machines/kernel/unbound.ts';
 import { edgeMachine, type EdgeEvent } from '../../machines/workload/edge.machine.ts';
 import type { Endpoint, Plan } from '../../machines/workload/plan.ts';
 import { childSpec } from '../../supervisor/index.ts';
 import type { EdgeAppSettings, EdgeListener, EdgeTarget, Routes } from './ports/edge.ts';
 import type { Fabric } from './ports/fabric.ts';
+import type { Warn } from './ports/instance.ts';
 
 type Provided = NonNullable<Parameters<typeof edgeMachine.provide>[0]>;
 type Bindings = Required<NonNullable<Provided['actors']>>;
@@ -18,6 +19,8 @@ export interface EdgeActorPorts {
   readonly openListener: () => EdgeListener;
   /** What the manifest of that spore says to the edge. Never rejects. */
   readonly settingsOf: (digest: string) => Promise<EdgeAppSettings>;
+  /** Told of an app that exceeds a limit of the routing table, and is therefore not routed. */
+  readonly warn?: Warn;
   /** The machine of a node; undefined for this one. Default: there is no other. */
   readonly machineOf?: (node: string) => string | undefined;
 }
@@ -47,7 +50,7 @@ export function targetsOf(
  * picked by the next request.
  */
 function followRoutes(
-  { fabric, routes, settingsOf, machineOf = () => undefined }: EdgeActorPorts,
+  { fabric, routes, settingsOf, warn, machineOf = () => undefined }: EdgeActorPorts,
   settings: Map<string, EdgeAppSettings>,
   notify: (event: EdgeEvent) => void,
 ): () => void {
@@ -57,6 +60,8 @@ function followRoutes(
   let served = new Set<string>();
   /** By app: only what has changed is published, as each change of one app brings all. */
   const published = new Map<string, string>();
+  /** Apps that the table has refused. They are tried again at each change. */
+  const refused = new Set<string>();
   let isOver = false;
   const publish = (only?: string): void => {
     if (isOver) return;
@@ -71,8 +76,15 @@ function followRoutes(
         const told = isExpected ? all : { ...all, waitMs: 0 };
         const text = JSON.stringify([own, told]);
         if (published.get(app) === text) continue;
-        routes.publish(app, own, told);
-        published.set(app, text);
+        try {
+          routes.publish(app, own, told);
+          published.set(app, text);
+          refused.delete(app);
+        } catch (error) {
+          if (codeOf(error) !== 'MESH_ERR_EDGE_APPS_LIMIT') throw error;
+          if (!refused.has(app)) warn?.(`routing ${app}`, error);
+          refused.add(app);
+        }
       }
       notify({ type: 'routes.published', apps: plans.length, targets: targets.length });
     } catch (error) {
@@ -97,6 +109,7 @@ function followRoutes(
     for (const app of gone) {
       settings.delete(app);
       published.delete(app);
+      refused.delete(app);
       routes.publish(app, null);
     }
     publish();

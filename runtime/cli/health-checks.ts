@@ -5,9 +5,9 @@ import { delimiter, dirname, join } from 'node:path';
 import semver from 'semver';
 import { shellWord } from '../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
+import type { TreeNode } from '../../supervisor/index.ts';
 import { DEFAULT_LIMITS, connectionBounds, openFilesMax } from '../edge/limits.ts';
 import { connectControl } from '../mesh/control/client.ts';
-import type { MeshTreeNode } from '../mesh/telemetry/tree-health.ts';
 import { homePaths } from '../system/home.ts';
 import { initAdvice } from '../system/init-process.ts';
 import type { MeshInfo } from '../workload/mesh-status.ts';
@@ -219,7 +219,7 @@ async function runningMesh(home: string): Promise<{ finding: Finding; info: Mesh
 /** One finding for each actor that keeps crashing, on any server that answers. */
 async function checkSupervision(home: string): Promise<readonly Finding[]> {
   const check = 'supervision';
-  const looping = (node: MeshTreeNode): readonly MeshTreeNode[] => [
+  const looping = (node: TreeNode): readonly TreeNode[] => [
     ...(node.isCrashLooping ? [node] : []),
     ...node.children.flatMap(looping),
   ];

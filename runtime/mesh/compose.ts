@@ -23,6 +23,7 @@ import {
   type Logger,
   type SupervisorSpec,
   type Tree,
+  type TreeNode,
   type TreeOptions,
 } from '../../supervisor/index.ts';
 import type {
@@ -71,7 +72,7 @@ import { lastFailedRun } from './jobs/job-history.ts';
 import { Packages } from './apps/packages.ts';
 import { appAt, publishPage } from './team-page/page-host.ts';
 import { Services } from './services/services.ts';
-import { watchTreeHealth, type MeshTreeNode } from './telemetry/tree-health.ts';
+import { watchTreeHealth } from './telemetry/tree-health.ts';
 import { meshTree } from './tree.ts';
 
 export interface MeshOptions {
@@ -129,7 +130,7 @@ export interface MeshParts {
   /** Not available until `buildTree` was called. */
   readonly tree: Tree;
   /** The tree, with the health of its parts. */
-  describe(): MeshTreeNode;
+  describe(): TreeNode;
   readonly fabric: Fabric;
   /** Of the actors that remember more than the fabric holds; closed after the tree has ended. */
   readonly journal: Journal;
@@ -401,7 +402,7 @@ export async function composeMesh(
     attribute: nodeAttribution,
     ...(options.logger === undefined ? {} : { logger: options.logger }),
   };
-  let describe: () => MeshTreeNode = () => tree().describe();
+  let describe: () => TreeNode = () => tree().describe();
   const parts: MeshParts = {
     paths,
     machine: machines?.identity.settings.name ?? ONLY_MACHINE,

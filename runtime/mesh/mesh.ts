@@ -103,14 +103,15 @@ async function openMesh(options: MeshOptions, stack: MeshResources): Promise<Mes
       await parts.edge()?.close(stack.reason === 'failed' ? 0 : CLOSE_DEADLINE_MS);
   });
 
-  let tree: Tree | undefined;
-  stack.defer(async () => void (await tree?.stop()));
-  stack.defer(() => (stack.reason === 'stop' ? retireAgents(parts) : undefined));
+  // The tree is made from the features, but stops after them.
+  const treeStack = stack.use(new AsyncDisposableStack());
 
   const features = openFeatures(parts, stack);
   const source = inspectorSource(parts, features.measurements, () => control);
   const inspection = openInspection(parts, options, source, stack);
-  tree = buildTree(backgroundSpec(parts, features, inspection.page));
+  const tree = buildTree(backgroundSpec(parts, features, inspection.page));
+  treeStack.defer(() => tree.stop());
+  treeStack.defer(() => (stack.reason === 'stop' ? retireAgents(parts) : undefined));
   const peer = options.peer && new MeshPeer(parts, options.peer);
   stack.defer(() => peer?.stop());
   const info = Promise.withResolvers<MeshInfo>();

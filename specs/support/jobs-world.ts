@@ -58,6 +58,7 @@ export async function jobsWorld({
       claims: new JobClaims(etcd, '/mesh', { records: isReplicated ? etcd : new Map() }),
       route: (name, handler) => routes.set(`${machine} ${name}`, handler),
       others: () => names.filter((other) => other !== machine),
+      view: () => names.map((name) => ({ name })),
       hasFullDisk: () => false,
       links: { json },
     };

@@ -17,9 +17,9 @@ import type { DeploymentProgress, JobView } from '../control/mesh-control.ts';
 import { whyDataIsAway } from '../data/data-guards.ts';
 import { failureOf, wasInterrupted } from '../jobs/job-history.ts';
 import { manifestOfPlan } from '../jobs/jobs.ts';
-import { ANSWER_MS } from '../server-api/machine-views.ts';
 import type { AppState, AppStatus, InstanceView } from '../../workload/mesh-status.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
+import { broadcast } from '../servers/broadcast.ts';
 
 export const unknownApp = (app: string) =>
   fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `There is no app ${app}.`, { details: { app } });
@@ -48,16 +48,8 @@ export async function instanceRows(
   const { app, withJobs } = filter;
   const query = new URLSearchParams({ ...(app && { app }), ...(withJobs && { jobs: '' }) });
   const path = `/instances?${query.toString()}`;
-  const others = machines.others().map((machine) =>
-    machines.links
-      .json<InstanceView[]>(machine, path, { timeoutMs: ANSWER_MS })
-      .catch((error: unknown) => {
-        mesh.ports.warn(`instances of ${machine}`, error);
-        return [];
-      }),
-  );
-  const all = await Promise.all([own, ...others]);
-  return all.flat().toSorted((a, b) => rank(a).localeCompare(rank(b)));
+  const [rows, { answers }] = await Promise.all([own, broadcast<InstanceView[]>(mesh, path)]);
+  return [rows, ...answers.values()].flat().toSorted((a, b) => rank(a).localeCompare(rank(b)));
 }
 
 export async function ownInstanceRows(

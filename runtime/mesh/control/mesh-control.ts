@@ -10,6 +10,7 @@ import type {
   Strategy,
 } from '../../../machines/workload/plan.ts';
 import type { CommandLine } from '../../../actors/workload/ports/process.ts';
+import type { TreeNode } from '../../../supervisor/index.ts';
 import type { CoordinatorView } from '../../coordinator/coordinator-view.ts';
 import type { Invitation, InvitationOptions, SendRequest } from '../../inspector/inspectors.ts';
 import type {
@@ -25,7 +26,6 @@ import type { DataControl } from '../data/data-control.ts';
 import type { MachineView } from '../servers/servers.ts';
 import type { NoticeControl } from '../notices/notice-control.ts';
 import type { PageControl } from '../team-page/page-control.ts';
-import type { MeshTreeNode } from '../telemetry/tree-health.ts';
 import type { UsageControl } from '../usage/usage-control.ts';
 
 export interface RunRequest {
@@ -295,9 +295,9 @@ export interface MeshControl
   history(app: string): Promise<readonly Deployment[]>;
   /** Those that do not answer within two seconds: what they run is missing in other answers. */
   silentMachines(): Promise<readonly string[]>;
-  describe(): Promise<MeshTreeNode>;
+  describe(): Promise<TreeNode>;
   /** The trees of all machines that answer within two seconds. */
-  trees(): Promise<FromMachines<MeshTreeNode>>;
+  trees(): Promise<FromMachines<TreeNode>>;
   /** What instances have taken so far, on all machines that answer within two seconds. */
   instanceUsage(): Promise<FromMachines<MachineUsage>>;
   /** Prometheus text exposition format. */

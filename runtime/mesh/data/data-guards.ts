@@ -14,7 +14,7 @@ import { checkData } from '../../workload/data/records.ts';
 import { copyDatabase, isDatabase } from '../../workload/data/snapshot.ts';
 import { APP_FOLDER } from '../../workload/spore/unpacked.fs.ts';
 import type { MeshParts } from '../compose.ts';
-import { ANSWER_MS } from '../server-api/machine-views.ts';
+import { ANSWER_MS } from '../servers/broadcast.ts';
 import { askMachine } from './transfer.ts';
 
 /** Each deployment looks, so it looks where programs put a database: near the top, and not among their packages. */

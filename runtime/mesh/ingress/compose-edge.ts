@@ -215,6 +215,7 @@ export function composeEdge(parts: EdgeParts, port: number, stack: AsyncDisposab
     routes: parts.services ?? routes,
     machineOf: (node) => machines?.machineOf(node),
     settingsOf: settingsOf(parts),
+    warn: ports.warn,
     openListener: () => {
       const opened = (edge ??= openEdge(parts, { port, accessLog, processOf }));
       return {

@@ -12,7 +12,7 @@ import { missingData } from '../../workload/data/errors.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
 import type { MeshParts } from '../compose.ts';
 import type { ExecStep, JobRun } from '../control/mesh-control.ts';
-import { ANSWER_MS } from '../server-api/machine-views.ts';
+import { broadcast } from '../servers/broadcast.ts';
 import { machineError } from '../servers/errors.ts';
 import { covers, type JobClaim } from '../servers/job-claims.ts';
 import type { MachineQuestion } from '../servers/machine-server.ts';
@@ -117,17 +117,11 @@ export class MachineJobs {
 
   /** Of the other machines that answer. */
   async elsewhere(app: string): Promise<readonly OwnRuns[]> {
-    const asked = this.#machines.others().map(async (machine) => {
-      try {
-        const call = { timeoutMs: ANSWER_MS };
-        const own = await this.#machines.links.json<OwnRuns>(machine, `/runs/${app}`, call);
-        return [{ ...own, runs: own.runs.map((run) => ({ ...run, machine })) }];
-      } catch (error) {
-        this.#mesh.ports.warn(`runs of ${app} on ${machine}`, error);
-        return [];
-      }
-    });
-    return (await Promise.all(asked)).flat();
+    const { answers } = await broadcast<OwnRuns>(this.#mesh, `/runs/${app}`);
+    return [...answers].map(([machine, own]) => ({
+      ...own,
+      runs: own.runs.map((run) => ({ ...run, machine })),
+    }));
   }
 
   /** Now, on that machine; the steps between the first and the last have its output. */

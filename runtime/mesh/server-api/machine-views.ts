@@ -10,9 +10,6 @@ import { broadcast } from '../servers/broadcast.ts';
 import { machineError } from '../servers/errors.ts';
 import type { MachineRoute } from '../servers/machine-server.ts';
 
-/** Whoever has not answered within this is silent. */
-export const ANSWER_MS = 2_000;
-
 /** What the processes of the instances and job runs here have taken since they began. */
 async function usageHere({ fabric, nodes, jobRuns }: MeshParts): Promise<MachineUsage> {
   // A process of another machine may have the same number.

@@ -1,27 +1,26 @@
 import type { MeshParts } from '../compose.ts';
 import type { MachineCall } from './machine-links.ts';
 
-export interface Answers<Answer> {
+interface Answers<Answer> {
   /** By the name of the server, in the order in which the servers joined. */
   readonly answers: ReadonlyMap<string, Answer>;
   /** The other servers, which did not answer or were not asked. */
   readonly silent: readonly string[];
 }
 
-export interface Broadcast extends MachineCall {
+interface Broadcast extends MachineCall {
   /** Also asks the servers that are known to be unreachable. Default false. */
   readonly asksAll?: boolean;
-  /** Does not log the calls that fail. Default false. */
-  readonly isQuiet?: boolean;
 }
 
-const TIMEOUT_MS = 2_000;
+/** How long a server may take to answer a simple question. */
+export const ANSWER_MS = 2_000;
 
 /** Asks the other servers at the same time. One that fails or times out does not affect the rest. */
 export async function broadcast<Answer>(
   { machines, machine: here, ports }: Pick<MeshParts, 'machines' | 'machine' | 'ports'>,
   path: string,
-  { asksAll = false, isQuiet = false, timeoutMs = TIMEOUT_MS, ...call }: Broadcast = {},
+  { asksAll = false, timeoutMs = ANSWER_MS, ...call }: Broadcast = {},
 ): Promise<Answers<Answer>> {
   if (machines === undefined) return { answers: new Map(), silent: [] };
   const alive = machines.others();
@@ -34,7 +33,7 @@ export async function broadcast<Answer>(
         [name, await machines.links.json<Answer>(name, path, { timeoutMs, signal, ...call })],
       ];
     } catch (error) {
-      if (!isQuiet) ports.warn(`${path.slice(1)} of ${name}`, error);
+      ports.warn(`${path.slice(1)} of ${name}`, error);
       return [];
     }
   };

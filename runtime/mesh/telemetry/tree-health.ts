@@ -3,14 +3,6 @@ import { lastRunOf } from '../../../machines/background/periodic.machine.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { LastError, Tree, TreeNode } from '../../../supervisor/index.ts';
 
-export interface MeshTreeNode extends TreeNode {
-  readonly children: readonly MeshTreeNode[];
-  /** When a background task last ran successfully; null if it has not since its last start. */
-  readonly lastRunAtMs?: number | null;
-  /** The actor crashed three times within an hour, and has not recovered since. */
-  readonly isCrashLooping?: true;
-}
-
 const LOOP_CRASHES = 3;
 const LOOP_WINDOW_MS = 3_600_000;
 /** An actor has recovered if it stayed up for twice the longest backoff. A task must also have completed a run. */
@@ -23,7 +15,7 @@ export function watchTreeHealth(
   tree: Tree,
   clock: Clock,
   failureAt: (path: string) => LastError | undefined,
-): () => MeshTreeNode {
+): () => TreeNode {
   const crashes = new Map<string, readonly number[]>();
   tree.onReport(({ type, path, atMs }) => {
     if (type !== 'crash' && type !== 'start_error') return;
@@ -33,7 +25,7 @@ export function watchTreeHealth(
     for (const oldest of crashes.keys().take(Math.max(0, crashes.size - PATHS_MAX)))
       crashes.delete(oldest);
   });
-  const describe = (node: TreeNode): MeshTreeNode => {
+  const describe = (node: TreeNode): TreeNode => {
     const lastRunAtMs = lastRunOf(tree.snapshotOf(node.path));
     const ages = (crashes.get(node.path) ?? []).map((atMs) => clock.now() - atMs);
     const isCrashLooping =

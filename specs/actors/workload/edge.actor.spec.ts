@@ -4,6 +4,7 @@ import { createEdgeLogic } from '../../../actors/workload/edge.actor.ts';
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
 import { edgeMachine } from '../../../machines/workload/edge.machine.ts';
 import type { Endpoint, Plan } from '../../../machines/workload/plan.ts';
+import { RoutingTable } from '../../../runtime/edge/routing-table.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
 import { edgeModel } from '../../support/model/workload-models.ts';
 import { until } from '../../support/until.ts';
@@ -119,5 +120,30 @@ it('lets requests wait for an app that is to run, and for no other', async () =>
   const edge = createActor(logic).start();
   await until(() => waits.get('starting') === 7);
   expect([...waits.values()]).toEqual([7, 0, 0, 0]);
+  edge.stop();
+});
+
+it('keeps routing the other apps if one exceeds a limit of the table', async () => {
+  const routes = new RoutingTable({ targetsMax: 1 });
+  const endpoints = ['big', 'big', 'small'].map((app, at) => ({
+    ...endpoint,
+    app,
+    instance: `${app}-${at}`,
+  }));
+  const warnings = [];
+  const logic = createEdgeLogic({
+    fabric: {
+      watchPlans: (listener) => (listener([{ app: 'big' }, { app: 'small' }]), () => {}),
+      watchEndpoints: (listener) => (listener(endpoints), () => {}),
+    },
+    routes,
+    warn: (about, { code }) => warnings.push([about, code]),
+    settingsOf: () => Promise.resolve({}),
+    openListener: () => ({ listen: async () => ({ port: 80 }), close: () => Promise.resolve() }),
+  });
+  const edge = createActor(logic).start();
+  await waitFor(edge, (snapshot) => snapshot.context.targets === 3);
+  expect(routes.targetOf('small-2')).toMatchObject({ port: 9 });
+  expect(warnings).toContainEqual(['routing big', 'MESH_ERR_EDGE_APPS_LIMIT']);
   edge.stop();
 });

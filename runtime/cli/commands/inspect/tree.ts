@@ -1,5 +1,5 @@
+import type { TreeNode } from '../../../../supervisor/index.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
-import type { MeshTreeNode } from '../../../mesh/telemetry/tree-health.ts';
 import type { Run } from '../../command.ts';
 import { noteSilent } from '../../output/all-machines.ts';
 import { age, counted } from '../../output/format.ts';
@@ -9,7 +9,7 @@ import { paint } from '../../output/output.ts';
 export const run: Run = async ({ home, out }) => {
   const { answers, silent } = await connectControl(home).trees();
   noteSilent(out, silent);
-  const draw = (root: MeshTreeNode): string => drawTree(root, Date.now()).join('\n');
+  const draw = (root: TreeNode): string => drawTree(root, Date.now()).join('\n');
   const trees = answers.map(({ machine, answer }) => ({ machine, tree: answer }));
   const [only] = trees;
   if (only && trees.length + silent.length === 1) out.data(only.tree, draw);
@@ -20,7 +20,7 @@ export const run: Run = async ({ home, out }) => {
 };
 
 /** One line a node: its name, its state, its restarts, how long it has been so, its last run and error. */
-export function drawTree(node: MeshTreeNode, nowMs: number, first = '', rest = ''): string[] {
+export function drawTree(node: TreeNode, nowMs: number, first = '', rest = ''): string[] {
   const restarts = node.restarts === 0 ? '' : `, ${counted(node.restarts, 'restart')}`;
   const facts = `${stateOf(node)}${restarts}, ${age(node.sinceMs, nowMs)}${runOf(node, nowMs)}${errorOf(node, nowMs)}`;
   const name = node.kind === 'supervisor' ? paint(process.stdout, 'bold', node.id) : node.id;
@@ -34,14 +34,14 @@ export function drawTree(node: MeshTreeNode, nowMs: number, first = '', rest = '
   return lines;
 }
 
-const stateOf = ({ state, status }: MeshTreeNode): string =>
+const stateOf = ({ state, status }: TreeNode): string =>
   state === undefined || state === status ? status : `${status} ${state}`;
 
-const runOf = ({ lastRunAtMs }: MeshTreeNode, nowMs: number): string =>
+const runOf = ({ lastRunAtMs }: TreeNode, nowMs: number): string =>
   typeof lastRunAtMs === 'number' ? `, last run ${age(lastRunAtMs, nowMs)} ago` : '';
 
 /** With its code, for `mesh explain`. */
-function errorOf({ lastError }: MeshTreeNode, nowMs: number): string {
+function errorOf({ lastError }: TreeNode, nowMs: number): string {
   if (lastError === undefined) return '';
   const code = 'code' in lastError ? ` (${lastError.code})` : '';
   return `, last error: ${lastError.message}${code}, ${age(lastError.atMs, nowMs)} ago`;
