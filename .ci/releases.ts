@@ -160,7 +160,12 @@ async function writeContents(
   const packages = new Set<string>();
   const sums: string[] = [];
   // An error of any part ends the loop, too.
-  for await (const entry of pipeline(tarball, createGunzip(), extract(), () => {})) {
+  for await (const entry of pipeline(
+    tarball,
+    createGunzip({ chunkSize: 2 ** 20 }),
+    extract(),
+    () => {},
+  )) {
     const [{ name: path, type }, data] = [entry.header, await buffer(entry)];
     if (type === 'file') sums.push(`${sha256(data)}  ${path}\n`);
     if (!PACKAGE.test(path)) continue;

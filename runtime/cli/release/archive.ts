@@ -47,6 +47,8 @@ export const PINNED_NODE = {
 const GLIBC_MINOR = 28;
 /** Two thirds of the time of the usual 6, for 2 % more bytes. */
 const GZIP_LEVEL = 4;
+/** Each chunk is a round trip to the thread that compresses, and most files are small. */
+const CHUNK_BYTES = 2 ** 20;
 /** Fifty megabytes over a slow line. */
 const DOWNLOAD_MS = 10 * 60_000;
 
@@ -101,7 +103,7 @@ export async function writeRelease({ platform, to, root }: ReleaseOptions): Prom
   const archive = tarOf(files.map((file) => ({ ...file, path: `${name}/${file.path}` })));
   await pipeline(
     archive,
-    createGzip({ level: GZIP_LEVEL }),
+    createGzip({ level: GZIP_LEVEL, chunkSize: CHUNK_BYTES }),
     async function* digested(chunks: AsyncIterable<Buffer>) {
       for await (const chunk of chunks) {
         hash.update(chunk);
@@ -126,16 +128,29 @@ export function tarOf(files: readonly ReleaseFile[]): AsyncIterable<Buffer> {
           tar.entry({ ...common, name: `${folder}/`, type: 'directory', mode: 0o755 });
         }
       const mode = isProgram === true ? 0o755 : 0o644;
-      if (typeof from !== 'string') tar.entry({ ...common, name: path, mode }, from);
-      else {
-        const { size } = await stat(from);
-        await pipeline(createReadStream(from), tar.entry({ ...common, name: path, mode, size }));
-      }
+      const data = typeof from === 'string' ? readFileSync(from) : from;
+      // The callback is called when the reader has taken the entry, so only one file is in memory.
+      await new Promise((resolve) => {
+        tar.entry({ ...common, name: path, mode }, data, resolve);
+      });
     }
     tar.finalize();
   };
   add().catch((error: unknown) => tar.destroy(error as Error));
-  return tar as AsyncIterable<Buffer>;
+  return inLargeChunks(tar as AsyncIterable<Buffer>);
+}
+
+async function* inLargeChunks(chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer> {
+  const waiting: Buffer[] = [];
+  let bytes = 0;
+  for await (const chunk of chunks) {
+    waiting.push(chunk);
+    bytes += chunk.length;
+    if (bytes < CHUNK_BYTES) continue;
+    yield Buffer.concat(waiting.splice(0));
+    bytes = 0;
+  }
+  yield Buffer.concat(waiting);
 }
 
 const byPath = (a: ReleaseFile, b: ReleaseFile): number => (a.path < b.path ? -1 : 1);
