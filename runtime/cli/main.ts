@@ -29,31 +29,9 @@ async function start(): Promise<void> {
   if (process.argv.includes('relay'))
     process.getBuiltinModule('node:v8').setFlagsFromString('--semi-space-growth-factor=1');
   modules.enableCompileCache();
-  // Yarn's Plug'n'Play reads from archives by hooks of its own.
-  if (process.versions['pnp'] === undefined) resolveOwnModulesDirectly();
+  (await import('../system/fast-imports.ts')).resolveKnownModulesDirectly();
   const { runCli } = await import('./program.ts');
   process.exitCode = await runCli(process.argv.slice(2));
   // What nobody waits for, such as an order for a certificate, does not hold up the end.
   setTimeout(() => process.exit(), END_MS).unref();
-}
-
-/**
- * For each import Node looks for the file, its links and its package.json: a sixth of the time of a short command. Our
- * own modules are where their imports say. It holds until the event loop first turns, by when the command is loaded.
- */
-function resolveOwnModulesDirectly(): void {
-  const root = new URL('../../', import.meta.url).href;
-  const extension = import.meta.url.slice(-'.ts'.length);
-  const format = extension === '.ts' ? 'module-typescript' : 'module';
-  const hooks = modules.registerHooks({
-    resolve(specifier, context, next) {
-      const { parentURL = '' } = context;
-      const isOurs =
-        parentURL.startsWith(root) && !parentURL.includes('node_modules/', root.length);
-      return isOurs && specifier.startsWith('.') && specifier.endsWith(extension)
-        ? { url: new URL(specifier, parentURL).href, format, shortCircuit: true }
-        : next(specifier, context);
-    },
-  });
-  setImmediate(() => hooks.deregister());
 }

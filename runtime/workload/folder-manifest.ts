@@ -1,7 +1,7 @@
 /** What a folder says of itself: its `mesh.json`, and the version of its package. */
 import { existsSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { valid } from 'semver';
+import valid from 'semver/functions/valid.js';
 import { parse as parseToml } from 'smol-toml';
 import { CodedError } from '../../machines/kernel/coded-error.ts';
 import { isName } from '../../machines/kernel/ids.ts';

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { compare } from 'semver';
+import compare from 'semver/functions/compare.js';
 import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import type { AppView } from '../../../actors/workload/ports/fabric.ts';
 import { pause } from '../../../machines/kernel/clock.ts';

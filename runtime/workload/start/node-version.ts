@@ -2,7 +2,12 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, statSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
-import { compare, gt, minVersion, satisfies, valid, validRange } from 'semver';
+import compare from 'semver/functions/compare.js';
+import gt from 'semver/functions/gt.js';
+import minVersion from 'semver/ranges/min-version.js';
+import satisfies from 'semver/functions/satisfies.js';
+import valid from 'semver/functions/valid.js';
+import validRange from 'semver/ranges/valid.js';
 import { PATH_DEFAULT } from '../process/program.ts';
 import { packageIn, workspaceRoot, type Package } from '../workspace.ts';
 import { textIn } from './found.ts';

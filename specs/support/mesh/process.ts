@@ -10,11 +10,13 @@ import { serveControl } from '../../../runtime/mesh/control/server.ts';
 import { startMesh } from '../../../runtime/mesh/mesh.ts';
 
 const PROGRAM = fileURLToPath(import.meta.url);
+const FAST_IMPORTS = new URL('../fast-imports.ts', import.meta.url).href;
 
 /** Resolves when the mesh of `home` runs and answers. */
 export async function startMeshProcess(home: string, nodes = 3, coordinator?: CoordinatorLink) {
   const link = coordinator === undefined ? [] : [JSON.stringify(coordinator)];
-  const child = spawn(process.execPath, [PROGRAM, home, String(nodes), ...link], {
+  const args = ['--import', FAST_IMPORTS, PROGRAM, home, String(nodes), ...link];
+  const child = spawn(process.execPath, args, {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   const ended = once(child, 'exit');
