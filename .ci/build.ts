@@ -62,7 +62,9 @@ function filesBelow(folder: string): string[] {
 const TSC = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
 
 function compile(): void {
-  const args = [TSC, '-p', join(ROOT, '.ci', 'tsconfig.build.json'), '--outDir', out];
+  const project = join(ROOT, '.ci', 'tsconfig.build.json');
+  // With several checkers, each one resolves the same library types again.
+  const args = [TSC, '-p', project, '--outDir', out, '--checkers', '1'];
   const { status } = spawnSync(process.execPath, args, { stdio: ['ignore', 2, 2] });
   if (status !== 0) fail('the sources do not compile.');
 }

@@ -1,20 +1,17 @@
 /**
  * Three servers with the Debian package, ten apps, a laptop and a pipeline, under traffic. Every mistake and every outage
- * happens once, between ordinary deployments, in an order that a seed decides. It runs last and alone. With a seed of your
- * own, it also checks the rules that hold only on an idle computer:
+ * happens once, between ordinary deployments, in an order that a seed decides. With a seed of your own, it also checks
+ * the rules that hold only on an idle computer:
  *
  *     MESH_MONTH_SEED=7 node_modules/.bin/vitest run specs/scenarios/month.spec.ts
  */
-import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { execa } from 'execa';
 import { afterAll, describe, expect, it } from 'vitest';
-import { ROOT, builtPackage } from '../support/built-package.ts';
+import { builtPackage, builtReleases } from '../support/built-package.ts';
 import { MISHAPS, MISTAKES, monthOf, shuffled } from '../support/month/month.ts';
 import { openOffice } from '../support/month/office.ts';
 import { needs } from '../support/needs.ts';
 import { repetitions } from '../support/repetitions.ts';
-import { scratch } from '../support/scratch.ts';
 
 const { MESH_MONTH_SEED } = process.env;
 const SEED = Number(MESH_MONTH_SEED ?? 1);
@@ -58,21 +55,8 @@ describe('a month in an office', here, () => {
 
   let packages;
   step('has the packages', async () => {
-    const { path } = stack.use(scratch());
-    const { dist, actors } = await builtPackage();
-    await execa(process.execPath, [
-      join(ROOT, '.ci/releases.ts'),
-      path,
-      dist,
-      `linux-${process.arch}`,
-    ]);
-    packages = [
-      join(
-        path,
-        readdirSync(path).find((name) => name.endsWith('.deb')),
-      ),
-      actors,
-    ];
+    const { folder, debian } = await builtReleases();
+    packages = [join(folder, debian), (await builtPackage()).actors];
   });
   step('installs them', async () => {
     office = stack.use(openOffice(...packages, (line) => typed.push(line)));

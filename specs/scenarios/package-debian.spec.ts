@@ -1,15 +1,12 @@
 /** The Debian package on a Debian without Node: installed, upgraded, removed, installed again, purged. */
-import { copyFileSync, existsSync, readFileSync, readdirSync, rmSync } from 'node:fs';
+import { copyFileSync, existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { execa } from 'execa';
 import { describe, expect, it } from 'vitest';
-import { ROOT, builtPackage } from '../support/built-package.ts';
+import { builtReleases } from '../support/built-package.ts';
 import { openWorld } from '../support/laptop/laptop.ts';
 import { needs } from '../support/needs.ts';
-import { scratch } from '../support/scratch.ts';
 import { until } from '../support/until.ts';
-
-const platform = process.arch === 'arm64' ? 'linux-arm64' : 'linux-x64';
 
 const SERVER =
   "require('node:http').createServer((_, response) => response.end('hello')).listen(process.env.PORT, '127.0.0.1')";
@@ -19,21 +16,17 @@ const START = 'systemctl enable --quiet --now mesh.socket mesh.service';
 
 describe('the Debian package', needs('debootstrap', 'systemd-nspawn', 'ip'), () => {
   it('brings the command and the service, and takes no data with it', async () => {
-    using made = scratch();
-    const args = [made.file('releases'), (await builtPackage()).dist, platform];
-    await execa(process.execPath, [join(ROOT, '.ci/releases.ts'), ...args]);
-    const names = readdirSync(made.file('releases'));
-    const [debian = ''] = names.filter((name) => name.endsWith('.deb'));
-    const checked = await execa({ cwd: made.file('releases') })`sha256sum -c SHA256SUMS`;
+    const { folder, debian } = await builtReleases();
+    const checked = await execa({ cwd: folder })`sha256sum -c SHA256SUMS`;
     // For npm, the archive and the Debian package, each with its contents.
     expect(checked.stdout.split('\n')).toHaveLength(6);
-    const contents = readFileSync(join(made.file('releases'), `${debian}.contents`), 'utf8');
+    const contents = readFileSync(join(folder, `${debian}.contents`), 'utf8');
     expect(contents).toMatch(/^# xstate 5\.\S+ MIT$/m);
 
     await using world = await openWorld();
     const { server } = world;
     const at = (path: string) => join(server.root, path);
-    copyFileSync(join(made.file('releases'), debian), at('root/mesh.deb'));
+    copyFileSync(join(folder, debian), at('root/mesh.deb'));
     expect(await server.ok(INSTALL)).toContain('systemctl enable --now mesh.socket mesh.service');
     expect(await server.ok('cd /; sha256sum -c', { input: contents })).toContain('bin/mesh: OK');
     expect(await server.ok('mesh --version')).toMatch(/^\d+\.\d+\.\d+/);

@@ -1,7 +1,7 @@
 /** The package as it is published, built once in a run by the first spec that needs it. */
-import { mkdirSync } from 'node:fs';
+import { mkdirSync, readdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
 
@@ -20,6 +20,18 @@ export async function builtPackage() {
   await execa('flock', ['lock', 'sh', '-c', BUILD, process.execPath, ROOT], { cwd });
   const [dist, actors, tarball] = ['dist', 'dist-actors', 'mesh.tgz'].map((one) => join(cwd, one));
   return { dist, actors, tarball };
+}
+
+const RELEASES =
+  '[ -e releases/SHA256SUMS ] || "$0" "$1/.ci/releases.ts" releases "$PWD/dist" "$2"';
+
+/** The folder with the releases for this platform, and the name of the Debian package in it. It is shared in the same way. */
+export async function builtReleases() {
+  const cwd = dirname((await builtPackage()).dist);
+  const args = [process.execPath, ROOT, `linux-${process.arch}`];
+  await execa('flock', ['releases.lock', 'sh', '-c', RELEASES, ...args], { cwd });
+  const folder = join(cwd, 'releases');
+  return { folder, debian: readdirSync(folder).find((name) => name.endsWith('.deb')) };
 }
 
 /** Options of specs that install packages. There may be no registry, such as on a train. */

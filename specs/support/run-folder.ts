@@ -33,6 +33,8 @@ export function setup(): void {
   // `needs` finds servers such as nginx in /usr/sbin, which is not on an ordinary user's PATH on Debian.
   process.env['PATH'] += ':/usr/sbin';
   Object.assign(process.env, variablesFor(folder));
+  // npm would otherwise ask the registry again for each of hundreds of pinned packages.
+  if (!process.env['MESH_SOAK']) process.env['npm_config_prefer_offline'] = 'true';
   // Vitest skips the teardown after Ctrl-C, so this uses the exit event.
   process.once('exit', () => {
     // Unpacked apps are read-only, and an interrupted spec may leave a file system mounted.

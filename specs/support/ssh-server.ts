@@ -10,6 +10,7 @@ import { userInfo } from 'node:os';
 import { dirname, join } from 'node:path';
 import { mesh, MESH_MAIN, startMeshCommand } from './mesh/command.ts';
 import { freePort } from './mesh/free-port.ts';
+import { minimalEnv } from './run-folder.ts';
 import { scratch } from './scratch.ts';
 import { until } from './until.ts';
 
@@ -53,7 +54,7 @@ StrictModes no
 UsePAM no
 PasswordAuthentication no
 KbdInteractiveAuthentication no
-SetEnv PATH=${path} MESH_HOME=${home} MESH_APPS_DIR=${apps} NODE_COMPILE_CACHE=${folder.file('cache')}
+SetEnv PATH=${path} MESH_HOME=${home} MESH_APPS_DIR=${apps} NODE_COMPILE_CACHE=${minimalEnv()['NODE_COMPILE_CACHE']}
 `,
   );
   // It asks for this folder, and Debian makes it when the service starts.

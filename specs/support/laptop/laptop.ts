@@ -7,8 +7,10 @@ import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import {
   appendFileSync,
+  closeSync,
   existsSync,
   mkdirSync,
+  openSync,
   readFileSync,
   readdirSync,
   renameSync,
@@ -66,12 +68,19 @@ const PACKAGES = [
   'nginx-light',
 ];
 
+/** Waits until no other spec is building an image. The lock lasts as long as the file is open. */
+function lockImages(): Disposable {
+  mkdirSync(CACHE, { recursive: true });
+  const lock = openSync(CACHE, 'r');
+  execFileSync('flock', ['3'], { stdio: ['ignore', 'ignore', 'inherit', lock] });
+  return { [Symbol.dispose]: () => closeSync(lock) };
+}
+
 /** A system without Node, made where it is missing. Nothing may be written to it: put another file system above it. */
 function debian(): string {
   const key = createHash('sha256').update(PACKAGES.join()).digest('hex').slice(0, 8);
   const folder = join(CACHE, `${SUITE}-${key}`);
   if (existsSync(folder)) return folder;
-  mkdirSync(CACHE, { recursive: true });
   const making = `${folder}.${process.pid}`;
   const args = ['--variant=minbase', `--include=${PACKAGES.join()}`, SUITE, making, MIRROR];
   const { status, stdout, stderr } = spawnSync('debootstrap', args, {
@@ -88,8 +97,7 @@ function debian(): string {
     // Each system has its own.
     rmSync(join(making, 'etc/hostname'), { force: true });
     writeFileSync(join(making, 'etc/machine-id'), '');
-    // Another run may have been faster.
-    if (!existsSync(folder)) renameSync(making, folder);
+    renameSync(making, folder);
   } finally {
     rmSync(making, { recursive: true, force: true });
   }
@@ -118,6 +126,7 @@ mv units etc/systemd/system
 
 /** The same with further packages. */
 function debianWith(packages: readonly string[]): string {
+  using _lock = lockImages();
   if (packages.length === 0) return debian();
   const key = createHash('sha256').update(packages.join()).digest('hex').slice(0, 8);
   const folder = `${debian()}-${key}`;
@@ -127,7 +136,7 @@ function debianWith(packages: readonly string[]): string {
   try {
     const args = ['-c', INSTALL, 'install', debian(), making, ...packages];
     execFileSync('sh', args, { env: { ...process.env, ...env }, stdio: 'pipe' });
-    if (!existsSync(folder)) renameSync(making, folder);
+    renameSync(making, folder);
   } finally {
     rmSync(making, { recursive: true, force: true });
   }
