@@ -10,8 +10,8 @@ import { summarize, type StepResult } from './summary.ts';
 
 const suite = process.argv.slice(2).join(' ');
 
-// These specs spend half of their time waiting for processes, leases and timeouts.
-const PROOF = `vitest run --maxWorkers=${2 * availableParallelism()}`;
+// These specs spend half of their time waiting for processes, leases and timeouts. The extra worker is for the month.
+const PROOF = `vitest run --maxWorkers=${2 * availableParallelism() + 1}`;
 const CHECKS = {
   // With several checkers, each one checks the same library types again.
   types: 'tsc --checkers 1 --incremental --tsBuildInfoFile node_modules/.cache/types.json',

@@ -1,14 +1,40 @@
-/** What takes longest first, mostly waiting: a fresh clone has no times to sort by. */
+/** Starts the longest files first, so that no core is idle at the end. A fresh clone has no recorded times to sort by. */
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
-const LONG =
-  /readme|office|random-week|programs|machine-failures|machines|crashes|restarts|simulation\.spec|package|laptop|replaced|notices|state\.spec/;
+/** Roughly by duration. Files that mostly wait alternate with files that keep a core busy. */
+const LONGEST = [
+  'scenarios/month.',
+  'scenarios/package-ways.',
+  'scenarios/machine-failures.',
+  'scenarios/replaced-runtime.',
+  'scenarios/notices.',
+  'scenarios/laptop.',
+  'scenarios/machines.',
+  'compat/state.',
+  'scenarios/office.',
+  'scenarios/serving.',
+  'scenarios/apps/commands.',
+  'scenarios/remote-deploy.',
+  'scenarios/keyed-on-machines.',
+  'scenarios/ticket-shop.',
+  'scenarios/random-week.',
+  'gossip/simulation.',
+  'scenarios/package',
+  'scenarios/manual.',
+  'machines',
+  'programs.',
+  'crashes.',
+  'restarts.',
+  'specs/readme/',
+];
 
 export default class RunOrder extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const sorted = await super.sort(files);
-    const isLong = ({ project, moduleId }: TestSpecification): boolean =>
-      project.name !== 'core' && LONG.test(moduleId);
-    return [...sorted.filter(isLong), ...sorted.filter((file) => !isLong(file))];
+    const rankOf = ({ project, moduleId }: TestSpecification): number => {
+      const path = moduleId.slice(moduleId.lastIndexOf('/specs/'));
+      const rank = LONGEST.findIndex((part) => path.includes(part));
+      return rank === -1 || project.name === 'core' ? LONGEST.length : rank;
+    };
+    return (await super.sort(files)).toSorted((a, b) => rankOf(a) - rankOf(b));
   }
 }
