@@ -1,5 +1,6 @@
 import type { WorkerPool } from '../../actors/pool/ports.ts';
 import { BACKGROUND_ID, EDGE, ROOT } from '../../actors/workload/paths.ts';
+import { withTimeout } from '../../machines/kernel/clock.ts';
 import type { Digest } from '../../machines/kernel/ids.ts';
 import { CLOSE_DEADLINE_MS } from '../../machines/workload/edge.machine.ts';
 import type { ExitReason, Tree } from '../../supervisor/index.ts';
@@ -121,7 +122,7 @@ async function openMesh(options: MeshOptions, stack: MeshResources): Promise<Mes
   await features.data.open();
   await serveMachines(parts, features.measurements, () => control.inspect(), features.data);
   await tree.start();
-  stack.defer(() => stopBackground(parts.tree));
+  stack.defer(() => stopBackground(parts));
   const addresses = addressesOf(parts, options);
   info.resolve(infoOf(parts, addresses));
   // A node that cannot take part in messages as it was asked to does not start.
@@ -143,8 +144,13 @@ async function openMesh(options: MeshOptions, stack: MeshResources): Promise<Mes
   };
 }
 
+/** Longer than the start timeout of a child. */
+const ROOT_BUSY_MS_MAX = 40_000;
+
 /** The child is deleted too, or a restart of an earlier sibling would bring it back during the shutdown. */
-async function stopBackground(tree: Tree): Promise<void> {
+async function stopBackground({ tree, clock }: MeshParts): Promise<void> {
+  // Operations on the root wait while it restarts children, and a child whose start times out is restarted for ever.
+  if (!(await withTimeout(clock, ROOT_BUSY_MS_MAX, tree.changeFlags(ROOT, {})))) await tree.stop();
   await tree.terminateChild(ROOT, BACKGROUND_ID);
   await tree.deleteChild(ROOT, BACKGROUND_ID);
 }

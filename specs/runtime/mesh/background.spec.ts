@@ -63,3 +63,17 @@ it('closes everything else if one step of the shutdown fails', async () => {
   const next = await startMesh({ home: dir.path, port: Number(new URL(mesh.edgeUrl).port) });
   await next.stop();
 });
+
+it('stops although the root never finishes a restart', async () => {
+  const clock = new VirtualClock();
+  const mesh = await startMesh({ home: dir.path, port: 0, nodes: 1, clock });
+  await mesh.tree.changeChild('mesh', 'deployment-controller', {
+    ready: () => false,
+    backoff: undefined,
+  });
+  await mesh.tree.kill('mesh/deployment-controller');
+  let isStopped = false;
+  const stopped = mesh.stop().finally(() => (isStopped = true));
+  await until(async () => (await clock.advance(5_000), isStopped));
+  await stopped;
+});
