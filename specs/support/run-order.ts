@@ -17,6 +17,7 @@ const LONGEST = [
   'scenarios/remote-deploy.',
   'scenarios/keyed-on-machines.',
   'scenarios/ticket-shop.',
+  'scenarios/chaos.',
   'scenarios/random-week.',
   'gossip/simulation.',
   'scenarios/package',
