@@ -31,7 +31,7 @@ export const markText = (homeId: string, token: string): string =>
 
 /** Null for a process without a mark, or one that is gone. */
 export function readMark(pid: number): ProcessMark | null {
-  const text = orGone(() => readFileSync(`/proc/${pid}/limits`, 'latin1')) ?? '';
+  const text = orGone(() => readFileSync(`/proc/${pid}/limits`, 'utf8')) ?? '';
   const limit = LINE.exec(text)?.[1] ?? '';
   const value = /^\d+$/.test(limit) ? BigInt(limit) : 0n;
   if (value >> 61n !== 1n) return null;
