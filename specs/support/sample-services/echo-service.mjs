@@ -1,6 +1,8 @@
 // An HTTP service that also echoes short WebSocket messages (RFC 6455), with nothing but Node.
 import { createHash } from 'node:crypto';
-import { createServer } from 'node:http';
+
+// An import would also load Node's WebSocket client, which doubles the time to start.
+const { createServer } = process.getBuiltinModule('node:http');
 
 const GUID = '258EAFA5-E914-47DA-95CA-C5AB0DC85B11';
 const OPCODE_CLOSE = 8;

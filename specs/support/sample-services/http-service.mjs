@@ -18,7 +18,9 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { createServer } from 'node:http';
+
+// An import would also load Node's WebSocket client, which doubles the time to start.
+const { createServer } = process.getBuiltinModule('node:http');
 
 const modes = new Map(
   (process.env.SAMPLE_MODE ?? '').split(',').map((mode) => {
