@@ -26,6 +26,10 @@ const LONGEST = [
   'programs.',
   'crashes.',
   'restarts.',
+  '-kills.',
+  'simulation',
+  'at-scale.',
+  'random-trees.',
   'specs/readme/',
 ];
 
