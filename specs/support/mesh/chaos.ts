@@ -269,6 +269,8 @@ export async function chaosWorld({ coordinator, nodes, seed }: ChaosOptions) {
   };
 
   await start();
+  // Otherwise a defect that blocks `stop()` would hang the spec instead of failing it.
+  stack.defer(() => mesh.tree.stop());
   for (const [one, other] of [
     [mesh.peer, contact],
     [contact, mesh.peer],
