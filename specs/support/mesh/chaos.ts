@@ -368,7 +368,8 @@ export async function chaosWorld({ coordinator, nodes, seed }: ChaosOptions) {
     /** Crashes the actors as soon as the activity reaches a state that the seed selects. */
     crashDuring(activity: Activity, ...names: string[]): Promise<void> {
       const { actor, states } = ACTIVITIES[activity];
-      const state = pick(states);
+      // A rollout's actor is certain to exist only while traffic is switched.
+      const state = pick(names[0] === 'mesh/rollouts/web' ? ['promoting', 'onTrial'] : states);
       return survive(names, `in the state ${state} of the ${activity}`, async () => {
         let killed: Promise<number> | undefined;
         const crashInState = ({ value }): void => {
