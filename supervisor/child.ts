@@ -58,7 +58,6 @@ interface PastChild {
 
 const READY = { type: 'ready' } as const;
 const FRESH: Origin = {};
-const warned = new WeakSet<object>();
 
 /** Bodies of reports. As closures they would be made for each child that starts. */
 const nothing = () => ({});
@@ -284,20 +283,15 @@ export class Child implements CellOwner {
     sendToChild(this, event, source);
   }
 
-  /** Sends a command of the supervisor; warns once of a machine that knows it only by its old name. */
+  /** Sends a command of the supervisor. */
   command(cell: Cell, command: EventObject): void {
-    const { logic } = this.spec as ChildSpec;
-    if ((command === OLD_STOP_COMMAND || command === OLD_RESUME_COMMAND) && !warned.has(logic)) {
-      warned.add(logic);
-      this.supervisor.scope.logger?.({
-        level: 'warn',
-        message:
-          `The machine of ${this.path} is sent \`${command.type}\` by its supervisor, as in earlier releases. ` +
-          `Call that event \`mesh.${command.type}\` in \`on\`; or, if it is the machine's own, add ` +
-          `\`'mesh.${command.type}': {}\` to \`on\`.`,
-      });
-    }
-    cell.post(undefined, command);
+    if (this.#maySend(command)) cell.post(undefined, command);
+  }
+
+  /** `stop` and `resume` are a machine's own events, unless the tree has `legacyStopAndResume`. */
+  #maySend(command: EventObject): boolean {
+    const isLegacy = command === OLD_STOP_COMMAND || command === OLD_RESUME_COMMAND;
+    return !isLegacy || this.supervisor.scope.legacyStopAndResume;
   }
 
   /** Asks it to stop, in the way and the time that its spec gives. */
@@ -311,7 +305,7 @@ export class Child implements CellOwner {
     const command =
       isSupervisorSpec(spec) || this.placed ? STOP_COMMAND : stopCommandOf(spec.logic);
     if (shutdown === 'brutal_kill') this.kill();
-    else if (cell && !command) {
+    else if (cell && !(command && this.#maySend(command))) {
       // Nothing of it waits for the end, so it ends at once.
       this.durable?.leave();
       const cause = supervisor.scope.host.stop(cell);

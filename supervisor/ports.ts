@@ -62,6 +62,11 @@ export interface TreeOptions {
    * with `startTree`, false with `createTree`.
    */
   readonly warnsOfDeadLetters?: boolean;
+  /**
+   * For machines that were written before the `mesh.` prefix existed. Supervisors then also send `stop` to a machine that
+   * has a final state and does not name `mesh.stop`, and `resume` to one that handles it at its root. Default false.
+   */
+  readonly legacyStopAndResume?: boolean;
   /** Gets each report from the first start on; `tree.onReport` adds listeners to a tree that runs. */
   readonly onReport?: (report: SupervisorReport) => void;
   /**

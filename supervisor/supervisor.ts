@@ -61,6 +61,7 @@ export interface TreeScope {
   readonly ledger: Ledger | undefined;
   readonly threads: Threads | undefined;
   readonly logger: Logger | undefined;
+  readonly legacyStopAndResume: boolean;
   /** Sends to whoever has the path; `source` is the sender, if it is an actor of this tree. */
   mail(path: string, event: EventObject, source: AnyActorRef | undefined): boolean;
   /** Counts mail that reached nobody. */

@@ -133,6 +133,7 @@ export class RootedTree implements Tree {
       ledger,
       threads,
       logger,
+      legacyStopAndResume: options.legacyStopAndResume ?? false,
       mail: (...args) => this.mail(...args),
       letter,
       stray,

@@ -10,7 +10,7 @@ export const STOP_COMMAND: EventObject = Object.freeze({ type: 'mesh.stop' });
 /** The machine continues from a snapshot; its deadlines are armed again. */
 export const RESUME_COMMAND: EventObject = Object.freeze({ type: 'mesh.resume' });
 
-/** Their names before there was a prefix, for machines that name only those. */
+/** Their names before there was a prefix, sent only with `legacyStopAndResume`. */
 export const OLD_STOP_COMMAND: EventObject = Object.freeze({ type: 'stop' });
 export const OLD_RESUME_COMMAND: EventObject = Object.freeze({ type: 'resume' });
 

@@ -119,24 +119,19 @@ describe('a machine that names the commands as earlier releases did', () => {
     },
   });
 
-  it('is sent those, and told once what to rename', async () => {
-    const lines = [];
-    const logger = ({ message }) => lines.push(message);
-    const first = await SupervisedWorld.up([child('a', { logic: savingMachine })], {}, { logger });
-    await first.tree.stop();
-    expect(saves).toBe(1);
-    const second = await SupervisedWorld.up([child('a', { logic: savingMachine })], {}, { logger });
-    await second.tree.stop();
-    expect(lines.filter((line) => line.includes("'mesh.stop': {}"))).toHaveLength(1);
-  });
-
-  it('hears that it was continued', async () => {
+  it.each([
+    { options: {}, saved: 0, seen: [] },
+    { options: { legacyStopAndResume: true }, saved: 1, seen: ['resume'] },
+  ])('is sent them only with the option: $options', async ({ options, saved, seen }) => {
+    saves = 0;
     const journal = new MemoryJournal();
     const spec = child('a', { logic: savingMachine, resume: 'snapshot' });
-    const world = await SupervisedWorld.up([spec], {}, { journal });
+    const world = await SupervisedWorld.up([spec], {}, { journal, ...options });
     await world.notify('a', 'hello');
-    await using next = await SupervisedWorld.up([spec], {}, { journal });
+    const next = await SupervisedWorld.up([spec], {}, { journal, ...options });
     await settle();
-    expect(next.tree.snapshotOf('root/a')).toMatchObject({ context: { seen: ['resume'] } });
+    expect(next.tree.snapshotOf('root/a')).toMatchObject({ context: { seen } });
+    await next.tree.stop();
+    expect(saves).toBe(saved);
   });
 });
