@@ -28,7 +28,14 @@ export interface AsyncAttribution {
    * belongs to `owner`.
    */
   scope(owner: object): AsyncScope;
-  /** The same function, called as from here: what it throws later belongs to whoever runs now, or to nobody. */
+  /**
+   * A value that is the same for as long as the asynchronous context is. Without it, all events that an actor gets within
+   * one slice share the context of the first.
+   */
+  current?(): unknown;
+  /** A context that belongs to no caller, for work that nobody in particular asked for, such as a restart. */
+  readonly detached?: AsyncScope;
+  /** The same function, except that what it throws later belongs to whoever runs now, or to nobody. */
   bind<Args extends unknown[]>(fn: (...args: Args) => void): (...args: Args) => void;
   /**
    * Calls `listener` with each error that nobody caught and that has an owner. The listener answers

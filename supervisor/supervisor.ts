@@ -102,7 +102,7 @@ export const NOT_FOUND = { ok: false, reason: 'not_found' } as const;
 
 /** An operation that waits for its turn. */
 interface Request {
-  readonly whenFree: () => void;
+  whenFree: () => void;
   /** The supervisor ends first. */
   readonly whenGone: (answer: typeof NOT_FOUND) => void;
 }
@@ -583,8 +583,12 @@ export class Supervisor {
   request(whenFree: Request['whenFree'], whenGone: Request['whenGone']): void {
     if (this.isEnding) whenGone(NOT_FOUND);
     else {
-      this.#requests.push({ whenFree, whenGone });
+      const request: Request = { whenFree, whenGone };
+      this.#requests.push(request);
       this.#serveLater();
+      // A request that has to wait still runs in its caller's asynchronous context.
+      const scope = this.#requests.isEmpty ? undefined : this.scope.queue.capture();
+      if (scope) request.whenFree = () => scope.runInAsyncScope(whenFree);
     }
   }
 

@@ -190,6 +190,10 @@ export class RootedTree implements Tree {
       this.#stopListening = this.#options.attribute?.onError((owner, error) =>
         host.attribute(owner, error),
       );
+      // As with `createActor`, the first incarnations start in the caller's asynchronous context.
+      queue.jobScope = queue.capture();
+      const detach = (): void => void (queue.jobScope = undefined);
+      this.#started.promise.then(detach, detach);
       queue.post({ run: () => (this.#begin(), 1) });
     }
     return this.#started.promise;

@@ -3,7 +3,7 @@ import type { AsyncAttribution } from '../../supervisor/index.ts';
 
 type Listener = (owner: object, error: unknown) => boolean;
 
-const owners = new AsyncLocalStorage<object>();
+const owners = new AsyncLocalStorage<object | undefined>();
 const listeners = new Set<Listener>();
 
 const isTaken = (error: unknown): boolean => {
@@ -41,14 +41,41 @@ function scopeFromHere(owner: object): AsyncResource {
   return new AsyncResource('Actor', RESOURCE);
 }
 
+type Resource = AsyncResource & Record<symbol, unknown>;
+
+/**
+ * Node keeps a context in one immutable object, its frame. No public API compares two contexts or makes an empty one, so
+ * this finds the field in which a resource stores its frame, and the function that returns the current frame.
+ * The result is undefined in a runtime that works differently.
+ */
+const frames = owners.run({}, () => {
+  const resource = new AsyncResource('Actor', RESOURCE) as Resource;
+  for (const field of Object.getOwnPropertySymbols(resource)) {
+    const frame = resource[field] as { constructor?: { current?: () => unknown } } | undefined;
+    const current = frame?.constructor?.current?.bind(frame.constructor);
+    if (current && current() === frame) return { field, current };
+  }
+  return undefined;
+});
+
+/** Even this module may be loaded during a request. */
+const detached = new AsyncResource('Actor', RESOURCE) as Resource;
+if (frames) detached[frames.field] = undefined;
+
 /**
  * Attributes errors by Node's asynchronous context. It hooks the process only while a tree listens,
  * and not at all where another capture callback is set (then such errors stay nobody's).
  */
-export const nodeAttribution: AsyncAttribution = {
+export const nodeAttribution: Required<AsyncAttribution> = {
   scope: (owner) =>
     new AsyncResource('Actor', RESOURCE).runInAsyncScope(scopeFromHere, undefined, owner),
-  bind: (fn) => AsyncResource.bind(fn),
+  // Without frames, every event gets a context of its own, which is slower but correct.
+  current: frames?.current ?? (() => ({})),
+  detached,
+  bind: (fn) => {
+    const owner = owners.getStore();
+    return (...args) => owners.run(owner, fn, ...args);
+  },
   onError: (listener) => {
     if (listeners.size === 0) {
       if (!process.hasUncaughtExceptionCaptureCallback())

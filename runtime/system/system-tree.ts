@@ -28,10 +28,11 @@ export async function startSystemTree(
     ...options,
   };
   checkSupervisorSpec(spec);
-  const tree =
-    postgres || hasKeyed(spec)
-      ? await (await import('./keyed-store/keyed-tree.ts')).openKeyedTree(spec, all, postgres)
-      : new RootedTree(spec, all);
-  await tree.start();
-  return tree;
+  const started = async (tree: Tree): Promise<Tree> => (await tree.start(), tree);
+  if (!postgres && !hasKeyed(spec)) return started(new RootedTree(spec, all));
+  // Keyed actors are woken for many callers, so none of them may inherit the context of the one that started the tree.
+  return nodeAttribution.detached.runInAsyncScope(async () => {
+    const { openKeyedTree } = await import('./keyed-store/keyed-tree.ts');
+    return started(await openKeyedTree(spec, all, postgres));
+  });
 }

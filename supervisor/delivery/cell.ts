@@ -5,8 +5,7 @@
 import type { AnyActorRef, EventObject } from 'xstate';
 import type { TimerId } from '../../machines/kernel/clock.ts';
 import type { ExitReason } from '../exit-reason.ts';
-import type { AsyncScope } from '../ports.ts';
-import type { Lane } from './run-queue.ts';
+import type { Lane, LaneContext } from './run-queue.ts';
 
 /** A letter that waits. */
 export interface Letter {
@@ -14,6 +13,7 @@ export interface Letter {
   readonly event: EventObject;
   /** Id of the timer of the actor's own that sent it. */
   readonly timer: string | undefined;
+  readonly context: LaneContext | undefined;
   next: Letter | undefined;
 }
 
@@ -42,6 +42,8 @@ export interface CellOwner {
 export interface CellHost {
   turn(cell: Cell, quantum: number): number;
   schedule(cell: Cell): void;
+  /** The caller's asynchronous context, as the cell will run in it. */
+  contextFor(cell: Cell): LaneContext | undefined;
   /** The actor emits an event to whoever listens. */
   emitted(cell: Cell, event: EventObject): void;
   /** Sends to whoever has the path in this host's tree. */
@@ -90,7 +92,7 @@ export class Cell implements Lane {
   timers: Map<string, Timer> | undefined;
   /** Of a durable actor, and of all that its machine owns. */
   durability: CellDurability | undefined;
-  scope: AsyncScope | undefined;
+  lastContext: LaneContext | undefined;
   /** Letters that wait. */
   size = 0;
   #head: Letter | undefined;
@@ -114,7 +116,7 @@ export class Cell implements Lane {
     this.owned = undefined;
     this.timers = undefined;
     this.durability = keeper?.durability;
-    this.scope = undefined;
+    this.lastContext = undefined;
   }
 
   /** Where it is in the tree; a machine's own children follow their machine. */
@@ -134,8 +136,18 @@ export class Cell implements Lane {
     return this.#isQueued;
   }
 
+  get nextContext(): LaneContext | undefined {
+    return this.#head?.context;
+  }
+
   post(source: AnyActorRef | undefined, event: EventObject, timer?: string): void {
-    const letter: Letter = { source, event, timer, next: undefined };
+    const letter: Letter = {
+      source,
+      event,
+      timer,
+      context: this.host.contextFor(this),
+      next: undefined,
+    };
     if (timer !== undefined) this.#timed++;
     this.size++;
     if (this.#tail) this.#tail.next = letter;

@@ -12,13 +12,23 @@ export interface Job {
   run(): number;
 }
 
+/** The asynchronous context in which a lane handles a letter: that of its sender, with the lane as owner of errors. */
+export interface LaneContext {
+  readonly scope: AsyncScope;
+  /** What `AsyncAttribution.current` gives for the sender, and within `scope`. */
+  readonly origin: unknown;
+  inside: unknown;
+}
+
 /** Something with mail. */
 export interface Lane {
-  /** Handles up to `quantum` letters; returns how many it handled. */
+  /** Handles up to `quantum` letters that have the same context; returns how many it handled. */
   turn(quantum: number): number;
   readonly hasMail: boolean;
-  /** The asynchronous context of its turns; set while a slice lasts. */
-  scope?: AsyncScope | undefined;
+  /** The context of its oldest letter. */
+  readonly nextContext?: LaneContext | undefined;
+  /** The context of its newest letter, kept for reuse until the slice ends. */
+  lastContext?: LaneContext | undefined;
 }
 
 /** Letters one lane may handle before the next lane's turn. */
@@ -37,6 +47,9 @@ const MEASURE_EVERY = 8;
 /** Letters that take longer than this between two looks, in milliseconds, are not quick. */
 const QUICK_MS = 1;
 
+/** An owner that is no actor, and a value that is no context. */
+const NOBODY = {};
+
 /** The shortest way: before the event loop goes on. */
 export const microtask: Defer = (slice) => {
   // oxlint-disable-next-line promise/prefer-await-to-then -- a bare microtask, nothing to await
@@ -50,8 +63,12 @@ export class RunQueue {
   readonly #defer: Defer;
   readonly #clock: Clock | undefined;
   readonly #attribution: AsyncAttribution | undefined;
-  /** Lanes that have a scope. */
+  /** Lanes that have a `lastContext`. */
   readonly #scoped: Lane[] = [];
+  /** The context of the turn that is running. */
+  #turnContext: LaneContext | undefined;
+  /** Replaces the detached context for jobs. A tree sets it while it starts. */
+  jobScope: AsyncScope | undefined;
   #isAwake = false;
   #isRunning = false;
   #spent = 0;
@@ -173,7 +190,7 @@ export class RunQueue {
     try {
       while (this.#spent < SLICE_EVENTS_MAX) {
         const job = this.#jobs.shift();
-        if (job) this.#spent += job.run();
+        if (job) this.#spent += this.#runJob(job);
         const lane = this.#lanes.shift();
         if (lane) this.#turn(lane);
         else if (!job) break;
@@ -182,7 +199,8 @@ export class RunQueue {
       }
     } finally {
       this.#isRunning = false;
-      for (let lane = this.#scoped.pop(); lane; lane = this.#scoped.pop()) lane.scope = undefined;
+      for (let lane = this.#scoped.pop(); lane; lane = this.#scoped.pop())
+        lane.lastContext = undefined;
       this.#spentMs += (this.#clock?.monotonicNow() ?? 0) - startedMs;
     }
   }
@@ -207,16 +225,52 @@ export class RunQueue {
     return scope ? scope.runInAsyncScope(fn, undefined, ...args) : fn(...args);
   }
 
+  /** The caller's context, to run something in later. */
+  capture(): AsyncScope | undefined {
+    return this.#attribution?.scope(NOBODY);
+  }
+
+  /** Calls `fn` in a context that belongs to no caller. */
+  detached(fn: () => void): void {
+    const scope = this.#attribution?.detached;
+    if (scope) scope.runInAsyncScope(fn);
+    else fn();
+  }
+
+  /** The context for a letter that is sent to `lane` now. Making one costs as much as half an event, so it is reused. */
+  contextFor(lane: Lane): LaneContext | undefined {
+    const attribution = this.#attribution;
+    if (!attribution) return undefined;
+    const current = attribution.current?.();
+    const turn = this.#turnContext;
+    // A conversation between actors stays in the context of whoever began it.
+    const origin = turn !== undefined && turn.inside === current ? turn.origin : current;
+    const { lastContext } = lane;
+    if (lastContext !== undefined && lastContext.origin === origin) return lastContext;
+    if (lastContext === undefined) this.#scoped.push(lane);
+    return (lane.lastContext = { scope: attribution.scope(lane), origin, inside: NOBODY });
+  }
+
+  /** A slice runs in the context of whoever woke the queue, which has nothing to do with the job. */
+  #runJob(job: Job): number {
+    const scope = this.jobScope ?? this.#attribution?.detached;
+    return scope ? scope.runInAsyncScope(job.run, job) : job.run();
+  }
+
   #turn(lane: Lane): void {
-    if (this.#attribution && !lane.scope) {
-      lane.scope = this.#attribution.scope(lane);
-      this.#scoped.push(lane);
-    }
-    const { scope } = lane;
+    const context = (this.#turnContext = lane.nextContext);
     try {
-      this.#spent += scope ? scope.runInAsyncScope(lane.turn, lane, QUANTUM) : lane.turn(QUANTUM);
+      this.#spent += context
+        ? context.scope.runInAsyncScope(this.#turnWithin, this, lane, context)
+        : lane.turn(QUANTUM);
     } finally {
+      this.#turnContext = undefined;
       if (lane.hasMail) this.#lanes.push(lane);
     }
+  }
+
+  #turnWithin(lane: Lane, context: LaneContext): number {
+    if (context.inside === NOBODY) context.inside = this.#attribution?.current?.();
+    return lane.turn(QUANTUM);
   }
 }

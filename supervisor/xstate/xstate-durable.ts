@@ -53,17 +53,20 @@ export function holdEffects(cell: Cell, actor: ActorInternals): void {
   if (!durability?.holdsEffects) return;
   const scope = actor._actorScope as ScopeInternals;
   const { actionExecutor, emit } = scope;
-  scope.emit = (event) => durability.hold(cell, () => emit(event));
+  const hold = (effect: () => void): void => {
+    const context = cell.host.contextFor(cell);
+    durability.hold(cell, context ? () => context.scope.runInAsyncScope(effect) : effect);
+  };
+  scope.emit = (event) => hold(() => emit(event));
   scope.actionExecutor = (action) => {
     const isBuiltIn = action.type.startsWith('xstate.');
     if (isBuiltIn || !action.exec) actionExecutor(action);
-    else if (!isAnswerMailed(durability as DurableActor, action))
-      durability.hold(cell, () => perform(action));
+    else if (!isAnswerMailed(durability as DurableActor, action)) hold(() => perform(action));
   };
   if (isMachine(actor.logic) || cell.owner) return;
   const start = actor.start.bind(actor);
   actor.start = () => {
-    durability.hold(cell, () => {
+    hold(() => {
       if (actor._processingStatus !== STOPPED) start();
     });
     return actor;
