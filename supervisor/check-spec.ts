@@ -10,6 +10,8 @@ import {
 import { invalidSpec as invalid, supervisorError } from './errors.ts';
 import type { ResumeOptions } from './durable/resume-options.ts';
 import { assertClonable, isThreadLogic, type ThreadPlace } from './placement/thread-logic.ts';
+import { checkRenamed } from './xstate/xstate-renamed.ts';
+import { isMachine } from './xstate/xstate-shape.ts';
 
 const STRATEGIES = ['one_for_one', 'one_for_all', 'rest_for_one', 'simple_one_for_one'];
 const RESTARTS = ['permanent', 'transient', 'temporary'];
@@ -136,13 +138,16 @@ function checkMailbox(path: string, { mailbox, ready }: ChildSpec): void {
 }
 
 function checkResume(path: string, { resume, placement, logic }: ChildSpec): void {
-  if (resume === undefined || resume === 'fresh' || resume === 'snapshot') return;
+  if (resume === undefined || resume === 'fresh') return;
+  if (isMachine(logic)) checkRenamed(path, logic);
+  if (resume === 'snapshot') return;
   const found: unknown = resume;
   const isOptions = typeof found === 'object' && found !== null && resume.from === 'snapshot';
   if (!isOptions) throw invalid(path, 'resume', found, 'fresh, snapshot, or its options');
   const { durability, version, migrate, beginAnew, failuresMax, remember } = resume;
   if (remember !== undefined && typeof remember !== 'boolean')
     throw invalid(path, 'resume.remember', remember, 'true or false');
+  oneOf(path, 'resume.onMisfit', resume.onMisfit, ['hold', 'fresh']);
   checkDurability(path, durability, placement === 'thread');
   if (version !== undefined && typeof version !== 'string')
     throw invalid(path, 'resume.version', version, 'a string');

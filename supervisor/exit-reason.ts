@@ -27,6 +27,10 @@ export const isAbnormal = (reason: ExitReason): boolean =>
 export const isJournalDown = (reason: ExitReason): boolean =>
   reason.type === 'error' && codeOf(reason.cause) === 'MESH_ERR_JOURNAL_UNAVAILABLE';
 
+/** It did not start, because its stored state does not fit its machine. */
+export const isHeld = (reason: ExitReason): boolean =>
+  reason.type === 'error' && codeOf(reason.cause) === 'MESH_ERR_JOURNAL_SNAPSHOT_HELD';
+
 /** What was thrown, or what a supervisor gave up over. */
 export const causeOf = (reason: ExitReason): unknown =>
   reason.type === 'error' || reason.type === 'shutdown' ? reason.cause : undefined;

@@ -4,8 +4,8 @@ import { CodedError } from '../../machines/kernel/coded-error.ts';
 import type { InputScope } from '../child-spec.ts';
 import { stateText } from '../describe.ts';
 import { journalError } from '../durable/errors.ts';
-import { isNewer, readRecord, type DurableRecord } from '../durable/record.ts';
-import { withDefaults } from '../xstate/xstate-release.ts';
+import { fitRecord } from '../durable/fit-record.ts';
+import { readRecord, type DurableRecord } from '../durable/record.ts';
 import type { ClusterOverview, KeyedActorView, LetterView } from './cluster.types.ts';
 import { keyOf, type Kind } from './kind.ts';
 import { once } from './loop.ts';
@@ -72,14 +72,8 @@ export function snapshotFrom(kind: Kind, path: string, text?: string | null): Sn
   const record = readRecord(path, text, { ...kind.tag, version });
   if (record instanceof CodedError) throw record;
   try {
-    const isOlder = isNewer(kind.tag.version, version);
-    const saved =
-      isOlder && resume.migrate ? resume.migrate(record.snapshot, version) : record.snapshot;
-    const snapshot = withDefaults(
-      logic,
-      { ...record, snapshot: saved },
-      input,
-    ) as Snapshot<unknown>;
+    const fitted = fitRecord(path, { record, text }, { logic, resume, input });
+    const snapshot = fitted.record.snapshot as Snapshot<unknown>;
     const shown: Snapshot<unknown> = createActor(logic, { id, snapshot }).getSnapshot();
     if (shown.status === 'error') throw shown.error;
     return shown;

@@ -1,12 +1,15 @@
 /** How the next incarnation of a durable child starts: from its record, or fresh. */
+import { errorMessage, type CodedError } from '../../machines/kernel/coded-error.ts';
 import type { Cell, CellDurability } from '../delivery/cell.ts';
 import type { Child } from '../child.ts';
 import { isSupervisorSpec, resumeOf, type ChildSpec } from '../child-spec.ts';
 import { finishedFrom, restoreFamily, tagOf, waitMsOf } from '../xstate/xstate-durable.ts';
-import { beginNewWaits, withDefaults } from '../xstate/xstate-release.ts';
+import type { Fitted } from '../xstate/xstate-fit.ts';
+import { beginNewWaits } from '../xstate/xstate-release.ts';
 import { resumeCommandOf } from '../xstate/xstate-shape.ts';
 import type { DurableActor } from './durable-actor.ts';
-import type { Ledger, Resumable } from './ledger.ts';
+import { fitRecord, refused, type Resumable } from './fit-record.ts';
+import type { Ledger } from './ledger.ts';
 import type { DurableRecord } from './record.ts';
 import type { Past } from './resume-options.ts';
 
@@ -19,9 +22,9 @@ export interface Origin {
 }
 
 /**
- * Starts a durable child; undefined for one that is not durable. A record that cannot be trusted,
- * or that the machine does not start from, is set aside, and the child starts fresh. A journal that
- * does not answer fails the start: fresh would be half-way.
+ * Starts a durable child; undefined for one that is not durable. A damaged record is quarantined, and
+ * the child starts fresh. The start fails if the journal does not answer, and with
+ * MESH_ERR_JOURNAL_SNAPSHOT_HELD if the record does not fit the machine; then nothing is written.
  */
 export function startDurable(child: Child, spec: ChildSpec, ledger: Ledger): Cell | undefined {
   const options = resumeOf(spec);
@@ -62,29 +65,44 @@ function resume(
   spec: ChildSpec,
   actor: DurableActor,
   ledger: Ledger,
-  { record, text }: Resumable,
+  stored: Resumable,
 ): Cell | undefined {
   const { host, clock } = child.supervisor.scope;
-  actor.begin({ text, failures: record.failures ?? 0 });
-  const { beginAnew } = actor.options;
+  const { path, options } = actor;
+  const input = (): unknown => child.inputOf(spec);
+  let fitted: Fitted;
+  try {
+    fitted = fitRecord(path, stored, { logic: spec.logic, resume: options, input });
+  } catch (error) {
+    return ledger.misfit(actor, error as CodedError);
+  }
+  const { record, changes } = fitted;
+  const { beginAnew } = options;
+  actor.begin({ text: stored.text, failures: record.failures ?? 0 });
   const cell = child.spawn(spec, {
     ...(beginAnew
-      ? { input: () => beginAnew(pastOf(record, child.inputOf(spec), clock.now())) }
-      : { snapshot: withDefaults(spec.logic, record, () => child.inputOf(spec)) }),
+      ? { input: () => beginAnew(pastOf(record, input(), clock.now())) }
+      : { snapshot: record.snapshot }),
     durability: actor,
   });
-  if (cell.exit?.type === 'error') {
-    ledger.refuse(actor, cell.exit.cause);
-    actor.attach(cell);
-    return undefined;
-  }
-  if (beginAnew) {
-    actor.attach(cell);
-    return cell;
-  }
-  restoreFamily(host, cell, record, clock.now());
-  beginNewWaits(cell.actor, record);
+  if (!beginAnew && cell.exit?.type !== 'error')
+    try {
+      restoreFamily(host, cell, record, clock.now());
+      beginNewWaits(cell.actor, record);
+    } catch (error) {
+      host.fail(cell, error);
+    }
   actor.attach(cell);
+  if (cell.exit?.type === 'error') {
+    const { cause } = cell.exit;
+    // This is not a crash after resuming, which would be counted in the record.
+    actor.begin(undefined);
+    const found = `its logic does not start from it: ${errorMessage(cause)}`;
+    return ledger.misfit(actor, refused(path, found, cause));
+  }
+  if (beginAnew) return cell;
+  // Otherwise the next restart would begin the same timer from the start again.
+  if (changes.length > 0) actor.changed();
   const command = resumeCommandOf(spec.logic);
   if (command) child.command(cell, command);
   return cell;

@@ -24,26 +24,36 @@ export const JOURNAL_ERRORS = {
       'The bytes of a record do not match their checksum, or they are not a record at all. The ' +
       'record was set aside and the child started fresh: no part of it was used.',
   },
+  MESH_ERR_JOURNAL_SNAPSHOT_HELD: {
+    hint: 'Release a machine that fits: declare the change in `meta.renamed`, fix `migrate`, or roll back.',
+    explain:
+      'The stored state of a durable actor does not fit this release of its machine, and the cause ' +
+      'says why. The actor does not run. Its state, timers and stored messages are kept, and it ' +
+      'continues as soon as a release that fits starts it. `mesh machine check` finds such actors ' +
+      "before a release. To start them from scratch instead, set `resume.onMisfit` to 'fresh'.",
+  },
   MESH_ERR_JOURNAL_SNAPSHOT_NEWER: {
-    hint: 'Run the newer program, after `mesh journal restore`, or accept the fresh start.',
+    hint: 'Run the newer program, or release this machine with a higher version.',
     explain:
       'The record was written by a newer version of the machine, or of this program, than the one ' +
-      'that runs. It was set aside and the child started fresh.',
+      "that runs. The actor is held. With `resume.onMisfit: 'fresh'`, the record is quarantined and " +
+      'the actor starts from scratch; `mesh journal restore` puts the record back.',
   },
   MESH_ERR_JOURNAL_SNAPSHOT_FOREIGN: {
-    hint: 'Give the child another id, or delete the record if the old machine is no longer used.',
+    hint: 'Give the machine its old `id` back, or give the child another id.',
     explain:
-      'The record under this path was written by another machine (another `id`). It was set aside ' +
-      'and the child started fresh.',
+      'The record under this path was written by another machine (another `id`). The actor is held. ' +
+      "With `resume.onMisfit: 'fresh'`, the record is quarantined and the actor starts from scratch.",
   },
   MESH_ERR_JOURNAL_SNAPSHOT_REFUSED: {
-    hint: 'Give the child `resume: { from, version, migrate }`, then run `mesh journal restore`.',
+    hint: 'Declare renames in `meta.renamed` of the machine, or convert the snapshot in `resume.migrate`.',
     explain:
-      'The machine cannot start from this snapshot, because a state was renamed, for example, or it ' +
-      'crashed too often right after it continued from it. The snapshot was set aside and the child ' +
-      'started fresh. To continue from it: raise `version` in the `resume` of the child, let `migrate` ' +
-      'bring a snapshot of the old version into the new form, stop the program, put the snapshot back ' +
-      'with `mesh journal restore FILE PATH`, and start it again. `mesh journal ls FILE` lists all.',
+      'The machine cannot continue from this snapshot, and `details.found` says why: a state or an ' +
+      'actor no longer exists, a timer or an invocation was replaced, or `migrate` threw, for example. ' +
+      "The actor is held. With `resume.onMisfit: 'fresh'`, or after `failuresMax` crashes right after " +
+      'resuming, the snapshot is quarantined and the actor starts from scratch. To continue from a ' +
+      'quarantined snapshot, fix the machine, stop the program, run `mesh journal restore FILE PATH`, ' +
+      'and start the program again. `mesh journal ls FILE` lists all records.',
   },
   MESH_ERR_JOURNAL_EVENT_REFUSED: {
     hint: 'Look at `details.reason`; the event was not applied.',

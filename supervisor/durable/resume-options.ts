@@ -27,21 +27,27 @@ export interface ResumeOptions {
   /** Default `every-transition`. */
   readonly durability?: Durability;
   /**
-   * Version of the machine, such as `2.1`; default its `version`. A newer record is set aside. Needed
+   * Version of the machine, such as `2.1`; default its `version`. A newer record does not fit. Needed
    * for `migrate`.
    */
   readonly version?: string;
   /**
    * Brings a persisted snapshot of an older version to the present one. Without it, an older one is
-   * taken as it is. What it throws sets the record aside.
+   * taken as it is. It runs before `meta.renamed` is applied. If it throws, the record does not fit.
    */
   migrate?(this: void, snapshot: unknown, version: string | undefined): unknown;
   /**
    * Makes the input of a new beginning, for an actor whose surroundings end with the program: it
    * starts in its initial state with what it knew, and its deadlines are its own to set again.
-   * Without it, the actor goes on in the state where it was. What it throws sets the record aside.
+   * Without it, the actor goes on in the state where it was. If it throws, the record does not fit.
    */
   beginAnew?(this: void, past: Past): unknown;
+  /**
+   * What happens if the stored state does not fit this release of the machine. `hold` keeps the state
+   * and the messages, and does not run the actor. `fresh` quarantines the state and starts from scratch.
+   * Default `hold`, or `fresh` with `beginAnew` or `remember: false`.
+   */
+  readonly onMisfit?: 'hold' | 'fresh';
   /**
    * Crashes in a row right after continuing, before the snapshot is given up. Default 3, at which a child
    * of `startChild` is set aside instead, with its state.
@@ -53,6 +59,9 @@ export interface ResumeOptions {
    */
   readonly remember?: boolean;
 }
+
+export const onMisfitOf = ({ onMisfit, beginAnew, remember }: ResumeOptions): 'hold' | 'fresh' =>
+  onMisfit ?? (beginAnew || remember === false ? 'fresh' : 'hold');
 
 /** Crashes in a row, right after continuing from a snapshot, that give it up. */
 export const RESUME_FAILURES_MAX_DEFAULT = 3;

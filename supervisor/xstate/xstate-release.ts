@@ -1,12 +1,13 @@
 /**
- * Durable actors over releases of their machine. XState restores a snapshot as it was: a field that the
- * context got since then is missing, and a delayed transition or an invocation that the present state
- * got never begins, for only entering a state begins it.
+ * What a record says about the release of its machine, and how a resumed actor begins the timers and
+ * invocations that its states have gained. XState itself begins them only when it enters a state.
  */
 import type { AnyActorLogic, AnyStateMachine } from 'xstate';
 import type { DurableRecord } from '../durable/record.ts';
-import type { BuiltinAction, Context, MachineSnapshot, Scope } from '../plans/machine-shape.ts';
+import type { BuiltinAction, MachineSnapshot, Scope } from '../plans/machine-shape.ts';
+import { actorNamesOf, familyOf, logicOf, nodesOf, waitsIn } from './xstate-chart.ts';
 import { spawnChild } from './xstate-five.ts';
+import { renamedOf } from './xstate-renamed.ts';
 import { internals, isMachine, type ActorInternals } from './xstate-shape.ts';
 
 interface Invocation {
@@ -59,14 +60,14 @@ function visitMachines(
   }
 }
 
-const nodesOf = ({ _snapshot }: ActorInternals): readonly Node[] =>
+const activeNodesOf = ({ _snapshot }: ActorInternals): readonly Node[] =>
   (_snapshot as unknown as { readonly _nodes: readonly Node[] })._nodes;
 
 /** What the states have begun in which the actor, and each machine that it owns, stands. */
 export function waitsOf(actor: ActorInternals): string[] {
   const waits: string[] = [];
   visitMachines(actor, (machine, address) => {
-    for (const node of nodesOf(machine))
+    for (const node of activeNodesOf(machine))
       for (const name of namesOf(node)) waits.push(address + name);
   });
   return waits;
@@ -74,21 +75,37 @@ export function waitsOf(actor: ActorInternals): string[] {
 
 const releases = new WeakMap<object, string>();
 
-/** Differs where the states or the initial context of a machine do; undefined of other logic. */
+/** A fingerprint of all that `fit` looks at, in child machines too; undefined for other logic. */
 export function releaseOf(logic: AnyActorLogic): string | undefined {
-  if (!isMachine(logic)) return undefined;
-  const { config, idMap } = logic as unknown as {
-    readonly config: { readonly context?: unknown };
-    readonly idMap: ReadonlyMap<string, Node>;
-  };
-  let release = releases.get(config);
-  if (release === undefined) {
-    const { context } = config;
-    const fields = typeof context === 'function' ? String(context) : Object.keys(context ?? {});
-    const waits = [...idMap.values()].map((node) => [node.id, ...namesOf(node)]);
-    releases.set(config, (release = checksum(JSON.stringify([fields, waits]))));
-  }
+  let release = releases.get(logic);
+  if (release === undefined && isMachine(logic))
+    releases.set(logic, (release = checksum(JSON.stringify(familyOf(logic).map(outlineOf)))));
   return release;
+}
+
+function outlineOf(machine: AnyStateMachine): unknown {
+  const { context } = machine.config as { readonly context?: unknown };
+  return [
+    typeof context === 'function' ? String(context) : Object.keys(context ?? {}),
+    renamedOf(machine),
+    actorNamesOf(machine).map((name) => {
+      const logic = logicOf(machine, name);
+      return [name, isMachine(logic) ? logic.id : logic !== undefined];
+    }),
+    nodesOf(machine).map((node) => [
+      node.id,
+      node.path,
+      node.type,
+      node.always?.length,
+      node.config.onDone !== undefined,
+      waitsIn(node).map(({ id, invocation: one }) => [
+        id,
+        one?.src,
+        one?.systemId,
+        !one?.onSnapshot,
+      ]),
+    ]),
+  ];
 }
 
 /** 32 bits tell releases of one machine apart (FNV-1a). */
@@ -99,40 +116,13 @@ function checksum(text: string): string {
   return sum.toString(36);
 }
 
-/** The snapshot of a record, with the fields that the context of its machine has got since then. */
-export function withDefaults(
-  logic: AnyActorLogic,
-  { release, snapshot }: DurableRecord,
-  input: () => unknown,
-): unknown {
-  if (!isMachine(logic) || release === releaseOf(logic)) return snapshot;
-  const { context } = snapshot as { readonly context?: Context };
-  const missing = Object.entries(initialContextOf(logic, input)).filter(
-    ([field, value]) => value !== undefined && !(field in (context ?? {})),
-  );
-  if (missing.length === 0) return snapshot;
-  return { ...(snapshot as object), context: { ...Object.fromEntries(missing), ...context } };
-}
-
-function initialContextOf(logic: AnyStateMachine, input: () => unknown): object {
-  const { context } = logic.config as { readonly context?: unknown };
-  if (typeof context !== 'function') return context ?? {};
-  try {
-    // Nothing is spawned for a field that is only looked at.
-    return (context as (args: object) => object)({ input: input(), spawn: () => undefined });
-  } catch {
-    // It needs more than an input, so it gives no defaults; the actor goes on with what it had.
-    return {};
-  }
-}
-
 /** Begins what the states, in which a continued actor stands, have got since its record was written. */
 export function beginNewWaits(actor: unknown, { release, waits = [] }: DurableRecord): void {
   const root = internals(actor);
   if (release === undefined) return;
   const known = new Set(waits);
   visitMachines(root, (machine, address) => {
-    for (const node of nodesOf(machine)) {
+    for (const node of activeNodesOf(machine)) {
       for (const timer of timersOf(node))
         if (!known.has(address + timer.id))
           resolve(machine, timer, ({ event, delay, id }) => {
