@@ -1,4 +1,5 @@
 /** The tree as plain data, for the CLI and the visualizer. */
+import type { ErrorJson } from '../machines/kernel/coded-error.ts';
 import type { Child, ChildStatus } from './child.ts';
 import type { MailboxInfo } from './delivery/mail.ts';
 import type { LastError } from './reports.ts';
@@ -29,6 +30,8 @@ export interface TreeNode {
   readonly lastRunAtMs?: number | null;
   /** Only from a mesh: the actor crashed three times within an hour, and has not recovered since. */
   readonly isCrashLooping?: true;
+  /** Why a durable child does not run: it kept failing, or its state does not fit its machine. */
+  readonly setAside?: ErrorJson;
 }
 
 /** The tree as it is at this moment. */
@@ -62,6 +65,7 @@ function describeChild(child: Child): TreeNode {
     children: nested ? childrenOf(nested) : [],
     ...(child.mailbox ? { mailbox: child.mailbox.info(waitingMail(child)) } : {}),
     ...(lastError ? { lastError } : {}),
+    ...(child.member?.setAside ? { setAside: child.member.setAside.toJSON() } : {}),
   };
 }
 

@@ -43,11 +43,12 @@ export const SUPERVISOR_ERRORS = {
       'next. If it was the root, the tree has ended.',
   },
   MESH_ERR_SUPERVISOR_CHILD_SET_ASIDE: {
-    hint: 'Fix the crash in the cause; then call `restartChild`, or start the program again.',
+    hint: 'Fix the error in the cause; then call `restartChild`, or start the program again.',
     explain:
-      'A durable child needed more than `intensity` restarts within `periodMs`, or crashed each time ' +
-      'that it resumed. It alone was stopped, ' +
-      'and its siblings go on. Its state and its mail from other durable actors stay in the journal.',
+      'A durable child needed more than `intensity` restarts within `periodMs`, crashed each time ' +
+      'that it resumed, or has a stored state that does not fit its machine. Only this child was ' +
+      'stopped. Its state and its messages from other durable actors stay in the journal. A child ' +
+      "that is listed in its supervisor's `children` is retried with a backoff of up to a minute.",
   },
   MESH_ERR_SUPERVISOR_CHILD_CRASHED: {
     hint: 'Fix the error where its stack points.',

@@ -62,7 +62,7 @@ export interface ChildInfo {
   readonly restarts: number;
   /** When it took its status, in milliseconds since the epoch. */
   readonly sinceMs: number;
-  /** Of a durable child that kept failing and was stopped: why. */
+  /** Why a durable child does not run: it kept failing, or its state does not fit its machine. */
   readonly setAside?: ErrorJson;
 }
 
@@ -236,9 +236,9 @@ export const changeChild = (at: Supervisor | undefined, id: string, fields: Chan
     } else if (child) {
       // Under `simple_one_for_one` the spec may be the template's, with its id.
       child.become(changedSpec(supervisor, { ...child.spec, id }, fields));
-      answer(
-        fields.logic ? { ok: true, logic: child.reload() ? 'now' : 'next_start' } : { ok: true },
-      );
+      // The start fails if its state does not fit the new logic.
+      const runs = fields.logic && child.reload() && child.cell?.exit?.type !== 'error';
+      answer(fields.logic ? { ok: true, logic: runs ? 'now' : 'next_start' } : { ok: true });
     } else answer(NOT_FOUND);
   });
 
@@ -316,8 +316,10 @@ function begin(child: Child, answer: AnswerStart, isNew: boolean): void {
 }
 
 function startError(child: Child, isNew: boolean, cause: unknown): Refused<'start_error'> {
+  // A held child stays, so that its mail waits, and the next `startChild` tries again.
+  if (child.isAdded && child.member?.setAside) child.member.isUnclaimed = true;
   // As in OTP, the spec of a child that never started is not kept.
-  if (isNew && child.status === 'stopped') child.supervisor.remove(child, true);
+  else if (isNew && child.status === 'stopped') child.supervisor.remove(child, true);
   return { ok: false, reason: 'start_error', cause };
 }
 

@@ -9,6 +9,7 @@
  */
 import type { AnyActorRef, EventObject } from 'xstate';
 import type { Clock, TimerId } from '../machines/kernel/clock.ts';
+import { CodedError } from '../machines/kernel/coded-error.ts';
 import type { Random } from '../machines/kernel/random.ts';
 import { Child, type PastChildren } from './child.ts';
 import {
@@ -35,6 +36,7 @@ import {
   codedCause,
   exitReasonJson,
   isAbnormal,
+  isHeld,
   isJournalDown,
   type ExitReason,
 } from './exit-reason.ts';
@@ -122,6 +124,10 @@ interface Sequence {
 const SEQUENCE_BATCH = 64;
 /** Time until an actor whose state could not be written is tried again. */
 const JOURNAL_PAUSE_MS = 1000;
+/** For a static child that was set aside. No code of the user is likely to call `restartChild` for it. */
+const RETRY: Backoff = { minMs: 1000, maxMs: 60_000, factor: 2, jitter: 0.2, resetAfterMs: 60_000 };
+/** How often such a child was tried again in a row, and when last, on the monotonic clock. */
+const retries = new WeakMap<Child, { readonly count: number; readonly atMs: number }>();
 
 /** See the head of this file. Its methods are called by the parts of this folder only. */
 export class Supervisor {
@@ -227,6 +233,7 @@ export class Supervisor {
   /** Goes on with other flags; restarts that were counted still count. */
   become(spec: SupervisorSpec): void {
     this.spec = spec;
+    this.#fillVacancies();
     this.#window = this.#window.resized(this.intensity, this.periodMs);
     for (const { member } of this.table.values())
       if (member?.window) member.window = member.window.resized(this.intensity, this.periodMs);
@@ -268,6 +275,17 @@ export class Supervisor {
     const cause =
       reason.type === 'error' ? reason.cause : (causeOf(reason) ?? endedBeforeReady(path, reason));
     reports.keepError(path, cause);
+    // `cluster/owner.ts` holds a keyed child. One that is not remembered is left to whoever started it.
+    if (
+      isHeld(reason) &&
+      !this.isEnding &&
+      !this.spec.keyed &&
+      (!child.isAdded || child.member?.note)
+    ) {
+      this.#setAside(child, cause, 'its stored state does not fit its machine');
+      child.settle({ type: 'failed', cause });
+      return;
+    }
     reports.tell(child, 'start_error', () => ({ cause: codedCause(path, cause).toJSON() }));
     if (this.isEnding || child.waiters) {
       child.enter('stopped');
@@ -336,15 +354,23 @@ export class Supervisor {
     this.retire(child);
     const { autoShutdown = 'never' } = this.spec;
     if (!child.spec.significant || autoShutdown === 'never') return;
-    if (autoShutdown === 'all_significant' && this.counts.significant > 0) return;
+    if (autoShutdown === 'all_significant' && this.#hasSignificantLeft) return;
     this.scope.reports.tell(this, 'auto_shutdown', () => ({ child: child.path }));
     this.shutdown({ type: 'shutdown' });
   }
 
+  get #hasSignificantLeft(): boolean {
+    return (
+      this.counts.significant > 0 ||
+      this.table.values().some(({ spec, member }) => spec.significant && member?.setAside)
+    );
+  }
+
   /** The child is down and is to come back, after its back-off if it has one. */
   #restart(child: Child, reason: ExitReason): void {
-    // An order that began anew would reserve and charge a second time.
-    if (child.isAdded && isAlone(child) && child.durable?.isAboutToStartFresh) {
+    const { durable } = child;
+    // An order that began anew would reserve and charge a second time, and a new release must not reset anybody.
+    if (durable?.isAboutToStartFresh && ((child.isAdded && isAlone(child)) || durable.isOnTrial)) {
       this.#setAside(child, causeOf(reason), 'it crashes each time that it resumes');
       return;
     }
@@ -392,20 +418,48 @@ export class Supervisor {
     return false;
   }
 
-  /** It keeps its state and its mail, and does not run until `restartChild` or the next start of this supervisor. */
+  /** It keeps its state and its mail, and does not run until `restartChild`, a retry, or the next start of this supervisor. */
   #setAside(child: Child, cause: unknown, found: string): void {
-    const { path, member } = child;
+    const { path, member, isAdded, durable } = child;
+    const retryAfterMs = isAdded ? undefined : this.#retryDelayMs(child);
     const error = supervisorError(
       'MESH_ERR_SUPERVISOR_CHILD_SET_ASIDE',
       `${path} was set aside: ${found}.`,
-      { cause, details: { path } },
+      {
+        cause,
+        details: { path, retryAfterMs },
+        ...(cause instanceof CodedError &&
+          isHeld({ type: 'error', cause }) && { hint: cause.hint }),
+      },
     );
     if (member) member.setAside = error;
     child.cancelRestart();
     discardHeld(child);
-    // Else a few starts of the program would make an order begin anew.
-    if (child.isAdded) this.scope.ledger?.forgetFailures(path);
+    // Otherwise a few retries, or starts of the program, would make it start from scratch.
+    if (isAdded || durable?.options.failuresMax === undefined)
+      this.scope.ledger?.forgetFailures(path);
+    if (retryAfterMs !== undefined) child.arm(retryAfterMs, () => this.#retry(child));
     this.scope.reports.tell(child, 'set_aside', () => ({ cause: error.toJSON() }));
+  }
+
+  #retryDelayMs(child: Child): number {
+    const { clock, random } = this.scope;
+    const nowMs = clock.monotonicNow();
+    const last = retries.get(child);
+    const count = last && nowMs - last.atMs < RETRY.resetAfterMs ? last.count + 1 : 0;
+    const delayMs = Math.round(backoffDelayMs(RETRY, count, random));
+    retries.set(child, { count, atMs: nowMs + delayMs });
+    return delayMs;
+  }
+
+  /** Its earlier restarts still count, so another crash soon sets it aside again. */
+  #retry(child: Child): void {
+    if (this.#sequence) child.arm(RETRY.minMs, () => this.#retry(child));
+    else if (child.status === 'stopped') {
+      child.restarts++;
+      child.isRestart = true;
+      child.launch();
+    }
   }
 
   /**
@@ -657,6 +711,16 @@ export class Supervisor {
     // A child that goes with its supervisor may come back with it.
     if ((child.durable ?? child.member) && !this.isEnding)
       this.scope.ledger?.removed(child, isKept);
+    this.#fillVacancies();
+  }
+
+  /** Starts durable children that came back while `maxChildren` left no room for them. */
+  #fillVacancies(): void {
+    if (this.isEnding) return;
+    for (const child of this.scope.ledger?.roster?.admit(this) ?? []) {
+      child.enter('restarting');
+      child.arm(0, () => this.#startOne(child));
+    }
   }
 
   #forget(child: Child): void {

@@ -11,7 +11,7 @@ import type { DurableActor } from './durable-actor.ts';
 import { fitRecord, refused, type Resumable } from './fit-record.ts';
 import type { Ledger } from './ledger.ts';
 import type { DurableRecord } from './record.ts';
-import type { Past } from './resume-options.ts';
+import { onMisfitOf, type Past } from './resume-options.ts';
 
 /** What an incarnation is made from. */
 export interface Origin {
@@ -78,6 +78,7 @@ function resume(
   }
   const { record, changes } = fitted;
   const { beginAnew } = options;
+  if (record !== stored.record && onMisfitOf(options) === 'hold') actor.isOnTrial = true;
   actor.begin({ text: stored.text, failures: record.failures ?? 0 });
   const cell = child.spawn(spec, {
     ...(beginAnew

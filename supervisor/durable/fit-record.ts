@@ -80,6 +80,6 @@ export const refused = (path: string, found: string, cause?: unknown): CodedErro
 export const held = (path: string, misfit: CodedError): CodedError =>
   journalError(
     'MESH_ERR_JOURNAL_SNAPSHOT_HELD',
-    `${path} is held, and keeps its state and its messages. ${misfit.message}`,
+    `${path} is held, and its stored state is kept. ${misfit.message}`,
     { cause: misfit, details: { path, code: misfit.code, reason: misfit.message } },
   );

@@ -12,6 +12,7 @@ import {
   type ChildSpec,
   type SupervisorSpec,
 } from '../child-spec.ts';
+import { Fifo } from '../delivery/fifo.ts';
 import type { RestartWindow, Supervisor } from '../supervisor.ts';
 import { tagOf } from '../xstate/xstate-durable.ts';
 import type { Ledger } from './ledger.ts';
@@ -66,6 +67,12 @@ export interface Member {
   setAside?: CodedError | undefined;
 }
 
+interface Returning {
+  readonly id: string;
+  readonly member: Member;
+  readonly spec: AnyChildSpec;
+}
+
 /** A durable worker that the tree brings back, and sets aside when it keeps failing. */
 export function isRemembered(spec: AnyChildSpec): boolean {
   const options = isSupervisorSpec(spec) ? undefined : resumeOf(spec);
@@ -81,6 +88,8 @@ export class Roster {
   readonly #members = new Map<string, Map<string, Member>>();
   /** Paths with an `ended` note, oldest first. */
   readonly #ended: Set<string>;
+  /** Children that come back and have not been added yet, in start order. */
+  readonly #returning = new WeakMap<Supervisor, Fifo<Returning>>();
   #nextExpiryMs = 0;
 
   /** A record without a note is of a static child, or was written by an earlier release. */
@@ -109,27 +118,29 @@ export class Roster {
     return member !== undefined && member.note?.status !== 'failed';
   }
 
-  /** A supervisor starts: gives it back the children that were added to it. Returns those that ran. */
+  /**
+   * A supervisor starts: gives it back the children that were added to it. Returns those that ran.
+   * A record without a note waits for `startChild`, as it did in the release that wrote it.
+   */
   recall(supervisor: Supervisor): Child[] {
-    const children: Child[] = [];
+    const returning = new Fifo<Returning>();
     const unknown: string[] = [];
     for (const [id, member] of this.#members.get(supervisor.path) ?? []) {
       const { note } = member;
-      if (supervisor.table.has(id) || note?.status === 'failed') continue;
+      if (!note || note.status === 'failed' || supervisor.table.has(id)) continue;
       const spec = member.spec ?? this.#specOf(supervisor, id, note);
-      if (!spec) {
-        if (note && !note.status) unknown.push(id);
-        continue;
-      }
-      const child = supervisor.add(spec, id);
-      child.isAdded = true;
-      child.member = Object.assign(member, {
-        spec: child.spec,
-        isUnclaimed: true,
-        window: undefined,
-      });
-      if (note?.status !== 'stopped') children.push(child);
+      if (spec) returning.push({ id, member, spec });
+      else if (!note.status) unknown.push(id);
     }
+    this.#returning.set(supervisor, returning);
+    const children = this.admit(supervisor);
+    if (!returning.isEmpty)
+      supervisor.scope.logger?.({
+        level: 'warn',
+        message:
+          `${supervisor.path} has more durable children in the journal than \`maxChildren\` allows. ` +
+          `${returning.size} of them wait, and start as others end.`,
+      });
     if (unknown.length > 0)
       supervisor.scope.logger?.({
         level: 'warn',
@@ -141,25 +152,44 @@ export class Roster {
     return children;
   }
 
+  /** Adds as many of the children that come back as `maxChildren` allows. Returns those that ran. */
+  admit(supervisor: Supervisor): Child[] {
+    const children: Child[] = [];
+    const returning = this.#returning.get(supervisor);
+    while (supervisor.table.size < (supervisor.spec.maxChildren ?? Infinity)) {
+      const next = returning?.shift();
+      if (!next) break;
+      const { id, member, spec } = next;
+      const child = supervisor.add(spec, id);
+      child.isAdded = true;
+      child.member = Object.assign(member, {
+        spec: child.spec,
+        isUnclaimed: true,
+        window: undefined,
+      });
+      if (member.note?.status !== 'stopped') children.push(child);
+    }
+    return children;
+  }
+
   #specOf(
     { path, isSimple, spec }: Supervisor,
     id: string,
-    note: ChildNote | undefined,
+    note: ChildNote,
   ): AnyChildSpec | undefined {
     const { children = [], templates = [] } = spec;
     let template = isSimple
       ? children[0]
-      : [...templates, ...children].find((one) => one.id === note?.template);
+      : [...templates, ...children].find((one) => one.id === note.template);
     if (!template && templates.length > 0) {
       const machine = this.#ledger.machineOf(`${path}/${id}`);
       template = templates.find((one) => machine !== undefined && machineOf(one) === machine);
     }
-    if (!template || !(isSupervisorSpec(template) ? note : isRemembered(template)))
-      return undefined;
+    if (!template || !(isSupervisorSpec(template) || isRemembered(template))) return undefined;
     // One that begins anew needs its input; any other goes on from its snapshot.
-    if (note?.lacksInput && resumeOf(template as ChildSpec)?.beginAnew) return undefined;
-    if (isSimple && !note?.fields) return template;
-    const fields = Object.entries(note?.fields ?? {}).map(([key, value]) => [
+    if (note.lacksInput && resumeOf(template as ChildSpec)?.beginAnew) return undefined;
+    if (isSimple && !note.fields) return template;
+    const fields = Object.entries(note.fields ?? {}).map(([key, value]) => [
       key,
       value ?? undefined,
     ]);

@@ -154,7 +154,7 @@ describe('resume: snapshot', () => {
     expect(started).toEqual(['other']);
   });
 
-  it('gives up a snapshot that cannot be started from, and starts fresh', async () => {
+  it('gives up a snapshot that does not fit, if it is to start fresh then', async () => {
     const journal = new MemoryJournal();
     journal.forge(
       'root/a',
@@ -165,7 +165,8 @@ describe('resume: snapshot', () => {
         snapshot: { value: 'no such state', status: 'active' },
       }),
     );
-    await using world = new SupervisedWorld([spec], {}, { journal });
+    const resume = { from: 'snapshot', onMisfit: 'fresh' } as const;
+    await using world = new SupervisedWorld([{ ...spec, resume }], {}, { journal });
     await world.tree.start();
     expect(world.told()).toEqual(['quarantine a', 'start a']);
     expect(contextOf(world)).toEqual({ count: 0, resumed: 0 });

@@ -41,10 +41,42 @@ describe('a durable child that startChild added', () => {
     ]);
   });
 
-  it('comes back from a journal that has only its record', async () => {
+  it('waits for startChild if an earlier release saved only its record', async () => {
     const { journal, again } = await opened();
     for (const path of journal.paths('root//')) journal.forget(path);
-    expect(contextOf(await again(), 'pool/x')).toEqual({ count: 1 });
+    const next = await again();
+    expect(next.children('root/pool')).toEqual([]);
+    await next.tree.startChild('root/pool', { id: 'x' });
+    expect(contextOf(next, 'pool/x')).toEqual({ count: 1 });
+  });
+
+  it('comes back only when maxChildren has room for it', async () => {
+    const { journal, tree } = await opened();
+    await tree.startChild('root/pool', { id: 'z' });
+    const next = await program(afterCrash(journal), [{ ...pool, maxChildren: 1 }]);
+    const seen = [next.children('root/pool')];
+    await next.notify('pool/x', 'finish');
+    await next.clock.advance(1);
+    seen.push(next.children('root/pool'));
+    await next.tree.changeFlags('root/pool', { maxChildren: 2 });
+    await next.clock.advance(1);
+    expect([...seen, next.children('root/pool')]).toEqual([['x:1'], ['y:1'], ['y:1', 'z:1']]);
+  });
+
+  it('is held by a release that does not fit, and startChild can give it one that does', async () => {
+    const journal = new MemoryJournal();
+    const { tree } = await program(journal, []);
+    await tree.startChild('root', tally);
+    await tree.sendDurably('root/a', ADD);
+    const next = await program(afterCrash(journal), []);
+    const unfit = durable(createMachine({ id: 'tally', initial: 'new', states: { new: {} } }));
+    expect(await next.tree.startChild('root', unfit)).toMatchObject({
+      reason: 'start_error',
+      cause: { code: 'MESH_ERR_JOURNAL_SNAPSHOT_HELD' },
+    });
+    expect(next.children()).toEqual(['a:stopped']);
+    await next.tree.startChild('root', tally);
+    expect(contextOf(next)).toEqual({ count: 1 });
   });
 
   it('is given to the first startChild with its id, also if it has finished meanwhile', async () => {
@@ -196,6 +228,38 @@ describe('a durable child that keeps failing', () => {
     await tree.restartChild('root/pool', 'x');
     await tree.sendDurably('root/pool/x', ADD);
     expect(contextOf(world, 'pool/x')).toEqual({ count: 2 });
+  });
+
+  it('is retried with a growing backoff if it is static, and never starts from scratch', async () => {
+    let isBroken = false;
+    const spec = { ...tally, ready: () => (isBroken ? JSON.parse('{') : true) };
+    const world = await program(new MemoryJournal(), [spec], {}, { periodMs: 3_600_000 });
+    await world.tree.sendDurably('root/a', ADD);
+    isBroken = true;
+    await world.crash('a');
+    await world.clock.advance(200_000);
+    const delays = world.reports.flatMap(({ type, cause }) =>
+      type === 'set_aside' ? [cause.details.retryAfterMs] : [],
+    );
+    const full = [1, 2, 4, 8, 16, 32, 60, 60].map((seconds) => seconds * 1000);
+    expect(full.filter((ms, at) => !(delays[at] <= ms && delays[at] >= 0.8 * ms))).toEqual([]);
+    expect(world.tree.describe().children).toMatchObject([
+      { status: 'stopped', setAside: { code: 'MESH_ERR_SUPERVISOR_CHILD_SET_ASIDE' } },
+    ]);
+    isBroken = false;
+    await world.clock.advance(60_000);
+    expect([contextOf(world), world.tree.whichChildren('root')[0].setAside]).toEqual([
+      { count: 1 },
+      undefined,
+    ]);
+  });
+
+  it('is not retried after terminateChild', async () => {
+    const world = await program(new MemoryJournal(), [tally], {}, { intensity: 0 });
+    await world.crash('a');
+    await world.tree.terminateChild('root', 'a');
+    await world.clock.advance(60_000);
+    expect(world.children()).toEqual(['a:stopped']);
   });
 
   it('does not begin anew where its supervisor allows any number of restarts', async () => {

@@ -1,6 +1,6 @@
 import { assign, createMachine, fromPromise } from 'xstate';
 import { describe, expect, it } from 'vitest';
-import { restoreState } from '../../../../supervisor/index.ts';
+import { restoreState, type ResumeOptions } from '../../../../supervisor/index.ts';
 import {
   afterCrash,
   contextOf,
@@ -10,6 +10,7 @@ import {
   tallyThat,
 } from '../../../support/durable-world.ts';
 import { MemoryJournal } from '../../../support/memory-journal.ts';
+import { child } from '../../../support/supervised.ts';
 import { settle } from '../../../support/virtual-clock.ts';
 
 const tally = tallyThat(() => {});
@@ -27,46 +28,71 @@ async function started(journal: MemoryJournal, resume: Parameters<typeof durable
   return { world, [Symbol.asyncDispose]: () => world[Symbol.asyncDispose]() };
 }
 
-describe('a record that cannot be trusted', () => {
-  it.each([
-    ['is not JSON', '{"format":1,', 'snapshot', 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED'],
-    ['is not a record', '{"count":7}', 'snapshot', 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED'],
-    ['has a newer format', record({ format: 2 }), 'snapshot', 'MESH_ERR_JOURNAL_SNAPSHOT_NEWER'],
+describe('a record that does not fit', () => {
+  const fail = (): never => {
+    throw new Error('too old');
+  };
+  const migrating = (migrate: (snapshot: unknown) => unknown) => ({ version: '2', migrate });
+  describe.each<[string, object, Partial<ResumeOptions>, string]>([
+    ['has a newer format', { format: 2 }, {}, 'NEWER'],
+    ['has a newer version', { version: '2.10' }, { version: '2.9' }, 'NEWER'],
+    ['has a version where the machine has none', { version: '1' }, {}, 'NEWER'],
+    ['has a version that cannot be compared', { version: 'b' }, { version: 'a' }, 'NEWER'],
+    ['is of another machine', { machine: 'other' }, {}, 'FOREIGN'],
+    ['makes `migrate` throw', {}, migrating(fail), 'REFUSED'],
+    ['is lost by `migrate`', {}, migrating(() => undefined), 'REFUSED'],
     [
-      'has a newer version',
-      record({ version: '2.10' }),
-      { from: 'snapshot', version: '2.9' },
-      'MESH_ERR_JOURNAL_SNAPSHOT_NEWER',
+      'loses its context in `migrate`',
+      {},
+      migrating(() => ({ status: 'active', value: 'open' })),
+      'REFUSED',
     ],
-    [
-      'has a version where the machine has none',
-      record({ version: '1' }),
-      'snapshot',
-      'MESH_ERR_JOURNAL_SNAPSHOT_NEWER',
-    ],
-    [
-      'has a version that cannot be compared',
-      record({ version: 'b' }),
-      { from: 'snapshot', version: 'a' },
-      'MESH_ERR_JOURNAL_SNAPSHOT_NEWER',
-    ],
-    [
-      'is of another machine',
-      record({ machine: 'other' }),
-      'snapshot',
-      'MESH_ERR_JOURNAL_SNAPSHOT_FOREIGN',
-    ],
-  ] as const)(
-    'is set aside when it %s, and the child starts fresh',
-    async (_, text, resume, code) => {
+  ])('because it %s', (_, fields, options, reason) => {
+    const [text, code] = [record(fields), `MESH_ERR_JOURNAL_SNAPSHOT_${reason}`];
+
+    it('stays as it is, and the child is held while the tree starts', async () => {
       const journal = new MemoryJournal();
       journal.forge('root/a', text);
-      await using it = await started(journal, resume);
+      const spec = durable(tally, { from: 'snapshot', ...options });
+      await using world = await program(
+        journal,
+        [spec, child('b')],
+        {},
+        { strategy: 'one_for_all' },
+      );
+      expect(world.told()).toEqual(['set_aside a', 'start b']);
+      await world.crash('b');
+      await world.clock.advance(600_000);
+      expect(world.children()).toEqual(['a:stopped', 'b:2']);
+      expect(world.tree.describe().children[0]?.setAside).toMatchObject({
+        cause: { code: 'MESH_ERR_JOURNAL_SNAPSHOT_HELD', cause: { code } },
+      });
+      expect([journal.load('root/a')?.record, journal.quarantined()]).toEqual([text, []]);
+    });
+
+    it.each([{ onMisfit: 'fresh' }, { remember: false }] as const)(
+      'is quarantined with %o',
+      async (fresh) => {
+        const journal = new MemoryJournal();
+        journal.forge('root/a', text);
+        await using it = await started(journal, { from: 'snapshot', ...options, ...fresh });
+        expect(contextOf(it.world)).toEqual({ count: 0 });
+        expect(journal.quarantined()).toMatchObject([{ path: 'root/a', code, record: text }]);
+      },
+    );
+  });
+});
+
+describe('a damaged record', () => {
+  it.each(['{"format":1,', '{"count":7}'])(
+    'is quarantined, and the child starts fresh: %s',
+    async (text) => {
+      const code = 'MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED';
+      const journal = new MemoryJournal();
+      journal.forge('root/a', text);
+      await using it = await started(journal);
       expect(contextOf(it.world)).toEqual({ count: 0 });
-      expect(it.world.reports).toMatchObject([
-        { type: 'quarantine', path: 'root/a', cause: { code } },
-        { type: 'start' },
-      ]);
+      expect(it.world.told('quarantine')).toEqual(['quarantine a']);
       expect(journal.quarantined()).toMatchObject([{ path: 'root/a', code, record: text }]);
     },
   );
@@ -106,17 +132,6 @@ describe('an older record', () => {
       snapshot: { context: { count: 71 } },
     });
   });
-
-  it('is set aside when it cannot be migrated', async () => {
-    const journal = new MemoryJournal();
-    journal.forge('root/a', record({ version: '1' }));
-    const migrate = () => {
-      throw new Error('too old');
-    };
-    await using it = await started(journal, { ...options, migrate });
-    expect(journal.quarantined()).toMatchObject([{ code: 'MESH_ERR_JOURNAL_SNAPSHOT_REFUSED' }]);
-    expect(contextOf(it.world)).toEqual({ count: 0 });
-  });
 });
 
 describe('restoreState', () => {
@@ -134,7 +149,8 @@ describe('restoreState', () => {
     const first = await program(journal, [durable(release('reviewing'))]);
     await first.tree.sendDurably('root/a', { type: 'review' });
     let disk = afterCrash(journal);
-    const second = await program(disk, [durable(release('approving'))]);
+    const fresh = { from: 'snapshot', onMisfit: 'fresh' } as const;
+    const second = await program(disk, [durable(release('approving'), fresh)]);
     expect([stateOf(second), second.told('quarantine')]).toEqual(['open', ['quarantine a']]);
     disk = afterCrash(disk);
     expect([restoreState(disk, 'root/b', 1), restoreState(disk, 'root/a', 1)]).toEqual([
@@ -183,6 +199,19 @@ describe('a snapshot that crashes whoever continues from it', () => {
       'quarantine a',
     ]);
     expect(state(world)).toBe('good');
+  });
+
+  it('is kept if the crashes began with a new release', async () => {
+    const journal = new MemoryJournal();
+    const states = { ...brittle.config.states, bad: {} };
+    const first = await program(journal, [
+      durable(createMachine({ ...brittle.config, states } as never)),
+    ]);
+    await first.tree.sendDurably('root/a', { type: 'spoil' });
+    const disk = afterCrash(journal);
+    await using world = await program(disk, [durable(brittle)]);
+    await world.clock.advance(600_000);
+    expect([world.children(), disk.quarantined()]).toEqual([['a:stopped'], []]);
   });
 
   it('is given up over restarts of the program too, after as many as it was given', async () => {
