@@ -162,7 +162,7 @@ export async function buildActors(from: string, out: string): Promise<void> {
     engines,
     dependencies: Object.fromEntries(needed),
     // The layout engine is bundled.
-    peerDependencies: { xstate: peerDependencies['xstate'], pg: peerDependencies['pg'] },
+    peerDependencies: { xstate: peerDependencies['xstate'], pg: '^8.11.0' },
     peerDependenciesMeta: { pg: { optional: true } },
     exports: {
       ...Object.fromEntries(
