@@ -79,27 +79,22 @@ export class Outbox {
       return Infinity;
     }
     const admitted = await this.#admit(batch);
+    const [unique, repeated] = splitRepeated(admitted);
     const number = ++this.#batch;
     const known = new Set(
-      await this.#loop.retry('Storing mail', () => store.post(inbox, number, admitted)),
+      await this.#loop.retry('Storing mail', () => store.post(inbox, number, unique)),
     );
     for (const { event } of this.#letters.splice(0, batch.length)) this.#chars -= event.length;
-    admitted.forEach((letter, at) => letter.resolve({ isDuplicate: known.has(at) }));
-    posted(admitted);
+    unique.forEach((letter, at) => letter.resolve({ isDuplicate: known.has(at) }));
+    for (const letter of repeated) letter.resolve({ isDuplicate: true });
+    posted(unique);
     return 0;
   }
 
-  /** It ends before an id that is in it already. */
   #nextBatch(): Outgoing[] {
     const batch: Outgoing[] = [];
-    const ids = new Set<string>();
     let chars = 0;
     for (const letter of this.#letters) {
-      if (letter.id !== undefined) {
-        const id = `${letter.path}/${letter.id}`;
-        if (ids.has(id)) break;
-        ids.add(id);
-      }
       chars += letter.event.length;
       if (batch.push(letter) === BATCH_MAX || chars >= BATCH_CHARS_MAX) break;
     }
@@ -145,6 +140,19 @@ export class Outbox {
     letter.deadlineMs = Infinity;
     letter.reject(journalError('MESH_ERR_JOURNAL_EVENT_TIMED_OUT', message, options));
   }
+}
+
+/** Separates the letters whose id already occurs earlier in the batch for the same actor. */
+function splitRepeated(batch: readonly Outgoing[]): [unique: Outgoing[], repeated: Outgoing[]] {
+  const unique: Outgoing[] = [];
+  const repeated: Outgoing[] = [];
+  const seen = new Set<string>();
+  for (const letter of batch) {
+    const key = letter.id && `${letter.path}/${letter.id}`;
+    (key && seen.has(key) ? repeated : unique).push(letter);
+    if (key) seen.add(key);
+  }
+  return [unique, repeated];
 }
 
 /** An event as it is stored. Throws `MESH_ERR_CLUSTER_LETTER_INVALID`. */

@@ -38,6 +38,36 @@ describe('Outbox', () => {
     },
   );
 
+  it('stores events whose ids repeat in one batch', async () => {
+    const batches = [];
+    const post = async (_sender, _number, letters) => (
+      batches.push(letters.map(({ id }) => id)),
+      [1]
+    );
+    const store = { post, backlog: async () => [] };
+    const outbox = new Outbox({
+      store,
+      clock: new VirtualClock(),
+      defer: queueMicrotask,
+      posted: () => {},
+    });
+    const letter = { path: 'a', event: '{}', capacity: Infinity, deadlineMs: Infinity };
+    const receipts = await Promise.all(
+      ['x', 'x', 'known', 'known', undefined, undefined].map(
+        (id) => new Promise((resolve, reject) => outbox.add({ ...letter, id, resolve, reject })),
+      ),
+    );
+    expect(batches).toEqual([['x', 'known', undefined, undefined]]);
+    expect(receipts.map(({ isDuplicate }) => isDuplicate)).toEqual([
+      false,
+      true,
+      true,
+      true,
+      false,
+      false,
+    ]);
+  });
+
   it('does not count handled events against the capacity of a mailbox', async () => {
     const send = outboxWorld();
     for (let round = 0; round < 3; round++) expect(await send(1, 1)).toEqual(['resolved']);
