@@ -1,20 +1,29 @@
-/** The connections of one process: a pool for statements, and one that listens for hints. Nothing else is kept in a session. */
+/**
+ * The connections of one process: at most 12, all to the primary. Apart from the one that listens for hints, no connection
+ * keeps any state in its session.
+ */
 import { Socket } from 'node:net';
-import type { Client, ClientConfig, Pool, PoolClient } from 'pg';
-import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import tls from 'node:tls';
+import type { ClientConfig, Pool, PoolClient } from 'pg';
+import { pause, withTimeout } from '../../../machines/kernel/clock.ts';
+import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { clusterError } from '../../../supervisor/cluster/errors.ts';
+import { systemClock } from '../clock.system.ts';
 import type { Query } from './schema.postgres.ts';
+import { parseConnectionUrl } from './url.postgres.ts';
 
 /** Each loop of a process has one statement under way. Readers have a pool of their own, so that a beat never waits. */
-const OWN_MAX = 8;
+const OWN_MAX = 7;
 const READERS_MAX = 3;
 const CONNECT_MS = 10_000;
-/** A connection that is silent for so long is given up. */
+/** A statement fails if the server has not answered it within this time. */
 const STATEMENT_MS = 30_000;
 /** How often the listening connection is tested, and made again if it is lost. */
 const LISTEN_CHECK_MS = 2000;
 /** How long connections may take to close in order. */
 const CLOSE_MS = 1000;
+/** SQLSTATEs after which the primary may be another server: read-only, shutting down, connection failure. */
+const SERVER_CHANGED = /^(25006|57P|08)/;
 
 export interface Connections {
   readonly query: Query;
@@ -25,15 +34,28 @@ export interface Connections {
   listen(channels: readonly string[], onPayload: (payload: string) => void): void;
   /** Outside of any commit: PostgreSQL commits transactions that notify one after the other. */
   notify(channel: string, payload: string): void;
+  /** Replaces each connection before its next use, because it may lead to a former primary. */
+  reconnect(): void;
   close(): Promise<void>;
 }
 
 /** Errors of idle connections and of hints: the next statement meets the cause, and polling finds the mail. */
 const ignore = (): void => {};
 
-/** Connects at the first statement. Rejects with MESH_ERR_CLUSTER_SETUP where `pg` is not installed. */
-export async function connectTo(url: string, schema: string): Promise<Connections> {
+const backendPidOf = (client: PoolClient): unknown => (client as { processID?: number }).processID;
+
+/**
+ * Connects at the first statement. Rejects with MESH_ERR_CLUSTER_SETUP if `pg` is not installed, and as `parseConnectionUrl`.
+ * `acceptsStandby` is for commands that can work with old data, and applies only to a URL with one host.
+ */
+export async function connectTo(
+  url: string,
+  schema: string,
+  { acceptsStandby = false, statementMs = STATEMENT_MS } = {},
+): Promise<Connections> {
+  const { servers, trustsSystem, enableChannelBinding } = parseConnectionUrl(url);
   const pg = await loadPg();
+  const closing = new AbortController();
   const sockets = new Set<Socket>();
   const { INT2, INT4, INT8, FLOAT8, NUMERIC, BOOL, JSON: JSON_TYPE } = pg.types.builtins;
   // Its own, because a program may change those of `pg` for its tables.
@@ -43,10 +65,9 @@ export async function connectTo(url: string, schema: string): Promise<Connection
     [JSON_TYPE, JSON.parse],
   ]);
   const config: ClientConfig = {
-    connectionString: url,
     fallback_application_name: 'mycelium',
     connectionTimeoutMillis: CONNECT_MS,
-    query_timeout: STATEMENT_MS,
+    enableChannelBinding,
     types: { getTypeParser: (type: number) => parsers.get(type) ?? String },
     stream: () => {
       const socket = new Socket().once('close', () => sockets.delete(socket));
@@ -54,40 +75,137 @@ export async function connectTo(url: string, schema: string): Promise<Connection
       return socket;
     },
   };
+  const ca = trustsSystem && [
+    ...tls.getCACertificates('default'),
+    ...tls.getCACertificates('system'),
+  ];
+  /** The index of the server that new connections go to. */
+  let current = 0;
+  class Client extends pg.Client {
+    constructor() {
+      super({ ...config, connectionString: servers[current]?.url });
+      if (ca) Object.assign(this.ssl, { ca });
+      this.on('error', ignore);
+    }
+  }
   const poolOf = (max: number): Pool =>
-    new pg.Pool({ ...config, max })
-      .on('error', ignore)
-      .on('connect', (client) => client.on('error', ignore));
-  const [own, readers] = [poolOf(OWN_MAX), poolOf(READERS_MAX)];
+    new pg.Pool({ Client, max, connectionTimeoutMillis: CONNECT_MS }).on('error', ignore);
+  const pools = [poolOf(OWN_MAX), poolOf(READERS_MAX), poolOf(1), poolOf(1)] as const;
+  const [own, readers, listeners, probes] = pools;
+
+  /** Only connections that were checked in the current generation are used. */
+  let generation = 0;
+  const generations = new WeakMap<PoolClient, number>();
+
+  async function answerOf<Result>(statement: Promise<Result>): Promise<Result> {
+    const result = await withTimeout(systemClock, statementMs, statement);
+    if (result === undefined) throw new Error(`the server did not answer within ${statementMs} ms`);
+    return result;
+  }
+
+  async function checkOut(pool: Pool): Promise<PoolClient> {
+    const client = await pool.connect();
+    if (generations.get(client) === generation) return client;
+    if (generations.has(client)) {
+      client.release(true);
+      return checkOut(pool);
+    }
+    generations.set(client, generation);
+    try {
+      const { rows } = await answerOf(client.query('SHOW transaction_read_only'));
+      if (rows[0].transaction_read_only === 'off' || (acceptsStandby && servers.length === 1))
+        return client;
+      throw new Error('the server is read-only, and keyed actors need the primary');
+    } catch (error) {
+      client.release(true);
+      throw error;
+    }
+  }
+
+  /** Tries each server once, starting with the one that worked last. */
+  async function acquire(pool: Pool): Promise<PoolClient> {
+    if (servers.length === 1) return checkOut(pool);
+    const failures: string[] = [];
+    while (failures.length < servers.length) {
+      const tried = current;
+      try {
+        return await checkOut(pool);
+      } catch (error) {
+        const cause: unknown = error instanceof AggregateError ? error.errors[0] : error;
+        failures.push(`${servers[tried]?.host}: ${errorMessage(cause)}`);
+        if (current === tried) current = (tried + 1) % servers.length;
+      }
+    }
+    throw new Error(failures.join('; '));
+  }
+
+  /** Runs statements on one connection, which is closed if any of them fails. */
+  async function withConnection<Result>(
+    pool: Pool,
+    work: (query: Query, client: PoolClient) => Promise<Result>,
+  ): Promise<Result> {
+    const client = await acquire(pool);
+    let unanswered: Promise<unknown> | undefined;
+    const query: Query = async (sql, ...values) => {
+      const statement = client.query(sql.replaceAll('@.', `"${schema}".`), values);
+      unanswered = statement;
+      return (await answerOf(statement.finally(() => (unanswered = undefined)))).rows;
+    };
+    try {
+      const result = await work(query, client);
+      client.release();
+      return result;
+    } catch (error) {
+      if (!(error instanceof pg.DatabaseError) || SERVER_CHANGED.test(error.code ?? ''))
+        generation++;
+      if (unanswered && pool !== probes) void releaseWhenIdle(client, unanswered);
+      else client.release(true);
+      throw error;
+    }
+  }
+
+  /**
+   * A backend that waits for a lock or a standby does not notice that its connection was closed, so the connection keeps its
+   * place in the pool for as long as the server is working on it. Cancelling it would confirm a commit that no standby has.
+   */
+  async function releaseWhenIdle(client: PoolClient, statement: Promise<unknown>): Promise<void> {
+    const answered = Promise.allSettled([statement]);
+    const sql = `SELECT FROM pg_stat_activity WHERE pid = $1 AND state <> 'idle'`;
+    while (!closing.signal.aborted) {
+      // If the probe fails, a new connection would fail too.
+      const busy = await queryOn(probes)(sql, backendPidOf(client)).catch(ignore);
+      if (busy?.length === 0 || (await withTimeout(systemClock, statementMs / 3, answered))) break;
+    }
+    client.release(true);
+  }
+
   const queryOn =
-    (client: Pool | PoolClient): Query =>
-    async (sql, ...values) =>
-      (await client.query(sql.replaceAll('@.', `"${schema}".`), values)).rows;
+    (pool: Pool): Query =>
+    (sql, ...values) =>
+      withConnection(pool, (query) => query(sql, ...values));
   const query = queryOn(own);
 
-  let isClosed = false;
-  let listener: Client | undefined;
-  let timer: NodeJS.Timeout | undefined;
-  const listen = async (channels: readonly string[], onPayload: (payload: string) => void) => {
-    try {
-      if (listener) await listener.query('');
-      else {
-        listener = new pg.Client(config).on('error', ignore);
-        listener.on('notification', ({ payload = '' }) => onPayload(payload));
-        await listener.connect();
-        const { rows } = await listener.query('SELECT pg_backend_pid() AS pid');
-        // A pooler makes up the process id that it tells its clients, and cannot pass notifications on.
-        if (rows[0].pid !== (listener as { processID?: number }).processID)
-          return await listener.end();
-        await listener.query(channels.map((channel) => `LISTEN "${channel}"`).join(';'));
+  async function listen(channels: readonly string[], onPayload: (payload: string) => void) {
+    const { signal } = closing;
+    const listenOn = async (query: Query, client: PoolClient): Promise<'pooler' | 'outdated'> => {
+      const [backend] = await query<{ pid: number }>('SELECT pg_backend_pid() AS pid');
+      // A pooler makes up the process id that it tells its clients, and cannot pass notifications on.
+      if (backend?.pid !== backendPidOf(client)) return 'pooler';
+      client.on('notification', ({ payload = '' }) => onPayload(payload));
+      await query(channels.map((channel) => `LISTEN "${channel}"`).join(';'));
+      while (!signal.aborted && generations.get(client) === generation) {
+        await query('');
+        await pause(systemClock, LISTEN_CHECK_MS, signal);
       }
-    } catch {
-      // Polling finds the mail until the next try.
-      void listener?.end().catch(ignore);
-      listener = undefined;
-    }
-    if (!isClosed) timer = setTimeout(() => void listen(channels, onPayload), LISTEN_CHECK_MS);
-  };
+      return 'outdated';
+    };
+    // Polling finds the mail while nothing listens.
+    while (
+      !signal.aborted &&
+      (await withConnection(listeners, listenOn).catch(ignore)) !== 'pooler'
+    )
+      await pause(systemClock, LISTEN_CHECK_MS, signal);
+  }
 
   const hints = new Set<string>();
   let notifying: Promise<void> | undefined;
@@ -108,22 +226,16 @@ export async function connectTo(url: string, schema: string): Promise<Connection
     query,
     read: queryOn(readers),
 
-    async exclusively(work) {
-      const client = await own.connect();
-      try {
+    exclusively: (work) =>
+      withConnection(own, async (query) => {
         // The lock ends with the transaction, so it works through a pooler. A paused process loses it.
-        await client.query(`BEGIN ISOLATION LEVEL READ COMMITTED;
+        await query(`BEGIN ISOLATION LEVEL READ COMMITTED;
           SET LOCAL idle_in_transaction_session_timeout = ${CONNECT_MS};
           SELECT pg_advisory_xact_lock(hashtext('mycelium ${schema}'))`);
-        const result = await work(queryOn(client));
-        await client.query('COMMIT');
-        client.release();
+        const result = await work(query);
+        await query('COMMIT');
         return result;
-      } catch (error) {
-        client.release(true);
-        throw error;
-      }
-    },
+      }),
 
     listen: (channels, onPayload) => void listen(channels, onPayload),
 
@@ -132,16 +244,13 @@ export async function connectTo(url: string, schema: string): Promise<Connection
       notifying ??= sendHints();
     },
 
+    reconnect: () => void generation++,
+
     async close() {
-      if (isClosed) return;
-      isClosed = true;
-      clearTimeout(timer);
-      const end = () => Promise.allSettled([own.end(), readers.end(), listener?.end()]);
-      await new Promise((resolve) => {
-        timer = setTimeout(resolve, CLOSE_MS);
-        void Promise.resolve(notifying).then(end).then(resolve);
-      });
-      clearTimeout(timer);
+      if (closing.signal.aborted) return;
+      closing.abort();
+      const end = () => Promise.allSettled(pools.map((pool) => pool.end()));
+      await withTimeout(systemClock, CLOSE_MS, Promise.resolve(notifying).then(end));
       hints.clear();
       for (const socket of sockets) socket.destroy();
     },
