@@ -82,12 +82,30 @@ export function clusterStoreSuite(open) {
     await store.post(7, 1, [letter(1), letter(2)]);
     const [first, second] = await store.mail(ALL);
     const changes = changesOf({ consumed: [first.seq], letters: [letter(3)] });
-    for (const _ of [1, 2]) expect(await store.commit(node, 1, changes)).toBe(true);
+    for (const _ of [1, 2]) expect(await store.commit(node, 1, changes)).toBe('committed');
     await store.leave(node);
     const late = { rows: [row(1, { record: null })], consumed: [second.seq], letters: [letter(4)] };
-    expect(await store.commit(node, 2, changesOf(late))).toBe(false);
+    expect(await store.commit(node, 2, changesOf(late))).toBe('evicted');
     expect([await waiting(), await recordOf('a/1')]).toEqual([['a/2', 'a/3'], '{}']);
     expect(await store.load([{ path: 'a/1', rev: 1 }])).toEqual([]);
+  });
+
+  it('refuses a whole commit that is based on an old revision or on consumed mail', async () => {
+    await store.post(7, 1, [letter(1), letter(2)]);
+    const [first, second] = await store.mail(ALL);
+    await store.commit(node, 1, changesOf({ consumed: [first.seq] }));
+    const commit = (rev, consumed) => {
+      const rows = [row(2), row(1, { rev, record: 'new' })];
+      return store.commit(node, 2, changesOf({ rows, consumed, letters: [letter(3)] }));
+    };
+    for (const rev of [1, 3]) expect(await commit(rev, [second.seq])).toBe('stale');
+    expect(await commit(2, [first.seq, second.seq])).toBe('stale');
+    expect([await waiting(), await recordOf('a/1'), await recordOf('a/2')]).toEqual([
+      ['a/2'],
+      '{}',
+      undefined,
+    ]);
+    expect(await commit(2, [second.seq])).toBe('committed');
   });
 
   it('tells who is due, and when the next one is', async () => {

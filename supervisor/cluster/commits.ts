@@ -26,22 +26,25 @@ export class Commits {
     scope: ClusterScope,
     node: number,
     onCommitted: (changes: Changes) => void,
-    onLost: () => void,
+    onLost: (isStale: boolean) => void,
   ) {
     const { store, clock, defer } = scope;
     let number = 0;
-    this.#onLost = () => defer(onLost);
+    this.#onLost = () => defer(() => onLost(false));
     this.#loop = new Loop(scope, async () => {
       const group = this.#waiting.shift();
       if (!group) return Infinity;
       const startedMs = clock.monotonicNow();
       number++;
-      if (await this.#loop.retry('Committing', () => store.commit(node, number, group.changes))) {
+      const result = await this.#loop.retry('Committing', () =>
+        store.commit(node, number, group.changes),
+      );
+      if (result === 'committed') {
         this.lastMs = clock.monotonicNow() - startedMs;
         this.#uncommitted -= group.steps;
         onCommitted(group.changes);
         group.done.resolve();
-      } else onLost();
+      } else onLost(result === 'stale');
       return this.#waiting.length > 0 ? 0 : Infinity;
     });
   }

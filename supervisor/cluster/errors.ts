@@ -22,6 +22,14 @@ export const CLUSTER_ERRORS = {
       'A process did not renew its lease in time, or a new one took its name. Others continue ' +
       'its actors from their last commit. If it still runs, it drops them and joins again.',
   },
+  MESH_ERR_CLUSTER_COMMIT_STALE: {
+    retryable: true,
+    hint: 'After a failover this needs no action. Otherwise, check that the URL leads only to the primary.',
+    explain:
+      'The database has a different revision of an actor than the process had loaded, or a message ' +
+      'was already consumed. The process has read from a replica or a former primary, or the ' +
+      'database was restored. Nothing was written. The process reconnects and loads its actors again.',
+  },
   MESH_ERR_CLUSTER_VERSION_OLDER: {
     hint: 'Start a process with the newer version, or give this machine a higher one.',
     explain:

@@ -69,19 +69,24 @@ export class Member {
   }
 
   #own(): Owner {
-    const owner: Owner = new Owner(this.#scope, this.#host, this.#node, () => this.#lose(owner));
+    const owner: Owner = new Owner(this.#scope, this.#host, this.#node, (isStale) =>
+      this.#lose(owner, isStale),
+    );
     this.#announced = '{}';
     return (this.owner = owner);
   }
 
-  #lose(owner: Owner): void {
+  #lose(owner: Owner, isStale = false): void {
     if (this.owner !== owner) return;
     this.owner = undefined;
     owner.stop();
-    this.#reportLoss(
-      this.#joining.name,
-      'It is this process, which drops its actors and joins again',
-    );
+    const { name } = this.#joining;
+    if (isStale) {
+      const message = `A commit of process ${name} was refused because it was based on outdated rows. The process drops its actors and joins again.`;
+      this.#scope.report(
+        clusterError('MESH_ERR_CLUSTER_COMMIT_STALE', message, { details: { name } }),
+      );
+    } else this.#reportLoss(name, 'It is this process, which drops its actors and joins again');
     this.#heart.wake();
   }
 

@@ -106,7 +106,12 @@ export class Owner {
   #isCrowded = false;
   #isStopped = false;
 
-  constructor(scope: ClusterScope, host: OwnerHost, node: number, onLost: () => void) {
+  constructor(
+    scope: ClusterScope,
+    host: OwnerHost,
+    node: number,
+    onLost: (isStale: boolean) => void,
+  ) {
     this.node = node;
     this.#scope = scope;
     this.#host = host;
@@ -517,7 +522,8 @@ export class Owner {
     const expiresAtMs = expires ? this.#scope.clock.now() + kind.keepFinishedMs : null;
 
     const changes = this.#commits.next(letters.reduce((sum, one) => sum + one.event.length, chars));
-    changes.actors.set(path, { path, slot, record, rev: ++actor.rev, wakeAtMs, expiresAtMs });
+    if (!changes.actors.has(path)) actor.rev++;
+    changes.actors.set(path, { path, slot, record, rev: actor.rev, wakeAtMs, expiresAtMs });
     for (const id of ids) changes.consumed.push(Number(id));
     // A letter that is consumed never comes again.
     for (const id of ids) actor.child?.durable?.ids.delete(id);

@@ -39,8 +39,8 @@ export interface ClusterStore {
   due(of: Selection, nowMs: number): Promise<{ paths: readonly string[]; nextMs: number | null }>;
   /** The rows that exist and have a higher `rev` than the given one. */
   load(known: readonly Omit<ActorRow, 'record'>[]): Promise<readonly ActorRow[]>;
-  /** False, with nothing written, if the process was declared dead. A number that was committed is not written again. */
-  commit(node: number, number: number, changes: Changes): Promise<boolean>;
+  /** All or nothing. A number that was committed is not written again. */
+  commit(node: number, number: number, changes: Changes): Promise<CommitResult>;
 
   /** Deletes some of what has expired; true if there may be more. */
   cleanUp(nowMs: number): Promise<boolean>;
@@ -54,6 +54,12 @@ export interface ClusterStore {
   notify?(inbox: number, hint: Hint): void;
   close(): Promise<void>;
 }
+
+/**
+ * `evicted`: the process was declared dead. `stale`: an actor's stored `rev` is not the one before the new `rev`, or a consumed
+ * letter is already gone, so the process has read from another server than it writes to.
+ */
+export type CommitResult = 'committed' | 'evicted' | 'stale';
 
 export type Hint = 'mail' | 'answer' | 'layout';
 export const EVERYBODY = 0;
@@ -147,7 +153,7 @@ export interface ActorRow {
   readonly path: string;
   /** Null for an actor that has finished and left no result. */
   readonly record: string | null;
-  /** Grows with each write. */
+  /** Grows by one with each commit that writes the row. */
   readonly rev: number;
 }
 

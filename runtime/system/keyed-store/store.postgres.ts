@@ -2,6 +2,7 @@
  * The store of keyed actors in PostgreSQL. Whatever a running process writes is one statement without a name: one round
  * trip, no lock that waits for the client, and fit for a pooler. Leases count by the clock of the server.
  */
+import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { once } from '../../../supervisor/cluster/loop.ts';
 import {
   ANSWER_KEPT_MS,
@@ -28,6 +29,9 @@ import { MIGRATIONS, migrate } from './schema.postgres.ts';
 
 /** Autovacuum comes once a minute at most, and each look for mail steps over the rows deleted since. */
 const VACUUM_LETTERS = 50_000;
+
+/** How a commit fails on purpose: by a null `rev`, or by a division by zero. */
+const STALE = new Set<unknown>(['23502', '22012']);
 
 const MS = `interval '1 millisecond'`;
 const PROCESSES = `SELECT node, name, coalesce(inbox, node) AS inbox, versions, moves FROM @.mesh_node ORDER BY node`;
@@ -67,7 +71,7 @@ export async function openPostgresStore(
   { url, schema }: Pick<PostgresJournal, 'url' | 'schema'>,
   { creates = true, migrations = MIGRATIONS } = {},
 ): Promise<ClusterStore> {
-  const connections = await connectTo(url, schema);
+  const connections = await connectTo(url, schema, { acceptsStandby: !creates });
   try {
     await once('Opening the journal in PostgreSQL', () =>
       connections.exclusively((query) => migrate(query, schema, migrations, creates)),
@@ -221,7 +225,7 @@ function storeOn(connections: Connections, schema: string): ClusterStore {
 
     /**
      * The first part is the fence. The DELETE that declares a process dead waits for a commit that is under way, and a
-     * commit after it finds no row and writes nothing.
+     * commit after it finds no row and writes nothing. A wrong `rev` or a missing letter makes the whole statement fail.
      */
     async commit(node, number, { actors, consumed, letters, dead, quarantined, versions }) {
       const values: unknown[] = [node, number];
@@ -240,15 +244,19 @@ function storeOn(connections: Connections, schema: string): ClusterStore {
           expiresAtMs: 'float8',
           record: 'text',
         });
-        parts.push(`INSERT INTO @.mesh_actor (path, slot, rev, wake_at, expires_at, record)
+        parts.push(`INSERT INTO @.mesh_actor AS a (path, slot, rev, wake_at, expires_at, record)
           SELECT path, slot, rev, wakeAtMs, expiresAtMs, record FROM ${table} WHERE ${isAlive}
-          ON CONFLICT (path) DO UPDATE SET rev = excluded.rev, wake_at = excluded.wake_at,
-            expires_at = excluded.expires_at, record = excluded.record`);
+          ON CONFLICT (path) DO UPDATE SET rev = CASE WHEN a.rev + 1 = excluded.rev THEN excluded.rev END,
+            wake_at = excluded.wake_at, expires_at = excluded.expires_at, record = excluded.record`);
       }
+      const check =
+        consumed.length > 0
+          ? `1 / (SELECT count(*) = ${consumed.length} FROM part${parts.length})::int`
+          : '';
       // In a subquery, so that the planner takes the index however much mail waits.
       if (consumed.length > 0)
         parts.push(`DELETE FROM @.mesh_mail
-          WHERE seq = ANY ((SELECT $${values.push(`{${consumed.join(',')}}`)}::bigint[])::bigint[]) AND ${isAlive}`);
+          WHERE seq = ANY ((SELECT $${values.push(`{${consumed.join(',')}}`)}::bigint[])::bigint[]) AND ${isAlive} RETURNING 1`);
       if (letters.length > 0)
         parts.push(`INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event
           FROM ${tableOf(values, letters, { slot: 'int', path: 'text', event: 'text' })}
@@ -262,11 +270,20 @@ function storeOn(connections: Connections, schema: string): ClusterStore {
       if (versions.length > 0)
         parts.push(`UPDATE @.mesh_slot AS s SET version = r.version
           FROM ${json(versions)} AS r (slot int, version text) WHERE s.slot = r.slot AND ${isAlive}`);
-      const sql = `WITH ${parts.map((part, at) => `part${at} AS (${part})`).join(', ')} SELECT FROM part0`;
-      const isWritten = (await query(sql, ...values)).length > 0;
-      vacuumAfter(consumed.length);
-      // A statement of its own: the first may have waited for the row, and does not see what happened meanwhile.
-      return isWritten || (await query('SELECT FROM @.mesh_node WHERE node = $1', node)).length > 0;
+      const sql = `WITH ${parts.map((part, at) => `part${at} AS (${part})`).join(', ')} SELECT ${check} FROM part0`;
+      try {
+        const isWritten = (await query(sql, ...values)).length > 0;
+        vacuumAfter(consumed.length);
+        if (isWritten) return 'committed';
+      } catch (error) {
+        if (!STALE.has(codeOf(error))) throw error;
+        connections.reconnect();
+        return 'stale';
+      }
+      // A statement of its own, because the first may have waited for the row and does not see what happened meanwhile.
+      // It writes, so that it returns only when a synchronous standby also has the earlier attempt.
+      const touch = 'UPDATE @.mesh_node SET commits = commits WHERE node = $1 RETURNING node';
+      return (await query(touch, node)).length > 0 ? 'committed' : 'evicted';
     },
 
     async cleanUp(nowMs) {

@@ -16,6 +16,7 @@ import {
   SLOTS,
   type ActorRow,
   type ClusterStore,
+  type CommitResult,
   type Letter,
   type Process,
   type Selection,
@@ -54,6 +55,9 @@ const SCHEMA = `
 const SELECTED = `(substr(?1, slot + 1, 1) = x'01' AND path NOT IN (SELECT value FROM json_each(?2))
   OR path IN (SELECT value FROM json_each(?3)))`;
 
+/** Rolls back a commit that is based on outdated rows. */
+class StaleCommit extends Error {}
+
 const valuesOf = ({ slots, except, also }: Selection): SQLInputValue[] => [
   slots,
   JSON.stringify(except),
@@ -89,12 +93,11 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     );
   const addLetter = ({ slot, path, event }: Letter) =>
     run('INSERT INTO mesh_mail VALUES (NULL, ?, ?, ?, ?)', slot, path, clock.now(), event);
-  const remove = (seqs: readonly number[]): void => {
+  const remove = (seqs: readonly number[]): number =>
     run(
       'DELETE FROM mesh_mail WHERE seq IN (SELECT value FROM json_each(?))',
       JSON.stringify(seqs),
     );
-  };
   const setAside = (path: string, record: string | null, code: string) =>
     run('INSERT INTO mesh_quarantine VALUES (NULL, ?, ?, ?, ?)', path, record, code, clock.now());
   const letters = (where: string, ...values: SQLInputValue[]): StoredLetter[] => {
@@ -231,7 +234,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
 
     answers: async (prefix) => letters(`slot = ${ANSWER_SLOT} AND instr(path, ?) = 1`, prefix),
 
-    remove: async (seqs) => remove(seqs),
+    remove: async (seqs) => void remove(seqs),
 
     async due(of, nowMs) {
       const values = [...valuesOf(of), nowMs];
@@ -249,16 +252,18 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     },
 
     commit: (node, number, changes) =>
-      atomic(() => {
+      atomic((): CommitResult => {
         if (
           !run('UPDATE mesh_node SET commits = ?2 WHERE node = ?1 AND commits < ?2', node, number)
         )
-          return value('SELECT count(*) FROM mesh_node WHERE node = ?', node) > 0;
+          return value('SELECT count(*) FROM mesh_node WHERE node = ?', node) > 0
+            ? 'committed'
+            : 'evicted';
         const write = `INSERT INTO mesh_actor VALUES (?1, ?2, ?3, ?4, ?5, ?6)
-          ON CONFLICT DO UPDATE SET rev = ?3, wake_at = ?4, expires_at = ?5, record = ?6`;
+          ON CONFLICT DO UPDATE SET rev = ?3, wake_at = ?4, expires_at = ?5, record = ?6 WHERE rev + 1 = ?3`;
         for (const { path, slot, rev, wakeAtMs, expiresAtMs, record } of changes.actors.values())
-          run(write, path, slot, rev, wakeAtMs, expiresAtMs, record);
-        remove(changes.consumed);
+          if (!run(write, path, slot, rev, wakeAtMs, expiresAtMs, record)) throw new StaleCommit();
+        if (remove(changes.consumed) < changes.consumed.length) throw new StaleCommit();
         for (const letter of changes.letters) addLetter(letter);
         const bury = 'INSERT INTO mesh_dead_letter VALUES (NULL, ?, ?, ?, ?)';
         for (const { path, event, reason } of changes.dead)
@@ -266,7 +271,10 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         for (const { path, record, code } of changes.quarantined) setAside(path, record, code);
         for (const { slot, version } of changes.versions)
           run('UPDATE mesh_slot SET version = ? WHERE slot = ?', version, slot);
-        return true;
+        return 'committed';
+      }).catch((error: unknown) => {
+        if (error instanceof StaleCommit) return 'stale';
+        throw error;
       }),
 
     cleanUp: (nowMs) =>

@@ -95,7 +95,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     await until(async () => (await sql('SELECT FROM pg_locks WHERE NOT granted')).length > 0);
     await other.query('COMMIT');
     other.release();
-    expect([await committed, await sql('SELECT FROM @.mesh_actor')]).toEqual([false, []]);
+    expect([await committed, await sql('SELECT FROM @.mesh_actor')]).toEqual(['evicted', []]);
     await store.close();
   });
 
