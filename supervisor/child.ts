@@ -27,6 +27,7 @@ import { exitReasonJson, isAbnormal, type ExitReason } from './exit-reason.ts';
 import { NOT_YET, ThreadActor } from './placement/thread-actor.ts';
 import { isThreadLogic } from './placement/thread-logic.ts';
 import type { Supervisor } from './supervisor.ts';
+import { hasRunningPromise } from './xstate/xstate-durable.ts';
 import { beforeCrash, stopCommandOf } from './xstate/xstate-shape.ts';
 
 /** Where a child is in its life. */
@@ -201,6 +202,7 @@ export class Child implements CellOwner {
     this.cell = cell;
     if (this.member) ledger?.outbox?.deliver(this.path);
     if (!this.mailbox?.isStash) deliverHeld(this);
+    this.durable?.finishCatchingUp();
     if (cell.exit?.type === 'error') return;
     if (spec.ready || this.placed) this.#awaitReady(cell, spec);
     else this.markReady(this.sinceMs);
@@ -304,8 +306,10 @@ export class Child implements CellOwner {
     if (cell?.exit) return;
     const command =
       isSupervisorSpec(spec) || this.placed ? STOP_COMMAND : stopCommandOf(spec.logic);
+    // A keyed actor continues elsewhere, so it gets no command. Its owner ends it once its promises have settled.
+    const { keyed } = supervisor.spec;
     if (shutdown === 'brutal_kill') this.kill();
-    else if (cell && !(command && this.#maySend(command))) {
+    else if (cell && !(keyed ? hasRunningPromise(cell) : command && this.#maySend(command))) {
       // Nothing of it waits for the end, so it ends at once.
       this.durable?.leave();
       const cause = supervisor.scope.host.stop(cell);
@@ -316,7 +320,7 @@ export class Child implements CellOwner {
     } else {
       if (typeof shutdown === 'number') this.arm(shutdown, () => this.kill());
       if (nested) nested.shutdown({ type: 'shutdown' });
-      else if (cell && command) this.command(cell, command);
+      else if (cell && command && !keyed) this.command(cell, command);
     }
   }
 

@@ -163,6 +163,7 @@ export class RootedTree implements Tree {
     journal: Journal,
     host: ActorHost,
     reports: Reports,
+    onOverdue?: (path: string) => void,
   ): Ledger {
     const say = (type: 'stray_error' | 'quarantine', path: string, error: unknown): void => {
       const incarnation = this.#find(path)?.incarnation ?? 0;
@@ -178,6 +179,7 @@ export class RootedTree implements Tree {
         run: (cell, effect) => host.release(cell, effect),
         stray: (path, error) => say('stray_error', path, error),
         setAside: (path, error) => say('quarantine', path, error),
+        onOverdue,
       },
     });
   }

@@ -24,6 +24,7 @@ import type { ChangedChild, ChangedFlags } from '../operations.ts';
 import type { TreeOptions } from '../ports.ts';
 import { RootedTree } from '../tree.ts';
 import type { Tree } from '../tree.types.ts';
+import { pathOfRef } from '../xstate/xstate-durable.ts';
 import type { Cluster } from './cluster.types.ts';
 import { clusterError } from './errors.ts';
 import { KeyedActor, Snapshots, unsupported } from './keyed-actor.ts';
@@ -36,6 +37,7 @@ import { findActors, overviewOf } from './records.ts';
 import {
   ANSWER_SLOT,
   LOCAL_SLOT,
+  REFUSAL_SUFFIX,
   type ClusterStore,
   type Joining,
   type Letter,
@@ -132,7 +134,8 @@ class KeyedTree extends RootedTree {
         const supervisor = this.supervisorAt(kind.path);
         return membership.owns && supervisor?.status === 'running' ? supervisor : undefined;
       },
-      createLedger: (journal) => this.createLedger(options, journal, scope.host, reports),
+      createLedger: (journal, onOverdue) =>
+        this.createLedger(options, journal, scope.host, reports, onOverdue),
       slotAt: (to) => this.#slotAt(to),
       committed: ({ actors, letters }) => {
         for (const row of actors.values()) this.#snapshots.saw(row);
@@ -216,6 +219,12 @@ class KeyedTree extends RootedTree {
     return kindAt(this.#cluster.kinds, path);
   }
 
+  /** The path of a ref in an event. Each process has its own copy of a child that is not keyed, so only a keyed one has a path for all. */
+  readonly #pathOf = (value: object): string | undefined => {
+    const path = pathOfRef(value, this.scope.host);
+    return path && (this.#kindAt(path) || this.#cluster.pollMs === Infinity) ? path : undefined;
+  };
+
   /** Of the process that waits for an answer at this path. */
   #inboxAt(path: string): number | undefined {
     const found = path.startsWith(this.path) && ANSWER_ADDRESS.exec(path.slice(this.path.length));
@@ -246,7 +255,7 @@ class KeyedTree extends RootedTree {
     return this.#outbox.add({
       slot: kind ? slotOf(kind, path) : ANSWER_SLOT,
       path,
-      event: eventText(path, event),
+      event: eventText(path, event, this.#pathOf),
       id: undefined,
       capacity: kind?.capacity ?? Infinity,
       deadlineMs: Infinity,
@@ -269,7 +278,7 @@ class KeyedTree extends RootedTree {
       this.#outbox.add({
         slot: slotOf(kind, path),
         path,
-        event: eventText(path, event),
+        event: eventText(path, event, this.#pathOf),
         id: idText(path, id),
         capacity: kind.capacity,
         deadlineMs: this.scope.clock.monotonicNow() + timeoutMs,
@@ -305,8 +314,18 @@ class KeyedTree extends RootedTree {
     const prefix = `${this.path}//@${inbox}//`;
     this.#isAwaiting = true;
     const letters = await this.#answers.retry('Reading answers', () => store.answers(prefix));
-    for (const letter of letters)
-      super.mail(letter.path, eventOf(letter) ?? { type: '?' }, undefined);
+    for (const letter of letters) {
+      const event = eventOf(letter, this.scope) ?? { type: '?' };
+      if (!letter.path.endsWith(REFUSAL_SUFFIX)) super.mail(letter.path, event, undefined);
+      else {
+        const { isFinished } = event as { isFinished?: boolean };
+        this.scope.asks.fail(
+          letter.path.slice(0, -REFUSAL_SUFFIX.length),
+          isFinished ? 'UNREACHABLE' : 'UNANSWERED',
+          isFinished ? 'and it has finished' : 'and the question became a dead letter',
+        );
+      }
+    }
     if (letters.length > 0) await this.#remove(this.#answers, letters);
     this.#isAwaiting = this.scope.asks.pending > 0;
     if (!this.#isAwaiting) return Infinity;
@@ -321,7 +340,7 @@ class KeyedTree extends RootedTree {
     if (letters.length === 0) return Infinity;
     const results = await Promise.allSettled(
       letters.map((letter) =>
-        super.sendDurably(letter.path, eventOf(letter) ?? { type: '?' }, {
+        super.sendDurably(letter.path, eventOf(letter, this.scope) ?? { type: '?' }, {
           id: `keyed#${letter.seq}`,
         }),
       ),

@@ -30,6 +30,8 @@ export interface Kind {
   readonly tag: MachineTag;
   readonly sleepAfterMs: number;
   readonly keepFinishedMs: number;
+  /** How long an actor that has to leave this process may wait for its running promises. */
+  readonly graceMs: number;
   readonly awakeMax: number;
   readonly capacity: number;
 }
@@ -86,13 +88,15 @@ export function kindsOf(spec: SupervisorSpec, path = spec.id): Omit<Kind, 'first
     ...child,
     // Its mailbox is the table: what an incarnation leaves unread is read from there again.
     mailbox: 'drop',
-    // It continues elsewhere, so it is not told to finish.
-    shutdown: 'brutal_kill',
+    // Running promises get a grace time only if the spec asks for one.
+    shutdown: child.shutdown ?? 'brutal_kill',
     // It resumes at every wake-up: a few bad events in a row must not cost it its state.
     resume: { from: 'snapshot', ...resume, failuresMax: resume?.failuresMax ?? Infinity },
   } as const;
   const { capacity = CAPACITY_DEFAULT } = mailbox;
-  return [{ path, template, tag, sleepAfterMs, keepFinishedMs, awakeMax, capacity }];
+  const { shutdown } = template;
+  const graceMs = shutdown === 'brutal_kill' ? 0 : shutdown === 'infinity' ? Infinity : shutdown;
+  return [{ path, template, tag, sleepAfterMs, keepFinishedMs, graceMs, awakeMax, capacity }];
 }
 
 export const keyOf = (kind: Pick<Kind, 'path'>, path: string): string =>

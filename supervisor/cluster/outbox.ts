@@ -4,7 +4,7 @@ import type { TimerId } from '../../machines/kernel/clock.ts';
 import { CodedError } from '../../machines/kernel/coded-error.ts';
 import type { DurableReceipt } from '../durable/acknowledgements.ts';
 import { journalError } from '../durable/errors.ts';
-import { toPlainJson } from '../durable/plain-json.ts';
+import { eventJsonOf } from '../durable/plain-json.ts';
 import { clusterError } from './errors.ts';
 import { Loop, type ClusterScope } from './loop.ts';
 import { BATCH_CHARS_MAX, BATCH_MAX, type Posted } from './store.ts';
@@ -18,7 +18,6 @@ const OUTBOX_CHARS_MAX = 128 * 1024 * 1024;
 const SWEEP_MS = 100;
 /** How old the count of waiting letters may be; what others send meanwhile can exceed a mailbox. */
 const BACKLOG_MS = 1000;
-const NO_ACTORS: ReadonlySet<string> = new Set();
 
 export interface Outgoing extends Posted {
   /** Letters that may wait for its actor. */
@@ -156,10 +155,14 @@ function splitRepeated(batch: readonly Outgoing[]): [unique: Outgoing[], repeate
 }
 
 /** An event as it is stored. Throws `MESH_ERR_CLUSTER_LETTER_INVALID`. */
-export function eventText(path: string, event: EventObject): string {
+export function eventText(
+  path: string,
+  event: EventObject,
+  pathOf: (value: object) => string | undefined,
+): string {
   let text: string;
   try {
-    text = toPlainJson(path, event, NO_ACTORS);
+    text = eventJsonOf(path, event, pathOf);
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     const { at, found } = error.details as { at: string; found: string };

@@ -3,16 +3,17 @@
  * mail, wakes its actors, delivers it, waits for the commit, and puts idle actors to sleep. Turns never overlap, so an
  * actor is loaded only when all that it did before is committed, and a letter is read again only if it was not applied.
  */
-import type { EventObject } from 'xstate';
+import type { AnyActor, EventObject } from 'xstate';
 import { codeOf, type CodedError } from '../../machines/kernel/coded-error.ts';
 import type { Backoff } from '../child-spec.ts';
 import type { Child } from '../child.ts';
-import { Asks } from '../delivery/asks.ts';
+import { Asks, type Asked } from '../delivery/asks.ts';
 import { sendToChild } from '../delivery/mail.ts';
 import type { Journal, JournalWrite } from '../durable/journal.ts';
 import type { Ledger } from '../durable/ledger.ts';
-import { fromPlainJson } from '../durable/plain-json.ts';
+import { fromEventJson } from '../durable/plain-json.ts';
 import { backoffDelayMs, type Supervisor, type TreeScope } from '../supervisor.ts';
+import { hasRunningPromise } from '../xstate/xstate-durable.ts';
 import { Commits } from './commits.ts';
 import { clusterError } from './errors.ts';
 import { keyOf, kindAt, placement, slotOf, type Kind } from './kind.ts';
@@ -20,9 +21,13 @@ import { Loop, REMIND_MS, type ClusterScope } from './loop.ts';
 import { LETTER_CHARS_MAX, letterTooLarge } from './outbox.ts';
 import { outlookOf, type Outlook } from './records.ts';
 import {
+  ANSWER_SLOT,
+  BATCH_CHARS_MAX,
   BATCH_MAX,
   EVERYBODY,
   LOCAL_SLOT,
+  MAIL_MAX,
+  REFUSAL_SUFFIX,
   SLOTS,
   type ActorRow,
   type Changes,
@@ -40,13 +45,14 @@ const STARTS_MAX = 11;
 const BUSY_MS = 1000;
 const RECORD_CHARS_WARNED = 64 * 1024;
 const REASON_CHARS_MAX = 1000;
+const FINISHED = 'The actor has finished.';
 
 /** What an owner needs of its tree. */
 export interface OwnerHost {
   readonly tree: TreeScope;
   /** Undefined unless it runs and is to have actors. */
   supervisorOf(kind: Kind): Supervisor | undefined;
-  createLedger(journal: Journal): Ledger;
+  createLedger(journal: Journal, onOverdue: (path: string) => void): Ledger;
   /** Undefined for a path whose mail is not stored. */
   slotAt(path: string): number | undefined;
   committed(changes: Changes): void;
@@ -95,6 +101,10 @@ export class Owner {
   readonly #actors = new Map<string, Loaded>();
   /** Actors that have crashed, with the end of their back-off. Their mail stays in the store. */
   readonly #backingOff = new Map<Loaded, number>();
+  /** Actors with a timer that is due. It fires once the mail that was stored before its due time has been delivered. */
+  readonly #overdue = new Set<Loaded>();
+  /** Actors that have to leave this process and wait for a promise, with the end of their grace time. They get no mail. */
+  readonly #leaving = new Map<Loaded, number>();
   /** The version of each slot that it owns. */
   readonly #owned = new Map<number, string>();
   readonly #reportedMs = new Map<string, number>();
@@ -120,10 +130,14 @@ export class Owner {
     );
     const onCommitted = (changes: Changes): void => {
       host.committed(changes);
-      if (this.#isCrowded) this.wake();
+      const isStopping = this.#pools.values().some((pool) => pool.supervisor?.isEnding);
+      if (this.#isCrowded || isStopping || this.#leaving.size > 0) this.wake();
     };
     this.#commits = new Commits(scope, node, onCommitted, onLost);
-    this.#ledger = host.createLedger(this.#journal());
+    this.#ledger = host.createLedger(this.#journal(), (path) => {
+      this.#overdue.add(this.#actors.get(path) as Loaded);
+      this.wake();
+    });
     this.#loop = new Loop(scope, () => this.#turn());
   }
 
@@ -162,9 +176,10 @@ export class Owner {
 
   async #turn(): Promise<number> {
     const { store, clock, pollMs } = this.#scope;
+    if (this.#leaving.size > 0) await this.#dismiss([]);
     for (const pool of this.#pools.values()) await this.#attach(pool);
     if (!this.#isBalanced) await this.#balance();
-    if (this.#owned.size === 0) return Infinity;
+    if (this.#owned.size === 0) return earliestOf(this.#leaving) - clock.monotonicNow();
 
     const wanted = new Set<string>();
     for (const [actor, untilMs] of this.#backingOff)
@@ -172,28 +187,65 @@ export class Owner {
     const selection = this.#selection();
     const due = this.#dueMs <= clock.now() ? await this.#due(selection) : [];
     for (const path of due) wanted.add(path);
-    const letters = await this.#loop.retry('Reading mail', () => store.mail(selection));
+    let readMs = 0;
+    const letters = await this.#loop.retry('Reading mail', () => {
+      readMs = clock.now();
+      return store.mail(selection);
+    });
     for (const { path } of letters) wanted.add(path);
-    if (wanted.size > 0) {
+    if (wanted.size > 0 || this.#overdue.size > 0) {
       await this.#wakeAll(wanted);
       for (const path of due) this.#correctWakeTime(path);
-      await this.#deliver(letters);
+      this.#fireTimers(letters, readMs);
+      await this.#deliver(letters, readMs);
     }
     await this.#sleep(this.#sleepy());
     if (wanted.size > 0) return 0;
 
-    let nextMs = Infinity;
-    for (const untilMs of this.#backingOff.values()) nextMs = Math.min(nextMs, untilMs);
+    let nextMs = Math.min(earliestOf(this.#backingOff), earliestOf(this.#leaving));
     for (const { actors } of this.#pools.values())
       nextMs = Math.min(nextMs, actors.values().next().value?.sleepAtMs ?? Infinity);
-    return Math.min(pollMs, nextMs - clock.monotonicNow(), this.#dueMs - clock.now());
+    let dueMs = this.#dueMs;
+    for (const actor of this.#overdue) dueMs = Math.min(dueMs, overdueSince(actor));
+    return Math.min(pollMs, nextMs - clock.monotonicNow(), dueMs - clock.now());
+  }
+
+  /** Fires the timers that no unread letter can precede. `readMs` is when the letters were read. */
+  #fireTimers(letters: readonly StoredLetter[], readMs: number): void {
+    if (this.#overdue.size === 0) return;
+    const chars = letters.reduce((sum, { event }) => sum + event.length, 0);
+    // A store may count bytes, of which a character takes up to three.
+    const hasMore = letters.length === MAIL_MAX || 3 * chars >= BATCH_CHARS_MAX;
+    const unreadMs = readMs - (hasMore ? (letters.at(-1)?.ageMs ?? 0) : 0);
+    const firstMs = new Map(letters.toReversed().map(({ path, ageMs }) => [path, readMs - ageMs]));
+    for (const actor of [...this.#overdue]) {
+      const isRunning = actor.child?.status === 'running' && !this.#leaving.has(actor);
+      if (isRunning) actor.child?.durable?.fireOverdue(firstMs.get(actor.path) ?? unreadMs);
+      if (!isRunning || overdueSince(actor) === Infinity) this.#overdue.delete(actor);
+    }
+  }
+
+  /** Puts actors to sleep that have to leave this process, each once its promises or its grace time are over. */
+  async #dismiss(actors: readonly Loaded[]): Promise<void> {
+    const nowMs = this.#scope.clock.monotonicNow();
+    for (const actor of actors)
+      this.#leaving.set(actor, this.#leaving.get(actor) ?? nowMs + actor.pool.kind.graceMs);
+    const ready: Loaded[] = [];
+    for (const [actor, untilMs] of this.#leaving) {
+      const cell = actor.child?.cell;
+      if (untilMs <= nowMs || !cell || !hasRunningPromise(cell)) ready.push(actor);
+    }
+    await this.#sleep(ready);
+    // Their slots can be given away now.
+    if (ready.length > 0) this.#isBalanced = false;
   }
 
   /** Follows the supervisor over its restarts. */
   async #attach(pool: Pool): Promise<void> {
     const supervisor = this.#host.supervisorOf(pool.kind);
     if (supervisor === pool.supervisor) return;
-    await this.#sleep([...pool.actors]);
+    await this.#dismiss([...pool.actors]);
+    if (pool.actors.size > 0) return;
     pool.supervisor = supervisor;
     this.#dueMs = 0;
     if (!supervisor || this.#isStopped) return;
@@ -207,9 +259,11 @@ export class Owner {
     const { store } = this.#scope;
     this.#isBalanced = true;
     const layout = await this.#loop.retry('Reading slots', () => store.layout());
-    const { take, give } = this.#adopt(layout);
+    const { take, give: unwanted } = this.#adopt(layout);
     // Whoever takes a slot must find the last state of its actors.
-    await this.#sleep([...this.#actors.values()].filter(({ slot }) => !this.#owned.has(slot)));
+    await this.#dismiss([...this.#actors.values()].filter(({ slot }) => !this.#owned.has(slot)));
+    const busy = new Set(this.#leaving.keys().map(({ slot }) => slot));
+    const give = unwanted.filter((slot) => !busy.has(slot));
     if (take.length + give.length === 0) return;
     const move = { node: this.node, number: ++this.#moves, take, give };
     await this.#loop.retry('Moving slots', () => store.move(move));
@@ -250,19 +304,21 @@ export class Owner {
   #selection(): Selection {
     const slots = this.#mask.slice();
     const also: string[] = [];
+    const waiting = new Set([...this.#backingOff.keys(), ...this.#leaving.keys()]);
     const wasCrowded = this.#isCrowded;
     this.#isCrowded = false;
     for (const { kind, supervisor, actors } of this.#pools.values()) {
       const isFull = actors.size >= kind.awakeMax && !actors.values().some(this.#canSleep);
-      if (isFull || !supervisor) slots.fill(0, kind.firstSlot, kind.firstSlot + SLOTS);
-      if (!isFull) continue;
+      const isRunning = supervisor?.isEnding === false;
+      if (isFull || !isRunning) slots.fill(0, kind.firstSlot, kind.firstSlot + SLOTS);
+      if (!isFull || !isRunning) continue;
       this.#isCrowded = true;
       this.#remind(kind, awakeFull, '');
-      for (const actor of actors) if (!this.#backingOff.has(actor)) also.push(actor.path);
+      for (const actor of actors) if (!waiting.has(actor)) also.push(actor.path);
     }
     // Timers of a kind that was left out are still due.
     if (wasCrowded) this.#dueMs = 0;
-    return { slots, also, except: Array.from(this.#backingOff.keys(), ({ path }) => path) };
+    return { slots, also, except: Array.from(waiting, ({ path }) => path) };
   }
 
   async #due({ slots }: Selection): Promise<readonly string[]> {
@@ -370,9 +426,10 @@ export class Owner {
   }
 
   /** Resolves when each letter is committed, is a dead letter, or is left for the next turn. */
-  async #deliver(letters: readonly StoredLetter[]): Promise<void> {
+  async #deliver(letters: readonly StoredLetter[], readMs: number): Promise<void> {
     const failed = new Map<Loaded, [StoredLetter, unknown][]>();
-    const suspected = new Set<Loaded>();
+    /** Actors whose further letters are left for the next turn. */
+    const postponed = new Set<Loaded>();
     const all = Promise.withResolvers<void>();
     let open = 1;
     const resolve = (): void => {
@@ -381,20 +438,24 @@ export class Owner {
     for (const letter of letters) {
       const { path, seq } = letter;
       const actor = this.#actors.get(path);
-      if (!actor || suspected.has(actor)) continue;
+      if (!actor || postponed.has(actor)) continue;
       const { child } = actor;
       if (!child?.cell || child.cell.exit) {
         const end = endOf(actor);
         if (end !== undefined) this.#bury(letter, end);
         continue;
       }
-      if (actor.suspects > 0 && suspected.add(actor)) actor.suspects--;
+      if (child.status === 'stopping' || overdueSince(actor) <= readMs - letter.ageMs) {
+        postponed.add(actor);
+        continue;
+      }
+      if (actor.suspects > 0 && postponed.add(actor)) actor.suspects--;
       const reject = (error: unknown): void => {
         if (codeOf(error) !== 'MESH_ERR_JOURNAL_EVENT_REFUSED')
           failed.set(actor, [...(failed.get(actor) ?? []), [letter, error]]);
         resolve();
       };
-      const event = eventOf(letter);
+      const event = eventOf(letter, this.#host.tree);
       if (!event) {
         this.#bury(letter, 'It is not an event.');
         continue;
@@ -423,7 +484,13 @@ export class Owner {
     const reason = why.slice(0, REASON_CHARS_MAX).replaceAll(/[\p{Cc}\p{Cs}]/gu, ' ');
     changes.consumed.push(seq);
     changes.dead.push({ path, event, reason });
-    this.#host.tree.letter(path, eventOf(letter) ?? { type: '?' }, 'unhandled');
+    const parsed: Asked<EventObject> = eventOf(letter, this.#host.tree) ?? { type: '?' };
+    this.#host.tree.letter(path, parsed, 'unhandled');
+    if (typeof parsed.replyTo !== 'string') return;
+    const address = parsed.replyTo + REFUSAL_SUFFIX;
+    const refusal = JSON.stringify({ type: 'mesh.refused', isFinished: why === FINISHED });
+    if (this.#host.slotAt(address) === ANSWER_SLOT)
+      changes.letters.push({ slot: ANSWER_SLOT, path: address, event: refusal });
   }
 
   /** Resolves when the supervisors have done what is in their queue. */
@@ -461,6 +528,7 @@ export class Owner {
       this.#ledger.forget(actor.path);
       this.#actors.delete(actor.path);
       this.#backingOff.delete(actor);
+      this.#leaving.delete(actor);
       actor.pool.actors.delete(actor);
       this.#dueMs = Math.min(this.#dueMs, actor.outlook.wakeAtMs ?? Infinity);
     }
@@ -551,6 +619,12 @@ export class Owner {
   }
 }
 
+/** The due time of its first timer that waits to be fired; Infinity if none does. */
+const overdueSince = ({ child }: Loaded): number => child?.durable?.overdue[0]?.dueAtMs ?? Infinity;
+
+const earliestOf = (times: ReadonlyMap<Loaded, number>): number =>
+  times.values().reduce((a, b) => Math.min(a, b), Infinity);
+
 /** Why it takes no more mail; undefined if it does. */
 function endOf({
   pool,
@@ -563,13 +637,14 @@ function endOf({
   const { restart, resume } = pool.kind.template;
   if (record === undefined) return failures >= STARTS_MAX ? failure : undefined;
   const isOver = outlook.isFinished && restart !== 'permanent' && !resume.beginAnew;
-  return isOver || endsAtOnce ? 'The actor has finished.' : undefined;
+  return isOver || endsAtOnce ? FINISHED : undefined;
 }
 
 /** Undefined for a row that is damaged. */
-export function eventOf({ event }: Pick<StoredLetter, 'event'>): EventObject | undefined {
+export function eventOf({ event }: StoredLetter, { host }: TreeScope): EventObject | undefined {
   try {
-    const found = fromPlainJson(event) as EventObject;
+    const system = host.system as AnyActor['system'];
+    const found = fromEventJson(event, (path) => system.get(path)) as EventObject;
     return typeof found.type === 'string' ? found : undefined;
   } catch {
     // The caller makes a dead letter of it.

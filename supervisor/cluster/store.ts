@@ -68,6 +68,11 @@ export const EVERYBODY = 0;
 export const SLOTS = 1024;
 /** Slots below SLOTS belong to no supervisor. This one holds answers on their way to the process that asked. */
 export const ANSWER_SLOT = 0;
+/**
+ * Appended to the address of an answer to say that none will come. A process of an earlier release finds no question at such an
+ * address, so it cannot mistake the letter for the answer.
+ */
+export const REFUSAL_SUFFIX = '-refused';
 /** Letters for durable children that are not keyed; only a tree with a file has such. */
 export const LOCAL_SLOT = 1;
 
@@ -139,6 +144,8 @@ export interface Posted extends Letter {
 
 export interface StoredLetter extends Omit<Letter, 'slot'> {
   readonly seq: number;
+  /** How long ago it was stored, by the clock of the database. */
+  readonly ageMs: number;
 }
 
 /** The actors of some slots, with exceptions. */

@@ -95,14 +95,14 @@ export class Asks {
     const replyTo = `${this.#run}${++this.#number}`;
     const promise = Promise.withResolvers<EventObject>();
     const timer = this.#clock.setTimeout(
-      () => this.#fail(replyTo, 'TIMED_OUT', `and ${timeoutMs} ms passed without an answer`),
+      () => this.fail(replyTo, 'TIMED_OUT', `and ${timeoutMs} ms passed without an answer`),
       timeoutMs,
     );
     this.#pending.set(replyTo, { path, type: event.type, promise, timer, isHeld: false });
     this.#index(path).add(replyTo);
     try {
       if (!send({ ...event, replyTo } as Asked<EventObject>))
-        this.#fail(replyTo, 'UNREACHABLE', 'and nobody could take it');
+        this.fail(replyTo, 'UNREACHABLE', 'and nobody could take it');
     } catch (error) {
       this.#forget(replyTo)?.promise.reject(error);
     }
@@ -123,7 +123,7 @@ export class Asks {
 
   /** The event will reach nobody. */
   lost(event: EventObject): void {
-    if (this.#pending.size > 0) this.#fail(replyToOf(event), 'UNREACHABLE', 'and it was lost');
+    if (this.#pending.size > 0) this.fail(replyToOf(event), 'UNREACHABLE', 'and it was lost');
   }
 
   /** The event waits for the next incarnation, or no longer does. */
@@ -137,10 +137,11 @@ export class Asks {
     if (this.#pending.size === 0) return;
     for (const replyTo of this.#byPath.get(path) ?? [])
       if (this.#pending.get(replyTo)?.isHeld === false)
-        this.#fail(replyTo, 'UNANSWERED', 'and the actor ended before it answered');
+        this.fail(replyTo, 'UNANSWERED', 'and the actor ended before it answered');
   }
 
-  #fail(replyTo: string, reason: FailedBy, found: string): void {
+  /** Rejects the question with this address, if it still waits. */
+  fail(replyTo: string, reason: FailedBy, found: string): void {
     const ask = this.#forget(replyTo);
     ask?.promise.reject(failed(reason, ask.path, ask.type, found));
   }

@@ -61,6 +61,8 @@ export interface CellDurability {
   handle(cell: Cell, source: Cell | undefined, event: EventObject, deliver: () => void): void;
   /** The actor is failing; its timers and what it owns are still there. */
   crashing(cell: Cell): void;
+  /** A timer is due. Returns true if `fire` is to be called later, after the stored mail that is older. */
+  deferTimer(dueAtMs: number, fire: () => void): boolean;
   /** Something changed outside of a turn. */
   changed(): void;
   readonly deadlines: {

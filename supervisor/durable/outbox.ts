@@ -35,6 +35,8 @@ export type SendKeyed = (
 interface MailNote {
   readonly to: string;
   readonly event: EventObject;
+  /** When it was sent, by the wall clock. Earlier releases did not write it. */
+  readonly atMs?: number;
   /** Fields of the event that hold a child of the tree, such as `sender: self`, with its path. */
   readonly refs?: Readonly<Record<string, string>>;
 }
@@ -43,6 +45,7 @@ interface Letter {
   readonly id: string;
   readonly to: string;
   readonly event: EventObject;
+  readonly atMs: number;
   readonly source?: AnyActorRef | undefined;
   /** It is in a mailbox, or handled and not yet committed. */
   isSent: boolean;
@@ -73,17 +76,20 @@ export class Outbox {
       this.#number = Math.max(this.#number, Number.parseInt(id) || 0);
       const note = ledger.readNote('mail', id) as MailNote | undefined;
       if (!note) continue;
-      const { to, event, refs = {} } = note;
+      const { to, event, atMs = 0, refs = {} } = note;
       for (const [field, path] of Object.entries(refs))
         Object.assign(event, { [field]: system.get(path) });
-      this.#waitingFor(to).add({ id, to, event, isSent: false });
+      this.#waitingFor(to).add({ id, to, event, atMs, isSent: false });
     }
   }
 
   /** What the sender's commit writes, and does afterwards. Undefined where the event is to go as a plain effect. */
   letter(cell: Cell, to: string, event: EventObject): HeldEffect | undefined {
     if (!this.#receiverAt(to)) return undefined;
-    const record = plainJsonOf({ to, event }) ?? plainJsonOf(withRefsAsPaths(cell, to, event));
+    const atMs = this.#ledger.clock.now();
+    const record =
+      plainJsonOf({ to, event, atMs }) ??
+      plainJsonOf({ ...withRefsAsPaths(cell, to, event), atMs });
     if (record === undefined || record.length > RECORD_CHARS_MAX) {
       this.#warn(cell, to, event);
       return undefined;
@@ -94,7 +100,7 @@ export class Outbox {
     return {
       cell,
       write: { path: this.#ledger.notePath('mail', id), record, ids: [] },
-      run: () => this.#committed({ id, to, event, source, isSent: false }),
+      run: () => this.#committed({ id, to, event, atMs, source, isSent: false }),
     };
   }
 
@@ -145,6 +151,7 @@ export class Outbox {
     const { cell, status, mailbox } = child;
     if (!cell || cell.exit || status === 'stopping' || (status === 'starting' && mailbox?.isStash))
       return;
+    child.durable?.fireOverdue(letter.atMs);
     // Known by its identity on its way, so it is an object of its own.
     const event = { ...letter.event };
     const again = (): void => void (letter.isSent = false);

@@ -2,6 +2,8 @@ import { journalError } from './errors.ts';
 
 /** Nesting beyond this is taken for a cycle, before it overflows the stack. */
 const DEPTH_MAX = 200;
+/** How deep in an event a ref is looked for. It also ends the search in a cycle. */
+const REF_DEPTH_MAX = 6;
 /** What XState puts in the place of an actor. */
 const ACTOR_MARK = 'xstate$$type';
 /** What JSON has no word for is an object with this field: `{ "$type": "Date", "value": … }`. */
@@ -45,6 +47,43 @@ export function plainJsonOf(value: unknown): string | undefined {
   return faultOf(value, 0, look)
     ? undefined
     : JSON.stringify(look.hasMarks ? marked(value) : value);
+}
+
+/** In a stored event, an object with this field stands for the actor at a path of the tree. */
+const PATH_MARK = 'mesh$$path';
+
+/** As `toPlainJson`, for an event that may hold refs such as `self`. `pathOf` gives the path of a ref, or undefined. */
+export function eventJsonOf(
+  owner: string,
+  event: object,
+  pathOf: (value: object) => string | undefined,
+): string {
+  const toMark = (value: object): object | undefined => {
+    const path = pathOf(value);
+    return path === undefined ? undefined : { [PATH_MARK]: path };
+  };
+  return plainJsonOf(event) ?? toPlainJson(owner, replaced(event, toMark), NO_ACTORS);
+}
+
+/** What was given to `eventJsonOf`, with `refAt` of each path. Throws a SyntaxError. */
+export function fromEventJson(text: string, refAt: (path: string) => unknown): unknown {
+  const event = fromPlainJson(text);
+  if (!text.includes(PATH_MARK)) return event;
+  return replaced(event, (value) =>
+    PATH_MARK in value ? refAt(String(value[PATH_MARK])) : undefined,
+  );
+}
+
+/** A copy of arrays and plain objects, in which each object that `replace` gives a result for is replaced. */
+function replaced(value: unknown, replace: (value: object) => unknown, depth = 0): unknown {
+  if (typeof value !== 'object' || value === null) return value;
+  const result = replace(value);
+  if (result !== undefined || depth === REF_DEPTH_MAX) return result ?? value;
+  if (Array.isArray(value)) return value.map((one) => replaced(one, replace, depth + 1));
+  if (Object.getPrototypeOf(value) !== Object.prototype) return value;
+  return Object.fromEntries(
+    Object.entries(value).map(([key, one]) => [key, replaced(one, replace, depth + 1)]),
+  );
 }
 
 /** What was given to `toPlainJson`. Throws a SyntaxError. */

@@ -13,6 +13,7 @@ import { unserialisable } from '../durable/plain-json.ts';
 import type { DurableRecord, MachineTag, SavedDeadline, SavedLetter } from '../durable/record.ts';
 import { isThreadLogic } from '../placement/thread-logic.ts';
 import { codedCause } from '../exit-reason.ts';
+import { fromPromise } from './xstate-five.ts';
 import { releaseOf, waitsOf } from './xstate-release.ts';
 import {
   CELL,
@@ -61,7 +62,7 @@ export function holdEffects(cell: Cell, actor: ActorInternals): void {
   scope.actionExecutor = (action) => {
     const isBuiltIn = action.type.startsWith('xstate.');
     if (isBuiltIn || !action.exec) actionExecutor(action);
-    else if (!isAnswerMailed(durability as DurableActor, action)) hold(() => perform(action));
+    else if (!isAnswerMailed(cell, action)) hold(() => perform(action));
   };
   if (isMachine(actor.logic) || cell.owner) return;
   const start = actor.start.bind(actor);
@@ -74,14 +75,15 @@ export function holdEffects(cell: Cell, actor: ActorInternals): void {
 }
 
 /** An answer to another process is a letter in the commit of the state that gave it. */
-function isAnswerMailed(actor: DurableActor, { exec, info }: CustomAction): boolean {
+function isAnswerMailed(cell: Cell, { exec, info }: CustomAction): boolean {
+  const actor = cell.durability as DurableActor;
   const answer = exec && ANSWERS.get(exec);
   if (!answer) return false;
   const { replyTo } = (info as { event: { replyTo?: string } }).event;
   return (
     replyTo !== undefined &&
     actor.commitsMailTo(replyTo) &&
-    actor.mail(replyTo, answer(info as never))
+    actor.mail(cell, replyTo, answer(info as never))
   );
 }
 
@@ -93,6 +95,18 @@ export const hasState = ({ actor, keeper }: Cell): boolean =>
   !keeper || isMachine(internals(actor).logic) || 'context' in snapshotOf(actor);
 
 const snapshotOf = (actor: unknown): object => internals(actor)._snapshot;
+
+const PROMISE_START = String(fromPromise(async () => {}).start);
+
+/** Whether a promise of the actor's family is running, or its result has not been handled yet. */
+export function hasRunningPromise({ actor, exit, size, owned, host }: Cell): boolean {
+  if (!actor || exit) return false;
+  // XState does not mark promise logic, but all of it comes from the same code.
+  if (size > 0 || String(internals(actor).logic.start) === PROMISE_START) return true;
+  return (
+    owned?.values().some((child) => hasRunningPromise(cellOf(host, internals(child)))) ?? false
+  );
+}
 
 /** The path of a ref to a supervised child of this host; undefined of any other value. */
 export function pathOfRef(value: unknown, host: CellHost): string | undefined {
@@ -131,7 +145,7 @@ export function stateOf(
       target instanceof PathRef && target.isOf(cell.host) ? target.id : addressOf(target, root);
     if (!of || !to)
       throw unserialisable(path, 'deadlines', 'a delayed event for an actor outside of it');
-    const leftMs = Math.min(delayMs, Math.max(0, dueAtMs - nowMs));
+    const leftMs = Math.max(0, Math.min(delayMs, dueAtMs - nowMs));
     saved.push({ of, to, ...(id === undefined ? {} : { id }), event, dueAtMs, leftMs });
   }
   const release = releaseOf(root.logic);
@@ -252,7 +266,7 @@ export const waitMsOf = (
 ): number => Math.max(0, Math.min(leftMs, dueAtMs - nowMs));
 
 /**
- * Arms the deadlines of a record again and hands out its mail. What was due meanwhile is due now. A
+ * Arms the deadlines of a record again and hands out its mail. An overdue deadline keeps its due time. A
  * wall clock that was set back makes no wait longer than it was.
  */
 export function restoreFamily(
@@ -268,7 +282,7 @@ export function restoreFamily(
     const source = actorAt(root, of);
     const target =
       typeof to === 'string' ? (system.get(to) as Target | undefined) : actorAt(root, to);
-    const waitMs = waitMsOf(deadline, nowMs);
+    const waitMs = Math.min(deadline.leftMs, deadline.dueAtMs - nowMs);
     if (source && target) system.scheduler.schedule(source, target, event, waitMs, id);
   }
   for (const { to, event } of mail) {

@@ -19,6 +19,18 @@ export function assertXstateHas(part: object, names: string): void {
   );
 }
 
-assertXstateHas(xstate, 'assign emit fromCallback fromTransition raise sendTo spawnChild');
+assertXstateHas(
+  xstate,
+  'assign emit fromCallback fromPromise fromTransition raise sendTo spawnChild',
+);
 
-export const { assign, emit, fromCallback, fromTransition, raise, sendTo, spawnChild } = xstate;
+export const {
+  assign,
+  emit,
+  fromCallback,
+  fromPromise,
+  fromTransition,
+  raise,
+  sendTo,
+  spawnChild,
+} = xstate;

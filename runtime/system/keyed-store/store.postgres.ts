@@ -42,9 +42,9 @@ const SELECTED = `(substr($1::bytea, slot + 1, 1) NOT IN ('', '\\x00') AND path 
 const listOf = (sql: string): string => `(SELECT coalesce(json_agg(r), '[]') FROM (${sql}) AS r)`;
 
 const lettersWhere = (where: string): string => `
-  SELECT seq, path, event FROM (
+  SELECT seq, path, event, date_part('epoch', now() - at) * 1000 AS "ageMs" FROM (
     SELECT *, sum(octet_length(event)) OVER (ORDER BY seq ROWS UNBOUNDED PRECEDING) AS bytes
-    FROM (SELECT seq, path, event FROM @.mesh_mail WHERE ${where} ORDER BY seq LIMIT ${MAIL_MAX}) AS m
+    FROM (SELECT seq, path, event, at FROM @.mesh_mail WHERE ${where} ORDER BY seq LIMIT ${MAIL_MAX}) AS m
   ) AS m WHERE bytes - octet_length(event) < ${BATCH_CHARS_MAX} ORDER BY seq`;
 
 /**

@@ -52,8 +52,9 @@ const SCHEMA = `
   CREATE INDEX IF NOT EXISTS mesh_quarantine_path ON mesh_quarantine (path, seq);
 `;
 
-const SELECTED = `(substr(?1, slot + 1, 1) = x'01' AND path NOT IN (SELECT value FROM json_each(?2))
-  OR path IN (SELECT value FROM json_each(?3)))`;
+/** The first parameter of a statement with this condition is the time. */
+const SELECTED = `(substr(?2, slot + 1, 1) = x'01' AND path NOT IN (SELECT value FROM json_each(?3))
+  OR path IN (SELECT value FROM json_each(?4)))`;
 
 /** Rolls back a commit that is based on outdated rows. */
 class StaleCommit extends Error {}
@@ -101,10 +102,10 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
   const setAside = (path: string, record: string | null, code: string) =>
     run('INSERT INTO mesh_quarantine VALUES (NULL, ?, ?, ?, ?)', path, record, code, clock.now());
   const letters = (where: string, ...values: SQLInputValue[]): StoredLetter[] => {
-    const sql = `SELECT seq, path, event FROM mesh_mail WHERE ${where} ORDER BY seq LIMIT ${MAIL_MAX}`;
+    const sql = `SELECT seq, path, event, ?1 - at AS ageMs FROM mesh_mail WHERE ${where} ORDER BY seq LIMIT ${MAIL_MAX}`;
     const found: StoredLetter[] = [];
     let chars = 0;
-    for (const letter of prepared(sql).iterate(...values) as Iterable<unknown>) {
+    for (const letter of prepared(sql).iterate(clock.now(), ...values) as Iterable<unknown>) {
       found.push(letter as StoredLetter);
       if ((chars += (letter as StoredLetter).event.length) >= BATCH_CHARS_MAX) break;
     }
@@ -232,17 +233,17 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
 
     mail: async (of) => letters(SELECTED, ...valuesOf(of)),
 
-    answers: async (prefix) => letters(`slot = ${ANSWER_SLOT} AND instr(path, ?) = 1`, prefix),
+    answers: async (prefix) => letters(`slot = ${ANSWER_SLOT} AND instr(path, ?2) = 1`, prefix),
 
     remove: async (seqs) => void remove(seqs),
 
     async due(of, nowMs) {
-      const values = [...valuesOf(of), nowMs];
+      const values = [nowMs, ...valuesOf(of)];
       const from = `FROM mesh_actor WHERE ${SELECTED} AND wake_at`;
-      const due = `SELECT path ${from} <= ?4 ORDER BY wake_at LIMIT ${BATCH_MAX}`;
+      const due = `SELECT path ${from} <= ?1 ORDER BY wake_at LIMIT ${BATCH_MAX}`;
       return {
         paths: all<{ path: string }>(due, ...values).map(({ path }) => path),
-        nextMs: value(`SELECT min(wake_at) ${from} > ?4`, ...values),
+        nextMs: value(`SELECT min(wake_at) ${from} > ?1`, ...values),
       };
     },
 
