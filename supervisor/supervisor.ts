@@ -286,7 +286,8 @@ export class Supervisor {
       child.settle({ type: 'failed', cause });
       return;
     }
-    reports.tell(child, 'start_error', () => ({ cause: codedCause(path, cause).toJSON() }));
+    if (!isHeld(reason) || !this.spec.keyed)
+      reports.tell(child, 'start_error', () => ({ cause: codedCause(path, cause).toJSON() }));
     if (this.isEnding || child.waiters) {
       child.enter('stopped');
       discardHeld(child);

@@ -1,6 +1,7 @@
 /**
  * Keyed actors of `shopOf()` as an earlier commit stored them. Order 42 has the item 1, the id `a`, and a letter that
- * waits; order 7 has a timer. `specs/deep/cluster/postgres.spec.ts` opens the dump of the same.
+ * waits; order 7 has a timer. In `keyed-2`, order 42 has the item 1 and is held, with the items 2 and 3 parked.
+ * `specs/deep/cluster/postgres.spec.ts` opens the dumps of the same.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
@@ -11,15 +12,26 @@ import { systemClock } from '../../runtime/system/clock.system.ts';
 import { add, itemsOf, shopOf } from '../support/cluster/shop.ts';
 import { scratch } from '../support/scratch.ts';
 
-it('continues keyed actors from a file of format 1, with ids, mail and timers', async () => {
-  using folder = scratch();
+function openCopy(folder, fixture) {
   const path = folder.file('shop.sqlite');
   writeFileSync(
     path,
-    gunzipSync(readFileSync(new URL('51a473f9/keyed.sqlite.gz', import.meta.url))),
+    gunzipSync(readFileSync(new URL(`${fixture}/keyed.sqlite.gz`, import.meta.url))),
   );
   const journal = openJournal({ path, clock: systemClock });
   onTestFinished(() => journal.close());
+  return journal;
+}
+
+it('frees a held actor from a file of format 2, with its parked mail in order', async () => {
+  using folder = scratch();
+  await using tree = await startTestTree(shopOf(), { journal: openCopy(folder, 'keyed-2') });
+  expect(await itemsOf(tree, 'shop/order/42')).toEqual([1, 2, 3]);
+});
+
+it('continues keyed actors from a file of format 1, with ids, mail and timers', async () => {
+  using folder = scratch();
+  const journal = openCopy(folder, '51a473f9');
   await using tree = await startTestTree(shopOf(), { journal });
   await tree.sendDurably('shop/order/42', add(1), { id: 'a' });
   expect(await itemsOf(tree, 'shop/order/42')).toEqual([1, new Date(2)]);

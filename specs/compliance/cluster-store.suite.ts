@@ -1,5 +1,6 @@
 /** What every `ClusterStore` does. `open` gives an empty one. */
 import { afterEach, beforeEach, expect, it } from 'vitest';
+import { noChanges } from '../../supervisor/cluster/commits.ts';
 import { DEAD_LETTERS_MAX } from '../../supervisor/cluster/store.ts';
 
 const SLOT = 1024;
@@ -13,8 +14,7 @@ const row = (key, more) => {
 };
 
 export function changesOf({ rows = [row(1)], ...more } = {}) {
-  const none = { consumed: [], letters: [], dead: [], quarantined: [], versions: [] };
-  return { actors: new Map(rows.map((one) => [one.path, one])), ...none, ...more };
+  return { ...noChanges(), actors: new Map(rows.map((one) => [one.path, one])), ...more };
 }
 
 export function clusterStoreSuite(open) {
@@ -112,6 +112,42 @@ export function clusterStoreSuite(open) {
     const rows = [0, 10, 20.5, 30, null].map((wakeAtMs) => row(wakeAtMs, { wakeAtMs }));
     await store.commit(node, 1, changesOf({ rows }));
     expect(await store.due(ALL, 10)).toEqual({ paths: ['a/0', 'a/10'], nextMs: 20.5 });
+  });
+
+  it('keeps a held actor out of mail and timers until its slot is taken again', async () => {
+    const hold = { path: 'a/1', code: 'bad', reason: 'why' };
+    await store.post(7, 1, [letter(1), letter(2), letter(1)]);
+    const seqs = (await store.mail(ALL)).map(({ seq }) => seq);
+    await store.commit(
+      node,
+      1,
+      changesOf({ rows: [row(1, { wakeAtMs: 5 })], holds: [{ ...hold, slot: SLOT }] }),
+    );
+    await store.commit(node, 2, changesOf({ rows: [], parked: seqs }));
+    expect([await waiting(), (await store.due(ALL, 10)).paths]).toEqual([['a/2'], []]);
+    expect((await store.load([{ path: 'a/1', rev: 0 }]))[0].isHeld).toBeTruthy();
+    expect(await store.overview()).toMatchObject({ waiting: 3, heldCount: 1, held: [hold] });
+    expect(await store.find('a/', 1)).toMatchObject([{ waiting: 2, heldReason: 'why' }]);
+    expect(await store.backlog()).toContainEqual({ path: 'a/1', waiting: 2 });
+
+    await store.move({ node, number: 1, take: [await slot()], give: [] });
+    expect((await store.mail(ALL)).map(({ seq }) => seq)).toEqual(seqs);
+    expect((await store.due(ALL, 10)).paths).toEqual(['a/1']);
+    expect((await store.load([{ path: 'a/1', rev: 0 }]))[0].isHeld).toBeFalsy();
+  });
+
+  it('lists the paths of a supervisor, wakes actors, and remembers surveys', async () => {
+    await store.commit(node, 1, changesOf({ rows: [row(2), row(1), row(3, { path: 'ab/3' })] }));
+    expect([await store.paths('a', ''), await store.paths('a', 'a/1')]).toEqual([
+      ['a/1', 'a/2'],
+      ['a/2'],
+    ]);
+    for (const number of [2, 3]) {
+      const surveys = new Map([[SLOT, `release ${number}`]]);
+      await store.commit(node, number, changesOf({ rows: [], woken: ['a/2'], surveys }));
+    }
+    expect((await store.due(ALL, 0)).paths).toEqual(['a/2']);
+    expect(await store.surveys()).toEqual([{ slot: SLOT, release: 'release 3' }]);
   });
 
   it('cleans up finished actors by age, dead letters and quarantine by count', async () => {

@@ -1,7 +1,7 @@
-/** Keyed actors under deaths, pauses, delays and a rolling release, all chosen by a seed. */
+/** Keyed actors under deaths, pauses, delays, switchovers, and releases that run side by side and hold each other's actors, all chosen by a seed. */
 import { pause } from '../../machines/kernel/clock.ts';
 import { audit, auditedOf, numbering } from '../support/cluster/audit.ts';
-import { ordersOf, shopOf } from '../support/cluster/shop.ts';
+import { faultyShopOf, ordersOf, shopOf } from '../support/cluster/shop.ts';
 import { LEASE_MS, clusterWorld } from '../support/cluster/world.ts';
 
 const ACTORS = 12;
@@ -21,14 +21,27 @@ export async function runKeyedSeed(seed, plant) {
   const maxChildren = pick(3, 100);
   let started = 0;
 
-  async function start(name = `p${started}`, version = pick('1', '1', '2')) {
+  async function start(
+    name = `p${started}`,
+    version = pick('1', '1', '2'),
+    release = pick('old', 'old', 'renamed', 'renamed', 'faulty'),
+  ) {
     const specOf = (own) => {
       const effect = (line) => effects.push(line);
-      const logic = auditedOf({ actors: ACTORS, version, effect, work: () => pause(own, 300) });
-      return shopOf({ logic, keyed, maxChildren });
+      const logic = auditedOf({
+        actors: ACTORS,
+        version,
+        effect,
+        work: () => pause(own, 300),
+        isRenamed: release === 'renamed',
+      });
+      return (release === 'faulty' ? faultyShopOf : shopOf)({ logic, keyed, maxChildren });
     };
     const next = numbering(`s${started++}`);
-    return Object.assign(await world.start(name, specOf, { skewMs: below(400) - 200 }), { next });
+    return Object.assign(await world.start(name, specOf, { skewMs: below(400) - 200 }), {
+      next,
+      release,
+    });
   }
 
   function send(process) {
@@ -60,7 +73,11 @@ export async function runKeyedSeed(seed, plant) {
     );
   }
 
-  const processes = [await start('a', '1'), await start('b', '1'), await start('c', '1')];
+  const processes = [
+    await start('a', '1', 'old'),
+    await start('b', '1', 'old'),
+    await start('c', '1', 'renamed'),
+  ];
   const isAwake = ({ pausedUntil }) => pausedUntil <= clock.now();
   for (let step = 0; step < STEPS; step++) {
     for (const process of processes.filter(isAwake)) send(process);
@@ -77,11 +94,15 @@ export async function runKeyedSeed(seed, plant) {
       if (fault === 5 && isAwake(victim)) void victim.tree.stop();
       else victim.kill();
       processes[at] = await start(pick(victim.name, undefined));
-    }
+    } else if (fault === 8) await victim.lag(ms);
   }
 
   world.faults = 0;
-  processes.push(await start('last', '2'));
+  // Only the renamed release can continue every actor.
+  for (const process of processes.splice(0))
+    if (process.release === 'renamed') processes.push(process);
+    else process.kill();
+  processes.push(await start('last', '2', 'renamed'));
   for (const process of processes) {
     const question = { process };
     questions.add(question);

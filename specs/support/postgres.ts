@@ -1,6 +1,13 @@
 /** A PostgreSQL server of one spec or bench, gone with it. */
 import { execFileSync } from 'node:child_process';
-import { appendFileSync, chownSync, existsSync, globSync, readFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  chownSync,
+  existsSync,
+  globSync,
+  readFileSync,
+  realpathSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
 import { execa } from 'execa';
 import { programOnPath } from '../benches/harness.ts';
@@ -22,18 +29,30 @@ export function unprivileged(folder: string): string[] {
 
 /**
  * Resolves when it accepts connections. `settings` go into postgresql.conf; without `fsync` a commit still survives
- * `crash`. `inside` is put before its commands, such as `ip netns exec NAME`.
+ * `crash`. `inside` is put before its commands, such as `ip netns exec NAME`. With `standbyOf`, a URL, it is a standby of that server.
  */
-export async function startPostgres({ settings = {}, host = '127.0.0.1', inside = [] } = {}) {
+export async function startPostgres({
+  settings = {},
+  host = '127.0.0.1',
+  inside = [],
+  standbyOf = '',
+} = {}) {
   const folder = scratch();
   const data = folder.file('data');
   const port = await freePort();
   const before = [...inside, ...unprivileged(folder.path)];
   const run = async (name: string, ...args: string[]) => {
-    const [program, ...all] = [...before, join(dirname(initdb), name), '-D', data, ...args];
+    const [program, ...all] = [
+      ...before,
+      join(dirname(realpathSync(initdb)), name),
+      '-D',
+      data,
+      ...args,
+    ];
     await execa(program, all, { cwd: folder.path });
   };
-  await run('initdb', '--username=mesh', '--auth=trust', '--no-sync', '--no-locale', '-EUTF8');
+  if (standbyOf) await run('pg_basebackup', '-d', standbyOf, '-R', '-c', 'fast', '--no-sync');
+  else await run('initdb', '--username=mesh', '--auth=trust', '--no-sync', '--no-locale', '-EUTF8');
   const own = { listen_addresses: host, port, unix_socket_directories: '', fsync: 'off' };
   for (const [name, value] of Object.entries({ ...own, ...settings }))
     appendFileSync(join(data, 'postgresql.conf'), `${name} = '${value}'\n`);
@@ -49,6 +68,9 @@ export async function startPostgres({ settings = {}, host = '127.0.0.1', inside 
     crash,
     /** Continues from its disk. */
     start,
+    promote: () => run('pg_ctl', 'promote', '--timeout=600'),
+    /** Continues from its disk as a standby that follows nobody, so its data is outdated. */
+    startAsStandby: () => (appendFileSync(join(data, 'standby.signal'), ''), start()),
     async [Symbol.asyncDispose]() {
       if (existsSync(pidFile)) await crash();
       folder[Symbol.dispose]();

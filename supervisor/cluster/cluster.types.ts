@@ -20,6 +20,8 @@ export interface ClusterOverview {
     readonly count: number;
     readonly newest: readonly (LetterView & { readonly reason: string })[];
   };
+  /** Actors that do not run because of an error in their code. They keep their state and their mail. */
+  readonly held: { readonly count: number; readonly newest: readonly HeldActorView[] };
   /** The newest records that were set aside. */
   readonly quarantined: readonly {
     readonly path: string;
@@ -52,6 +54,14 @@ export interface KeyedSupervisorView {
   readonly actors: number;
 }
 
+export interface HeldActorView {
+  readonly path: string;
+  /** The code and the message of the error that caused the hold. */
+  readonly code: string;
+  readonly reason: string;
+  readonly ageMs: number;
+}
+
 export interface LetterView {
   readonly seq: number;
   readonly path: string;
@@ -71,6 +81,8 @@ export interface KeyedActorView {
   readonly wakeAtMs: number | null;
   /** Letters that wait for it. */
   readonly waiting: number;
+  /** Why the actor is held; null if it is not. */
+  readonly heldReason: string | null;
   /** The size of its record. */
   readonly chars: number;
 }

@@ -12,6 +12,19 @@ interface Group {
   steps: number;
 }
 
+export const noChanges = (): Changes => ({
+  actors: new Map(),
+  consumed: [],
+  letters: [],
+  dead: [],
+  quarantined: [],
+  versions: [],
+  holds: [],
+  parked: [],
+  woken: [],
+  surveys: new Map(),
+});
+
 export class Commits {
   /** How long the last one took. */
   lastMs = 0;
@@ -53,9 +66,7 @@ export class Commits {
   next(chars: number): Changes {
     let group = this.#waiting.at(-1);
     if (!group || group.chars >= BATCH_CHARS_MAX) {
-      const lists = { consumed: [], letters: [], dead: [], quarantined: [], versions: [] };
-      const changes = { actors: new Map(), ...lists };
-      group = { changes, done: Promise.withResolvers(), chars: 0, steps: 0 };
+      group = { changes: noChanges(), done: Promise.withResolvers(), chars: 0, steps: 0 };
       this.#waiting.push(group);
       this.settled = group.done.promise;
       this.#loop.wake();

@@ -36,6 +36,20 @@ export const CLUSTER_ERRORS = {
       'A newer version of the machine has written to some slots, and only older processes run. ' +
       'They leave these slots alone. Mail and timers of the actors in them wait.',
   },
+  MESH_ERR_CLUSTER_RECORDS_MISFIT: {
+    hint: 'Roll back, or release a machine that fits. `mesh machine check --journal` tests every stored actor.',
+    explain:
+      'A process has sampled the sleeping actors in its slots, and some of them do not fit its ' +
+      'machine. The cause names one and says why. Each will be held when a message or a timer ' +
+      'wakes it. Other actors are not affected.',
+  },
+  MESH_ERR_CLUSTER_RESULT_CRASHES: {
+    hint: 'Fix the `onDone` transition and release again.',
+    explain:
+      'An invoked actor finished successfully, but the keyed actor crashed three times in a row ' +
+      'while handling the result. The keyed actor is held with its state and its messages, and ' +
+      'is tried again whenever a process takes its slot.',
+  },
   MESH_ERR_CLUSTER_LETTER_INVALID: {
     hint: 'Send plain data of at most 1 MiB, and keep bulk data elsewhere.',
     explain:

@@ -4,7 +4,7 @@
  * actor is loaded only when all that it did before is committed, and a letter is read again only if it was not applied.
  */
 import type { AnyActor, EventObject } from 'xstate';
-import { codeOf, type CodedError } from '../../machines/kernel/coded-error.ts';
+import { codeOf, type CodedError, type ErrorJson } from '../../machines/kernel/coded-error.ts';
 import type { Backoff } from '../child-spec.ts';
 import type { Child } from '../child.ts';
 import { Asks, type Asked } from '../delivery/asks.ts';
@@ -36,11 +36,14 @@ import {
   type Slot,
   type StoredLetter,
 } from './store.ts';
+import { Survey } from './survey.ts';
 
 /** For a child whose spec has none; its first restart is at once. */
 const BACKOFF: Backoff = { minMs: 50, maxMs: 30_000, factor: 2, jitter: 0.2, resetAfterMs: 60_000 };
 /** Failed starts of an actor that never had a state, after which its mail is given up: about a minute. */
 const STARTS_MAX = 11;
+/** Crashes in a row over the result of a successful call, after which the actor is held. */
+const RESULT_FAILURES_MAX = 3;
 /** Time until the next look at an actor that could not sleep. */
 const BUSY_MS = 1000;
 const RECORD_CHARS_WARNED = 64 * 1024;
@@ -61,6 +64,7 @@ export interface OwnerHost {
 /** The actors of one kind in this process. */
 interface Pool {
   readonly kind: Kind;
+  readonly survey: Survey;
   supervisor: Supervisor | undefined;
   /** The one that got mail longest ago comes first. */
   readonly actors: Set<Loaded>;
@@ -81,6 +85,7 @@ interface Loaded {
   sleepAtMs: number;
   /** In a row. */
   failures: number;
+  resultFailures: number;
   failure: string;
   /** It finished as it started: beginning anew would not let it take a letter either. */
   endsAtOnce: boolean;
@@ -101,6 +106,8 @@ export class Owner {
   readonly #actors = new Map<string, Loaded>();
   /** Actors that have crashed, with the end of their back-off. Their mail stays in the store. */
   readonly #backingOff = new Map<Loaded, number>();
+  /** Actors that were held in this turn, and are still in memory. */
+  readonly #held = new Set<Loaded>();
   /** Actors with a timer that is due. It fires once the mail that was stored before its due time has been delivered. */
   readonly #overdue = new Set<Loaded>();
   /** Actors that have to leave this process and wait for a promise, with the end of their grace time. They get no mail. */
@@ -125,15 +132,18 @@ export class Owner {
     this.node = node;
     this.#scope = scope;
     this.#host = host;
-    this.#pools = new Map(
-      scope.kinds.map((kind) => [kind, { kind, supervisor: undefined, actors: new Set() }]),
-    );
     const onCommitted = (changes: Changes): void => {
       host.committed(changes);
       const isStopping = this.#pools.values().some((pool) => pool.supervisor?.isEnding);
       if (this.#isCrowded || isStopping || this.#leaving.size > 0) this.wake();
     };
     this.#commits = new Commits(scope, node, onCommitted, onLost);
+    this.#pools = new Map(
+      scope.kinds.map((kind) => {
+        const survey = new Survey(scope, kind, this.#commits);
+        return [kind, { kind, survey, supervisor: undefined, actors: new Set() }];
+      }),
+    );
     this.#ledger = host.createLedger(this.#journal(), (path) => {
       this.#overdue.add(this.#actors.get(path) as Loaded);
       this.wake();
@@ -181,6 +191,13 @@ export class Owner {
     if (!this.#isBalanced) await this.#balance();
     if (this.#owned.size === 0) return earliestOf(this.#leaving) - clock.monotonicNow();
 
+    const survey = this.#pools.values().find((pool) => !pool.survey.isDone)?.survey;
+    if (survey) {
+      await survey.step(this.#loop, (path) => this.#actors.has(path));
+      this.#dueMs = 0;
+      this.wake();
+    }
+
     const wanted = new Set<string>();
     for (const [actor, untilMs] of this.#backingOff)
       if (untilMs <= clock.monotonicNow() && this.#backingOff.delete(actor)) wanted.add(actor.path);
@@ -194,12 +211,15 @@ export class Owner {
     });
     for (const { path } of letters) wanted.add(path);
     if (wanted.size > 0 || this.#overdue.size > 0) {
-      await this.#wakeAll(wanted);
+      const held = await this.#wakeAll(wanted);
+      if (held.size > 0)
+        for (const { path, seq } of letters)
+          if (held.has(path)) this.#commits.next(0).parked.push(seq);
       for (const path of due) this.#correctWakeTime(path);
       this.#fireTimers(letters, readMs);
       await this.#deliver(letters, readMs);
     }
-    await this.#sleep(this.#sleepy());
+    await this.#sleep([...this.#sleepy(), ...this.#held]);
     if (wanted.size > 0) return 0;
 
     let nextMs = Math.min(earliestOf(this.#backingOff), earliestOf(this.#leaving));
@@ -218,7 +238,7 @@ export class Owner {
     const hasMore = letters.length === MAIL_MAX || 3 * chars >= BATCH_CHARS_MAX;
     const unreadMs = readMs - (hasMore ? (letters.at(-1)?.ageMs ?? 0) : 0);
     const firstMs = new Map(letters.toReversed().map(({ path, ageMs }) => [path, readMs - ageMs]));
-    for (const actor of [...this.#overdue]) {
+    for (const actor of this.#overdue) {
       const isRunning = actor.child?.status === 'running' && !this.#leaving.has(actor);
       if (isRunning) actor.child?.durable?.fireOverdue(firstMs.get(actor.path) ?? unreadMs);
       if (!isRunning || overdueSince(actor) === Infinity) this.#overdue.delete(actor);
@@ -297,6 +317,7 @@ export class Owner {
         } else if (!inboxes.has(owner)) take.push(one);
       }
     }
+    for (const { survey } of this.#pools.values()) survey.adopt(this.#owned.keys());
     return { take, give };
   }
 
@@ -339,14 +360,16 @@ export class Owner {
     const actor = this.#actors.get(path);
     if (
       actor?.record !== undefined &&
+      !this.#held.has(actor) &&
       (actor.outlook.wakeAtMs ?? Infinity) > this.#scope.clock.now()
     )
       this.#write({ path, record: actor.record, ids: [] });
   }
 
-  /** As many as there is room for; the mail of the others is read again. */
-  async #wakeAll(wanted: ReadonlySet<string>): Promise<void> {
+  /** As many as there is room for; the mail of the others is read again. Returns those that are held. */
+  async #wakeAll(wanted: ReadonlySet<string>): Promise<Set<string>> {
     const { store, kinds, clock } = this.#scope;
+    const held = new Set<string>();
     const asleep = [...wanted].filter((path) => !this.#actors.has(path));
     for (const [kind, paths] of Map.groupBy(asleep, (path) => kindAt(kinds, path))) {
       const pool = this.#pools.get(kind) as Pool;
@@ -360,16 +383,23 @@ export class Owner {
       const unknown = paths.map((path) => ({ path, rev: 0 }));
       const rows = await this.#loop.retry('Loading actors', () => store.load(unknown));
       const byPath = new Map(rows.map((row) => [row.path, row]));
-      for (const path of paths) this.#load(pool, path, byPath.get(path));
+      for (const path of paths) {
+        const row = byPath.get(path);
+        if (row?.isHeld) held.add(path);
+        else this.#load(pool, path, row);
+      }
     }
-    const nowMs = clock.monotonicNow();
+    const [nowMs, wallMs] = [clock.monotonicNow(), clock.now()];
     for (const path of wanted) {
       const actor = this.#actors.get(path);
       if (!actor) continue;
       this.#keepAwake(actor, nowMs + actor.pool.kind.sleepAfterMs);
       if (!actor.child) this.#host.tree.queue.post({ run: () => (this.#start(actor), 1) });
+      else if (actor.child.cell && (actor.outlook.wakeAtMs ?? Infinity) <= wallMs)
+        this.#host.tree.host.expireTimers(actor.child.cell, wallMs);
     }
     await this.#supervised();
+    return held;
   }
 
   #load(pool: Pool, path: string, row: ActorRow | undefined): void {
@@ -385,6 +415,7 @@ export class Owner {
       startedMs: 0,
       sleepAtMs: 0,
       failures: 0,
+      resultFailures: 0,
       failure: '',
       endsAtOnce: false,
       suspects: 0,
@@ -394,7 +425,7 @@ export class Owner {
   #start(actor: Loaded): void {
     const { kind, supervisor } = actor.pool;
     if (this.#isStopped || supervisor?.status !== 'running') return;
-    if (this.#backingOff.has(actor) || endOf(actor) !== undefined) return;
+    if (this.#backingOff.has(actor) || this.#held.has(actor) || endOf(actor) !== undefined) return;
     const child = supervisor.add(kind.template, keyOf(kind, actor.path));
     actor.child = child;
     actor.startedMs = this.#scope.clock.monotonicNow();
@@ -402,13 +433,34 @@ export class Owner {
       if (type !== 'down') return;
       unwatch();
       actor.child = undefined;
-      if (reason?.type === 'error') this.#backOff(actor, child, reason.cause?.message ?? '');
+      if (reason?.type === 'error') this.#crashed(actor, child, reason.cause);
     });
     child.incarnation = child.restarts = actor.failures;
     child.isRestart = actor.failures > 0;
     child.waiters = [({ type }) => type === 'failed' && supervisor.remove(child)];
     child.launch();
     actor.endsAtOnce = child.cell?.exit?.type === 'normal';
+  }
+
+  #crashed(actor: Loaded, child: Child, cause: ErrorJson | undefined): void {
+    actor.resultFailures = child.durable?.hasPendingResult ? actor.resultFailures + 1 : 0;
+    if (cause?.code === 'MESH_ERR_JOURNAL_SNAPSHOT_HELD') this.#hold(actor, child, cause);
+    else if (actor.resultFailures < RESULT_FAILURES_MAX)
+      this.#backOff(actor, child, cause?.message ?? '');
+    else this.#hold(actor, child, resultCrashes(actor.path, cause?.message ?? '').toJSON());
+  }
+
+  /** The hold is stored, so that neither the actor nor its mail takes a place that a healthy actor needs. */
+  #hold(actor: Loaded, child: Child, cause: ErrorJson): void {
+    const { path, slot } = actor;
+    const { code = cause.code, reason = cause.message } = cause.details as {
+      code?: string;
+      reason?: string;
+    };
+    this.#commits.next(0).holds.push({ path, slot, code, reason: storedReason(reason) });
+    this.#held.add(actor);
+    this.#host.tree.reports.tell(child, 'set_aside', () => ({ cause }));
+    this.#loop.wake();
   }
 
   #backOff(actor: Loaded, child: Child, failure: string): void {
@@ -481,9 +533,8 @@ export class Owner {
   #bury(letter: StoredLetter, why: string): void {
     const { seq, path, event } = letter;
     const changes = this.#commits.next(event.length);
-    const reason = why.slice(0, REASON_CHARS_MAX).replaceAll(/[\p{Cc}\p{Cs}]/gu, ' ');
     changes.consumed.push(seq);
-    changes.dead.push({ path, event, reason });
+    changes.dead.push({ path, event, reason: storedReason(why) });
     const parsed: Asked<EventObject> = eventOf(letter, this.#host.tree) ?? { type: '?' };
     this.#host.tree.letter(path, parsed, 'unhandled');
     if (typeof parsed.replyTo !== 'string') return;
@@ -529,6 +580,7 @@ export class Owner {
       this.#actors.delete(actor.path);
       this.#backingOff.delete(actor);
       this.#leaving.delete(actor);
+      this.#held.delete(actor);
       actor.pool.actors.delete(actor);
       this.#dueMs = Math.min(this.#dueMs, actor.outlook.wakeAtMs ?? Infinity);
     }
@@ -619,6 +671,9 @@ export class Owner {
   }
 }
 
+const storedReason = (text: string): string =>
+  text.slice(0, REASON_CHARS_MAX).replaceAll(/[\p{Cc}\p{Cs}]/gu, ' ');
+
 /** The due time of its first timer that waits to be fired; Infinity if none does. */
 const overdueSince = ({ child }: Loaded): number => child?.durable?.overdue[0]?.dueAtMs ?? Infinity;
 
@@ -657,6 +712,13 @@ const versionOlder = ({ path, tag }: Kind, found: string): CodedError =>
     'MESH_ERR_CLUSTER_VERSION_OLDER',
     `Mail for actors of ${path} waits: ${found ? `version ${found}` : 'a newer program'} has ` +
       `written them, and this process has version ${tag.version ?? 'none'}.`,
+    { details: { path } },
+  );
+
+const resultCrashes = (path: string, failure: string): CodedError =>
+  clusterError(
+    'MESH_ERR_CLUSTER_RESULT_CRASHES',
+    `${path} is held, because it keeps crashing while it handles the result of a successful call: ${failure}`,
     { details: { path } },
   );
 

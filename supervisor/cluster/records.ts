@@ -9,7 +9,7 @@ import { readRecord, type DurableRecord } from '../durable/record.ts';
 import type { ClusterOverview, KeyedActorView, LetterView } from './cluster.types.ts';
 import { keyOf, type Kind } from './kind.ts';
 import { once } from './loop.ts';
-import type { ClusterStore, ShownLetter } from './store.ts';
+import { PARKED_OFFSET, type ClusterStore, type ShownLetter } from './store.ts';
 
 export interface Outlook {
   /** 0 while it has work under way, which begins again at once if its process dies. */
@@ -17,10 +17,13 @@ export interface Outlook {
   readonly isFinished: boolean;
 }
 
-interface Persisted {
+export interface Persisted {
   readonly status?: string;
   readonly value?: unknown;
-  readonly children?: Readonly<Record<string, { readonly snapshot: Persisted }>>;
+  readonly historyValue?: unknown;
+  readonly children?: Readonly<
+    Record<string, { readonly src: string; readonly snapshot: Persisted }>
+  >;
 }
 
 const IDLE: Outlook = { wakeAtMs: null, isFinished: false };
@@ -48,7 +51,8 @@ function isWorking(snapshot: Persisted): boolean {
   return Object.values(snapshot.children).some((child) => isWorking(child.snapshot));
 }
 
-function parsed(text: string): Partial<DurableRecord & { snapshot: Persisted }> {
+/** The fields of a record as JSON has them, without any check. */
+export function parsed(text: string): Partial<DurableRecord & { snapshot: Persisted }> {
   try {
     return { ...(JSON.parse(text) as object) };
   } catch {
@@ -57,14 +61,17 @@ function parsed(text: string): Partial<DurableRecord & { snapshot: Persisted }> 
   }
 }
 
+/** The input that the actor gets at its first start. */
+export const inputOf = ({ template: { input } }: Kind, path: string): unknown =>
+  typeof input === 'function'
+    ? (input as (scope: InputScope) => unknown)({ path, incarnation: 1 })
+    : input;
+
 /** The snapshot of a record, or the initial one. No actor is started. Throws `MESH_ERR_JOURNAL_SNAPSHOT_…`. */
 export function snapshotFrom(kind: Kind, path: string, text?: string | null): Snapshot<unknown> {
-  const { logic, resume, input: given } = kind.template;
+  const { logic, resume } = kind.template;
   const id = keyOf(kind, path);
-  const input = (): unknown =>
-    typeof given === 'function'
-      ? (given as (scope: InputScope) => unknown)({ path, incarnation: 1 })
-      : given;
+  const input = (): unknown => inputOf(kind, path);
   if (text === undefined) return createActor(logic, { id, input: input() }).getSnapshot();
   if (text === null) return { status: 'done', output: undefined, error: undefined };
   // During a release, an old process shows what a new one wrote if it knows the state.
@@ -92,10 +99,11 @@ export function snapshotFrom(kind: Kind, path: string, text?: string | null): Sn
 
 export const overviewOf = (store: ClusterStore): Promise<ClusterOverview> =>
   once('Reading the cluster', async () => {
-    const { waiting, oldest, deadCount, dead, ...rest } = await store.overview();
+    const { waiting, oldest, deadCount, dead, heldCount, held, ...rest } = await store.overview();
     return {
       ...rest,
       mail: { waiting, oldest: oldest.map(withEvent) },
+      held: { count: heldCount, newest: held },
       deadLetters: { count: deadCount, newest: dead.map(withEvent) },
     };
   });
@@ -104,6 +112,7 @@ const withEvent = <Shown extends ShownLetter>(
   letter: Shown,
 ): Omit<Shown, 'event'> & LetterView => ({
   ...letter,
+  seq: letter.seq < 0 ? letter.seq + PARKED_OFFSET : letter.seq,
   event: { type: '?', ...parsed(letter.event) },
 });
 

@@ -2,7 +2,13 @@
  * The database of keyed actors as a port. Each call is atomic. A call that rejects may still take effect,
  * also later; each is written so that repeating it is safe. Adapters: `runtime/system/keyed-store/`.
  */
-import type { ClusterOverview, KeyedActorView, LetterView, ProcessView } from './cluster.types.ts';
+import type {
+  ClusterOverview,
+  HeldActorView,
+  KeyedActorView,
+  LetterView,
+  ProcessView,
+} from './cluster.types.ts';
 
 export interface ClusterStore {
   /** Makes the slots of these keyed supervisors where they are missing. Returns the first slot of each. */
@@ -18,7 +24,10 @@ export interface ClusterStore {
 
   /** Processes and slots as of one moment. */
   layout(): Promise<Layout>;
-  /** Takes slots that are still as they were seen, and frees others. Fenced and numbered like `commit`. */
+  /**
+   * Takes slots that are still as they were seen, and frees others. Fenced and numbered like `commit`. Ends the holds in the
+   * slots that it takes, and brings their parked mail back.
+   */
   move(move: Move): Promise<void>;
 
   /**
@@ -28,17 +37,21 @@ export interface ClusterStore {
   post(sender: number, batch: number, letters: readonly Posted[]): Promise<readonly number[]>;
   /** The BATCH_MAX actors for which most letters wait. */
   backlog(): Promise<readonly { readonly path: string; readonly waiting: number }[]>;
-  /** The oldest letters, at most MAIL_MAX and about BATCH_CHARS_MAX. */
+  /** The oldest letters that are not parked, at most MAIL_MAX and about BATCH_CHARS_MAX. */
   mail(of: Selection): Promise<readonly StoredLetter[]>;
   /** Letters in ANSWER_SLOT whose path starts so; bounded like `mail`. */
   answers(prefix: string): Promise<readonly StoredLetter[]>;
   /** Deletes letters that no keyed actor consumes. */
   remove(seqs: readonly number[]): Promise<void>;
 
-  /** At most BATCH_MAX actors that are to be woken, and the first time after `nowMs` at which another one is. */
+  /** At most BATCH_MAX actors that are due and not held, and the first time after `nowMs` at which another one is due. */
   due(of: Selection, nowMs: number): Promise<{ paths: readonly string[]; nextMs: number | null }>;
   /** The rows that exist and have a higher `rev` than the given one. */
-  load(known: readonly Omit<ActorRow, 'record'>[]): Promise<readonly ActorRow[]>;
+  load(known: readonly Omit<ActorRow, 'record'>[]): Promise<readonly LoadedRow[]>;
+  /** The next BATCH_MAX paths of a supervisor's actors, in the order of the database. The first page is after ''. */
+  paths(supervisor: string, after: string): Promise<readonly string[]>;
+  /** The release that has last surveyed each slot; see `survey.ts`. */
+  surveys(): Promise<readonly { readonly slot: number; readonly release: string }[]>;
   /** All or nothing. A number that was committed is not written again. */
   commit(node: number, number: number, changes: Changes): Promise<CommitResult>;
 
@@ -75,6 +88,12 @@ export const ANSWER_SLOT = 0;
 export const REFUSAL_SUFFIX = '-refused';
 /** Letters for durable children that are not keyed; only a tree with a file has such. */
 export const LOCAL_SLOT = 1;
+
+/**
+ * Mail for a held actor is parked by subtracting this from its `seq`. Owners read only positive numbers, so parked mail costs them
+ * nothing. A release that knows no holds still finds it, in order and ahead of newer mail.
+ */
+export const PARKED_OFFSET = 2 ** 52;
 
 /** Letters or actors in one statement. */
 export const BATCH_MAX = 1000;
@@ -164,6 +183,11 @@ export interface ActorRow {
   readonly rev: number;
 }
 
+export interface LoadedRow extends ActorRow {
+  /** SQLite gives 0 or 1. */
+  readonly isHeld: boolean | number;
+}
+
 interface ActorWrite extends ActorRow {
   readonly slot: number;
   readonly wakeAtMs: number | null;
@@ -179,18 +203,27 @@ export interface Changes {
   readonly dead: { readonly path: string; readonly event: string; readonly reason: string }[];
   readonly quarantined: { readonly path: string; readonly record: string; readonly code: string }[];
   readonly versions: Omit<Slot, 'owner'>[];
+  readonly holds: (Omit<HeldActorView, 'ageMs'> & { readonly slot: number })[];
+  /** The `seq` of letters to park. A letter stays as it is unless an earlier commit has held its actor. */
+  readonly parked: number[];
+  /** Paths of sleeping actors that become due at once. None of them is in `actors`. */
+  readonly woken: string[];
+  /** The surveying release by slot. */
+  readonly surveys: Map<number, string>;
 }
 
 export interface ShownLetter extends Omit<LetterView, 'event'> {
   readonly event: string;
 }
 
-export interface StoredOverview extends Omit<ClusterOverview, 'mail' | 'deadLetters'> {
+export interface StoredOverview extends Omit<ClusterOverview, 'mail' | 'deadLetters' | 'held'> {
   readonly waiting: number;
   readonly oldest: readonly ShownLetter[];
+  readonly heldCount: number;
+  readonly held: readonly HeldActorView[];
   readonly deadCount: number;
   readonly dead: readonly (ShownLetter & { readonly reason: string })[];
 }
 
-type FoundActor = Pick<KeyedActorView, 'path' | 'process' | 'wakeAtMs' | 'waiting'> &
+type FoundActor = Pick<KeyedActorView, 'path' | 'process' | 'wakeAtMs' | 'waiting' | 'heldReason'> &
   Pick<ActorRow, 'record'>;

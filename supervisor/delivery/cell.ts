@@ -19,9 +19,12 @@ export interface Letter {
 
 /** A delayed event. */
 export interface Timer {
-  readonly handle: TimerId;
+  /** Undefined once it is due; see `CellDurability.deferTimer`. */
+  handle: TimerId;
   readonly dueAtMs: number;
   readonly event: EventObject;
+  /** Sends the event, unless the timer has been cancelled. */
+  readonly fire: () => void;
 }
 
 /** Whoever supervises a cell: gets its end, once. */
@@ -61,8 +64,8 @@ export interface CellDurability {
   handle(cell: Cell, source: Cell | undefined, event: EventObject, deliver: () => void): void;
   /** The actor is failing; its timers and what it owns are still there. */
   crashing(cell: Cell): void;
-  /** A timer is due. Returns true if `fire` is to be called later, after the stored mail that is older. */
-  deferTimer(dueAtMs: number, fire: () => void): boolean;
+  /** A timer is due. Returns true if it is to be fired later, after the stored mail that is older. */
+  deferTimer(timer: Timer): boolean;
   /** Something changed outside of a turn. */
   changed(): void;
   readonly deadlines: {

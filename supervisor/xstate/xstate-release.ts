@@ -8,7 +8,7 @@ import type { BuiltinAction, MachineSnapshot, Scope } from '../plans/machine-sha
 import { actorNamesOf, familyOf, logicOf, nodesOf, waitsIn } from './xstate-chart.ts';
 import { spawnChild } from './xstate-five.ts';
 import { renamedOf } from './xstate-renamed.ts';
-import { internals, isMachine, type ActorInternals } from './xstate-shape.ts';
+import { beforeCrash, internals, isMachine, type ActorInternals } from './xstate-shape.ts';
 
 interface Invocation {
   readonly id: string;
@@ -51,7 +51,9 @@ function visitMachines(
   visit: (machine: ActorInternals, address: string) => void,
   address = '',
 ): void {
-  if (!isMachine(actor.logic) || actor._snapshot.status !== 'active') return;
+  // The last record of a crashing actor holds its state from before the crash.
+  const snapshot = address === '' ? beforeCrash(actor._snapshot) : actor._snapshot;
+  if (!isMachine(actor.logic) || snapshot?.status !== 'active') return;
   visit(actor, address);
   const { children } = actor._snapshot as unknown as MachineSnapshot;
   for (const id in children) {

@@ -1,5 +1,5 @@
 /** Keyed actors as their journal has them: also those that sleep, or run in another process. */
-import type { LetterView, Tree } from '../../../supervisor/index.ts';
+import type { KeyedActorView, LetterView, Tree } from '../../../supervisor/index.ts';
 import { machineOfSnapshot, type ChartRegistry } from '../recorder/chart-registry.ts';
 import { factsOf } from '../recorder/recorder.ts';
 import { payloadOf, shown } from '../recorder/redact.ts';
@@ -16,6 +16,11 @@ const lineOf = ({ event, reason, ...letter }: LetterView & { reason?: string }):
   ...(reason && { reason: shown(reason) as string }),
 });
 
+const redacted = (actor: KeyedActorView): KeyedActorView => ({
+  ...actor,
+  heldReason: actor.heldReason && (shown(actor.heldReason) as string),
+});
+
 /** With the actors whose key or path starts with `text`. MESH_ERR_CLUSTER_UNAVAILABLE. */
 export async function clusterView({ cluster }: Tree, text: string): Promise<ClusterView> {
   if (cluster === undefined)
@@ -24,7 +29,7 @@ export async function clusterView({ cluster }: Tree, text: string): Promise<Clus
       why: 'This tree has no keyed actors.',
       hint: 'Give a pool `keyed: {}`.',
     };
-  const [{ mail, deadLetters, ...rest }, found] = await Promise.all([
+  const [{ mail, deadLetters, held, ...rest }, found] = await Promise.all([
     cluster.overview(),
     cluster.find(text, FOUND_MAX + 1),
   ]);
@@ -34,7 +39,11 @@ export async function clusterView({ cluster }: Tree, text: string): Promise<Clus
     node: cluster.node ?? null,
     mail: { count: mail.waiting, rows: mail.oldest.map(lineOf) },
     deadLetters: { count: deadLetters.count, rows: deadLetters.newest.map(lineOf) },
-    found: found.slice(0, FOUND_MAX),
+    held: {
+      ...held,
+      newest: held.newest.map((one) => ({ ...one, reason: shown(one.reason) as string })),
+    },
+    found: found.slice(0, FOUND_MAX).map(redacted),
     hasMore: found.length > FOUND_MAX,
   };
 }
@@ -46,8 +55,13 @@ export async function savedDetails(
   charts: ChartRegistry,
 ): Promise<ActorDetails | undefined> {
   if (tree.cluster?.logicOf(path) === undefined) return undefined;
-  const [snapshot, [saved]] = await Promise.all([tree.read(path), tree.cluster.find(path, 1)]);
+  const [saved] = await tree.cluster.find(path, 1);
   if (saved?.path !== path) return undefined;
+  const snapshot = await tree.read(path).catch((error: unknown) => {
+    // The record of a held actor usually does not fit the machine; its reason is shown instead.
+    if (saved.heldReason === null) throw error;
+    return undefined;
+  });
   const machine = machineOfSnapshot(snapshot);
   return {
     path,
@@ -57,6 +71,6 @@ export async function savedDetails(
     ...(saved.isFinished && { accepts: [] }),
     steps: [],
     timers: saved.wakeAtMs ? [{ event: 'next timer', dueAtMs: saved.wakeAtMs }] : [],
-    saved,
+    saved: redacted(saved),
   };
 }

@@ -74,20 +74,32 @@ export const MIGRATIONS: readonly Migration[] = [
       CREATE INDEX ON @.mesh_quarantine (path, seq);
     `,
   },
+  {
+    oldest: 1,
+    sql: `
+      -- Actors that do not run until a process takes their slot again. Their mail has a negative seq.
+      CREATE TABLE @.mesh_hold (
+        path text COLLATE "C" PRIMARY KEY, slot int NOT NULL, code text NOT NULL, reason text NOT NULL,
+        at timestamptz NOT NULL DEFAULT now()
+      );
+      -- The release of the machine that has last looked at the sleeping actors of a slot.
+      CREATE TABLE @.mesh_survey (slot int PRIMARY KEY, release text NOT NULL);
+    `,
+  },
 ];
 
 export type Query = <Row>(sql: string, ...values: unknown[]) => Promise<Row[]>;
 
 /**
  * Runs inside of a transaction that holds the schema's lock. Needs no right to create anything where the tables are up to
- * date. Rejects with MESH_ERR_JOURNAL_SCHEMA_NEWER and MESH_ERR_CLUSTER_SETUP.
+ * date. Returns their version. Rejects with MESH_ERR_JOURNAL_SCHEMA_NEWER and MESH_ERR_CLUSTER_SETUP.
  */
 export async function migrate(
   query: Query,
   schema: string,
   migrations: readonly Migration[],
   creates: boolean,
-): Promise<void> {
+): Promise<number> {
   const [found] = await query<{ hasSchema: boolean; hasTables: boolean; encoding: string }>(
     `SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = $1) AS "hasSchema",
       EXISTS (SELECT FROM pg_tables WHERE schemaname = $1 AND tablename = 'mesh_schema') AS "hasTables",
@@ -111,7 +123,7 @@ export async function migrate(
       { hint: 'Run the newer program.' },
     );
   if (!creates) {
-    if (found.hasTables) return;
+    if (found.hasTables) return version;
     throw clusterError(
       'MESH_ERR_CLUSTER_SETUP',
       `Schema ${schema} has no tables of keyed actors.`,
@@ -126,4 +138,5 @@ export async function migrate(
     await query(step.sql);
     await query('INSERT INTO @.mesh_schema (version, oldest) VALUES ($1, $2)', at + 1, step.oldest);
   }
+  return Math.max(version, migrations.length);
 }

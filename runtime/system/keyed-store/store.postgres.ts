@@ -14,6 +14,7 @@ import {
   EVERYBODY,
   ID_KEPT_MS,
   MAIL_MAX,
+  PARKED_OFFSET,
   SHOWN_MAX,
   SLOTS,
   type ClusterStore,
@@ -38,6 +39,15 @@ const PROCESSES = `SELECT node, name, coalesce(inbox, node) AS inbox, versions, 
 /** Written with NOT IN, so that the planner expects many rows and walks the index in order. */
 const SELECTED = `(substr($1::bytea, slot + 1, 1) NOT IN ('', '\\x00') AND path <> ALL ($2::text[])
   OR path = ANY ($3::text[]))`;
+
+const NO_HOLDS = `(SELECT '' AS path, '' AS code, '' AS reason, now() AS at LIMIT 0)`;
+
+/** Puts the deleted letters of the table `from` back, under another `seq`. */
+const renumber = (
+  from: string,
+  by: number,
+): string => `INSERT INTO @.mesh_mail (seq, at, slot, path, event)
+  OVERRIDING SYSTEM VALUE SELECT seq + ${by}, at, slot, path, event FROM ${from}`;
 
 const listOf = (sql: string): string => `(SELECT coalesce(json_agg(r), '[]') FROM (${sql}) AS r)`;
 
@@ -73,17 +83,19 @@ export async function openPostgresStore(
 ): Promise<ClusterStore> {
   const connections = await connectTo(url, schema, { acceptsStandby: !creates });
   try {
-    await once('Opening the journal in PostgreSQL', () =>
+    const version = await once('Opening the journal in PostgreSQL', () =>
       connections.exclusively((query) => migrate(query, schema, migrations, creates)),
     );
-    return storeOn(connections, schema);
+    return storeOn(connections, schema, version);
   } catch (error) {
     await connections.close();
     throw error;
   }
 }
 
-function storeOn(connections: Connections, schema: string): ClusterStore {
+function storeOn(connections: Connections, schema: string, version: number): ClusterStore {
+  // Commands read the tables without migrating them.
+  const holds = version > 1 ? '@.mesh_hold' : NO_HOLDS;
   const { query, read, exclusively } = connections;
   const one = async <Row>(sql: string, ...values: unknown[]) =>
     (await query<Row>(sql, ...values))[0] as Row;
@@ -157,10 +169,13 @@ function storeOn(connections: Connections, schema: string): ClusterStore {
     async move({ node, number, take, give }) {
       const sql = `
         WITH fence AS (UPDATE @.mesh_node SET moves = $2 WHERE node = $1 AND moves < $2 RETURNING node),
-        given AS (UPDATE @.mesh_slot SET owner = NULL FROM fence WHERE slot = ANY ($3::int[]) AND owner = node)
-        UPDATE @.mesh_slot AS s SET owner = node
-        FROM fence, json_to_recordset($4) AS r (slot int, owner bigint, version text)
-        WHERE s.slot = r.slot AND (s.owner, s.version) IS NOT DISTINCT FROM (r.owner, r.version)`;
+        given AS (UPDATE @.mesh_slot SET owner = NULL FROM fence WHERE slot = ANY ($3::int[]) AND owner = node),
+        taken AS (UPDATE @.mesh_slot AS s SET owner = node
+          FROM fence, json_to_recordset($4) AS r (slot int, owner bigint, version text)
+          WHERE s.slot = r.slot AND (s.owner, s.version) IS NOT DISTINCT FROM (r.owner, r.version) RETURNING s.slot),
+        retried AS (DELETE FROM @.mesh_hold WHERE slot IN (TABLE taken)),
+        parked AS (DELETE FROM @.mesh_mail WHERE seq < 0 AND slot IN (TABLE taken) RETURNING *)
+        ${renumber('parked', PARKED_OFFSET)}`;
       await query(sql, node, number, give, JSON.stringify(take));
     },
 
@@ -197,7 +212,8 @@ function storeOn(connections: Connections, schema: string): ClusterStore {
         `SELECT path, count(*) AS waiting FROM @.mesh_mail GROUP BY 1 ORDER BY 2 DESC LIMIT ${BATCH_MAX}`,
       ),
 
-    mail: ({ slots, except, also }) => query(lettersWhere(SELECTED), slots, except, also),
+    mail: ({ slots, except, also }) =>
+      query(lettersWhere(`seq > 0 AND ${SELECTED}`), slots, except, also),
 
     answers: (prefix) =>
       query(lettersWhere(`slot = ${ANSWER_SLOT} AND starts_with(path, $1)`), prefix),
@@ -208,7 +224,8 @@ function storeOn(connections: Connections, schema: string): ClusterStore {
     },
 
     due({ slots, except, also }, nowMs) {
-      const from = `FROM @.mesh_actor WHERE ${SELECTED} AND wake_at`;
+      const from = `FROM @.mesh_actor AS a WHERE ${SELECTED}
+        AND NOT EXISTS (SELECT FROM @.mesh_hold WHERE path = a.path) AND wake_at`;
       const sql = `SELECT to_json(ARRAY(SELECT path ${from} <= $4 ORDER BY wake_at LIMIT ${BATCH_MAX})) AS paths,
         (SELECT min(wake_at) ${from} > $4) AS "nextMs"`;
       return one(sql, slots, except, also, nowMs);
@@ -219,15 +236,26 @@ function storeOn(connections: Connections, schema: string): ClusterStore {
       const table = tableOf(values, known, { path: 'text', rev: 'bigint' });
       // LIMIT keeps the planner from scanning all actors for a hash join.
       const sql = `SELECT a.* FROM ${table}, LATERAL (
-        SELECT path, record, rev FROM @.mesh_actor WHERE path = r.path AND rev > r.rev LIMIT 1) AS a`;
+        SELECT path, record, rev, code IS NOT NULL AS "isHeld" FROM @.mesh_actor LEFT JOIN ${holds} AS h USING (path)
+        WHERE path = r.path AND rev > r.rev LIMIT 1) AS a`;
       return read(sql, ...values);
     },
+
+    async paths(supervisor, after) {
+      const sql = `SELECT path FROM @.mesh_actor WHERE path > $1 AND path < $2 ORDER BY path LIMIT ${BATCH_MAX}`;
+      const rows = await read<{ path: string }>(sql, after || `${supervisor}/`, `${supervisor}0`);
+      return rows.map(({ path }) => path);
+    },
+
+    surveys: () => query('SELECT slot, release FROM @.mesh_survey'),
 
     /**
      * The first part is the fence. The DELETE that declares a process dead waits for a commit that is under way, and a
      * commit after it finds no row and writes nothing. A wrong `rev` or a missing letter makes the whole statement fail.
      */
-    async commit(node, number, { actors, consumed, letters, dead, quarantined, versions }) {
+    async commit(node, number, changes) {
+      const { actors, consumed, letters, dead, quarantined, versions, parked, woken, surveys } =
+        changes;
       const values: unknown[] = [node, number];
       const parts = [
         'UPDATE @.mesh_node SET commits = $2 WHERE node = $1 AND commits < $2 RETURNING node',
@@ -270,10 +298,28 @@ function storeOn(connections: Connections, schema: string): ClusterStore {
       if (versions.length > 0)
         parts.push(`UPDATE @.mesh_slot AS s SET version = r.version
           FROM ${json(versions)} AS r (slot int, version text) WHERE s.slot = r.slot AND ${isAlive}`);
+      if (changes.holds.length > 0)
+        parts.push(`INSERT INTO @.mesh_hold (path, slot, code, reason)
+          SELECT * FROM ${json(changes.holds)} AS r (path text, slot int, code text, reason text)
+          WHERE ${isAlive} ON CONFLICT DO NOTHING`);
+      if (parked.length > 0)
+        parts.push(
+          `DELETE FROM @.mesh_mail WHERE seq = ANY ((SELECT $${values.push(parked)}::bigint[])::bigint[])
+            AND path IN (SELECT path FROM @.mesh_hold) AND ${isAlive} RETURNING *`,
+          renumber(`part${parts.length}`, -PARKED_OFFSET),
+        );
+      if (woken.length > 0)
+        parts.push(
+          `UPDATE @.mesh_actor SET wake_at = 0 WHERE path = ANY ($${values.push(woken)}::text[]) AND ${isAlive}`,
+        );
+      if (surveys.size > 0)
+        parts.push(`INSERT INTO @.mesh_survey (slot, release)
+          SELECT * FROM ${json(Array.from(surveys, ([slot, release]) => ({ slot, release })))} AS r (slot int, release text)
+          WHERE ${isAlive} ON CONFLICT (slot) DO UPDATE SET release = excluded.release`);
       const sql = `WITH ${parts.map((part, at) => `part${at} AS (${part})`).join(', ')} SELECT ${check} FROM part0`;
       try {
         const isWritten = (await query(sql, ...values)).length > 0;
-        vacuumAfter(consumed.length);
+        vacuumAfter(consumed.length + parked.length);
         if (isWritten) return 'committed';
       } catch (error) {
         if (!STALE.has(codeOf(error))) throw error;
@@ -306,20 +352,22 @@ function storeOn(connections: Connections, schema: string): ClusterStore {
     async overview() {
       const ms = (interval: string) => `round(extract(epoch FROM ${interval}) * 1000)`;
       const list = (columns: string, table: string, order: string) =>
-        listOf(`SELECT ${columns}, ${ms('clock_timestamp() - at')} AS "ageMs" FROM @.${table}
-          ORDER BY seq ${order} LIMIT ${SHOWN_MAX}`);
-      const mail = `mesh_mail WHERE slot <> ${ANSWER_SLOT}`;
+        listOf(`SELECT ${columns}, ${ms('clock_timestamp() - at')} AS "ageMs" FROM ${table}
+          ORDER BY ${order} LIMIT ${SHOWN_MAX}`);
+      const mail = `@.mesh_mail WHERE slot <> ${ANSWER_SLOT}`;
       const [overview] = await read<StoredOverview>(`SELECT
         ${listOf(`SELECT node, name, ${ms('lease_until - now()')} AS "leaseLeftMs", awake, commit_ms AS "commitMs", versions,
           count(slot) AS slots FROM @.mesh_node LEFT JOIN @.mesh_slot ON owner = node GROUP BY node ORDER BY node`)} AS processes,
         ${listOf(`SELECT path, count(*) AS slots, count(*) - count(node) AS unowned
           FROM @.mesh_supervisor JOIN @.mesh_slot ON slot / ${SLOTS} = id LEFT JOIN @.mesh_node ON node = owner
           GROUP BY path ORDER BY path`)} AS supervisors,
-        (SELECT count(*) FROM @.${mail}) AS waiting,
-        ${list('seq, path, event', mail, 'ASC')} AS oldest,
+        (SELECT count(*) FROM ${mail}) AS waiting,
+        ${list('seq, path, event', mail, 'seq')} AS oldest,
         (SELECT count(*) FROM @.mesh_dead_letter) AS "deadCount",
-        ${list('seq, path, event, reason', 'mesh_dead_letter', 'DESC')} AS dead,
-        ${list('path, code', 'mesh_quarantine', 'DESC')} AS quarantined`);
+        ${list('seq, path, event, reason', '@.mesh_dead_letter', 'seq DESC')} AS dead,
+        (SELECT count(*) FROM ${holds} AS h) AS "heldCount",
+        ${list('path, code, reason', `${holds} AS h`, 'at DESC, path')} AS held,
+        ${list('path, code', '@.mesh_quarantine', 'seq DESC')} AS quarantined`);
       const count = `SELECT count(*) AS actors FROM @.mesh_actor WHERE path > $1 || '/' AND path < $1 || '0'`;
       for (const supervisor of overview?.supervisors ?? [])
         Object.assign(supervisor, ...(await read<object>(count, supervisor.path)));
@@ -328,9 +376,9 @@ function storeOn(connections: Connections, schema: string): ClusterStore {
 
     find: (prefix, limit) =>
       read(
-        `SELECT path, record, wake_at AS "wakeAtMs", name AS process, coalesce(waiting, 0) AS waiting
+        `SELECT path, record, wake_at AS "wakeAtMs", name AS process, coalesce(waiting, 0) AS waiting, reason AS "heldReason"
           FROM (SELECT * FROM @.mesh_actor WHERE path >= $1 AND path < $2 ORDER BY path LIMIT $3) AS a
-          JOIN @.mesh_slot USING (slot) LEFT JOIN @.mesh_node ON node = owner
+          JOIN @.mesh_slot USING (slot) LEFT JOIN @.mesh_node ON node = owner LEFT JOIN ${holds} AS h USING (path)
           LEFT JOIN (SELECT path, count(*) AS waiting FROM @.mesh_mail GROUP BY 1) AS m USING (path) ORDER BY path`,
         prefix,
         `${prefix}\u{10FFFF}`,

@@ -12,12 +12,13 @@ import {
   DEAD_LETTERS_MAX,
   ID_KEPT_MS,
   MAIL_MAX,
+  PARKED_OFFSET,
   SHOWN_MAX,
   SLOTS,
-  type ActorRow,
   type ClusterStore,
   type CommitResult,
   type Letter,
+  type LoadedRow,
   type Process,
   type Selection,
   type Slot,
@@ -50,11 +51,16 @@ const SCHEMA = `
   CREATE TABLE IF NOT EXISTS mesh_quarantine (
     seq INTEGER PRIMARY KEY, path TEXT, record TEXT, code TEXT, at REAL);
   CREATE INDEX IF NOT EXISTS mesh_quarantine_path ON mesh_quarantine (path, seq);
+  CREATE TABLE IF NOT EXISTS mesh_hold (path TEXT PRIMARY KEY, slot INTEGER, code TEXT, reason TEXT, at REAL);
+  CREATE TABLE IF NOT EXISTS mesh_survey (slot INTEGER PRIMARY KEY, release TEXT);
 `;
 
 /** The first parameter of a statement with this condition is the time. */
 const SELECTED = `(substr(?2, slot + 1, 1) = x'01' AND path NOT IN (SELECT value FROM json_each(?3))
   OR path IN (SELECT value FROM json_each(?4)))`;
+
+/** One parameter: a JSON array. */
+const LIST = '(SELECT value FROM json_each(?))';
 
 /** Rolls back a commit that is based on outdated rows. */
 class StaleCommit extends Error {}
@@ -95,10 +101,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
   const addLetter = ({ slot, path, event }: Letter) =>
     run('INSERT INTO mesh_mail VALUES (NULL, ?, ?, ?, ?)', slot, path, clock.now(), event);
   const remove = (seqs: readonly number[]): number =>
-    run(
-      'DELETE FROM mesh_mail WHERE seq IN (SELECT value FROM json_each(?))',
-      JSON.stringify(seqs),
-    );
+    run(`DELETE FROM mesh_mail WHERE seq IN ${LIST}`, JSON.stringify(seqs));
   const setAside = (path: string, record: string | null, code: string) =>
     run('INSERT INTO mesh_quarantine VALUES (NULL, ?, ?, ?, ?)', path, record, code, clock.now());
   const letters = (where: string, ...values: SQLInputValue[]): StoredLetter[] => {
@@ -205,7 +208,15 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
           return;
         const sql = 'UPDATE mesh_slot SET owner = ? WHERE slot = ? AND owner IS ?';
         const ifUnchanged = `${sql} AND version = ?`;
-        for (const { slot, owner, version } of take) run(ifUnchanged, node, slot, owner, version);
+        const taken = take.filter(({ slot, owner, version }) =>
+          run(ifUnchanged, node, slot, owner, version),
+        );
+        const slots = JSON.stringify(taken.map(({ slot }) => slot));
+        run(`DELETE FROM mesh_hold WHERE slot IN ${LIST}`, slots);
+        run(
+          `UPDATE mesh_mail SET seq = seq + ${PARKED_OFFSET} WHERE seq < 0 AND slot IN ${LIST}`,
+          slots,
+        );
         for (const slot of give) run(sql, null, slot, node);
       }),
 
@@ -231,7 +242,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         `SELECT path, count(*) AS waiting FROM mesh_mail GROUP BY 1 ORDER BY 2 DESC LIMIT ${BATCH_MAX}`,
       ),
 
-    mail: async (of) => letters(SELECTED, ...valuesOf(of)),
+    mail: async (of) => letters(`seq > 0 AND ${SELECTED}`, ...valuesOf(of)),
 
     answers: async (prefix) => letters(`slot = ${ANSWER_SLOT} AND instr(path, ?2) = 1`, prefix),
 
@@ -239,7 +250,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
 
     async due(of, nowMs) {
       const values = [nowMs, ...valuesOf(of)];
-      const from = `FROM mesh_actor WHERE ${SELECTED} AND wake_at`;
+      const from = `FROM mesh_actor WHERE ${SELECTED} AND path NOT IN (SELECT path FROM mesh_hold) AND wake_at`;
       const due = `SELECT path ${from} <= ?1 ORDER BY wake_at LIMIT ${BATCH_MAX}`;
       return {
         paths: all<{ path: string }>(due, ...values).map(({ path }) => path),
@@ -248,9 +259,19 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     },
 
     async load(known) {
-      const sql = 'SELECT path, record, rev FROM mesh_actor WHERE path = ? AND rev > ?';
-      return known.flatMap(({ path, rev }) => all<ActorRow>(sql, path, rev));
+      const sql = `SELECT path, record, rev, path IN (SELECT path FROM mesh_hold) AS isHeld
+        FROM mesh_actor WHERE path = ? AND rev > ?`;
+      return known.flatMap(({ path, rev }) => all<LoadedRow>(sql, path, rev));
     },
+
+    async paths(supervisor, after) {
+      const sql = `SELECT path FROM mesh_actor WHERE path > ? AND path < ? ORDER BY path LIMIT ${BATCH_MAX}`;
+      return all<{ path: string }>(sql, after || `${supervisor}/`, `${supervisor}0`).map(
+        ({ path }) => path,
+      );
+    },
+
+    surveys: async () => all('SELECT slot, release FROM mesh_survey'),
 
     commit: (node, number, changes) =>
       atomic((): CommitResult => {
@@ -272,6 +293,22 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         for (const { path, record, code } of changes.quarantined) setAside(path, record, code);
         for (const { slot, version } of changes.versions)
           run('UPDATE mesh_slot SET version = ? WHERE slot = ?', version, slot);
+        for (const { path, slot, code, reason } of changes.holds)
+          run(
+            'INSERT OR IGNORE INTO mesh_hold VALUES (?, ?, ?, ?, ?)',
+            path,
+            slot,
+            code,
+            reason,
+            clock.now(),
+          );
+        const park = `UPDATE mesh_mail SET seq = seq - ${PARKED_OFFSET}
+          WHERE seq = ? AND path IN (SELECT path FROM mesh_hold)`;
+        for (const seq of changes.parked) run(park, seq);
+        for (const path of changes.woken)
+          run('UPDATE mesh_actor SET wake_at = 0 WHERE path = ?', path);
+        for (const survey of changes.surveys)
+          run('INSERT OR REPLACE INTO mesh_survey VALUES (?, ?)', ...survey);
         return 'committed';
       }).catch((error: unknown) => {
         if (error instanceof StaleCommit) return 'stale';
@@ -308,7 +345,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     async overview() {
       const list = <Row>(columns: string, table: string, order: string): Row[] =>
         all(
-          `SELECT ${columns}, ? - at AS ageMs FROM ${table} ORDER BY seq ${order} LIMIT ${SHOWN_MAX}`,
+          `SELECT ${columns}, ? - at AS ageMs FROM ${table} ORDER BY ${order} LIMIT ${SHOWN_MAX}`,
           clock.now(),
         );
       const mail = `mesh_mail WHERE slot <> ${ANSWER_SLOT}`;
@@ -323,16 +360,19 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
           (SELECT count(*) FROM mesh_actor WHERE path > s.path || '/' AND path < s.path || '0') AS actors
           FROM mesh_supervisor AS s ORDER BY path`),
         waiting: value(`SELECT count(*) FROM ${mail}`),
-        oldest: list('seq, path, event', mail, 'ASC'),
+        oldest: list('seq, path, event', mail, 'seq'),
         deadCount: value('SELECT count(*) FROM mesh_dead_letter'),
-        dead: list('seq, path, event, reason', 'mesh_dead_letter', 'DESC'),
-        quarantined: list('path, code', 'mesh_quarantine', 'DESC'),
+        dead: list('seq, path, event, reason', 'mesh_dead_letter', 'seq DESC'),
+        heldCount: value('SELECT count(*) FROM mesh_hold'),
+        held: list('path, code, reason', 'mesh_hold', 'at DESC, path'),
+        quarantined: list('path, code', 'mesh_quarantine', 'seq DESC'),
       };
     },
 
     find: async (prefix, limit) =>
       all(
-        `SELECT path, record, wake_at AS wakeAtMs, name AS process, coalesce(waiting, 0) AS waiting
+        `SELECT path, record, wake_at AS wakeAtMs, name AS process, coalesce(waiting, 0) AS waiting,
+            (SELECT reason FROM mesh_hold WHERE path = mesh_actor.path) AS heldReason
           FROM mesh_actor JOIN mesh_slot USING (slot) LEFT JOIN mesh_node ON node = owner
           LEFT JOIN (SELECT path, count(*) AS waiting FROM mesh_mail GROUP BY 1) USING (path)
           WHERE path >= ?1 AND path < ?1 || char(1114111) ORDER BY path LIMIT ?2`,

@@ -6,10 +6,19 @@ import pg from 'pg';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { waitFor } from 'xstate';
 import { postgresJournal, startTree } from '../../../runtime/index.ts';
+import { connectTo } from '../../../runtime/system/keyed-store/connections.postgres.ts';
 import { MIGRATIONS } from '../../../runtime/system/keyed-store/schema.postgres.ts';
 import { openPostgresStore } from '../../../runtime/system/keyed-store/store.postgres.ts';
 import { changesOf, clusterStoreSuite } from '../../compliance/cluster-store.suite.ts';
-import { add, itemsOf, orderOf, ordersOf, shopOf, troublesOf } from '../../support/cluster/shop.ts';
+import {
+  add,
+  faultyShopOf,
+  itemsOf,
+  orderOf,
+  ordersOf,
+  shopOf,
+  troublesOf,
+} from '../../support/cluster/shop.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { freePort } from '../../support/mesh/free-port.ts';
 import { needs } from '../../support/needs.ts';
@@ -39,6 +48,11 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       const owners = await sql('SELECT DISTINCT owner FROM @.mesh_slot');
       return owners.length === count && owners.every(({ owner }) => owner);
     });
+
+  async function restoreDump(fixture) {
+    const dump = readFileSync(new URL(`../../compat/${fixture}/keyed.sql.gz`, import.meta.url));
+    await sql(`${String(gunzipSync(dump)).replaceAll(/\bmesh\b/g, schema)}; RESET ALL`);
+  }
 
   async function start(options = {}, spec = shopOf()) {
     const reports = [];
@@ -154,6 +168,72 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     await expect(start()).rejects.toMatchObject({ code: 'MESH_ERR_JOURNAL_SCHEMA_NEWER' });
   });
 
+  it('migrate tables of version 1, which `mesh cluster ls` reads as they are', async () => {
+    await (await open({ migrations: MIGRATIONS.slice(0, 1) })).close();
+    const reader = await open({ creates: false });
+    expect([(await reader.overview()).heldCount, await reader.find('', 1)]).toEqual([0, []]);
+    await reader.close();
+    await start();
+    expect(await sql('TABLE @.mesh_schema')).toEqual([
+      { version: 1, oldest: 1 },
+      { version: 2, oldest: 1 },
+    ]);
+    await (await open({ migrations: MIGRATIONS.slice(0, 1) })).close();
+  });
+
+  it('keep the mail of a held actor where a release without holds finds it in order', async () => {
+    const first = await start();
+    await itemsOf(first, ORDER);
+    await first.stop();
+    const faulty = await start({}, faultyShopOf());
+    for (const item of [1, 2]) await faulty.sendDurably(ORDER, add(item), { timeoutMs: HOUR });
+    await until(async () => (await sql('SELECT FROM @.mesh_mail WHERE seq < 0')).length === 2);
+    const { stdout } = await mesh(['cluster', 'ls', server.url, '--schema', schema], {});
+    expect(stdout).toMatch(/Held actors: 1[^]*shop\/order\/42 .*a bug in migrate/);
+    await faulty.stop();
+    await (await start({ owns: false })).sendDurably(ORDER, add(3), { timeoutMs: HOUR });
+    const mail = await sql('SELECT event::json FROM @.mesh_mail WHERE slot > 0 ORDER BY seq');
+    expect(mail.map(({ event }) => event.item)).toEqual([1, 2, 3]);
+    expect(await itemsOf(await start(), ORDER)).toEqual([1, 2, 3]);
+  });
+
+  it('refuse a read-only server, and use the first host that accepts writes', async () => {
+    const readOnly = `${server.url}?options=-c%20default_transaction_read_only=on`;
+    await expect(start({ url: readOnly })).rejects.toMatchObject({
+      code: 'MESH_ERR_CLUSTER_UNAVAILABLE',
+      message: expect.stringContaining('read-only'),
+    });
+    const closed = `127.0.0.1:${await freePort()}`;
+    const withClosed = (url) => url.replace('@', `@${closed},`);
+    await expect(start({ url: withClosed(readOnly) })).rejects.toThrow(/ECONNREFUSED.*read-only/);
+    expect(await itemsOf(await start({ url: withClosed(server.url) }), ORDER)).toEqual([]);
+  });
+
+  it('open no more connections while the server works on statements that have timed out', async () => {
+    const connections = await connectTo(`${server.url}?application_name=stalled`, schema, {
+      statementMs: 300,
+    });
+    const other = await admin.connect();
+    await other.query('SELECT pg_advisory_lock(1)');
+    const backends = async () =>
+      (
+        await sql(
+          `SELECT FROM pg_stat_activity WHERE application_name = 'stalled' AND wait_event = 'advisory'`,
+        )
+      ).length;
+    const stall = () => connections.read('SELECT pg_advisory_xact_lock(1)').catch((error) => error);
+    await until(async () => (await stall()) && (await backends()) === 3);
+    const queued = stall();
+    // Another statement takes as long as that one would need to get a connection and to time out.
+    await connections.query('SELECT pg_advisory_xact_lock(1)').catch(() => {});
+    expect(await backends()).toBeLessThanOrEqual(3 + 1);
+    await other.query('SELECT pg_advisory_unlock(1)');
+    other.release();
+    await queued;
+    await until(() => connections.read('SELECT').catch(() => false));
+    await connections.close();
+  });
+
   it('forget ids, senders and answers by age', async () => {
     const store = await open();
     const counts = () =>
@@ -241,8 +321,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
   });
 
   it('continue from a dump of format 1, with ids, mail and timers', async () => {
-    const dump = readFileSync(new URL('../../compat/51a473f9/keyed.sql.gz', import.meta.url));
-    await sql(`${String(gunzipSync(dump)).replaceAll(/\bmesh\b/g, schema)}; RESET ALL`);
+    await restoreDump('51a473f9');
     // Its id must not expire as the dump gets older.
     await sql('UPDATE @.mesh_id SET at = now()');
     const store = await open();
@@ -252,6 +331,11 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     const tree = await start();
     await tree.sendDurably(ORDER, add(1), { id: 'a', timeoutMs: HOUR });
     expect(await itemsOf(tree, ORDER)).toEqual([1, new Date(2)]);
+  });
+
+  it('free a held actor from a dump of format 2, with its parked mail in order', async () => {
+    await restoreDump('keyed-2');
+    expect(await itemsOf(await start(), ORDER)).toEqual([1, 2, 3]);
   });
 
   it('are listed by `mesh cluster ls`', async () => {

@@ -3,17 +3,46 @@ import { runKeyedSeed } from '../../simulation/keyed.ts';
 
 const SEEDS = Array.from({ length: 25 }, (_, at) => at + 1);
 
+/** Changes that pass the checks of revisions and of consumed mail, whatever the store has. */
+async function unfenced(store, changes) {
+  const rows = await store.load([...changes.actors.keys()].map((path) => ({ path, rev: 0 })));
+  const actors = new Map(changes.actors);
+  for (const { path, rev } of rows) actors.set(path, { ...actors.get(path), rev: rev + 1 });
+  const mail = await store.mail({ slots: new Uint8Array(2048).fill(1), except: [], also: [] });
+  const consumed = changes.consumed.filter((seq) => mail.some((letter) => letter.seq === seq));
+  return { ...changes, actors, consumed };
+}
+
 /** Stores with a fault, each of which the simulation must find. */
 const PLANTED = {
   'commits for a process that was declared dead': (store) => ({
     ...store,
     commit: async (node, number, changes) =>
-      (await store.commit(node, number, changes)) ||
-      store.commit(await store.join({ name: 'ghost', leaseMs: 0 }), number, changes),
+      (await store.commit(node, number, changes)) === 'committed'
+        ? 'committed'
+        : store.commit(
+            await store.join({ name: 'ghost', leaseMs: 0 }),
+            number,
+            await unfenced(store, changes),
+          ),
+  }),
+  'commits on top of outdated reads': (store) => ({
+    ...store,
+    commit: async (node, number, changes) =>
+      store.commit(node, number, await unfenced(store, changes)),
+  }),
+  'drops the mail of held actors': (store) => ({
+    ...store,
+    commit: (node, number, changes) =>
+      store.commit(node, number, {
+        ...changes,
+        consumed: [...changes.consumed, ...changes.parked],
+      }),
   }),
   'writes a repeated commit again': (store, number = 0) => ({
     ...store,
-    commit: (node, _, changes) => store.commit(node, ++number, changes),
+    commit: async (node, _, changes) =>
+      store.commit(node, ++number, await unfenced(store, changes)),
   }),
   'stores a repeated batch again': (store, batch = 0) => ({
     ...store,

@@ -1,6 +1,7 @@
 /**
  * Three processes send to 1,000 keyed actors. One is paused beyond its lease, one is killed, one is cut off, and
- * PostgreSQL crashes. Each step waits for what it has caused, so a busy machine only makes it longer.
+ * PostgreSQL crashes and fails over. Meanwhile a release rolls out, and the old one holds actors of the new one.
+ * Each step waits for what it has caused, so a busy machine only makes it longer.
  */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -34,7 +35,7 @@ async function cableTo(port) {
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   return {
-    url: `postgres://mesh@127.0.0.1:${server.address().port}/postgres`,
+    port: server.address().port,
     cut: () => (waiting = []),
     mend() {
       for (const write of waiting) write();
@@ -47,12 +48,20 @@ async function cableTo(port) {
 async function torture(pauseOrder) {
   using folder = scratch();
   await using server = await startPostgres();
+  const isFenced = pauseOrder === 'pause';
+  await using standby = isFenced ? await startPostgres({ standbyOf: server.url }) : undefined;
   using cable = await cableTo(server.port);
   await using stack = new AsyncDisposableStack();
   await (await openPostgresStore({ url: server.url, schema: 'mesh' })).close();
-  const admin = new pg.Pool({ connectionString: server.url }).on('error', () => {});
-  stack.defer(() => admin.end());
+  const adminOf = ({ url }) =>
+    stack.adopt(
+      new pg.Pool({ connectionString: url }).on('error', () => {}),
+      (pool) => pool.end(),
+    );
+  let admin = adminOf(server);
   const sql = async (text) => (await admin.query({ text, rowMode: 'array' })).rows;
+  if (standby) await sql(`ALTER SYSTEM SET synchronous_standby_names = '*'`);
+  await sql('SELECT pg_reload_conf()');
 
   const log = folder.file('log');
   writeFileSync(log, '');
@@ -61,8 +70,9 @@ async function torture(pauseOrder) {
       readFileSync(log, 'utf8').matchAll(new RegExp(`^${kind} ?(.*)\n`, 'gm')),
       (one) => one[1],
     );
-  const start = (name, url = server.url) => {
-    const child = fork(PROGRAM, [url, name, log, String(ACTORS)], { execArgv: [] });
+  const start = (name, release, { port } = server) => {
+    const url = `postgres://mesh@127.0.0.1:${port},127.0.0.1:${standby?.port ?? port}/postgres`;
+    const child = fork(PROGRAM, [url, name, log, String(ACTORS), release], { execArgv: [] });
     const exited = once(child, 'exit');
     stack.defer(() => (child.kill('SIGKILL'), exited));
     return child;
@@ -76,13 +86,13 @@ async function torture(pauseOrder) {
     await until(() => lines('effect').length > before + 300);
   };
 
-  const [a, b, c] = [start('a'), start('b'), start('c', cable.url)];
+  const [a, b, c] = [start('a', 'old'), start('b', 'old'), start('c', 'renamed', cable)];
   await sharedBy('abc');
 
   a.send(pauseOrder);
   await until(() => lines('paused').length > 0);
   b.kill('SIGKILL');
-  const d = start('d');
+  const d = start('d', 'renamed');
   await sharedBy('cd');
   // Others have done the work of its commit by the time it continues.
   const [[newest]] = await sql('SELECT coalesce(max(seq), 0) FROM mesh.mesh_mail');
@@ -92,20 +102,33 @@ async function torture(pauseOrder) {
   await until(() => a.kill('SIGCONT') && lines('continued').length > 0);
   await sharedBy('acd');
 
-  cable.cut();
-  await sharedBy('ad');
-  cable.mend();
-  await sharedBy('acd');
+  if (isFenced) {
+    // The old release gets slots in which the new one has just started timers.
+    do {
+      cable.cut();
+      await sharedBy('ad');
+      cable.mend();
+      await sharedBy('acd');
+    } while (lines('held').length === 0);
 
-  await server.crash();
-  await server.start();
-  await sharedBy('acd');
+    await server.crash();
+    await server.start();
+    await sharedBy('acd');
 
-  for (const child of [a, c, d]) child.send('hush');
-  await until(() => lines('hushed').length === 3);
+    await server.crash();
+    await server.startAsStandby();
+    await standby.promote();
+    admin = adminOf(standby);
+    await sharedBy('acd');
+  }
+  a.kill('SIGKILL');
+  await sharedBy('cd');
+
+  for (const child of [c, d]) child.send('hush');
+  await until(() => lines('hushed').length === 2);
   // A commit without a fence may leave timers that no owner knows of.
   const left = `SELECT FROM mesh.mesh_mail UNION ALL
-    SELECT FROM mesh.mesh_actor WHERE wake_at >= 0 AND ${pauseOrder === 'pause'}`;
+    SELECT FROM mesh.mesh_actor WHERE wake_at >= 0 AND ${isFenced}`;
   await until(async () => (await sql(left)).length === 0);
   const rows = new Map(await sql(`SELECT path, record::json -> 'snapshot' FROM mesh.mesh_actor`));
   const snapshots = ordersOf(ACTORS).map((path) => rows.get(path));
@@ -118,7 +141,7 @@ describe('keyed actors under torture', needs('postgres'), () => {
     expect(await torture('pause')).toEqual([]);
   });
 
-  it('get mail twice if the commit of the paused process has no fence', async () => {
+  it('get mail twice if the commit of the paused process has no fences', async () => {
     expect(await torture('pause unfenced')).toContainEqual(
       expect.stringContaining('got mail twice'),
     );

@@ -1,13 +1,28 @@
 /** @module-tag slow */
 import { describe, expect, it } from 'vitest';
-import { createMachine, fromTransition, sendTo, toPromise, waitFor } from 'xstate';
+import {
+  assign,
+  createMachine,
+  fromPromise,
+  fromTransition,
+  sendTo,
+  toPromise,
+  waitFor,
+} from 'xstate';
 import { modelTests, startTestTree } from '../../../runtime/charts/testing/index.ts';
-import { openJournal, startTree } from '../../../runtime/index.ts';
-import { systemClock } from '../../../runtime/system/clock.system.ts';
+import { startTree } from '../../../runtime/index.ts';
 import { databaseOf } from '../../../runtime/system/journal/journal.sqlite.ts';
 import { slotOf } from '../../../supervisor/cluster/kind.ts';
 import { createTree } from '../../../supervisor/index.ts';
-import { add, itemsOf, orderOf, ordersOf, shopOf, troublesOf } from '../../support/cluster/shop.ts';
+import {
+  add,
+  itemsOf,
+  journalInMemory,
+  orderOf,
+  ordersOf,
+  shopOf,
+  troublesOf,
+} from '../../support/cluster/shop.ts';
 import { scratch } from '../../support/scratch.ts';
 
 const ORDER = 'shop/order/42';
@@ -17,11 +32,6 @@ const DAY = 24 * HOUR;
 const awakeIn = (tree) => tree.whichChildren('shop/order').map(({ id }) => id);
 const deadOf = async (tree) => (await tree.cluster.overview()).deadLetters.newest;
 const coded = (code) => expect.objectContaining({ code });
-
-function journalInMemory() {
-  const journal = openJournal({ path: ':memory:', clock: systemClock });
-  return Object.assign(journal, { [Symbol.dispose]: () => journal.close() });
-}
 
 describe('a keyed actor', () => {
   it('starts with its first mail, and gets all of it in the order of sending', async () => {
@@ -259,7 +269,7 @@ describe('a keyed actor', () => {
     expect(await deadOf(tree)).toHaveLength(1);
   });
 
-  it('has its record set aside if that is of another machine', async () => {
+  it('has its record quarantined if that does not fit and `onMisfit` is fresh', async () => {
     using journal = journalInMemory();
     {
       const logic = createMachine({ id: 'other' });
@@ -267,12 +277,88 @@ describe('a keyed actor', () => {
       tree.send(ORDER, add(1));
       await tree.settle();
     }
-    await using tree = await startTestTree(shopOf(), { journal });
+    const child = { resume: { from: 'snapshot', onMisfit: 'fresh' } };
+    await using tree = await startTestTree(shopOf({ child }), { journal });
     expect(await itemsOf(tree, ORDER)).toEqual([]);
     expect((await tree.cluster.overview()).quarantined).toMatchObject([
       { path: ORDER, code: 'MESH_ERR_JOURNAL_SNAPSHOT_FOREIGN' },
     ]);
   });
+
+  it.each([
+    ['close', 'MESH_ERR_SUPERVISOR_ASK_UNREACHABLE'],
+    ['wait', 'MESH_ERR_SUPERVISOR_ASK_UNANSWERED'],
+  ])(
+    'rejects a question that becomes a dead letter after %s, without any time passing',
+    async (type, code) => {
+      await using tree = await startTestTree(shopOf());
+      tree.send(ORDER, { type });
+      const answer = tree.ask(ORDER, { type: 'crash' }).catch((error) => error);
+      await tree.settle();
+      expect(await Promise.race([answer, 'pending'])).toEqual(coded(code));
+    },
+  );
+
+  it('can be answered through the `self` that it has put into an event', async () => {
+    const logic = createMachine({
+      on: {
+        order: {
+          actions: sendTo(
+            ({ system }) => system.get('shop/order/stock'),
+            ({ self }) => ({ type: 'reserve', by: { ref: self } }),
+          ),
+        },
+        reserve: {
+          actions: sendTo(
+            ({ event }) => event.by.ref,
+            ({ self }) => ({ type: 'reserved', sender: self }),
+          ),
+        },
+        reserved: { actions: assign({ from: ({ event }) => event.sender.id }) },
+      },
+    });
+    await using tree = await startTestTree(shopOf({ logic, keyed: { sleepAfterMs: 0 } }));
+    tree.send(ORDER, { type: 'order' });
+    await tree.settle();
+    expect((await tree.read(ORDER)).context).toEqual({ from: 'shop/order/stock' });
+  });
+
+  it.each([
+    ['throws', () => 'receipt', ({ event }) => event.output.missing.field, 1],
+    [
+      'keeps a result that cannot be stored',
+      () => new URL('http://a'),
+      ({ event }) => event.output,
+      3,
+    ],
+  ])(
+    'is held if its `onDone` %s, and continues with a fixed release',
+    async (_, result, faulty, calls) => {
+      using journal = journalInMemory();
+      let count = 0;
+      const charge = fromPromise(async () => (count++, result()));
+      const release = (receipt) => {
+        const onDone = { target: 'paid', actions: assign({ receipt }) };
+        const states = { paying: { invoke: { src: charge, onDone } }, paid: {} };
+        return startTestTree(shopOf({ logic: createMachine({ initial: 'paying', states }) }), {
+          journal,
+        });
+      };
+      {
+        await using tree = await release(faulty);
+        tree.send(ORDER, add(1));
+        await tree.advance(HOUR);
+        expect(count).toBe(calls);
+        expect((await tree.cluster.overview()).held.newest).toMatchObject([
+          { code: 'MESH_ERR_CLUSTER_RESULT_CRASHES' },
+        ]);
+      }
+      await using tree = await release(({ event }) => String(event.output));
+      await tree.settle();
+      expect((await tree.read(ORDER)).context.receipt).toBe(String(result()));
+      expect(count).toBe(calls === 1 ? 1 : calls + 1);
+    },
+  );
 
   it('is found by the start of its key or path', async () => {
     await using tree = await startTestTree(shopOf());

@@ -1,10 +1,19 @@
 import { describe, expect, it } from 'vitest';
+import { pause } from '../../../machines/kernel/clock.ts';
 import { add, itemsOf, orderOf, ordersOf, shopOf, troublesOf } from '../../support/cluster/shop.ts';
 import { LEASE_MS, clusterWorld } from '../../support/cluster/world.ts';
 
 const ORDERS = ordersOf(20);
 const [ORDER] = ORDERS;
 const shop = () => shopOf();
+
+const WORK_MS = 3000;
+const graceful =
+  (shutdown, calls = []) =>
+  (clock) => {
+    const work = (key) => (calls.push(key), pause(clock, WORK_MS));
+    return shopOf({ logic: orderOf({ work }), child: { shutdown } });
+  };
 
 const slotsOf = async ({ store }) => (await store.overview()).processes.map(({ slots }) => slots);
 
@@ -119,6 +128,40 @@ describe('processes that share keyed actors', () => {
     await world.start('c', newer);
     await world.run(1);
     expect(await answer).toEqual(['migrated', 2]);
+  });
+
+  it.each([
+    ['stops', (_, a) => void a.tree.stop()],
+    ['hands slots to a new one', (world, _, specOf) => world.start('b', specOf)],
+  ])('let promises finish within `shutdown` when one %s', async (_, leave) => {
+    await using world = clusterWorld();
+    const calls = [];
+    const specOf = graceful(5000, calls);
+    const a = await world.start('a', specOf);
+    for (const path of ORDERS) a.tree.send(path, { type: 'work' });
+    await world.run(1);
+    await leave(world, a, specOf);
+    await world.run(WORK_MS);
+    const { tree } = await world.start('c', specOf);
+    await expectAnswers(world, { tree }, []);
+    expect(calls).toHaveLength(ORDERS.length);
+    expect(
+      (await world.store.find('', 99)).map(({ record }) => JSON.parse(record).snapshot.value),
+    ).toEqual(ORDERS.map(() => 'worked'));
+  });
+
+  it.each([
+    [undefined, 0],
+    [300, 300],
+  ])('give up a promise with a `shutdown` of %s after %i ms', async (shutdown, afterMs) => {
+    await using world = clusterWorld();
+    const { tree } = await world.start('a', graceful(shutdown));
+    tree.send(ORDER, { type: 'work' });
+    await world.run(1);
+    const stopped = tree.stop().then(() => world.clock.now());
+    const sinceMs = world.clock.now();
+    await world.run(WORK_MS);
+    expect((await stopped) - sinceMs).toBe(afterMs);
   });
 
   it('refuse a durable child that is not keyed', async () => {

@@ -46,6 +46,44 @@ describe('a deadline of a durable actor', () => {
     expect(stateOf(next)).toBe('off');
   });
 
+  it('is met in the order of due times, among other deadlines and the mail that has waited', async () => {
+    const log = assign({ seen: ({ context, event }) => [...context.seen, event.type] });
+    const receiver = createMachine({
+      context: { seen: [] },
+      entry: [
+        raise({ type: 'second' }, { delay: 3_000 }),
+        raise({ type: 'first' }, { delay: 1_000 }),
+        raise({ type: 'third' }, { delay: 5_000 }),
+      ],
+      on: { '*': { actions: log } },
+    });
+    const sender = createMachine({
+      on: {
+        '*': {
+          actions: sendTo(
+            ({ system }) => system.get('root/a'),
+            ({ event }) => event,
+          ),
+        },
+      },
+    });
+    const children = [durable(receiver), { ...durable(sender), id: 'b' }];
+    await using world = await program(new MemoryJournal(), children);
+    await world.tree.terminateChild('root', 'a');
+    for (const [type, ms] of [
+      ['early', 4_000],
+      ['late', 2_000],
+    ]) {
+      await world.notify('b', type);
+      await world.clock.advance(ms);
+    }
+    await world.tree.restartChild('root', 'a');
+    await world.notify('a', 'new');
+    expect(contextOf(world)).toEqual({
+      seen: ['early', 'first', 'second', 'late', 'third', 'new'],
+    });
+  });
+
   it('is never waited for longer than it was, when the wall clock was set back', async () => {
     const { next, clock } = await relit(4_000, START_MS - 86_400_000);
     await clock.advance(9_999);

@@ -4,9 +4,18 @@ import { reply } from '../../../supervisor/index.ts';
 
 /**
  * Each sender numbers what it sends to an actor. Every third `add` makes the actor send a `note` to the next one. A
- * `remind` starts a timer, and after that a promise.
+ * `remind` starts a timer, and after that a promise. The release with `isRenamed` has another name for the state with the timer, so
+ * the other release holds the actors that it finds in that state, unless it has the reverse entry (`isReversed`).
  */
-export const auditedOf = ({ actors, effect, work, version }) => {
+export const auditedOf = ({
+  actors,
+  effect,
+  work,
+  version,
+  isRenamed = false,
+  isReversed = false,
+}) => {
+  const waiting = isRenamed ? 'snoozing' : 'waiting';
   const count = assign(({ context: { last, wrong }, event: { from, n } }) => ({
     last: { ...last, [from]: n },
     wrong: wrong + Number(n !== (last[from] ?? 0) + 1),
@@ -21,6 +30,9 @@ export const auditedOf = ({ actors, effect, work, version }) => {
   return setup({ actors: { work: fromPromise(work) } }).createMachine({
     id: 'audited',
     version,
+    meta: {
+      renamed: { states: isRenamed ? { waiting } : isReversed ? { snoozing: waiting } : {} },
+    },
     context: { last: {}, wrong: 0, notes: 0, timers: 0 },
     initial: 'idle',
     on: {
@@ -36,8 +48,8 @@ export const auditedOf = ({ actors, effect, work, version }) => {
       },
     },
     states: {
-      idle: { on: { remind: 'waiting' } },
-      waiting: {
+      idle: { on: { remind: waiting } },
+      [waiting]: {
         entry: assign({ timers: ({ context }) => context.timers + 1 }),
         after: { 1500: 'working' },
       },

@@ -1,5 +1,7 @@
 /** A keyed actor that can do a little of everything, and its tree. */
 import { assign, fromPromise, sendTo, setup } from 'xstate';
+import { systemClock } from '../../../runtime/system/clock.system.ts';
+import { openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
 import { reply } from '../../../supervisor/index.ts';
 
 export const orderOf = ({ version, work = async () => {}, effect = () => {} } = {}) =>
@@ -56,6 +58,19 @@ export const shopOf = ({ logic = orderOf(), child = {}, others = [], ...supervis
     ...others,
   ],
 });
+
+/** A release of version 2 whose `migrate` throws, so that it holds every actor of an earlier one. */
+export function faultyShopOf(options = {}) {
+  const migrate = () => {
+    throw new Error('a bug in migrate');
+  };
+  return shopOf({ ...options, child: { resume: { from: 'snapshot', version: '2', migrate } } });
+}
+
+export function journalInMemory() {
+  const journal = openJournal({ path: ':memory:', clock: systemClock });
+  return Object.assign(journal, { [Symbol.dispose]: () => journal.close() });
+}
 
 export const add = (item) => ({ type: 'add', item });
 

@@ -1,4 +1,4 @@
-/** One process of the torture test: it owns actors, and sends to those of all. Arguments: URL NAME LOG ACTORS. */
+/** One process of the torture test: it owns actors, and sends to those of all. Arguments: URL NAME LOG ACTORS RELEASE. */
 import { openSync, writeSync } from 'node:fs';
 import pg from 'pg';
 import { pause } from '../../../machines/kernel/clock.ts';
@@ -8,10 +8,16 @@ import { seeded } from '../seeded.ts';
 import { auditedOf, numbering } from './audit.ts';
 import { shopOf } from './shop.ts';
 
-const [url, name, file, actors] = process.argv.slice(2);
+const [url, name, file, actors, release] = process.argv.slice(2);
 const log = openSync(file, 'a');
 const note = (line) => writeSync(log, `${line}\n`);
 const FENCE = /UPDATE \S+mesh_node SET commits .*? RETURNING node/;
+
+const unfenced = (sql) =>
+  sql
+    .replace(FENCE, () => 'SELECT $1::int AS a, $2::int')
+    .replace(/CASE WHEN a.rev .*? END/, 'excluded.rev')
+    .replace(/1 \/ \(.*::int FROM part0$/, 'FROM part0');
 
 let order;
 process.on('message', (message) => (order = message));
@@ -27,38 +33,43 @@ function sendsNote(values) {
 
 // On order, the process stops at the worst moment: with a commit in its hand that sends mail.
 const { query } = pg.Client.prototype;
-pg.Client.prototype.query = function (sql, values, callback) {
+pg.Client.prototype.query = async function (sql, values) {
   if (!order?.startsWith('pause') || !FENCE.test(sql) || !sendsNote(values))
-    return query.call(this, sql, values, callback);
-  const text = order === 'pause' ? sql : sql.replace(FENCE, () => 'SELECT $1::int AS a, $2::int');
+    return query.call(this, sql, values);
+  const text = order === 'pause' ? sql : unfenced(sql);
   order = undefined;
   note('paused');
   process.kill(process.pid, 'SIGSTOP');
   const commit = () =>
-    query.call(this, text, values, (error, result) => {
-      // Without the fence it may deadlock with the new owner.
-      if (error?.code === '40P01') return commit();
-      note('continued');
-      callback(error, result);
-    });
-  return commit();
+    // Without the fences it may deadlock with the new owner.
+    query
+      .call(this, text, values)
+      .catch((error) => (error.code === '40P01' ? commit() : Promise.reject(error)));
+  return commit().finally(() => note('continued'));
 };
 
 const effect = (line) => note(`effect ${line}`);
-const logic = auditedOf({ actors: Number(actors), effect, work: () => pause(systemClock, 200) });
+const logic = auditedOf({
+  actors: Number(actors),
+  effect,
+  work: () => pause(systemClock, 200),
+  isRenamed: release === 'renamed',
+});
 const tree = await startTree(shopOf({ logic, keyed: { sleepAfterMs: 1000 } }), {
   journal: postgresJournal({ url, name, leaseMs: 2000 }),
   logger: () => {},
+  onReport: ({ type, path }) => type === 'set_aside' && note(`held ${path}`),
 });
 
 const random = seeded(name.charCodeAt(0));
-const next = numbering(name);
+const sender = name + release;
+const next = numbering(sender);
 const timeoutMs = 3_600_000;
 while (order !== 'hush') {
   const sent = Array.from({ length: 25 }, async () => {
     const key = Math.floor(random() * Number(actors));
     const [path, event] = [`shop/order/${key}`, next(key)];
-    const line = `${key} ${name} ${event.n}`;
+    const line = `${key} ${sender} ${event.n}`;
     if (random() < 0.05) tree.send(path, { type: random() < 0.8 ? 'remind' : 'crash' });
     const id = random() < 0.5 ? line : undefined;
     const { isDuplicate } = await tree.sendDurably(path, event, { id, timeoutMs });

@@ -1,4 +1,5 @@
-/** Processes that share a store in memory, on one virtual clock. Each can be killed, paused and cut off. */
+/** Processes that share a store in memory, on one virtual clock. Each can be killed, paused, cut off, and left reading from a former primary. */
+import { isDeepStrictEqual } from 'node:util';
 import { openSqliteStore } from '../../../runtime/system/keyed-store/store.sqlite.ts';
 import { createKeyedTree } from '../../../supervisor/cluster/keyed-tree.ts';
 import { seeded } from '../seeded.ts';
@@ -28,6 +29,30 @@ export function clusterWorld({ seed = 1, faults = 0, delayMs = 0, plant = (store
     process.pause = (ms) => (process.pausedUntil = Math.max(process.pausedUntil, clock.now() + ms));
     process.kill = () => process.pause(Infinity);
     process.cut = (ms) => (process.cutUntil = clock.now() + ms);
+    /** For this time, it loads actors as they are now, and gets the last mail that it has read once more. */
+    process.lag = async (ms) => {
+      const paths = await store.paths('shop/order', '');
+      const rows = await store.load(paths.map((path) => ({ path, rev: 0 })));
+      lag = { rows, untilMs: clock.now() + ms };
+    };
+    let lag;
+    let lastMail;
+    const lagging = {
+      load: async (known) =>
+        lag?.untilMs > clock.now()
+          ? lag.rows.filter((row) =>
+              known.some(({ path, rev }) => path === row.path && rev < row.rev),
+            )
+          : store.load(known),
+      async mail(of) {
+        const last = lastMail;
+        lastMail = undefined;
+        if (lag?.untilMs > clock.now() && isDeepStrictEqual(last?.of, of)) return last.letters;
+        const letters = await store.mail(of);
+        lastMail = letters.length > 0 ? { of, letters } : last;
+        return letters;
+      },
+    };
     const own = {
       now: () => clock.now() + skewMs,
       monotonicNow: () => clock.monotonicNow(),
@@ -61,7 +86,9 @@ export function clusterWorld({ seed = 1, faults = 0, delayMs = 0, plant = (store
         });
       };
     const connection = {
-      ...Object.fromEntries(Object.entries(store).map(([method, call]) => [method, over(call)])),
+      ...Object.fromEntries(
+        Object.entries({ ...store, ...lagging }).map(([method, call]) => [method, over(call)]),
+      ),
       listen: (inbox, onHint) =>
         listeners.set(inbox, (hint) => own.setTimeout(() => onHint(hint), delay())),
       notify(inbox, hint) {

@@ -116,7 +116,7 @@ async function withFile(
 }
 
 function overviewText(overview: ClusterOverview): string {
-  const { processes, supervisors, mail, deadLetters, quarantined } = overview;
+  const { processes, supervisors, mail, deadLetters, held, quarantined } = overview;
   const section: typeof table = (head, rows) => (rows.length > 0 ? table(head, rows) : '');
   const lease = (ms: number | null) => (ms === null ? '-' : ms < 0 ? 'over' : duration(ms));
   return [
@@ -138,7 +138,11 @@ function overviewText(overview: ClusterOverview): string {
       ['supervisor', 'actors', 'slots', 'without owner'],
       supervisors.map(({ path, actors, slots, unowned }) => [path, actors, slots, unowned]),
     ),
-    `Waiting mail: ${mail.waiting}. Dead letters: ${deadLetters.count}.`,
+    `Waiting mail: ${mail.waiting}. Dead letters: ${deadLetters.count}. Held actors: ${held.count}.`,
+    section(
+      ['held actor', 'age', 'reason'],
+      held.newest.map(({ path, ageMs, reason }) => [path, duration(ageMs), reason]),
+    ),
     section(
       ['oldest mail for', 'event', 'age'],
       mail.oldest.map(({ path, event, ageMs }) => [path, event.type, duration(ageMs)]),
@@ -160,15 +164,17 @@ function actorsText(actors: readonly KeyedActorView[]): string {
   const nowMs = Date.now();
   const wakes = (ms: number | null) =>
     ms === null ? '-' : ms > nowMs ? `in ${duration(ms - nowMs)}` : 'now';
-  return table(
+  const reasons = actors.flatMap(({ heldReason }) => heldReason ?? []);
+  const rows = table(
     ['actor', 'state', 'process', 'saved', 'due', 'mail'],
-    actors.map(({ path, state, process, savedAtMs, wakeAtMs, waiting }) => [
+    actors.map(({ path, state, process, savedAtMs, wakeAtMs, waiting, heldReason }) => [
       path,
-      state,
+      heldReason === null ? state : `${state} (held)`,
       process ?? '-',
       savedAtMs > 0 ? `${age(savedAtMs, nowMs)} ago` : '-',
       wakes(wakeAtMs),
       waiting,
     ]),
   );
+  return reasons.length > 0 ? `${rows}\n\n${reasons.join('\n')}` : rows;
 }

@@ -106,6 +106,12 @@ function Numbers({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
           <dd>{ago(shown.saved.savedAtMs, shownAtMs.value)}</dd>
           <dt>waiting</dt>
           <dd>{counted(shown.saved.waiting, 'letter')}</dd>
+          {shown.saved.heldReason && (
+            <>
+              <dt>held</dt>
+              <dd class="hot">{shown.saved.heldReason}</dd>
+            </>
+          )}
         </>
       ) : (
         <>

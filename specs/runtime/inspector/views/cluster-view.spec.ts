@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
 import { startTestTree } from '../../../../runtime/charts/testing/index.ts';
 import { Recorder } from '../../../../runtime/inspector/recorder/recorder.ts';
-import { savedDetails } from '../../../../runtime/inspector/views/cluster-view.ts';
-import { add, shopOf } from '../../../support/cluster/shop.ts';
+import { clusterView, savedDetails } from '../../../../runtime/inspector/views/cluster-view.ts';
+import { add, faultyShopOf, journalInMemory, shopOf } from '../../../support/cluster/shop.ts';
 
 it('shows a keyed actor that has gone to sleep by its last commit, and lets it sleep', async () => {
   await using tree = await startTestTree(shopOf({ keyed: { sleepAfterMs: 1_000 } }));
@@ -24,4 +24,25 @@ it('shows a keyed actor that has gone to sleep by its last commit, and lets it s
   });
   expect(await saved(4)).toBeUndefined();
   expect(awake()).toEqual([]);
+});
+
+it('shows why an actor is held, although its record cannot be read', async () => {
+  using journal = journalInMemory();
+  const path = 'shop/order/42';
+  for (const spec of [shopOf(), faultyShopOf()]) {
+    await using tree = await startTestTree(spec, { journal });
+    tree.send(path, add('tea'));
+    await tree.settle();
+  }
+  await using tree = await startTestTree(faultyShopOf(), { journal });
+  await tree.settle();
+  const reason = expect.stringContaining('a bug in migrate');
+  expect((await clusterView(tree, '')).held).toMatchObject({
+    count: 1,
+    newest: [{ path, reason }],
+  });
+  expect((await savedDetails(tree, path, new Recorder(tree).charts)).saved).toMatchObject({
+    heldReason: reason,
+    waiting: 1,
+  });
 });

@@ -24,6 +24,7 @@ export function ClusterPage() {
   return (
     <div class="stack">
       <Processes {...view} />
+      {view.held.count > 0 && <Held {...view.held} />}
       <Actors {...view} />
       <Letters name="Oldest mail" {...view.mail} />
       <Letters name="Dead letters" {...view.deadLetters} />
@@ -91,6 +92,26 @@ const Processes = ({ processes, supervisors, node }: Known) => (
   </Panel>
 );
 
+const Held = ({ count, newest }: Known['held']) => (
+  <Panel
+    name="Held actors"
+    class="wide"
+    aside={<span class="soft tally">{counted(count, 'actor')}</span>}
+  >
+    <div class="scrolled">
+      <Table columns={['actor', 'reason', 'held for']}>
+        {newest.map(({ path, reason, ageMs }) => (
+          <tr key={path}>
+            <Path path={path} />
+            <td class="hot breaks">{reason}</td>
+            <td>{duration(ageMs)}</td>
+          </tr>
+        ))}
+      </Table>
+    </div>
+  </Panel>
+);
+
 function Actors({ found, hasMore }: Known) {
   const search = (
     <label class="search">
@@ -108,16 +129,21 @@ function Actors({ found, hasMore }: Known) {
     <Panel name="Keyed actors" class="wide" aside={search}>
       <div class="scrolled">
         <Table columns={['actor', 'state', 'process', '#mail', 'saved', 'next timer']}>
-          {found.map(({ path, state, isFinished, process, waiting, savedAtMs, wakeAtMs }) => (
-            <tr key={path}>
-              <Path path={path} />
-              <td class="mono">{isFinished ? `${state} (done)` : state}</td>
-              <td>{process ?? 'none'}</td>
-              <td class="count">{waiting}</td>
-              <td>{ago(savedAtMs, now.value)}</td>
-              <td>{wakeAtMs === 0 ? 'at work' : wakeAtMs ? due(wakeAtMs, now.value) : '–'}</td>
-            </tr>
-          ))}
+          {found.map(
+            ({ path, state, isFinished, process, waiting, savedAtMs, wakeAtMs, heldReason }) => (
+              <tr key={path}>
+                <Path path={path} />
+                <td class="mono">
+                  {isFinished ? `${state} (done)` : state}
+                  {heldReason && <div class="hot breaks">Held: {heldReason}</div>}
+                </td>
+                <td>{process ?? 'none'}</td>
+                <td class="count">{waiting}</td>
+                <td>{ago(savedAtMs, now.value)}</td>
+                <td>{wakeAtMs === 0 ? 'at work' : wakeAtMs ? due(wakeAtMs, now.value) : '–'}</td>
+              </tr>
+            ),
+          )}
         </Table>
       </div>
       {found.length === 0 && <p class="fine">No actor was found.</p>}
