@@ -23,6 +23,7 @@ export {
   type Cluster,
   type ClusterOverview,
   type Journal,
+  type Renamed,
   type SupervisorReport,
   type SupervisorSpec,
   type ThreadLogicOptions,

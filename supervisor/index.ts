@@ -50,6 +50,7 @@ export {
   type ThreadLogic,
   type ThreadLogicOptions,
 } from './placement/thread-logic.ts';
+export type { Renamed } from './xstate/xstate-renamed.ts';
 export type { DownEvent, WatchEvent } from './watchers.ts';
 export type {
   ChangeResult,

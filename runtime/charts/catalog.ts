@@ -3,6 +3,7 @@ import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { AnyStateMachine } from 'xstate';
 import { chartError } from './errors.ts';
+import type { ModelOptions } from './testing/model-paths.ts';
 
 interface CatalogRow {
   readonly summary: string;
@@ -146,4 +147,18 @@ export async function moduleOf(name: string, path: string): Promise<Record<strin
   } catch (cause) {
     throw chartError('MESH_ERR_CHART_MODULE', `Loading ${name} failed.`, { cause });
   }
+}
+
+/** A test model: `MODULE#EXPORT`, or the module's default or only export. MESH_ERR_CHART_MODULE. */
+export async function modelOf(name: string): Promise<Partial<ModelOptions<AnyStateMachine>>> {
+  const [path = '', wanted] = name.split('#');
+  const exports = await moduleOf(name, path);
+  const [only, ...others] = Object.values(exports);
+  const model = exports[wanted ?? 'default'] ?? (wanted || others.length > 0 ? undefined : only);
+  if (typeof model === 'object' && model !== null) return model;
+  throw chartError(
+    'MESH_ERR_CHART_MODULE',
+    `Looking for a model in ${name}: there is no ${wanted ?? 'default export'}.`,
+    { hint: 'Export the model, and name it as in `--model ./door.model.ts#doorModel`.' },
+  );
 }

@@ -34,12 +34,21 @@ export const CHART_ERRORS = {
     explain: 'The file cannot be read, or is not the chart of a machine as JSON.',
   },
   MESH_ERR_CHART_STRANDED: {
-    hint: 'Keep these states, or write a `migrate` and check it with --migrate MODULE#EXPORT.',
+    hint: 'Declare renames in `meta.renamed`, or write a `migrate` and check it with --migrate MODULE#EXPORT.',
     explain:
-      'Actors that were saved in these states could not go on with the new release: their saved ' +
-      'state would be set aside, and they would start anew. Give the child ' +
-      "`resume: { from: 'snapshot', version, migrate }`, where `migrate` brings a saved snapshot " +
-      'into the new form.',
+      'Some actors that the old release stored could not go on with the new one. `held`: their ' +
+      'records do not fit the new machine, so they would not run until a later release fits. ' +
+      '`stranded`: they would run, but could no longer reach a final state. Declare renames in ' +
+      '`meta.renamed` of the machine, convert other changes in `resume.migrate`, or keep the old ' +
+      'states until no actor is in them.',
+  },
+  MESH_ERR_CHART_WAITS_CHANGED: {
+    hint: 'If this is intended, raise the version of the machine and pass --accept, such as --accept begins,ends.',
+    explain:
+      'All stored actors fit the new release, but it changes what some of them are waiting for. ' +
+      '`ends`: a running timer or invocation is cancelled. `begins`: a new one starts at once, also ' +
+      'for actors that entered their state long ago. `shifts`: a running timer gets another due ' +
+      'time, which may be in the past.',
   },
   MESH_ERR_CHART_COVERAGE_LOW: {
     hint: 'Provide sample events with --model MODULE#EXPORT, or lower --min.',

@@ -64,6 +64,20 @@ export function configurationOf(machine: AnyStateMachine, states: readonly State
   return { value: value as StateValue, isDone: status === 'done', nodes: _nodes as StateNode[] };
 }
 
+/** Whether no actor can rest in these states: the machine is done, or an `onDone` leads on for certain. */
+export function isFinished({ nodes, isDone }: ReturnType<typeof configurationOf>): boolean {
+  const activeIn = (node: StateNode) => nodes.filter(({ parent }) => parent === node);
+  const isComplete = (node: StateNode): boolean =>
+    node.type === 'parallel'
+      ? activeIn(node).every(isComplete)
+      : activeIn(node)[0]?.type === 'final';
+  const leadsOn = ({ id, transitions }: StateNode): boolean =>
+    (transitions.get(`xstate.done.state.${id}`) ?? []).some(
+      ({ guard, target }) => !guard && target?.some((one) => !nodes.includes(one)),
+    );
+  return isDone || nodes.some((node) => isComplete(node) && leadsOn(node));
+}
+
 export const waitsIn = (node: StateNode): Wait[] => [
   ...[...new Set(node.after.map(({ eventType }) => eventType))].map((id): Wait => ({
     kind: 'timer',

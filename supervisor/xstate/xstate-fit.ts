@@ -11,6 +11,7 @@ import {
   INLINE,
   TIMER_PREFIX,
   configurationOf,
+  isFinished,
   leavesOf,
   localName,
   logicOf,
@@ -37,6 +38,8 @@ export interface FitChange {
 export interface Fitted {
   readonly record: DurableRecord;
   readonly changes: readonly FitChange[];
+  /** The ids that lead to each child that goes on, by its old ids joined with `/`. Absent if nothing was fitted. */
+  readonly addresses?: ReadonlyMap<string, readonly string[]>;
 }
 
 type History = Readonly<Record<string, readonly { readonly id: string }[]>>;
@@ -50,7 +53,7 @@ export interface SavedMachine {
   readonly children?: Readonly<Record<string, SavedChild>>;
 }
 
-interface SavedChild {
+export interface SavedChild {
   readonly src: string;
   readonly snapshot: SavedMachine;
 }
@@ -119,7 +122,7 @@ export function fit(
   });
   const { changes, waits, mail } = result;
   const release = releaseOf(machine) as string;
-  return { record: { ...stored, snapshot, release, waits, deadlines, mail }, changes };
+  return { record: { ...stored, snapshot, release, waits, deadlines, mail }, changes, addresses };
 }
 
 class MachineFit {
@@ -209,22 +212,13 @@ class MachineFit {
       const node = this.#nodeAt(path);
       return node && node.type !== 'history' ? node : this.#refuse(`state ${path} does not exist`);
     });
-    const { value, nodes, isDone } = configurationOf(this.#machine, leaves);
+    const configuration = configurationOf(this.#machine, leaves);
+    const { value, nodes } = configuration;
     const lost = leaves.find((leaf) => !nodes.includes(leaf));
     const activeIn = (node: StateNode) => nodes.filter(({ parent }) => parent === node);
     const torn = lost?.parent ?? nodes.find((one) => one.type === 'compound' && activeIn(one)[1]);
     if (torn) this.#refuse(`${torn.id} would be in two states at once`);
-    const isComplete = (node: StateNode): boolean =>
-      node.type === 'parallel'
-        ? activeIn(node).every(isComplete)
-        : activeIn(node)[0]?.type === 'final';
-    // XState takes `onDone` only at the moment when a final state is entered.
-    const missesOnDone = (node: StateNode): boolean =>
-      isComplete(node) &&
-      (node.transitions.get(`xstate.done.state.${node.id}`) ?? []).some(
-        ({ guard, target }) => !guard && target?.some((one) => !nodes.includes(one)),
-      );
-    if (isActive && (isDone || nodes.some(missesOnDone)))
+    if (isActive && isFinished(configuration))
       this.#refuse(`state ${leavesOf(value).join(', ')} has become final`);
     return { value, nodes };
   }
@@ -531,7 +525,10 @@ const evaluate = (given: unknown, context: object): unknown =>
     : given;
 
 /** Replaces the references to children that XState has written into a context. */
-function withRefs(value: unknown, replace: (ref: { readonly id: string }) => object): unknown {
+export function withRefs(
+  value: unknown,
+  replace: (ref: { readonly id: string }) => object,
+): unknown {
   if (Array.isArray(value)) return value.map((one) => withRefs(one, replace));
   if (typeof value !== 'object' || value === null) return value;
   if (Object.getPrototypeOf(value) !== Object.prototype) return value;

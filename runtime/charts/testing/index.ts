@@ -6,3 +6,10 @@ export { edgePaths, exploreMachine, stateName } from './model-paths.ts';
 export type { EdgePath, Model, ModelOptions, ThrownStep } from './model-paths.ts';
 export { createProbe, startTestTree } from './test-tree.ts';
 export type { Probe, TestTools, TestTree } from './test-tree.ts';
+export { checkRelease } from '../releases/check-release.ts';
+export type { CheckReleaseOptions, Finding, ReleaseCheck } from '../releases/check-release.ts';
+export {
+  savedRelease,
+  type SavedRelease,
+  type SavedReleaseOptions,
+} from '../releases/saved-records.ts';

@@ -82,7 +82,8 @@ function begin(machine: AnyStateMachine, given: AnyModel, failures: MachineFailu
   }
 }
 
-function bareEvents(chart: Chart): { readonly type: string }[] {
+/** One event without data for each type that the chart names. */
+export function bareEvents(chart: Chart): { readonly type: string }[] {
   const all = [...statesOf(chart.root)].flatMap(({ transitions }) => transitions);
   const types = all.filter(({ kind }) => kind === 'event').map(({ event }) => event);
   return [...new Set(types)]

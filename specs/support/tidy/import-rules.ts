@@ -97,8 +97,8 @@ const IMPORT_TABLE: readonly ImportRow[] = [
     packages: ['preact', '@preact/signals'],
   },
   {
-    // Keyed actors of a test need a store.
-    from: /^runtime\/charts\/testing\/test-tree\.ts$/,
+    // Keyed actors of a test need a store, and the release check reads one.
+    from: /^runtime\/charts\/(testing\/test-tree|releases\/check-release)\.ts$/,
     paths: ['machines/', 'supervisor/', 'runtime/charts/', 'runtime/system/keyed-store/'],
     types: [],
     packages: ['node:', ANYTHING],

@@ -1,14 +1,17 @@
 import { writeFile, readFile } from 'node:fs/promises';
 import { extname } from 'node:path';
-import { MACHINES, findMachine, moduleOf } from '../../../charts/catalog.ts';
-import { chartOf, statesOf, type Chart } from '../../../charts/chart.ts';
+import type { AnyStateMachine } from 'xstate';
 import {
-  checkRelease,
-  readChart,
-  type Migrate,
-  type SavedState,
-} from '../../../charts/check-release.ts';
+  MACHINES,
+  findMachine,
+  looksLikePath,
+  modelOf,
+  moduleOf,
+} from '../../../charts/catalog.ts';
+import { chartOf, statesOf, type Chart } from '../../../charts/chart.ts';
+import type { Acceptable, Finding, Migrate } from '../../../charts/releases/check-release.ts';
 import { chartError } from '../../../charts/errors.ts';
+import { postgresJournal } from '../../../system/keyed-store/postgres-journal.ts';
 import type { Run, Invocation } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
@@ -55,7 +58,8 @@ export const graph: Run = async (invocation) => {
   const machine = await findMachine(args['machine'] ?? '');
   const path = text(options['out']);
   const format = formatOf(invocation, path);
-  const picture = await FORMATS[format](chartOf(machine));
+  const chart = format === 'json' ? await withRecords(machine, invocation) : chartOf(machine);
+  const picture = await FORMATS[format](chart);
   if (path === undefined) {
     out.text(picture);
     return;
@@ -66,6 +70,22 @@ export const graph: Run = async (invocation) => {
   out.data({ machine: machine.id, format, path }, () => path);
 };
 
+/** A machine of the user gets the records that `mesh machine check` needs. */
+async function withRecords(
+  machine: AnyStateMachine,
+  { args, options }: Invocation,
+): Promise<Chart> {
+  const model = await modelIn(options);
+  if (!model && !looksLikePath(args['machine'] ?? '')) return chartOf(machine);
+  const { savedRelease } = await import('../../../charts/releases/saved-records.ts');
+  return savedRelease(machine, { model, version: text(options['resumeVersion']) });
+}
+
+async function modelIn(options: Invocation['options']) {
+  const name = text(options['model']);
+  return name === undefined ? undefined : modelOf(name);
+}
+
 /** As asked, or as the file is called; JSON where only data may be printed. */
 function formatOf({ options, out }: Invocation, path: string | undefined): Format {
   const asked = text(options['format']) as Format | undefined;
@@ -73,33 +93,76 @@ function formatOf({ options, out }: Invocation, path: string | undefined): Forma
   return asked ?? ENDINGS[extname(path)] ?? 'mermaid';
 }
 
-/** Says in which states saved actors could not go on with a new release of their machine. */
+/** Reports what a new release of a machine does to the actors that the old one has stored. */
 export const check: Run = async ({ args, options, out }) => {
-  const path = args['old'] ?? '';
-  const name = args['new'] ?? '';
-  const chart = readChart(path, await read(path));
-  const machine = await findMachine(name);
-  const migrate = text(options['migrate']);
-  const rows = checkRelease(
-    chart,
-    machine,
-    migrate === undefined ? undefined : await migrationOf(migrate),
+  const { checkRelease } = await import('../../../charts/releases/check-release.ts');
+  const { readChart } = await import('../../../charts/releases/read-chart.ts');
+  const file = args['old'] ?? '';
+  const [migrate, journal, schema] = ['migrate', 'journal', 'schema'].map((name) =>
+    text(options[name]),
   );
-  const stranded = rows.filter(({ canContinue }) => !canContinue);
-  if (stranded.length > 0)
+  const accept = acceptedIn(options);
+  if (journal === '' || (journal === undefined && (schema ?? options['path']) !== undefined))
+    throw cliError('MESH_ERR_CLI_USAGE', '--journal needs a SQLite file or a postgres:// URL.');
+  const chart = readChart(file, await read(file));
+  const machine = await findMachine(args['new'] ?? '');
+  const { isOk, findings, states, stored, needsNewVersion } = await checkRelease(chart, machine, {
+    migrate: migrate === undefined ? undefined : await migrationOf(migrate),
+    version: text(options['resumeVersion']),
+    input: (await modelIn(options))?.input,
+    accept,
+    journal: schema === undefined ? journal : postgresJournal({ url: journal ?? '', schema }),
+    path: text(options['path']),
+  });
+  const lost = states.filter(({ canContinue }) => !canContinue);
+  const details = { states: lost, findings, needsNewVersion };
+  if (!chart.saved)
+    out.note(
+      `${file} has no records, so only the names of its states were checked. Write it again with \`mesh machine graph\`.`,
+    );
+  if (journal !== undefined) out.note(`The journal has ${stored} running actors of ${machine.id}.`);
+  if (lost.length > 0)
     throw chartError(
       'MESH_ERR_CHART_STRANDED',
-      `${machine.id} cannot continue from ${stranded.length} of ${rows.length} saved states:\n` +
-        listOf(stranded),
-      { details: { states: stranded } },
+      `${machine.id} cannot continue from ${lost.length} of ${states.length} saved states:\n${listOf(findings)}`,
+      { details },
     );
-  out.data(rows, () => `${machine.id} can continue from all ${rows.length} saved states.`);
+  if (needsNewVersion)
+    out.note(
+      'Raise the version of the machine. Otherwise a process of the old release would undo these changes.',
+    );
+  else if (findings.length === 0 && chart.saved && migrate === undefined)
+    out.note(
+      'No timer or invocation changes. Keep the version, unless the context has changed its meaning.',
+    );
+  if (!isOk)
+    throw chartError(
+      'MESH_ERR_CHART_WAITS_CHANGED',
+      `${machine.id} changes the timers or invocations of saved actors:\n${listOf(findings)}`,
+      { details },
+    );
+  const summary = `${machine.id} can continue from all ${states.length} saved states.`;
+  out.data(states, () => (findings.length > 0 ? `${listOf(findings)}\n${summary}` : summary));
 };
 
-const listOf = (rows: readonly SavedState[]): string =>
+function acceptedIn(options: Invocation['options']): Acceptable[] {
+  const given = text(options['accept'])?.split(',') ?? [];
+  const wrong = given.find((type) => !['ends', 'begins', 'shifts'].includes(type));
+  if (wrong !== undefined)
+    throw cliError('MESH_ERR_CLI_USAGE', `--accept must be ends, begins or shifts, got ${wrong}.`);
+  return given as Acceptable[];
+}
+
+const listOf = (findings: readonly Finding[]): string =>
   table(
-    ['state', 'reason'],
-    rows.map(({ state, reason }) => [state, reason ?? '']),
+    ['finding', 'reachable', 'stored', 'sample', 'what'],
+    findings.map(({ type, isAccepted, reachable, stored, sample, what }) => [
+      isAccepted ? `${type} (accepted)` : type,
+      reachable,
+      stored,
+      sample,
+      what,
+    ]),
   );
 
 const read = (path: string): Promise<string> =>

@@ -1,5 +1,10 @@
 /** The commands that list, draw and test state machines. */
-import type { CommandSpec } from '../../command.ts';
+import type { CommandSpec, OptionSpec } from '../../command.ts';
+
+const RESUME_VERSION: OptionSpec = {
+  flags: '--resume-version <version>',
+  summary: "`resume.version` of the child (default: the machine's `version`)",
+};
 
 export const MACHINE_COMMANDS: readonly CommandSpec[] = [
   {
@@ -18,6 +23,11 @@ export const MACHINE_COMMANDS: readonly CommandSpec[] = [
         choices: ['svg', 'mermaid', 'json'],
       },
       { flags: '-o, --out <file>', summary: 'output file (default stdout)' },
+      {
+        flags: '--model <module>',
+        summary: 'test model as MODULE#EXPORT, for the records that JSON lists under `saved`',
+      },
+      RESUME_VERSION,
     ],
     examples: [
       'mesh machine graph rollout -o rollout.svg',
@@ -40,11 +50,29 @@ export const MACHINE_COMMANDS: readonly CommandSpec[] = [
         flags: '--migrate <module>',
         summary: 'function for older snapshots, as MODULE#EXPORT (default export name: migrate)',
       },
+      {
+        flags: '--journal <journal>',
+        summary:
+          'also check the actors stored in this SQLite file or postgres://… database; it is only read',
+      },
+      { flags: '--schema <name>', summary: 'schema in PostgreSQL (default mesh)' },
+      { flags: '--path <path>', summary: 'check only the stored actors at or below this path' },
+      {
+        flags: '--accept <findings>',
+        summary: 'intended changes to timers and invocations: ends, begins, shifts',
+        isList: true,
+      },
+      {
+        flags: '--model <module>',
+        summary: 'test model as MODULE#EXPORT; its input fills new fields of the context',
+      },
+      RESUME_VERSION,
     ],
     examples: [
       'mesh machine graph ./order.machine.ts --format json -o order.json',
       'mesh machine check order.json ./order.machine.ts',
       'mesh machine check order.json ./order.machine.ts --migrate ./order.machine.ts',
+      'mesh machine check order.json ./order.machine.ts --journal shop.sqlite --accept begins',
     ],
     load: async () => (await import('./charts.ts')).check,
   },

@@ -1,18 +1,15 @@
 import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { AnyStateMachine } from 'xstate';
-import { findMachine, looksLikePath, moduleOf } from '../../../charts/catalog.ts';
+import { findMachine, looksLikePath, modelOf } from '../../../charts/catalog.ts';
 import { chartOf } from '../../../charts/chart.ts';
 import { writeCoverage, writeText } from '../../../charts/coverage.ts';
 import { chartError } from '../../../charts/errors.ts';
 import { lcovOf } from '../../../charts/lcov.ts';
-import type { ModelOptions } from '../../../charts/testing/model-paths.ts';
 import { testMachine, type MachineTest } from '../../../charts/testing/test-machine.ts';
 import { homePaths } from '../../../system/home.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { count, text } from '../../option-values.ts';
-
-type Model = Partial<ModelOptions<AnyStateMachine>>;
 
 /** Walks a machine through everything that it can do; its effects do not run. */
 export const run: Run = async (invocation) => {
@@ -94,18 +91,4 @@ function coverageFile({ options, home }: Invocation, machine: string): string | 
   if (asked === undefined) return undefined;
   const name = `${machine.replace(/[^\w.-]/g, '_')}.json`;
   return text(asked) ?? join(homePaths(home).coverage, name);
-}
-
-/** `MODULE#EXPORT`, or the module's default or only export. MESH_ERR_CHART_MODULE. */
-async function modelOf(name: string): Promise<Model> {
-  const [path = '', wanted] = name.split('#');
-  const exports = await moduleOf(name, path);
-  const [only, ...others] = Object.values(exports);
-  const model = exports[wanted ?? 'default'] ?? (wanted || others.length > 0 ? undefined : only);
-  if (typeof model === 'object' && model !== null) return model;
-  throw chartError(
-    'MESH_ERR_CHART_MODULE',
-    `Looking for a model in ${name}: there is no ${wanted ?? 'default export'}.`,
-    { hint: 'Export the model, and name it as in `--model ./door.model.ts#doorModel`.' },
-  );
 }

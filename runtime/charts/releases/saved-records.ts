@@ -1,0 +1,243 @@
+/**
+ * The records that actors of a machine can leave in a journal, for checking its next release. The state
+ * graph is explored without effects. Child machines are explored separately, so their records add up
+ * with those of their parent instead of multiplying.
+ */
+import type { AnyMachineSnapshot, AnyStateMachine } from 'xstate';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { fromPlainJson, toPlainJson } from '../../../supervisor/durable/plain-json.ts';
+import {
+  RECORD_FORMAT,
+  type DurableRecord,
+  type SavedDeadline,
+} from '../../../supervisor/durable/record.ts';
+import {
+  configurationOf,
+  isFinished,
+  leavesOf,
+  logicOf,
+  nodeAt,
+  waitsIn,
+  type StateNode,
+} from '../../../supervisor/xstate/xstate-chart.ts';
+import { tagOf } from '../../../supervisor/xstate/xstate-durable.ts';
+import {
+  withRefs,
+  type SavedChild,
+  type SavedMachine,
+} from '../../../supervisor/xstate/xstate-fit.ts';
+import { releaseOf } from '../../../supervisor/xstate/xstate-release.ts';
+import { isMachine } from '../../../supervisor/xstate/xstate-shape.ts';
+import { chartOf, type Chart } from '../chart.ts';
+import { chartError } from '../errors.ts';
+import { exploreMachine, stateKey, type ModelOptions } from '../testing/model-paths.ts';
+import { bareEvents } from '../testing/test-machine.ts';
+import { finishingStates, leafNodesOf } from './finishing.ts';
+
+export type ReleaseModel = Partial<ModelOptions<AnyStateMachine>>;
+
+/** What `mesh machine graph --format json` writes for a machine of yours. */
+export interface SavedRelease extends Chart {
+  /** Records as a journal holds them. */
+  readonly saved: readonly object[];
+  /** See `finishingStates`. */
+  readonly finishing: readonly string[];
+}
+
+export interface SavedReleaseOptions {
+  /** Input and sample events, as for `testMachine`. They give the records realistic contexts. */
+  readonly model?: ReleaseModel | undefined;
+  /** The `resume.version` of the child, if it is not the machine's own `version`. */
+  readonly version?: string | undefined;
+}
+
+/** A snapshot, with the inputs that its children got. */
+interface Found {
+  readonly saved: SavedMachine;
+  readonly inputs: Readonly<Record<string, unknown>>;
+}
+
+/**
+ * Describes a release for a later `checkRelease`. A state that the model does not reach gets a record with
+ * the initial context. Throws MESH_ERR_CHART_MODEL if the given model cannot be explored.
+ */
+export function savedRelease(
+  machine: AnyStateMachine,
+  { model, version }: SavedReleaseOptions = {},
+): SavedRelease {
+  let reached: Found[] = [];
+  try {
+    reached = explore(machine, model ?? {});
+  } catch (cause) {
+    // Without a model, a machine that needs an input cannot be explored; its states are still listed.
+    if (model)
+      throw chartError(
+        'MESH_ERR_CHART_MODEL',
+        `Exploring ${machine.id} failed: ${errorMessage(cause)}`,
+        { cause },
+      );
+  }
+  const saved = snapshotsOf(machine, reached, model ?? {}, [machine]).map((snapshot) => {
+    const record = recordOf(machine, snapshot, version);
+    return JSON.parse(toPlainJson(machine.id, record, actorIdsOf(snapshot))) as object;
+  });
+  return { ...chartOf(machine), saved, finishing: finishingStates(machine) };
+}
+
+function explore(machine: AnyStateMachine, model: ReleaseModel): Found[] {
+  const samples = model.samples ?? bareEvents(chartOf(machine));
+  // A step that throws is not committed, so it leaves no record.
+  const { states, edges } = exploreMachine(machine, {
+    ...model,
+    input: model.input,
+    samples,
+    onThrow: () => {},
+  });
+  const all = [...states, ...edges.map(({ to }) => to)] as AnyMachineSnapshot[];
+  if (all[0]?.status === 'error') throw all[0].error;
+  const found = new Map<string, Found | undefined>();
+  for (const snapshot of all.filter(({ status }) => status === 'active')) {
+    const history = Object.values<StateNode[]>(snapshot.historyValue).flat();
+    const key = stateKey(snapshot, model) + history.map(({ id }) => id).join();
+    if (!found.has(key)) found.set(key, persisted(machine, snapshot));
+  }
+  return [...found.values()].filter((one) => one !== undefined);
+}
+
+/** Undefined for a snapshot that a journal would refuse. */
+function persisted(machine: AnyStateMachine, snapshot: AnyMachineSnapshot): Found | undefined {
+  const children = Object.entries<{ readonly options?: { readonly input?: unknown } }>(
+    snapshot.children,
+  );
+  const inputs = Object.fromEntries(children.map(([id, child]) => [id, child?.options?.input]));
+  try {
+    const saved = machine.getPersistedSnapshot(snapshot) as unknown as SavedMachine;
+    const text = toPlainJson(machine.id, saved, actorIdsOf(saved));
+    return { saved: fromPlainJson(text) as SavedMachine, inputs };
+  } catch {
+    return undefined;
+  }
+}
+
+const actorIdsOf = ({ children = {} }: SavedMachine): Set<string> =>
+  new Set(Object.entries(children).flatMap(([id, { snapshot }]) => [id, ...actorIdsOf(snapshot)]));
+
+/** The reached snapshots, one for each state that was not reached, and one for each snapshot of a child machine. */
+function snapshotsOf(
+  machine: AnyStateMachine,
+  reached: readonly Found[],
+  model: ReleaseModel,
+  above: readonly unknown[],
+): SavedMachine[] {
+  const visited = new Set(reached.flatMap(({ saved }) => leavesOf(saved.value)));
+  const context = reached[0]?.saved.context ?? {};
+  const missed = leafNodesOf(machine)
+    .filter(({ path }) => (path.length === 0 ? reached.length === 0 : !visited.has(path.join('.'))))
+    .flatMap((leaf) => constructed(machine, leaf, withoutRefs(context)));
+  const expanded = new Set<string>();
+  return [...reached, ...missed].flatMap(({ saved, inputs }) => [
+    saved,
+    ...Object.entries(saved.children ?? {}).flatMap(([id, child]) => {
+      const logic = logicOf(machine, child.src);
+      const key = JSON.stringify([saved.value, child.src]);
+      if (!isMachine(logic) || above.includes(logic) || expanded.has(key)) return [];
+      expanded.add(key);
+      const inner = snapshotsOf(logic, exploreChild(logic, model, inputs[id]), model, [
+        ...above,
+        logic,
+      ]);
+      return inner.map((snapshot) => ({
+        ...saved,
+        children: { ...saved.children, [id]: { ...child, snapshot } },
+      }));
+    }),
+  ]);
+}
+
+function exploreChild(
+  machine: AnyStateMachine,
+  { samples = [], outputs = {}, errors = {} }: ReleaseModel,
+  input: unknown,
+): Found[] {
+  try {
+    return explore(machine, {
+      input,
+      outputs,
+      errors,
+      samples: [...samples, ...bareEvents(chartOf(machine))],
+    });
+  } catch {
+    // It needs an input that is not known here; its states are still listed.
+    return [];
+  }
+}
+
+/** The children that a context refers to belong to the snapshot that it was taken from. */
+const withoutRefs = (context: object): object => withRefs(context, () => ({})) as object;
+
+/** A snapshot made from the definition; none for a state that an actor only passes through. */
+function constructed(
+  machine: AnyStateMachine,
+  leaf: StateNode,
+  context: object,
+  above: readonly unknown[] = [machine],
+): Found[] {
+  const configuration = configurationOf(machine, [leaf]);
+  const { value, nodes } = configuration;
+  const isPassed = nodes.some(({ always }) =>
+    always?.some(({ guard, target }) => !guard && target),
+  );
+  if (above.length === 1 && (isPassed || isFinished(configuration))) return [];
+  const children: Record<string, SavedChild> = {};
+  for (const { id, invocation } of nodes.flatMap(waitsIn)) {
+    const logic = invocation && logicOf(machine, invocation.src);
+    if (!invocation || !logic || above.includes(logic)) continue;
+    const inner = isMachine(logic)
+      ? constructed(logic, logic.root, {}, [...above, logic])[0]?.saved
+      : undefined;
+    children[id] = {
+      src: invocation.src,
+      snapshot: inner ?? ({ status: 'active' } as SavedMachine),
+    };
+  }
+  return [{ saved: { status: 'active', value, context, historyValue: {}, children }, inputs: {} }];
+}
+
+/** Every timer and invocation of its states is still running. */
+function recordOf(
+  machine: AnyStateMachine,
+  snapshot: SavedMachine,
+  version: string | undefined,
+): DurableRecord {
+  const waits: string[] = [];
+  const deadlines: SavedDeadline[] = [];
+  const visit = (logic: unknown, saved: SavedMachine, address: readonly string[]): void => {
+    if (!isMachine(logic) || saved.status !== 'active') return;
+    const leaves = leavesOf(saved.value).flatMap((path) => nodeAt(logic, path) ?? []);
+    for (const { kind, id } of configurationOf(logic, leaves).nodes.flatMap(waitsIn)) {
+      waits.push([...address, id].join('/'));
+      if (kind === 'timer')
+        deadlines.push({
+          of: address,
+          to: address,
+          id,
+          event: { type: id },
+          dueAtMs: 0,
+          leftMs: 0,
+        });
+    }
+    for (const [id, child] of Object.entries(saved.children ?? {}))
+      visit(logicOf(logic, child.src), child.snapshot, [...address, id]);
+  };
+  visit(machine, snapshot, []);
+  const release = releaseOf(machine);
+  return {
+    format: RECORD_FORMAT,
+    ...tagOf(machine, version),
+    savedAtMs: 0,
+    snapshot,
+    release,
+    waits,
+    deadlines,
+  } as DurableRecord;
+}

@@ -1,0 +1,88 @@
+/** Reads the records of all durable actors, keyed or not, without changing, migrating or locking their journal. */
+import { constants, copyFileSync, existsSync, mkdtempSync, rmSync, statSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { once } from '../../../supervisor/cluster/loop.ts';
+import { journalError } from '../../../supervisor/index.ts';
+import { connectTo } from './connections.postgres.ts';
+import { postgresJournal, type PostgresJournal } from './postgres-journal.ts';
+
+export interface StoredRecord {
+  readonly path: string;
+  readonly record: string;
+}
+
+/** Rows that are fetched at once. A record may take 8 MiB. */
+const PAGE_ROWS = 200;
+/** Attempts to copy a file that a running program keeps changing. */
+const COPIES_MAX = 5;
+
+/**
+ * `journal` is the path of a SQLite file, or PostgreSQL as for `startTree`. Throws MESH_ERR_JOURNAL_UNAVAILABLE,
+ * MESH_ERR_CLUSTER_UNAVAILABLE or MESH_ERR_CLUSTER_SETUP.
+ */
+export function storedRecords(
+  journal: string | PostgresJournal,
+): AsyncIterable<StoredRecord> | Iterable<StoredRecord> {
+  if (typeof journal !== 'string') return inPostgres(journal);
+  return journal.includes('://')
+    ? inPostgres(postgresJournal({ url: journal }))
+    : inSqlite(journal);
+}
+
+async function* inPostgres({ url, schema }: PostgresJournal): AsyncGenerator<StoredRecord> {
+  const connections = await connectTo(url, schema);
+  const sql = `SELECT path, record FROM @.mesh_actor WHERE path > $1 AND record IS NOT NULL ORDER BY path LIMIT ${PAGE_ROWS}`;
+  try {
+    for (let last: string | undefined = ''; last !== undefined;) {
+      const rows: readonly StoredRecord[] = await once('Reading the stored actors', () =>
+        connections.read<StoredRecord>(sql, last),
+      );
+      yield* rows;
+      last = rows.at(-1)?.path;
+    }
+  } finally {
+    await connections.close();
+  }
+}
+
+/** It reads a copy: a running program locks its file, and even a read-only connection creates files beside it. */
+function* inSqlite(path: string): Generator<StoredRecord> {
+  const folder = mkdtempSync(join(tmpdir(), 'mesh-check-'));
+  try {
+    using db = new DatabaseSync(copyTo(join(folder, 'journal'), path));
+    const rowsOf = (sql: string) =>
+      db.prepare(sql).iterate() as Iterable<unknown> as Iterable<StoredRecord>;
+    yield* rowsOf(`SELECT path, record FROM journal WHERE seq IN (SELECT max(seq) FROM journal GROUP BY path)
+      AND record IS NOT NULL AND instr(path, '//') = 0`);
+    if (db.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'mesh_actor'").get())
+      yield* rowsOf('SELECT path, record FROM mesh_actor WHERE record IS NOT NULL');
+  } catch (cause) {
+    throw journalError(
+      'MESH_ERR_JOURNAL_UNAVAILABLE',
+      `Reading the journal ${path} failed: ${errorMessage(cause)}.`,
+      {
+        cause,
+        hint: 'Check that the file is a journal, that you can read it, and that a copy fits in the temporary directory.',
+      },
+    );
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+/** The file and its write-ahead log belong together only if no checkpoint changed the file meanwhile. */
+function copyTo(copy: string, path: string): string {
+  const changedAt = (): bigint => statSync(path, { bigint: true }).mtimeNs;
+  for (let attempt = 0; attempt < COPIES_MAX; attempt++) {
+    const before = changedAt();
+    rmSync(`${copy}-wal`, { force: true });
+    copyFileSync(path, copy, constants.COPYFILE_FICLONE);
+    if (existsSync(`${path}-wal`))
+      copyFileSync(`${path}-wal`, `${copy}-wal`, constants.COPYFILE_FICLONE);
+    if (changedAt() === before) return copy;
+  }
+  throw new Error(`it changed during each of ${COPIES_MAX} attempts to copy it`);
+}
