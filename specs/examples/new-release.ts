@@ -13,16 +13,11 @@ const firstRelease = createMachine({
 const secondRelease = createMachine({
   id: 'order',
   version: '2',
+  meta: { renamed: { states: { paid: 'packing' } } },
   context: { item: 'a book', parcels: 1 },
   initial: 'new',
   states: { new: { on: { pay: 'packing' } }, packing: { after: { 10: 'sent' } }, sent: {} },
 });
-
-/** Gets what a machine of another version has saved. */
-const migrate = (saved: unknown): unknown => {
-  const snapshot = saved as { readonly value: string };
-  return snapshot.value === 'paid' ? { ...snapshot, value: 'packing' } : snapshot;
-};
 
 const before = await startTree(
   {
@@ -39,7 +34,7 @@ const after = await startTree(
   {
     id: 'shop',
     type: 'supervisor',
-    children: [{ id: 'order', logic: secondRelease, resume: { from: 'snapshot', migrate } }],
+    children: [{ id: 'order', logic: secondRelease, resume: 'snapshot' }],
   },
   { journal: 'shop.sqlite', stopOnSignals: true },
 );
