@@ -107,6 +107,8 @@ export interface ThreadOrder {
   readonly input: unknown;
   /** To continue from. */
   readonly snapshot: Snapshot<unknown> | undefined;
+  /** Set if the snapshot comes from the journal. Only the thread has the machine to fit it to. */
+  readonly onMisfit?: 'hold' | 'fresh' | undefined;
 }
 
 /** The way to one thread. */

@@ -8,7 +8,7 @@ import type { Fitted } from '../xstate/xstate-fit.ts';
 import { beginNewWaits } from '../xstate/xstate-release.ts';
 import { resumeCommandOf } from '../xstate/xstate-shape.ts';
 import type { DurableActor } from './durable-actor.ts';
-import { fitRecord, refused, type Resumable } from './fit-record.ts';
+import { fitRecord, fitSnapshot, refused, type Resumable } from './fit-record.ts';
 import type { Ledger } from './ledger.ts';
 import type { DurableRecord } from './record.ts';
 import { onMisfitOf, type Past } from './resume-options.ts';
@@ -55,9 +55,18 @@ export function hasFinished(child: Child): boolean {
   const options = resumeOf(spec);
   if (!options || (options.beginAnew && !child.member?.isUnclaimed)) return false;
   const last = ledger.finalOf(path, tagOf(spec.logic, options.version));
-  if (last?.snapshot) child.finished ??= finishedFrom(spec.logic, last.snapshot);
+  if (last?.snapshot) child.finished ??= resultOf(path, spec, last.snapshot);
   if (last) ledger.roster?.finished(child);
   return last !== undefined;
+}
+
+/** Undefined if the machine no longer knows the final state; the actor has finished all the same. */
+function resultOf(path: string, { logic }: ChildSpec, saved: unknown): Child['finished'] {
+  try {
+    return finishedFrom(logic, fitSnapshot(path, logic, saved));
+  } catch {
+    return finishedFrom(logic, saved);
+  }
 }
 
 function resume(

@@ -46,6 +46,12 @@ export function fitRecord(
   }
 }
 
+/** Fits a snapshot that comes without the waits of its record. Throws as `fitRecord`. */
+export function fitSnapshot(path: string, logic: AnyActorLogic, snapshot: unknown): unknown {
+  const stored = { record: { snapshot } as DurableRecord, text: '' };
+  return fitRecord(path, stored, { logic, resume: {}, input: () => undefined }).record.snapshot;
+}
+
 function migrated(
   path: string,
   record: DurableRecord,

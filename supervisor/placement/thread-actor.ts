@@ -16,6 +16,7 @@ import type { Child } from '../child.ts';
 import { isStopCommand } from '../delivery/commands.ts';
 import type { Cell } from '../delivery/cell.ts';
 import { Fifo } from '../delivery/fifo.ts';
+import { onMisfitOf } from '../durable/resume-options.ts';
 import { supervisorError } from '../errors.ts';
 import type { ThreadFact, ThreadLink, ThreadSnapshot } from '../ports.ts';
 import { STOP_SIGNAL } from '../xstate/xstate-shape.ts';
@@ -85,7 +86,7 @@ export class ThreadActor {
   }
 
   #open(self: AnyActorRef): void {
-    const { path, supervisor } = this.#child;
+    const { path, supervisor, durable } = this.#child;
     const { threads } = supervisor.scope;
     if (!threads)
       throw supervisorError(
@@ -100,6 +101,7 @@ export class ThreadActor {
       place: this.#place,
       input: this.#input,
       snapshot: this.#snapshot,
+      onMisfit: durable?.isResumed ? onMisfitOf(durable.options) : undefined,
     };
     this.#link = threads.open(order, (fact) => this.#onMessage(fact, self));
   }

@@ -77,7 +77,8 @@ interface Result {
   readonly stored: DurableRecord;
   readonly changes: FitChange[];
   readonly waits: string[];
-  readonly deadlines: SavedDeadline[];
+  /** What becomes of each stored deadline that goes on. */
+  readonly deadlines: Map<SavedDeadline, SavedDeadline>;
   readonly mail: SavedLetter[];
   /** The new address of each actor that goes on, by its old one. */
   readonly addresses: Map<string, readonly string[]>;
@@ -112,11 +113,21 @@ export function fit(
   input: () => unknown,
 ): Fitted {
   const addresses = new Map<string, readonly string[]>();
-  const result: Result = { stored, changes: [], waits: [], deadlines: [], mail: [], addresses };
+  const result: Result = {
+    stored,
+    changes: [],
+    waits: [],
+    deadlines: new Map(),
+    mail: [],
+    addresses,
+  };
   const [before, saved] = [stored.snapshot, migrated] as [SavedMachine, SavedMachine];
   const place = { machine, before, saved, from: [], to: [], input };
   const snapshot = new MachineFit(result, place).run();
-  const deadlines = result.deadlines.flatMap((deadline) => {
+  // In their stored order, which decides between timers that are due at the same time.
+  const deadlines = (stored.deadlines ?? []).flatMap((old) => {
+    const deadline = result.deadlines.get(old);
+    if (!deadline) return [];
     const to = typeof deadline.to === 'string' ? deadline.to : addresses.get(deadline.to.join('/'));
     return to === undefined ? [] : [{ ...deadline, to }];
   });
@@ -351,9 +362,12 @@ class MachineFit {
         fresh.delete(wait);
       }
     // A child that was spawned, or added by `migrate`, can stand for the invocation with its id.
-    for (const id of this.#children.keys()) {
+    const listsWaits = this.#result.stored.release !== undefined;
+    for (const [id, child] of this.#children) {
       const wait = [...fresh].find((one) => one.id === this.#idOf(id));
       if (!wait || all.some((one) => one.id === id)) continue;
+      if (listsWaits && this.#srcOf(child) !== wait.invocation?.src)
+        this.#refuse(`the new ${describe(wait)} has the id of a spawned actor ${child.src}`);
       this.#pairs.set(id, { wait });
       fresh.delete(wait);
     }
@@ -378,10 +392,10 @@ class MachineFit {
         `${describe(lastWay, lastWay.src)} is gone, and was the only way out of its state`,
       );
     // A record without a list of waits cannot tell a new wait from a spent one, so none begins.
-    const spent = this.#result.stored.release === undefined ? [...fresh] : [];
+    const spent = listsWaits ? [] : [...fresh];
     for (const { id } of [...pairs.map(({ wait }) => wait), ...spent])
       this.#result.waits.push([...this.#place.to, id].join('/'));
-    return spent.length > 0 ? [] : [...fresh];
+    return listsWaits ? [...fresh] : [];
   }
 
   /** Whether an event can lead to another state. A machine that has no other state needs no way out. */
@@ -436,12 +450,12 @@ class MachineFit {
       const { id = '', dueAtMs, leftMs } = deadline;
       const { old, wait } = this.#pairs.get(id) ?? {};
       if (old?.kind !== 'timer' || !wait) {
-        if (this.#idOf(id) !== null) this.#result.deadlines.push({ ...deadline, of: to });
+        if (this.#idOf(id) !== null) this.#result.deadlines.set(deadline, { ...deadline, of: to });
         continue;
       }
       const shiftMs = shiftMsOf(old, wait) || 0;
       if (shiftMs !== 0) this.#note('shifts', `${describe(old)} by ${shiftMs} ms`);
-      this.#result.deadlines.push({
+      this.#result.deadlines.set(deadline, {
         ...deadline,
         of: to,
         id: wait.id,

@@ -5,16 +5,19 @@
  */
 import { parentPort, workerData } from 'node:worker_threads';
 import type { AnyActorLogic, EventObject, Snapshot } from 'xstate';
+import type { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { RESUME_COMMAND, STOP_COMMAND } from '../../../supervisor/delivery/commands.ts';
 import { Fifo } from '../../../supervisor/delivery/fifo.ts';
 import { RunQueue } from '../../../supervisor/delivery/run-queue.ts';
 import type { Cell, CellOwner } from '../../../supervisor/delivery/cell.ts';
 import { MailWarnings } from '../../../supervisor/delivery/warnings.ts';
+import { fitSnapshot, held } from '../../../supervisor/durable/fit-record.ts';
 import { supervisorError } from '../../../supervisor/errors.ts';
 import type { ExitReason, Logger, ThreadSnapshot } from '../../../supervisor/index.ts';
 import { assertClonable } from '../../../supervisor/placement/thread-logic.ts';
 import { obstacleToPlans } from '../../../supervisor/plans/self-test.ts';
 import { ActorHost } from '../../../supervisor/xstate/xstate-adapter.ts';
+import { checkRenamed } from '../../../supervisor/xstate/xstate-renamed.ts';
 import { ParentPort, declares, isMachine } from '../../../supervisor/xstate/xstate-shape.ts';
 import { chartOf, transitionIdOf, type Chart } from '../../charts/chart.ts';
 import { nodeAttribution } from '../attribution.node.ts';
@@ -157,12 +160,24 @@ async function loadLogic(): Promise<AnyActorLogic> {
   );
 }
 
+/** A misfit that is not held is a crash, so `failuresMax` leads to the fresh start. */
+function fitted(logic: AnyActorLogic): unknown {
+  const { snapshot, onMisfit } = order;
+  if (onMisfit === undefined || !isMachine(logic)) return snapshot;
+  try {
+    checkRenamed(path, logic);
+    return fitSnapshot(path, logic, snapshot);
+  } catch (error) {
+    throw onMisfit === 'hold' ? held(path, error as CodedError) : error;
+  }
+}
+
 function begin(logic: AnyActorLogic): void {
   const parent = new ParentPort('', path.slice(0, path.lastIndexOf('/')), host.system);
   const id = path.slice(path.lastIndexOf('/') + 1);
   if (isMachine(logic)) show = { chart: chartOf(logic), taken: [], event: 'xstate.init' };
-  const { input, snapshot } = order;
-  cell = host.spawn(owner, incarnation, parent, logic, { id, input, snapshot });
+  const snapshot = fitted(logic) as Snapshot<unknown> | undefined;
+  cell = host.spawn(owner, incarnation, parent, logic, { id, input: order.input, snapshot });
   if (cell.exit?.type === 'error') return;
   cell.actor?.on('*', (event) => notify({ type: 'event.emitted', event }));
   // Its error comes as the end of the cell; without this XState would throw it globally.

@@ -84,6 +84,22 @@ export const doorModel = { samples: [{ type: 'open', key: { fits: true } }] };
 `;
 
 describe('mesh machine check', () => {
+  it('fails for a shifted timer until that is accepted', async () => {
+    using dir = scratch();
+    const release = (ms: number) => `import { createMachine } from '${XSTATE}';
+      export const order = createMachine({ id: 'order', initial: 'open', states: { open: { after: { ${ms}: 'late' } }, late: {} } });`;
+    writeFileSync(dir.file('old.mjs'), release(500));
+    writeFileSync(dir.file('new.mjs'), release(200));
+    const run = (...args: string[]) => mesh(['machine', ...args], { cwd: dir.path });
+    await run('graph', './old.mjs', '-o', 'old.json');
+    const refused = await run('check', 'old.json', './new.mjs', '--json');
+    expect(JSON.parse(refused.stdout).error).toMatchObject({
+      code: 'MESH_ERR_CHART_WAITS_CHANGED',
+      details: { needsNewVersion: true, findings: [{ type: 'shifts', sample: 'open' }] },
+    });
+    expect((await run('check', 'old.json', './new.mjs', '--accept', 'shifts')).exitCode).toBe(0);
+  });
+
   it('tells which saved states a new release cannot continue from, and asks its migration', async () => {
     using dir = scratch();
     const release = (state: string) => `import { createMachine } from '${XSTATE}';

@@ -4,7 +4,8 @@ import { gunzipSync } from 'node:zlib';
 import { execa } from 'execa';
 import pg from 'pg';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { waitFor } from 'xstate';
+import { createMachine, waitFor } from 'xstate';
+import { checkRelease, savedRelease } from '../../../runtime/charts/testing/index.ts';
 import { postgresJournal, startTree } from '../../../runtime/index.ts';
 import { connectTo } from '../../../runtime/system/keyed-store/connections.postgres.ts';
 import { MIGRATIONS } from '../../../runtime/system/keyed-store/schema.postgres.ts';
@@ -336,6 +337,22 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
   it('free a held actor from a dump of format 2, with its parked mail in order', async () => {
     await restoreDump('keyed-2');
     expect(await itemsOf(await start(), ORDER)).toEqual([1, 2, 3]);
+  });
+
+  it('are read by the release check, which needs no right to write and creates no tables', async () => {
+    await sql('CREATE ROLE reader LOGIN');
+    const url = Object.assign(new URL(server.url), { username: 'reader' }).href;
+    const { logic } = shopOf().children.find(({ keyed }) => keyed).children[0];
+    const other = createMachine({ id: logic.id, initial: 'other', states: { other: {} } });
+    const check = (machine) =>
+      checkRelease(savedRelease(machine), machine, { journal: postgresJournal({ url, schema }) });
+    await expect(check(logic)).rejects.toMatchObject({ code: 'MESH_ERR_CLUSTER_UNAVAILABLE' });
+    const tree = await start();
+    await sendAll(tree, add(1));
+    await everywhere(tree);
+    await sql(`GRANT USAGE ON SCHEMA ${schema} TO reader; GRANT SELECT ON @.mesh_actor TO reader`);
+    expect(await check(logic)).toMatchObject({ isOk: true, stored: ORDERS.length });
+    expect((await check(other)).findings).toMatchObject([{ type: 'held', stored: ORDERS.length }]);
   });
 
   it('are listed by `mesh cluster ls`', async () => {

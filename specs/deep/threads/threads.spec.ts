@@ -306,6 +306,36 @@ describe('a tree with a child in a thread', () => {
     expect(first.reports.filter(({ type }) => type === 'crash')).toHaveLength(1);
   });
 
+  it('holds it in a release that does not fit, and carries it over a declared rename', async () => {
+    using folder = scratch();
+    const journal = folder.file('journal.db');
+    const resume = { from: 'snapshot', durability: { everyMs: 5, everyEvents: 1 } } as const;
+    const outcomes = [];
+    for (const [state, states] of [
+      ['old', {}],
+      ['new', {}],
+      ['new', { old: 'new' }],
+    ] as const) {
+      const config = {
+        initial: state,
+        states: { [state]: {} },
+        meta: { renamed: { states } },
+        context: { born: state },
+      };
+      const source = `import { createMachine } from '${import.meta.resolve('xstate')}';
+        export default createMachine(${JSON.stringify(config)});`;
+      const logic = threadLogic({ module: `data:text/javascript,${encodeURIComponent(source)}` });
+      await using world = await World.of([placed({ logic, resume })], {}, { journal });
+      const [{ path, state: shown, setAside }] = world.tree.describe().children;
+      outcomes.push([shown, world.tree.snapshotOf(path)?.context?.born, setAside?.cause.code]);
+    }
+    expect(outcomes).toEqual([
+      ['old', 'old', undefined],
+      [undefined, undefined, 'MESH_ERR_JOURNAL_SNAPSHOT_HELD'],
+      ['new', 'old', undefined],
+    ]);
+  });
+
   it('inspects it', async () => {
     await using world = await World.of([placed()]);
     const seen: TreeInspection[] = [];

@@ -64,10 +64,12 @@ const renamesOf =
   (kind, number) =>
     diceOf(seed * 31 + number * 104_729 + kind.charCodeAt(0) * 1_299_709)(2) === 0;
 
+/** Seeds in which timers of a parent and a child machine are due at the same time. */
+const TIES = [223, 598];
 const seeds = (count: number): number[] => Array.from({ length: count }, (_, seed) => seed);
 
 describe('a random statechart that is renamed while its actor is stored', () => {
-  it.each(seeds(repetitions(16, 1000)))(
+  it.each([...seeds(repetitions(16, 1000)), ...TIES])(
     'goes on unchanged if that is declared, and otherwise may be held (seed %i)',
     async (seed) => {
       const isNew = renamesOf(seed);

@@ -1,9 +1,14 @@
 /** Durable actors whose machine changes from one run of the program to the next. */
-import { assign, createMachine, fromPromise, type AnyStateMachine } from 'xstate';
+import { existsSync } from 'node:fs';
+import { assign, createMachine, fromPromise, sendTo, type AnyStateMachine } from 'xstate';
 import { describe, expect, it } from 'vitest';
+import { startTree } from '../../../../runtime/actors.ts';
 import { afterCrash, contextOf, durable, program } from '../../../support/durable-world.ts';
 import { MemoryJournal } from '../../../support/memory-journal.ts';
-import { settle } from '../../../support/virtual-clock.ts';
+import { plan } from '../../../support/plan-releases.ts';
+import { scratch } from '../../../support/scratch.ts';
+import { never } from '../../../support/supervised.ts';
+import { VirtualClock, settle } from '../../../support/virtual-clock.ts';
 
 /** An order that waits for its payment, in one release or another. */
 const order = (waiting: object, context: unknown = {}): AnyStateMachine =>
@@ -97,5 +102,155 @@ describe('a new release of a durable actor', () => {
       children: Record<string, { getSnapshot(): { value: unknown } }>;
     };
     expect(children['order']?.getSnapshot().value).toBe('expired');
+  });
+});
+
+describe('a stored actor whose waits or children change', () => {
+  const isHeld = ({ world }: Awaited<ReturnType<typeof upgraded>>) =>
+    world.told('set_aside').length > 0;
+  const withRenames = (machine: AnyStateMachine, renamed: object) =>
+    createMachine(
+      { ...machine.config, meta: { renamed } } as never,
+      machine.implementations as never,
+    );
+
+  it('counts a changed delay from the start of the old timer, and commits a new timer at once', async () => {
+    let disk = new MemoryJournal();
+    const states = [];
+    let nowMs = 0;
+    for (const waiting of [
+      {},
+      { after: { 1000: 'expired' } },
+      ...Array(2).fill({ after: { 1500: 'expired' } }),
+    ]) {
+      const clock = new VirtualClock(nowMs);
+      const { tree } = await program(disk, [durable(order(waiting))], { clock });
+      if (nowMs === 0) await tree.sendDurably('root/a', { type: 'pay' });
+      await clock.advance(500);
+      states.push(tree.describe().children[0]?.state);
+      [disk, nowMs] = [afterCrash(disk), clock.now()];
+    }
+    expect(states).toEqual(['waiting', 'waiting', 'waiting', 'expired']);
+  });
+
+  it('is held if a timer is replaced, unless the old one is declared as ended', async () => {
+    const before = order({ after: { 1000: 'checked' } });
+    const after = order({ after: { grace: 'expired' } }).provide({ delays: { grace: 5000 } });
+    await using undeclared = await upgraded(before, after);
+    await using ended = await upgraded(
+      before,
+      withRenames(after, { ids: { 'xstate.after.1000.order.waiting': null } }),
+    );
+    await ended.world.clock.advance(4999);
+    expect([isHeld(undeclared), ended.state()]).toEqual([true, 'waiting']);
+    await ended.world.clock.advance(1);
+    expect(ended.state()).toBe('expired');
+  });
+
+  it('evaluates a new `always`, without an event that `*` would match', async () => {
+    await using it = await upgraded(
+      order({}),
+      order({ always: 'checked', on: { '*': 'expired' } }),
+    );
+    expect(it.state()).toBe('checked');
+  });
+
+  it('runs each invocation once when another is put before it', async () => {
+    const calls: string[] = [];
+    const called = (name: string) => fromPromise(() => new Promise(() => calls.push(name)));
+    const release = (...names: string[]) =>
+      order({ invoke: names.map((src) => ({ src })) }).provide({
+        actors: { a: called('a'), b: called('b') },
+      });
+    await using _ = await upgraded(release('a'), release('b', 'a'));
+    expect(calls.slice(1).sort()).toEqual(['a', 'b']);
+  });
+
+  it('begins an invocation again whose child `migrate` has removed', async () => {
+    const release = (check: unknown) =>
+      order({ invoke: { src: 'check', onDone: 'checked' } }).provide({
+        actors: { check },
+      } as never);
+    const journal = new MemoryJournal();
+    await (
+      await program(journal, [durable(release(never))])
+    ).tree.sendDurably('root/a', { type: 'pay' });
+    const migrate = (saved: unknown) => ({ ...(saved as object), children: {} });
+    const logic = release(fromPromise(async () => {}));
+    await using world = await program(afterCrash(journal), [
+      durable(logic, { from: 'snapshot', version: '2', migrate }),
+    ]);
+    expect(world.tree.snapshotOf('root/a')).toMatchObject({ value: 'checked' });
+  });
+
+  it('follows the new id of a spawned machine in the context, and gives that machine its new fields', async () => {
+    const release = (id: string, more: object) =>
+      createMachine({
+        id: 'outer',
+        context: ({ spawn }) => ({ ref: spawn('inner', { id, input: { count: 1 } }) }),
+        on: { add: { actions: sendTo(({ context }) => context['ref'] as never, { type: 'add' }) } },
+      }).provide({
+        actors: {
+          inner: createMachine({
+            context: ({ input }) => ({ count: (input as { count: number }).count, ...more }),
+            on: { add: { actions: assign({ count: ({ context }) => context['count'] + 1 }) } },
+          }),
+        },
+      });
+    await using it = await upgraded(
+      release('old', {}),
+      withRenames(release('new', { tax: 7 }), { ids: { old: 'new' } }),
+      ['add'],
+    );
+    await it.world.notify('a', 'add');
+    const { ref } = contextOf(it.world) as { ref: { id: string; getSnapshot(): object } };
+    expect([ref.id, ref.getSnapshot()]).toMatchObject(['new', { context: { count: 3, tax: 7 } }]);
+  });
+
+  it('shows its result after its final state was renamed', async () => {
+    const release = (end: string) =>
+      createMachine({
+        id: 'order',
+        initial: 'open',
+        states: { open: { on: { pay: end } }, [end]: { type: 'final' } },
+      });
+    await using it = await upgraded(
+      release('paid'),
+      withRenames(release('settled'), { states: { paid: 'settled' } }),
+    );
+    expect(it.state()).toBe('settled');
+  });
+
+  it('is not fitted if its machine has not changed', async () => {
+    let computed = 0;
+    const context = () => ({ computed: ++computed });
+    await using _ = await upgraded(order({}, context), order({}, context));
+    expect(computed).toBe(1);
+  });
+});
+
+describe('an invalid meta.renamed', () => {
+  it.each([
+    [{ states: { trial: 'active' } }, '.states["trial"]'],
+    [{ states: { old: 'nowhere' } }, '.states["old"]'],
+    [{ states: { old: null } }, '.states["old"]'],
+    [{ actors: { charge: 'dunning' } }, '.actors["charge"]'],
+    [{ actors: { old: 'nobody' } }, '.actors["old"]'],
+    [{ delays: { old: 'never' } }, '.delays["old"]'],
+    [{ ids: { '0.plan.charging': null } }, '.ids["0.plan.charging"]'],
+    [{ ids: { old: 'nobody' } }, '.ids["old"]'],
+    [{ states: ['trial'] }, '.states'],
+    [{ state: {} }, ''],
+  ])('fails the start and names the entry, also in a child machine: %j', async (renamed, entry) => {
+    using dir = scratch();
+    const journal = dir.file('journal.sqlite');
+    const logic = createMachine({ invoke: { src: plan({ renamed: renamed as never }) } });
+    await expect(
+      startTree({ id: 'root', type: 'supervisor', children: [durable(logic)] }, { journal }),
+    ).rejects.toMatchObject({
+      code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID',
+      details: { path: 'root/a', field: `meta.renamed${entry} of machine plan` },
+    });
+    expect(existsSync(journal)).toBe(false);
   });
 });
