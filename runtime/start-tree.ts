@@ -1,4 +1,5 @@
 import type { CodedError } from '../machines/kernel/coded-error.ts';
+import { checkSupervisorSpec } from '../supervisor/check-spec.ts';
 import type {
   AnyChildSpec,
   CheckedSpec,
@@ -175,6 +176,8 @@ async function startWithJournal(
   const { clock = systemClock, logger } = options;
   const onCorrupt = (error: CodedError): void =>
     logger({ level: 'error', message: error.message, details: error });
+  // An invalid spec must not create or change the file.
+  checkSupervisorSpec(spec);
   const own = openJournal({ path: journal, clock, onCorrupt });
   try {
     const tree = await startSystemTree(spec, { ...options, journal: own });

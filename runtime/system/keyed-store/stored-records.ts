@@ -33,7 +33,7 @@ export function storedRecords(
 }
 
 async function* inPostgres({ url, schema }: PostgresJournal): AsyncGenerator<StoredRecord> {
-  const connections = await connectTo(url, schema);
+  const connections = await connectTo(url, schema, { acceptsStandby: true });
   const sql = `SELECT path, record FROM @.mesh_actor WHERE path > $1 AND record IS NOT NULL ORDER BY path LIMIT ${PAGE_ROWS}`;
   try {
     for (let last: string | undefined = ''; last !== undefined;) {
