@@ -78,6 +78,14 @@ export function clusterStoreSuite(open) {
     expect(await store.backlog()).toHaveLength(4);
   });
 
+  it('tells the age of letters', async () => {
+    await store.post(7, 1, [letter(1), letter(2)]);
+    const [{ seq }] = await store.mail(ALL);
+    const ages = await store.ages([seq]);
+    expect(ages).toEqual([{ seq, ageMs: expect.any(Number) }]);
+    expect(ages[0].ageMs).toBeGreaterThanOrEqual(0);
+  });
+
   it('commits state, consumed and sent mail once, and nothing for the dead', async () => {
     await store.post(7, 1, [letter(1), letter(2)]);
     const [first, second] = await store.mail(ALL);

@@ -61,6 +61,9 @@ export interface OwnerHost {
   committed(changes: Changes): void;
 }
 
+/** When a letter was stored, by the wall clock of this process. */
+type StoredMs = (letter: StoredLetter) => number;
+
 /** The actors of one kind in this process. */
 interface Pool {
   readonly kind: Kind;
@@ -216,8 +219,9 @@ export class Owner {
         for (const { path, seq } of letters)
           if (held.has(path)) this.#commits.next(0).parked.push(seq);
       for (const path of due) this.#correctWakeTime(path);
-      this.#fireTimers(letters, readMs);
-      await this.#deliver(letters, readMs);
+      const storedMs = await this.#storedTimes(letters);
+      this.#fireTimers(letters, storedMs, readMs);
+      await this.#deliver(letters, storedMs);
     }
     await this.#sleep([...this.#sleepy(), ...this.#held]);
     if (wanted.size > 0) return 0;
@@ -230,14 +234,29 @@ export class Owner {
     return Math.min(pollMs, nextMs - clock.monotonicNow(), dueMs - clock.now());
   }
 
-  /** Fires the timers that no unread letter can precede. `readMs` is when the letters were read. */
-  #fireTimers(letters: readonly StoredLetter[], readMs: number): void {
+  /** Looks up only the letters that compete with a timer, and the last one. Any other is older than its actor's timers. */
+  async #storedTimes(letters: readonly StoredLetter[]): Promise<StoredMs> {
+    if (this.#overdue.size === 0 || letters.length === 0) return () => -Infinity;
+    const { store, clock } = this.#scope;
+    const paths = new Set(this.#overdue.values().map(({ path }) => path));
+    const needed = letters.filter((letter) => paths.has(letter.path) || letter === letters.at(-1));
+    const times = await this.#loop.retry('Reading mail', async () => {
+      // Ages do not depend on how far the clock of the database is off.
+      const nowMs = clock.now();
+      const ages = await store.ages(needed.map(({ seq }) => seq));
+      return new Map(ages.map(({ seq, ageMs }) => [seq, nowMs - ageMs]));
+    });
+    return ({ seq }) => times.get(seq) ?? -Infinity;
+  }
+
+  /** Fires the timers that no undelivered letter can precede. `readMs` is when the letters were read. */
+  #fireTimers(letters: readonly StoredLetter[], storedMs: StoredMs, readMs: number): void {
     if (this.#overdue.size === 0) return;
     const chars = letters.reduce((sum, { event }) => sum + event.length, 0);
     // A store may count bytes, of which a character takes up to three.
     const hasMore = letters.length === MAIL_MAX || 3 * chars >= BATCH_CHARS_MAX;
-    const unreadMs = readMs - (hasMore ? (letters.at(-1)?.ageMs ?? 0) : 0);
-    const firstMs = new Map(letters.toReversed().map(({ path, ageMs }) => [path, readMs - ageMs]));
+    const unreadMs = hasMore ? storedMs(letters.at(-1) as StoredLetter) : readMs;
+    const firstMs = new Map(letters.toReversed().map((letter) => [letter.path, storedMs(letter)]));
     for (const actor of this.#overdue) {
       const isRunning = actor.child?.status === 'running' && !this.#leaving.has(actor);
       if (isRunning) actor.child?.durable?.fireOverdue(firstMs.get(actor.path) ?? unreadMs);
@@ -478,7 +497,7 @@ export class Owner {
   }
 
   /** Resolves when each letter is committed, is a dead letter, or is left for the next turn. */
-  async #deliver(letters: readonly StoredLetter[], readMs: number): Promise<void> {
+  async #deliver(letters: readonly StoredLetter[], storedMs: StoredMs): Promise<void> {
     const failed = new Map<Loaded, [StoredLetter, unknown][]>();
     /** Actors whose further letters are left for the next turn. */
     const postponed = new Set<Loaded>();
@@ -497,7 +516,7 @@ export class Owner {
         if (end !== undefined) this.#bury(letter, end);
         continue;
       }
-      if (child.status === 'stopping' || overdueSince(actor) <= readMs - letter.ageMs) {
+      if (child.status === 'stopping' || overdueSince(actor) <= storedMs(letter)) {
         postponed.add(actor);
         continue;
       }

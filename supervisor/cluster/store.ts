@@ -39,6 +39,8 @@ export interface ClusterStore {
   backlog(): Promise<readonly { readonly path: string; readonly waiting: number }[]>;
   /** The oldest letters that are not parked, at most MAIL_MAX and about BATCH_CHARS_MAX. */
   mail(of: Selection): Promise<readonly StoredLetter[]>;
+  /** How long ago these letters were stored, by the clock of the database. Reading it with all mail would cost every event. */
+  ages(seqs: readonly number[]): Promise<readonly Pick<LetterView, 'seq' | 'ageMs'>[]>;
   /** Letters in ANSWER_SLOT whose path starts so; bounded like `mail`. */
   answers(prefix: string): Promise<readonly StoredLetter[]>;
   /** Deletes letters that no keyed actor consumes. */
@@ -163,8 +165,6 @@ export interface Posted extends Letter {
 
 export interface StoredLetter extends Omit<Letter, 'slot'> {
   readonly seq: number;
-  /** How long ago it was stored, by the clock of the database. */
-  readonly ageMs: number;
 }
 
 /** The actors of some slots, with exceptions. */

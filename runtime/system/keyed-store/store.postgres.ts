@@ -52,9 +52,9 @@ const renumber = (
 const listOf = (sql: string): string => `(SELECT coalesce(json_agg(r), '[]') FROM (${sql}) AS r)`;
 
 const lettersWhere = (where: string): string => `
-  SELECT seq, path, event, date_part('epoch', now() - at) * 1000 AS "ageMs" FROM (
+  SELECT seq, path, event FROM (
     SELECT *, sum(octet_length(event)) OVER (ORDER BY seq ROWS UNBOUNDED PRECEDING) AS bytes
-    FROM (SELECT seq, path, event, at FROM @.mesh_mail WHERE ${where} ORDER BY seq LIMIT ${MAIL_MAX}) AS m
+    FROM (SELECT seq, path, event FROM @.mesh_mail WHERE ${where} ORDER BY seq LIMIT ${MAIL_MAX}) AS m
   ) AS m WHERE bytes - octet_length(event) < ${BATCH_CHARS_MAX} ORDER BY seq`;
 
 /**
@@ -214,6 +214,13 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
 
     mail: ({ slots, except, also }) =>
       query(lettersWhere(`seq > 0 AND ${SELECTED}`), slots, except, also),
+
+    ages: (seqs) =>
+      query(
+        `SELECT seq, date_part('epoch', now() - at) * 1000 AS "ageMs" FROM @.mesh_mail
+        WHERE seq = ANY ((SELECT $1::bigint[])::bigint[])`,
+        seqs,
+      ),
 
     answers: (prefix) =>
       query(lettersWhere(`slot = ${ANSWER_SLOT} AND starts_with(path, $1)`), prefix),

@@ -55,9 +55,8 @@ const SCHEMA = `
   CREATE TABLE IF NOT EXISTS mesh_survey (slot INTEGER PRIMARY KEY, release TEXT);
 `;
 
-/** The first parameter of a statement with this condition is the time. */
-const SELECTED = `(substr(?2, slot + 1, 1) = x'01' AND path NOT IN (SELECT value FROM json_each(?3))
-  OR path IN (SELECT value FROM json_each(?4)))`;
+const SELECTED = `(substr(?1, slot + 1, 1) = x'01' AND path NOT IN (SELECT value FROM json_each(?2))
+  OR path IN (SELECT value FROM json_each(?3)))`;
 
 /** One parameter: a JSON array. */
 const LIST = '(SELECT value FROM json_each(?))';
@@ -105,10 +104,10 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
   const setAside = (path: string, record: string | null, code: string) =>
     run('INSERT INTO mesh_quarantine VALUES (NULL, ?, ?, ?, ?)', path, record, code, clock.now());
   const letters = (where: string, ...values: SQLInputValue[]): StoredLetter[] => {
-    const sql = `SELECT seq, path, event, ?1 - at AS ageMs FROM mesh_mail WHERE ${where} ORDER BY seq LIMIT ${MAIL_MAX}`;
+    const sql = `SELECT seq, path, event FROM mesh_mail WHERE ${where} ORDER BY seq LIMIT ${MAIL_MAX}`;
     const found: StoredLetter[] = [];
     let chars = 0;
-    for (const letter of prepared(sql).iterate(clock.now(), ...values) as Iterable<unknown>) {
+    for (const letter of prepared(sql).iterate(...values) as Iterable<unknown>) {
       found.push(letter as StoredLetter);
       if ((chars += (letter as StoredLetter).event.length) >= BATCH_CHARS_MAX) break;
     }
@@ -244,17 +243,24 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
 
     mail: async (of) => letters(`seq > 0 AND ${SELECTED}`, ...valuesOf(of)),
 
-    answers: async (prefix) => letters(`slot = ${ANSWER_SLOT} AND instr(path, ?2) = 1`, prefix),
+    ages: async (seqs) =>
+      all(
+        `SELECT seq, ? - at AS ageMs FROM mesh_mail WHERE seq IN ${LIST}`,
+        clock.now(),
+        JSON.stringify(seqs),
+      ),
+
+    answers: async (prefix) => letters(`slot = ${ANSWER_SLOT} AND instr(path, ?) = 1`, prefix),
 
     remove: async (seqs) => void remove(seqs),
 
     async due(of, nowMs) {
-      const values = [nowMs, ...valuesOf(of)];
+      const values = [...valuesOf(of), nowMs];
       const from = `FROM mesh_actor WHERE ${SELECTED} AND path NOT IN (SELECT path FROM mesh_hold) AND wake_at`;
-      const due = `SELECT path ${from} <= ?1 ORDER BY wake_at LIMIT ${BATCH_MAX}`;
+      const due = `SELECT path ${from} <= ?4 ORDER BY wake_at LIMIT ${BATCH_MAX}`;
       return {
         paths: all<{ path: string }>(due, ...values).map(({ path }) => path),
-        nextMs: value(`SELECT min(wake_at) ${from} > ?1`, ...values),
+        nextMs: value(`SELECT min(wake_at) ${from} > ?4`, ...values),
       };
     },
 
