@@ -238,6 +238,15 @@ describe.each(Object.entries(WAYS))('an actor of %s', (_, run) => {
     warn.mockRestore();
   });
 
+  it('handles no further event after it has stopped itself in an action', async () => {
+    const handled = [];
+    const quit = (): void => (actor.stop(), actor.send({ type: 'late' }));
+    const on = { quit: { actions: quit }, late: { actions: () => handled.push('late') } };
+    const actor = await run(createMachine({ on }));
+    actor.send({ type: 'quit' });
+    expect([handled, actor.getSnapshot().status]).toEqual([[], 'stopped']);
+  });
+
   it('is inspected in the words of XState, by a function or an observer', async () => {
     const seen: string[] = [];
     const notify = ({ type, actorRef }: InspectionEvent): void => {

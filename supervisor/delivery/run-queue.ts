@@ -76,6 +76,7 @@ export class RunQueue {
   #deadlineMs = Infinity;
   /** It was found to be late. */
   #isOver = false;
+  #isYielding = false;
   #lookedMs = 0;
   #lookEvery = 1;
   #unlooked = 1;
@@ -89,13 +90,24 @@ export class RunQueue {
 
   /** The slice has used up its time: whoever has a turn ends it. Ask after each letter. */
   get isLate(): boolean {
-    if (!this.#clock || --this.#unlooked > 0) return this.#isOver;
+    if (--this.#unlooked > 0) return this.#isOver;
+    if (this.#isYielding) {
+      this.#isYielding = false;
+      return true;
+    }
+    if (!this.#clock) return this.#isOver;
     const nowMs = this.#clock.monotonicNow();
     const isQuick = nowMs - this.#lookedMs < QUICK_MS;
     this.#lookEvery = isQuick ? Math.min(this.#lookEvery * 2, LOOK_EVERY_MAX) : 1;
     this.#unlooked = this.#lookEvery;
     this.#lookedMs = nowMs;
     return (this.#isOver = nowMs >= this.#deadlineMs);
+  }
+
+  /** Ends the running turn after its current letter, so that a job that was just posted comes before further mail. */
+  yieldTurn(): void {
+    this.#isYielding = this.#isRunning;
+    this.#unlooked = 0;
   }
 
   /** Supervisors' work goes ahead of mail, one job for one lane's turn, so that neither starves. */
@@ -209,6 +221,7 @@ export class RunQueue {
     const nowMs = this.#clock?.monotonicNow() ?? 0;
     this.#deadlineMs = nowMs + sliceMs - this.#spentMs;
     this.#isOver = false;
+    this.#isYielding = false;
     this.#lookedMs = nowMs;
     this.#lookEvery = 1;
     this.#unlooked = 1;

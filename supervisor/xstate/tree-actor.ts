@@ -218,7 +218,10 @@ class TreeActor extends PathRef {
     const above = parentOf(this.id);
     if (above === '') void tree.stop();
     else void tree.terminateChild(above, this.id.slice(above.length + 1));
-    this.#port.root().scope.queue.flush();
+    const { queue } = this.#port.root().scope;
+    // An actor that stops itself from an action handles no further mail.
+    queue.yieldTurn();
+    queue.flush();
     return this;
   }
 
