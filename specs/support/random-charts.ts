@@ -4,7 +4,7 @@ import type { Clock } from '../../machines/kernel/clock.ts';
 
 /** A whole number from 0 to `sides - 1`. */
 export type Dice = (sides: number) => number;
-export type NameKind = 'states' | 'actors' | 'delays' | 'ids';
+type NameKind = 'states' | 'actors' | 'delays' | 'ids';
 
 export interface RandomState {
   readonly number: number;

@@ -61,7 +61,7 @@ export function configurationOf(machine: AnyStateMachine, states: readonly State
   const partial: Tree = {};
   for (const { path } of states) path.reduce((tree, key) => (tree[key] ??= {}), partial);
   const { value, status, _nodes } = machine.resolveState({ value: partial, context: {} });
-  return { value: value as StateValue, isDone: status === 'done', nodes: _nodes as StateNode[] };
+  return { value: value as StateValue, isDone: status === 'done', nodes: _nodes };
 }
 
 /** Whether no actor can rest in these states: the machine is done, or an `onDone` leads on for certain. */

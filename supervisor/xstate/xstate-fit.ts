@@ -28,7 +28,7 @@ import { entryOf, renamedOf, type Renamed } from './xstate-renamed.ts';
 import { isMachine } from './xstate-shape.ts';
 
 /** What continuing does to an actor beyond renaming. An actor that sleeps must be woken for it. */
-export interface FitChange {
+interface FitChange {
   /** `evaluates`: an active state has an `always`, which may be new. */
   readonly type: 'begins' | 'ends' | 'shifts' | 'evaluates';
   /** Such as `timer xstate.after.500.plan.open of plan`. */

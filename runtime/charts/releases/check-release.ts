@@ -27,7 +27,7 @@ export interface OldChart extends Pick<Chart, 'name'> {
 }
 
 /** What becomes of an actor that was saved in a state. */
-export interface SavedState {
+interface SavedState {
   readonly state: string;
   readonly canContinue: boolean;
   /** Why not. */

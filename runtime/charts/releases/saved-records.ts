@@ -34,7 +34,7 @@ import { exploreMachine, stateKey, type ModelOptions } from '../testing/model-pa
 import { bareEvents } from '../testing/test-machine.ts';
 import { finishingStates, leafNodesOf } from './finishing.ts';
 
-export type ReleaseModel = Partial<ModelOptions<AnyStateMachine>>;
+type ReleaseModel = Partial<ModelOptions<AnyStateMachine>>;
 
 /** What `mesh machine graph --format json` writes for a machine of yours. */
 export interface SavedRelease extends Chart {

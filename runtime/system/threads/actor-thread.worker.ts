@@ -11,13 +11,11 @@ import { Fifo } from '../../../supervisor/delivery/fifo.ts';
 import { RunQueue } from '../../../supervisor/delivery/run-queue.ts';
 import type { Cell, CellOwner } from '../../../supervisor/delivery/cell.ts';
 import { MailWarnings } from '../../../supervisor/delivery/warnings.ts';
-import { fitSnapshot, held } from '../../../supervisor/durable/fit-record.ts';
 import { supervisorError } from '../../../supervisor/errors.ts';
 import type { ExitReason, Logger, ThreadSnapshot } from '../../../supervisor/index.ts';
 import { assertClonable } from '../../../supervisor/placement/thread-logic.ts';
 import { obstacleToPlans } from '../../../supervisor/plans/self-test.ts';
 import { ActorHost } from '../../../supervisor/xstate/xstate-adapter.ts';
-import { checkRenamed } from '../../../supervisor/xstate/xstate-renamed.ts';
 import { ParentPort, declares, isMachine } from '../../../supervisor/xstate/xstate-shape.ts';
 import { chartOf, transitionIdOf, type Chart } from '../../charts/chart.ts';
 import { nodeAttribution } from '../attribution.node.ts';
@@ -161,9 +159,12 @@ async function loadLogic(): Promise<AnyActorLogic> {
 }
 
 /** A misfit that is not held is a crash, so `failuresMax` leads to the fresh start. */
-function fitted(logic: AnyActorLogic): unknown {
+async function fitted(logic: AnyActorLogic): Promise<unknown> {
   const { snapshot, onMisfit } = order;
   if (onMisfit === undefined || !isMachine(logic)) return snapshot;
+  // Most threads are not durable, and start faster without these modules.
+  const { fitSnapshot, held } = await import('../../../supervisor/durable/fit-record.ts');
+  const { checkRenamed } = await import('../../../supervisor/xstate/xstate-renamed.ts');
   try {
     checkRenamed(path, logic);
     return fitSnapshot(path, logic, snapshot);
@@ -172,11 +173,10 @@ function fitted(logic: AnyActorLogic): unknown {
   }
 }
 
-function begin(logic: AnyActorLogic): void {
+function begin(logic: AnyActorLogic, snapshot: Snapshot<unknown> | undefined): void {
   const parent = new ParentPort('', path.slice(0, path.lastIndexOf('/')), host.system);
   const id = path.slice(path.lastIndexOf('/') + 1);
   if (isMachine(logic)) show = { chart: chartOf(logic), taken: [], event: 'xstate.init' };
-  const snapshot = fitted(logic) as Snapshot<unknown> | undefined;
   cell = host.spawn(owner, incarnation, parent, logic, { id, input: order.input, snapshot });
   if (cell.exit?.type === 'error') return;
   cell.actor?.on('*', (event) => notify({ type: 'event.emitted', event }));
@@ -247,7 +247,8 @@ const wait = (message: ToThread): void => {
 };
 parentPort?.on('message', wait);
 try {
-  begin(await loadLogic());
+  const logic = await loadLogic();
+  begin(logic, (await fitted(logic)) as Snapshot<unknown> | undefined);
   beat();
   if (beatMs > 0) setInterval(beat, beatMs).unref();
 } catch (cause) {

@@ -120,7 +120,8 @@ export const check: Run = async ({ args, options, out }) => {
     out.note(
       `${file} has no records, so only the names of its states were checked. Write it again with \`mesh machine graph\`.`,
     );
-  if (journal !== undefined) out.note(`The journal has ${stored} running actors of ${machine.id}.`);
+  if (journal !== undefined)
+    out.note(`Stored actors of ${machine.id} that were checked: ${stored}.`);
   if (lost.length > 0)
     throw chartError(
       'MESH_ERR_CHART_STRANDED',

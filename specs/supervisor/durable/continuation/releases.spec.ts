@@ -121,7 +121,8 @@ describe('a stored actor whose waits or children change', () => {
     for (const waiting of [
       {},
       { after: { 1000: 'expired' } },
-      ...Array(2).fill({ after: { 1500: 'expired' } }),
+      { after: { 1500: 'expired' } },
+      { after: { 1500: 'expired' } },
     ]) {
       const clock = new VirtualClock(nowMs);
       const { tree } = await program(disk, [durable(order(waiting))], { clock });
