@@ -33,11 +33,16 @@ const takesMore = (today, line) => {
 /** Lists that may grow, each with what divides it: tables of errors, kinds of reports and changes, fields of a view, and what an option accepts. */
 const LISTS = [
   [/^(type \w+_ERRORS: const \w+: \{)(.*) \}$/, / readonly (?=MESH_ERR_)/],
+  [/^(type \w+Error: const \w+: \(code: )([\w" |]+), message: string, options\?: /, ' | '],
   [/^(type \w+Report: type \w+ = )\((.*)\)$/, ') | ('],
   [/^(type \w+Options\.readonly \w+\?: )([\w' |]+)$/, ' | '],
   [/^(type Change: type Change = )(.*)$/, /(?<=[})]) \| (?=[{(])/],
   [/^(type \w+View\.readonly \w+: Pick<\w+, )([\w' |]+)> \| null$/, ' | '],
 ];
+
+/** The hint of an error is prose, which may be reworded. Programs depend on its code. */
+const withoutHints = (line) =>
+  line.replaceAll(/readonly hint: (['"])(?:\\.|(?!\1).)*\1;/g, 'readonly hint: string;');
 
 const listsMore = (today, line) =>
   LISTS.some(([list, between]) => {
@@ -88,7 +93,7 @@ it.each([
 });
 
 it('has all that earlier releases had', async () => {
-  const today = new Set(await publicLines(root));
+  const today = new Set([...(await publicLines(root))].map(withoutHints));
   const gone = readdirSync(import.meta.dirname)
     .map((release) => join(release, 'public.txt'))
     .filter((path) => existsSync(join(import.meta.dirname, path)))
@@ -96,6 +101,7 @@ it('has all that earlier releases had', async () => {
       readFileSync(join(import.meta.dirname, path), 'utf8')
         .trim()
         .split('\n')
+        .map(withoutHints)
         .filter((line) => !today.has(line) && !takesMore(today, line) && !listsMore(today, line))
         .filter((line) => !saysOtherwise(today, line))
         .map((line) => `${path}: ${line}`),
