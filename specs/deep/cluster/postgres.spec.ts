@@ -3,7 +3,16 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
 import { execa } from 'execa';
 import pg from 'pg';
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import {
+  afterAll,
+  afterEach,
+  beforeAll,
+  beforeEach,
+  describe,
+  expect,
+  it,
+  onTestFinished,
+} from 'vitest';
 import { createMachine, waitFor } from 'xstate';
 import { checkRelease, savedRelease } from '../../../runtime/charts/testing/index.ts';
 import { postgresJournal, startTree } from '../../../runtime/index.ts';
@@ -215,6 +224,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       statementMs: 300,
     });
     const other = await admin.connect();
+    onTestFinished(() => (other.release(true), connections.close()));
     await other.query('SELECT pg_advisory_lock(1)');
     const backends = async () =>
       (
@@ -229,10 +239,8 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     await connections.query('SELECT pg_advisory_xact_lock(1)').catch(() => {});
     expect(await backends()).toBeLessThanOrEqual(3 + 1);
     await other.query('SELECT pg_advisory_unlock(1)');
-    other.release();
     await queued;
     await until(() => connections.read('SELECT').catch(() => false));
-    await connections.close();
   });
 
   it('forget ids, senders and answers by age', async () => {

@@ -295,7 +295,7 @@ describe('a keyed actor', () => {
       tree.send(ORDER, { type });
       const answer = tree.ask(ORDER, { type: 'crash' }).catch((error) => error);
       await tree.settle();
-      expect(await Promise.race([answer, 'pending'])).toEqual(coded(code));
+      expect(await Promise.race([answer, Promise.resolve('pending')])).toEqual(coded(code));
     },
   );
 

@@ -90,7 +90,7 @@ describe('messages and timers of a keyed actor', () => {
       if (outage === 'no process runs') await world.start('worker', specOf);
       await world.run(400);
       expect(await world.store.find(ORDER, 1)).toMatchObject([
-        { record: expect.stringContaining(`"value":"${state}"`) },
+        { record: expect.stringContaining(`"value":"${state as string}"`) },
       ]);
     },
   );
@@ -112,7 +112,7 @@ describe('a release that does not fit', () => {
     }
     const healthy = itemsOf(tree, 'shop/order/new');
     await world.run(1);
-    expect(await Promise.race([healthy, 'pending'])).toEqual([]);
+    expect(await Promise.race([healthy, Promise.resolve('pending')])).toEqual([]);
     expect(reports.filter(({ type }) => type === 'set_aside')).toHaveLength(30);
     expect(await world.store.overview()).toMatchObject({
       waiting: 60,
