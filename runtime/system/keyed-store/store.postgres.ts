@@ -51,10 +51,11 @@ const renumber = (
 
 const listOf = (sql: string): string => `(SELECT coalesce(json_agg(r), '[]') FROM (${sql}) AS r)`;
 
+/** The limit is a subquery, so that the planner walks the index instead of sorting, even without statistics. */
 const lettersWhere = (where: string): string => `
   SELECT seq, path, event FROM (
     SELECT *, sum(octet_length(event)) OVER (ORDER BY seq ROWS UNBOUNDED PRECEDING) AS bytes
-    FROM (SELECT seq, path, event FROM @.mesh_mail WHERE ${where} ORDER BY seq LIMIT ${MAIL_MAX}) AS m
+    FROM (SELECT seq, path, event FROM @.mesh_mail WHERE ${where} ORDER BY seq LIMIT (SELECT ${MAIL_MAX})) AS m
   ) AS m WHERE bytes - octet_length(event) < ${BATCH_CHARS_MAX} ORDER BY seq`;
 
 /**
