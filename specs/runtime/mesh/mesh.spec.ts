@@ -153,6 +153,7 @@ describe('startMesh with a peer', () => {
     const mesh = await start({ peer: { announce: true } });
     await mesh.tree.kill(path);
     const paths = ['mesh/gossip/inbox', 'mesh/background/announcer'];
+    await until(() => mesh.tree.whichChildren('mesh').at(-1).incarnation > 1);
     await until(() => paths.every((one) => mesh.tree.snapshotOf(one)?.status === 'active'));
     expect(mesh.tree.whichChildren('mesh').at(-1)).toMatchObject({ id: 'gossip', incarnation: 2 });
   });

@@ -56,6 +56,20 @@ describe('processes that share keyed actors', () => {
     expect(troublesOf(b.reports)).toEqual(['MESH_ERR_CLUSTER_LEASE_LOST']);
   });
 
+  it('report a commit that is refused as stale, and then handle its mail once', async () => {
+    let refusals = 1;
+    const plant = (store) => ({
+      ...store,
+      commit: async (...args) => (refusals-- > 0 ? 'stale' : store.commit(...args)),
+    });
+    await using world = clusterWorld({ plant });
+    const a = await world.start('a', shop);
+    for (const path of ORDERS) a.tree.send(path, add(1));
+    await world.run(2 * LEASE_MS);
+    expect(troublesOf(a.reports)).toEqual(['MESH_ERR_CLUSTER_COMMIT_STALE']);
+    await expectAnswers(world, a, [1]);
+  });
+
   it('take over at once from a dead one of the same name', async () => {
     await using world = clusterWorld();
     const [a] = await twoIn(world);

@@ -75,7 +75,7 @@ describe('what a person may type over SSH', () => {
     [`mesh run new ${DIGEST}`, refused('app new')],
     ['mesh deploy site /etc', refused('"/etc"')],
     ['mesh env ls shop', refused('app shop')],
-    ['mesh logs ../access', usage('"../../access"', 'name')],
+    ['mesh logs ../access', usage('"../access"', 'name')],
     ['mesh logs site/../shop', usage('"site/../shop"', 'name')],
     ['mesh restart ""', 'no shell'],
     [`mesh restart ''`, usage('""', 'name')],
