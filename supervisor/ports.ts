@@ -29,10 +29,12 @@ export interface AsyncAttribution {
    */
   scope(owner: object): AsyncScope;
   /**
-   * A value that is the same for as long as the asynchronous context is. Without it, all events that an actor gets within
-   * one slice share the context of the first.
+   * A value that is the same for as long as the asynchronous context is. Without this and `capture`, events are handled in
+   * the context of whoever woke the tree.
    */
   current?(): unknown;
+  /** The context of now, unchanged. */
+  capture?(): AsyncScope;
   /** A context that belongs to no caller, for work that nobody in particular asked for, such as a restart. */
   readonly detached?: AsyncScope;
   /** The same function, except that what it throws later belongs to whoever runs now, or to nobody. */

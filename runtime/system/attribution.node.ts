@@ -71,6 +71,7 @@ export const nodeAttribution: Required<AsyncAttribution> = {
     new AsyncResource('Actor', RESOURCE).runInAsyncScope(scopeFromHere, undefined, owner),
   // Without frames, every event gets a context of its own, which is slower but correct.
   current: frames?.current ?? (() => ({})),
+  capture: () => new AsyncResource('Actor', RESOURCE),
   detached,
   bind: (fn) => {
     const owner = owners.getStore();

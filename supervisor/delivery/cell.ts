@@ -5,7 +5,8 @@
 import type { AnyActorRef, EventObject } from 'xstate';
 import type { TimerId } from '../../machines/kernel/clock.ts';
 import type { ExitReason } from '../exit-reason.ts';
-import type { Lane, LaneContext } from './run-queue.ts';
+import type { AsyncScope } from '../ports.ts';
+import type { Lane, LaneScope, SenderContext } from './run-queue.ts';
 
 /** A letter that waits. */
 export interface Letter {
@@ -13,7 +14,7 @@ export interface Letter {
   readonly event: EventObject;
   /** Id of the timer of the actor's own that sent it. */
   readonly timer: string | undefined;
-  readonly context: LaneContext | undefined;
+  readonly context: SenderContext | undefined;
   next: Letter | undefined;
 }
 
@@ -45,8 +46,9 @@ export interface CellOwner {
 export interface CellHost {
   turn(cell: Cell, quantum: number): number;
   schedule(cell: Cell): void;
-  /** The caller's asynchronous context, as the cell will run in it. */
-  contextFor(cell: Cell): LaneContext | undefined;
+  senderContext(): SenderContext | undefined;
+  /** The caller's asynchronous context, to run something in later. */
+  capture(): AsyncScope | undefined;
   /** The actor emits an event to whoever listens. */
   emitted(cell: Cell, event: EventObject): void;
   /** Sends to whoever has the path in this host's tree. */
@@ -97,7 +99,7 @@ export class Cell implements Lane {
   timers: Map<string, Timer> | undefined;
   /** Of a durable actor, and of all that its machine owns. */
   durability: CellDurability | undefined;
-  lastContext: LaneContext | undefined;
+  scope: LaneScope | undefined;
   /** Letters that wait. */
   size = 0;
   #head: Letter | undefined;
@@ -121,7 +123,7 @@ export class Cell implements Lane {
     this.owned = undefined;
     this.timers = undefined;
     this.durability = keeper?.durability;
-    this.lastContext = undefined;
+    this.scope = undefined;
   }
 
   /** Where it is in the tree; a machine's own children follow their machine. */
@@ -141,7 +143,7 @@ export class Cell implements Lane {
     return this.#isQueued;
   }
 
-  get nextContext(): LaneContext | undefined {
+  get nextContext(): SenderContext | undefined {
     return this.#head?.context;
   }
 
@@ -150,7 +152,7 @@ export class Cell implements Lane {
       source,
       event,
       timer,
-      context: this.host.contextFor(this),
+      context: this.host.senderContext(),
       next: undefined,
     };
     if (timer !== undefined) this.#timed++;

@@ -12,12 +12,19 @@ export interface Job {
   run(): number;
 }
 
-/** The asynchronous context in which a lane handles a letter: that of its sender, with the lane as owner of errors. */
-export interface LaneContext {
+/** The asynchronous context of a sender. All letters from one context share it. */
+export interface SenderContext {
+  /** What `AsyncAttribution.current` gives there. */
+  readonly id: unknown;
+  readonly scope: AsyncScope | undefined;
+}
+
+/** A sender's context, with one lane as the owner of errors. */
+export interface LaneScope {
+  readonly sender: SenderContext | undefined;
   readonly scope: AsyncScope;
-  /** What `AsyncAttribution.current` gives for the sender, and within `scope`. */
-  readonly origin: unknown;
-  inside: unknown;
+  /** What `AsyncAttribution.current` gives within `scope`; read at the first turn. */
+  id: unknown;
 }
 
 /** Something with mail. */
@@ -26,9 +33,9 @@ export interface Lane {
   turn(quantum: number): number;
   readonly hasMail: boolean;
   /** The context of its oldest letter. */
-  readonly nextContext?: LaneContext | undefined;
-  /** The context of its newest letter, kept for reuse until the slice ends. */
-  lastContext?: LaneContext | undefined;
+  readonly nextContext?: SenderContext | undefined;
+  /** The scope of its last turn, kept for reuse until the slice ends. */
+  scope?: LaneScope | undefined;
 }
 
 /** Letters one lane may handle before the next lane's turn. */
@@ -47,8 +54,8 @@ const MEASURE_EVERY = 8;
 /** Letters that take longer than this between two looks, in milliseconds, are not quick. */
 const QUICK_MS = 1;
 
-/** An owner that is no actor, and a value that is no context. */
-const NOBODY = {};
+/** A value that is no context. */
+const UNREAD = {};
 
 /** The shortest way: before the event loop goes on. */
 export const microtask: Defer = (slice) => {
@@ -63,10 +70,12 @@ export class RunQueue {
   readonly #defer: Defer;
   readonly #clock: Clock | undefined;
   readonly #attribution: AsyncAttribution | undefined;
-  /** Lanes that have a `lastContext`. */
+  /** Lanes that have a scope. */
   readonly #scoped: Lane[] = [];
-  /** The context of the turn that is running. */
-  #turnContext: LaneContext | undefined;
+  /** The scope of the turn that is running. */
+  #turnScope: LaneScope | undefined;
+  /** The latest sender, kept for reuse until the slice ends. */
+  #sender: SenderContext | undefined;
   /** Replaces the detached context for jobs. A tree sets it while it starts. */
   jobScope: AsyncScope | undefined;
   #isAwake = false;
@@ -211,8 +220,8 @@ export class RunQueue {
       }
     } finally {
       this.#isRunning = false;
-      for (let lane = this.#scoped.pop(); lane; lane = this.#scoped.pop())
-        lane.lastContext = undefined;
+      for (let lane = this.#scoped.pop(); lane; lane = this.#scoped.pop()) lane.scope = undefined;
+      this.#sender = undefined;
       this.#spentMs += (this.#clock?.monotonicNow() ?? 0) - startedMs;
     }
   }
@@ -240,7 +249,7 @@ export class RunQueue {
 
   /** The caller's context, to run something in later. */
   capture(): AsyncScope | undefined {
-    return this.#attribution?.scope(NOBODY);
+    return this.#attribution?.capture?.();
   }
 
   /** Calls `fn` in a context that belongs to no caller. */
@@ -250,18 +259,17 @@ export class RunQueue {
     else fn();
   }
 
-  /** The context for a letter that is sent to `lane` now. Making one costs as much as half an event, so it is reused. */
-  contextFor(lane: Lane): LaneContext | undefined {
+  /** The context for a letter that is sent now. */
+  senderContext(): SenderContext | undefined {
     const attribution = this.#attribution;
-    if (!attribution) return undefined;
-    const current = attribution.current?.();
-    const turn = this.#turnContext;
+    if (attribution?.current === undefined) return undefined;
+    const id = attribution.current();
     // A conversation between actors stays in the context of whoever began it.
-    const origin = turn !== undefined && turn.inside === current ? turn.origin : current;
-    const { lastContext } = lane;
-    if (lastContext !== undefined && lastContext.origin === origin) return lastContext;
-    if (lastContext === undefined) this.#scoped.push(lane);
-    return (lane.lastContext = { scope: attribution.scope(lane), origin, inside: NOBODY });
+    const turn = this.#turnScope;
+    if (turn !== undefined && turn.id === id) return turn.sender;
+    const last = this.#sender;
+    if (last !== undefined && last.id === id) return last;
+    return (this.#sender = { id, scope: this.capture() });
   }
 
   /** A slice runs in the context of whoever woke the queue, which has nothing to do with the job. */
@@ -271,19 +279,31 @@ export class RunQueue {
   }
 
   #turn(lane: Lane): void {
-    const context = (this.#turnContext = lane.nextContext);
+    const turn = (this.#turnScope = this.#attribution && this.#scopeOf(lane, this.#attribution));
     try {
-      this.#spent += context
-        ? context.scope.runInAsyncScope(this.#turnWithin, this, lane, context)
+      this.#spent += turn
+        ? turn.scope.runInAsyncScope(this.#turnWithin, this, lane, turn)
         : lane.turn(QUANTUM);
     } finally {
-      this.#turnContext = undefined;
+      this.#turnScope = undefined;
       if (lane.hasMail) this.#lanes.push(lane);
     }
   }
 
-  #turnWithin(lane: Lane, context: LaneContext): number {
-    if (context.inside === NOBODY) context.inside = this.#attribution?.current?.();
+  /** Making a scope costs as much as half an event, so it is reused. */
+  #scopeOf(lane: Lane, attribution: AsyncAttribution): LaneScope {
+    const sender = lane.nextContext;
+    if (lane.scope === undefined) this.#scoped.push(lane);
+    else if (lane.scope.sender === sender) return lane.scope;
+    const scope =
+      sender?.scope === undefined || sender.id === attribution.current?.()
+        ? attribution.scope(lane)
+        : sender.scope.runInAsyncScope(() => attribution.scope(lane));
+    return (lane.scope = { sender, scope, id: UNREAD });
+  }
+
+  #turnWithin(lane: Lane, turn: LaneScope): number {
+    if (turn.id === UNREAD) turn.id = this.#attribution?.current?.();
     return lane.turn(QUANTUM);
   }
 }

@@ -55,8 +55,8 @@ export function holdEffects(cell: Cell, actor: ActorInternals): void {
   const scope = actor._actorScope as ScopeInternals;
   const { actionExecutor, emit } = scope;
   const hold = (effect: () => void): void => {
-    const context = cell.host.contextFor(cell);
-    durability.hold(cell, context ? () => context.scope.runInAsyncScope(effect) : effect);
+    const context = cell.host.capture();
+    durability.hold(cell, context ? () => context.runInAsyncScope(effect) : effect);
   };
   scope.emit = (event) => hold(() => emit(event));
   scope.actionExecutor = (action) => {
