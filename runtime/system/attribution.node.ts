@@ -1,5 +1,5 @@
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
-import type { AsyncAttribution } from '../../supervisor/index.ts';
+import type { AsyncAttribution, AsyncScope } from '../../supervisor/index.ts';
 
 type Listener = (owner: object, error: unknown) => boolean;
 
@@ -41,38 +41,79 @@ function scopeFromHere(owner: object): AsyncResource {
   return new AsyncResource('Actor', RESOURCE);
 }
 
-type Resource = AsyncResource & Record<symbol, unknown>;
+/** Node's internal class of frames. A frame is the immutable object that holds one asynchronous context. */
+interface Frames {
+  current(): unknown;
+  set(frame: unknown): void;
+}
 
 /**
- * Node keeps a context in one immutable object, its frame. No public API compares two contexts or makes an empty one, so
- * this finds the field in which a resource stores its frame, and the function that returns the current frame.
- * The result is undefined in a runtime that works differently.
+ * No public API compares two contexts or makes an empty one, so this finds the class through the frame that a resource
+ * stores. The result is undefined in a runtime that works differently.
  */
-const frames = owners.run({}, () => {
-  const resource = new AsyncResource('Actor', RESOURCE) as Resource;
+const frames = owners.run({}, (): Frames | undefined => {
+  const resource = new AsyncResource('Actor', RESOURCE) as AsyncResource &
+    Record<symbol, object | undefined>;
   for (const field of Object.getOwnPropertySymbols(resource)) {
-    const frame = resource[field] as { constructor?: { current?: () => unknown } } | undefined;
-    const current = frame?.constructor?.current?.bind(frame.constructor);
-    if (current && current() === frame) return { field, current };
+    const found = resource[field]?.constructor as Partial<Frames> | undefined;
+    if (found?.set && found.current?.() === resource[field]) return found as Frames;
   }
   return undefined;
 });
 
-/** Even this module may be loaded during a request. */
-const detached = new AsyncResource('Actor', RESOURCE) as Resource;
-if (frames) detached[frames.field] = undefined;
+type Contexts = Required<Pick<AsyncAttribution, 'scope' | 'current' | 'capture' | 'detached'>>;
+
+function contextsByFrames(of: Frames): Contexts {
+  class FrameScope implements AsyncScope {
+    readonly #frame: unknown;
+
+    constructor(frame: unknown) {
+      this.#frame = frame;
+    }
+
+    runInAsyncScope<This, Args extends unknown[], Result>(
+      fn: (this: This, ...args: Args) => Result,
+      thisArg?: This,
+      ...args: Args
+    ): Result {
+      const before = of.current();
+      of.set(this.#frame);
+      try {
+        return fn.apply(thisArg as This, args);
+      } finally {
+        of.set(before);
+      }
+    }
+  }
+  return {
+    scope: (owner) => {
+      const before = of.current();
+      owners.enterWith(owner);
+      const scope = new FrameScope(of.current());
+      of.set(before);
+      return scope;
+    },
+    current: () => of.current(),
+    capture: () => new FrameScope(of.current()),
+    detached: new FrameScope(undefined),
+  };
+}
+
+/** Every event gets a context of its own, which is slower but correct. */
+const contextsByResources = (): Contexts => ({
+  scope: (owner) =>
+    new AsyncResource('Actor', RESOURCE).runInAsyncScope(scopeFromHere, undefined, owner),
+  current: () => ({}),
+  capture: () => new AsyncResource('Actor', RESOURCE),
+  detached: new AsyncResource('Actor', RESOURCE),
+});
 
 /**
  * Attributes errors by Node's asynchronous context. It hooks the process only while a tree listens,
  * and not at all where another capture callback is set (then such errors stay nobody's).
  */
 export const nodeAttribution: Required<AsyncAttribution> = {
-  scope: (owner) =>
-    new AsyncResource('Actor', RESOURCE).runInAsyncScope(scopeFromHere, undefined, owner),
-  // Without frames, every event gets a context of its own, which is slower but correct.
-  current: frames?.current ?? (() => ({})),
-  capture: () => new AsyncResource('Actor', RESOURCE),
-  detached,
+  ...(frames ? contextsByFrames(frames) : contextsByResources()),
   bind: (fn) => {
     const owner = owners.getStore();
     return (...args) => owners.run(owner, fn, ...args);

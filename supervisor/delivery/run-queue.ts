@@ -23,8 +23,8 @@ export interface SenderContext {
 export interface LaneScope {
   readonly sender: SenderContext | undefined;
   readonly scope: AsyncScope;
-  /** What `AsyncAttribution.current` gives within `scope`; read at the first turn. */
-  id: unknown;
+  /** What `AsyncAttribution.current` gives within `scope`. */
+  readonly id: unknown;
 }
 
 /** Something with mail. */
@@ -54,9 +54,6 @@ const MEASURE_EVERY = 8;
 /** Letters that take longer than this between two looks, in milliseconds, are not quick. */
 const QUICK_MS = 1;
 
-/** A value that is no context. */
-const UNREAD = {};
-
 /** The shortest way: before the event loop goes on. */
 export const microtask: Defer = (slice) => {
   // oxlint-disable-next-line promise/prefer-await-to-then -- a bare microtask, nothing to await
@@ -72,7 +69,7 @@ export class RunQueue {
   readonly #attribution: AsyncAttribution | undefined;
   /** Lanes that have a scope. */
   readonly #scoped: Lane[] = [];
-  /** The scope of the turn that is running. */
+  /** The scope of the latest turn of this slice. */
   #turnScope: LaneScope | undefined;
   /** The latest sender, kept for reuse until the slice ends. */
   #sender: SenderContext | undefined;
@@ -221,7 +218,7 @@ export class RunQueue {
     } finally {
       this.#isRunning = false;
       for (let lane = this.#scoped.pop(); lane; lane = this.#scoped.pop()) lane.scope = undefined;
-      this.#sender = undefined;
+      this.#sender = this.#turnScope = undefined;
       this.#spentMs += (this.#clock?.monotonicNow() ?? 0) - startedMs;
     }
   }
@@ -268,7 +265,10 @@ export class RunQueue {
     const turn = this.#turnScope;
     if (turn !== undefined && turn.id === id) return turn.sender;
     const last = this.#sender;
-    if (last !== undefined && last.id === id) return last;
+    return last !== undefined && last.id === id ? last : this.#newSender(id);
+  }
+
+  #newSender(id: unknown): SenderContext {
     return (this.#sender = { id, scope: this.capture() });
   }
 
@@ -278,32 +278,32 @@ export class RunQueue {
     return scope ? scope.runInAsyncScope(job.run, job) : job.run();
   }
 
+  /** Making a scope costs as much as half an event, so it is reused. */
   #turn(lane: Lane): void {
-    const turn = (this.#turnScope = this.#attribution && this.#scopeOf(lane, this.#attribution));
+    const turn = lane.scope;
+    this.#turnScope = turn;
     try {
-      this.#spent += turn
-        ? turn.scope.runInAsyncScope(this.#turnWithin, this, lane, turn)
-        : lane.turn(QUANTUM);
+      this.#spent +=
+        turn !== undefined && turn.sender === lane.nextContext
+          ? turn.scope.runInAsyncScope(lane.turn, lane, QUANTUM)
+          : this.#turnInNewScope(lane);
     } finally {
-      this.#turnScope = undefined;
       if (lane.hasMail) this.#lanes.push(lane);
     }
   }
 
-  /** Making a scope costs as much as half an event, so it is reused. */
-  #scopeOf(lane: Lane, attribution: AsyncAttribution): LaneScope {
-    const sender = lane.nextContext;
+  #turnInNewScope(lane: Lane): number {
+    const attribution = this.#attribution;
+    if (attribution === undefined) return lane.turn(QUANTUM);
     if (lane.scope === undefined) this.#scoped.push(lane);
-    else if (lane.scope.sender === sender) return lane.scope;
+    const sender = lane.nextContext;
     const scope =
       sender?.scope === undefined || sender.id === attribution.current?.()
         ? attribution.scope(lane)
         : sender.scope.runInAsyncScope(() => attribution.scope(lane));
-    return (lane.scope = { sender, scope, id: UNREAD });
-  }
-
-  #turnWithin(lane: Lane, turn: LaneScope): number {
-    if (turn.id === UNREAD) turn.id = this.#attribution?.current?.();
-    return lane.turn(QUANTUM);
+    return scope.runInAsyncScope(() => {
+      this.#turnScope = lane.scope = { sender, scope, id: attribution.current?.() };
+      return lane.turn(QUANTUM);
+    });
   }
 }
