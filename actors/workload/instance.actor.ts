@@ -197,7 +197,7 @@ export function createInstanceLogic(ports: WorkloadPorts) {
     startProcess: fromPromise(({ input, signal }) => startProcess(ports, input, signal)),
     prepareRetry: fromPromise(({ input }) => prepareRetry(ports, input.context)),
     adoptProcess: fromPromise(({ input: { record } }) => {
-      // A crashed actor may have had its turn. This one judges the process anew.
+      // A crashed actor may have held the replacement turn. This actor checks the process again.
       if (leaving.get(record.app) === record.instance) leaving.delete(record.app);
       return adoptProcess(ports, identities, record);
     }),

@@ -261,7 +261,7 @@ export class RunQueue {
     const attribution = this.#attribution;
     if (attribution?.current === undefined) return undefined;
     const id = attribution.current();
-    // A conversation between actors stays in the context of whoever began it.
+    // Events between actors keep the context of the original sender.
     const turn = this.#turnScope;
     if (turn !== undefined && turn.id === id) return turn.sender;
     const last = this.#sender;
