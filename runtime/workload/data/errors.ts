@@ -1,6 +1,6 @@
 import { errorsOf } from '../../../machines/kernel/coded-error.ts';
 
-/** What can go wrong with the data of apps and with backups. */
+/** Error codes for persistent volumes and backups. */
 export const DATA_ERRORS = {
   MESH_ERR_DATA_MISSING: {
     hint: 'Mount its disk, or bring it back by `mesh restore --app APP` or `mesh data import APP FILE`.',
@@ -28,7 +28,6 @@ export const DATA_ERRORS = {
   },
 } as const;
 
-/** Makes an error about data or backups. */
 export const dataError = errorsOf(DATA_ERRORS);
 
 export const missingDataHint = (app: string): string =>

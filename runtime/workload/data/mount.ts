@@ -1,4 +1,4 @@
-/** Gives an app its data, at the same path on every mesh. */
+/** Mounts an app's persistent volume at the same path on every mesh. */
 import { existsSync } from 'node:fs';
 import { chmod, lchown, lstat, mkdir, readdir, realpath } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -19,7 +19,7 @@ export async function canMountFor(user: number | null): Promise<boolean> {
   return bwrap !== null || (canMount && user !== null);
 }
 
-/** The path that depends on the mesh, and the only one of earlier releases. */
+/** The mesh-specific path of the volume. Earlier releases exposed only this path. */
 async function localPath(
   { data, instances }: Paths,
   app: string,
@@ -29,7 +29,10 @@ async function localPath(
   return isMounted ? join(instances, '@data', app) : realpath(join(data, app));
 }
 
-/** Data without a record is of an earlier release: its app keeps the path that it knows. `expected` have had data here. */
+/**
+ * Creates records for volumes from earlier releases, so that their apps keep the path they already
+ * use. `expected` lists the apps known to have had data on this server.
+ */
 export async function recordEarlierData(paths: Paths, expected: readonly string[]): Promise<void> {
   const found = existsSync(paths.data) ? (await readdir(paths.data)).filter(isName) : [];
   await attemptAll([...found, ...expected], async (app) => {
@@ -43,7 +46,7 @@ export async function recordEarlierData(paths: Paths, expected: readonly string[
   });
 }
 
-/** Makes the folder at the first time. MESH_ERR_DATA_MISSING. */
+/** Creates the volume's directory on first use. Throws MESH_ERR_DATA_MISSING. */
 export async function ensureData(
   paths: Paths,
   app: string,
@@ -55,24 +58,26 @@ export async function ensureData(
   await mkdir(join(data, app), { recursive: true, mode: 0o700 });
   await recordData(paths, app);
   const from = await realpath(join(data, app));
-  // Made or imported by the runtime: no program of the app can be in it yet.
+  // The runtime created or imported this directory, so no process of the app can be using it yet.
   if (user !== null && (await lstat(from)).uid !== user) await giveTree(Buffer.from(from), user);
   if (!(await canMountFor(user))) {
-    // As in a container: the way there is opened, and what lies beside it has modes of its own.
+    // Mounts are unavailable, as in a container. Make the parent directories traversable; their
+    // other entries are protected by their own modes.
     if (user !== null && !isDataOutside(paths)) await chmod(home, 0o711);
     if (user !== null) await chmod(data, 0o711);
     return { from, to: from };
   }
   const local = await localPath(paths, app, user);
   const { path: earlier } = dataRecord(paths, app) ?? {};
-  // After a restore it is that of another mesh, and can be made only among the folders of apps.
+  // After a restore, the recorded path belongs to another mesh. It can only be recreated under the
+  // directory that holds the instance directories.
   const isKept = earlier !== undefined && (earlier === local || isIn(dirname(instances), earlier));
   const places = new Set([...(isKept ? [earlier] : []), DATA_PATH, local]);
   if ((await findSandbox()).bwrap === null)
     for (const place of places)
       await mkdir(place, { recursive: true, mode: 0o711 }).catch((error: unknown) => {
         if (place === local) throw error;
-        // The root of a container may be read-only.
+        // A container's root file system may be read-only.
         places.delete(place);
       });
   const [to = local, ...aliases] = places;

@@ -1,19 +1,22 @@
-/** Data has the name of its app, or one that several apps share. Folders, homes and backups go by that name. */
+/**
+ * A volume is named after its app, unless several apps share it under a common name. Directories,
+ * data homes and backups are keyed by the volume name.
+ */
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
 import type { DataHome } from '../../../machines/workload/plan.ts';
 import { dataNameOf } from '../../../machines/workload/ties.ts';
 
-/** Of an app; a name that is no app's is its own. */
+/** Returns the name of an app's volume. A name that is not an app is returned unchanged. */
 export const dataNameIn = async (fabric: Fabric, app: string): Promise<string> =>
   dataNameOf((await fabric.plan(app)) ?? { app });
 
-/** Where the data of an app is; undefined where it keeps none. */
+/** Returns where an app's volume is stored, or undefined if the app has none. */
 export async function dataHomeOf(fabric: Fabric, app: string): Promise<DataHome | undefined> {
   const name = await dataNameIn(fabric, app);
   return (await fabric.dataHomes()).find((home) => home.app === name);
 }
 
-/** The apps that may have the data of that name open. */
+/** Lists the apps that may have the named volume open. */
 export async function usersOf(fabric: Fabric, name: string): Promise<readonly string[]> {
   const users = [];
   for (const app of await fabric.apps())

@@ -1,6 +1,7 @@
 /**
- * Which apps have data on this machine: a file for each in `data-records` of the state folder. It lies apart from the
- * data, so that it is still there when the data is not.
+ * Tracks which apps have data on this server, with one file per app under `data-records` in the
+ * state directory. The records are stored separately from the data, so they survive when the data
+ * goes missing.
  */
 import { existsSync, readFileSync, readdirSync, statSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
@@ -12,9 +13,11 @@ import { missingData } from './errors.ts';
 type Paths = Pick<HomePaths, 'home' | 'data'>;
 
 interface DataRecord {
-  /** Tells a folder that its app has emptied from the empty mount point of a disk. */
+  /**
+   * Distinguishes a directory that the app emptied from the empty mount point of an unmounted disk.
+   */
   readonly folderId: string | null;
-  /** Where an earlier release showed the data to the app, which may have stored that. */
+  /** The path at which an earlier release exposed the volume. The app may have stored this path. */
   readonly path?: string | undefined;
 }
 
@@ -30,7 +33,7 @@ function idOf(folder: string): string | null {
   return stat === undefined ? null : `${stat.ino} ${stat.birthtimeNs}`;
 }
 
-/** The folder that is there now is the data of the app. */
+/** Records the current directory as the app's volume. */
 export async function recordData(paths: Paths, app: string, path?: string): Promise<void> {
   const before = dataRecord(paths, app);
   const record = { folderId: idOf(join(paths.data, app)), path: path ?? before?.path };
@@ -45,7 +48,7 @@ export async function removeData(paths: Paths, app: string): Promise<void> {
   await rm(join(recordsIn(paths), app), { force: true });
 }
 
-/** Whether the app had data here that is gone. */
+/** Whether the app had data on this server that is now missing. */
 export function isDataMissing(paths: Paths, app: string): boolean {
   const record = dataRecord(paths, app);
   if (record === undefined) return false;
@@ -54,7 +57,7 @@ export function isDataMissing(paths: Paths, app: string): boolean {
   return id === null || (id !== record.folderId && readdirSync(folder).length === 0);
 }
 
-/** MESH_ERR_DATA_MISSING. */
+/** Throws MESH_ERR_DATA_MISSING if the app's data is missing. */
 export function checkData(paths: Paths, app: string): void {
   if (isDataMissing(paths, app))
     throw missingData(app, `${join(paths.data, app)} is gone, or its disk is not mounted`);

@@ -1,7 +1,8 @@
 /**
- * A copy of a folder as it was at one moment, while programs write to it. Where only SQLite databases change, nobody
- * waits. Otherwise the programs are paused while their last changes are copied: the copy is then what `kill -9` would
- * have left, which every database recovers from.
+ * Takes a point-in-time copy of a directory while processes write to it. If only SQLite databases
+ * change, no process is paused. Otherwise the writers are paused while their latest changes are
+ * copied. The copy is then crash-consistent: it matches what `kill -9` would have left, which
+ * databases can recover from.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -23,28 +24,41 @@ import { dataError } from './errors.ts';
 
 /** https://www.sqlite.org/fileformat.html, "The Database Header". */
 const SQLITE_MAGIC = 'SQLite format 3\0';
-/** What SQLite keeps beside a database. */
+/** Matches the auxiliary files that SQLite keeps next to a database. */
 export const SQLITE_COMPANION = /-(?:wal|shm|journal)$/;
-/** Then the programs go on and the copy fails: their clients would give up. */
+/**
+ * After this long the writers resume and the snapshot fails, because their clients would time out.
+ */
 const PAUSE_MS_MAX = 30_000;
 const PAUSES_MAX = 3;
-/** For so long a program goes on again that was paused after it had emptied a file and before it wrote it. */
+/**
+ * How long to keep resuming a writer that was paused between truncating a file and rewriting it.
+ */
 const REWRITE_MS = 3_000;
-/** Folders are listed during a pause, where a call to another thread for each file would take longest. */
+/**
+ * Listing uses synchronous calls, because it runs while writers are paused and a thread pool round
+ * trip per file would be slow. It yields after this many entries.
+ */
 const ENTRIES_A_TURN = 256;
-/** Two writes within one tick of the file system's clock leave the same time. Some count in whole seconds. */
+/**
+ * Two writes within one tick of the file system clock get the same timestamp. Some file systems
+ * have a resolution of whole seconds.
+ */
 const TICK_MS = { fine: 20, coarse: 2_000 };
-/** What a copy leaves free for the apps on the same disk. */
+/** Disk space that a snapshot leaves free for apps on the same disk. */
 const SPARE_BYTES = 64 * 1024 ** 2;
 
 export interface SnapshotOptions {
-  /** The processes that may write to the folder now. Default: none. */
+  /** Returns the pids that may currently write to the directory. Default: none. */
   readonly writers?: () => Promise<readonly number[]>;
   readonly onPause?: (isPaused: boolean) => void;
   readonly signal?: AbortSignal;
 }
 
-/** By path below the folder, parents first. Paths are bytes as Latin-1, as not every name is UTF-8. */
+/**
+ * Keyed by relative path, parents first. Paths are raw bytes decoded as Latin-1, because file names
+ * need not be UTF-8.
+ */
 type Listing = ReadonlyMap<string, BigIntStats>;
 
 const at = (folder: string, path: string): Buffer =>
@@ -58,7 +72,10 @@ const changes = (before: Listing, after: Listing): string[] =>
     (path) => stampOf(before.get(path)) !== stampOf(after.get(path)),
   );
 
-/** Resolves to how long the writers were paused, in ms. Sockets and pipes are left out. MESH_ERR_DATA_COPY. */
+/**
+ * Resolves to how long the writers were paused, in milliseconds. Skips sockets and pipes. Throws
+ * MESH_ERR_DATA_COPY.
+ */
 export async function snapshot(
   from: string,
   to: string,
@@ -114,7 +131,7 @@ class Copy {
   readonly #to: string;
   readonly #writers: () => Promise<readonly number[]>;
   #listing: Listing = new Map();
-  /** To be copied again, whatever their times say. */
+  /** Paths to copy again regardless of their timestamps. */
   #stale = new Set<string>();
 
   constructor(from: string, to: string, writers: () => Promise<readonly number[]>) {
@@ -123,7 +140,10 @@ class Copy {
     this.#writers = writers;
   }
 
-  /** Copies what has changed since the last call. Resolves to the paths that may have changed meanwhile. */
+  /**
+   * Copies everything that changed since the last call. Resolves to the paths that may have changed
+   * during the copy.
+   */
   async update(
     phase: 'running' | 'catching up' | 'paused',
     signal?: AbortSignal,
@@ -134,7 +154,8 @@ class Copy {
     await pause(isCoarse ? TICK_MS.coarse : TICK_MS.fine);
     const mapped = mappedInodes(await this.#writers());
     const due = new Set([...changes(this.#listing, now), ...this.#stale]);
-    // Children first, and before any link is made: no path leads through one.
+    // Remove children first, and before creating any symlink, so that no path is resolved through a
+    // symlink.
     for (const path of [...this.#listing.keys()].toReversed())
       if (due.has(path)) await fs.rm(at(this.#to, path), { recursive: true, force: true });
     this.#listing = now;
@@ -146,7 +167,8 @@ class Copy {
       signal?.throwIfAborted();
       if (!due.has(path) && !mapped.has(stat.ino)) continue;
       const [from, to] = [at(this.#from, path), at(this.#to, path)];
-      // A paused program may hold the lock of its database, so SQLite is asked only while it runs.
+      // A paused process may hold a lock on its database, so use SQLite only while the writers are
+      // running.
       if (phase === 'running' && stat.isFile() && (await isDatabase(from))) databases.add(path);
       const isSkipped = !due.has(path) || (isOfDatabase(path) && !databases.has(path));
       const isCopied = isSkipped || (await copyEntry(from, to, stat, databases.has(path)));
@@ -160,7 +182,7 @@ class Copy {
       : [...changed, ...this.#stale].filter((path) => !isOfDatabase(path));
   }
 
-  /** Makes one file of each SQLite database and its journal. */
+  /** Merges each SQLite database with its journal into a single file. */
   async mergeJournals(): Promise<void> {
     const companions = [...this.#listing.keys()].filter((path) => SQLITE_COMPANION.test(path));
     for (const [path, own] of Map.groupBy(companions, (one) => one.replace(SQLITE_COMPANION, ''))) {
@@ -206,7 +228,7 @@ async function checkRoom(listing: Listing, to: string): Promise<void> {
   );
 }
 
-/** False where it is gone, or SQLite cannot read it now. */
+/** Returns false if the entry no longer exists or SQLite cannot read it at the moment. */
 async function copyEntry(
   from: Buffer,
   to: Buffer,
@@ -229,7 +251,10 @@ async function copyEntry(
   }
 }
 
-/** Never ask this of a database that this process has open: closing a file ends all locks on it (fcntl(2)). */
+/**
+ * Never call this on a database that this process has open: closing a file releases all of the
+ * process's locks on it (fcntl(2)).
+ */
 export async function isDatabase(path: string | Buffer): Promise<boolean> {
   await using file = await fs
     .open(path, constants.O_RDONLY | constants.O_NONBLOCK)
@@ -239,27 +264,33 @@ export async function isDatabase(path: string | Buffer): Promise<boolean> {
   return head.toString('latin1') === SQLITE_MAGIC;
 }
 
-/** As it is at one moment, whoever writes to it. The thread waits up to `busyMs` for a lock. */
+/**
+ * Makes a consistent copy, even with concurrent writers. Blocks the thread for up to `busyMs` while
+ * waiting for a lock.
+ */
 export async function copyDatabase(
   from: string | Buffer,
   to: string | Buffer,
   busyMs = 0,
 ): Promise<void> {
   using database = new DatabaseSync(from, { timeout: busyMs });
-  // Takes the lock or fails; `backup` would try for ever.
+  // Acquire the lock or fail now; `backup` would retry forever.
   database.exec('BEGIN; PRAGMA schema_version');
-  // All pages in one step: in several, a busy writer would make it begin again and again.
+  // Copy all pages in one step. With several steps, a busy writer would keep restarting the backup.
   await backup(database, to, { rate: 0x7fff_ffff });
 }
 
-/** Files that are written through memory change without a new time (mmap(2)). */
+/** Finds memory-mapped files, which can change without a new timestamp (mmap(2)). */
 function mappedInodes(pids: readonly number[]): ReadonlySet<bigint> {
   const maps = pids.map((pid) => orGone(() => readFileSync(`/proc/${pid}/maps`, 'latin1')) ?? '');
   const shared = maps.join('').matchAll(/^\S+ .w.s \S+ \S+ (\d+)/gm);
   return new Set(shared.map(([, inode = '']) => BigInt(inode)));
 }
 
-/** Whether it has a file open for writing that became empty just now. Lock files are empty, too, but old. */
+/**
+ * Whether the process has a recently truncated file open for writing. Lock files are also empty,
+ * but they are old.
+ */
 const isRewriting = (pid: number): boolean =>
   (orGone(() => readdirSync(`/proc/${pid}/fd`)) ?? []).some((fd) => {
     const link = `/proc/${pid}/fd/${fd}`;
@@ -268,7 +299,10 @@ const isRewriting = (pid: number): boolean =>
     return ((orGone(() => lstatSync(link).mode) ?? 0) & constants.S_IWUSR) !== 0;
   });
 
-/** Stops each process that it reads, and lets all go on when its input ends: also when this process is killed. */
+/**
+ * Stops each pid that it reads from stdin. It resumes them all when stdin closes, which also
+ * happens if this process is killed.
+ */
 const PAUSER = `trap '' HUP INT TERM; all=
 while read -r pids; do all="$pids $all"; kill -STOP $pids; done; kill -CONT $all`;
 
@@ -283,12 +317,12 @@ async function whilePaused<Result>(
   });
   await once(pauser, 'spawn');
   const ended = once(pauser, 'exit');
-  // Without it nobody stops, and the deadline says so.
+  // If the pauser dies, no writer stops, and the deadline reports the failure.
   pauser.stdin.on('error', () => pauser.stdin.destroy());
   const resume = (): void => void pauser.stdin.end();
   signal.addEventListener('abort', resume);
   try {
-    // Twice in a row, as a process may start another one just before it stops.
+    // Require two quiet checks in a row, because a process may fork just before it stops.
     for (let quiet = 0; quiet < 2;) {
       const running = (await writers()).filter((pid) => !isStopped(pid));
       quiet = running.length === 0 ? quiet + 1 : 0;
@@ -305,7 +339,10 @@ async function whilePaused<Result>(
   }
 }
 
-/** A thread stops once its write has ended. One that waits in vfork(2) for a stopped child never does, and writes nothing. */
+/**
+ * A thread stops only after its current write completes. A thread that waits in vfork(2) for a
+ * stopped child never stops, but cannot write either.
+ */
 const isStopped = (pid: number): boolean =>
   (orGone(() => readdirSync(`/proc/${pid}/task`)) ?? []).every(
     (thread) =>

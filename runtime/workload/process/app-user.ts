@@ -1,6 +1,7 @@
 /**
- * A runtime that is root starts each app as a user of its own, without a name or an entry in /etc/passwd. The
- * number follows from the state folder and the app, so that it needs no list and outlives all restarts.
+ * When the runtime is root, each app runs as its own user, which has no name and no entry in
+ * /etc/passwd. The uid is derived from the state directory and the app name, so it is stable across
+ * restarts without being stored.
  */
 import { createHash } from 'node:crypto';
 import { constants, copyFileSync, existsSync, readFileSync, realpathSync, statSync } from 'node:fs';
@@ -10,15 +11,18 @@ import type { Confinement } from '../../../machines/workload/confinement.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { isIn } from './program.ts';
 
-/** Numbers that no distribution, service manager or container gives to anybody (systemd's UIDS-GIDS). */
+/**
+ * A uid range that no distribution, service manager or container runtime allocates (see systemd's
+ * UIDS-GIDS).
+ */
 const FREE = { first: 0x7000_0000, count: 0x0ff0_0000 };
-/** In a container that knows fewer: those of services with dynamic users. */
+/** The fallback for containers that map fewer uids: systemd's range for dynamic users. */
 const FEW = { first: 61_184, count: 4_336 };
 
-/** Folders of which each app in a sandbox has its own. */
+/** Directories that are private to each sandboxed app. */
 export const TEMPORARY = ['/tmp', '/var/tmp'];
 
-/** Null where the runtime is not root, or has no other users to give. */
+/** Returns null if the runtime is not root or no uid range is available. */
 export function appUser(homeId: string, app: string): number | null {
   if (process.getuid?.() !== 0) return null;
   const range = [FREE, FEW].find(isMapped);
@@ -27,7 +31,7 @@ export function appUser(homeId: string, app: string): number | null {
   return range.first + (number % range.count);
 }
 
-/** Whether this user namespace has them (user_namespaces(7)). */
+/** Whether the range is mapped in this user namespace (user_namespaces(7)). */
 function isMapped({ first, count }: typeof FREE): boolean {
   const lines = readFileSync('/proc/self/uid_map', 'latin1').trim().split('\n');
   return lines.some((line) => {
@@ -36,7 +40,10 @@ function isMapped({ first, count }: typeof FREE): boolean {
   });
 }
 
-/** The highest folder on the way that only its owner may enter, such as root's home; null where there is none. */
+/**
+ * Returns the topmost directory on the path that other users cannot enter, such as root's home, or
+ * null if there is none.
+ */
 function closedFolder(path: string): string | null {
   let closed = null;
   for (let folder = path; folder !== '/'; folder = dirname(folder))
@@ -45,8 +52,9 @@ function closedFolder(path: string): string | null {
 }
 
 /**
- * For an app without a sandbox: a copy of the mesh's own Node where its user cannot enter the folder. Other programs
- * need what lies around them. MESH_ERR_PROCESS_NOT_EXECUTABLE.
+ * Returns a path that the user of an unsandboxed app can execute. If that user cannot reach the
+ * mesh's own Node binary, the binary is copied. Other programs depend on neighboring files and
+ * cannot be copied, so they fail with MESH_ERR_PROCESS_NOT_EXECUTABLE.
  */
 export function reachable(file: string, { instance, confinement }: ProcessSpec): string {
   if (confinement === undefined || confinement.user === null) return file;
@@ -65,14 +73,14 @@ export function reachable(file: string, { instance, confinement }: ProcessSpec):
 }
 
 export interface ClosedPrograms {
-  /** Folders that the user of an app may not enter. */
+  /** Directories that the app's user cannot enter. */
   readonly closed: readonly string[];
   readonly needed: readonly string[];
 }
 
 /**
- * For a sandbox: where a program, and those on its PATH, are installed in somebody's home, or in a folder of which the app
- * has one of its own.
+ * Finds the installations that a sandbox must expose: those of the program and its PATH entries
+ * that are in a home directory, or in a directory that the sandbox replaces with a private one.
  */
 export function closedPrograms(
   file: string,
@@ -96,13 +104,16 @@ export function closedPrograms(
   };
 }
 
-/** Never a whole home: what lies beside `~/bin` or `~/.local/bin` is nobody else's business. */
+/**
+ * Never returns a whole home directory, because the files next to `~/bin` or `~/.local/bin` are
+ * private.
+ */
 function installationOf(programs: string, hasMore: (folder: string) => boolean): readonly string[] {
   const around = dirname(programs);
   const library = join(around, 'lib');
   const isHome =
     closedFolder(around) === around || basename(around) === '.local' || hasMore(around);
-  // Of pyenv and its kin: scripts that choose among the versions beside them.
+  // The shims of pyenv and similar tools select among the versions installed next to them.
   if (basename(programs) === 'shims' && !isHome) return [around];
   if (!existsSync(library)) return [programs];
   return isHome ? [programs, library] : [around];

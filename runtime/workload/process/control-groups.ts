@@ -1,6 +1,6 @@
 /**
- * Control groups of version 2, one for each instance: limits that the kernel keeps, and an end for all that an
- * instance started. https://docs.kernel.org/admin-guide/cgroup-v2.html
+ * Creates one cgroup (v2) per instance, so that the kernel enforces resource limits and every
+ * process of the instance can be killed. https://docs.kernel.org/admin-guide/cgroup-v2.html
  */
 import { createHash } from 'node:crypto';
 import {
@@ -23,31 +23,31 @@ import { isSandbox } from './sandbox.ts';
 export type Controller = 'cpu' | 'memory' | 'pids';
 const CONTROLLERS: readonly Controller[] = ['cpu', 'memory', 'pids'];
 
-/** Below the root of the hierarchy, or below what was delegated to the user of the runtime. */
+/** Created under the root of the hierarchy, or under the cgroup delegated to the runtime's user. */
 const NAME = 'mycelium-mesh';
 const CPU_PERIOD_US = 100_000;
-/** The kernel refuses less. */
+/** The kernel rejects smaller quotas. */
 const CPU_QUOTA_US_MIN = 1_000;
 const OLD_MS = 60_000;
 const MIB = 1024 * 1024;
 
-/** By the token of an instance, so that a later runtime finds them again. */
+/** Groups are keyed by instance token, so that the runtime can find them after a restart. */
 export interface ControlGroups {
-  /** What the kernel limits here. */
+  /** The controllers available on this server. */
   readonly controllers: ReadonlySet<Controller>;
-  /** Makes a group; gives the file that a process joins it by. */
+  /** Creates a group and returns the file that a process writes to in order to join it. */
   create(token: string, limits: ResourceLimits): string;
-  /** Kills all that is in it; gives how many that were. */
+  /** Kills every process in the group and returns their count. */
   kill(token: string): number;
-  /** Whether the kernel keeps the memory of that instance within its limit. */
+  /** Whether the kernel enforces the instance's memory limit. */
   limitsMemory(token: string): boolean;
-  /** Whether the kernel ended something in it because of its memory. */
+  /** Whether the OOM killer has killed a process in the group. */
   isOverMemory(token: string): boolean;
-  /** Removes an empty one; false while a process is in it. */
+  /** Removes the group. Returns false if it still contains a process. */
   remove(token: string): boolean;
 }
 
-/** Null where this process may not use them. */
+/** Returns null if this process cannot use cgroups. */
 export function findControlGroups(): ControlGroups | null {
   try {
     const parent = parentGroup();
@@ -59,7 +59,7 @@ export function findControlGroups(): ControlGroups | null {
     removeOld(base);
     return groupsIn(base);
   } catch {
-    // Whatever is refused here, instances run without: `mesh doctor` says so.
+    // On any failure, instances run without cgroups. `mesh doctor` reports this.
     return null;
   }
 }
@@ -74,13 +74,14 @@ function parentGroup(): string | null {
 }
 
 /**
- * Where groups can be made: the highest one, from `group` up to where `mount` is, that this user may divide. Not that
- * of a service, if possible: systemd cannot start a service again whose group has such groups below.
+ * Returns the topmost cgroup between `group` and `mount` in which this user can create subgroups.
+ * This avoids the service's own cgroup if possible, because systemd cannot restart a service whose
+ * cgroup has such subgroups.
  */
 export const divisibleGroup = (mount: string, group: string): string | null =>
   ownGroups(mount, group).find(isDivisible) ?? null;
 
-/** From the highest one down to `group`. */
+/** Lists the writable cgroups from the topmost one down to `group`. */
 function ownGroups(mount: string, group: string): readonly string[] {
   if (
     !['', 'cgroup.procs', 'cgroup.subtree_control'].every((name) => isWritable(join(group, name)))
@@ -98,9 +99,12 @@ function isWritable(path: string): boolean {
   }
 }
 
-/** A group with limits for others has no processes itself: this one goes into a group below. */
+/**
+ * A cgroup that enables controllers for its children cannot contain processes, so this moves the
+ * runtime into a subgroup.
+ */
 function isDivisible(group: string): boolean {
-  // Only the root of all has no type, and may have processes.
+  // Only the root cgroup has no type, and it may contain processes.
   if (!existsSync(join(group, 'cgroup.type'))) return true;
   const pids = linesOf(join(group, 'cgroup.procs')).map(Number);
   if (!pids.every(isOfThisProcess)) return false;
@@ -116,20 +120,20 @@ function isOfThisProcess(pid: number): boolean {
   return false;
 }
 
-/** One by one: a machine may have some of them only. */
+/** Enables the controllers one at a time, because a server may support only some of them. */
 function enable(folder: string): void {
   for (const name of CONTROLLERS)
     try {
       writeFileSync(join(folder, 'cgroup.subtree_control'), `+${name}`);
     } catch {
-      // Its absence is seen by what the groups below have.
+      // `groupsIn` detects missing controllers by reading cgroup.subtree_control.
     }
 }
 
 const linesOf = (path: string): string[] =>
   (orGone(() => readFileSync(path, 'latin1')) ?? '').split('\n').filter(Boolean);
 
-/** Those below a group whose controllers are enabled for what is below it. */
+/** Manages the groups under `base`, whose controllers must already be enabled for its children. */
 export function groupsIn(base: string): ControlGroups {
   const given = linesOf(join(base, 'cgroup.subtree_control')).join(' ').split(' ');
   const controllers = new Set(CONTROLLERS.filter((name) => given.includes(name)));
@@ -148,7 +152,7 @@ export function groupsIn(base: string): ControlGroups {
       if (memoryMb !== undefined) {
         set('memory.max', String(memoryMb * MIB));
         set('memory.swap.max', '0');
-        // All of it or nothing: what is left of a service would be no service.
+        // Kill the whole group on OOM, because a partly killed service would not work.
         set('memory.oom.group', '1');
       }
       if (cpuMilli !== undefined) {
@@ -162,7 +166,8 @@ export function groupsIn(base: string): ControlGroups {
       const folder = folderOf(token);
       const pids = linesOf(join(folder, 'cgroup.procs')).map(Number);
       const killed = pids.filter((pid) => !isSandbox(pid)).length;
-      // Since Linux 5.14; before, the processes are found one by one.
+      // cgroup.kill requires Linux 5.14. On older kernels the caller kills the processes
+      // individually.
       const file = join(folder, 'cgroup.kill');
       if (pids.length > 0 && existsSync(file)) writeFileSync(file, '1');
       return killed;
@@ -174,7 +179,7 @@ export function groupsIn(base: string): ControlGroups {
   };
 }
 
-/** False while a process is in it. */
+/** Returns false if the group still contains a process. */
 function removeEmpty(folder: string): boolean {
   try {
     rmdirSync(folder);
@@ -185,7 +190,10 @@ function removeEmpty(folder: string): boolean {
   return true;
 }
 
-/** Those that a runtime left which did not end in order; a new one may have no process yet. */
+/**
+ * Removes empty groups left by an unclean shutdown. Recent groups are kept, because their process
+ * may not have joined yet.
+ */
 function removeOld(base: string): void {
   for (const entry of readdirSync(base, { withFileTypes: true })) {
     const folder = join(base, entry.name);

@@ -1,6 +1,6 @@
 /**
- * Notices ends of processes: of our own children by the event of Node, of adopted ones by looking at
- * /proc. One timer serves all of them.
+ * Detects process exits: through Node's exit event for child processes, and by polling /proc for
+ * adopted processes. All polling shares one timer.
  */
 import type { ChildProcess } from 'node:child_process';
 import { closeSync, openSync, readSync } from 'node:fs';
@@ -18,19 +18,24 @@ import {
   type ProcStat,
 } from './proc.ts';
 
-/** How often processes that are not our children are looked at; the port promises 50 ms. */
+/**
+ * The poll interval for adopted processes. The `Processes` port guarantees detection within 50 ms.
+ */
 export const EXIT_POLL_MS = 20;
-/** Ends that are remembered for those who ask late; the oldest are dropped. */
+/** How many exits are remembered for late subscribers. The oldest are dropped. */
 const ENDED_MAX = 1024;
 const STAT_BYTES_MAX = 1024;
 
-/** Signals and codes are known for own children only. */
+/** The exit code and signal are only known for child processes. */
 const UNSEEN_EXIT: ProcessExit = { exitCode: null, signal: null };
 
 interface Watched {
   readonly identity: ProcessIdentity;
   readonly listeners: Set<(exit: ProcessExit) => void>;
-  /** Open on /proc/PID/stat: bound to that process, it fails with ESRCH even if the pid is reused. */
+  /**
+   * An open descriptor for /proc/PID/stat. It is bound to the process, so reads fail with ESRCH
+   * even if the pid is reused.
+   */
   fd: number | null;
 }
 
@@ -42,7 +47,9 @@ interface Ended {
 const keyOf = (identity: ProcessIdentity): string =>
   `${identity.bootId}/${identity.pid}/${identity.startTicks}`;
 
-/** One for each adapter. What it polls and remembers is bounded by who watches and by ENDED_MAX. */
+/**
+ * Each adapter has one watcher. Its state is bounded by the number of subscribers and by ENDED_MAX.
+ */
 export class ExitWatcher {
   readonly #clock: Clock;
   readonly #children = new Map<string, ChildProcess>();
@@ -55,11 +62,12 @@ export class ExitWatcher {
     this.#clock = clock;
   }
 
-  /** Takes the exit of our own child from its event. */
+  /** Tracks a child process through its exit event. */
   own(identity: ProcessIdentity, child: ChildProcess): void {
     const key = keyOf(identity);
     this.#children.set(key, child);
-    // Only those who wait for its end hold the runtime open; it may outlive the runtime.
+    // The child may outlive the runtime, so it keeps the event loop alive only while it is being
+    // watched.
     child.unref();
     child.once('exit', (exitCode, signal) => {
       this.#children.delete(key);
@@ -68,10 +76,10 @@ export class ExitWatcher {
     });
   }
 
-  /** As `Processes.watchExit`. */
+  /** Implements `Processes.watchExit`. */
   watch(identity: ProcessIdentity, listener: (exit: ProcessExit) => void): Unsubscribe {
     const key = keyOf(identity);
-    // Each subscription is its own, also when one function is given twice.
+    // Wrap the listener, so that subscribing the same function twice creates two subscriptions.
     const own = (exit: ProcessExit): void => listener(exit);
     const entry = this.#watched.get(key) ?? { identity, listeners: new Set(), fd: null };
     entry.listeners.add(own);
@@ -86,7 +94,10 @@ export class ExitWatcher {
     };
   }
 
-  /** When the end of that process was seen, on the scale of start ticks; null when it was not. */
+  /**
+   * Returns when the exit was observed, in the same unit as `startTicks`, or null if it was not
+   * observed.
+   */
   endedAtTicks(identity: ProcessIdentity): number | null {
     return this.#ended.get(keyOf(identity))?.ticks ?? null;
   }
@@ -127,7 +138,7 @@ export class ExitWatcher {
     this.#notify(entry, exit);
   }
 
-  /** In the next turn, those who still watch then. */
+  /** Calls the listeners on the next turn, skipping any that have unsubscribed by then. */
   #notify({ listeners }: Watched, exit: ProcessExit): void {
     for (const listener of listeners)
       this.#clock.setTimeout(() => {
@@ -142,7 +153,7 @@ export class ExitWatcher {
   }
 }
 
-/** A sandbox says as shells do by which signal its program was ended. */
+/** Like a shell, the sandbox exits with 128 + N when its program is killed by signal N. */
 function killedBy(exitCode: number | null): ProcessExit | undefined {
   const number = (exitCode ?? 0) - 128;
   const signal = Object.entries(constants.signals).find(([, each]) => each === number)?.[0];
@@ -153,7 +164,7 @@ function pin(identity: ProcessIdentity): number | null {
   try {
     return openSync(`/proc/${identity.pid}/stat`, 'r');
   } catch (error) {
-    // Without a descriptor to spare, the path is read at each look instead.
+    // Out of file descriptors: fall back to reading the path on each poll.
     if (isOutOfDescriptors(error)) return null;
     throw error;
   }
@@ -171,7 +182,7 @@ function hasEnded({ identity, fd }: Watched, buffer: Buffer): boolean {
   return stat === null || stat.startTicks !== identity.startTicks || !isRunning(stat);
 }
 
-/** Without a descriptor to spare nothing can be said; the next look may. */
+/** Returns 'unknown' when out of file descriptors. The next poll tries again. */
 function statOf({ pid }: ProcessIdentity): ProcStat | 'unknown' | null {
   try {
     return readStat(pid);

@@ -9,17 +9,23 @@ import { isIdentityFault, type UpstreamTls } from '../../edge/upstream-tls.ts';
 import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 
-/** More of a body than this is not waited for. */
+/** A probe stops reading the response body after this many bytes. */
 export const HEALTH_BODY_BYTES_MAX = 64 * 1024;
 const HEALTH_HEADER_BYTES_MAX = 16 * 1024;
-/** Between two connects to a port where nobody listens yet, as a share of the wait until then. */
+/** The delay before retrying a refused connection, as a fraction of the time waited so far. */
 const CONNECT_PAUSE_SHARE = 0.02;
 const CONNECT_PAUSE_MS_MAX = 10;
-/** Probes that wait together take turns, up to so many: connects take the processors from the programs that start. */
+/**
+ * The delay is multiplied by the number of waiting probes, up to this limit, because connection
+ * attempts take CPU time from the starting apps.
+ */
 const TURNS_MAX = 8;
 
 const REFUSED = 'connection refused';
-/** What this machine or this process has run out of; it says nothing about the service. */
+/**
+ * Errors that mean this server or process ran out of a resource. They say nothing about the app's
+ * health.
+ */
 const OWN_TROUBLE: ReadonlySet<string | undefined> = new Set([
   'EMFILE',
   'ENFILE',
@@ -35,7 +41,7 @@ const failed = (message: string, status: number | null = null): ProbeResult => (
   message,
 });
 const NOBODY: ProbeResult = { ok: false, status: null, message: REFUSED, isRefused: true };
-/** Nothing was found out of the service itself. */
+/** A result that is inconclusive about the app's health. */
 const unproved = (
   message: string,
   fault: 'runtime' | 'own_identity' | 'identity',
@@ -48,14 +54,14 @@ const unproved = (
 
 export interface HealthProbeOptions {
   readonly clock: Clock;
-  /** For services that speak TLS; without it they are not healthy. */
+  /** Required for apps that use TLS. Without it, their probes fail. */
   readonly tls?: UpstreamTls | undefined;
 }
 
 /**
- * Probes over HTTP/1.1 on the loopback, each on a connection of its own, so that a probe never passes
- * for an earlier one. Any 2xx with a finished body (or HEALTH_BODY_BYTES_MAX of one) counts, and for the path
- * `/` any status below 500.
+ * Probes over HTTP/1.1 on loopback. Each probe uses a new connection, so it cannot receive the
+ * response to an earlier probe. A probe passes on any 2xx status, or any status below 500 for the
+ * path `/`, once the body is complete or exceeds HEALTH_BODY_BYTES_MAX.
  */
 export function createHealthProbe({ clock, tls }: HealthProbeOptions): HealthProbe {
   const waiting = new Set<Attempt>();
@@ -76,11 +82,14 @@ export function createHealthProbe({ clock, tls }: HealthProbeOptions): HealthPro
   };
 }
 
-/** A path of its own has to answer with success; the root only has to be answered. */
+/** A dedicated health path must return 2xx. For `/`, any status below 500 is enough. */
 const isHealthy = (path: string | null, status: number): boolean =>
   status >= 200 && status < (path === '/' ? 500 : 300);
 
-/** One probe: connects, again while it is refused and may wait, and concludes once. */
+/**
+ * A single probe. It retries refused connections for up to `connectWithinMs` and reports exactly
+ * one result.
+ */
 class Attempt {
   readonly #probe: ProbeRequest;
   readonly #clock: Clock;
@@ -92,7 +101,7 @@ class Attempt {
   #retry: TimerId = null;
   #socket: Socket;
   #status: number | null = null;
-  /** Since the last refusal nobody accepted a connection. */
+  /** True if no connection has been accepted since the last refusal. */
   #isRefused = false;
   #isOver = false;
 
@@ -120,7 +129,7 @@ class Attempt {
   }
 
   #expire(): void {
-    // That nobody listened says more than that time ran out.
+    // "Connection refused" is more informative than a timeout.
     if (this.#isRefused) this.#conclude(NOBODY);
     else this.#conclude(tooLate(this.#status, this.#probe.timeoutMs));
   }
@@ -131,7 +140,10 @@ class Attempt {
     this.#onResult(result);
   }
 
-  /** The bare connection first: most of them are refused, and cost a tenth of a request. */
+  /**
+   * Opens a plain socket first, because most attempts are refused and a connect costs a tenth of a
+   * request.
+   */
   #connect(): Socket {
     const { host = '127.0.0.1', port, socket: path, tlsApp } = this.#probe;
     if (tlsApp !== undefined) return this.#connectTls(tlsApp);
@@ -144,7 +156,10 @@ class Attempt {
     return socket;
   }
 
-  /** As the edge does, so that what passes a probe will get requests. */
+  /**
+   * Connects the same way as the edge, so that an instance that passes the probe can also receive
+   * requests.
+   */
   #connectTls(app: string): Socket {
     const { host = '127.0.0.1', port } = this.#probe;
     const target = { instance: app, app, host, port };
@@ -166,7 +181,7 @@ class Attempt {
     const request = httpRequest({
       ...(unix === undefined ? { host: '127.0.0.1', port } : { host: 'localhost' }),
       path,
-      // With an agent, even one of its own, the connection that is there would not be used.
+      // Do not set `agent`: with any agent, Node would ignore the existing connection.
       createConnection: () => socket,
       maxHeaderSize: HEALTH_HEADER_BYTES_MAX,
       headers: { accept: '*/*', 'user-agent': 'mesh-health', ...headers, connection: 'close' },
@@ -177,7 +192,7 @@ class Attempt {
     request.end();
   }
 
-  /** In order: many a service takes a reset for an error of its own, and ends. */
+  /** Closes the connection gracefully, because many servers crash on a connection reset. */
   #leave(socket: Socket): void {
     this.#socket = new Socket();
     socket.resume().end();
@@ -192,7 +207,7 @@ class Attempt {
     if (OWN_TROUBLE.has(code))
       return this.#conclude(unproved(`asking failed with ${code}`, 'runtime'));
     const waitedMs = this.#clock.monotonicNow() - this.#startedAtMs;
-    // A socket in the file system is made by who listens there.
+    // A Unix socket does not exist until its server listens, so ENOENT counts as a refusal.
     if (code !== 'ECONNREFUSED' && code !== 'ENOENT')
       return this.#conclude(failed(connectionMessageOf(error)));
     if (waitedMs >= connectWithinMs) return this.#conclude(NOBODY);

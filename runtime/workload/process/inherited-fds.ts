@@ -1,17 +1,17 @@
 /**
- * Descriptors that whoever started the runtime left open for it, and which every child of it would
- * get, too: an instance that outlives the runtime would hold somebody's pipe or socket open. What
- * Node itself opens is closed on execution (O_CLOEXEC).
+ * Finds the file descriptors that the runtime inherited from its parent and would pass on to every
+ * child. An instance that outlives the runtime would keep those pipes or sockets open. Descriptors
+ * that Node opens are not affected, because they have O_CLOEXEC.
  */
 import { readFileSync, readdirSync } from 'node:fs';
 import { orGone } from './proc.ts';
 
 const O_CLOEXEC = 0o2000000;
 const FIRST_AFTER_STDIO = 3;
-/** A descriptor above is left alone: a table of so many is no accident of a shell. */
+/** Higher descriptors are ignored, because a shell would not leak them by accident. */
 const FD_MAX = 4_096;
 
-/** Those of this process, ascending. */
+/** Returns this process's inheritable descriptors in ascending order. */
 export function inheritedFds(): readonly number[] {
   return readdirSync('/proc/self/fdinfo')
     .map(Number)

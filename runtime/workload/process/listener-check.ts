@@ -1,4 +1,7 @@
-/** Whether a new connection to an instance went to that instance, and not to whoever took its port. */
+/**
+ * Checks that a new connection reached the intended instance and not another process that took over
+ * its port.
+ */
 import { readdirSync, readlinkSync } from 'node:fs';
 import type { Address } from '../../../actors/workload/ports/process.ts';
 import type { ProcessIdentity } from '../../../machines/workload/instance-record.ts';
@@ -8,7 +11,7 @@ import { isRunning, orGone, readStat, type ProcStat } from './proc.ts';
 import { loopbackListeners } from './tcp-listeners.ts';
 
 export interface ListenerCheckOptions {
-  /** The process of an instance; undefined where it is not known any more. */
+  /** Returns an instance's process, or undefined if it is no longer known. */
   readonly processOf: (app: string, instance: string) => Promise<ProcessIdentity | undefined>;
 }
 
@@ -19,21 +22,21 @@ interface Asked {
   readonly port: number;
 }
 
-/** A descriptor that holds the listening socket, and what it leads to. */
+/** The /proc path of a descriptor for the listening socket, and the target of that link. */
 interface Proof {
   readonly path: string;
   readonly socket: string;
-  /** The process that forwards to it, where it is in a network of its own. */
+  /** The process that forwards to the socket, if the instance has its own network namespace. */
   readonly by?: ProcStat | undefined;
 }
 
-/** Instances that are remembered; the oldest are looked up again. */
+/** How many instances are cached. The oldest are evicted and looked up again when needed. */
 const PROOFS_MAX = 4_096;
 
 /**
- * To be called after the connection was made: as long as the process still holds the socket that it was
- * proved to listen on, nobody else can have listened in between. That costs one look at /proc; who holds
- * the socket is found out once for each instance.
+ * Call the returned check after connecting. If the process still holds the socket that it was
+ * verified to listen on, no other process can have listened in between. Each check costs one read
+ * in /proc; the search for the socket's owner runs once per instance.
  */
 export function createListenerCheck({ processOf }: ListenerCheckOptions) {
   const proofs = new Map<string, Proof>();
@@ -57,7 +60,7 @@ export function createListenerCheck({ processOf }: ListenerCheckOptions) {
 async function findProof(identity: ProcessIdentity, address: Address): Promise<Proof | null> {
   const socketsAt = (port: number, net?: string): string[] =>
     loopbackListeners(port, address.host, net).map((inode) => `socket:[${inode}]`);
-  // Nearly always the leader itself listens, and the other processes need not be looked at.
+  // The listener is almost always the leader, which avoids scanning the other processes.
   const ofLeader = findHolder(identity.pid, socketsAt(address.port));
   if (ofLeader !== null) return ofLeader;
   const { own, net, inside } = await processesOf(identity);

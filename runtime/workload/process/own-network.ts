@@ -1,7 +1,8 @@
 /**
- * A network of its own for an instance whose port is taken: a namespace, which pasta of the package passt connects to the
- * machine. One pasta leads outside and forwards the ports that are known at the start. It cannot be told of further ones, so
- * these get another. All carry the mark of the instance: they outlive the runtime as it does, and end with it.
+ * Gives an instance whose port is taken its own network namespace, connected to the host by pasta
+ * (from the passt package). The first pasta process provides outbound access and forwards the ports
+ * known at startup. A running pasta cannot add ports, so later ports need another pasta process.
+ * Each one carries the instance's mark, so it outlives the runtime and is killed with the instance.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -16,23 +17,23 @@ import { orGone, parentOf } from './proc.ts';
 import { canMark } from './process-mark.ts';
 import { programOnPath } from './program.ts';
 
-/** Each tool takes some milliseconds. */
+/** Each tool normally finishes in a few milliseconds. */
 const TOOL_TIMEOUT_MS = 10_000;
 
-/** Link-local, so that no address of the machine or its neighbours is hidden. */
+/** Link-local addresses, so that they do not shadow an address of the host or its neighbors. */
 const ADDRESSES = ['-a', '169.254.2.1', '-n', '24', '-g', '169.254.2.2'];
 const NAME_SERVER = '169.254.2.3';
 const MAC = ['-M', '9a:55:9a:55:9a:55'];
 const INTERFACE = 'mesh';
 
-/** A port of the machine's loopback that leads to one of the instance. */
+/** A host loopback port that is forwarded to a port of the instance. */
 export interface Forward extends Address {
   readonly to: number;
 }
 
 export interface Forwards {
   readonly inward: readonly Forward[];
-  /** Ports of the machine's loopback that the instance finds on its own one. */
+  /** Host loopback ports that the instance can reach on its own loopback interface. */
   readonly outward: readonly number[];
 }
 
@@ -40,11 +41,14 @@ const isRoot = (): boolean => process.getuid?.() === 0;
 const namespaceOf = (pid: number | 'self'): string | null =>
   orGone(() => readlinkSync(`/proc/${pid}/ns/net`));
 
-/** Whether the process has another network than this one. */
+/** Whether the process is in a different network namespace from this process. */
 export const hasOwnNetwork = (pid: number): boolean =>
   ![null, namespaceOf('self')].includes(namespaceOf(pid));
 
-/** What the process forwards to an instance; null where it is no pasta of ours. */
+/**
+ * Returns the ports that the process forwards to an instance, or null if it is not a pasta process
+ * started by the mesh.
+ */
 export function forwardsOf(pid: number): readonly Forward[] | null {
   const line = orGone(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')) ?? '';
   if (!line.includes(`\0--no-netns-quit\0-I\0${INTERFACE}`)) return null;
@@ -58,7 +62,7 @@ export function forwardsOf(pid: number): readonly Forward[] | null {
 const failure = (why: string): Error =>
   processError('MESH_ERR_PROCESS_SPAWN_FAILED', `Making a network for an instance failed: ${why}`);
 
-/** With nothing of the runtime in it. */
+/** Starts a tool without the runtime's file descriptors or environment, except for PATH. */
 function startTool([file = '', ...args]: readonly string[], input: number | 'pipe'): ChildProcess {
   using opened = new DisposableStack();
   const nothing = opened.adopt(openSync('/dev/null', 'r+'), closeSync);
@@ -71,7 +75,7 @@ function startTool([file = '', ...args]: readonly string[], input: number | 'pip
   return spawn(file, args, { stdio, env, cwd: '/', detached: true, timeout: TOOL_TIMEOUT_MS });
 }
 
-/** Null where it ended well; else the last thing that it said. */
+/** Resolves to null on success, or else to the last line of the tool's stderr. */
 async function faultOf(tool: ChildProcess): Promise<string | null> {
   tool.stdout?.resume();
   const [said, [code]] = await Promise.all([
@@ -82,7 +86,10 @@ async function faultOf(tool: ChildProcess): Promise<string | null> {
   return code === 0 ? null : (lines.at(-1) ?? `it ended with code ${code}`);
 }
 
-/** Starts a pasta for the network of process `pid`, with the first of `ways` that works. It is ready when it forks. */
+/**
+ * Starts pasta for the network namespace of `pid`, trying each set of arguments in `ways` until one
+ * works. pasta is ready once it forks.
+ */
 async function connect(
   pid: number,
   mark: string,
@@ -95,7 +102,8 @@ async function connect(
     inward.length === 0 ? ['-t', 'none'] : [],
     ...inward.map(({ host, port, to }) => ['-t', `${host}/${port}:${to}`]),
     ['-T', outward.join(',') || 'none', '-u', 'none', '-U', 'none'],
-    // It gives up the right to look into root's processes before it opens the namespace, and so gets that as its input.
+    // pasta drops the capability to inspect root's processes before it opens the namespace, so pass
+    // the namespace as stdin.
     ['--netns', '/proc/self/fd/0'],
     isRoot() ? ['--runas', '0'] : ['--userns', `/proc/${pid}/ns/user`],
   ].flat();
@@ -110,33 +118,42 @@ async function connect(
   throw failure(`pasta says: ${first}`);
 }
 
-/** Pasta wants an interface with a default route, which a machine need not have. */
+/** pasta expects an interface with a default route, which a server may not have. */
 const withOrWithoutRoute = (way: readonly string[]): string[][] => [
   [...way],
   [...way, '-i', 'lo', ...MAC],
 ];
 
-/** Adds forwards to the network of an instance's process. MESH_ERR_PROCESS_SPAWN_FAILED. */
+/**
+ * Adds port forwards to the network namespace of an instance's process. Throws
+ * MESH_ERR_PROCESS_SPAWN_FAILED.
+ */
 export function forward(pid: number, mark: string, forwards: Forwards): Promise<void> {
-  // A sandbox has a user namespace below the one that owns the network.
+  // A sandbox has its own user namespace, nested in the one that owns the network namespace.
   let outermost = pid;
   while (namespaceOf(parentOf(outermost)) === namespaceOf(pid) && hasOwnNetwork(outermost))
     outermost = parentOf(outermost);
   if (!forwards.inward.some(({ host }) => host === '::1'))
     return connect(outermost, mark, forwards, withOrWithoutRoute(ADDRESSES));
-  // Without a route it speaks no IPv6, unless it is told an interface that has such an address.
+  // Without a route, pasta disables IPv6 unless it is given an interface that has an IPv6 address.
   const ways = Object.entries(networkInterfaces())
     .filter(([, all = []]) => all.some(({ family }) => family === 'IPv6'))
     .map(([name]) => ['-i', name, '-a', 'fd00::2', '-g', 'fe80::1', ...MAC]);
   return connect(outermost, mark, forwards, ways.slice(0, 4));
 }
 
-/** Holds the namespaces until its input ends. As in a container, any port may be used there. */
+/**
+ * Keeps the namespaces alive until stdin closes. As in a container, privileged ports can be bound
+ * inside.
+ */
 const HOLD =
   '{ echo 0 >/proc/sys/net/ipv4/ip_unprivileged_port_start; } 2>/dev/null; ' +
   '{ [ -z "$0" ] || mount --bind "$0" /etc/resolv.conf; } && echo && read -r _';
 
-/** A name server on the machine's loopback, such as systemd's, is asked through pasta. Null where there is none. */
+/**
+ * Returns a resolv.conf that reaches a name server on the host's loopback, such as
+ * systemd-resolved, through pasta. Returns null if there is no such name server.
+ */
 function resolverSettings(): string | null {
   const settings = orGone(() => readFileSync('/etc/resolv.conf', 'utf8')) ?? '';
   const own = settings.replaceAll(/^nameserver\s+127\..*$/gm, `nameserver ${NAME_SERVER}`);
@@ -144,13 +161,17 @@ function resolverSettings(): string | null {
 }
 
 export interface OpenNetwork extends Disposable {
-  /** Programs that become the next one, in the network and in the folder `cwd`. */
+  /**
+   * Returns the wrapper commands that run a program in the namespace, with `cwd` as its working
+   * directory.
+   */
   enter(cwd: string): (readonly [string, ...string[]])[];
 }
 
 /**
- * Makes a network, which lasts while it is not disposed of or a process is in it. `folder` is for a file that has to last
- * as long. MESH_ERR_PROCESS_SPAWN_FAILED.
+ * Creates a network namespace, which exists until it is disposed of and its last process has
+ * exited. `folder` holds its resolv.conf and must exist for just as long. Throws
+ * MESH_ERR_PROCESS_SPAWN_FAILED.
  */
 export async function openNetwork(
   mark: string,
@@ -190,7 +211,7 @@ export async function openNetwork(
   const user = isRoot() ? [] : ['--user', '--preserve-credentials'];
   const enter = [nsenter, `--target=${pid}`, '--net', ...user] as const;
   return {
-    // Who enters other mounts finds himself in their root.
+    // Entering a mount namespace resets the working directory to its root.
     enter: (cwd) =>
       settings === null
         ? [[...enter, '--']]

@@ -1,4 +1,7 @@
-/** Ports that programs choose themselves: which they are, and how they are reached where they are in a network of their own. */
+/**
+ * Handles apps that choose their own ports: discovers those ports, and forwards them if the app has
+ * its own network namespace.
+ */
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Address, OwnPorts, PortPicker } from '../../../actors/workload/ports/process.ts';
@@ -11,21 +14,24 @@ import { membersOf, signalMember } from './process-group.ts';
 import { markText } from './process-mark.ts';
 import { addressesOf, isOnIpv6Loopback, listeningPorts, loopbackPorts } from './tcp-listeners.ts';
 
-/** Of one instance; each takes 20 MB. */
+/** The limit per instance, because each forwarder uses 20 MB of memory. */
 const FORWARDERS_MAX = 8;
 /** Databases and brokers: PostgreSQL, PgBouncer, MySQL, Redis, MongoDB, memcached, RabbitMQ, NATS, MQTT, Elasticsearch, mail. */
 const SERVICE_PORTS = new Set([
   5432, 6432, 3306, 6379, 27_017, 11_211, 5672, 4222, 1883, 9200, 25, 587,
 ]);
-/** Ports from here on come and go with instances. */
+/** Ports from this number upward are allocated to instances and are short-lived. */
 const PASSING_FROM = 10_240;
 
-/** Of the machine's loopback, for a process that wants to listen on `taken` itself; on any other port, where that is empty. */
+/**
+ * Returns the host loopback ports to expose to a process that needs to bind the ports in `taken`
+ * itself. An empty `taken` means that it may bind any port other than a known service port.
+ */
 export function portsToForward(
   taken: readonly number[],
   env: Readonly<Record<string, string>>,
 ): number[] {
-  // What its settings name may begin to listen later.
+  // A service mentioned in the environment variables may start listening later.
   const named = [
     ...Object.values(env)
       .join('\n')
@@ -38,7 +44,7 @@ export function portsToForward(
   );
 }
 
-/** The processes of an instance: its program's, and those that forward its ports. */
+/** Returns an instance's processes, split into the app's own processes and the port forwarders. */
 export async function processesOf(identity: ProcessIdentity, endedAtTicks: number | null = null) {
   const members = await membersOf(identity, endedAtTicks);
   const isApart = hasOwnNetwork(identity.pid);
@@ -52,9 +58,12 @@ export async function processesOf(identity: ProcessIdentity, endedAtTicks: numbe
   return {
     own,
     forwarders,
-    /** Where the sockets of its network are listed. */
+    /** The /proc directory that lists the sockets of the instance's network namespace. */
     net: `/proc/${isApart ? identity.pid : 'self'}/net`,
-    /** The port of the program to which an address of the machine leads, and by whom; null where it does not. */
+    /**
+     * Returns the app port that a host address is forwarded to, and the forwarder. Returns null if
+     * the address is not forwarded.
+     */
     inside({ host, port }: Address): { readonly port: number; readonly by?: ProcStat } | null {
       if (!isApart) return { port };
       for (const { stat, inward } of forwarders)
@@ -65,7 +74,10 @@ export async function processesOf(identity: ProcessIdentity, endedAtTicks: numbe
   };
 }
 
-/** Why no instance can have a network of its own here; null where it can. Makes one, and ends it. */
+/**
+ * Creates and destroys a test namespace. Returns the reason that instances cannot have their own
+ * network namespace on this server, or null if they can.
+ */
 export async function whyNoOwnNetwork(): Promise<string | null> {
   const token = systemRandom.hex(16);
   try {
@@ -81,7 +93,7 @@ export async function whyNoOwnNetwork(): Promise<string | null> {
 export interface OwnPortsOptions {
   readonly homeId: string;
   readonly picker: PortPicker;
-  /** It goes with the instance. */
+  /** Returns a directory that is deleted with the instance. */
   readonly folderOf: (instance: string) => string;
 }
 
@@ -91,7 +103,10 @@ export function createOwnPorts({ homeId, picker, folderOf }: OwnPortsOptions): O
     Number(orGone(() => readFileSync(fileOf(instance), 'latin1'))) || null;
   let works = false;
 
-  /** Ports of the machine that the instance neither finds on its loopback nor needs. */
+  /**
+   * Returns the host ports that are neither forwarded into the instance's namespace nor needed by
+   * the instance itself.
+   */
   const missing = (instance: string, { pid }: ProcessIdentity): number[] => {
     const inside = listeningPorts(`/proc/${pid}/net`);
     const own = of(instance);
@@ -106,7 +121,7 @@ export function createOwnPorts({ homeId, picker, folderOf }: OwnPortsOptions): O
     },
     isTaken: (port) => listeningPorts().has(port),
     async whyNoNetwork() {
-      // What is missing may be installed at any time.
+      // Do not cache a failure, because the missing tool may be installed at any time.
       const why = works ? null : await whyNoOwnNetwork();
       works = why === null;
       return why;

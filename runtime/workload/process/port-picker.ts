@@ -6,12 +6,15 @@ import type { Random } from '../../../machines/kernel/random.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { listeningPorts } from './tcp-listeners.ts';
 
-/** A port is not handed out again for this long: its taker may not have bound it yet. */
+/** A port is not reallocated for this long, because its instance may not have bound it yet. */
 export const PORT_REST_MS = 60_000;
-/** Lowest port handed out; well-known services keep to those below. */
+/** The lowest port to allocate. Well-known services use lower ports. */
 const PORT_MIN = 10_240;
 const PORT_MAX = 65_535;
-/** Fewer than this between PORT_MIN and the ephemeral ports, and those above them are used. */
+/**
+ * If fewer ports than this are available between PORT_MIN and the ephemeral range, the ports above
+ * that range are used.
+ */
 const RANGE_MIN = 1_000;
 const TRIES = 200;
 
@@ -28,8 +31,8 @@ export interface PortPickerOptions {
 }
 
 /**
- * Ports that the kernel does not give to outgoing connections: one of those could otherwise take a
- * port between the pick and the instance's bind.
+ * Returns a range outside the kernel's ephemeral ports. Otherwise an outgoing connection could take
+ * a port between its allocation and the instance's bind.
  */
 export function instancePorts(ephemeral = ephemeralRange()): PortRange {
   if (ephemeral.from - PORT_MIN >= RANGE_MIN) return { from: PORT_MIN, to: ephemeral.from - 1 };
@@ -43,11 +46,14 @@ function ephemeralRange(): PortRange {
   return { from, to };
 }
 
-/** Picks at random. MESH_ERR_PROCESS_PORTS_EXHAUSTED after 200 ports that were taken. */
+/**
+ * Picks ports at random. Throws MESH_ERR_PROCESS_PORTS_EXHAUSTED after trying 200 ports that are in
+ * use.
+ */
 export function createPortPicker(options: PortPickerOptions): PortPicker {
   const { clock, random, range = instancePorts() } = options;
   const size = range.to - range.from + 1;
-  /** By port, when it was handed out; oldest first. */
+  /** The allocation time of each port, oldest first. */
   const handedOut = new Map<number, number>();
 
   const forgetRested = (): void => {
@@ -65,7 +71,7 @@ export function createPortPicker(options: PortPickerOptions): PortPicker {
       for (let tried = 0; tried < TRIES; tried++) {
         const port = range.from + Math.floor(random.fraction() * size);
         if (busy.has(port) || handedOut.has(port)) continue;
-        // Before the first wait, so that no pick in parallel takes it, too.
+        // Reserve the port before the first await, so that a concurrent pick cannot take it.
         handedOut.set(port, clock.monotonicNow());
         if (await canBind(port)) return port;
       }
@@ -81,7 +87,7 @@ export function createPortPicker(options: PortPickerOptions): PortPicker {
 function canBind(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const server = createServer();
-    // Whatever the reason, it is a port that an instance could not bind either.
+    // Whatever the error, an instance could not bind this port either.
     server.once('error', () => resolve(false));
     server.listen({ host: '127.0.0.1', port, exclusive: true }, () => {
       server.close(() => resolve(true));

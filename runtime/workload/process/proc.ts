@@ -1,6 +1,6 @@
 /**
- * Readers of /proc. Every one of them survives that the process ends while it reads: what is gone
- * or hidden is `null`.
+ * Functions that read /proc. They tolerate a process exiting during the read, and return `null` for
+ * a process that is gone or inaccessible.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
@@ -13,15 +13,17 @@ export interface ProcStat {
   readonly group: number;
   readonly session: number;
   readonly threads: number;
-  /** Since boot, in 1/100 s: USER_HZ is 100 on every architecture that Node runs on. */
+  /**
+   * The start time since boot, in 1/100 s. USER_HZ is 100 on every architecture that Node runs on.
+   */
   readonly startTicks: number;
 }
 
 const TICKS_PER_SECOND = 100;
-/** ENOENT and ESRCH: it ended. EACCES and EPERM: it is not ours to look at. */
+/** ENOENT and ESRCH mean that the process exited. EACCES and EPERM mean that it is inaccessible. */
 const UNREADABLE: ReadonlySet<string | undefined> = new Set(['ENOENT', 'ESRCH', 'EACCES', 'EPERM']);
 
-/** What `read` gives, or null when that process is gone or hidden. */
+/** Returns the result of `read`, or null if the process is gone or inaccessible. */
 export function orGone<T>(read: () => T): T | null {
   try {
     return read();
@@ -31,7 +33,7 @@ export function orGone<T>(read: () => T): T | null {
   }
 }
 
-/** The second field is the program's name in parentheses and may itself hold any character. */
+/** The second field is the program name in parentheses, and the name may contain any character. */
 export function parseStat(text: string): ProcStat | null {
   const open = text.indexOf('(');
   const close = text.lastIndexOf(')');
@@ -48,33 +50,38 @@ export function parseStat(text: string): ProcStat | null {
   };
 }
 
-/** The parent of a process; 0 when it is gone or hidden. */
+/** Returns the parent pid, or 0 if the process is gone or inaccessible. */
 export function parentOf(pid: number): number {
   const text = orGone(() => readFileSync(`/proc/${pid}/stat`, 'utf8')) ?? '';
   return Number(text.slice(text.lastIndexOf(')') + 2).split(' ')[1] ?? 0);
 }
 
-/** This is called for every process on the machine, and Node reads UTF-8 twice as fast as other encodings. */
+/**
+ * Reads as UTF-8, which Node does twice as fast as other encodings, because this runs for every
+ * process on the server.
+ */
 export function readStat(pid: number): ProcStat | null {
   const text = orGone(() => readFileSync(`/proc/${pid}/stat`, 'utf8'));
   return text === null ? null : parseStat(text);
 }
 
 /**
- * Whether it still runs. A leader whose first thread ended is shown as a zombie (Z) while its other
- * threads go on.
+ * Whether the process is still running. A process whose main thread has exited appears as a zombie
+ * (Z) while its other threads keep running.
  */
 export function isRunning(stat: ProcStat): boolean {
   if (stat.state === 'Z') return stat.threads > 1;
   return stat.state !== 'X' && stat.state !== 'x';
 }
 
-/** All processes of this machine (of this pid namespace), own one included. */
+/** Lists all pids in this pid namespace, including this process. */
 export function listPids(): number[] {
   return readdirSync('/proc').map(Number).filter(Number.isInteger);
 }
 
-/** The environment that a process was executed with; null when it is gone or hidden. */
+/**
+ * Returns the environment that a process was started with, or null if it is gone or inaccessible.
+ */
 export function readEnvironment(pid: number): ReadonlyMap<string, string> | null {
   const text = orGone(() => readFileSync(`/proc/${pid}/environ`, 'utf8'));
   if (text === null) return null;
@@ -88,19 +95,19 @@ export function readEnvironment(pid: number): ReadonlyMap<string, string> | null
 
 let cachedBootId: string | undefined;
 
-/** Changes with each boot of the machine. */
+/** Returns an id that changes with every boot. */
 export function readBootId(): string {
   cachedBootId ??= readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim();
   return cachedBootId;
 }
 
-/** Now, on the scale of `startTicks`. */
+/** Returns the current time in the same unit as `startTicks`. */
 export function uptimeTicks(): number {
   const [seconds = ''] = readFileSync('/proc/uptime', 'latin1').split(' ');
   return Math.ceil(Number(seconds) * TICKS_PER_SECOND);
 }
 
-/** MESH_ERR_PROCESS_PLATFORM_UNSUPPORTED where there is no /proc to build on. */
+/** Throws MESH_ERR_PROCESS_PLATFORM_UNSUPPORTED if /proc is unavailable. */
 export function requireProc(platform: NodeJS.Platform = process.platform): void {
   const found = platform === 'linux' ? orGone(() => readFileSync('/proc/self/stat')) : null;
   if (found !== null) return;

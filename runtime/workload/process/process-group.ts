@@ -1,6 +1,7 @@
 /**
- * Who belongs to an instance, and how it is ended. A group or session id cannot be reused while one
- * member lives, but the pid of a dead leader can; so every signal first proves whom it will reach.
+ * Finds and kills the processes of an instance. A group or session id cannot be reused while any
+ * member is alive, but the pid of a dead leader can, so the target's identity is verified before
+ * every signal.
  */
 import { pause, type Clock } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
@@ -19,18 +20,19 @@ import {
 import { homeMark, readMark, tokenMark, type ProcessMark } from './process-mark.ts';
 import { childrenOf, isSandbox } from './sandbox.ts';
 
-/** Between two looks at what SIGKILL left. */
+/** The interval between checks for processes that remain after SIGKILL. */
 const REAP_PAUSE_MS = 5;
-/** Processes looked at before other work gets its turn. */
+/** How many processes are scanned before yielding to the event loop. */
 const SCAN_BATCH = 64;
-/** From making the network of an instance to starting its program, at most. */
+/** The maximum time between creating an instance's network namespace and starting its program. */
 const NETWORK_LEAD_TICKS = 3_000;
 
 const tokenOf = (pid: number): string | undefined => readEnvironment(pid)?.get('MESH_TOKEN');
 
 /**
- * The very process of that identity, if it runs. Programs may overwrite their environment in memory
- * (setproctitle), so that a token is not there proves nothing; that another one is there does.
+ * Returns the process if it is running and matches the identity. A program may overwrite its
+ * environment in memory (setproctitle), so a missing token proves nothing, but a different token
+ * rules the process out.
  */
 export function confirm(identity: ProcessIdentity): ProcStat | null {
   if (identity.bootId !== readBootId()) return null;
@@ -41,8 +43,8 @@ export function confirm(identity: ProcessIdentity): ProcStat | null {
 }
 
 /**
- * As `Processes.signal`. Looked at and signalled in one turn: our own child cannot be reaped, and so
- * its pid not be reused, in between. MESH_ERR_PROCESS_SIGNAL_FAILED.
+ * Implements `Processes.signal`. The check and the signal happen in one turn, so a child cannot be
+ * reaped and its pid reused in between. Throws MESH_ERR_PROCESS_SIGNAL_FAILED.
  */
 export function signalGroup(identity: ProcessIdentity, signal: NodeJS.Signals): boolean {
   const stat = confirm(identity);
@@ -50,7 +52,7 @@ export function signalGroup(identity: ProcessIdentity, signal: NodeJS.Signals): 
   return send(stat.group === stat.pid ? -stat.pid : stat.pid, signal);
 }
 
-/** True when somebody was there to receive it. */
+/** Returns true if the target existed. */
 function send(target: number, signal: NodeJS.Signals): boolean {
   try {
     process.kill(target, signal);
@@ -67,7 +69,9 @@ function send(target: number, signal: NodeJS.Signals): boolean {
 
 const nextTurn = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 
-/** A process as a look at all of them found it. What marks it is read once, for everybody who asks. */
+/**
+ * A process found by a scan. Its mark and environment are read lazily and cached for all callers.
+ */
 class Seen {
   readonly stat: ProcStat;
   #mark: ProcessMark | null | undefined;
@@ -82,7 +86,7 @@ class Seen {
     return this.#mark;
   }
 
-  /** As its environment says. */
+  /** The token and home id from the process's environment. */
   get owner() {
     if (this.#owner !== undefined) return this.#owner;
     const environment = readEnvironment(this.stat.pid);
@@ -90,19 +94,20 @@ class Seen {
     return (this.#owner = { token, homeId });
   }
 
-  /** Whether it carries that token, or the mark that is made of it. */
+  /** Whether the process carries the token, or the mark derived from it. */
   belongsTo(token: string, mark: bigint): boolean {
     return token !== '' && (this.mark?.token === mark || this.owner.token === token);
   }
 }
 
 const inTurn = serialize();
-/** It has not begun. */
+/** The pending scan, until it starts. */
 let nextLook: Promise<readonly Seen[]> | undefined;
 
 /**
- * All processes but this one, looked at after the call. All who ask before a look begins share it: instances that start
- * or end together would else read all of /proc once each.
+ * Scans all processes except this one. The scan starts after the call, and all callers that arrive
+ * before it starts share it. Otherwise instances that start or exit together would each read all of
+ * /proc.
  */
 function lookAtAll(): Promise<readonly Seen[]> {
   nextLook ??= inTurn(async () => {
@@ -120,8 +125,8 @@ function lookAtAll(): Promise<readonly Seen[]> {
 }
 
 /**
- * Living members of the leader's session or group, and descendants that left both but carry its
- * mark or its token. `endedAtTicks`: when the leader was seen to have ended.
+ * Returns the live members of the leader's session or group, plus descendants that left both but
+ * carry its mark or token. `endedAtTicks` is when the leader's exit was observed.
  */
 export async function membersOf(
   leader: ProcessIdentity,
@@ -134,7 +139,8 @@ export async function membersOf(
   let isProven = false;
   for (const seen of await lookAtAll()) {
     const { stat } = seen;
-    // Only what makes its network is older than the leader; this spares most of the environments.
+    // Only the network helpers are older than the leader. Skipping older processes avoids reading
+    // most environments.
     const olderTicks = leader.startTicks - stat.startTicks;
     if (olderTicks > NETWORK_LEAD_TICKS) continue;
     const hasToken = seen.belongsTo(leader.token, mark);
@@ -156,12 +162,12 @@ export interface ReapOptions {
   readonly endedAtTicks: number | null;
 }
 
-/** As `Processes.reap`. MESH_ERR_PROCESS_GROUP_REMAINS after `timeoutMs`. */
+/** Implements `Processes.reap`. Throws MESH_ERR_PROCESS_GROUP_REMAINS after `timeoutMs`. */
 export async function reapGroup(leader: ProcessIdentity, options: ReapOptions): Promise<number> {
   const { clock, timeoutMs, endedAtTicks } = options;
   const deadline = clock.monotonicNow() + timeoutMs;
   if (confirm(leader) !== null) return 0;
-  /** By pid, whether it is of the program. */
+  /** For each pid, whether it belongs to the app rather than to a port forwarder. */
   const seen = new Map<number, boolean>();
   for (;;) {
     const left = await membersOf(leader, endedAtTicks);
@@ -174,11 +180,14 @@ export async function reapGroup(leader: ProcessIdentity, options: ReapOptions): 
 }
 
 function killMember(member: ProcStat, leader: ProcessIdentity): void {
-  // The whole group at once, so that no member can fork away from its signal.
+  // Signal the whole group at once, so that no member can escape by forking.
   signalMember(member, 'SIGKILL', leader.pid);
 }
 
-/** That very process, or its group where that is `group`. */
+/**
+ * Signals the process unless its pid was reused. If the process belongs to `group`, signals the
+ * whole group.
+ */
 export function signalMember(member: ProcStat, signal: NodeJS.Signals, group?: number): void {
   const now = readStat(member.pid);
   if (now === null || now.startTicks !== member.startTicks) return;
@@ -194,7 +203,7 @@ function groupRemains(leader: ProcessIdentity, left: readonly ProcStat[]): Error
   );
 }
 
-/** As `Processes.strays`. */
+/** Implements `Processes.strays`. */
 export async function findStrays(
   homeId: string,
   known: ReadonlySet<string>,
@@ -208,8 +217,8 @@ export async function findStrays(
     const { token } = owner;
     const isOurs = owner.homeId === homeId && token !== undefined;
     const isUnknown = mark?.home === home && !knownMarks.has(mark.token);
-    // One that cleared its environment has no token to tell.
-    // A sandbox ends with its program; one without has yet to start it.
+    // A process that cleared its environment has no token to report. A sandbox exits with its
+    // program, so it only counts as a stray if it has not started the program yet.
     const isIdle = (): boolean => !isSandbox(pid) || (childrenOf(pid) ?? []).length === 0;
     if ((isOurs ? !known.has(token) : isUnknown) && isIdle())
       strays.push({ pid, startTicks, bootId, token: isOurs ? token : '' });

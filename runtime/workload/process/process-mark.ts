@@ -1,9 +1,10 @@
 /**
- * Marks the processes of an instance by a limit that has no effect since Linux 2.4.25 (RLIMIT_LOCKS,
- * getrlimit(2)). A process passes it on to all that it starts, also to those that leave its session and
- * clear their environment, and anybody can read it.
+ * Marks an instance's processes with a resource limit that has had no effect since Linux 2.4.25
+ * (RLIMIT_LOCKS, getrlimit(2)). All descendants inherit the limit, even those that leave the
+ * session and clear their environment, and any user can read it.
  *
- * Bit 61 says that it is a mark; below are 25 bits of the mesh's home id and 36 of the instance's token.
+ * Bit 61 identifies the value as a mark. The lower bits hold 25 bits of the mesh's home id and 36
+ * bits of the instance's token.
  */
 import { readFileSync } from 'node:fs';
 import { orGone } from './proc.ts';
@@ -21,15 +22,15 @@ export interface ProcessMark {
   readonly token: bigint;
 }
 
-/** The parts of a mark, from a home id and a token in hex. */
+/** These derive the two parts of a mark from a home id and a token, both in hex. */
 export const homeMark = (homeId: string): bigint => lowBits(homeId, HOME_BITS);
 export const tokenMark = (token: string): bigint => lowBits(token, TOKEN_BITS);
 
-/** As the limit is written. */
+/** Formats the mark as a limit value. */
 export const markText = (homeId: string, token: string): string =>
   String(MARK | (homeMark(homeId) << TOKEN_BITS) | tokenMark(token));
 
-/** Null for a process without a mark, or one that is gone. */
+/** Returns null if the process has no mark or is gone. */
 export function readMark(pid: number): ProcessMark | null {
   const text = orGone(() => readFileSync(`/proc/${pid}/limits`, 'utf8')) ?? '';
   const limit = LINE.exec(text)?.[1] ?? '';
@@ -41,6 +42,9 @@ export function readMark(pid: number): ProcessMark | null {
   };
 }
 
-/** Whether this process may set a mark: a limit of its own cannot be raised again. */
+/**
+ * Whether this process can set a mark. It cannot if its hard limit was lowered, because a hard
+ * limit cannot be raised again.
+ */
 export const canMark = (): boolean =>
   LINE.exec(readFileSync('/proc/self/limits', 'latin1'))?.[2] === 'unlimited';

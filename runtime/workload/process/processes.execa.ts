@@ -50,7 +50,7 @@ import { usageOf } from './usage.ts';
 /** How long `reap` tries before it rejects. */
 const REAP_TIMEOUT_MS = 5_000;
 
-/** As an instance has after SIGTERM. */
+/** The same grace period that an instance gets after SIGTERM. */
 const END_TIMEOUT_MS = 10_000;
 const END_POLL_MS = 20;
 const LEAVE_LOOKS = 10;
@@ -60,18 +60,20 @@ interface ProcessesOptions {
   readonly clock: Clock;
   /** Default REAP_TIMEOUT_MS. */
   readonly reapTimeoutMs?: number;
-  /** Called where the log of an instance cannot be written: it starts without one. */
+  /** Called if an instance's log cannot be written. The instance then starts without a log. */
   readonly onNoLog?: (instance: string, error: unknown) => void;
-  /** Default: those of this machine, where they may be used. */
+  /** Default: this server's cgroups, if they are usable. */
   readonly groups?: ControlGroups | null;
 }
 
 /**
- * OS processes of Linux: execa starts them, /proc tells them apart. Processes that an earlier runtime
- * started are treated as own ones, except that nobody learns their exit code. Beyond the port's
- * errors: MESH_ERR_PROCESS_PLATFORM_UNSUPPORTED at once, MESH_ERR_PROCESS_ARGUMENTS_REFUSED and
- * MESH_ERR_PROCESS_SETPRIV_MISSING by `spawn`, MESH_ERR_PROCESS_SIGNAL_FAILED by `signal`,
- * MESH_ERR_PROCESS_GROUP_REMAINS by `reap`.
+ * The Linux implementation of `Processes`. It starts processes with execa and identifies them
+ * through /proc. Processes started by an earlier runtime are treated like children, except that
+ * their exit code is unknown.
+ *
+ * In addition to the port's errors, this function throws MESH_ERR_PROCESS_PLATFORM_UNSUPPORTED,
+ * `spawn` throws MESH_ERR_PROCESS_ARGUMENTS_REFUSED and MESH_ERR_PROCESS_SETPRIV_MISSING, `signal`
+ * throws MESH_ERR_PROCESS_SIGNAL_FAILED, and `reap` throws MESH_ERR_PROCESS_GROUP_REMAINS.
  */
 export function createProcesses(options: ProcessesOptions): Processes {
   requireProc();
@@ -88,7 +90,8 @@ export function createProcesses(options: ProcessesOptions): Processes {
     const killed = groups?.kill(identity.token) ?? 0;
     const endedAtTicks = exits.endedAtTicks(identity);
     const others = await reapGroup(identity, { clock, timeoutMs, endedAtTicks });
-    // A killed process leaves its group a moment later; what stays is removed by the next runtime.
+    // A killed process takes a moment to leave its cgroup. A cgroup that remains is removed the
+    // next time the runtime starts.
     for (let left = LEAVE_LOOKS; left > 0 && groups?.remove(identity.token) === false; left--)
       await pause(clock, LEAVE_PAUSE_MS);
     return Math.max(killed, others);
@@ -145,7 +148,7 @@ async function ownerOf(
   const { host } = address;
   const first = new Set(loopbackListeners(address.port, host));
   if (first.size === 0) return 'none';
-  // Nearly always the leader itself listens, and the other processes need not be looked at.
+  // The listener is almost always the leader, which avoids scanning the other processes.
   if (confirm(identity) !== null) dropOwned(identity.pid, first);
   if (first.size === 0) return 'own';
   const { own, net, inside } = await processesOf(identity, exits.endedAtTicks(identity));
@@ -155,31 +158,40 @@ async function ownerOf(
   if (inodes.size === 0) return 'none';
   for (const pid of own) dropOwned(pid, inodes);
   if (inodes.size === 0) return 'own';
-  // Many programs listen for a moment to see whether their port is free; whose that was is not known any more.
+  // Many programs listen briefly to test whether their port is free. The owner of such a socket can
+  // no longer be determined.
   return loopbackListeners(way.port, host, net).some((inode) => inodes.has(inode))
     ? 'foreign'
     : 'none';
 }
 
-// Executes a program as the leader of its own session, with nothing of the runtime's own in it.
+// Launching: a program runs as the leader of its own session and inherits nothing from the runtime.
 
-/** A file that a worker just wrote is "busy" while any fork of that moment still holds it open. */
+/**
+ * Executing a file that a worker just wrote fails with ETXTBSY while a concurrent fork still has
+ * the file open.
+ */
 const BUSY_RETRIES = 20;
 const BUSY_PAUSE_MS = 5;
-/** How long the tools may take to become the program; each takes about a millisecond. */
+/**
+ * How long the wrapper tools may take to exec the program. Each normally takes about a millisecond.
+ */
 const EXECUTE_TIMEOUT_MS = 12_000;
-/** Between two looks at them: at least, and as a share of the wait until then. */
+/** The poll interval during that wait: a minimum, and a fraction of the time waited so far. */
 const EXECUTE_POLL = { ms: 1, share: 0.1 } as const;
 /**
- * Exit codes of the tools when they could not execute, as the error that was the reason. A script that ends at once
- * may have them, too: `gunicorn: not found`.
+ * Maps the exit codes that the wrappers use when exec fails to the underlying errno. A script that
+ * exits immediately can use the same codes, as with `gunicorn: not found`.
  */
 const TOOL_EXITS: ReadonlyMap<number | undefined, string> = new Map([
   [127, 'ENOENT'],
   [126, 'ETXTBSY'],
 ]);
 
-/** execa compares each descriptor with all others, which takes seconds for thousands. */
+/**
+ * execa compares every descriptor with every other one, which takes seconds for thousands of
+ * descriptors.
+ */
 const EXECA_FDS_MAX = 256;
 
 const LOG_FLAGS =
@@ -188,24 +200,24 @@ const LOG_FLAGS =
 interface LaunchOptions extends Tools {
   readonly clock: Clock;
   /**
-   * Called in the turn of the spawn, so that no exit of the child is missed, and again for the program that
-   * a sandbox started: it ends with the child.
+   * Called in the same turn as the spawn, so that the child's exit cannot be missed. Called again
+   * for the program inside a sandbox, whose exit is reported through the child.
    */
   readonly onStarted: (identity: ProcessIdentity, child: ChildProcess) => void;
   readonly signal?: AbortSignal | undefined;
-  /** Descriptors of the runtime that the process would get, and gets /dev/null for. */
+  /** Runtime descriptors that the process would inherit. They are replaced with /dev/null. */
   readonly masked: readonly number[];
-  /** Called where the log of an instance cannot be written: it starts without one. */
+  /** Called if an instance's log cannot be written. The instance then starts without a log. */
   readonly onNoLog: (instance: string, error: unknown) => void;
 }
 
 interface Child {
   readonly process: ChildProcess;
-  /** Without a pid it carries the reason. */
+  /** If the process has no pid, `cause` holds the spawn error. */
   readonly outcome: PromiseLike<{ exitCode?: number | null | undefined; cause?: unknown }>;
 }
 
-/** As `Processes.spawn`; the errors are those of process-errors.ts. */
+/** Implements `Processes.spawn`. See process-errors.ts for the errors. */
 async function launch(spec: ProcessSpec, options: LaunchOptions): Promise<ProcessIdentity> {
   if (spec.network === undefined) return launchIn(null, spec, options);
   const { taken, inward } = spec.network;
@@ -225,7 +237,10 @@ async function launch(spec: ProcessSpec, options: LaunchOptions): Promise<Proces
   }
 }
 
-/** In its log, which may have the error of a first start. */
+/**
+ * Explains the network namespace in the instance's log, which may contain an error from the first
+ * attempt.
+ */
 function noteNetwork(spec: ProcessSpec, { onNoLog }: LaunchOptions): void {
   using opened = new DisposableStack();
   const [log] = openStreams(spec, opened, onNoLog);
@@ -246,7 +261,7 @@ async function launchIn(
   options: LaunchOptions,
 ): Promise<ProcessIdentity> {
   const command = await commandLineOf(spec, options, network);
-  // A mesh without apps does without its hundred modules.
+  // Import lazily, so that a mesh without apps does not load execa's hundred modules.
   const { execa } = await import('execa');
   for (let attempt = 0; ; attempt++) {
     options.signal?.throwIfAborted();
@@ -296,14 +311,16 @@ function start(
 ): Child {
   using opened = new DisposableStack();
   const [log, nothing] = openStreams(spec, opened, onNoLog);
-  // Files, never pipes: a pipe ties the end of the process to whoever else holds it.
+  // Use files, never pipes: a pipe would tie the process's lifetime to the process at the other
+  // end.
   const stdio: ('ignore' | number)[] = ['ignore', log, log];
   for (const fd of masked) {
     while (stdio.length < fd) stdio.push('ignore');
     stdio[fd] = nothing;
   }
   const { file, args, cwd, env } = command;
-  // In a session and process group of its own. The types name the first descriptors only.
+  // Start a new session and process group. The cast is needed because the types only cover the
+  // first few descriptors.
   const options = { cwd, env, detached: true, stdio: stdio as ['ignore', 3, 3] };
   if (stdio.length <= EXECA_FDS_MAX) {
     const own = { extendEnv: false, cleanup: false, buffer: false, reject: false };
@@ -318,13 +335,14 @@ function start(
     );
     return { process: child, outcome };
   } catch (error) {
-    // Which errors are thrown and which are told later is the platform's choice.
+    // The platform decides which spawn errors are thrown and which are emitted later.
     throw spawnError(spec, error);
   }
 }
 
-// In a session and process group of its own.
-/** Open for as long as the spawn takes: the log, and what stands for masked descriptors. */
+/**
+ * Opens the log, and /dev/null for the masked descriptors. Both stay open only during the spawn.
+ */
 function openStreams(
   spec: ProcessSpec,
   opened: DisposableStack,
@@ -336,11 +354,11 @@ function openStreams(
     try {
       const log = opened.adopt(openSync(spec.logPath, LOG_FLAGS, 0o600), closeSync);
       const user = spec.confinement?.user ?? null;
-      // Programs open /dev/stdout by its name, too.
+      // Programs may also open /dev/stdout by path, which requires access to the file.
       if (user !== null && spec.logPath !== '/dev/null') fchownSync(log, user, user);
       return [log, nothing];
     } catch (error) {
-      // A full disk is no fault of the service: it runs, and what it prints is lost.
+      // A full disk is not the app's fault, so start the app and discard its output.
       onNoLog(spec.instance, error);
       return [nothing, nothing];
     }
@@ -360,7 +378,8 @@ function spawnError(spec: ProcessSpec, cause: unknown): Error {
   const attempt = `Starting ${spec.instance} (${spec.command}) failed`;
   if (errno === 'E2BIG')
     return processError('MESH_ERR_PROCESS_ARGUMENTS_REFUSED', `${attempt}: ${errno}.`, options);
-  // resolveProgram saw the file; so these speak of its loader, or of a change in between.
+  // resolveProgram found the file, so these errors concern its loader, or the file has changed
+  // since.
   if (errno === 'ENOENT' || errno === 'EACCES' || errno === 'ENOEXEC')
     return processError(
       'MESH_ERR_PROCESS_NOT_EXECUTABLE',
@@ -375,7 +394,8 @@ function spawnError(spec: ProcessSpec, cause: unknown): Error {
 }
 
 /**
- * Read in the turn of the spawn, when even a process that ended already is still there as a zombie.
+ * Must run in the same turn as the spawn, when even a process that has already exited still exists
+ * as a zombie.
  */
 function identify(spec: ProcessSpec, pid: number): ProcessIdentity {
   const stat = readStat(pid);
@@ -383,7 +403,7 @@ function identify(spec: ProcessSpec, pid: number): ProcessIdentity {
   return { pid, startTicks: stat.startTicks, bootId: readBootId(), token: spec.token };
 }
 
-/** Waits until the tools have become the program; gives its process. */
+/** Waits until the wrapper tools have executed the program, and returns the program's pid. */
 async function executed(
   spec: ProcessSpec,
   { tools, isSandboxed }: LaunchCommand,
@@ -397,17 +417,18 @@ async function executed(
     const wanted = isSandboxed ? sandboxedPid(pid) : pid;
     const given = argumentsOf(wanted);
     const program = wanted === null ? null : programOf(wanted);
-    // One tool may become the next between the two looks; each has other arguments.
+    // A wrapper may exec the next one between the two reads. This is detectable because each has
+    // different arguments.
     const isSame = argumentsOf(wanted) === given;
     const isTool = files.some(
       ({ ino, dev }, index) =>
         program !== 'hidden' &&
         program?.ino === ino &&
         program.dev === dev &&
-        // The program that is wanted may be a shell, too.
+        // The target program may itself be a shell.
         (!(tools[index] ?? '').endsWith('/sh') || isPreparing(given)),
     );
-    // While the kernel replaces a program, there are no arguments for a moment.
+    // The command line is briefly empty during an exec.
     if (wanted !== null && program !== null && isSame && !isTool && given !== '') return wanted;
     const stat = readStat(pid);
     if (stat === null || !isRunning(stat)) {
@@ -433,7 +454,7 @@ async function executed(
 const argumentsOf = (pid: number | null): string =>
   orGone(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1')) ?? '';
 
-/** A program that nobody may read hides what it is; the tools do not. */
+/** Returns 'hidden' for an unreadable executable, which cannot be one of the wrapper tools. */
 function programOf(pid: number): BigIntStats | 'hidden' | null {
   try {
     return statSync(`/proc/${pid}/exe`, { bigint: true });
@@ -445,7 +466,7 @@ function programOf(pid: number): BigIntStats | 'hidden' | null {
   }
 }
 
-// Ends instances that take more memory than they may, where the kernel does not do it.
+// Memory limits: kills instances that exceed their limit when the kernel does not enforce it.
 
 const LOOK_EVERY_MS = 1_000;
 const MIB = 1024 * 1024;
@@ -456,7 +477,7 @@ interface Watched {
   isOver: boolean;
 }
 
-/** One timer and one pass over /proc for all of them. */
+/** Uses one timer and one pass over /proc for all instances. */
 class MemoryWatch {
   readonly #clock: Clock;
   readonly #watched = new Set<Watched>();
@@ -474,7 +495,9 @@ class MemoryWatch {
     return () => void this.#watched.delete(entry);
   }
 
-  /** Whether it was ended by this; known until the watch ends. */
+  /**
+   * Whether this watcher killed the process. The result is available until the watch is canceled.
+   */
   isOver({ token }: ProcessIdentity): boolean {
     return [...this.#watched].some(({ identity, isOver }) => isOver && identity.token === token);
   }
@@ -492,39 +515,44 @@ class MemoryWatch {
   }
 }
 
-// The programs that lead to that of an instance: its mark, limits, sandbox and user.
+// Wrapper commands: they apply an instance's mark, limits, sandbox and user before its program
+// starts.
 
 /**
- * Run by a shell that then becomes the next program: joins a control group before anything else is started,
- * and mounts the data of the app. Each is left out where its place is empty.
+ * A shell script that joins a cgroup before anything else starts, mounts the app's volume, and
+ * execs the next program. A step is skipped if its argument is empty.
  */
 const PREPARE =
   '[ -z "$0" ] || { echo 0 >"$0"; } 2>/dev/null; { [ -z "$1" ] || mount --bind "$1" "$2"; } && ' +
   'shift 2 && unset PWD && exec "$@"';
 
-/** Run by a shell with no more rights than the app has. */
+/**
+ * The start of the script that restores the environment. It runs with only the app's privileges.
+ */
 const GIVE_BACK = 'unset PWD PATH; export ';
 
 interface Tools {
-  /** The program prlimit, which marks what an instance starts; null where there is none. */
+  /** The path of prlimit, which sets the instance's process mark, or null if it is unavailable. */
   readonly prlimit: string | null;
-  /** Null where there are none. */
+  /** Null if cgroups are unavailable. */
   readonly groups: ControlGroups | null;
 }
 
 /** What `launch` executes. */
 interface LaunchCommand extends CommandLine {
-  /** Programs that come first, and have yet to become the one that is wanted. */
+  /** The wrapper programs that run before the target program. */
   readonly tools: readonly string[];
-  /** The last of them starts the wanted one as a process below its own. */
+  /**
+   * Whether the sandbox starts the target program as a descendant instead of executing it in place.
+   */
   readonly isSandboxed: boolean;
 }
 
-/** Whether the arguments are those of a shell that has yet to become the program. */
+/** Whether the command line belongs to a wrapper shell that has not yet executed the program. */
 const isPreparing = (commandLine: string): boolean =>
   commandLine.includes(PREPARE) || commandLine.includes(GIVE_BACK);
 
-/** The errors are those of process-errors.ts. */
+/** See process-errors.ts for the errors. */
 export async function commandLineOf(
   spec: ProcessSpec,
   tools: Tools,
@@ -549,7 +577,7 @@ export async function commandLineOf(
   ];
   if (privileges.length > 0) steps.unshift([resolveSetpriv(instance), ...privileges, '--']);
   if (isSandboxed) {
-    // In a session of its own, as without a sandbox.
+    // Start a new session, as for an unsandboxed process.
     if (!spec.isAttached) steps.unshift([programOnPath('setsid') ?? 'setsid']);
     steps.unshift([
       bwrap,
@@ -569,8 +597,9 @@ const markOf = ({ env, token }: ProcessSpec): string => markText(env['MESH_HOME_
 const shell = (): string => programOnPath('sh') ?? 'sh';
 
 /**
- * Variables under other names, and the script that gives them their own again: LD_PRELOAD, PATH and others would
- * have the tools run what the app wants, with the rights of the runtime and outside of the sandbox.
+ * Renames the app's environment variables and returns a script that restores them. Otherwise
+ * variables such as LD_PRELOAD and PATH would let the app run code in the wrapper tools, with the
+ * runtime's privileges and outside the sandbox.
  */
 function hide(given: Readonly<Record<string, string>>): {
   readonly env: Readonly<Record<string, string>>;
@@ -609,7 +638,7 @@ function preparing(
   const prepare = [shell(), '-c', PREPARE, group, ...(first ?? ['', ''])] as const;
   if (first === undefined) return group === '' ? [] : [prepare];
   return [
-    // Disks that are mounted later are seen, too.
+    // Slave propagation makes disks that are mounted later visible too.
     [programOnPath('unshare') ?? 'unshare', '--mount', '--propagation', 'slave', '--'],
     prepare,
     ...more.map((places) => [shell(), '-c', PREPARE, '', ...places] as const),
@@ -620,7 +649,7 @@ function groupOf({ token, limits = {} }: ProcessSpec, { groups }: Tools): string
   try {
     return groups?.create(token, limits) ?? '';
   } catch {
-    // It runs without a group of its own; its memory is then watched.
+    // Run without a cgroup. MemoryWatch then enforces the memory limit.
     return '';
   }
 }
@@ -640,7 +669,9 @@ const userFlags = (user: number | null): readonly string[] =>
     ? []
     : [`--reuid=${user}`, `--regid=${user}`, '--clear-groups', '--inh-caps=-all', '--no-new-privs'];
 
-/** Looked for on the runtime's own PATH: it is the runtime's tool, not the workload's. */
+/**
+ * Searches the runtime's PATH rather than the app's, because setpriv runs on behalf of the runtime.
+ */
 function resolveSetpriv(instance: string): string {
   try {
     const path = process.env['PATH'];

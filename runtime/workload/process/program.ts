@@ -1,8 +1,9 @@
 /**
- * Finds what a command would execute, and says beforehand why it could not. The kernel's own answer
- * is poorer (ENOENT also stands for a missing interpreter), and execvp(3) hands any file that it
- * cannot execute to /bin/sh. All of it is done in one turn: some ten calls of a microsecond each, where
- * as many round trips to the thread pool would take longer than the spawn itself.
+ * Resolves a command to an executable, and explains in advance why it cannot be executed. The
+ * kernel's errors are less precise (ENOENT can also mean a missing interpreter), and execvp(3)
+ * passes any file that it cannot execute to /bin/sh. The checks are synchronous: they are about ten
+ * calls of a microsecond each, and ten thread pool round trips would take longer than the spawn
+ * itself.
  */
 import {
   accessSync,
@@ -20,7 +21,9 @@ import { processError } from '../../../machines/workload/process-errors.ts';
 /** Searched when the instance's environment has no PATH. */
 export const PATH_DEFAULT = '/usr/local/bin:/usr/bin:/bin';
 
-/** Enough for an ELF header's machine and for the longest "#!" line (BINPRM_BUF_SIZE). */
+/**
+ * Enough for the e_machine field of an ELF header and for the longest "#!" line (BINPRM_BUF_SIZE).
+ */
 const HEAD_BYTES = 256;
 const ELF_MACHINES: { readonly [arch: string]: readonly number[] } = {
   // EM_X86_64 and EM_386; EM_AARCH64 and EM_ARM (elf.h).
@@ -36,13 +39,16 @@ export interface ProgramRequest {
   readonly cwd: string;
 }
 
-/** A tool of the runtime's own, on its own PATH; null where it is missing. */
+/** Finds a tool on the runtime's own PATH. Returns null if it is missing. */
 export function programOnPath(name: string): string | null {
   const found = candidatesOf({ instance: '', command: name, path: process.env['PATH'], cwd: '/' });
   return found.find((candidate) => refusalOf(candidate) === null) ?? null;
 }
 
-/** The absolute path to execute. MESH_ERR_PROCESS_PROGRAM_MISSING, MESH_ERR_PROCESS_NOT_EXECUTABLE. */
+/**
+ * Returns the absolute path to execute. Throws MESH_ERR_PROCESS_PROGRAM_MISSING or
+ * MESH_ERR_PROCESS_NOT_EXECUTABLE.
+ */
 export function resolveProgram(request: ProgramRequest): string {
   const { command, cwd, instance } = request;
   let reason: string | undefined;
@@ -59,7 +65,7 @@ export function resolveProgram(request: ProgramRequest): string {
       `Starting ${instance} failed: ${reason}.`,
       { details },
     );
-  // The mesh itself runs in one, which is newer than what many machines have.
+  // Fall back to the mesh's own Node, which is newer than the version on many servers.
   if (command === 'node') return process.execPath;
   const where = command.includes('/') ? 'as a file' : `on PATH ${request.path ?? PATH_DEFAULT}`;
   throw processError(
@@ -78,7 +84,10 @@ function candidatesOf({ command, path, cwd }: ProgramRequest): string[] {
   });
 }
 
-/** `missing`, the rest of a sentence about the file, or null when it can be executed. */
+/**
+ * Returns null if the file is executable, `missing` if it does not exist, or else a reason to
+ * append to the file name.
+ */
 function refusalOf(file: string): string | null {
   try {
     const facts = statSync(file);
@@ -96,7 +105,8 @@ function refusalOf(file: string): string | null {
 
 function formatRefusalOf(file: string): string | null {
   const head = readHead(file);
-  // A program may be executable and not readable; then only the kernel can judge its format.
+  // A program may be executable but not readable, in which case only the kernel can check its
+  // format.
   if (head === null) return null;
   if (head.subarray(0, 2).toString('latin1') === '#!') return shebangRefusalOf(head);
   if (hasForeignFormats()) return null;
@@ -137,18 +147,21 @@ function shebangRefusalOf(head: Buffer): string | null {
   }
 }
 
-/** Whether the kernel was taught further formats (binfmt_misc: qemu, Java, wine). */
+/**
+ * Whether additional executable formats are registered with the kernel (binfmt_misc: qemu, Java,
+ * wine).
+ */
 function hasForeignFormats(): boolean {
   try {
     const entries = readdirSync('/proc/sys/fs/binfmt_misc');
     return entries.some((entry) => entry !== 'register' && entry !== 'status');
   } catch {
-    // Not mounted or hidden: then no further format is in force.
+    // binfmt_misc is not mounted or not accessible, so assume that there are no additional formats.
     return false;
   }
 }
 
-/** Whether `path` is the folder or lies in it. */
+/** Whether `path` is `folder` or is inside it. */
 export const isIn = (folder: string, path: string): boolean => {
   const way = relative(folder, path);
   return way === '' || (!way.startsWith('..') && !isAbsolute(way));

@@ -1,6 +1,6 @@
 /**
- * Bubblewrap: a process gets its own list of processes and its own /tmp, and sees the rest of the machine
- * read-only, without the folders that are hidden.
+ * Sandboxes processes with bubblewrap. A sandboxed process gets its own pid namespace and /tmp, and
+ * sees the rest of the file system read-only, except for the hidden directories.
  */
 import { execFile } from 'node:child_process';
 import {
@@ -25,7 +25,10 @@ const SHARED_MEMORY = '/dev/shm';
 const ROOT = ['--ro-bind', '/', '/'];
 const OWN = ['--unshare-pid', '--unshare-ipc', '--dev-bind', '/dev', '/dev', '--proc', '/proc'];
 
-/** The same as ROOT entry by entry, so that a folder can be added which the machine does not have. */
+/**
+ * Equivalent to ROOT, but binds each entry separately so that a top-level directory can be added
+ * that the host lacks.
+ */
 const rootEntries = (): string[] =>
   readdirSync('/', { withFileTypes: true }).flatMap((entry) => {
     const path = `/${entry.name}`;
@@ -37,21 +40,21 @@ const rootEntries = (): string[] =>
 
 const found = new Map<string, Promise<Sandbox>>();
 
-/** What there is on this machine. */
+/** The sandboxing features available on this server. */
 export interface Sandbox {
-  /** The program that makes one; null where there is none that works. */
+  /** The path of bubblewrap, or null if it is missing or does not work. */
   readonly bwrap: string | null;
-  /** Why, for people. */
+  /** A human-readable reason why bubblewrap is unavailable. */
   readonly missing: string | null;
-  /** What would make one work. */
+  /** How to make bubblewrap work. */
   readonly advice: string | null;
-  /** Whether it knows `--perms`, as from 0.5 on. */
+  /** Whether bubblewrap supports `--perms`, which was added in 0.5. */
   readonly hasPerms: boolean;
-  /** Whether a process can have mounts of its own without it. */
+  /** Whether a process can get its own mount namespace without bubblewrap. */
   readonly canMount: boolean;
 }
 
-/** Tries it once for each PATH. Never rejects. */
+/** Tests bubblewrap and caches the result for each PATH. Never rejects. */
 export function findSandbox(): Promise<Sandbox> {
   const path = process.env['PATH'] ?? '';
   const known = found.get(path) ?? tryOut();
@@ -72,11 +75,14 @@ async function tryOut(): Promise<Sandbox> {
   return { bwrap: missing === null ? bwrap : null, missing, advice, hasPerms, canMount };
 }
 
-/** Null where the kernel has no such setting. */
+/** Returns null if the kernel has no such setting. */
 const kernelSetting = (name: string): string | null =>
   orGone(() => readFileSync(`/proc/sys/${name.replace('.', '/')}`, 'latin1').trim());
 
-/** For a bubblewrap that is missing or fails. Without root it needs a user namespace, which distributions refuse in three ways. */
+/**
+ * Suggests a fix when bubblewrap is missing or fails. Without root it needs a user namespace, which
+ * distributions restrict in three different ways.
+ */
 export function adviceFor(
   bwrap: string | null,
   { isRoot = process.getuid?.() === 0, setting = kernelSetting } = {},
@@ -102,7 +108,10 @@ export function adviceFor(
   );
 }
 
-/** With each kind of argument that an instance gets, and folders that are there: the disk may be full. */
+/**
+ * Exercises every kind of argument that an instance uses. It uses existing directories, because the
+ * disk may be full.
+ */
 const TRIAL: Confinement = {
   user: null,
   hidden: ['/var'],
@@ -134,14 +143,20 @@ const succeeds = (file: string, args: readonly string[]): Promise<boolean> =>
     () => false,
   );
 
-/** Those above `path` that have to be made in a folder that is empty, the highest first. */
+/**
+ * Returns the ancestors of `path` that must be created inside one of the `empty` directories,
+ * topmost first.
+ */
 function foldersTo(path: string, empty: readonly string[]): string[] {
   const parent = dirname(path);
   const isMissing = !empty.includes(parent) && empty.some((folder) => isIn(folder, parent));
   return isMissing ? [...foldersTo(parent, empty), parent] : [];
 }
 
-/** The arguments of bubblewrap in front of the program. `file` is seen wherever it lies. */
+/**
+ * Returns the bubblewrap arguments that precede the program. `file` is always visible in the
+ * sandbox, even if its directory is hidden.
+ */
 export function sandboxArgs(
   confinement: Confinement,
   {
@@ -166,11 +181,11 @@ export function sandboxArgs(
   const isGiven = [...readable, ...writable].some((folder) => isIn(folder, file));
   const read = [...readable, ...(isHidden && !isGiven ? [file] : [])].filter(existsSync);
   const dataPaths = data ? [data.to, ...(data.aliases ?? [])] : [];
-  // Bubblewrap itself would make them for root alone.
+  // If bubblewrap created these implicitly, only root could access them.
   const parents = new Set(
     [...read, ...writable, ...dataPaths].flatMap((path) => foldersTo(path, empty)),
   );
-  // A tmpfs without a mode can be written to by who starts bubblewrap alone.
+  // Without an explicit mode, a tmpfs is writable only by the user who starts bubblewrap.
   const withoutMode = confinement.user === null ? ['--tmpfs'] : ['--bind', temp];
   const sharedMemory = hasPerms ? ['--perms', '1777', '--tmpfs'] : withoutMode;
   return [
@@ -193,20 +208,22 @@ export function sandboxArgs(
   ];
 }
 
-/** Null for a process that is gone, or where the kernel does not say. */
+/** Returns null if the process is gone or the kernel does not list children. */
 export function childrenOf(pid: number): number[] | null {
   const text = orGone(() => readFileSync(`/proc/${pid}/task/${pid}/children`, 'latin1'));
   return text === null ? null : text.split(' ').filter(Boolean).map(Number);
 }
 
-/** The process that bubblewrap started for its program: the child of its child. */
+/** Returns the pid of the sandboxed program, which is bubblewrap's grandchild. */
 export function sandboxedPid(pid: number): number | null {
   const [inner] = childrenOf(pid) ?? [];
   const [program] = inner === undefined ? [] : (childrenOf(inner) ?? []);
   return program ?? null;
 }
 
-/** Whether the process is one of bubblewrap's own; those end with its program. */
+/**
+ * Whether the process is one of bubblewrap's own processes, which exit with the sandboxed program.
+ */
 export function isSandbox(pid: number): boolean {
   if (orGone(() => readFileSync(`/proc/${pid}/comm`, 'latin1')) !== 'bwrap\n') return false;
   const program = programOnPath('bwrap');

@@ -1,6 +1,7 @@
 /**
- * Hundreds of programs that start at once share the processors so that none is up before its deadline. So a few start at a
- * time, in the order in which they came. One that waits for something else than a processor makes room for the next.
+ * Limits how many instances start concurrently, in FIFO order. If hundreds started at once, they
+ * would compete for the CPU and all miss their deadlines. An instance that is waiting for something
+ * other than the CPU gives up its place to the next one.
  */
 import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
@@ -11,21 +12,25 @@ import { QUEUE_MS_MAX } from '../../../machines/workload/instance-rules.ts';
 const PLACES_PER_CORE = 4;
 const PLACES_MIN = 8;
 /**
- * How long a place is kept while processors are idle, while they are not, and while the mesh itself has no time left. Then
- * those that start wait for the mesh, and more of them would only make all miss their deadlines.
+ * How long an instance keeps its place when the CPUs are idle, when they are busy, and when the
+ * mesh's event loop is saturated. In the last case the starting instances are waiting for the mesh,
+ * so admitting more would make them all miss their deadlines.
  */
 export const PLACE_MS = { idle: 300, busy: 10_000, behind: 60_000 } as const;
-/** Of the time, in which this thread has work. */
+/** The event loop utilization above which the mesh counts as saturated. */
 const BEHIND_SHARE = 0.9;
 const LOOK_EVERY_MS = 100;
 
-/** Whether more threads want a processor than there are; this one does not count (proc_loadavg(5)). */
+/** Whether the runnable threads, excluding this one, occupy every core (proc_loadavg(5)). */
 function areCoresBusy(): boolean {
   const running = /(\d+)\//.exec(readFileSync('/proc/loadavg', 'latin1'))?.[1];
   return Number(running) - 1 >= availableParallelism();
 }
 
-/** Whether this thread had hardly a pause since the last question. */
+/**
+ * Returns a function that reports whether the event loop has been saturated since its previous
+ * call.
+ */
 function createLagWatch(): () => boolean {
   let before = performance.eventLoopUtilization();
   return () => {
@@ -43,7 +48,7 @@ export function createStartQueue(
     isBehind = createLagWatch(),
   } = {},
 ): StartQueue {
-  /** Since when each has its place; the oldest first. */
+  /** When each starting instance was admitted, oldest first. */
   const starting = new Map<string, number>();
   const waiting = new Map<string, { readonly sinceMs: number; readonly go: () => void }>();
   let timer: TimerId = null;
@@ -71,7 +76,7 @@ export function createStartQueue(
     try {
       return isBusy();
     } catch {
-      // Without a descriptor to ask with, further programs are better kept back.
+      // The process is probably out of file descriptors, so it is safer to delay further starts.
       return true;
     }
   };

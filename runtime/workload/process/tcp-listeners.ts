@@ -1,4 +1,7 @@
-/** Who would answer a connection to a port of the loopback, read from /proc/net and /proc/PID/fd. */
+/**
+ * Determines which process would accept a connection to a loopback port, using /proc/net and
+ * /proc/PID/fd.
+ */
 import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, readSync } from 'node:fs';
 import { isIPv4 } from 'node:net';
 import { basename } from 'node:path';
@@ -7,12 +10,12 @@ import { listPids, orGone } from './proc.ts';
 
 const LISTEN = '0A';
 const CHUNK_BYTES = 16 * 1024;
-/** Lines of `tcp` are padded to this, those of `tcp6` are longer. */
+/** Lines in `tcp` are padded to this length. Lines in `tcp6` are longer. */
 const LINE_BYTES_MIN = 150;
 
 interface Table {
   readonly name: string;
-  /** The file that says how many sockets there are, and their name in it. */
+  /** The file that holds the socket counts. `protocol` is this table's label in that file. */
   readonly counts: string;
   readonly protocol: string;
 }
@@ -21,9 +24,9 @@ const IPV6: Table = { name: 'tcp6', counts: 'sockstat6', protocol: 'TCP6' };
 const TABLES: readonly Table[] = [{ name: 'tcp', counts: 'sockstat', protocol: 'TCP' }, IPV6];
 
 /**
- * Addresses in the kernel's order of preference for a connection to the loopback: that address, any
- * of its family, any address. Hexadecimal words in the machine's byte order, which is little-endian
- * on every architecture that Node ships for here.
+ * Bind addresses in the order that the kernel prefers for a loopback connection: the exact address,
+ * the wildcard of its family, then the dual-stack wildcard. They are hexadecimal words in host byte
+ * order, which is little-endian on every supported architecture.
  */
 const PREFERENCE: Readonly<Record<Address['host'], readonly (readonly string[])[]>> = {
   '::1': [['00000000000000000000000001000000'], ['00000000000000000000000000000000']],
@@ -41,8 +44,8 @@ interface Listener {
 }
 
 /**
- * Sockets of a protocol in use, or Infinity where the kernel does not say. It knows their number at
- * once; to find the next in its hash, or that there is none, it takes milliseconds.
+ * Returns the number of sockets in use for a protocol, or Infinity if it is unavailable. The kernel
+ * has this count ready, whereas scanning its hash table for the next socket takes milliseconds.
  */
 function socketsOf(table: Table, net: string): number {
   const text = orGone(() => readFileSync(`${net}/${table.counts}`, 'latin1')) ?? '';
@@ -50,9 +53,10 @@ function socketsOf(table: Table, net: string): number {
 }
 
 /**
- * Listening sockets of one table. The kernel lists them before all others, so that reading stops at
- * the first that does not listen, however many connections there are. It is asked for no more bytes
- * than there are lines to come, as it would look for others to fill the rest.
+ * Returns the listening sockets in one table. The kernel lists them first, so reading stops at the
+ * first socket that is not listening, regardless of the number of connections. Each read requests
+ * no more bytes than the remaining lines need, because the kernel would scan for more sockets to
+ * fill the buffer.
  */
 function readListeners(table: Table, net: string): Listener[] {
   const lineCount = socketsOf(table, net) + 1;
@@ -89,11 +93,14 @@ function listenerIn(line: string): Listener | null {
   return { address, port: Number.parseInt(port, 16), inode };
 }
 
-/** `net` lists the sockets of a network: /proc/PID/net for that of another process. */
+/** `net` selects the network namespace. Pass /proc/PID/net for the namespace of another process. */
 const allListeners = (net = '/proc/net'): Listener[] =>
   TABLES.flatMap((table) => readListeners(table, net));
 
-/** Inodes of the sockets that would take a connection to that port of the loopback; empty when nobody does. */
+/**
+ * Returns the inodes of the sockets that would accept a connection to the loopback port. Empty if
+ * there are none.
+ */
 export function loopbackListeners(
   port: number,
   host: Address['host'] = '127.0.0.1',
@@ -107,7 +114,7 @@ export function loopbackListeners(
   return [];
 }
 
-/** Ports on which anybody listens, on any address. */
+/** Returns the ports that have a listener on any address. */
 export function listeningPorts(net?: string): ReadonlySet<number> {
   return new Set(allListeners(net).map(({ port }) => port));
 }
@@ -115,18 +122,18 @@ export function listeningPorts(net?: string): ReadonlySet<number> {
 const isAt = (host: Address['host'], { address }: Listener): boolean =>
   PREFERENCE[host].some((addresses) => addresses.includes(address));
 
-/** Ports at which a connection to 127.0.0.1 is accepted. */
+/** Returns the ports that accept connections to 127.0.0.1. */
 export const loopbackPorts = (): number[] => [
   ...new Set(allListeners().flatMap((one) => (isAt('127.0.0.1', one) ? [one.port] : []))),
 ];
 
-/** Whether anybody listens on that port of ::1 alone. */
+/** Whether a socket on this port is bound specifically to ::1. */
 export const isOnIpv6Loopback = (port: number): boolean =>
   readListeners(IPV6, '/proc/net').some(
     (one) => one.port === port && hostOf(one.address) === '::1',
   );
 
-/** The address as people write it; one of IPv4 also where the socket is one of IPv6. */
+/** Formats an address from /proc/net. An IPv4-mapped IPv6 address is formatted as IPv4. */
 function hostOf(address: string): string {
   const words = address.match(/.{8}/g) ?? [];
   const bytes = words.flatMap((word) => [...Buffer.from(word, 'hex')].toReversed());
@@ -135,15 +142,15 @@ function hostOf(address: string): string {
   const groups = Array.from({ length: 8 }, (_, at) =>
     (((bytes[2 * at] ?? 0) << 8) | (bytes[2 * at + 1] ?? 0)).toString(16),
   );
-  // The URL parser knows the canonical form (RFC 5952).
+  // The URL parser produces the canonical form (RFC 5952).
   return new URL(`http://[${groups.join(':')}]`).hostname.slice(1, -1);
 }
 
-/** Whether a program listens on that port at an address that is not of the loopback. */
+/** Whether the port has a listener on a non-loopback address. */
 export const isOpenToOthers = (port: number): boolean =>
   allListeners().some((one) => one.port === port && !/^(127\.|::1$)/.test(hostOf(one.address)));
 
-/** Descriptors of this process that listen on TCP, and where. */
+/** Returns this process's listening TCP descriptors and their addresses. */
 export function ownListeners(): readonly {
   readonly fd: number;
   readonly host: string;
@@ -158,7 +165,10 @@ export function ownListeners(): readonly {
   });
 }
 
-/** One at each of these addresses where there is any; the edge has two of the same socket. */
+/**
+ * Returns at most one listener per address, because the edge holds two descriptors for the same
+ * socket.
+ */
 export function ownListenersAt(
   addresses: readonly { readonly host: string; readonly port: number }[],
 ): ReturnType<typeof ownListeners> {
@@ -168,7 +178,7 @@ export function ownListenersAt(
   );
 }
 
-/** Whether a socket that listens on `address`, as the kernel writes it, keeps others from listening on `host`. */
+/** Whether a listener on `address`, in /proc/net format, prevents others from binding `host`. */
 function conflicts(address: string, host: string): boolean {
   if (host === '0.0.0.0' || host === '::' || /^0+(FFFF0+)?$/.test(address)) return true;
   if (!isIPv4(host)) return false;
@@ -177,8 +187,8 @@ function conflicts(address: string, host: string): boolean {
 }
 
 /**
- * The process that has a port, and its program. Null where nobody has, or where it is a process that
- * this user may not look at.
+ * Returns the pid and program name of the process that listens on a port. Returns null if there is
+ * none, or if this user cannot inspect the process.
  */
 export function portHolder(
   host: string,
@@ -209,7 +219,9 @@ export const portsOf = (pids: readonly number[], net?: string): readonly number[
   ...new Set(listenersOf(pids, net).map(({ port }) => port)),
 ];
 
-/** Those that are reached on the loopback; by IPv6 only where they are not by IPv4. */
+/**
+ * Returns the loopback addresses on which these processes are reachable, preferring IPv4 over IPv6.
+ */
 export function addressesOf(pids: readonly number[], net?: string): Address[] {
   return [...Map.groupBy(listenersOf(pids, net), ({ port }) => port)].flatMap(([port, all]) => {
     const host = (['127.0.0.1', '::1'] as const).find((one) => all.some((each) => isAt(one, each)));

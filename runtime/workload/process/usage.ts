@@ -1,15 +1,15 @@
 import { readFileSync } from 'node:fs';
 import { listPids, orGone } from './proc.ts';
 
-/** What the processes of one group take. */
+/** The resource usage of one process group. */
 export interface GroupUsage {
-  /** Processor time of those that live, since each began. Milliseconds. */
+  /** The total CPU time of the live processes since they started, in milliseconds. */
   readonly cpuMs: number;
   readonly memoryBytes: number;
 }
 
 export interface MeasuredUsage extends GroupUsage {
-  /** Memory that is not mapped from files, and so shared with others. */
+  /** Resident memory, excluding file-backed pages, which are shared with other processes. */
   readonly ownBytes: number;
 }
 
@@ -17,12 +17,17 @@ export interface MeasuredUsage extends GroupUsage {
 const MS_PER_TICK = 10;
 const NOTHING: MeasuredUsage = { cpuMs: 0, memoryBytes: 0, ownBytes: 0 };
 
-/** So long a process is believed to be in the group that it was seen in. */
+/** How long the group of a process is cached. */
 const KNOWN_MS = 10_000;
-/** Group by process: most are of no app, and reading them all each second would cost more than the rest. */
+/**
+ * Caches the group of each pid. Most processes do not belong to an app, and reading them all every
+ * second would dominate the cost.
+ */
 const known = { atMs: -Infinity, groups: new Map<number, number>() };
 
-/** Of the wanted process groups, read in one pass over /proc; one that has ended is missing. */
+/**
+ * Measures the given process groups in one pass over /proc. Groups that have exited are omitted.
+ */
 export function usageOf(groups: ReadonlySet<number>): ReadonlyMap<number, MeasuredUsage> {
   const found = new Map<number, MeasuredUsage>();
   if (groups.size === 0) return found;
