@@ -3,36 +3,36 @@ import { errorsOf } from '../../../machines/kernel/coded-error.ts';
 /** Error codes for persistent volumes and backups. */
 export const DATA_ERRORS = {
   MESH_ERR_DATA_MISSING: {
-    hint: 'Mount its disk, or bring it back by `mesh restore --app APP` or `mesh data import APP FILE`.',
+    hint: 'Mount the disk, or restore the data with `mesh restore --app APP` or `mesh data import APP FILE`.',
     explain:
-      'The app had data, and would start without it: its folder is gone, the machine that kept it was removed, or ' +
-      'the new version lacks "data": true. It is not started. `mesh data init APP` gives up data that is gone.',
+      'The app was not started because its data is missing: the directory is gone, the server that stored it was removed, or ' +
+      'the new version does not set "data": true. If the data is lost for good, run `mesh data init APP` to start with an empty volume.',
   },
   MESH_ERR_DATA_COPY: {
-    hint: 'Remove the cause that the message names, and repeat it.',
+    hint: 'Fix the cause given in the message, then try again.',
     explain:
-      'There is no copy of the data as it was at one moment: the disk has no room for it, something other than ' +
-      'the app writes to it, or the backup command of the app failed. The data itself is unchanged.',
+      'A consistent snapshot of the data could not be taken: the disk is too full, another program ' +
+      "is writing to the data, or the app's backup command failed. The data itself is unchanged.",
   },
   MESH_ERR_BACKUP_TARGET: {
-    hint: 'Check that the target can be reached and has room, and repeat it.',
+    hint: 'Check that the backup target is reachable and has free space, then try again.',
     explain:
-      'restic could not use the place where backups are kept: it is away, full or damaged, the passphrase is ' +
-      'wrong, or restic is not installed. The message has what restic said.',
+      'restic could not use the backup target: the target is unreachable, full or corrupt, the passphrase is ' +
+      "wrong, or restic is not installed. The message includes restic's output.",
   },
   MESH_ERR_BACKUP_REFUSED: {
-    hint: 'See which backups there are with `mesh backup ls`.',
+    hint: 'List the available backups with `mesh backup ls`.',
     explain:
-      'The backup or the restore was not begun: the backup is of another mesh or of a newer release, this mesh ' +
-      'has apps that a restore would replace, or a setting is missing or wrong. Nothing was changed.',
+      'The backup or restore did not start: the backup comes from another mesh or a newer release, a restore ' +
+      'would replace apps in this mesh, or a setting is missing or invalid. Nothing was changed.',
   },
 } as const;
 
 export const dataError = errorsOf(DATA_ERRORS);
 
 export const missingDataHint = (app: string): string =>
-  `Bring it back: mesh restore --app ${app}, or mesh data import ${app} FILE. ` +
-  `To begin without it: mesh data init ${app}.`;
+  `Restore it with mesh restore --app ${app}, or with mesh data import ${app} FILE. ` +
+  `To start with an empty volume, run mesh data init ${app}.`;
 
 export const missingData = (app: string, why: string): Error =>
   dataError('MESH_ERR_DATA_MISSING', `The data of ${app} is missing: ${why}.`, {

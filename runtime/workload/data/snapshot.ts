@@ -106,10 +106,10 @@ export async function snapshot(
       if (!late.aborted) throw cause;
       throw dataError(
         'MESH_ERR_DATA_COPY',
-        `What changes in ${from} cannot be copied within a pause of ${PAUSE_MS_MAX / 1_000} s.`,
+        `The changes in ${from} could not be copied within the maximum pause of ${PAUSE_MS_MAX / 1_000} s.`,
         {
           cause,
-          hint: 'Name a command that saves it as "backup" in mesh.json, or stop the app first.',
+          hint: 'Set "backup" in mesh.json to a command that saves the data, or stop the app first.',
         },
       );
     } finally {
@@ -122,7 +122,7 @@ export async function snapshot(
   }
   throw dataError(
     'MESH_ERR_DATA_COPY',
-    `${join(from, changed[0] ?? '')} changes while it is copied: another program writes to it.`,
+    `${join(from, changed[0] ?? '')} changed while it was being copied: another program is writing to it.`,
   );
 }
 
@@ -224,7 +224,7 @@ async function checkRoom(listing: Listing, to: string): Promise<void> {
   const [needed, free] = [bytes, bavail * bsize].map((one) => Math.ceil(one / 1024 ** 2));
   throw dataError(
     'MESH_ERR_DATA_COPY',
-    `There is no room for a copy of ${needed} MiB in ${to}: ${free} MiB are free.`,
+    `Not enough disk space in ${to}: the copy needs ${needed} MiB, but only ${free} MiB are free.`,
   );
 }
 

@@ -64,8 +64,8 @@ export function reachable(file: string, { instance, confinement }: ProcessSpec):
   if (real !== realpathSync(process.execPath))
     throw processError(
       'MESH_ERR_PROCESS_NOT_EXECUTABLE',
-      `Starting ${instance} failed: ${file} lies in ${closed}, which only its owner may enter. ` +
-        'Install bubblewrap, or the program for all users.',
+      `Starting ${instance} failed: ${file} is in ${closed}, which only its owner can access. ` +
+        'Install bubblewrap, or install the program for all users.',
     );
   const copy = join(confinement.temp, 'node');
   if (!existsSync(copy)) copyFileSync(file, copy, constants.COPYFILE_FICLONE);

@@ -33,7 +33,7 @@ const OWN_TROUBLE: ReadonlySet<string | undefined> = new Set([
   'ENOMEM',
   'EADDRNOTAVAIL',
 ]);
-const NO_IDENTITY = new Error('the edge has no valid mesh certificate to show');
+const NO_IDENTITY = new Error('the edge has no valid mesh certificate');
 
 const failed = (message: string, status: number | null = null): ProbeResult => ({
   ok: false,
@@ -205,7 +205,7 @@ class Attempt {
     const { connectWithinMs = 0 } = this.#probe;
     const code = codeOf(error);
     if (OWN_TROUBLE.has(code))
-      return this.#conclude(unproved(`asking failed with ${code}`, 'runtime'));
+      return this.#conclude(unproved(`the health check could not be sent (${code})`, 'runtime'));
     const waitedMs = this.#clock.monotonicNow() - this.#startedAtMs;
     // A Unix socket does not exist until its server listens, so ENOENT counts as a refusal.
     if (code !== 'ECONNREFUSED' && code !== 'ENOENT')
@@ -228,20 +228,20 @@ class Attempt {
       if (size > HEALTH_BODY_BYTES_MAX) this.#conclude({ ok: true, status: statusCode });
     });
     response.on('end', () => this.#conclude({ ok: true, status: statusCode }));
-    response.on('error', () => this.#conclude(failed('HTTP 200, and the body was cut off', 200)));
+    response.on('error', () => this.#conclude(failed('HTTP 200, but the body was truncated', 200)));
   }
 }
 
 function tooLate(status: number | null, timeoutMs: number): ProbeResult {
   return status === null
-    ? failed(`no answer within ${timeoutMs} ms`)
-    : failed(`HTTP ${status}, and the body did not end within ${timeoutMs} ms`, status);
+    ? failed(`no response within ${timeoutMs} ms`)
+    : failed(`HTTP ${status}, but the body was not complete within ${timeoutMs} ms`, status);
 }
 
 function connectionMessageOf(error: Error): string {
   const code = codeOf(error);
   if (code === 'ECONNREFUSED') return REFUSED;
   if (code?.startsWith('MESH_ERR_')) return error.message;
-  if (code === 'ECONNRESET') return 'connection reset before an answer';
-  return code === undefined ? error.message : `no valid answer (${code})`;
+  if (code === 'ECONNRESET') return 'connection reset before a response';
+  return code === undefined ? error.message : `no valid response (${code})`;
 }

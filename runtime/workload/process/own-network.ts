@@ -60,7 +60,10 @@ export function forwardsOf(pid: number): readonly Forward[] | null {
 }
 
 const failure = (why: string): Error =>
-  processError('MESH_ERR_PROCESS_SPAWN_FAILED', `Making a network for an instance failed: ${why}`);
+  processError(
+    'MESH_ERR_PROCESS_SPAWN_FAILED',
+    `Creating a network namespace for an instance failed: ${why}`,
+  );
 
 /** Starts a tool without the runtime's file descriptors or environment, except for PATH. */
 function startTool([file = '', ...args]: readonly string[], input: number | 'pipe'): ChildProcess {
@@ -83,7 +86,7 @@ async function faultOf(tool: ChildProcess): Promise<string | null> {
     once(tool, 'exit') as Promise<[number | null]>,
   ]);
   const lines = said.split('\n').filter((line) => line !== '' && !line.includes('syslog'));
-  return code === 0 ? null : (lines.at(-1) ?? `it ended with code ${code}`);
+  return code === 0 ? null : (lines.at(-1) ?? `it exited with code ${code}`);
 }
 
 /**
@@ -115,7 +118,7 @@ async function connect(
     if (fault === null) return;
     first ??= fault;
   }
-  throw failure(`pasta says: ${first}`);
+  throw failure(`pasta reported: ${first}`);
 }
 
 /** pasta expects an interface with a default route, which a server may not have. */

@@ -157,7 +157,7 @@ export function createOwnPorts({ homeId, picker, folderOf }: OwnPortsOptions): O
       if ((await processesOf(identity)).forwarders.length >= FORWARDERS_MAX)
         throw processError(
           'MESH_ERR_PROCESS_SPAWN_FAILED',
-          `${instance} reaches no further ports of this machine until it is restarted.`,
+          `${instance} cannot reach any additional ports on this server until it is restarted.`,
         );
       await forward(identity.pid, markText(homeId, identity.token), { inward: [], outward });
       return true;

@@ -77,7 +77,7 @@ export function createPortPicker(options: PortPickerOptions): PortPicker {
       }
       throw processError(
         'MESH_ERR_PROCESS_PORTS_EXHAUSTED',
-        `Picking a port from ${range.from} to ${range.to} failed: ${TRIES} were taken.`,
+        `No free port was found between ${range.from} and ${range.to} after ${TRIES} attempts.`,
         { details: { ...range } },
       );
     },

@@ -113,7 +113,7 @@ export function requireProc(platform: NodeJS.Platform = process.platform): void 
   if (found !== null) return;
   throw processError(
     'MESH_ERR_PROCESS_PLATFORM_UNSUPPORTED',
-    `Starting processes on ${platform} was refused: there is no /proc as Linux has it.`,
+    `Cannot start processes on ${platform}: the Linux /proc file system is required.`,
     { details: { platform } },
   );
 }

@@ -198,7 +198,7 @@ function groupRemains(leader: ProcessIdentity, left: readonly ProcStat[]): Error
   const pids = left.slice(0, 20).map(({ pid }) => pid);
   return processError(
     'MESH_ERR_PROCESS_GROUP_REMAINS',
-    `Ending the process group ${leader.pid} failed: ${left.length} members were still there.`,
+    `Killing process group ${leader.pid} failed: ${left.length} processes are still running.`,
     { details: { leader: leader.pid, pids } },
   );
 }

@@ -247,9 +247,9 @@ function noteNetwork(spec: ProcessSpec, { onNoLog }: LaunchOptions): void {
   try {
     const why =
       spec.network?.taken.length === 0
-        ? 'it ended before it served. In case its port was taken, it is tried once more'
-        : 'a port that it wants is taken, so it starts';
-    writeSync(log, `mesh: ${why} in a network of its own\n`);
+        ? 'the app exited before it was ready, possibly because its port is in use; retrying'
+        : 'a port that the app needs is in use; starting';
+    writeSync(log, `mesh: ${why} in its own network namespace\n`);
   } catch (error) {
     onNoLog(spec.instance, error);
   }
@@ -349,7 +349,7 @@ function openStreams(
   onNoLog: LaunchOptions['onNoLog'],
 ): readonly [number, number] {
   try {
-    if (!statSync(spec.cwd).isDirectory()) throw new Error(`${spec.cwd} is not a folder.`);
+    if (!statSync(spec.cwd).isDirectory()) throw new Error(`${spec.cwd} is not a directory.`);
     const nothing = opened.adopt(openSync('/dev/null', 'r+'), closeSync);
     try {
       const log = opened.adopt(openSync(spec.logPath, LOG_FLAGS, 0o600), closeSync);
@@ -383,7 +383,7 @@ function spawnError(spec: ProcessSpec, cause: unknown): Error {
   if (errno === 'ENOENT' || errno === 'EACCES' || errno === 'ENOEXEC')
     return processError(
       'MESH_ERR_PROCESS_NOT_EXECUTABLE',
-      `${attempt}: the kernel would not execute it (${errno}).`,
+      `${attempt}: the kernel refused to execute it (${errno}).`,
       options,
     );
   return processError(
@@ -399,7 +399,7 @@ function spawnError(spec: ProcessSpec, cause: unknown): Error {
  */
 function identify(spec: ProcessSpec, pid: number): ProcessIdentity {
   const stat = readStat(pid);
-  if (stat === null) throw spawnError(spec, new Error('It was not found in /proc.'));
+  if (stat === null) throw spawnError(spec, new Error('The process was not found in /proc.'));
   return { pid, startTicks: stat.startTicks, bootId: readBootId(), token: spec.token };
 }
 
@@ -438,14 +438,17 @@ async function executed(
       throw processError(
         'MESH_ERR_PROCESS_NOT_EXECUTABLE',
         `Starting ${spec.instance} (${spec.command}) failed with exit code ${exitCode}: ` +
-          `a program or its interpreter was not ${code === 'ENOENT' ? 'found' : 'executed'}. The log says which.`,
+          `a program or its interpreter was not ${code === 'ENOENT' ? 'found' : 'executed'}. See the log for details.`,
         { details: { instance: spec.instance, command: spec.command, errno: code } },
       );
     }
     const waitedMs = clock.monotonicNow() - beganAtMs;
     if (waitedMs >= EXECUTE_TIMEOUT_MS) {
       child.process.kill('SIGKILL');
-      throw spawnError(spec, new Error(`It was not executed in ${EXECUTE_TIMEOUT_MS} ms.`));
+      throw spawnError(
+        spec,
+        new Error(`The program was not executed within ${EXECUTE_TIMEOUT_MS} ms.`),
+      );
     }
     await pause(clock, Math.max(EXECUTE_POLL.ms, Math.floor(waitedMs * EXECUTE_POLL.share)));
   }
@@ -659,7 +662,7 @@ function refuseNul(spec: ProcessSpec): void {
   if (!texts.some((text) => text.includes('\0'))) return;
   throw processError(
     'MESH_ERR_PROCESS_ARGUMENTS_REFUSED',
-    `Starting ${spec.instance} failed: there is a NUL character in its arguments or environment.`,
+    `Starting ${spec.instance} failed: its arguments or environment contain a NUL character.`,
     { details: { instance: spec.instance } },
   );
 }
@@ -679,7 +682,7 @@ function resolveSetpriv(instance: string): string {
   } catch (cause) {
     throw processError(
       'MESH_ERR_PROCESS_SETPRIV_MISSING',
-      `Starting ${instance} as another user, or so that it ends with the runtime, failed: there is no setpriv.`,
+      `Starting ${instance} failed: setpriv is not installed. It is required to run an app as another user, or to stop it when the runtime exits.`,
       { cause, details: { instance } },
     );
   }

@@ -67,10 +67,10 @@ export function resolveProgram(request: ProgramRequest): string {
     );
   // Fall back to the mesh's own Node, which is newer than the version on many servers.
   if (command === 'node') return process.execPath;
-  const where = command.includes('/') ? 'as a file' : `on PATH ${request.path ?? PATH_DEFAULT}`;
+  const where = command.includes('/') ? 'at that path' : `on PATH ${request.path ?? PATH_DEFAULT}`;
   throw processError(
     'MESH_ERR_PROCESS_PROGRAM_MISSING',
-    `Starting ${instance} failed: there is no program "${command}" ${where}.`,
+    `Starting ${instance} failed: the program "${command}" was not found ${where}.`,
     { details },
   );
 }
@@ -97,7 +97,7 @@ function refusalOf(file: string): string | null {
   } catch (error) {
     const code = codeOf(error);
     if (code === 'ENOENT' || code === 'ENOTDIR') return 'missing';
-    if (code === 'EACCES') return 'may not be executed (no permission, or mounted noexec)';
+    if (code === 'EACCES') return 'is not executable (no permission, or mounted noexec)';
     if (code === 'ELOOP' || code === 'ENAMETOOLONG') return `cannot be resolved (${code})`;
     throw error;
   }
@@ -111,12 +111,12 @@ function formatRefusalOf(file: string): string | null {
   if (head.subarray(0, 2).toString('latin1') === '#!') return shebangRefusalOf(head);
   if (hasForeignFormats()) return null;
   if (head.subarray(0, 4).toString('latin1') !== '\x7fELF')
-    return 'is neither an ELF program nor starts with "#!"';
+    return 'is neither an ELF program nor a script that starts with "#!"';
   const machine = head.readUInt16LE(18);
   const machines = ELF_MACHINES[process.arch];
   return machines === undefined || machines.includes(machine)
     ? null
-    : `is an ELF program for another machine (${machine})`;
+    : `is an ELF program for another architecture (${machine})`;
 }
 
 function readHead(file: string): Buffer | null {
@@ -138,12 +138,12 @@ function shebangRefusalOf(head: Buffer): string | null {
     .toString('utf8')
     .split(/[\n\0]/, 1);
   const [interpreter = ''] = line.trim().split(/[ \t]/, 1);
-  if (interpreter === '') return 'has a "#!" line that names no interpreter';
+  if (interpreter === '') return 'has a "#!" line without an interpreter';
   try {
     accessSync(interpreter, constants.X_OK);
     return null;
   } catch (error) {
-    return `has the interpreter "${interpreter}", which cannot be executed (${codeOf(error)})`;
+    return `uses the interpreter "${interpreter}", which cannot be executed (${codeOf(error)})`;
   }
 }
 

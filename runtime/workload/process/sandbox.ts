@@ -88,12 +88,12 @@ export function adviceFor(
   { isRoot = process.getuid?.() === 0, setting = kernelSetting } = {},
 ): string {
   if (bwrap === null)
-    return 'Install bubblewrap, so that apps do not see each other: apt-get install bubblewrap';
+    return 'Install bubblewrap to isolate apps from each other: apt-get install bubblewrap';
   if (isRoot)
-    return 'Let the mesh make namespaces and mounts; a container has to be privileged for that.';
+    return 'Allow the mesh to create namespaces and mounts. In a container, this requires privileged mode.';
   if (setting('kernel.apparmor_restrict_unprivileged_userns') === '1')
     return (
-      'AppArmor refuses it user namespaces. Allow them for bubblewrap, and start the mesh again: ' +
+      'AppArmor blocks user namespaces. Allow them for bubblewrap, then restart the mesh: ' +
       `echo 'abi <abi/4.0>, profile bwrap ${realpathSync(bwrap)} flags=(unconfined) { userns, }' | ` +
       'sudo tee /etc/apparmor.d/bwrap && sudo apparmor_parser -r /etc/apparmor.d/bwrap'
     );
@@ -101,9 +101,10 @@ export function adviceFor(
     'kernel.unprivileged_userns_clone': 1,
     'user.max_user_namespaces': 15_000,
   }).find(([name]) => setting(name) === '0');
-  if (off === undefined) return 'Let this user make user namespaces, or run the mesh as root.';
+  if (off === undefined)
+    return 'Allow this user to create user namespaces, or run the mesh as root.';
   return (
-    'User namespaces are turned off. Turn them on, and start the mesh again: ' +
+    'User namespaces are disabled. Enable them, then restart the mesh: ' +
     `echo ${off.join('=')} | sudo tee /etc/sysctl.d/60-userns.conf && sudo sysctl --system`
   );
 }
@@ -123,8 +124,8 @@ const TRIAL: Confinement = {
 };
 
 async function faultOf(bwrap: string, hasPerms: boolean): Promise<string | null> {
-  if (programOnPath('setsid') === null) return 'there is no setsid';
-  if (childrenOf(process.pid) === null) return 'the kernel does not list children of processes';
+  if (programOnPath('setsid') === null) return 'setsid is not installed';
+  if (childrenOf(process.pid) === null) return 'the kernel does not list child processes in /proc';
   try {
     const file = programOnPath('true') ?? '/bin/true';
     const args = sandboxArgs(TRIAL, { cwd: '/', file, path: '', diesWithParent: true, hasPerms });
