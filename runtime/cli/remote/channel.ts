@@ -1,12 +1,13 @@
 /**
- * Messages and bytes between `mesh` on two machines, over the standard input and output of `mesh receive`.
+ * Carries messages and bytes between a local and a remote `mesh`, over the stdin and stdout of
+ * `mesh receive`.
  *
- *     MAGIC                              once, by the machine that receives; what a shell prints before it is dropped
+ *     MAGIC                              sent once by the receiver; earlier shell output is discarded
  *     frame: 1 byte type, 4 bytes length (big-endian), payload
- *       j   a message in JSON
+ *       j   a JSON message
  *       b   bytes
- *       z   bytes, deflated
- *       .   nothing: the other side still works
+ *       z   deflated bytes
+ *       .   an empty keep-alive
  */
 import { type Readable, type Writable } from 'node:stream';
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
@@ -18,31 +19,34 @@ import { systemClock } from '../../system/clock.system.ts';
 import { cliError } from '../errors.ts';
 
 const MAGIC = Buffer.from('\nmesh-receive 1\n');
-/** Of a greeting that a shell prints. */
+/** Limits the banner that a login shell may print before MAGIC. */
 const GREETING_MAX = 64 * 1024;
 
 const FRAME_MAX = 64 * 1024;
 const MESSAGE_MAX = 1024 * 1024;
 const HEADER_BYTES = 5;
 
-/** Each side says something at least so often, and gives up after so long without a word. */
+/** The keep-alive interval, and the idle timeout after which either side gives up. */
 const ALIVE_MS = 10_000;
 const SILENCE_MS = 60_000;
 
-/** Most of a package is deflated already; after a frame that gains nothing, so many are not tried. */
+/**
+ * Most of a package is already compressed. After an incompressible frame, this many frames are sent
+ * without trying.
+ */
 const PLAIN_FRAMES = 15;
 const WORTHWHILE = 0.9;
 
 type FrameType = 'j' | 'b' | 'z' | '.';
 
 export interface ChannelOptions {
-  /** Who is at the other end, for messages. */
+  /** The name of the other side, for error messages. */
   readonly peer: string;
   readonly silenceMs?: number;
 }
 
 export class Channel implements Disposable {
-  /** Bytes that passed, with headers. */
+  /** Bytes sent so far, including headers. */
   sentBytes = 0;
   readonly #output: Writable;
   readonly #input: Readable;
@@ -51,10 +55,10 @@ export class Channel implements Disposable {
   readonly #silenceMs: number;
   readonly #alive: NodeJS.Timeout;
   #plainFrames = 0;
-  /** Resolved, and made anew, when the output takes more, or nothing any more. */
+  /** Resolved and replaced whenever the output drains, closes or fails. */
   #room = Promise.withResolvers<void>();
   #ahead: Buffer = Buffer.alloc(0);
-  /** Of frames with bytes that were read further than asked for. */
+  /** Bytes from data frames that have been read but not yet consumed. */
   #rest: Buffer = Buffer.alloc(0);
 
   constructor(input: Readable, output: Writable, options: ChannelOptions) {
@@ -70,16 +74,16 @@ export class Channel implements Disposable {
       this.#room.resolve();
       this.#room = Promise.withResolvers();
     };
-    // Whoever writes or waits for an answer then learns that nobody is there.
+    // Wake a blocked writer on errors too, so that it notices the closed connection.
     output.on('error', go).on('close', go).on('drain', go);
   }
 
-  /** Says that a receiver is here. */
+  /** Announces the receiver to the other side. */
   greet(): void {
     this.#output.write(MAGIC);
   }
 
-  /** Resolves when the other side has greeted. */
+  /** Resolves when the other side's greeting arrives. */
   async awaitGreeting(): Promise<void> {
     for (;;) {
       const at = this.#ahead.indexOf(MAGIC);
@@ -107,7 +111,10 @@ export class Channel implements Disposable {
     }
   }
 
-  /** Undefined where the other side has ended. Rejects with the error that it sent, and with MESH_ERR_CLI_TRANSFER. */
+  /**
+   * Returns undefined if the other side has closed. Rejects with an error sent by the other side,
+   * or with MESH_ERR_CLI_TRANSFER.
+   */
   async receive<Message>(schema: z.ZodType<Message>): Promise<Message | undefined> {
     if (this.#rest.length > 0) throw this.#damaged('bytes are left over');
     const frame = await this.#frame();
@@ -126,10 +133,13 @@ export class Channel implements Disposable {
     throw this.#damaged('it sent an unknown message', parsed.error);
   }
 
-  /** Drops what came, and rejects with the error that the other side has sent. Undefined where there is nothing more. */
+  /**
+   * Discards one frame, but rejects if it is an error from the other side. Returns undefined at the
+   * end of the stream.
+   */
   async skip(): Promise<true | undefined> {
     this.#rest = Buffer.alloc(0);
-    // The caller has an error already; this only looks for a better one.
+    // The caller already has an error, and is only looking for a more specific one.
     const frame = await this.#frame().catch(() => undefined);
     if (frame?.type === 'j' && frame.payload.includes('"error"'))
       throw CodedError.fromJSON(
@@ -159,7 +169,7 @@ export class Channel implements Disposable {
     this.#output.end();
   }
 
-  /** The next one that says something; undefined at the end. */
+  /** Returns the next frame that is not a keep-alive, or undefined at the end of the stream. */
   async #frame(): Promise<{ readonly type: FrameType; readonly payload: Buffer } | undefined> {
     for (;;) {
       if (!(await this.#has(HEADER_BYTES))) {
@@ -182,7 +192,9 @@ export class Channel implements Disposable {
     return true;
   }
 
-  /** False at the end. MESH_ERR_CLI_TRANSFER after a long silence. */
+  /**
+   * Returns false at the end of the stream. Throws MESH_ERR_CLI_TRANSFER after the idle timeout.
+   */
   async #more(): Promise<boolean> {
     const reading = this.#chunks.next().catch((cause: unknown) => {
       throw cause instanceof CodedError ? cause : this.#damaged('the connection ended', cause);

@@ -1,4 +1,4 @@
-/** A command line that is meant for another machine, as this one understands it. */
+/** Parses a command line locally before it is sent to a server. */
 import { type Command, type Option } from 'commander';
 import { type OptionValue } from '../command.ts';
 import { Output, type ProgressMode } from '../output/output.ts';
@@ -6,23 +6,32 @@ import { buildProgram } from '../program.ts';
 
 export interface NamedFile {
   readonly path: string;
-  /** Which operand, or which option. */
+  /** The operand's index or the option's name. */
   readonly at: number | string;
 }
 
 export interface CommandLine {
-  /** Words: `ps`, `trust add`. */
+  /** The command's words, such as `ps` or `trust add`. */
   readonly name: string;
   readonly operands: readonly string[];
   readonly options: Readonly<Record<string, OptionValue>>;
   readonly out: Output;
-  /** Files that it names, as the table of commands says: arguments called `file` or `event`, and options that take a `<file>`. */
+  /**
+   * File arguments, according to the command table: arguments named `file` or `event`, and options
+   * that take a `<file>`.
+   */
   readonly files: readonly NamedFile[];
-  /** The same with other operands and options; undefined leaves an option out. */
+  /**
+   * Rebuilds the command line with different operands and options. An undefined value removes the
+   * option.
+   */
   with(operands: readonly string[], options: Readonly<Record<string, OptionValue>>): string[];
 }
 
-/** Undefined where this release does not know it, or it only asks for help or the version. */
+/**
+ * Returns undefined if this version cannot parse the command, or if it only asks for help or the
+ * version.
+ */
 export function parseCommandLine(args: readonly string[]): CommandLine | undefined {
   let found: Command | undefined;
   const program = buildProgram({
@@ -85,6 +94,6 @@ function lineOf(command: Command): CommandLine {
 function wordsOf({ long, short }: Option, value: OptionValue): readonly string[] {
   const flag = long ?? short ?? '';
   if (value === undefined || value === false) return [];
-  // Values of an option that was repeated; see `isRepeated`.
+  // NUL separates the values of a repeated option; see `isRepeated`.
   return value === true ? [flag] : value.split('\0').map((one) => `${flag}=${one}`);
 }

@@ -1,4 +1,4 @@
-/** The files of another machine, as `mesh receive` there gives access to them. */
+/** The client of `mesh receive`, which gives access to files on a server. */
 import { open } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { type z } from 'zod';
@@ -14,7 +14,7 @@ import { answerSchema, helloSchema, type Answer } from './messages.ts';
 import { meshCommand, startSsh, type SshRun } from './ssh.ts';
 import { offerSchema, receiveFile, sendFile, type Offer } from './transfer.ts';
 
-/** How a file is called there while it is looked at. */
+/** Matches the temporary path of a file on the server while it is being verified. */
 const STORED_AS = /\S*\/\.put-[\w.-]+\.tmp/g;
 
 export class RemoteFiles implements AsyncDisposable {
@@ -35,7 +35,10 @@ export class RemoteFiles implements AsyncDisposable {
     this.hello = hello;
   }
 
-  /** `app`: what they are for. MESH_ERR_CLI_HOST, and what the other machine says. */
+  /**
+   * `app` is the app that the files are for. Throws MESH_ERR_CLI_HOST, or an error sent by the
+   * server.
+   */
   static async connect(out: Output, host: string, app?: string): Promise<RemoteFiles> {
     const command = meshCommand(['receive', ...(app === undefined ? [] : [app])]);
     const run = await startSsh(host, command, { stdio: ['pipe', 'pipe'], isSilent: true });
@@ -46,7 +49,7 @@ export class RemoteFiles implements AsyncDisposable {
       await channel.awaitGreeting();
     } catch (error) {
       channel[Symbol.dispose]();
-      // What ssh says comes first, and then what it ended with.
+      // An ssh failure takes precedence over the missing greeting.
       await run.ended;
       if (codeOf(error) !== 'MESH_ERR_CLI_TRANSFER') throw error;
       throw await olderError(host);
@@ -61,12 +64,11 @@ export class RemoteFiles implements AsyncDisposable {
     return new RemoteFiles(out, channel, run, hello);
   }
 
-  /** So far. */
   get sentBytes(): number {
     return this.#channel.sentBytes;
   }
 
-  /** Publishes a package there. `signer` as in `mesh receive`. */
+  /** Publishes a package on the server. See `requestSchema` for `signer`. */
   async publish(
     path: string,
     { name, ...how }: { name: string; signer: string | null; ownPath: string | null },
@@ -76,25 +78,25 @@ export class RemoteFiles implements AsyncDisposable {
     } catch (error) {
       const { message, ...rest } = asCoded(error).toJSON();
       const found = message.replace(STORED_AS, name);
-      // What the connection is about names the machine itself.
+      // Transfer errors already name the server.
       if (rest.code === 'MESH_ERR_CLI_TRANSFER') throw error;
       throw CodedError.fromJSON({ ...rest, message: `On ${this.#channel.peer}: ${found}` });
     }
   }
 
-  /** Its path there, for as long as this is open. */
+  /** Uploads a file and returns its remote path, which is valid until this connection closes. */
   async lend(path: string): Promise<string> {
     const name = basename(path);
     const answer = await this.#put(name, path, (offer) => ({ do: 'file', name, offer }));
     return answer.path ?? '';
   }
 
-  /** Where a command there may write a file, which `fetch` then brings. */
+  /** Returns a remote path for a command to write a file to. Download the file with `fetch`. */
   async place(name: string): Promise<string> {
     return (await this.#ask({ do: 'place', name })).path ?? '';
   }
 
-  /** Brings what a command has written to a place. */
+  /** Downloads the file that a command wrote to a path from `place`. */
   async fetch(name: string, path: string): Promise<void> {
     await this.#channel.send({ do: 'fetch', name });
     const offer = await this.#channel.receive(offerSchema);
@@ -106,14 +108,15 @@ export class RemoteFiles implements AsyncDisposable {
     await writeAtomically(path, write, { mode: 0o600 });
   }
 
-  /** Whether there is such a file there. */
+  /** Whether the file exists on the server. */
   async has(path: string): Promise<boolean> {
     return (await this.#ask({ do: 'look', path })).exists === true;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#channel[Symbol.dispose]();
-    // It removes what it has lent. Whatever it ended with, the work is done.
+    // Wait for the receiver to delete the uploaded files. The work is done, so its exit status does
+    // not matter.
     await this.#run.ended.catch(() => undefined);
   }
 
@@ -135,7 +138,7 @@ export class RemoteFiles implements AsyncDisposable {
       }
     } catch (error) {
       if (codeOf(error) !== 'MESH_ERR_CLI_TRANSFER') throw error;
-      // It may have said why it takes nothing more, such as a full disk.
+      // The server may have sent the reason why it stopped reading, such as a full disk.
       for (;;) if ((await this.#channel.skip()) === undefined) throw error;
     } finally {
       progress.end();

@@ -1,26 +1,32 @@
-/** On which machine a command runs: `mesh --host`, before MESH_HOST, before `host` in mesh.toml. */
+/**
+ * Decides which server a command runs on. In order of precedence: `mesh --host`, MESH_HOST, `host`
+ * in mesh.toml.
+ */
 import { existsSync } from 'node:fs';
 import { readSavedText, typedPath } from '../../system/saved-text.ts';
 import { checkIsOurs } from '../safe-folder.ts';
 import { cliError } from '../errors.ts';
 
 export interface Target {
-  /** As ssh takes it: `USER@MACHINE`, or a name of ~/.ssh/config. */
+  /** An ssh destination: `USER@SERVER`, or an alias from ~/.ssh/config. */
   readonly host: string;
-  /** What named it, where the command line did not. */
+  /** The variable or file that set the host, if the command line did not. */
   readonly from?: string;
   readonly args: readonly string[];
 }
 
-/** Undefined: this machine. MESH_ERR_CLI_USAGE, and what the project file is refused for. */
+/**
+ * Returns undefined to run locally. Throws MESH_ERR_CLI_USAGE, or an error about the project file.
+ */
 export async function targetOf(argv: readonly string[]): Promise<Target | undefined> {
-  // Only as the first word: `mesh run` has an option of that name.
+  // `--host` selects a server only as the first argument, because `mesh run` has an option of the
+  // same name.
   const [first = '', ...rest] = argv;
   if (first === '--host') return checked({ host: rest[0] ?? '', args: rest.slice(1) });
   if (first.startsWith('--host=')) return checked({ host: first.slice(7), args: rest });
   const end = argv.indexOf('--');
   const words = end === -1 ? argv : argv.slice(0, end);
-  // Whoever names a state folder means one of this machine.
+  // An explicit state directory implies a local command.
   const isHere = words.some((word) => /^--home(=|$)/.test(word));
   if (isHere || argv.length === 0) return undefined;
   const named = process.env['MESH_HOST'];
@@ -28,7 +34,8 @@ export async function targetOf(argv: readonly string[]): Promise<Target | undefi
     return named === '' ? undefined : checked({ host: named, from: 'MESH_HOST', args: argv });
   if ((process.env['MESH_HOME'] ?? '') !== '') return undefined;
   const file = projectFileOf(words);
-  // Most have none, and reading all settings takes longer than some commands.
+  // Most projects set no host, and loading the full configuration takes longer than some commands
+  // do.
   if (!existsSync(file) || !/^\s*host\s*=/m.test(readSavedText(file, { isLenient: true })))
     return undefined;
   checkIsOurs(file, 'The project file');

@@ -1,19 +1,22 @@
-/** What `mesh` on two machines says to each other, beside the bytes of `transfer.ts`. */
+/**
+ * The messages between a local `mesh` and `mesh receive`. File contents are handled in
+ * `transfer.ts`.
+ */
 import { basename } from 'node:path';
 import { z } from 'zod';
 import { isName } from '../../../machines/kernel/ids.ts';
 import { offerSchema } from './transfer.ts';
 
-/** What a machine says first. */
+/** The server's first message. */
 export const helloSchema = z.object({
   version: z.string(),
-  /** As in `MeshInfo`; null where no mesh runs. */
+  /** See `MeshInfo`. Null if no mesh is running. */
   limits: z.array(z.string()).nullable(),
-  /** With which PATH the last package of the app finds its programs here. */
+  /** The PATH that the app's latest package uses on this server. */
   programs: z.string().exactOptional(),
 });
 
-/** The name of a file alone. */
+/** A file name without a directory. */
 const nameSchema = z
   .string()
   .min(1)
@@ -21,16 +24,19 @@ const nameSchema = z
   .refine((name) => basename(name) === name && !/^\.{0,2}$|\0/.test(name));
 
 export const requestSchema = z.discriminatedUnion('do', [
-  /** `signer`: who signed it, for whom it was packed; null where the signature has to be trusted already. */
+  /**
+   * `signer` names the user who just built and signed the package. If it is null, the signature
+   * must already be trusted.
+   */
   z.strictObject({
     do: z.literal('package'),
-    /** The PATH that the app itself wants, where it was packed with another one. */
+    /** The app's own PATH, if it was packaged with a different one. */
     ownPath: z.string().nullable(),
     signer: z.string().refine(isName).nullable(),
     offer: offerSchema,
   }),
   z.strictObject({ do: z.literal('file'), name: nameSchema, offer: offerSchema }),
-  /** A place for what a command writes, and then what it has written. */
+  /** `place` reserves a path for a command's output file, and `fetch` downloads that file. */
   z.strictObject({ do: z.literal('place'), name: nameSchema }),
   z.strictObject({ do: z.literal('fetch'), name: nameSchema }),
   z.strictObject({ do: z.literal('look'), path: z.string().max(4096) }),
@@ -39,13 +45,16 @@ export const requestSchema = z.discriminatedUnion('do', [
 export type PackageRequest = Extract<z.infer<typeof requestSchema>, { do: 'package' }>;
 
 export const answerSchema = z.strictObject({
-  /** The other side sends it now, or has to send all of it. */
+  /** `wanted` asks the client to send the file. `damaged` asks it to resend the whole file. */
   state: z.enum(['wanted', 'damaged', 'done']),
   digest: z.string().exactOptional(),
-  /** When it was stored, by the clock of this machine. */
+  /** When the package was stored, by the server's clock. */
   atMs: z.number().exactOptional(),
   path: z.string().exactOptional(),
-  /** With which PATH it has to be packed again, so that the app finds its programs here; null: its own. */
+  /**
+   * The PATH to repackage with, so that the app finds its programs on this server. Null means the
+   * app's own PATH.
+   */
   programs: z.string().nullable().exactOptional(),
   exists: z.boolean().exactOptional(),
 });

@@ -1,4 +1,7 @@
-/** Commands for another machine that name files of this one: these are sent first, and what is written there arrives here. */
+/**
+ * Runs remote commands that refer to local files: uploads their input files first, and downloads
+ * their output files.
+ */
 import { closeSync, existsSync, openSync, statSync } from 'node:fs';
 import { basename, dirname } from 'node:path';
 import { cliError } from '../errors.ts';
@@ -6,25 +9,28 @@ import { type ExitCode } from '../exit-code.ts';
 import { type CommandLine, type NamedFile } from './command-line.ts';
 import { type RemoteFiles } from './files.ts';
 
-/** Whose files are taken from here. Keys of a Coordinator are not among them: they stay where they are. */
+/**
+ * Commands whose input files are uploaded. Coordinator commands are excluded, so that their keys
+ * are never copied.
+ */
 const READ = /^(access (add|set)|data import|notify add|publish|secret set|send|trust add|verify)$/;
-/** What writes a file, and how it is called unless `--out` says it. */
+/** Commands that write a file, with the default file name that `--out` overrides. */
 const WRITTEN: Readonly<Record<string, (line: CommandLine) => string>> = {
   'data export': ({ operands: [app = ''] }) => `${app}-data.tar.gz`,
   'inspect record': () => `mesh-${new Date().toISOString().replaceAll(':', '-')}.jsonl`,
 };
 
 export interface ThereOptions {
-  /** Makes paths of here of those that it prints. */
+  /** Replaces remote paths in the output with local ones. */
   readonly rewrite?: (text: string) => string;
-  /** The open file that it reads. Default: the input of this process. */
+  /** The file descriptor to use as stdin. Default: this process's stdin. */
   readonly stdin?: number;
 }
 
-/** How the command is run there. */
+/** Runs the command on the server. */
 export type RunThere = (args: readonly string[], options: ThereOptions) => Promise<ExitCode>;
 
-/** Undefined: it names none of here. */
+/** Returns undefined if the command refers to no local file. */
 export async function runWithFiles(
   host: string,
   line: CommandLine,
@@ -35,7 +41,7 @@ export async function runWithFiles(
   if (line.name === 'secret set' && secret !== undefined) return setSecret(line, secret, runThere);
   const written = writtenBy(line);
   if (read.length === 0 && written === undefined) return undefined;
-  // Most commands name none, and are over in a moment.
+  // Imported lazily, because most commands are short and use no files.
   const { RemoteFiles } = await import('./files.ts');
   await using files = await RemoteFiles.connect(line.out, host, appOf(line));
   const operands = [...line.operands];
@@ -62,7 +68,7 @@ export async function runWithFiles(
   return exitCode;
 }
 
-/** As standard input, so that it never lies on a disk there. */
+/** Sends the secret over stdin, so that it is never written to a temporary file on the server. */
 async function setSecret(
   line: CommandLine,
   { at, path }: NamedFile,
@@ -77,14 +83,14 @@ async function setSecret(
   }
 }
 
-/** Says which one is taken where both machines have it. */
+/** Tells the user which file is used if the path exists both locally and on the server. */
 export async function noteBoth(
   { out }: CommandLine,
   files: RemoteFiles,
   host: string,
   path: string,
 ): Promise<void> {
-  // Every folder has a `.`.
+  // `.` and `..` exist everywhere.
   const isNamed = !/^\.{0,2}$/.test(basename(path));
   if (isNamed && (await files.has(path)))
     out.note(`${path} of this machine is taken; ${host} has one, too.`);
@@ -93,18 +99,24 @@ export async function noteBoth(
 const isFile = (path: string): boolean =>
   statSync(path, { throwIfNoEntry: false })?.isFile() === true;
 
-/** Where people have rights to certain apps, they may send files for these. */
+/**
+ * Finds the app that the files are for, because restricted users may only send files for their own
+ * apps.
+ */
 const appOf = ({ name, operands: [first], options: { app } }: CommandLine): string | undefined => {
   if (/^(data|secret) /.test(name)) return first;
   return typeof app === 'string' && !app.includes(',') ? app : undefined;
 };
 
-/** MESH_ERR_CLI_OUTPUT, before anything is done there. */
+/**
+ * Returns the local output path. Throws MESH_ERR_CLI_OUTPUT if it exists, before anything runs on
+ * the server.
+ */
 function writtenBy(line: CommandLine): string | undefined {
   const path = WRITTEN[line.name]?.(line);
   if (path === undefined) return undefined;
   const said = line.options['out'];
-  // A folder that only the other machine has means a file there.
+  // If the directory does not exist locally, the path refers to the server.
   if (typeof said === 'string' && !existsSync(dirname(said))) return undefined;
   const written = typeof said === 'string' ? said : path;
   if (!existsSync(written)) return written;

@@ -1,6 +1,6 @@
 /**
- * `mesh --host USER@MACHINE COMMAND…`: runs `mesh COMMAND…` there, with the streams of this process. Files of here that it names are sent
- * first.
+ * `mesh --host USER@SERVER COMMAND…`: runs `mesh COMMAND…` on the server with this process's stdio,
+ * after uploading any local files that it refers to.
  */
 import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -15,13 +15,19 @@ import { type Target } from './host.ts';
 import { meshCommand, startSsh } from './ssh.ts';
 import { forgetUnderWay, noteUnderWay, reportEnds } from './under-way.ts';
 
-/** About files or programs of the machine where somebody sits, or typed by programs there, unless `mesh --host` is typed. */
+/**
+ * Commands that run locally unless `mesh --host` is explicit. They work on local files or programs,
+ * or other programs invoke them.
+ */
 const STAYS_HERE =
   /^(build|complet(e|ion)|convert|dev|explain|help|init|inspect open|keygen|machine .*|(coordinator|peer|relay) start|up|version|access shell|git (deploy|receive-pack)|receive)$/;
-/** Has the other machine as its `--host`, and runs here. */
+/** This command runs locally and receives the server as its `--host` option. */
 const ABOUT_HOST = 'setup';
 
-/** The exit code is that of the command. MESH_ERR_CLI_HOST where it could not be started. Else what is to be run on this machine. */
+/**
+ * Returns the remote command's exit code, or the arguments to run locally instead. Throws
+ * MESH_ERR_CLI_HOST if the command cannot be started.
+ */
 export async function runOverSsh(target: Target): Promise<ExitCode | readonly string[]> {
   const { host, from, args } = target;
   const line = parseCommandLine(args);
@@ -29,7 +35,7 @@ export async function runOverSsh(target: Target): Promise<ExitCode | readonly st
     if (line === undefined || STAYS_HERE.test(line.name)) return args;
     process.stderr.write(`On ${host}, as ${from} says:\n`);
   }
-  // It needs no mesh, and its file may have secrets.
+  // `convert` needs no mesh, and its input file may contain secrets.
   if (line?.name === 'convert') return args;
   if (line?.name === ABOUT_HOST) return line.with(line.operands, { host });
   if (line !== undefined) await reportEnds(host, line.out);
@@ -37,13 +43,13 @@ export async function runOverSsh(target: Target): Promise<ExitCode | readonly st
   if (line !== undefined && /^(run|up)$/.test(line.name) && existsSync(line.operands[1] ?? ''))
     return deploy(host, line);
   if (line?.name === 'apply') return apply(host, line);
-  // What it prints is for the SSH of this machine.
+  // The printed Git URL must work with the local SSH configuration.
   if (line?.name === 'git create' && line.options['machine'] === undefined)
     return runThere(host, line.with(line.operands, { machine: host }));
   const { runWithFiles } = await import('./named-files.ts');
   const withFiles =
     line && (await runWithFiles(host, line, (given, options) => runThere(host, given, options)));
-  // Only a terminal there can hide what is typed.
+  // Hiding typed input requires a remote terminal.
   const isTyped = /^(secret set|backup|restore)/.test(line?.name ?? '') && process.stdin.isTTY;
   return withFiles ?? runThere(host, args, isTyped ? { isTerminal: true } : {});
 }
@@ -55,7 +61,7 @@ async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
   const publishing = publishThere(host, line, { app, source });
   const published = await Promise.race([publishing, signals.first]).finally(signals.release);
   if (typeof published === 'string') {
-    // It fails with the connection, or ends with this process.
+    // The upload either fails when the connection closes or stops when this process exits.
     publishing.catch(() => undefined);
     line.out.note(`Interrupted while ${app} was packed and sent: nothing was deployed.`);
     return signals.exitCode();
@@ -66,7 +72,7 @@ async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
   const options = {
     process: undefined,
     origin,
-    // What is packed here is what its user has now; see `mesh run`.
+    // A freshly built package is what the user wants, even if its version is older; see `mesh run`.
     ...(isNew && { older: true }),
     ...(!hasTerminal() && process.stderr.isTTY && { progress: line.out.progress }),
   };
@@ -84,7 +90,7 @@ async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
     },
   );
   if (!GOES_ON.has(exitCode)) forgetUnderWay({ host, app });
-  // A command with a terminal has said so itself.
+  // With a terminal, the remote command has already printed this note.
   else if (exitCode !== EXIT.timedOut && !hasTerminal())
     line.out.note(
       `Detached: the deployment of ${app} continues. See the result with \`mesh --host ${host} status ${app}\`.`,
@@ -92,7 +98,7 @@ async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
   return exitCode;
 }
 
-/** Sends the packages of a project, and then the project with their digests. */
+/** Uploads a project's packages, and then applies the project with their digests. */
 async function apply(host: string, line: CommandLine): Promise<ExitCode> {
   const { APPS_FILE, parseProject, projectText, readText } =
     await import('../../deploy/apps-file.ts');
@@ -115,7 +121,7 @@ async function apply(host: string, line: CommandLine): Promise<ExitCode> {
   return exitCode;
 }
 
-/** Of a command that has left its deployment alone. */
+/** Exit codes of a command that exited while its deployment was still running. */
 const GOES_ON: ReadonlySet<ExitCode> = new Set([
   EXIT.timedOut,
   EXIT.hungUp,
@@ -123,7 +129,7 @@ const GOES_ON: ReadonlySet<ExitCode> = new Set([
   EXIT.terminated,
 ]);
 
-/** Then the command there has one, too. */
+/** If this process has a terminal, the remote command gets one too. */
 const hasTerminal = (): boolean => process.stdin.isTTY && process.stdout.isTTY;
 
 async function runThere(
@@ -141,7 +147,7 @@ async function runThere(
       stdio: [stdin ?? 'inherit', rewrite ? 'pipe' : 'inherit'],
       ...(rewrite && { rewrite }),
     });
-    // A command that ends before it has read this says why itself.
+    // A command that exits before reading its input reports its own error.
     child.stdin?.on('error', () => undefined).end(input);
     child.stdout?.on('data', (text: Buffer) =>
       process.stdout.write(rewrite?.(text.toString()) ?? text),

@@ -1,4 +1,4 @@
-/** Packs and signs what lies here, and publishes it on another machine. */
+/** Packages and signs local files, and publishes the package on a server. */
 import { existsSync, mkdirSync, rmSync, statSync } from 'node:fs';
 import { homedir, hostname, userInfo } from 'node:os';
 import { basename, join } from 'node:path';
@@ -25,17 +25,20 @@ type Source = Pick<SourceOptions, 'app' | 'start'> & { readonly source: string }
 
 interface Published {
   readonly digest: string;
-  /** Of the package there. */
+  /** The package's path on the server. */
   readonly path: string;
-  /** When, by the clock there. */
+  /** When the package was published, by the server's clock. */
   readonly atMs: number;
-  /** Packed here and now. False: a spore that somebody has made before, perhaps an old one. */
+  /** True if the package was just built. False for a prebuilt package, which may be old. */
   readonly isNew: boolean;
-  /** As `mesh run --origin` takes it. */
+  /** The value for `mesh run --origin`. */
   readonly origin: string;
 }
 
-/** A folder or a program is packed first. A spore has to be signed by a key that is trusted there. */
+/**
+ * A directory or program is packaged first. A prebuilt package must be signed by a key that the
+ * server trusts.
+ */
 export async function publishThere(
   host: string,
   line: CommandLine,
@@ -78,7 +81,8 @@ async function packThere(
         await packSource({ pool, onProgress }, { ...what, start });
         return await files.publish(outPath, { name: app, signer: key.name, ownPath });
       };
-      // Its package says where its programs are. Only the other machine knows that, and most often it is as the last time.
+      // The package records the PATH to its programs, which only the server knows. Try the previous
+      // PATH first, since it rarely changes.
       let answer = await pack(out, files.hello.programs);
       if (answer.programs !== undefined)
         answer = await pack(
@@ -96,7 +100,9 @@ async function packThere(
   }
 }
 
-/** Whose machine it is, as keys and apps are named: `alice-macbook`. */
+/**
+ * Names this user and computer in a form that is valid for keys and apps, such as `alice-macbook`.
+ */
 function ownName(): string {
   const name = `${userInfo().username}-${hostname().split('.')[0] ?? ''}`
     .toLowerCase()
@@ -106,22 +112,26 @@ function ownName(): string {
   return name || 'somebody';
 }
 
-/** A pipeline is a new machine each time, and a new key for each of its deployments would be trusted for good. It has a key to log in with. */
+/**
+ * In CI, sign with the SSH login key. Each CI run starts on a fresh host, so generating a key would
+ * add a permanently trusted key per deployment.
+ */
 function keyOfPipeline(): KeyFile | undefined {
   const path = join(homedir(), '.ssh/id_ed25519');
   if ((process.env['CI'] ?? '') === '' || !existsSync(path)) return undefined;
   try {
     return { ...readKey(path), name: 'ci' };
   } catch (error) {
-    // It has a passphrase.
+    // The key has a passphrase.
     if (codeOf(error) === 'MESH_ERR_KEY_MALFORMED') return undefined;
     throw error;
   }
 }
 
 /**
- * `MESH_KEY` names a file made by `mesh keygen` or `ssh-keygen`, or has its text, as a secret of CI does. Otherwise it is a key of this user on this machine, made
- * when it is first needed.
+ * Returns the signing key. `MESH_KEY` is either the path of a file from `mesh keygen` or
+ * `ssh-keygen`, or the key itself (as in a CI secret). Without it, a per-user key is generated on
+ * first use.
  */
 async function signingKey(): Promise<KeyFile> {
   const given = process.env['MESH_KEY'] ?? '';
@@ -134,7 +144,7 @@ async function signingKey(): Promise<KeyFile> {
   const path = join(folder, `${name}.key`);
   if (!existsSync(path))
     await generateKey(name, folder).catch((error: unknown) => {
-      // Another command has made it at the same time.
+      // A concurrent command created the key first.
       if (codeOf(error) !== 'MESH_ERR_KEY_EXISTS') throw error;
     });
   return readKey(path);

@@ -1,6 +1,7 @@
 /**
- * `mesh receive [APP]`: how `mesh` on another machine reaches files of this one, over SSH. It takes packages into the repo, keeps other
- * files for as long as the connection lasts, and gives back what a command has written.
+ * `mesh receive [APP]`: the server side of file transfers over SSH. It adds packages to the
+ * repository, keeps other files until the connection closes, and sends back files that a command
+ * wrote.
  */
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { mkdir, open, rm, statfs } from 'node:fs/promises';
@@ -29,13 +30,14 @@ import { Channel } from './channel.ts';
 import { requestSchema, type Answer, type PackageRequest } from './messages.ts';
 import { receiveFile, sendFile, type Offer } from './transfer.ts';
 
-/** How many packages of before are looked through for what is missing. */
+/** How many earlier packages are searched for reusable pieces. */
 const KNOWN_MAX = 8;
-/** The disk is not filled to its last byte. */
+/** Disk space to leave free. */
 const ROOM_BYTES = 16 * 1024 * 1024;
 
 export const run: Run = async (invocation) => {
-  // Who is not root becomes root here, in a process of its own: before anything is said.
+  // For a non-root user, reading `home` reruns the command as root in a child process. That must
+  // happen before anything is sent.
   const [home] = await Promise.allSettled([(async () => invocation.home)()]);
   using channel = new Channel(process.stdin, process.stdout, { peer: 'the other machine' });
   channel.greet();
@@ -61,7 +63,7 @@ export const run: Run = async (invocation) => {
     while (await files.answerNext());
     return EXIT.ok;
   } catch (error) {
-    // The other side prints it. Where it is gone, there is nobody to tell.
+    // The client prints the error. If it has disconnected, the error cannot be reported.
     await channel.send({ error: asCoded(error).toJSON() }).catch(() => undefined);
     return exitCodeOf(error);
   } finally {
@@ -73,7 +75,7 @@ class ReceivedFiles {
   readonly #paths: HomePaths;
   readonly #invocation: Invocation;
   readonly #channel: Channel;
-  /** Made when the first file is kept there; another run removes it if this one is killed. */
+  /** Created when the first file is stored. If this process is killed, a later run removes it. */
   readonly #folder: string;
 
   constructor(invocation: Invocation, channel: Channel) {
@@ -89,12 +91,13 @@ class ReceivedFiles {
     return typeof programs === 'string' ? { programs } : {};
   }
 
-  /** False when the other side has ended. */
+  /** Returns false when the client has closed the connection. */
   async answerNext(): Promise<boolean> {
     const request = await this.#channel.receive(requestSchema);
     if (request === undefined) return false;
     const person = currentPerson();
-    // Nobody with limited rights learns what lies here, or keeps other files than packages.
+    // Restricted users may only store packages, and cannot find out which files exist on the
+    // server.
     if (person !== undefined && request.do !== 'package' && request.do !== 'look')
       throw accessError('MESH_ERR_ACCESS_REFUSED', `${person.name} may send packages alone.`);
     switch (request.do) {
@@ -168,7 +171,7 @@ class ReceivedFiles {
     }
   }
 
-  /** Whether the file is as it was offered. */
+  /** Receives a file and returns whether it matches the offer. */
   async #take(offer: Offer, path: string): Promise<boolean> {
     const { repo } = this.#paths;
     await mkdir(repo, { recursive: true, mode: 0o700 });
@@ -190,7 +193,10 @@ class ReceivedFiles {
     }
   }
 
-  /** Packages of the app, the newest first. Others are not looked at, so nobody learns what is in them. */
+  /**
+   * The app's packages, newest first. Other apps' packages are excluded, so that a client cannot
+   * probe their contents.
+   */
   #known(): readonly string[] {
     const { repo } = this.#paths;
     const app = this.#invocation.args['app'];

@@ -1,7 +1,7 @@
 import type { CommandSpec, OptionSpec } from '../command.ts';
 import { UP_OPTIONS } from '../serving-options.ts';
 
-/** Options of `mesh up` that make sense for a server; they are written to its settings. */
+/** The `mesh up` options that apply to a server. Setup writes them to the server configuration. */
 const SETTINGS = [
   'listen',
   'email',

@@ -1,21 +1,24 @@
-/** What `mesh setup` has to know of a server before it changes anything there: a script for any POSIX shell, and its answers. */
+/**
+ * Inspects a server before `mesh setup` changes it: a POSIX shell script and a parser for its
+ * output.
+ */
 import { cliError } from '../errors.ts';
 import { type Platform } from '../release/archive.ts';
 
-/** Ports that a mesh may want. */
+/** Ports that a mesh may need. */
 const PORTS = [80, 443, 8080] as const;
 
-/** Where releases lie on a server, each in a folder of its own; `current` leads to the one in use. */
+/** Each release has its own directory here, and `current` links to the active one. */
 export const RELEASES = '/opt/mycelium-mesh';
-/** On the PATH of shells that are not interactive, too. */
+/** This directory is also on the PATH of non-interactive shells. */
 export const COMMAND = '/usr/local/bin/mesh';
 
 const BEGIN = '=== mesh looks';
 const END = '=== mesh has looked';
 
 /**
- * Prints `key=value`, and changes nothing. What it cannot find out is missing. Files of the system are world-readable; only
- * who listens at a port is told to root alone.
+ * A read-only script that prints `key=value` lines, omitting what it cannot determine. The system
+ * files are world-readable, but only root can see which process listens on a port.
  */
 export const LOOK = `
 PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
@@ -66,47 +69,53 @@ echo '${END}'
 `;
 
 export interface ServerFacts {
-  /** `Linux`, as uname(1) says it. */
+  /** The output of `uname -s`, such as `Linux`. */
   readonly system: string;
-  /** Null for an architecture that none is made for. */
+  /** Null if there is no release for the architecture. */
   readonly platform: Platform | null;
   readonly architecture: string;
-  /** Of the distribution, for people. */
+  /** The distribution's display name. */
   readonly name: string;
-  /** Version of glibc; null for another libc. */
+  /** The glibc version, or null for another libc. */
   readonly glibc: string | null;
-  /** By how much its clock is ahead. */
+  /** How many seconds the server's clock is ahead of the local clock. */
   readonly aheadS: number;
-  /** Who logged in. */
+  /** The SSH login user. */
   readonly user: string;
-  /** How commands become root's: as they are, by sudo without or with a password, or not at all. */
+  /**
+   * How to run commands as root: directly, with passwordless sudo, with sudo and a password, or not
+   * at all.
+   */
   readonly root: 'is' | 'sudo' | 'password' | 'never';
   readonly hasSystemd: boolean;
   readonly hasTar: boolean;
-  /** Bubblewrap keeps apps apart; null where apt cannot install it. */
+  /**
+   * Whether bubblewrap, which isolates apps, is installed. Null if it is missing and apt is not
+   * available.
+   */
   readonly hasSandbox: boolean | null;
-  /** Free, in bytes: for releases, and in the folder of the user. */
+  /** Free bytes for releases, and in the user's home directory. */
   readonly room: number;
   readonly roomAtHome: number;
-  /** Folders of releases that are there, and the one in use. */
+  /** The directories of the installed releases, and the active one. */
   readonly releases: readonly string[];
   readonly current: string | null;
-  /** The `mesh` that a shell finds, and whether it is one of these releases. */
+  /** The `mesh` on the PATH, and whether it belongs to one of these releases. */
   readonly command: string | null;
   readonly isCommandOurs: boolean;
-  /** Version of the Debian package. */
+  /** The version of the Debian package, if installed. */
   readonly package: string | null;
   readonly isServing: boolean;
   readonly isAtBoot: boolean;
-  /** Command line of its service. */
+  /** The command line of the systemd service. */
   readonly start: string;
   /** Whether this user may run `mesh` as root without a password. */
   readonly mayRunMesh: boolean;
-  /** Whether an earlier setup was interrupted there. */
+  /** Whether an earlier setup was interrupted. */
   readonly isPending: boolean;
-  /** Text of its settings; null where there are none. */
+  /** The contents of the server configuration file, or null if it does not exist. */
   readonly settings: string | null;
-  /** Who listens where; a program that is not known is `?`. */
+  /** The program that listens on each port, or `?` if unknown. */
   readonly ports: ReadonlyMap<number, string>;
 }
 
@@ -114,12 +123,15 @@ const PLATFORMS: Readonly<Record<string, Platform>> = {
   x86_64: 'linux-x64',
   aarch64: 'linux-arm64',
 };
-/** Whom a user who is not root can only guess. */
+/** Used to guess a port's owner when the user is not root. */
 const WEB_SERVERS = /^(nginx|apache2|httpd|caddy|haproxy|traefik|lighttpd|docker-proxy)$/;
 
-/** `nowS`: when it was asked. MESH_ERR_CLI_HOST for what is no answer of the script. */
+/**
+ * `nowS` is the local time at which the script ran. Throws MESH_ERR_CLI_HOST if the text is not the
+ * script's output.
+ */
 export function factsIn(text: string, host: string, nowS: number): ServerFacts {
-  // A login shell may print more before and after it.
+  // A login shell may print other text before and after the script's output.
   const [, rest] = text.split(`${BEGIN}\n`);
   const answer = rest?.split(`${END}\n`);
   if (answer?.length !== 2)
@@ -139,7 +151,7 @@ export function factsIn(text: string, host: string, nowS: number): ServerFacts {
   const programs = first('programs').split(' ');
   const guess = programs.find((name) => WEB_SERVERS.test(name)) ?? '?';
   const owners = PORTS.flatMap((port): [number, string][] => {
-    // Node names its first thread so.
+    // Node names its main thread MainThread.
     const owner = first(`port${port}`).replace('MainThread', 'node');
     return owner === '' ? [] : [[port, owner === '?' ? guess : owner]];
   });

@@ -1,4 +1,4 @@
-/** What `mesh setup` changes on a server, decided from what was found there. */
+/** Plans the changes that `mesh setup` makes, based on the facts gathered from the server. */
 import semver from 'semver';
 import { addressText } from '../../edge/listen-address.ts';
 import { MACHINE_FILE, MACHINE_HOME, type Settings } from '../config.ts';
@@ -8,49 +8,54 @@ import type { Platform } from '../release/archive.ts';
 import { COMMAND, RELEASES, type ServerFacts } from './setup-look.ts';
 import { changedSettings, settingsIn, type Wanted } from './setup-settings.ts';
 
-/** What the Node of a release is linked with. */
+/** The glibc version that the bundled Node requires. */
 const GLIBC_MIN = '2.28';
-/** A release with its Node, unpacked, and the archive that it comes in. */
+/** Disk space for an unpacked release including Node, and for its archive. */
 const RELEASE_BYTES = 300 * 1024 * 1024;
 const ARCHIVE_BYTES = 100 * 1024 * 1024;
-/** Room for the first apps. */
+/** Disk space for the first apps. */
 const STATE_BYTES = 100 * 1024 * 1024;
-/** Certificates and signatures of others begin to look as if they came from tomorrow. */
+/**
+ * Beyond this clock skew, certificates and signatures from other hosts may appear to be from the
+ * future.
+ */
 const CLOCK_S = 300;
 
 export interface SetupOptions extends Wanted {
-  /** As ssh takes it, for messages. */
+  /** The SSH destination, for messages. */
   readonly host: string;
   readonly version: string;
   readonly isReplaced: boolean;
   readonly hasService: boolean;
-  /** Whether sudo could ask for a password, or need not as nothing is done. */
+  /**
+   * True if sudo can prompt for a password, or if no prompt is needed because this is a dry run.
+   */
   readonly canAsk: boolean;
 }
 
 export interface SetupPlan {
-  /** What changes there, and how; empty: nothing. */
+  /** The changes to make. Empty if the server is up to date. */
   readonly changes: readonly (readonly [what: string, how: string])[];
-  /** What somebody should know, and do himself. */
+  /** Warnings and manual steps for the user. */
   readonly notes: readonly string[];
-  /** Of the release that has to be sent. */
+  /** The platform of the release to upload, or null if no upload is needed. */
   readonly platform: Platform | null;
-  /** Folder of the release that is there and not in use. */
+  /** The directory of an installed but inactive release to switch to. */
   readonly switchTo: string | null;
-  /** Text of its settings, where it changes. */
+  /** The new contents of the server configuration, or null if it is unchanged. */
   readonly settings: string | null;
   readonly service: 'install' | 'renew' | null;
-  /** Whether the user gets the right to run `mesh` as root without a password. */
+  /** Whether to allow the user to run `mesh` as root without a password. */
   readonly rule: boolean;
-  /** What the mesh will do there. */
+  /** The configuration that the mesh will run with. */
   readonly result: Settings;
 }
 
-/** Of a folder of a release. */
+/** Extracts the version from the name of a release directory. */
 const versionOf = (release: string): string | null =>
   /^mycelium-mesh-(.+)-[0-9a-f]{8}$/.exec(release)?.[1] ?? null;
 
-/** MESH_ERR_CLI_SETUP where the server, or the way to it, has to be changed first. */
+/** Throws MESH_ERR_CLI_SETUP if the user must first fix the server or the login. */
 export function planSetup(facts: ServerFacts, wish: SetupOptions): SetupPlan {
   checkSystem(facts, wish);
   const { host, version } = wish;
@@ -116,7 +121,9 @@ const refused = (message: string, hint: string): Error =>
 const addressesOf = ({ port, edge }: Settings): readonly string[] =>
   [{ host: '127.0.0.1', port }, ...(edge.listen ?? [])].map(addressText);
 
-/** Its listening sockets are passed on to the next runtime; one less takes a restart. */
+/**
+ * Listening sockets are handed over to the next runtime, so closing a port requires a full restart.
+ */
 function closesPort({ settings }: ServerFacts, result: Settings): boolean {
   const after = addressesOf(result);
   return (
@@ -186,7 +193,10 @@ function checkRoom(facts: ServerFacts, { host }: SetupOptions, isSent: boolean):
   );
 }
 
-/** A socket of the mesh's own service belongs to systemd, and to the mesh. */
+/**
+ * Checks that the required ports are free. If the mesh service is running, systemd already holds
+ * them for it.
+ */
 function checkPorts(
   facts: ServerFacts,
   { host, isBehindProxy }: SetupOptions,
@@ -250,14 +260,17 @@ function notesOn({ aheadS, hasSandbox }: ServerFacts, host: string, { edge }: Se
 }
 
 export interface Sent {
-  /** Absolute path there. */
+  /** The archive's absolute path on the server. */
   readonly file: string;
   readonly sha256: string;
-  /** Name of its folder. */
+  /** The name of the release directory. */
   readonly release: string;
 }
 
-/** In an environment of its own: that of who logs in would go into the unit. */
+/**
+ * Runs `mesh` with a clean environment. Otherwise the login user's environment would end up in the
+ * unit file.
+ */
 const MESH = `env -i PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root LANG=C.UTF-8 mesh`;
 
 const UNPACK = `
@@ -272,7 +285,7 @@ unpack() { # file, its SHA-256, release
 }
 `;
 
-/** Others than the last two go, unless a process still runs from them. */
+/** Removes all but the two newest releases, except those that a process is still running from. */
 const TIDY = `
 for old in $(ls -dt "$at"/mycelium-mesh-*/ | tail -n +3); do
   old=\${old%/}
@@ -281,12 +294,15 @@ for old in $(ls -dt "$at"/mycelium-mesh-*/ | tail -n +3); do
 done
 `;
 
-/** What carries out a plan on the server, as root. Each step does nothing where it is done, and ends with one rename. */
+/**
+ * Builds the script that applies a plan on the server, as root. Each step is idempotent and ends
+ * with an atomic rename.
+ */
 export function applyScript(plan: SetupPlan, facts: ServerFacts, sent: Sent | null): string {
   const { user } = facts;
   const release = sent?.release ?? plan.switchTo;
   const steps = [
-    // One that was interrupted may still be at it.
+    // Take a lock, because the script of an interrupted setup may still be running.
     `set -eu\numask 022\ncd /\nat=${RELEASES}\nmkdir -p "$at"\nexec 9> "$at/.lock"\nflock -w 300 9\n: > "$at/.pending"`,
     `link() { ln -sfn "$1" "$2.new"; mv -fT "$2.new" "$2"; }`,
     `put() { mkdir -p "\${1%/*}"; cat > "$1.new"; mv -f "$1.new" "$1"; }`,
@@ -303,7 +319,7 @@ export function applyScript(plan: SetupPlan, facts: ServerFacts, sent: Sent | nu
     steps.push(`put ${MACHINE_FILE} << 'END OF SETTINGS'\n${plan.settings}END OF SETTINGS`);
   if (plan.rule) {
     const line = `${user} ALL=(root) NOPASSWD: ${facts.package === null ? COMMAND : '/usr/bin/mesh'}`;
-    // Names of its files have no dot.
+    // sudo ignores files in sudoers.d whose names contain a dot.
     const file = `/etc/sudoers.d/mycelium-mesh-${user.replaceAll(/[^\w-]/g, '_')}`;
     steps.push(
       `echo ${quoted(line)} > "$at/.rule"\nchmod 440 "$at/.rule"\nvisudo -c -q -f "$at/.rule"\nmv -f "$at/.rule" ${quoted(file)}`,

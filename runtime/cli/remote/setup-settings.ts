@@ -1,4 +1,4 @@
-/** `/etc/mycelium-mesh/mesh.toml` of a server, as `mesh setup` writes and changes it. */
+/** Creates and edits a server's `/etc/mycelium-mesh/mesh.toml` for `mesh setup`. */
 import { isDeepStrictEqual } from 'node:util';
 import { parse, stringify } from 'smol-toml';
 import { MACHINE_FILE, MACHINE_HOME } from '../config.ts';
@@ -10,31 +10,32 @@ export type SettingValue = string | number | readonly string[];
 const HEADER = `# Settings of the mesh of this machine, with its state in ${MACHINE_HOME}.
 # After a change: sudo mesh service install --config ${MACHINE_FILE}
 `;
-/** Where the mesh serves its own machine by default. */
+/** The default port for local requests. */
 const PORT = 8080;
 const HTTP = [':80'];
 const HTTPS = [':80', ':443'];
 
 export interface Wanted {
-  /** By the key of the file. */
+  /** Values by their key in the file. */
   readonly values: Readonly<Record<string, SettingValue>>;
   readonly isBehindProxy: boolean;
 }
 
 /**
- * The text with what is wanted; as it was where it has that already. A new server listens on port 80, and where it can have
- * certificates on port 443. MESH_ERR_CLI_CONFIG_INVALID, and MESH_ERR_CLI_USAGE for what does not go together.
+ * Applies the wanted values to the file's text, which is unchanged if it already has them. A new
+ * server listens on port 80, and also on 443 if it can request certificates. Throws
+ * MESH_ERR_CLI_CONFIG_INVALID, or MESH_ERR_CLI_USAGE for conflicting values.
  */
 export function changedSettings(before: string | null, { values, isBehindProxy }: Wanted): string {
   const known = before === null ? {} : (parseProjectFile(before, MACHINE_FILE), parse(before));
   const wanted: Record<string, SettingValue | undefined> = { ...values };
   const hasEmail = 'acme_email' in { ...known, ...values };
-  // Whoever chose other addresses keeps them.
+  // Custom listen addresses are preserved.
   const isDefault = known['listen'] === undefined || isDeepStrictEqual(known['listen'], HTTP);
-  // As the Debian package brings it.
+  // The Debian package ships a file without any settings.
   const isUntouched = Object.keys(known).length === 0;
   if (isBehindProxy)
-    // The port is said so that the next setup does not take the file for untouched.
+    // Write the port explicitly, so that the next setup does not treat the file as untouched.
     Object.assign(wanted, {
       port: wanted['port'] ?? known['port'] ?? PORT,
       listen: undefined,
@@ -48,7 +49,7 @@ export function changedSettings(before: string | null, { values, isBehindProxy }
   return text;
 }
 
-/** MESH_ERR_CLI_USAGE for a value that cannot be. */
+/** Throws MESH_ERR_CLI_USAGE for an invalid value. */
 export const checkFlags = (flags: Readonly<Record<string, string | boolean | undefined>>): void =>
   void mergeSettings({
     flags,
@@ -58,7 +59,7 @@ export const checkFlags = (flags: Readonly<Record<string, string | boolean | und
     projectFile: null,
   });
 
-/** What a mesh with this text does. */
+/** Returns the effective settings for a configuration file's text. */
 export const settingsIn = (text: string) =>
   mergeSettings({
     flags: {},
@@ -68,7 +69,7 @@ export const settingsIn = (text: string) =>
     projectFile: MACHINE_FILE,
   });
 
-/** Keeps comments and order where the line can simply be replaced. */
+/** Sets one key. Preserves comments and order if the change affects a single line. */
 function withSetting(text: string, key: string, value: SettingValue | undefined): string {
   const before = parse(text);
   if (isDeepStrictEqual(before[key], value)) return text;
@@ -77,7 +78,7 @@ function withSetting(text: string, key: string, value: SettingValue | undefined)
   const line = value === undefined ? '' : stringify({ [key]: value });
   const lines = text.split('\n');
   const at = lines.findIndex((one) => new RegExp(`^\\s*${key}\\s*=`).test(one));
-  // What follows the head of a table belongs to it.
+  // Insert before the first table header, because any later key would belong to that table.
   const table = lines.findIndex((one) => /^\s*\[/.test(one));
   const end = table === -1 ? lines.length - 1 : table;
   const edited = lines.toSpliced(
@@ -90,7 +91,7 @@ function withSetting(text: string, key: string, value: SettingValue | undefined)
     // The parser's objects have no prototype.
     if (isDeepStrictEqual({ ...parse(made) }, after)) return made;
   } catch {
-    // Its value went on in the next line.
+    // The old value spanned several lines, so rewrite the whole file.
   }
   return stringify(after);
 }

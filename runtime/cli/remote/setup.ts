@@ -1,4 +1,7 @@
-/** `mesh --host USER@MACHINE setup`: brings this release of `mesh` to a server, and starts it there. Safe to repeat, also after it was interrupted. */
+/**
+ * `mesh --host USER@SERVER setup`: installs this release on a server and starts it. It is safe to
+ * rerun, even after an interruption.
+ */
 import { execFile } from 'node:child_process';
 import { createReadStream, mkdtempSync, rmSync } from 'node:fs';
 import { connect } from 'node:net';
@@ -28,9 +31,9 @@ import {
 import { checkFlags, type SettingValue } from './setup-settings.ts';
 import { startSsh, type SshOptions } from './ssh.ts';
 
-/** Where files that are sent wait, from the home folder of who logs in. */
+/** The upload directory, relative to the login user's home directory. */
 const INBOX = '.cache/mycelium-mesh';
-/** A firewall that drops what comes says nothing. */
+/** A firewall that drops packets never responds, so the port check needs a timeout. */
 const CONNECT_MS = 5_000;
 
 export const run: Run = async (invocation) => {
@@ -74,7 +77,7 @@ function wishOf({ options }: Invocation, host: string): SetupOptions {
     values[key] =
       isList === true ? value.split(',') : /^\d{1,15}$/.test(value) ? Number(value) : value;
   }
-  // So that a wrong value is told by the name of its option.
+  // Validate the flags first, so that errors name the option instead of the configuration key.
   checkFlags(options);
   const isBehindProxy = options['behindProxy'] === true;
   if (isBehindProxy && ('listen' in values || 'acme_email' in values))
@@ -93,12 +96,15 @@ function wishOf({ options }: Invocation, host: string): SetupOptions {
   };
 }
 
-/** What a command there prints, with `input` as its standard input. MESH_ERR_CLI_SETUP where it fails. */
+/**
+ * Runs a remote command with `input` as its stdin and returns its stdout. Throws MESH_ERR_CLI_SETUP
+ * if it fails.
+ */
 async function ask(host: string, command: string, input = ''): Promise<string> {
   const { child, ended } = await startSsh(host, `sh -c ${quoted(command)}`, {
     stdio: ['pipe', 'pipe'],
   });
-  // It may end without having read all.
+  // The command may exit without reading all of its input.
   child.stdin?.on('error', () => undefined).end(input);
   const said = child.stdout === null ? '' : await textOf(child.stdout);
   const status = await ended;
@@ -108,7 +114,9 @@ async function ask(host: string, command: string, input = ''): Promise<string> {
   });
 }
 
-/** As root where sudo asks for nothing, who is told more. */
+/**
+ * Gathers facts about the server. Uses passwordless sudo if available, because root can see more.
+ */
 async function look(host: string): Promise<ServerFacts> {
   const nowS = Date.now() / 1_000;
   const answer = await ask(
@@ -149,7 +157,7 @@ async function inTerminal(host: string, command: string): Promise<void> {
     });
 }
 
-/** Goes on where an earlier setup was interrupted. */
+/** Uploads the release, resuming the upload of an interrupted setup. */
 async function sendRelease(
   host: string,
   folder: string,
@@ -178,11 +186,11 @@ async function sendRelease(
     const { child, ended } = await startSsh(host, `sh -c ${quoted(command)}`, {
       stdio: ['pipe', 'pipe'],
     });
-    // A login shell may greet.
+    // Discard any banner from the login shell.
     child.stdout?.resume();
     if (child.stdin !== null)
       await pipeline(createReadStream(archive, { start }), count, child.stdin).catch(() => {
-        // Why it ended is told by ssh.
+        // ssh reports why the connection closed.
       });
     progress.end();
     const status = await ended;
@@ -200,7 +208,7 @@ async function sendRelease(
   }
 }
 
-/** The server's address as ssh connects to it. */
+/** The address that ssh resolves the host to. */
 async function addressOf(host: string): Promise<string> {
   const { stdout } = await promisify(execFile)('ssh', ['-G', '--', host]);
   return /^hostname (.*)$/m.exec(stdout)?.[1] ?? host;

@@ -1,4 +1,7 @@
-/** OpenSSH's `ssh` as a child process: one connection for several commands, and what went wrong in one sentence. */
+/**
+ * Runs OpenSSH's `ssh` as a child process, shares one connection between commands, and turns its
+ * failures into short errors.
+ */
 import { spawn, type ChildProcess, type StdioOptions } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { once } from 'node:events';
@@ -13,24 +16,31 @@ import { programOnPath } from '../../workload/process/program.ts';
 import { cliError } from '../errors.ts';
 import { quoted } from '../output/format.ts';
 
-/** How ssh(1) says that it failed itself. */
+/** The exit code of ssh(1) for its own failures. */
 const SSH_FAILED = 255;
-/** How a shell says that there is no such program. */
+/** The exit code of a shell for "command not found". */
 const NOT_FOUND = 127;
-/** For what ssh has written when it ended to arrive. */
+/** How long to wait for remaining stderr output after ssh exits. */
 const LAST_WORDS_MS = 200;
-/** Of what ssh said, to find its reason in. */
+/** How much of ssh's stderr is kept to find the cause of a failure. */
 const SAID_MAX = 8_192;
 
-/** What a socket's path may have on every system, less what ssh adds to it while it makes one. */
+/**
+ * The portable limit on a socket path, minus the temporary suffix that ssh adds while it creates
+ * the socket.
+ */
 const SOCKET_PATH_MAX = 103 - 17;
 /**
- * Of `%C` in a ControlPath, ssh's name for a user on a machine, and of MESH_TO for the name that was typed: two names of ~/.ssh/config may
- * stand for the same user with different keys, and so with different rights.
+ * The length of a control socket's name: `%C` (ssh's hash of the user and host) plus MESH_TO (a
+ * hash of the name as typed). Two aliases in ~/.ssh/config may use the same user with different
+ * keys, and so have different permissions.
  */
 const CONNECTION_NAME = 40 + 10;
 
-/** The folder of what `mesh` keeps of a user who works on other machines: keys, and what is under way there. MESH_ERR_CLI_OUTPUT. */
+/**
+ * Returns the user's client-side directory, which holds keys and records of pending deployments.
+ * Throws MESH_ERR_CLI_OUTPUT.
+ */
 export function userFolder(): string {
   const configured = process.env['XDG_CONFIG_HOME'] ?? '';
   const folder = join(configured || join(homedir(), '.config'), 'mycelium-mesh');
@@ -45,11 +55,11 @@ export function userFolder(): string {
   }
 }
 
-/** One line for the shell there. */
+/** Builds a quoted command line for the remote shell. */
 export const meshCommand = (args: readonly string[]): string =>
   ['mesh', ...args.map(quoted)].join(' ');
 
-/** A private folder for the sockets of connections that are kept, with a path that is short enough. */
+/** Finds a private directory for control sockets whose path is short enough. */
 function socketFolder(folder: string): string | undefined {
   const { uid } = userInfo();
   const runtime = process.env['XDG_RUNTIME_DIR'] ?? '';
@@ -57,22 +67,22 @@ function socketFolder(folder: string): string | undefined {
   return [...places, join(tmpdir(), `mycelium-mesh-${uid}`)].find((place) => {
     if (place === '' || place.length + 1 + CONNECTION_NAME > SOCKET_PATH_MAX) return false;
     mkdirSync(place, { recursive: true, mode: 0o700 });
-    // Others can make the one for temporary files first.
+    // Another user could have created the directory in /tmp first.
     const { uid: owner, mode } = lstatSync(place);
     return owner === uid && (mode & 0o170077) === 0o040000;
   });
 }
 
 /**
- * The first value of a setting counts for ssh, so those of the user come first. A connection that was opened is shared for a minute, and
- * one that is dead is noticed.
+ * Returns ssh options that reuse a connection for a minute and detect dead connections. ssh uses
+ * the first value of each setting, so the user's configuration is included first.
  */
 async function sharedConnection(): Promise<readonly string[]> {
   try {
     const folder = userFolder();
     const sockets = socketFolder(folder);
     const lines = [
-      // ssh itself looks in the home of the user's account, whatever HOME says.
+      // ssh itself uses the account's home directory and ignores HOME.
       ...[...new Set([homedir(), userInfo().homedir])].map(
         (home) => `Include "${join(home, '.ssh/config')}"`,
       ),
@@ -95,32 +105,39 @@ async function sharedConnection(): Promise<readonly string[]> {
       await writeFileAtomic(path, text, { mode: 0o600 });
     return ['-F', path];
   } catch {
-    // A home that cannot be written to, as of some services: each command has a connection of its own.
+    // The home directory is not writable, as with some service accounts. Each command opens its own
+    // connection.
     return [];
   }
 }
 
 export interface SshOptions {
-  /** Standard input and output of the command there. Default those of this process. */
+  /** The remote command's stdin and stdout. Default: those of this process. */
   readonly stdio?: readonly ['ignore' | 'inherit' | 'pipe' | number, 'inherit' | 'pipe'];
-  /** Whether the command there gets a terminal. Default false. */
+  /** Whether to allocate a remote terminal. Default false. */
   readonly isTerminal?: boolean;
-  /** Keeps what ssh and the command say until `speak` is called, or ssh fails. Default false. */
+  /** Buffers stderr until `speak` is called or ssh fails. Default false. */
   readonly isSilent?: boolean;
-  /** Changes what the command there says to people, such as a path that is another one here. */
+  /** Rewrites the remote command's stderr, for example to replace remote paths with local ones. */
   readonly rewrite?: (text: string) => string;
-  /** More options of ssh, such as `-L`. */
+  /** Additional ssh options, such as `-L`. */
   readonly options?: readonly string[];
 }
 
 export interface SshRun {
   readonly child: ChildProcess;
-  /** Resolves with the exit code of the command there. MESH_ERR_CLI_HOST where ssh failed, or there is no `mesh`. */
+  /**
+   * Resolves with the remote exit code. Rejects with MESH_ERR_CLI_HOST if ssh fails or the server
+   * has no `mesh`.
+   */
   readonly ended: Promise<number>;
   speak(): void;
 }
 
-/** MESH_ERR_CLI_HOST where there is no `ssh` here. `command`: null for none, as for a tunnel. */
+/**
+ * Pass a null `command` to run nothing, as for a tunnel. Throws MESH_ERR_CLI_HOST if `ssh` is not
+ * installed.
+ */
 export async function startSsh(
   host: string,
   command: string | null,
@@ -131,7 +148,7 @@ export async function startSsh(
     throw cliError('MESH_ERR_CLI_HOST', 'There is no program `ssh` here.', {
       hint: 'Install the client of OpenSSH, such as by `apt install openssh-client`.',
     });
-  // Else it says at the end of each command that the connection was closed.
+  // Without this log level, ssh prints "Connection closed" after every command.
   const terminal = isTerminal === true ? ['-t', '-o', 'LogLevel=ERROR'] : [];
   const args = [...(await sharedConnection()), ...terminal, ...options, '--', host];
   const child = spawn(ssh, command === null ? args : [...args, command], {
@@ -140,7 +157,7 @@ export async function startSsh(
   });
   let said = '';
   let isHeld = isSilent === true;
-  // What the command there says arrives here, too, unless it has a terminal.
+  // This includes the remote command's stderr, unless it has a terminal.
   child.stderr?.on('data', (bytes: Buffer) => {
     if (!isHeld) process.stderr.write(rewrite ? rewrite(bytes.toString()) : bytes);
     said = (said + bytes.toString('latin1')).slice(-SAID_MAX);
@@ -151,7 +168,7 @@ export async function startSsh(
   };
   const ended = (async () => {
     const [status, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals | null];
-    // A connection that is kept for the next command may keep it open, too.
+    // A persistent control connection may hold stderr open, so limit the wait.
     if (child.stderr?.readableEnded === false)
       await withTimeout(systemClock, LAST_WORDS_MS, once(child.stderr, 'end'));
     child.stderr?.destroy();
@@ -159,11 +176,11 @@ export async function startSsh(
       speak();
       throw connectionError(host, said);
     }
-    // A command in an app may say the same, and has said why.
+    // A command run by `mesh exec` can also exit with 127, and prints its own error.
     if (status === NOT_FOUND && command?.includes(` 'exec'`) === false) throw missingError(host);
     return status ?? 128 + (signal === 'SIGINT' ? 2 : 15);
   })();
-  // Met by whoever waits for the end.
+  // Callers see the rejection when they await `ended`.
   ended.catch(() => undefined);
   return { child, ended, speak };
 }
@@ -173,7 +190,10 @@ const missingError = (host: string): CodedError =>
     hint: `Bring it there with \`mesh --host ${host} setup\`.`,
   });
 
-/** What ssh says, in the order in which it is looked for; the sentence goes on from "There is no connection to HOST over SSH". */
+/**
+ * Patterns in ssh's output, in matching order, each with a reason and a hint. The reason follows
+ * "Could not connect to HOST over SSH".
+ */
 const REASONS: readonly (readonly [RegExp, string, string])[] = [
   [
     /REMOTE HOST IDENTIFICATION HAS CHANGED/,

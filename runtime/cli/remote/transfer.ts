@@ -1,13 +1,14 @@
 /**
- * A file on its way to another machine, which has most of its bytes already in packages of before.
+ * Delta transfer of a file to a receiver that already has most of its bytes in earlier packages.
  *
- *     here    the file, and its groups of pieces: 16 bytes of digest, 4 bytes of length each
- *     there   a bit for each group that it misses
- *     here    the pieces of these groups, in the same form
- *     there   a bit for each piece that it misses
- *     here    these pieces
+ *     sender     the offer, then the groups of pieces: a 16-byte digest and a 4-byte length each
+ *     receiver   a bitmap of the missing groups
+ *     sender     the list of pieces in those groups, in the same format
+ *     receiver   a bitmap of the missing pieces
+ *     sender     the bytes of those pieces
  *
- * Where nothing is known there, it asks for the bytes of all groups at once. The SHA-256 of the whole decides.
+ * If the receiver has none of the groups, it requests all bytes at once. The SHA-256 of the whole
+ * file verifies the result.
  */
 import { createHash } from 'node:crypto';
 import { type FileHandle, open } from 'node:fs/promises';
@@ -24,11 +25,11 @@ import {
 import { cliError } from '../errors.ts';
 import { type Channel } from './channel.ts';
 
-/** A list has a digest and a length for each. */
+/** Each list entry is a digest and a length. */
 const ROW_BYTES = PIECE_DIGEST_BYTES + 4;
-/** What a zip file can have, and more than any backup that is sent in one piece should. */
+/** Enough for the largest zip file, and for any backup that is reasonable to send as one file. */
 const SENT_BYTES_MAX = 64 * 1024 ** 3;
-/** A group has 256 pieces at most. */
+/** A group has at most 256 pieces. */
 const GROUP_BYTES_MAX = 256 * PIECE_MAX;
 const READ_BYTES = 1024 * 1024;
 
@@ -36,9 +37,9 @@ export const offerSchema = z.strictObject({
   bytes: z.int().min(0).max(SENT_BYTES_MAX),
   digest: z.string().regex(/^[0-9a-f]{64}$/),
   groups: z.int().min(0),
-  /** As in `SentFile`. */
+  /** See `SentFile`. */
   hasOffsets: z.boolean(),
-  /** What was put together of known pieces was another file, so all of it is sent. */
+  /** Disables reuse, because assembling the file from known pieces produced the wrong digest. */
   isWhole: z.boolean(),
 });
 export type Offer = z.infer<typeof offerSchema>;
@@ -46,7 +47,10 @@ export type Offer = z.infer<typeof offerSchema>;
 const needSchema = z.strictObject({ need: z.enum(['bytes', 'pieces']) });
 const listSchema = z.strictObject({ pieces: z.int().min(0) });
 
-/** Sends what is missing there. `offer` sends the offer within a message, and tells whether the file is wanted. */
+/**
+ * Sends the parts of a file that the receiver lacks. The `offer` callback sends the offer and
+ * returns whether the file is wanted.
+ */
 export async function sendFile(
   channel: Channel,
   path: string,
@@ -80,7 +84,7 @@ export async function sendFile(
   }
 }
 
-/** The pieces of a group with their places. */
+/** Returns the pieces of a group with their positions in the file. */
 function placed({ position, pieces }: Group): readonly (Piece & { readonly position: number })[] {
   let at = position;
   return pieces.map((piece) => {
@@ -115,13 +119,13 @@ export async function digestOf(path: string): Promise<string> {
   return hash.digest('hex');
 }
 
-/** Where bytes are that this machine has. */
+/** The location of a piece in a local file. */
 interface Place {
   readonly file: SentFile;
   readonly position: number;
 }
 
-/** The pieces of packages that lie here. */
+/** An index of the pieces in local packages. */
 class KnownPieces implements AsyncDisposable {
   readonly #places = new Map<string, Place>();
   readonly #files: SentFile[] = [];
@@ -148,8 +152,9 @@ class KnownPieces implements AsyncDisposable {
 const keyOf = ({ digest, length }: Piece): string => `${digest.toString('latin1')}${length}`;
 
 /**
- * Receives what is missing, and puts the file together in `out`, which is empty. False where it is another file then, because a package of
- * before is damaged: it has to be sent whole. `known` are looked through one after the other, until little is missing.
+ * Receives the missing pieces and assembles the file in `out`, which must be empty. The `known`
+ * packages are indexed in order until little is missing. Returns false if the digest does not match
+ * because an earlier package is corrupt; the file must then be resent in full.
  */
 export async function receiveFile(
   channel: Channel,
@@ -157,7 +162,7 @@ export async function receiveFile(
   { out, known }: { readonly out: FileHandle; readonly known: readonly string[] },
 ): Promise<boolean> {
   const { bytes, groups: count } = offer;
-  // Groups end where the content says so, so a few are small; so many are never.
+  // Group boundaries depend on the content, so a few groups can be small, but never this many.
   if (count > bytes / 2_048 + 1) throw invalid('it has too many groups');
   const groups = piecesIn(await channel.receiveBytes(count * ROW_BYTES), GROUP_BYTES_MAX);
   if (lengthOf(groups) !== bytes) throw invalid('its groups have another length than all of it');
@@ -211,7 +216,7 @@ export async function receiveFile(
   return hash.digest('hex') === offer.digest;
 }
 
-/** Where less of a file is missing, no more packages are looked through. */
+/** Stop indexing packages once less than this fraction of the file is missing. */
 const ENOUGH = 0.1;
 
 async function detailsOf(

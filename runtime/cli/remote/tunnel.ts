@@ -1,4 +1,7 @@
-/** `mesh --host … inspect`: the page of another machine in a browser of this one, for as long as the command runs. */
+/**
+ * `mesh --host … inspect`: forwards a server's dashboard to the local browser for as long as the
+ * command runs.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { connect } from 'node:net';
@@ -59,7 +62,7 @@ export async function inspectThere(host: string, line: CommandLine): Promise<Exi
   const signals = onSignals();
   const tunnel = await startSsh(host, null, {
     stdio: ['ignore', 'pipe'],
-    // Of its own, so that its ports end with it.
+    // Use a dedicated connection, so that the forwarded ports close when it exits.
     options: ['-N', '-S', 'none', '-o', 'ExitOnForwardFailure=yes', ...forwards],
   });
   signals.signal.addEventListener('abort', () => tunnel.child.kill(), { once: true });
@@ -94,7 +97,7 @@ export async function inspectThere(host: string, line: CommandLine): Promise<Exi
   }
 }
 
-/** When something answers at that port of this machine. */
+/** Resolves when the local port accepts connections. */
 async function opened(port: number, signal: AbortSignal): Promise<void> {
   for (const endMs = performance.now() + OPEN_TIMEOUT_MS; performance.now() < endMs;) {
     if (signal.aborted) return;
@@ -103,7 +106,7 @@ async function opened(port: number, signal: AbortSignal): Promise<void> {
       await once(socket, 'connect');
       return;
     } catch {
-      // ssh has not opened it yet.
+      // ssh has not opened the port yet.
       await pause(POLL_MS);
     } finally {
       socket.destroy();
@@ -115,7 +118,10 @@ async function opened(port: number, signal: AbortSignal): Promise<void> {
   );
 }
 
-/** Where somebody sits at a screen. Never as root, whose browser would run with all rights. */
+/**
+ * Opens a browser only in an interactive desktop session, and never as root, because the browser
+ * would run with full privileges.
+ */
 function openBrowser(url: string): boolean {
   const { CI, DISPLAY, WAYLAND_DISPLAY } = process.env;
   const isMac = process.platform === 'darwin';
@@ -125,7 +131,7 @@ function openBrowser(url: string): boolean {
   const program = programOnPath(isMac ? 'open' : 'xdg-open');
   if (program === null) return false;
   const child = spawn(program, [url], { stdio: 'ignore', detached: true });
-  // The address has been printed.
+  // Ignore failures, since the URL has already been printed.
   child.on('error', () => undefined).unref();
   return true;
 }

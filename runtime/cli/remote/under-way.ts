@@ -1,4 +1,7 @@
-/** Deployments on other machines whose end this one has not seen, because the connection or the command ended first. */
+/**
+ * Tracks remote deployments whose result was not seen because the connection closed or the command
+ * exited first.
+ */
 import { createHash } from 'node:crypto';
 import { mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,13 +14,13 @@ interface UnderWay {
   readonly host: string;
   readonly app: string;
   readonly digest: string;
-  /** By the clock of that machine. */
+  /** The start time, by the server's clock. */
   readonly sinceMs: number;
-  /** Of the command that still follows it. */
+  /** The local process that follows the deployment. */
   readonly pid: number;
 }
 
-/** Of a row of `mesh history --json`. */
+/** The relevant fields of a `mesh history --json` row. */
 interface Deployment {
   readonly digest: string;
   readonly version: string;
@@ -34,15 +37,15 @@ function folder(): string {
 const pathOf = ({ host, app }: Pick<UnderWay, 'host' | 'app'>): string =>
   join(folder(), createHash('sha256').update(`${host} ${app}`).digest('hex').slice(0, 32));
 
-/** Written before it starts. */
+/** Records a deployment before it starts. */
 export const noteUnderWay = (what: Omit<UnderWay, 'pid'>): void =>
   writeFileSync(pathOf(what), JSON.stringify({ ...what, pid: process.pid }), { mode: 0o600 });
 
-/** Its end was seen. */
+/** Removes the record once the result has been seen. */
 export const forgetUnderWay = (what: Pick<UnderWay, 'host' | 'app'>): void =>
   rmSync(pathOf(what), { force: true });
 
-/** Says in one line how each of them has ended on that machine. */
+/** Prints one line with the result of each recorded deployment on that server. */
 export async function reportEnds(host: string, out: Output): Promise<void> {
   for (const path of records()) {
     const found = read(path);
@@ -74,12 +77,12 @@ function records(): readonly string[] {
   try {
     return readdirSync(folder()).map((name) => join(folder(), name));
   } catch {
-    // Where nothing can be written, nothing was noted.
+    // The directory is not writable, so nothing was recorded.
     return [];
   }
 }
 
-/** Undefined where another command has removed it. */
+/** Returns undefined if another command has removed the record. */
 function read(path: string): UnderWay | undefined {
   try {
     return JSON.parse(readFileSync(path, 'utf8')) as UnderWay;

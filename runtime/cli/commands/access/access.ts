@@ -1,4 +1,7 @@
-/** `mesh access`: who may do what. The list of people decides; lines of authorized_keys only lead to it. */
+/**
+ * `mesh access`: manages users and their roles. The user list is authoritative; authorized_keys
+ * lines only refer to it.
+ */
 import { readFileSync, statSync } from 'node:fs';
 import { basename } from 'node:path';
 import { isName } from '../../../../machines/kernel/ids.ts';
@@ -33,14 +36,14 @@ import {
 } from './authorized-keys.ts';
 import { addressHere, findLogin, findProgram, type Login } from './login.ts';
 
-/** Fifty keys of the longest kind. */
+/** Enough for fifty keys of the longest type. */
 const KEYS_BYTES_MAX = 256 * 1024;
-/** What `ssh-keygen` calls a key unless it is told otherwise: it says nothing of a person. */
+/** Default file names, such as those of `ssh-keygen`, which do not identify a user. */
 const DEFAULT_NAMES = /^(?:id[_-].*|key|keys|authorized_keys)$/;
 
 interface GivenKeys {
   readonly keys: readonly string[];
-  /** Made by `mesh keygen`: it signs, and logs nobody in. */
+  /** A key from `mesh keygen`. It signs packages but cannot be used to log in. */
   readonly signing: Uint8Array | null;
   readonly names: readonly string[];
 }
@@ -49,7 +52,7 @@ async function keysOf(file: string): Promise<GivenKeys> {
   const isStdin = file === '-';
   const bytes = isStdin ? await readStdin(KEYS_BYTES_MAX) : readKeys(file);
   const source = isStdin ? 'What stdin has' : file;
-  // A key is ASCII, whatever its comment is.
+  // Decode leniently: the key itself is ASCII, even if its comment is not.
   const content = savedText(bytes, source, { isLenient: true });
   if (!isStdin && content.includes('BEGIN PUBLIC KEY')) {
     const { name, publicKey } = readPublicKey(file);
@@ -77,7 +80,10 @@ function readKeys(file: string): Buffer {
   throw accessError('MESH_ERR_ACCESS_KEY', `${file} is no file of public keys.`);
 }
 
-/** The first that can be a name: `Alice Smith` is none, `Alice` is alice. */
+/**
+ * Returns the explicit name, or else the first valid candidate (`Alice` becomes alice;
+ * `Alice Smith` is invalid).
+ */
 function nameFor(said: string | undefined, found: readonly string[]): string {
   const name = said ?? found.map((one) => one.toLowerCase().replaceAll(/[_.]/g, '-')).find(isName);
   if (name !== undefined && isName(name)) return name;
@@ -99,14 +105,14 @@ function appsOf({ options }: Invocation): readonly string[] | undefined {
   throw cliError('MESH_ERR_CLI_USAGE', `--app "${wrong}" is not the name of an app.`);
 }
 
-/** Hosts are compared as `mesh run --host` writes them. */
+/** Normalizes hosts the same way as `mesh run --host`, so that they can be compared. */
 async function hostsOf(invocation: Invocation): Promise<readonly string[] | undefined> {
   if (invocation.options['host'] === undefined) return undefined;
   const { hostsOf: claimsOf } = await import('../app/run.ts');
   return (await claimsOf(invocation))?.map(({ host }) => host);
 }
 
-/** The mesh runs as the owner of its folder, and sshd starts commands as him. */
+/** The mesh runs as the owner of its state directory, so sshd must run commands as that user. */
 function refuseOtherUser(home: string): void {
   const { uid } = statSync(ensureHome(home).home);
   if (uid === process.geteuid?.()) return;
@@ -117,7 +123,10 @@ function refuseOtherUser(home: string): void {
   );
 }
 
-/** A key says who somebody is, and sshd takes the first line that has it. */
+/**
+ * Rejects keys that are already in use. A key identifies one user, and sshd uses the first line
+ * that matches it.
+ */
 function refuseTaken(
   { name, keys }: PersonRecord,
   people: readonly PersonRecord[],
@@ -139,7 +148,10 @@ function refuseTaken(
   }
 }
 
-/** Keeps what `decide` makes of a person, and gives his keys their lines. */
+/**
+ * Stores the user record that `decide` returns, and writes an authorized_keys line for each of its
+ * keys.
+ */
 async function put(
   { home, out }: Invocation,
   name: string,
@@ -218,7 +230,7 @@ export const add: Run = async (invocation) => {
 
 const whereToLogIn = async (): Promise<string> => `${(await findLogin()).user}@${addressHere()}`;
 
-/** Without options it writes his lines again. */
+/** Without options, this only rewrites the user's authorized_keys lines. */
 export const set: Run = async (invocation) => {
   const { args, options, home, out } = invocation;
   const name = args['name'] ?? '';
@@ -244,7 +256,10 @@ export const set: Run = async (invocation) => {
   noteSigned(out, signed);
 };
 
-/** Keys that were trusted for somebody's deployments, and the apps that run what was signed with them. */
+/**
+ * Stops trusting a user's signing keys. Returns the removed keys and the apps that run packages
+ * signed with them.
+ */
 async function takeBackTrust(home: string, signers: readonly string[], person: Person | null) {
   const removed = await distrustSigners(home, signers, person);
   const left = await createTrustStore(homePaths(home).trust).list();
@@ -262,7 +277,7 @@ function noteSigned(out: Output, apps: readonly string[]): void {
 
 type LoginState = 'ok' | 'missing' | 'edited' | 'open' | '-';
 
-/** Whether sshd still lets him in by our lines alone. */
+/** Checks that the user's keys can log in only through the lines that `mesh` wrote. */
 function stateOf(
   { keys, name }: PersonRecord,
   lines: readonly KeyLine[],
@@ -270,7 +285,7 @@ function stateOf(
   program: readonly string[],
 ): LoginState {
   const states = keys.map((key): LoginState => {
-    // sshd takes the first.
+    // sshd uses the first matching line.
     const first = lines.find((one) => one.key === key);
     if (first === undefined) return 'missing';
     if (first.ours?.home !== home || first.ours.name !== name) return 'open';
@@ -286,7 +301,7 @@ const ADVICE: { readonly [State in LoginState]?: string } = {
   open: 'has a line before ours, by which the key may do EVERYTHING',
 };
 
-/** Whose lines lead to nobody any more. */
+/** Names of removed users who still have lines in authorized_keys. */
 const linesLeft = (text: string, home: string, people: readonly PersonRecord[]): string[] =>
   keyLinesIn(text).flatMap(({ ours }) =>
     ours?.home === home && !people.some(({ name }) => name === ours.name) ? [ours.name] : [],
@@ -336,12 +351,13 @@ export const rm: Run = async ({ args, home, out }) => {
   await changePeople(
     home,
     (people) => {
-      // Removed on another machine, where the line of this one was out of reach.
+      // The user may have been removed on another server, which cannot edit this server's
+      // authorized_keys.
       const isLeft = linesLeft(readAuthorizedKeys(login.file), home, people).includes(name);
       record = isLeft ? undefined : personIn(people, name);
       return people.filter((one) => one !== record);
     },
-    // He may do nothing from here on, also where his line stays.
+    // Access is revoked at this point, even if the line cannot be removed.
     () =>
       replaceLines(login.file, { home, name }, []).catch((error: unknown) => {
         failure = error;

@@ -1,4 +1,7 @@
-/** What people of `mesh access` may type, and how it is read: as the table of commands says, and never more loosely. */
+/**
+ * The commands that `mesh access` users may run. Parsing follows the command table and is never
+ * more lenient than it.
+ */
 import { parseArgs, type ParseArgsOptionDescriptor } from 'node:util';
 import { isName } from '../../../../machines/kernel/ids.ts';
 import { accessError } from '../../../mesh/access/errors.ts';
@@ -13,26 +16,29 @@ import type { GitRequest } from '../git/hook.ts';
 import { ALIASES } from '../../other-words.ts';
 
 interface Allowed {
-  /** Of the app that is the first operand. Null: it is about no app. */
+  /** The permission required for the app in the first operand. Null if the command takes no app. */
   readonly needs: Need | null;
-  /** Whether the app can be left out: then it shows his apps. Default false. */
+  /** Whether the app can be omitted to show all of the user's apps. Default false. */
   readonly isForAll?: true;
-  /** Long names. All others are refused: they name files of this machine, or reach beyond the app. */
+  /**
+   * Long names of the allowed options. Other options are rejected because they name files on this
+   * server or affect more than the app.
+   */
   readonly options?: readonly string[];
-  /** Operands after the app that are refused, with what to say. */
+  /** Checks the operands after the app. Returns a description of the forbidden action, if any. */
   readonly refuses?: (operands: readonly string[]) => string | undefined;
 }
 
 const FOLLOW = ['detach', 'timeout'];
 const OF_RUN = 'min max strategy host path env process older origin'.split(' ');
-/** They only say how the result is written. */
+/** These options only affect the output format. */
 const OUTPUT = new Set(['json', 'progress']);
 
-/** A path would be one of this machine: it could pack what others keep here. */
+/** A path would refer to this server, which would let a user package other users' files. */
 const refusePath = ([source = '']: readonly string[]): string | undefined =>
   isDigestOrBeginning(source) ? undefined : `deploy "${source}" of this machine`;
 
-/** By name. What is missing here is refused. */
+/** Allowed commands by name. Any other command is rejected. */
 export const ALLOWED: ReadonlyMap<string, Allowed> = new Map<string, Allowed>([
   [
     'run',
@@ -42,7 +48,8 @@ export const ALLOWED: ReadonlyMap<string, Allowed> = new Map<string, Allowed>([
       refuses: refusePath,
     },
   ],
-  // It checks the app itself, and refuses in a form that `mesh` on the other machine reads.
+  // `receive` checks the app itself, and reports errors in the format that the remote `mesh`
+  // expects.
   ['receive', { needs: null }],
   ['restart', { needs: 'change', options: FOLLOW }],
   ['rollback', { needs: 'change', options: [...FOLLOW, 'settings'] }],
@@ -65,7 +72,7 @@ export const ALLOWED: ReadonlyMap<string, Allowed> = new Map<string, Allowed>([
   ['ps', { needs: null }],
   ['top', { needs: null }],
   ['node ls', { needs: null }],
-  // For himself alone.
+  // Users can run these only for their own account.
   ['access link', { needs: null }],
   ['access logout', { needs: null }],
   ['help', { needs: null }],
@@ -73,16 +80,17 @@ export const ALLOWED: ReadonlyMap<string, Allowed> = new Map<string, Allowed>([
   ['explain', { needs: null }],
 ]);
 
-/** What somebody asks sshd for, after his rights were checked. */
+/** A user's SSH request, after authorization. */
 type PersonRequest =
   | { readonly kind: 'help' }
-  /** For `runCli`, in a form that it reads in one way alone. */
+  /** Arguments for `runCli`, normalized so that they are unambiguous. */
   | { readonly kind: 'mesh'; readonly argv: readonly string[] }
   | { readonly kind: 'git'; readonly service: GitRequest['service']; readonly app: string };
 
 /**
- * `words`: undefined where a shell would do more than split the line. MESH_ERR_ACCESS_REFUSED for what he may not,
- * MESH_ERR_CLI_USAGE for what is no command.
+ * Parses and authorizes a request. `words` is undefined if the line uses shell features other than
+ * word splitting. Throws MESH_ERR_ACCESS_REFUSED for a forbidden command and MESH_ERR_CLI_USAGE for
+ * an invalid one.
  */
 export function requestIn(person: Person, words: readonly string[] | undefined): PersonRequest {
   if (words === undefined)
@@ -93,7 +101,7 @@ export function requestIn(person: Person, words: readonly string[] | undefined):
   const [program = '', ...given] = words;
   if (program === 'git-receive-pack' || program === 'git-upload-pack') {
     const app = given.length === 1 ? appOfRepository(given[0] ?? '') : undefined;
-    // Who may only look sees no sources.
+    // Viewers may not read source code.
     checkApp(person, app ?? given.join(' '), 'change');
     return { kind: 'git', service: program, app: app ?? '' };
   }
@@ -173,21 +181,23 @@ function parsed(args: readonly string[], known: readonly OptionSpec[]) {
   try {
     return parseArgs({ args: [...args], options, allowPositionals: true, tokens: true });
   } catch (error) {
-    // What follows the first sentence is about positional arguments that begin with a hyphen.
+    // Keep only the first sentence. The rest is advice about positional arguments that begin with a
+    // hyphen.
     const [message = ''] = (error as Error).message.split('. ');
     throw cliError('MESH_ERR_CLI_USAGE', `${message.replace(/\.$/, '')}.`);
   }
 }
 
-/** What no shell would change, outside of quotes. */
+/** Characters that no shell treats specially outside quotes. */
 const PLAIN = /[A-Za-z0-9_@%+=:,./\u0080-\uFFFF-]+/y;
 const QUOTED = /'([^']*)'/y;
 const ESCAPED = /\\'/y;
 const SPACE = /[ \t]+/y;
 
 /**
- * The words of a line as `mesh --host` writes it, and as people type it to ssh(1) (XCU §2.2). Undefined where a shell would do
- * more than split it: expand, redirect, or run something else.
+ * Splits a command line as written by `mesh --host` or typed for ssh(1) (XCU §2.2). Returns
+ * undefined if a shell would do more than split it, such as expand, redirect or run another
+ * command.
  */
 export function wordsIn(line: string): readonly string[] | undefined {
   const words: string[] = [];

@@ -1,4 +1,7 @@
-/** Our lines in an authorized_keys file, sshd(8): each lets one key run one command. All others stay byte for byte. */
+/**
+ * Edits our lines in an sshd(8) authorized_keys file. Each restricts one key to one command. Other
+ * lines are preserved byte for byte.
+ */
 import {
   chmodSync,
   existsSync,
@@ -16,19 +19,19 @@ import { writeAtomically } from '../../../system/durable.ts';
 import { quoted } from '../../output/format.ts';
 import { checkIsOurs } from '../../safe-folder.ts';
 
-/** A key that logs in, whoever wrote its line. */
+/** A line that authorizes a key, whether or not `mesh` wrote it. */
 export interface KeyLine {
-  /** From 1. */
+  /** 1-based line number. */
   readonly line: number;
   readonly text: string;
   /** `ssh-ed25519 AAAA…` */
   readonly key: string;
-  /** Whose it is, of which mesh; null for a line of somebody else. */
+  /** The mesh and user that the line belongs to, or null if `mesh` did not write it. */
   readonly ours: { readonly home: string; readonly name: string } | null;
 }
 
 const KEY = /^(?:(?:ssh|ecdsa|sk)-[\w@.-]+) +[A-Za-z0-9+/]+=*(?=\s|$)/;
-/** Up to a space that is not in quotes; `\"` is a quote in them. */
+/** Options end at the first unquoted space. Inside quotes, `\"` is an escaped quote. */
 const OPTIONS = /^(?:[^\s"]|"(?:\\"|[^"])*")+[ \t]+/;
 const COMMAND = /(?:^|,)command="((?:\\"|[^"])*)"/i;
 /** The end of the command that `lineFor` writes. */
@@ -36,10 +39,13 @@ const OURS = /access shell --home ('(?:[^']|'\\'')*') ([a-z0-9-]+)(?: SHA256:\S+
 
 const unquoted = (text: string): string => text.slice(1, -1).replaceAll(String.raw`'\''`, "'");
 
-/** Of bytes that were read as characters. */
+/** Decodes UTF-8 bytes that were read as Latin-1. */
 const textOf = (bytes: string): string => Buffer.from(bytes, 'latin1').toString();
 
-/** With a terminal, so that `logs -f` ends with Ctrl-C and a secret is not shown; without forwarding, X11 or ~/.ssh/rc. */
+/**
+ * Allows a pty, so that Ctrl-C stops `logs -f` and secrets are not echoed. Disables forwarding, X11
+ * and ~/.ssh/rc.
+ */
 export function lineFor(
   program: readonly string[],
   { home, name, key }: { readonly home: string; readonly name: string; readonly key: string },
@@ -54,7 +60,7 @@ export function lineFor(
   return Buffer.from(line).toString('latin1');
 }
 
-/** `text`: as `readAuthorizedKeys` gives it. */
+/** `text` is the result of `readAuthorizedKeys`. */
 export function keyLinesIn(text: string): readonly KeyLine[] {
   return text.split('\n').flatMap((whole, index) => {
     const line = whole.trim();
@@ -69,7 +75,10 @@ export function keyLinesIn(text: string): readonly KeyLine[] {
   });
 }
 
-/** Bytes as characters, so that comments in any encoding survive. Empty where there is no such file. */
+/**
+ * Reads the file as Latin-1, so that comments in any encoding survive. Returns '' if the file does
+ * not exist.
+ */
 export function readAuthorizedKeys(file: string): string {
   try {
     return readFileSync(file, 'latin1');
@@ -79,7 +88,10 @@ export function readAuthorizedKeys(file: string): string {
   }
 }
 
-/** Replaces the lines of one person of one mesh. MESH_ERR_ACCESS_FILE where sshd would ignore the file. */
+/**
+ * Replaces one user's lines for one mesh. Throws MESH_ERR_ACCESS_FILE if sshd would ignore the
+ * file.
+ */
 export async function replaceLines(
   file: string,
   { home, name }: { readonly home: string; readonly name: string },
@@ -103,7 +115,7 @@ export async function replaceLines(
       mkdirSync(folder, { recursive: true, mode: 0o700 });
       chmodSync(folder, 0o700);
     }
-    // A link stays one.
+    // Write through a symlink instead of replacing it.
     const place = lstatSync(file, { throwIfNoEntry: false }) ? realpathSync(file) : file;
     const mode = statSync(place, { throwIfNoEntry: false })?.mode ?? 0o600;
     await writeAtomically(
@@ -119,7 +131,7 @@ export async function replaceLines(
   }
 }
 
-/** sshd reads no keys that others could have written (StrictModes). */
+/** sshd ignores a key file that other users can write to (StrictModes). */
 function refuseIgnored(file: string): void {
   try {
     checkIsOurs(file, 'The file');

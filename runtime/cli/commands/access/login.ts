@@ -1,4 +1,7 @@
-/** How people reach this mesh by SSH: where sshd(8) looks for keys, what it runs, and what keeps it from that. */
+/**
+ * Finds out how users reach this mesh over SSH: where sshd(8) looks for keys, what it runs, and
+ * which settings get in the way.
+ */
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { userInfo, type UserInfo } from 'node:os';
@@ -11,18 +14,21 @@ import { VERSION } from '../../../system/version.ts';
 const execute = promisify(execFile);
 const ASK_TIMEOUT_MS = 5_000;
 const SSHD = '/usr/sbin/sshd';
-/** Where sshd has another configuration than that of the machine. */
+/** Overrides the authorized_keys path, for an sshd that does not use the system configuration. */
 const FILE_VARIABLE = 'MESH_AUTHORIZED_KEYS';
 
 export interface Login {
   readonly user: string;
-  /** The authorized_keys that sshd reads for this user. */
+  /** The authorized_keys file that sshd reads for this user. */
   readonly file: string;
-  /** Why nobody can log in there by a key, or could do more than he may; for people. */
+  /** Human-readable reasons why key logins would fail or grant too much access. */
   readonly problems: readonly string[];
 }
 
-/** Of the user whom this process runs as; what cannot be found out is left out. MESH_ERR_ACCESS_FILE. */
+/**
+ * Describes the SSH login of the current user, skipping checks that cannot be made. Throws
+ * MESH_ERR_ACCESS_FILE.
+ */
 export async function findLogin(): Promise<Login> {
   const { username: user, homedir, shell } = whoIsHere();
   const said = process.env[FILE_VARIABLE] ?? '';
@@ -64,7 +70,10 @@ function whoIsHere(): UserInfo<string> {
   }
 }
 
-/** What it says depends on who logs in. Only root can ask; undefined for others, and where sshd is not set up. */
+/**
+ * Returns the effective sshd settings for a user, or undefined if this process is not root or sshd
+ * is not configured.
+ */
 async function sshdSettings(
   user: string,
 ): Promise<ReadonlyMap<string, readonly string[]> | undefined> {
@@ -79,7 +88,8 @@ async function sshdSettings(
     }
     return found;
   } catch {
-    // Without host keys or its folder in /run it says nothing, and nobody can log in anyway.
+    // `sshd -T` fails without host keys or its directory in /run. In that case no one can log in
+    // anyway.
     return undefined;
   }
 }
@@ -89,7 +99,7 @@ function problemsIn(settings: ReadonlyMap<string, readonly string[]>, user: stri
   const open = (settings.get('acceptenv') ?? []).filter((name) =>
     /^(?:\*|\?|N[^G]*\*|NODE_|MESH_|LD_|BASH_ENV)/.test(name),
   );
-  /** Patterns such as `ann@10.*` are taken to mean this user, if they begin so. */
+  /** For a pattern such as `ann@10.*`, only the user part is compared. */
   const isListed = (allow: string, deny: string): boolean => {
     const names = (list: string) => (settings.get(list) ?? []).map((one) => one.split('@')[0]);
     const isIn = (list: string) =>
@@ -111,7 +121,10 @@ function problemsIn(settings: ReadonlyMap<string, readonly string[]>, user: stri
   ].filter((problem) => problem !== false);
 }
 
-/** What sshd is told to start: the `mesh` that upgrades replace, where one of this release is installed for all. */
+/**
+ * Returns the command that sshd should run. Prefers a system-wide `mesh` of this version, because
+ * its path survives upgrades.
+ */
 export async function findProgram(): Promise<readonly string[]> {
   const [node = process.execPath, script = ''] = process.argv;
   const installed = PATH_DEFAULT.split(':')
@@ -123,10 +136,10 @@ export async function findProgram(): Promise<readonly string[]> {
     const { stdout } = await execute(installed, ['--version'], options);
     return stdout.trim() === VERSION ? [installed] : [node, script];
   } catch {
-    // It needs a Node that sshd does not find.
+    // The installed `mesh` needs a Node that is not on sshd's PATH.
     return [node, script];
   }
 }
 
-/** Names of the host keys' machine are not known here; the address of an SSH session is. */
+/** The server's public host name is unknown, so use the address of the current SSH session. */
 export const addressHere = (): string => process.env['SSH_CONNECTION']?.split(' ')[2] ?? 'MACHINE';

@@ -1,4 +1,7 @@
-/** `mesh access shell NAME`: what sshd starts for the key of a person, whatever he asks for. */
+/**
+ * `mesh access shell NAME`: the forced command that sshd runs for a user's key, whatever the client
+ * requested.
+ */
 import { setInterval } from 'node:timers';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { accessError } from '../../../mesh/access/errors.ts';
@@ -13,14 +16,14 @@ import { serveGit } from '../git/hook.ts';
 import { Output } from '../../output/output.ts';
 import { ALLOWED, requestIn, wordsIn } from './allowed-commands.ts';
 
-/** How long a session goes on after somebody has changed what its person may do. */
+/** The longest that a session keeps running after its user's permissions change. */
 const POLL_MS = 1_000;
 /** Column of the summaries in the help. */
 const SUMMARY_AT = 38;
-/** They would lead to another mesh, or machine. */
+/** These environment variables would redirect the command to another mesh or server. */
 const LEADING_AWAY = ['MESH_HOME', 'MESH_CONFIG', 'MESH_HOST'];
 
-/** Only `SSH_ORIGINAL_COMMAND` says what is to be done: there is no shell on the way. */
+/** Runs the request in `SSH_ORIGINAL_COMMAND` without passing it through a shell. */
 export const run: Run = async ({ args, options, home }) => {
   const line = process.env['SSH_ORIGINAL_COMMAND'] ?? '';
   const words = wordsIn(line);
@@ -28,7 +31,7 @@ export const run: Run = async ({ args, options, home }) => {
   const out = new Output({ json, progress: 'auto' });
   try {
     const { name, apps, may, hosts, since, keys } = await readPerson(home, args['name'] ?? '');
-    // A line may be left over, also from a change on another machine.
+    // The authorized_keys line may be stale, for example after a change on another server.
     if (!keys.some((key) => fingerprintOf(key) === args['key']))
       throw accessError('MESH_ERR_ACCESS_REFUSED', `This key is not one of ${name} any more.`);
     const person: Person = { name, apps, may, since, ...(hosts && { hosts }) };
@@ -39,7 +42,7 @@ export const run: Run = async ({ args, options, home }) => {
     }
     for (const variable of LEADING_AWAY) delete process.env[variable];
     Object.assign(process.env, asPerson(person));
-    // A digest is never taken for a file that lies in somebody's home.
+    // Make sure that a digest is never mistaken for a file in the home directory.
     process.chdir('/');
     endWithRights(home, person, out);
     if (request.kind === 'git') return await serveGit({ home, ...request });
@@ -64,7 +67,10 @@ function helpFor(person: Person): string {
   return `${person.name} may ${rightsText(person)}. There is no shell. From your own machine:\n\n${rows.join('\n')}`;
 }
 
-/** Also a session that follows logs ends when its person is removed. */
+/**
+ * Exits when the user is removed or their permissions change, so that long sessions such as
+ * `logs -f` end too.
+ */
 function endWithRights(home: string, person: Person, out: Output): void {
   const timer = setInterval(() => {
     void readPeople(home).then(

@@ -1,4 +1,4 @@
-/** `mesh git create`, `ls` and `rm`, and the other end of a push. */
+/** `mesh git create`, `ls` and `rm`, and the server side of a push. */
 import { isIPv6 } from 'node:net';
 import { hostname, userInfo } from 'node:os';
 import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
@@ -18,7 +18,10 @@ import { openWithHook, serveGit } from './hook.ts';
 
 const SSH_PORT = '22';
 
-/** As the caller's SSH reaches it: by the address that it came to, unless it is said, such as by `mesh --host`. */
+/**
+ * Returns this server's SSH address: the given one (from `mesh --host`, for example), or else that
+ * of the current SSH session.
+ */
 function machineOf(said: string | undefined): string {
   if (said !== undefined) {
     const machine = said.replace(/^ssh:\/\//, '').replace(/\/$/, '');
@@ -41,7 +44,8 @@ export const create: Run = async ({ args, options, home, out }) => {
   });
   const branch = await branchOf(repository);
   const url = `ssh://${machine}${encodeURI(repository)}`;
-  // Whoever is no root there becomes it by `mesh`, which is all that sudo may let him start.
+  // A non-root user must push through `mesh`, which may be the only command that sudo allows them
+  // to run.
   const isSudo = process.env['SUDO_USER'] !== undefined && !machine.startsWith('root@');
   const commands = [
     `git remote add mesh ${url}`,
@@ -52,7 +56,7 @@ export const create: Run = async ({ args, options, home, out }) => {
   out.note(`Each push to ${branch} deploys ${app}. Call these in your clone.`);
 };
 
-/** In place of Git's own `git-receive-pack`, for somebody who may use sudo. */
+/** Replaces Git's own `git-receive-pack` for users who need sudo. */
 export const receive: Run = ({ args, home }) => {
   const path = args['path'] ?? '';
   const app = appOfRepository(path);

@@ -8,7 +8,10 @@ import { showDeployment } from '../../output/follow-deployment.ts';
 import { withDeployContext } from '../../worker-pool.ts';
 import { claimsOf } from '../app/run.ts';
 
-/** The `update` hook of a repository. If it fails, Git rejects the branch, so that it can be pushed again. */
+/**
+ * The `update` hook of a repository. If it fails, Git rejects the push, so the same commit can be
+ * pushed again.
+ */
 export const deploy: Run = async (invocation) => {
   const [app = '', ref = '', old = '', commit = ''] = invocation.operands;
   const { home, out } = invocation;
@@ -32,7 +35,7 @@ async function deployCheckout(
   const request = { app, folder: '.', ...source, ...(hosts && { hosts }) };
   const control = connectControl(invocation.home);
   const before = process.cwd();
-  // With a relative path, notes name the files as they are named in the repository.
+  // Use a relative path, so that messages show file paths as they appear in the repository.
   process.chdir(folder);
   try {
     return await withDeployContext(invocation, ({ pool }) =>

@@ -1,4 +1,7 @@
-/** Connects the repository of an app to this command: through its hook, and through the streams of an SSH session. */
+/**
+ * Connects an app's Git repository to the CLI, through its hook and through the streams of an SSH
+ * session.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -9,14 +12,17 @@ import { cliError } from '../../errors.ts';
 import type { ExitCode } from '../../exit-code.ts';
 import { quoted } from '../../output/format.ts';
 
-/** As `openRepository`, and installs the hook that deploys each push. */
+/** Like `openRepository`, but also installs the hook that deploys each push. */
 export const openWithHook: typeof openRepository = async (home, app, options) => {
   const repository = await openRepository(home, app, options);
   writeHook(repository, home, app);
   return repository;
 };
 
-/** Git calls it for each branch and tag, before it takes the new state, which it leaves where the hook fails. */
+/**
+ * Git runs this hook before it updates each branch or tag, and rejects the update if the hook
+ * fails.
+ */
 function writeHook(repository: string, home: string, app: string): void {
   const [node, script] = [process.execPath, process.argv[1] ?? ''].map(quoted);
   const apps = process.env['MESH_APPS_DIR'];
@@ -40,8 +46,9 @@ export interface GitRequest {
 }
 
 /**
- * Answers `git push`, `git fetch` and `git clone` of somebody without a shell, with the streams of this process.
- * The caller has checked the rights; a repository is made by the first push. MESH_ERR_CLI_USAGE.
+ * Serves `git push`, `git fetch` and `git clone` over this process's stdio, for a user without a
+ * shell. The caller must check permissions. The first push creates the repository. Throws
+ * MESH_ERR_CLI_USAGE.
  */
 export async function serveGit({ home, service, app }: GitRequest): Promise<ExitCode> {
   if (service === 'git-upload-pack' && !repositoriesIn(home).includes(app))
