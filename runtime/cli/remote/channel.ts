@@ -91,8 +91,9 @@ export class Channel implements Disposable {
         this.#ahead = this.#ahead.subarray(at + MAGIC.length);
         return;
       }
-      if (this.#ahead.length > GREETING_MAX) throw this.#damaged('it is not `mesh`');
-      if (!(await this.#more())) throw this.#damaged('it ended at once');
+      if (this.#ahead.length > GREETING_MAX)
+        throw this.#damaged('the remote program is not `mesh`');
+      if (!(await this.#more())) throw this.#damaged('the connection closed immediately');
     }
   }
 
@@ -116,21 +117,21 @@ export class Channel implements Disposable {
    * or with MESH_ERR_CLI_TRANSFER.
    */
   async receive<Message>(schema: z.ZodType<Message>): Promise<Message | undefined> {
-    if (this.#rest.length > 0) throw this.#damaged('bytes are left over');
+    if (this.#rest.length > 0) throw this.#damaged('received more bytes than expected');
     const frame = await this.#frame();
     if (frame === undefined) return undefined;
-    if (frame.type !== 'j') throw this.#damaged('bytes came instead of a message');
+    if (frame.type !== 'j') throw this.#damaged('expected a message but received bytes');
     let message: unknown;
     try {
       message = parseStrictJsonBytes(frame.payload);
     } catch (cause) {
-      throw this.#damaged('a message is not JSON', cause);
+      throw this.#damaged('a message is not valid JSON', cause);
     }
     if (typeof message === 'object' && message !== null && 'error' in message)
       throw CodedError.fromJSON(message.error);
     const parsed = schema.safeParse(message);
     if (parsed.success) return parsed.data;
-    throw this.#damaged('it sent an unknown message', parsed.error);
+    throw this.#damaged('received an unknown message', parsed.error);
   }
 
   /**
@@ -153,8 +154,8 @@ export class Channel implements Disposable {
     let bytes = this.#rest.length;
     while (bytes < length) {
       const frame = await this.#frame();
-      if (frame === undefined) throw this.#damaged('it ended too early');
-      if (frame.type === 'j') throw this.#damaged('a message came instead of bytes');
+      if (frame === undefined) throw this.#damaged('the connection closed too early');
+      if (frame.type === 'j') throw this.#damaged('expected bytes but received a message');
       parts.push(frame.type === 'z' ? this.#inflated(frame.payload) : frame.payload);
       bytes += parts.at(-1)?.length ?? 0;
     }
@@ -174,13 +175,14 @@ export class Channel implements Disposable {
     for (;;) {
       if (!(await this.#has(HEADER_BYTES))) {
         if (this.#ahead.length === 0) return undefined;
-        throw this.#damaged('it ended too early');
+        throw this.#damaged('the connection closed too early');
       }
       const type = String.fromCharCode(this.#ahead[0] ?? 0);
       const length = this.#ahead.readUInt32BE(1);
       if (!isFrameType(type) || length > (type === 'j' ? MESSAGE_MAX : FRAME_MAX))
-        throw this.#damaged('it sent something else');
-      if (!(await this.#has(HEADER_BYTES + length))) throw this.#damaged('it ended too early');
+        throw this.#damaged('received an invalid frame');
+      if (!(await this.#has(HEADER_BYTES + length)))
+        throw this.#damaged('the connection closed too early');
       const payload = this.#ahead.subarray(HEADER_BYTES, HEADER_BYTES + length);
       this.#ahead = this.#ahead.subarray(HEADER_BYTES + length);
       if (type !== '.') return { type, payload };
@@ -197,12 +199,12 @@ export class Channel implements Disposable {
    */
   async #more(): Promise<boolean> {
     const reading = this.#chunks.next().catch((cause: unknown) => {
-      throw cause instanceof CodedError ? cause : this.#damaged('the connection ended', cause);
+      throw cause instanceof CodedError ? cause : this.#damaged('the connection closed', cause);
     });
     const next = await withTimeout(systemClock, this.#silenceMs, reading);
     if (next === undefined) {
       this.#input.destroy();
-      throw this.#damaged(`it has been silent for ${this.#silenceMs / 1_000} s`);
+      throw this.#damaged(`nothing was received for ${this.#silenceMs / 1_000} s`);
     }
     if (next.done === true) return false;
     this.#ahead = this.#ahead.length === 0 ? next.value : Buffer.concat([this.#ahead, next.value]);
@@ -213,20 +215,20 @@ export class Channel implements Disposable {
     try {
       return inflateRawSync(payload, { maxOutputLength: FRAME_MAX });
     } catch (cause) {
-      throw this.#damaged('its compressed data is damaged', cause);
+      throw this.#damaged('the compressed data is corrupt', cause);
     }
   }
 
   async #write(type: FrameType, payload: Uint8Array): Promise<void> {
     if (this.#output.destroyed || this.#output.writableEnded)
-      throw this.#damaged('the connection ended');
+      throw this.#damaged('the connection closed');
     if (this.#put(type, payload)) return;
     const hasRoom = await withTimeout(
       systemClock,
       this.#silenceMs,
       this.#room.promise.then(() => true),
     );
-    if (!hasRoom) throw this.#damaged('it takes nothing more');
+    if (!hasRoom) throw this.#damaged('the other side stopped reading');
   }
 
   #put(type: FrameType, payload: Uint8Array): boolean {
@@ -238,9 +240,13 @@ export class Channel implements Disposable {
   }
 
   #damaged(reason: string, cause?: unknown): CodedError {
-    return cliError('MESH_ERR_CLI_TRANSFER', `Sending to or from ${this.peer}: ${reason}.`, {
-      cause,
-    });
+    return cliError(
+      'MESH_ERR_CLI_TRANSFER',
+      `The transfer to or from ${this.peer} failed: ${reason}.`,
+      {
+        cause,
+      },
+    );
   }
 }
 

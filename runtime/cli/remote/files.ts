@@ -59,7 +59,7 @@ export class RemoteFiles implements AsyncDisposable {
     if (hello === undefined) throw await olderError(host);
     if (hello.version !== VERSION)
       out.note(
-        `${host} has mesh ${hello.version}, and this is ${VERSION}. Bring this one there: mesh --host ${host} setup`,
+        `${host} has mesh ${hello.version}, but the local version is ${VERSION}. To install it on the server, run: mesh --host ${host} setup`,
       );
     return new RemoteFiles(out, channel, run, hello);
   }
@@ -143,7 +143,7 @@ export class RemoteFiles implements AsyncDisposable {
     } finally {
       progress.end();
     }
-    throw cliError('MESH_ERR_CLI_TRANSFER', `${name} arrived damaged twice.`);
+    throw cliError('MESH_ERR_CLI_TRANSFER', `${name} was corrupted in transit twice.`);
   }
 
   async #ask(request: object): Promise<Answer> {
@@ -158,7 +158,7 @@ export class RemoteFiles implements AsyncDisposable {
   }
 }
 
-const ended = () => cliError('MESH_ERR_CLI_TRANSFER', 'The other machine ended the connection.');
+const ended = () => cliError('MESH_ERR_CLI_TRANSFER', 'The server closed the connection.');
 
 async function olderError(host: string) {
   const run = await startSsh(host, meshCommand(['--version']), { stdio: ['ignore', 'pipe'] });
@@ -167,7 +167,7 @@ async function olderError(host: string) {
   await run.ended;
   return cliError(
     'MESH_ERR_CLI_HOST',
-    `${host} has mesh ${version || 'of an unknown version'}, which takes no files from here; this is ${VERSION}.`,
-    { hint: `Bring this version there with \`mesh --host ${host} setup\`.` },
+    `${host} has mesh ${version || 'of an unknown version'}, which cannot receive files from the local version, ${VERSION}.`,
+    { hint: `Install this version on the server with \`mesh --host ${host} setup\`.` },
   );
 }

@@ -57,7 +57,7 @@ function checked(target: Target): Target {
   throw cliError(
     'MESH_ERR_CLI_USAGE',
     from === undefined
-      ? 'Write it as: mesh --host USER@MACHINE COMMAND.'
-      : `${from} names the machine "${host}", which is not USER@MACHINE.`,
+      ? 'Usage: mesh --host USER@SERVER COMMAND.'
+      : `${from} sets the host to "${host}", which is not of the form USER@SERVER.`,
   );
 }

@@ -93,7 +93,7 @@ export async function noteBoth(
   // `.` and `..` exist everywhere.
   const isNamed = !/^\.{0,2}$/.test(basename(path));
   if (isNamed && (await files.has(path)))
-    out.note(`${path} of this machine is taken; ${host} has one, too.`);
+    out.note(`Using the local ${path}, not the one on ${host}.`);
 }
 
 const isFile = (path: string): boolean =>
@@ -120,5 +120,5 @@ function writtenBy(line: CommandLine): string | undefined {
   if (typeof said === 'string' && !existsSync(dirname(said))) return undefined;
   const written = typeof said === 'string' ? said : path;
   if (!existsSync(written)) return written;
-  throw cliError('MESH_ERR_CLI_OUTPUT', `${written} is there already.`);
+  throw cliError('MESH_ERR_CLI_OUTPUT', `${written} already exists.`);
 }

@@ -33,7 +33,7 @@ export async function runOverSsh(target: Target): Promise<ExitCode | readonly st
   const line = parseCommandLine(args);
   if (from !== undefined) {
     if (line === undefined || STAYS_HERE.test(line.name)) return args;
-    process.stderr.write(`On ${host}, as ${from} says:\n`);
+    process.stderr.write(`Running on ${host} (set by ${from}):\n`);
   }
   // `convert` needs no mesh, and its input file may contain secrets.
   if (line?.name === 'convert') return args;
@@ -63,7 +63,7 @@ async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
   if (typeof published === 'string') {
     // The upload either fails when the connection closes or stops when this process exits.
     publishing.catch(() => undefined);
-    line.out.note(`Interrupted while ${app} was packed and sent: nothing was deployed.`);
+    line.out.note(`Interrupted while packaging and sending ${app}. Nothing was deployed.`);
     return signals.exitCode();
   }
   const { digest, path, atMs, isNew, origin } = published;
@@ -81,10 +81,10 @@ async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
       if (codeOf(cause) !== 'MESH_ERR_CLI_HOST') throw cause;
       throw cliError(
         'MESH_ERR_CLI_HOST',
-        `The connection to ${host} ended while ${app} was deployed.`,
+        `The connection to ${host} closed while ${app} was being deployed.`,
         {
           cause,
-          hint: `It goes on there. See how it ended with \`mesh --host ${host} status ${app}\`.`,
+          hint: `The deployment continues on the server. Check the result with \`mesh --host ${host} status ${app}\`.`,
         },
       );
     },
@@ -116,7 +116,7 @@ async function apply(host: string, line: CommandLine): Promise<ExitCode> {
   const exitCode = await runThere(host, line.with(['-'], { origin }), { input });
   if (GOES_ON.has(exitCode))
     line.out.note(
-      `Detached: it continues there. See the result with \`mesh --host ${host} status\`.`,
+      `Detached: the deployment continues on the server. See the result with \`mesh --host ${host} status\`.`,
     );
   return exitCode;
 }

@@ -92,7 +92,7 @@ async function packThere(
       const { size } = statSync(outPath);
       const { sentBytes } = files;
       if (sentBytes < size)
-        out.note(`Sent ${byteCount(sentBytes)} of ${app}, which has ${byteCount(size)}.`);
+        out.note(`Sent ${byteCount(sentBytes)} of ${app}; the full package is ${byteCount(size)}.`);
       return answer;
     });
   } finally {

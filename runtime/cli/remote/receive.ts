@@ -39,7 +39,7 @@ export const run: Run = async (invocation) => {
   // For a non-root user, reading `home` reruns the command as root in a child process. That must
   // happen before anything is sent.
   const [home] = await Promise.allSettled([(async () => invocation.home)()]);
-  using channel = new Channel(process.stdin, process.stdout, { peer: 'the other machine' });
+  using channel = new Channel(process.stdin, process.stdout, { peer: 'the client' });
   channel.greet();
   let files: ReceivedFiles | undefined;
   try {
@@ -99,7 +99,7 @@ class ReceivedFiles {
     // Restricted users may only store packages, and cannot find out which files exist on the
     // server.
     if (person !== undefined && request.do !== 'package' && request.do !== 'look')
-      throw accessError('MESH_ERR_ACCESS_REFUSED', `${person.name} may send packages alone.`);
+      throw accessError('MESH_ERR_ACCESS_REFUSED', `${person.name} may only send packages.`);
     switch (request.do) {
       case 'package':
         await this.#channel.send(await this.#takePackage(request));
@@ -153,7 +153,10 @@ class ReceivedFiles {
       const file = isStored ? stored : temp;
       const person = currentPerson();
       if (person !== undefined && glanceAt(file)?.name !== app)
-        throw accessError('MESH_ERR_ACCESS_REFUSED', `This package is none of ${app ?? 'an app'}.`);
+        throw accessError(
+          'MESH_ERR_ACCESS_REFUSED',
+          `This package does not belong to ${app ?? 'an app'}.`,
+        );
       const trust = async (publicKey: Uint8Array): Promise<void> =>
         person === undefined
           ? trustFor(home, app ?? '', { publicKey, signer: signer ?? '' })
@@ -180,7 +183,7 @@ class ReceivedFiles {
     if (offer.bytes + ROOM_BYTES > bavail * bsize)
       throw sporeError(
         'MESH_ERR_SPORE_NO_SPACE',
-        `Receiving ${byteCount(offer.bytes)}: the disk of ${repo} has ${byteCount(bavail * bsize)} left.`,
+        `Cannot receive ${byteCount(offer.bytes)}: the disk that holds ${repo} has only ${byteCount(bavail * bsize)} free.`,
       );
     try {
       await using out = await open(path, 'wx+', 0o600);

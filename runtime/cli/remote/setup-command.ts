@@ -23,18 +23,22 @@ export const SETTING_OPTIONS: readonly OptionSpec[] = SETTINGS.flatMap((name) =>
 
 export const SETUP_COMMAND: CommandSpec = {
   name: 'setup',
-  summary: 'bring `mesh` to the server that --host names, and start it there now and at boot',
+  summary: 'install `mesh` on the server given by --host, and start it now and at boot',
   options: [
-    { flags: '--host <machine>', summary: 'USER@MACHINE, as ssh takes it', isHidden: true },
-    { flags: '--plan', summary: 'print what it would change, and change nothing' },
+    { flags: '--host <machine>', summary: 'SSH destination, such as USER@SERVER', isHidden: true },
+    { flags: '--plan', summary: 'print the planned changes without making them' },
     {
       flags: '--behind-proxy',
-      summary: 'serve 127.0.0.1 alone, as nginx or another web server has ports 80 and 443',
+      summary:
+        'listen only on 127.0.0.1, behind nginx or another web server that uses ports 80 and 443',
     },
-    { flags: '--without-service', summary: 'bring `mesh` and its settings, and start nothing' },
+    {
+      flags: '--without-service',
+      summary: 'install `mesh` and its configuration without starting it',
+    },
     {
       flags: '--replace',
-      summary: 'bring this release also where one with the same version is there',
+      summary: 'install this release even if the server already has the same version',
     },
     ...SETTING_OPTIONS,
   ],

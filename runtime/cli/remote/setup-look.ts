@@ -135,8 +135,8 @@ export function factsIn(text: string, host: string, nowS: number): ServerFacts {
   const [, rest] = text.split(`${BEGIN}\n`);
   const answer = rest?.split(`${END}\n`);
   if (answer?.length !== 2)
-    throw cliError('MESH_ERR_CLI_HOST', `${host} has no shell of Unix for commands over SSH.`, {
-      hint: 'A mesh runs on Linux. Choose another machine, or a user with an ordinary shell.',
+    throw cliError('MESH_ERR_CLI_HOST', `${host} does not run SSH commands in a Unix shell.`, {
+      hint: 'A mesh requires Linux. Choose another server, or a user with a standard shell.',
     });
   const said = new Map<string, string[]>();
   for (const line of (answer[0] ?? '').split('\n')) {

@@ -79,11 +79,12 @@ export function planSetup(facts: ServerFacts, wish: SetupOptions): SetupPlan {
   const rule = facts.root === 'password' && !facts.mayRunMesh;
   const changes: (readonly [string, string])[] = [];
   if (!isThere) {
-    const size = isSent ? 'with its own Node' : 'which is there already';
-    const from = program === null ? '' : `, in place of ${program}`;
+    const size = isSent ? 'with a bundled Node' : 'already on the server';
+    const from = program === null ? '' : `, replacing ${program}`;
     changes.push([RELEASES, `mesh ${version}${from}, ${size}`]);
   }
-  if (!facts.isCommandOurs && facts.package === null) changes.push([COMMAND, 'leads to it']);
+  if (!facts.isCommandOurs && facts.package === null)
+    changes.push([COMMAND, 'links to that release']);
   if (areNew) changes.push([MACHINE_FILE, settingsText(result)]);
   if (service === 'install')
     changes.push([
@@ -94,13 +95,13 @@ export function planSetup(facts: ServerFacts, wish: SetupOptions): SetupPlan {
     changes.push([
       'mesh.service',
       closesPort(facts, result)
-        ? 'restarts with that; new requests fail for some seconds, and apps go on'
-        : 'goes on with that, without a failed request',
+        ? 'restarts to apply the changes; new requests fail for a few seconds, and apps keep running'
+        : 'applies the changes with zero downtime',
     ]);
   if (rule)
     changes.push([
       `/etc/sudoers.d`,
-      `${facts.user} may run \`mesh\` as root without a password, as later commands cannot ask`,
+      `${facts.user} may run \`mesh\` as root without a password, because later commands cannot prompt for one`,
     ]);
   if (changes.length > 0) checkRoot(facts, wish);
   return {
@@ -134,22 +135,22 @@ function closesPort({ settings }: ServerFacts, result: Settings): boolean {
 function checkSystem(facts: ServerFacts, { host, hasService }: SetupOptions): void {
   const { system, platform, architecture, name, glibc, hasSystemd, hasTar } = facts;
   if (system !== 'Linux')
-    throw refused(`${host} runs ${name}, and a mesh runs on Linux only.`, 'Choose another server.');
+    throw refused(`${host} runs ${name}, but a mesh requires Linux.`, 'Choose another server.');
   if (platform === null)
     throw refused(
-      `${host} has a processor of the kind ${architecture}; there are releases for x86_64 and aarch64.`,
+      `${host} has the unsupported architecture ${architecture}. Releases are available for x86_64 and aarch64.`,
       'Choose another server.',
     );
   if (glibc === null || semver.lt(`${glibc}.0`, `${GLIBC_MIN}.0`))
     throw refused(
-      `${host} runs ${name} with ${glibc === null ? 'another C library than glibc, such as musl' : `glibc ${glibc}`}; Node needs glibc ${GLIBC_MIN}.`,
+      `${host} runs ${name} with ${glibc === null ? 'a C library other than glibc, such as musl' : `glibc ${glibc}`}, but Node needs glibc ${GLIBC_MIN} or newer.`,
       'Choose a server with Debian 10, Ubuntu 20.04, RHEL 8 or newer.',
     );
-  if (!hasTar) throw refused(`${host} has no tar and gzip.`, 'Install them there.');
+  if (!hasTar) throw refused(`${host} is missing tar or gzip.`, 'Install both on the server.');
   if (!hasSystemd && hasService)
     throw refused(
-      `systemd does not run on ${host}, so nothing would start the mesh at boot.`,
-      'Add --without-service, which ends with the command that has to be started there.',
+      `systemd is not running on ${host}, so the mesh cannot be started at boot.`,
+      'Add --without-service. Setup then prints the command that you need to run on the server.',
     );
 }
 
@@ -157,13 +158,13 @@ function checkProgram(facts: ServerFacts, wish: SetupOptions, program: string | 
   const { host, version } = wish;
   if (program !== null && semver.valid(program) !== null && semver.gt(program, version))
     throw refused(
-      `${host} has mesh ${program}, which is newer than ${version} here.`,
-      'Upgrade `mesh` here, then repeat this.',
+      `${host} has mesh ${program}, which is newer than the local version, ${version}.`,
+      'Upgrade your local `mesh`, then try again.',
     );
   if (facts.package !== null && facts.package !== version)
     throw refused(
-      `${host} has mesh ${facts.package} from a Debian package, and this is ${version}.`,
-      'Upgrade it there with apt, which also renews the mesh that runs.',
+      `${host} has mesh ${facts.package} from a Debian package, but the local version is ${version}.`,
+      'Upgrade it on the server with apt, which also upgrades the running mesh.',
     );
   if (
     facts.start !== '' &&
@@ -171,13 +172,13 @@ function checkProgram(facts: ServerFacts, wish: SetupOptions, program: string | 
     facts.settings === null
   )
     throw refused(
-      `${host} runs a mesh as a service already, with its state in ${/"--home" "([^"]*)"/.exec(facts.start)?.[1] ?? 'another folder'}.`,
-      'Use it as it is: commands there find it by MESH_HOME. Or remove that service first: mesh service uninstall',
+      `${host} already runs a mesh as a service, with its state in ${/"--home" "([^"]*)"/.exec(facts.start)?.[1] ?? 'another directory'}.`,
+      'To use that mesh, set MESH_HOME on the server. Otherwise, remove the service first: mesh service uninstall',
     );
   if (facts.package === null && facts.command !== null && !facts.isCommandOurs)
     throw refused(
-      `${host} has another program \`mesh\` already, ${facts.command}.`,
-      'Remove it first, such as by `npm uninstall -g mycelium-mesh`. A mesh that it runs keeps its state.',
+      `${host} already has another \`mesh\` program at ${facts.command}.`,
+      'Remove it first, for example with `npm uninstall -g mycelium-mesh`. This does not delete the state of its mesh.',
     );
 }
 
@@ -185,11 +186,11 @@ function checkRoom(facts: ServerFacts, { host }: SetupOptions, isSent: boolean):
   const { room, roomAtHome } = facts;
   const needed = STATE_BYTES + (isSent ? RELEASE_BYTES : 0);
   const [free, where, least] =
-    room < needed ? [room, RELEASES, needed] : [roomAtHome, 'the home folder', ARCHIVE_BYTES];
+    room < needed ? [room, RELEASES, needed] : [roomAtHome, 'the home directory', ARCHIVE_BYTES];
   if (free >= least || (!isSent && room >= needed)) return;
   throw refused(
-    `${host} has ${byteCount(free)} free for ${where}, and setup needs ${byteCount(least)}.`,
-    'Free some space there, such as by `apt-get clean`, or take a larger disk.',
+    `${host} has ${byteCount(free)} free for ${where}, but setup needs ${byteCount(least)}.`,
+    'Free up space on the server, for example with `apt-get clean`, or use a larger disk.',
   );
 }
 
@@ -210,27 +211,27 @@ function checkPorts(
   const who = owner === '?' ? 'another program' : owner;
   if (taken === result.port)
     throw refused(
-      `${who} has port ${taken} of ${host}, where the mesh serves that machine itself.`,
-      `Stop ${who} there${owner === 'node' ? ', which may be a mesh of another folder' : ''}, or choose another port with --port.`,
+      `${who} is using port ${taken} on ${host}, which the mesh needs for local requests.`,
+      `Stop ${who} on the server${owner === 'node' ? ' (it may be a mesh with another state directory)' : ''}, or choose another port with --port.`,
     );
   throw refused(
-    `${who} has port ${taken} of ${host}.`,
+    `${who} is using port ${taken} on ${host}.`,
     isBehindProxy
-      ? `Stop ${who} there.`
-      : `To leave ${who} there and have it pass on requests to the mesh, add --behind-proxy. Else stop it: systemctl disable --now ${owner === '?' ? 'NAME' : owner}`,
+      ? `Stop ${who} on the server.`
+      : `To keep ${who} and have it forward requests to the mesh, add --behind-proxy. Otherwise, stop it: systemctl disable --now ${owner === '?' ? 'NAME' : owner}`,
   );
 }
 
 function checkRoot({ root, user }: ServerFacts, { host, canAsk }: SetupOptions): void {
   if (root === 'never')
     throw refused(
-      `${user} is not root on ${host}, and there is no sudo.`,
-      'Log in as root, or install sudo there.',
+      `${user} is not root on ${host}, and sudo is not installed.`,
+      'Log in as root, or install sudo on the server.',
     );
   if (root === 'password' && !canAsk)
     throw refused(
-      `sudo on ${host} asks ${user} for a password, and there is no terminal here to ask in.`,
-      `Run this in a terminal once, log in as root, or allow it in /etc/sudoers.d: ${user} ALL=(ALL) NOPASSWD: ALL`,
+      `sudo on ${host} requires a password for ${user}, but there is no terminal to prompt for it.`,
+      `Run this once in a terminal, log in as root, or add this rule to /etc/sudoers.d: ${user} ALL=(ALL) NOPASSWD: ALL`,
     );
 }
 
@@ -238,7 +239,7 @@ function settingsText({ edge, port }: Settings): string {
   const addresses = (edge.listen ?? []).map((one) =>
     one.host === '::' ? `:${one.port}` : addressText(one),
   );
-  if (addresses.length === 0) return `listens on 127.0.0.1:${port} alone`;
+  if (addresses.length === 0) return `listens only on 127.0.0.1:${port}`;
   const https = edge.acme === undefined ? '' : `, certificates for ${edge.acme.email}`;
   return `listens on ${addresses.join(' and ')}${https}`;
 }
@@ -248,13 +249,13 @@ function notesOn({ aheadS, hasSandbox }: ServerFacts, host: string, { edge }: Se
   const minutes = Math.round(Math.abs(aheadS) / 60);
   if (Math.abs(aheadS) > CLOCK_S)
     notes.push(
-      `The clocks of ${host} and of this machine differ by ${minutes} minutes. With a wrong one, certificates fail: timedatectl set-ntp true`,
+      `The clock on ${host} differs from the local clock by ${minutes} minutes. A wrong clock breaks certificates. To fix it, run: timedatectl set-ntp true`,
     );
   if (edge.listen !== undefined && edge.acme === undefined && edge.certificateFiles === undefined)
-    notes.push('It serves without HTTPS. For certificates add: --email YOU@EXAMPLE.COM');
+    notes.push('HTTPS is off. To get certificates, add: --email YOU@EXAMPLE.COM');
   if (hasSandbox === false)
     notes.push(
-      'Apps have a user each. So that they do not see each other at all, install bubblewrap there: apt-get install bubblewrap',
+      'Each app runs as its own user. To also hide apps from each other, install bubblewrap on the server: apt-get install bubblewrap',
     );
   return notes;
 }

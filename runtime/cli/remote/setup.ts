@@ -40,8 +40,8 @@ export const run: Run = async (invocation) => {
   const { options, out } = invocation;
   const host = text(options['host']);
   if (host === undefined)
-    throw cliError('MESH_ERR_CLI_USAGE', 'Name the server: mesh --host USER@MACHINE setup.', {
-      hint: 'On the server itself: sudo mesh service install --listen :80 --listen :443 --email YOU@EXAMPLE.COM',
+    throw cliError('MESH_ERR_CLI_USAGE', 'Specify the server: mesh --host USER@SERVER setup.', {
+      hint: 'Or run this on the server itself: sudo mesh service install --listen :80 --listen :443 --email YOU@EXAMPLE.COM',
     });
   const wish = wishOf(invocation, host);
   const facts = await look(host);
@@ -50,7 +50,7 @@ export const run: Run = async (invocation) => {
   const { changes, notes } = plan;
   const result = { host, version: VERSION, changes: changes.map(([what, how]) => ({ what, how })) };
   if (changes.length > 0) {
-    out.note(`${host}: ${facts.name}. ${isPlan ? 'Setup would change' : 'This changes'} there:`);
+    out.note(`${host}: ${facts.name}. ${isPlan ? 'Setup would make' : 'Making'} these changes:`);
     const width = Math.max(...changes.map(([what]) => what.length));
     for (const [what, how] of changes) out.note(`  ${what.padEnd(width)}  ${how}`);
   }
@@ -83,7 +83,7 @@ function wishOf({ options }: Invocation, host: string): SetupOptions {
   if (isBehindProxy && ('listen' in values || 'acme_email' in values))
     throw cliError(
       'MESH_ERR_CLI_USAGE',
-      'Behind another web server the mesh has no public ports and no certificates: leave out --listen and --email.',
+      'You cannot combine --behind-proxy with --listen or --email. Behind another web server, the mesh has no public ports or certificates.',
     );
   return {
     host,
@@ -110,7 +110,7 @@ async function ask(host: string, command: string, input = ''): Promise<string> {
   const status = await ended;
   if (status === 0) return said;
   throw cliError('MESH_ERR_CLI_SETUP', `A command on ${host} failed with exit code ${status}.`, {
-    hint: 'Its last words stand above. What is done stays; repeat the setup to complete it.',
+    hint: 'See the output above. Completed steps are kept, so run setup again to finish.',
   });
 }
 
@@ -142,7 +142,7 @@ async function apply(
   const script = join(home, 'setup.sh');
   await ask(host, `cat > ${quoted(script)}`, applyScript(plan, facts, sent));
   if (facts.root === 'password') {
-    out.note(`sudo on ${host} asks for your password there.`);
+    out.note(`sudo on ${host} needs your password for that server.`);
     await inTerminal(host, `sudo sh ${quoted(script)}`);
   } else await ask(host, `${facts.root === 'is' ? '' : 'sudo -n '}sh ${quoted(script)}`);
 }
@@ -153,7 +153,7 @@ async function inTerminal(host: string, command: string): Promise<void> {
   const status = await ended;
   if (status !== 0)
     throw cliError('MESH_ERR_CLI_SETUP', `Setting up ${host} failed with exit code ${status}.`, {
-      hint: 'Its last words stand above. What is done stays; repeat the setup to complete it.',
+      hint: 'See the output above. Completed steps are kept, so run setup again to finish.',
     });
 }
 
@@ -167,14 +167,14 @@ async function sendRelease(
   const here = mkdtempSync(join(tmpdir(), 'mesh-release-'));
   try {
     const archive = join(here, 'release.tar.gz');
-    out.note(`Packing mesh ${VERSION} for ${platform}.`);
+    out.note(`Packaging mesh ${VERSION} for ${platform}.`);
     const { digest, bytes: total } = await writeRelease({ platform, to: archive });
     const release = `mycelium-mesh-${VERSION}-${digest.slice(0, 8)}`;
     const file = join(folder, `${release}.tar.gz`);
     const there = Number(await ask(host, `cat ${quoted(file)} 2>/dev/null | wc -c`));
     const start = there <= total ? there : 0;
     if (start === total) return { file, sha256: digest, release };
-    const progress = createByteProgress(out, `Sending it to ${host}`);
+    const progress = createByteProgress(out, `Sending the release to ${host}`);
     let done = start;
     const count = new Transform({
       transform(bytes: Buffer, _, next) {
@@ -199,7 +199,7 @@ async function sendRelease(
         'MESH_ERR_CLI_SETUP',
         `Sending the release to ${host} failed after ${done} bytes.`,
         {
-          hint: 'Repeat the setup: it goes on from there.',
+          hint: 'Run setup again to resume the upload.',
         },
       );
     return { file, sha256: digest, release };
@@ -229,7 +229,7 @@ async function sayNext(
 ): Promise<void> {
   if (!wish.hasService && service === null) {
     out.note(
-      'Start it there as root, and at each boot: mesh up --config /etc/mycelium-mesh/mesh.toml',
+      'Run this on the server as root, now and at each boot: mesh up --config /etc/mycelium-mesh/mesh.toml',
     );
     return;
   }
@@ -239,11 +239,11 @@ async function sayNext(
   for (const port of ports) if (!(await isOpen(address, port))) closed.push(port);
   if (closed.length > 0)
     out.note(
-      `Port ${closed.join(' and ')} of ${address} cannot be reached from here. Open it in the firewall of the server (such as by \`ufw allow ${closed.join(',')}/tcp\`) and in that of its provider.`,
+      `Port ${closed.join(' and ')} of ${address} cannot be reached from here. Check the server's firewall (for example, \`ufw allow ${closed.join(',')}/tcp\`) and your hosting provider's firewall.`,
     );
   if (wish.isBehindProxy) out.note(nginxText(result.port));
   out.note(
-    `Let the host of your app lead to ${address}, then deploy a folder of this machine:\n  mesh --host ${host} run shop ./shop --host shop.example.com`,
+    `Point your app's DNS record to ${address}, then deploy a local directory:\n  mesh --host ${host} run shop ./shop --host shop.example.com`,
   );
 }
 

@@ -48,9 +48,9 @@ export function userFolder(): string {
     mkdirSync(folder, { recursive: true, mode: 0o700 });
     return folder;
   } catch (cause) {
-    throw cliError('MESH_ERR_CLI_OUTPUT', `The folder ${folder} cannot be made.`, {
+    throw cliError('MESH_ERR_CLI_OUTPUT', `Could not create the directory ${folder}.`, {
       cause,
-      hint: 'Name a folder that you can write to with XDG_CONFIG_HOME.',
+      hint: 'Set XDG_CONFIG_HOME to a directory that you can write to.',
     });
   }
 }
@@ -145,8 +145,8 @@ export async function startSsh(
 ): Promise<SshRun> {
   const ssh = programOnPath('ssh');
   if (ssh === null)
-    throw cliError('MESH_ERR_CLI_HOST', 'There is no program `ssh` here.', {
-      hint: 'Install the client of OpenSSH, such as by `apt install openssh-client`.',
+    throw cliError('MESH_ERR_CLI_HOST', 'The `ssh` program was not found.', {
+      hint: 'Install the OpenSSH client, for example with `apt install openssh-client`.',
     });
   // Without this log level, ssh prints "Connection closed" after every command.
   const terminal = isTerminal === true ? ['-t', '-o', 'LogLevel=ERROR'] : [];
@@ -186,8 +186,8 @@ export async function startSsh(
 }
 
 const missingError = (host: string): CodedError =>
-  cliError('MESH_ERR_CLI_HOST', `A shell on ${host} does not find the program \`mesh\`.`, {
-    hint: `Bring it there with \`mesh --host ${host} setup\`.`,
+  cliError('MESH_ERR_CLI_HOST', `The \`mesh\` program was not found on ${host}.`, {
+    hint: `Install it with \`mesh --host ${host} setup\`.`,
   });
 
 /**
@@ -197,33 +197,33 @@ const missingError = (host: string): CodedError =>
 const REASONS: readonly (readonly [RegExp, string, string])[] = [
   [
     /REMOTE HOST IDENTIFICATION HAS CHANGED/,
-    'it shows another host key than before',
-    'If the machine was set up anew, remove its old key with `ssh-keygen -R MACHINE`. If not, somebody may be in between.',
+    'its host key has changed',
+    'If the server was reinstalled, remove its old key with `ssh-keygen -R SERVER`. Otherwise, this may be a man-in-the-middle attack.',
   ],
   [
     /Host key verification failed/,
-    'its host key is not known here',
-    'Run `ssh HOST` once, compare the fingerprint that it shows with that of the machine, and accept it.',
+    'its host key is unknown',
+    "Run `ssh HOST` once, check that the fingerprint matches the server's, and accept it.",
   ],
   [
     /Permission denied/,
-    'it accepts none of your keys',
-    'Put your public key there with `ssh-copy-id HOST`, or name another user or key in ~/.ssh/config.',
+    'it rejected all of your keys',
+    'Copy your public key to the server with `ssh-copy-id HOST`, or set a different user or key in ~/.ssh/config.',
   ],
   [
     /Could not resolve hostname/,
-    'no machine has that name',
-    'Correct the name, or write its IP address.',
+    'the host name could not be resolved',
+    'Correct the name, or use the IP address.',
   ],
   [
     /Connection refused/,
-    'no SSH server answers there',
-    'Start one, such as by `apt install openssh-server`, or name its port in ~/.ssh/config.',
+    'the connection was refused',
+    'Start an SSH server, for example with `apt install openssh-server`, or set its port in ~/.ssh/config.',
   ],
   [
     /timed out|No route to host|Network is unreachable/,
-    'the machine does not answer',
-    'See whether it runs, and whether a firewall lets port 22 through.',
+    'the server is not responding',
+    'Check that the server is running and that the firewall allows port 22.',
   ],
 ];
 
@@ -231,7 +231,7 @@ function connectionError(host: string, said: string): CodedError {
   const [, reason, hint] = REASONS.find(([pattern]) => pattern.test(said)) ?? [];
   return cliError(
     'MESH_ERR_CLI_HOST',
-    `There is no connection to ${host} over SSH${reason === undefined ? '' : `: ${reason}`}.`,
+    `Could not connect to ${host} over SSH${reason === undefined ? '' : `: ${reason}`}.`,
     hint === undefined ? {} : { hint: hint.replace('HOST', host) },
   );
 }

@@ -165,7 +165,7 @@ export async function receiveFile(
   // Group boundaries depend on the content, so a few groups can be small, but never this many.
   if (count > bytes / 2_048 + 1) throw invalid('it has too many groups');
   const groups = piecesIn(await channel.receiveBytes(count * ROW_BYTES), GROUP_BYTES_MAX);
-  if (lengthOf(groups) !== bytes) throw invalid('its groups have another length than all of it');
+  if (lengthOf(groups) !== bytes) throw invalid('its group lengths do not add up to the file size');
   await using pieces = new KnownPieces();
   const isMissing = (piece: Piece): boolean => pieces.find(piece) === undefined;
   for (const path of offer.isWhole ? [] : known) {
@@ -200,11 +200,11 @@ export async function receiveFile(
     for (const end = position + group.length; position < end; next++) {
       const piece = details[next];
       if (piece === undefined || position + piece.length > end)
-        throw invalid('its pieces have another length than their groups');
+        throw invalid('its piece lengths do not match their groups');
       await write(piece);
     }
   }
-  if (next !== details.length) throw invalid('it has more pieces than its groups');
+  if (next !== details.length) throw invalid('it has pieces that belong to no group');
   if (offer.hasOffsets && !(await restoreOffsets(out, bytes))) return false;
   for (let at = 0; at < bytes;) {
     const part = Buffer.allocUnsafe(Math.min(READ_BYTES, bytes - at));
@@ -225,7 +225,8 @@ async function detailsOf(
   isMissing: (piece: Piece) => boolean,
 ): Promise<readonly Piece[]> {
   const count = (await channel.receive(listSchema))?.pieces ?? -1;
-  if (count < groups.length || count > groups.length * 256) throw invalid('it has other pieces');
+  if (count < groups.length || count > groups.length * 256)
+    throw invalid('the number of pieces is invalid');
   const pieces = piecesIn(await channel.receiveBytes(count * ROW_BYTES), PIECE_MAX);
   await channel.sendBytes(bitsOf(pieces, isMissing));
   return pieces;
@@ -235,7 +236,7 @@ function piecesIn(rows: Buffer, lengthMax: number): readonly Piece[] {
   const pieces: Piece[] = [];
   for (let at = 0; at < rows.length; at += ROW_BYTES) {
     const length = rows.readUInt32LE(at + PIECE_DIGEST_BYTES);
-    if (length === 0 || length > lengthMax) throw invalid('a piece has no length that is allowed');
+    if (length === 0 || length > lengthMax) throw invalid('a piece has an invalid length');
     pieces.push({ digest: rows.subarray(at, at + PIECE_DIGEST_BYTES), length });
   }
   return pieces;
@@ -252,4 +253,4 @@ function bitsOf<One>(all: readonly One[], isSet: (one: One) => boolean): Buffer 
 }
 
 const invalid = (reason: string) =>
-  cliError('MESH_ERR_CLI_TRANSFER', `Receiving a file: ${reason}.`);
+  cliError('MESH_ERR_CLI_TRANSFER', `Could not receive the file: ${reason}.`);

@@ -72,7 +72,7 @@ export async function inspectThere(host: string, line: CommandLine): Promise<Exi
       tunnel.ended,
     ]);
     if (typeof isOpen === 'number' && !signals.signal.aborted)
-      throw cliError('MESH_ERR_CLI_HOST', `The tunnel to ${host} ended at once.`);
+      throw cliError('MESH_ERR_CLI_HOST', `The tunnel to ${host} closed immediately.`);
     const data = {
       ...invitation,
       url: here(url),
@@ -82,7 +82,7 @@ export async function inspectThere(host: string, line: CommandLine): Promise<Exi
     out.data(data, ({ url, statelyUrl }) => (statelyUrl ? `${url}\n${statelyUrl}` : url));
     const isShown = openBrowser(data.url);
     out.note(
-      `${isShown ? 'It opens in your browser' : 'Open this link in a browser on this machine'}. It works once. ` +
+      `${isShown ? 'Opening the link in your browser' : 'Open this link in a browser on this computer'}. It works once. ` +
         `Press Ctrl-C to close the tunnel to ${host}.`,
     );
     const status = await tunnel.ended.catch((error: unknown) => {
@@ -90,7 +90,7 @@ export async function inspectThere(host: string, line: CommandLine): Promise<Exi
       throw error;
     });
     if (signals.signal.aborted) return serviceExitCode(await signals.first);
-    throw cliError('MESH_ERR_CLI_HOST', `The tunnel to ${host} ended with ${status}.`);
+    throw cliError('MESH_ERR_CLI_HOST', `The tunnel to ${host} closed with exit code ${status}.`);
   } finally {
     tunnel.child.kill();
     signals.release();

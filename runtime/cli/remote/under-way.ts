@@ -61,13 +61,13 @@ export async function reportEnds(host: string, out: Output): Promise<void> {
     const history = isKnown ? (JSON.parse(said) as readonly Deployment[]) : [];
     const last = history.find((one) => one.digest === digest && one.startedAtMs >= sinceMs);
     if (last?.outcome === 'pending') {
-      out.note(`${app} ${last.version}, deployed before, is still under way.`);
+      out.note(`The earlier deployment of ${app} ${last.version} is still in progress.`);
       continue;
     }
     out.note(
       last === undefined
-        ? `The last deployment of ${app} had not begun when the connection ended.`
-        : `The last deployment of ${app} (${last.version}) went on without you: ${last.outcome}.`,
+        ? `The last deployment of ${app} had not started when the connection closed.`
+        : `The last deployment of ${app} (${last.version}) finished after you disconnected: ${last.outcome}.`,
     );
     forgetUnderWay(found);
   }

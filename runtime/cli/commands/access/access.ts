@@ -51,7 +51,7 @@ interface GivenKeys {
 async function keysOf(file: string): Promise<GivenKeys> {
   const isStdin = file === '-';
   const bytes = isStdin ? await readStdin(KEYS_BYTES_MAX) : readKeys(file);
-  const source = isStdin ? 'What stdin has' : file;
+  const source = isStdin ? 'Standard input' : file;
   // Decode leniently: the key itself is ASCII, even if its comment is not.
   const content = savedText(bytes, source, { isLenient: true });
   if (!isStdin && content.includes('BEGIN PUBLIC KEY')) {
@@ -75,9 +75,9 @@ function readKeys(file: string): Buffer {
     const stats = statSync(file);
     if (stats.isFile() && stats.size <= KEYS_BYTES_MAX) return readFileSync(file);
   } catch (cause) {
-    throw cliError('MESH_ERR_CLI_INPUT', `${file} cannot be read.`, { cause });
+    throw cliError('MESH_ERR_CLI_INPUT', `Could not read ${file}.`, { cause });
   }
-  throw accessError('MESH_ERR_ACCESS_KEY', `${file} is no file of public keys.`);
+  throw accessError('MESH_ERR_ACCESS_KEY', `${file} is not a public key file.`);
 }
 
 /**
@@ -90,8 +90,8 @@ function nameFor(said: string | undefined, found: readonly string[]): string {
   throw cliError(
     'MESH_ERR_CLI_USAGE',
     said === undefined
-      ? 'Neither the file nor the key says whose it is: add --name NAME.'
-      : `"${said}" is no name: lower-case letters, digits and inner hyphens.`,
+      ? 'Could not derive a user name from the file name or the key. Add --name NAME.'
+      : `"${said}" is not a valid name. Use lower-case letters, digits and inner hyphens.`,
   );
 }
 
@@ -102,7 +102,7 @@ function appsOf({ options }: Invocation): readonly string[] | undefined {
   const apps = listOf(options['app']);
   const wrong = apps?.find((app) => !isName(app));
   if (wrong === undefined) return apps;
-  throw cliError('MESH_ERR_CLI_USAGE', `--app "${wrong}" is not the name of an app.`);
+  throw cliError('MESH_ERR_CLI_USAGE', `--app "${wrong}" is not a valid app name.`);
 }
 
 /** Normalizes hosts the same way as `mesh run --host`, so that they can be compared. */
@@ -118,8 +118,10 @@ function refuseOtherUser(home: string): void {
   if (uid === process.geteuid?.()) return;
   throw accessError(
     'MESH_ERR_ACCESS_FILE',
-    `This mesh runs as the user with the number ${uid}, whose authorized_keys it is about.`,
-    { hint: `Run the command as that user, without sudo or by: sudo -u '#${uid}' mesh access …` },
+    `This mesh runs as uid ${uid}, so only that user can manage its SSH keys.`,
+    {
+      hint: `Run the command as that user, either without sudo or with: sudo -u '#${uid}' mesh access …`,
+    },
   );
 }
 
@@ -143,7 +145,7 @@ function refuseTaken(
     const whose =
       ours === null
         ? `already logs in as ${user}`
-        : `leads to ${ours.name} of the mesh in ${ours.home}`;
+        : `belongs to ${ours.name} in the mesh at ${ours.home}`;
     throw refusal(key, `${whose}: line ${line} of ${file}`);
   }
 }
@@ -178,7 +180,7 @@ async function put(
   for (const problem of login.problems) out.note(`warning: ${problem}`);
   if (record?.may === 'deploy' && process.getuid?.() !== 0 && (await findSandbox()).bwrap === null)
     out.note(
-      `warning: Apps run as ${login.user} here, as the mesh does: whoever deploys one can change all of them. ` +
+      `warning: Apps run as ${login.user}, the same user as the mesh, so anyone who can deploy one app can modify all apps. ` +
         'Install bubblewrap, or run the mesh as root.',
     );
   return record as PersonRecord;
@@ -212,20 +214,21 @@ export const add: Run = async (invocation) => {
     if (facts(known) === facts(made)) return known;
     throw accessError(
       'MESH_ERR_ACCESS_KNOWN',
-      `${name} is there already, and may ${rightsText(known)}${facts({ ...made, keys: known.keys }) === facts(known) ? ' with another key' : ''}.`,
+      `User ${name} already exists and may ${rightsText(known)}${facts({ ...made, keys: known.keys }) === facts(known) ? ' with a different key' : ''}.`,
     );
   });
   if (signing !== null)
     for (const app of record.apps ?? [null]) await trustSigner(home, name, signing, app);
   out.data(shown(record), () => name);
-  out.note(`${name} may ${rightsText(record)}, and nothing else.`);
-  if (signing !== null) out.note('This key signs packages. Logging in takes an SSH key, too.');
+  out.note(`Added user ${name}, who may ${rightsText(record)}, and nothing else.`);
+  if (signing !== null)
+    out.note('This key only signs packages. To log in, the user also needs an SSH key.');
   else if (record.may === 'deploy')
     out.note(
-      `From their machine: mesh --host ${await whereToLogIn()} run ${record.apps?.[0] ?? 'APP'} FOLDER`,
+      `They can deploy from their computer with: mesh --host ${await whereToLogIn()} run ${record.apps?.[0] ?? 'APP'} FOLDER`,
     );
   if ((await invocation.settings()).edge.pageHost !== undefined)
-    out.note(`For a login to the page: mesh access link ${name}`);
+    out.note(`To create a dashboard login link, run: mesh access link ${name}`);
 };
 
 const whereToLogIn = async (): Promise<string> => `${(await findLogin()).user}@${addressHere()}`;
@@ -239,7 +242,10 @@ export const set: Run = async (invocation) => {
   const isLook = options['look'] === true;
   const isDeploy = options['deploy'] === true;
   if ((isAll && apps !== undefined) || (isLook && isDeploy))
-    throw cliError('MESH_ERR_CLI_USAGE', 'These options say the opposite of each other.');
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      'You cannot combine --app with --all-apps, or --look with --deploy.',
+    );
   const file = text(options['key']);
   const keys = file === undefined ? undefined : (await keysOf(file)).keys;
   const record = await put(invocation, name, (known) => ({
@@ -252,7 +258,7 @@ export const set: Run = async (invocation) => {
   }));
   const { apps: signed } = await takeBackTrust(home, record.signers, record);
   out.data(shown(record), () => name);
-  out.note(`${name} may ${rightsText(record)}, and nothing else.`);
+  out.note(`Updated user ${name}, who may ${rightsText(record)}, and nothing else.`);
   noteSigned(out, signed);
 };
 
@@ -270,7 +276,7 @@ async function takeBackTrust(home: string, signers: readonly string[], person: P
 function noteSigned(out: Output, apps: readonly string[]): void {
   if (apps.length === 0) return;
   out.note(
-    'These run what they signed. They go on, but cannot start again once they have ended. Deploy them yourself, or ' +
+    'These apps run packages that the user signed. They keep running, but cannot start again after they exit. Redeploy them, or ' +
       `stop them:\n${apps.map((app) => `  mesh stop ${app}`).join('\n')}`,
   );
 }
@@ -296,9 +302,9 @@ function stateOf(
 }
 
 const ADVICE: { readonly [State in LoginState]?: string } = {
-  missing: 'has no line',
-  edited: 'has another line than this `mesh` writes',
-  open: 'has a line before ours, by which the key may do EVERYTHING',
+  missing: 'has no entry',
+  edited: 'has an entry that differs from what this version of `mesh` writes',
+  open: 'has an earlier entry that gives the key UNRESTRICTED access',
 };
 
 /** Names of removed users who still have lines in authorized_keys. */
@@ -310,12 +316,12 @@ const linesLeft = (text: string, home: string, people: readonly PersonRecord[]):
 export const ls: Run = async ({ home, out }) => {
   const people = await readPeople(home);
   if (people.length === 0)
-    out.note('Nobody was added. Let somebody in: mesh access add KEY.pub --app APP');
+    out.note('There are no users yet. To grant access, run: mesh access add KEY.pub --app APP');
   const [login, program] = await Promise.all([findLogin(), findProgram()]);
   const text = readAuthorizedKeys(login.file);
   for (const name of new Set(linesLeft(text, home, people)))
     out.note(
-      `A line of ${name} is left in ${login.file}, and leads to nothing: mesh access rm ${name}`,
+      `${login.file} still has an entry for the removed user ${name}. To remove it, run: mesh access rm ${name}`,
     );
   if (people.length === 0 && !out.json) return;
   const lines = keyLinesIn(text);
@@ -337,7 +343,7 @@ export const ls: Run = async ({ home, out }) => {
   for (const { name, login: state } of rows)
     if (ADVICE[state] !== undefined)
       out.note(
-        `warning: ${name} ${ADVICE[state]} in ${login.file}. Look at it, then: mesh access set ${name}`,
+        `warning: ${name} ${ADVICE[state]} in ${login.file}. Review the file, then run: mesh access set ${name}`,
       );
   for (const problem of login.problems) out.note(`warning: ${problem}`);
 };
@@ -370,7 +376,9 @@ export const rm: Run = async ({ args, home, out }) => {
   );
   for (const { key, line } of keyLinesIn(readAuthorizedKeys(login.file)))
     if (keys.includes(key))
-      out.note(`warning: the key still logs in as ${login.user}: line ${line} of ${login.file}.`);
+      out.note(
+        `warning: The key can still log in as ${login.user}. See line ${line} of ${login.file}.`,
+      );
   if (failure !== undefined) throw failure;
   noteSigned(out, apps);
 };

@@ -36,7 +36,7 @@ const OUTPUT = new Set(['json', 'progress']);
 
 /** A path would refer to this server, which would let a user package other users' files. */
 const refusePath = ([source = '']: readonly string[]): string | undefined =>
-  isDigestOrBeginning(source) ? undefined : `deploy "${source}" of this machine`;
+  isDigestOrBeginning(source) ? undefined : `deploy "${source}", which is a path on this server`;
 
 /** Allowed commands by name. Any other command is rejected. */
 export const ALLOWED: ReadonlyMap<string, Allowed> = new Map<string, Allowed>([
@@ -96,7 +96,7 @@ export function requestIn(person: Person, words: readonly string[] | undefined):
   if (words === undefined)
     throw accessError(
       'MESH_ERR_ACCESS_REFUSED',
-      'There is no shell here: write words apart, and quote what has other signs than letters and digits.',
+      'Shell syntax is not supported. Separate arguments with spaces, and put single quotes around those with special characters.',
     );
   const [program = '', ...given] = words;
   if (program === 'git-receive-pack' || program === 'git-upload-pack') {
@@ -130,7 +130,7 @@ function argumentsFor(person: Person, words: readonly string[]): readonly string
     const [app, ...operands] = positionals;
     if (app !== undefined) checkApp(person, app, allowed.needs);
     else if (allowed.isForAll !== true)
-      throw cliError('MESH_ERR_CLI_USAGE', `Name an app: mesh ${spec.name} APP.`);
+      throw cliError('MESH_ERR_CLI_USAGE', `Specify an app: mesh ${spec.name} APP.`);
     const refused = allowed.refuses?.(operands);
     if (refused !== undefined) throw refusal(person, refused);
   }
@@ -145,7 +145,7 @@ function refusal(person: Person, what: string): Error {
 }
 
 function checkApp(person: Person, app: string, need: Need): void {
-  if (!isName(app)) throw cliError('MESH_ERR_CLI_USAGE', `"${app}" is not the name of an app.`);
+  if (!isName(app)) throw cliError('MESH_ERR_CLI_USAGE', `"${app}" is not a valid app name.`);
   refuseOther(person, app, need);
 }
 
@@ -163,7 +163,7 @@ function commandIn(words: readonly string[]): {
   const near = nearest(first, [...ALLOWED.keys()]);
   throw cliError(
     'MESH_ERR_CLI_USAGE',
-    `There is no command "${first}".${near === undefined ? '' : ` Did you mean ${near}?`}`,
+    `Unknown command "${first}".${near === undefined ? '' : ` Did you mean ${near}?`}`,
   );
 }
 

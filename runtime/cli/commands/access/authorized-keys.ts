@@ -53,7 +53,7 @@ export function lineFor(
   if (/[\r\n]/.test(home))
     throw accessError(
       'MESH_ERR_ACCESS_FILE',
-      `The name of the state folder has a line end: ${home}`,
+      `The path of the state directory contains a line break: ${home}`,
     );
   const command = `${program.map(quoted).join(' ')} access shell --home ${quoted(home)} ${name} ${fingerprintOf(key)}`;
   const line = `restrict,pty,command="${command.replaceAll('"', String.raw`\"`)}" ${key} mesh:${name}`;
@@ -84,7 +84,7 @@ export function readAuthorizedKeys(file: string): string {
     return readFileSync(file, 'latin1');
   } catch (cause) {
     if (codeOf(cause) === 'ENOENT') return '';
-    throw accessError('MESH_ERR_ACCESS_FILE', `${file} could not be read.`, { cause });
+    throw accessError('MESH_ERR_ACCESS_FILE', `Could not read ${file}.`, { cause });
   }
 }
 
@@ -127,7 +127,7 @@ export async function replaceLines(
       { mode: 0o600 },
     );
   } catch (cause) {
-    throw accessError('MESH_ERR_ACCESS_FILE', `${file} could not be written.`, { cause });
+    throw accessError('MESH_ERR_ACCESS_FILE', `Could not write ${file}.`, { cause });
   }
 }
 
@@ -137,8 +137,12 @@ function refuseIgnored(file: string): void {
     checkIsOurs(file, 'The file');
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
-    throw accessError('MESH_ERR_ACCESS_FILE', `sshd ignores its keys: ${error.message}`, {
-      hint: 'Look through the file, then take the right to write from others with `chmod go-w`.',
-    });
+    throw accessError(
+      'MESH_ERR_ACCESS_FILE',
+      `sshd ignores the keys in this file: ${error.message}`,
+      {
+        hint: 'Review the file, then remove write access for other users with `chmod go-w`.',
+      },
+    );
   }
 }

@@ -35,13 +35,18 @@ export async function findLogin(): Promise<Login> {
   if (said !== '') return { user, file: resolve(said), problems: [] };
   const file = join(homedir, '.ssh/authorized_keys');
   const problems = /\/(?:nologin|false)$/.test(shell ?? '')
-    ? [`${user} has no shell to log in with (${shell}); sshd needs one: chsh -s /bin/sh ${user}`]
+    ? [
+        `${user} has no login shell (${shell}), which sshd requires. To set one, run: chsh -s /bin/sh ${user}`,
+      ]
     : [];
   if (!existsSync(SSHD))
     return {
       user,
       file,
-      problems: [...problems, 'There is no SSH server here: apt install openssh-server'],
+      problems: [
+        ...problems,
+        'No SSH server is installed. To install one, run: apt install openssh-server',
+      ],
     };
   const settings = await sshdSettings(user);
   if (settings === undefined) return { user, file, problems };
@@ -64,8 +69,8 @@ function whoIsHere(): UserInfo<string> {
   } catch (cause) {
     throw accessError(
       'MESH_ERR_ACCESS_FILE',
-      `The system has no name for the user ${process.getuid?.()}, so nobody can log in as that user.`,
-      { cause, hint: 'Run the mesh as a user of /etc/passwd.' },
+      `No account exists for uid ${process.getuid?.()}, so it cannot be used for SSH logins.`,
+      { cause, hint: 'Run the mesh as a user that is listed in /etc/passwd.' },
     );
   }
 }
@@ -107,17 +112,19 @@ function problemsIn(settings: ReadonlyMap<string, readonly string[]>, user: stri
     return !isIn(deny) && (names(allow).length === 0 || isIn(allow));
   };
   return [
-    first('pubkeyauthentication') === 'no' && 'sshd takes no keys: PubkeyAuthentication is no.',
+    first('pubkeyauthentication') === 'no' &&
+      'sshd does not accept keys, because PubkeyAuthentication is set to no.',
     user === 'root' &&
       first('permitrootlogin') === 'no' &&
-      'sshd lets nobody in as root: PermitRootLogin is no. With forced-commands-only it lets in just such keys.',
-    first('authorizedkeysfile') === 'none' && 'sshd reads no keys: AuthorizedKeysFile is none.',
+      'sshd rejects root logins, because PermitRootLogin is set to no. Set it to forced-commands-only to allow only restricted keys like these.',
+    first('authorizedkeysfile') === 'none' &&
+      'sshd does not read any key file, because AuthorizedKeysFile is set to none.',
     !['', 'none'].includes(first('forcecommand')) &&
-      `sshd runs another command for ${user}: ForceCommand is ${first('forcecommand')}.`,
+      `sshd runs a different command for ${user}, because ForceCommand is set to ${first('forcecommand')}.`,
     !isListed('allowusers', 'denyusers') &&
-      `sshd does not let ${user} in: see AllowUsers and DenyUsers.`,
+      `sshd does not allow ${user} to log in. Check AllowUsers and DenyUsers.`,
     open.length > 0 &&
-      `sshd takes ${open.join(', ')} from whoever logs in (AcceptEnv). Such variables can run programs: allow only LANG and LC_*.`,
+      `sshd accepts ${open.join(', ')} from clients (AcceptEnv). These environment variables can be used to run programs, so allow only LANG and LC_*.`,
   ].filter((problem) => problem !== false);
 }
 

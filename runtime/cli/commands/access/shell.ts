@@ -33,7 +33,7 @@ export const run: Run = async ({ args, options, home }) => {
     const { name, apps, may, hosts, since, keys } = await readPerson(home, args['name'] ?? '');
     // The authorized_keys line may be stale, for example after a change on another server.
     if (!keys.some((key) => fingerprintOf(key) === args['key']))
-      throw accessError('MESH_ERR_ACCESS_REFUSED', `This key is not one of ${name} any more.`);
+      throw accessError('MESH_ERR_ACCESS_REFUSED', `This key no longer belongs to ${name}.`);
     const person: Person = { name, apps, may, since, ...(hosts && { hosts }) };
     const request = requestIn(person, words);
     if (request.kind === 'help') {
@@ -64,7 +64,7 @@ function helpFor(person: Person): string {
     const app = isForAll === true ? ' [APP]' : ' APP';
     return [`  mesh --host HOST ${name}${needs === null ? '' : app}`.padEnd(SUMMARY_AT) + summary];
   });
-  return `${person.name} may ${rightsText(person)}. There is no shell. From your own machine:\n\n${rows.join('\n')}`;
+  return `${person.name} may ${rightsText(person)}. Shell access is not available. Run these commands on your own computer:\n\n${rows.join('\n')}`;
 }
 
 /**
@@ -82,7 +82,12 @@ function endWithRights(home: string, person: Person, out: Output): void {
             (key) => JSON.stringify(now[key]) === JSON.stringify(person[key]),
           );
         if (!isSame)
-          end(accessError('MESH_ERR_ACCESS_REFUSED', `What ${person.name} may do was changed.`));
+          end(
+            accessError(
+              'MESH_ERR_ACCESS_REFUSED',
+              `The permissions of ${person.name} have changed.`,
+            ),
+          );
       },
       (error: unknown) => {
         if (codeOf(error) !== undefined) end(error);

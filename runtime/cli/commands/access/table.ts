@@ -1,13 +1,17 @@
 /** The commands that manage users and their access. */
 import type { CommandSpec, OptionSpec } from '../../command.ts';
 
-const PERSON = { name: '<name>', summary: 'name from `mesh access ls`' };
+const PERSON = { name: '<name>', summary: 'user name, as listed by `mesh access ls`' };
 const RIGHTS: readonly OptionSpec[] = [
-  { flags: '--app <app>', summary: 'app that it is about; it need not be there yet', isList: true },
-  { flags: '--look', summary: 'only look: status, logs, history' },
+  {
+    flags: '--app <app>',
+    summary: 'app to grant access to; it does not have to exist yet',
+    isList: true,
+  },
+  { flags: '--look', summary: 'viewer role: read-only access to status, logs and history' },
   {
     flags: '--host <host>',
-    summary: 'host that these apps may be given, such as shop.example.com',
+    summary: 'host name that these apps may use, such as shop.example.com',
     isList: true,
   },
 ];
@@ -15,11 +19,16 @@ const RIGHTS: readonly OptionSpec[] = [
 export const ACCESS_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'access add',
-    summary: 'let somebody deploy and look at certain apps over SSH, and do nothing else',
-    args: [{ name: '<file>', summary: 'public SSH key, such as id_ed25519.pub; - for stdin' }],
+    summary: 'grant a user SSH access to deploy or view specific apps',
+    args: [
+      { name: '<file>', summary: 'public SSH key file, such as id_ed25519.pub, or - for stdin' },
+    ],
     options: [
       ...RIGHTS,
-      { flags: '--name <name>', summary: 'name of the person (default: from the file or the key)' },
+      {
+        flags: '--name <name>',
+        summary: 'user name (default: derived from the file name or the key)',
+      },
     ],
     examples: [
       'mesh access add colleague.pub --app site',
@@ -30,49 +39,52 @@ export const ACCESS_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'access ls',
-    summary: 'list who may do what',
+    summary: 'list users and their roles',
     load: async () => (await import('./access.ts')).ls,
   },
   {
     name: 'access set',
-    summary: 'change what somebody may do; what is not said stays',
+    summary: "change a user's role, apps or keys; other fields are kept",
     args: [PERSON],
     options: [
       ...RIGHTS,
-      { flags: '--all-apps', summary: 'all apps, also those to come' },
-      { flags: '--deploy', summary: 'deploy and look' },
-      { flags: '--key <file>', summary: 'their keys from now on; - for stdin' },
+      { flags: '--all-apps', summary: 'grant access to all current and future apps' },
+      { flags: '--deploy', summary: 'deployer role: deploy and view apps' },
+      {
+        flags: '--key <file>',
+        summary: "replace the user's keys with those in this file, or - for stdin",
+      },
     ],
     examples: ['mesh access set alice --app site --app shop', 'mesh access set ci --key new.pub'],
     load: async () => (await import('./access.ts')).set,
   },
   {
     name: 'access rm',
-    summary: 'let somebody in no more; lists the apps that run what they signed',
+    summary: "revoke a user's access, and list the apps that run packages they signed",
     args: [PERSON],
     examples: ['mesh access rm alice'],
     load: async () => (await import('./access.ts')).rm,
   },
   {
     name: 'access shell',
-    summary: 'run what somebody of `mesh access` asks for over SSH',
+    summary: 'run the SSH request of a `mesh access` user',
     isHidden: true,
-    args: [PERSON, { name: '<key>', summary: 'fingerprint of the key that has logged in' }],
+    args: [PERSON, { name: '<key>', summary: 'fingerprint of the key used to log in' }],
     load: async () => (await import('./shell.ts')).run,
   },
   {
     name: 'access link',
-    summary: 'print a link that logs in to the page at `page_host`, once',
+    summary: 'print a one-time login link for the dashboard at `page_host`',
     args: [
-      { name: '[name]', summary: 'somebody of `mesh access ls` (default: you, with all rights)' },
+      { name: '[name]', summary: 'user from `mesh access ls` (default: you, with full access)' },
     ],
     examples: ['mesh access link', 'mesh access link alice'],
     load: async () => (await import('../inspect/inspect.ts')).link,
   },
   {
     name: 'access logout',
-    summary: 'end all logins at the page, and remove the passkeys',
-    args: [{ name: '[name]', summary: 'whose (default: yours, with all rights)' }],
+    summary: "end a user's dashboard sessions and remove their passkeys",
+    args: [{ name: '[name]', summary: 'user to log out (default: you, with full access)' }],
     examples: ['mesh access logout', 'mesh access logout alice'],
     load: async () => (await import('../inspect/inspect.ts')).logOut,
   },

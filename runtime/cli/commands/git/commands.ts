@@ -26,7 +26,7 @@ function machineOf(said: string | undefined): string {
   if (said !== undefined) {
     const machine = said.replace(/^ssh:\/\//, '').replace(/\/$/, '');
     if (/^[^\s/-][^\s/]*$/.test(machine)) return machine;
-    throw cliError('MESH_ERR_CLI_USAGE', `--machine takes USER@MACHINE, not "${said}".`);
+    throw cliError('MESH_ERR_CLI_USAGE', `--machine must be USER@SERVER, not "${said}".`);
   }
   const { SUDO_USER, SSH_CONNECTION = '' } = process.env;
   const [, , address = hostname(), port = SSH_PORT] = SSH_CONNECTION.split(' ');
@@ -53,7 +53,9 @@ export const create: Run = async ({ args, options, home, out }) => {
     `git push mesh ${branch}`,
   ];
   out.data({ app, branch, url, repository, commands }, ({ commands }) => commands.join('\n'));
-  out.note(`Each push to ${branch} deploys ${app}. Call these in your clone.`);
+  out.note(
+    `The repository is ready, and each push to ${branch} deploys ${app}. Run the commands above in your clone.`,
+  );
 };
 
 /** Replaces Git's own `git-receive-pack` for users who need sudo. */
@@ -61,7 +63,7 @@ export const receive: Run = ({ args, home }) => {
   const path = args['path'] ?? '';
   const app = appOfRepository(path);
   if (app !== undefined) return serveGit({ home, service: 'git-receive-pack', app });
-  throw cliError('MESH_ERR_CLI_USAGE', `${path} is no repository of an app.`);
+  throw cliError('MESH_ERR_CLI_USAGE', `${path} is not an app repository.`);
 };
 
 export const ls: Run = async ({ home, out }) => {
@@ -69,13 +71,14 @@ export const ls: Run = async ({ home, out }) => {
     repositoriesIn(home).map(async (app) => {
       const repository = repositoryOf(home, app);
       const branch = await branchOf(repository).catch((error: unknown) => {
-        out.warn(`The repository of ${app} cannot be read: ${errorMessage(error)}`);
+        out.warn(`Could not read the repository of ${app}: ${errorMessage(error)}`);
         return null;
       });
       return { app, branch, repository };
     }),
   );
-  if (rows.length === 0) out.note('There are none. Make one: mesh git create APP');
+  if (rows.length === 0)
+    out.note('There are no repositories. To create one, run: mesh git create APP');
   if (rows.length > 0 || out.json)
     out.data(rows, (rows) =>
       table(
@@ -90,5 +93,7 @@ export const rm: Run = async ({ args, home, out }) => {
   removeRepository(home, app);
   removeWorkplace(home, app);
   out.data({ app, removed: true }, () => app);
-  out.note(`${app} itself stays as it is; \`mesh rm ${app}\` removes it.`);
+  out.note(
+    `Removed the repository of ${app}. The app is not affected; to remove it, run \`mesh rm ${app}\`.`,
+  );
 };

@@ -52,8 +52,8 @@ export interface GitRequest {
  */
 export async function serveGit({ home, service, app }: GitRequest): Promise<ExitCode> {
   if (service === 'git-upload-pack' && !repositoriesIn(home).includes(app))
-    throw cliError('MESH_ERR_CLI_USAGE', `Nothing was pushed to ${app} yet.`, {
-      hint: 'The first push makes its repository: git push',
+    throw cliError('MESH_ERR_CLI_USAGE', `Nothing has been pushed to ${app} yet.`, {
+      hint: 'The first `git push` creates the repository.',
     });
   const repository = await openWithHook(home, app);
   const child = spawn(gitProgram(), [service.replace('git-', ''), repository], {

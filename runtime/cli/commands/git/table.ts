@@ -5,19 +5,19 @@ import { APP } from '../app/table.ts';
 export const GIT_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'git create',
-    summary: 'make a repository here that deploys an app with each `git push`, or change how',
+    summary: 'create or reconfigure a repository that deploys an app on each `git push`',
     args: [APP],
     options: [
-      { flags: '--branch <name>', summary: 'branch that is deployed (default: main)' },
+      { flags: '--branch <name>', summary: 'branch to deploy (default: main)' },
       {
         flags: '--build <command>',
         summary:
-          'command that builds what was pushed (default: what the files say, such as npm ci)',
+          'build command to run after a push (default: detected from the files, such as npm ci)',
       },
-      { flags: '--host <name>', summary: 'host that a new app answers at: shop.example.com' },
+      { flags: '--host <name>', summary: 'host name for a new app, such as shop.example.com' },
       {
         flags: '--machine <user@machine>',
-        summary: 'how your SSH reaches this machine (default: as it did just now)',
+        summary: 'SSH address of this server (default: that of the current SSH session)',
       },
     ],
     examples: [
@@ -29,31 +29,31 @@ export const GIT_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'git ls',
-    summary: 'list these repositories',
+    summary: 'list app repositories',
     load: async () => (await import('./commands.ts')).ls,
   },
   {
     name: 'git rm',
-    summary: 'delete the repository of an app; the app stays',
+    summary: "delete an app's repository, but keep the app",
     args: [APP],
     load: async () => (await import('./commands.ts')).rm,
   },
   {
     name: 'git receive-pack',
-    summary: 'take a push, as Git on another machine asks for it',
+    summary: 'receive a push from a remote Git client',
     isHidden: true,
     args: [{ name: '<path>', summary: 'repository' }],
     load: async () => (await import('./commands.ts')).receive,
   },
   {
     name: 'git deploy',
-    summary: 'deploy what was pushed, as the hook of a repository',
+    summary: 'deploy a pushed commit; run by the repository hook',
     isHidden: true,
     args: [
       APP,
       { name: '<ref>', summary: 'branch or tag' },
-      { name: '<old>', summary: 'commit that it had' },
-      { name: '<new>', summary: 'commit that it gets' },
+      { name: '<old>', summary: 'previous commit' },
+      { name: '<new>', summary: 'new commit' },
     ],
     load: async () => (await import('./deploy.ts')).deploy,
   },
