@@ -1,4 +1,4 @@
-/** Where machines come from: this package's by name, anybody's by the path of their module. */
+/** Looks up machines: built-in ones by name, and any others by module path. */
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { AnyStateMachine } from 'xstate';
@@ -10,10 +10,10 @@ interface CatalogRow {
   readonly load: () => Promise<AnyStateMachine>;
 }
 
-/** Every machine of this package by its id, loaded only when it is asked for. */
+/** The built-in machines by id. Each is loaded on demand. */
 export const MACHINES: Readonly<Record<string, CatalogRow>> = {
   agent: {
-    summary: 'a node: joins, sends heartbeats, keeps a pair for each slot',
+    summary: 'an agent: joins, sends heartbeats and runs an agent/app pair per slot',
     load: async () => (await import('../../machines/workload/agent.machine.ts')).agentMachine,
   },
   'agent-app': {
@@ -22,18 +22,18 @@ export const MACHINES: Readonly<Record<string, CatalogRow>> = {
       (await import('../../machines/workload/agent-app.machine.ts')).agentAppMachine,
   },
   certificate: {
-    summary: 'a mesh certificate: obtained, renewed at half life, asked for again',
+    summary: 'a mesh certificate: requests, renews at half its lifetime, retries',
     load: async () =>
       (await import('../../machines/workload/certificate.machine.ts')).certificateMachine,
   },
   'coordinator-front': {
-    summary: 'the front of a Coordinator: listens, certified and announced; drains',
+    summary: "a Coordinator's listener: gets a certificate, announces itself, drains",
     load: async () =>
       (await import('../../machines/coordinator/coordinator-front.machine.ts'))
         .coordinatorFrontMachine,
   },
   edge: {
-    summary: 'the edge: listens, follows the endpoints, drains',
+    summary: 'the reverse proxy: listens, tracks endpoints, drains',
     load: async () => (await import('../../machines/workload/edge.machine.ts')).edgeMachine,
   },
   etcd: {
@@ -41,15 +41,15 @@ export const MACHINES: Readonly<Record<string, CatalogRow>> = {
     load: async () => (await import('../../machines/servers/etcd.machine.ts')).etcdMachine,
   },
   inbox: {
-    summary: 'the mail of a peer: lease, handle, acknowledge',
+    summary: 'incoming gossip messages: lease, handle, acknowledge',
     load: async () => (await import('../../machines/gossip/inbox.machine.ts')).inboxMachine,
   },
   instance: {
-    summary: 'one OS process: start, probe, serve, drain, end',
+    summary: 'one OS process: start, probe, serve, drain, stop',
     load: async () => (await import('../../machines/workload/instance.machine.ts')).instanceMachine,
   },
   outbox: {
-    summary: 'what a peer has to send, and when it tries again',
+    summary: 'outgoing gossip messages and their retries',
     load: async () => (await import('../../machines/gossip/outbox.machine.ts')).outboxMachine,
   },
   periodic: {
@@ -58,33 +58,33 @@ export const MACHINES: Readonly<Record<string, CatalogRow>> = {
       (await import('../../machines/background/periodic.machine.ts')).periodicMachine,
   },
   recovery: {
-    summary: 'a Coordinator without its state: whom it asks, and when it waits',
+    summary: 'a Coordinator that recovers its state from peers',
     load: async () =>
       (await import('../../machines/coordinator/recovery.machine.ts')).recoveryMachine,
   },
   requester: {
-    summary: 'one session with a peer: asks what it has, and for what is missing',
+    summary: 'an outgoing sync session: requests missing messages from a peer',
     load: async () => (await import('../../machines/gossip/requester.machine.ts')).requesterMachine,
   },
   responder: {
-    summary: 'one session of another peer: answers its questions',
+    summary: "an incoming sync session: answers a peer's requests",
     load: async () => (await import('../../machines/gossip/responder.machine.ts')).responderMachine,
   },
   rollout: {
-    summary: 'one deployment: prove, switch, or revert',
+    summary: 'one deployment: verify, switch or roll back',
     load: async () => (await import('../../machines/workload/rollout.machine.ts')).rolloutMachine,
   },
   stateguard: {
-    summary: "what a request to a Coordinator gets, by its state and the history's",
+    summary: 'decides whether a Coordinator can serve a request in its current state',
     load: async () =>
       (await import('../../machines/coordinator/stateguard.machine.ts')).stateguardMachine,
   },
   supervisor: {
-    summary: 'what a supervisor is doing',
+    summary: 'the lifecycle of a supervisor',
     load: async () => (await import('../../supervisor/supervisor.machine.ts')).supervisorMachine,
   },
   sync: {
-    summary: 'whom a peer asks, and when',
+    summary: 'schedules sync sessions with peers',
     load: async () => (await import('../../machines/gossip/sync.machine.ts')).syncMachine,
   },
   'worker-pool': {
@@ -94,29 +94,29 @@ export const MACHINES: Readonly<Record<string, CatalogRow>> = {
   },
 };
 
-/** Names that earlier releases had. */
+/** Machine names from earlier releases, with the reason why each no longer exists. */
 const FORMER: Readonly<Record<string, string>> = {
-  'mesh-cert': 'it is plain code now, and no machine',
-  planner: 'it is called deployment-controller now, and is plain code',
-  target: 'it is plain code now, and no machine',
+  'mesh-cert': 'it is now plain code, not a machine',
+  planner: 'it was renamed to deployment-controller and is now plain code',
+  target: 'it is now plain code, not a machine',
 };
 
-/** Whether a machine is named by its module. */
+/** Whether `name` is a module path rather than the name of a built-in machine. */
 export const looksLikePath = (name: string): boolean => /\/|\.[cm]?[jt]s(#|$)/.test(name);
 
 /**
- * By a name of MACHINES, or as `PATH` or `PATH#EXPORT`, relative to the working folder.
- * MESH_ERR_CHART_UNKNOWN, MESH_ERR_CHART_MODULE.
+ * Finds a machine by its name in MACHINES, or by `PATH` or `PATH#EXPORT` relative to the working
+ * directory. Throws MESH_ERR_CHART_UNKNOWN or MESH_ERR_CHART_MODULE.
  */
 export async function findMachine(name: string): Promise<AnyStateMachine> {
   const row = Object.hasOwn(MACHINES, name) ? MACHINES[name] : undefined;
   if (row !== undefined) return row.load();
   if (looksLikePath(name)) return machineOfModule(name);
-  const why = Object.hasOwn(FORMER, name) ? FORMER[name] : 'there is none';
-  throw chartError('MESH_ERR_CHART_UNKNOWN', `Looking for the machine ${name}: ${why}.`);
+  const why = Object.hasOwn(FORMER, name) ? FORMER[name] : 'no machine has that name';
+  throw chartError('MESH_ERR_CHART_UNKNOWN', `Cannot find the machine ${name}: ${why}.`);
 }
 
-/** By its shape: a machine of another copy of XState is one, too. */
+/** Checks the shape, so that machines from another copy of XState are recognized too. */
 function isMachine(value: unknown): value is AnyStateMachine {
   const { root, config, implementations } = (value ?? {}) as Partial<AnyStateMachine>;
   return root?.states !== undefined && config !== undefined && implementations !== undefined;
@@ -135,12 +135,15 @@ async function machineOfModule(name: string): Promise<AnyStateMachine> {
   throw chartError(
     'MESH_ERR_CHART_MODULE',
     first === undefined
-      ? `Looking for a machine in ${name}: it exports none${wanted === undefined ? '' : ' of that name'}.`
-      : `Looking for a machine in ${name}: it exports several, ${names}.`,
+      ? `${name} does not export a machine${wanted === undefined ? '' : ' with that name'}.`
+      : `${name} exports several machines: ${names}.`,
   );
 }
 
-/** Exports of a module, by a path from the working folder; loading it runs it. MESH_ERR_CHART_MODULE. */
+/**
+ * Imports a module by a path relative to the working directory, which runs its code. Throws
+ * MESH_ERR_CHART_MODULE.
+ */
 export async function moduleOf(name: string, path: string): Promise<Record<string, unknown>> {
   try {
     return (await import(pathToFileURL(resolve(path)).href)) as Record<string, unknown>;
@@ -149,7 +152,10 @@ export async function moduleOf(name: string, path: string): Promise<Record<strin
   }
 }
 
-/** A test model: `MODULE#EXPORT`, or the module's default or only export. MESH_ERR_CHART_MODULE. */
+/**
+ * Loads a test model from `MODULE#EXPORT`, or from the module's default or only export. Throws
+ * MESH_ERR_CHART_MODULE.
+ */
 export async function modelOf(name: string): Promise<Partial<ModelOptions<AnyStateMachine>>> {
   const [path = '', wanted] = name.split('#');
   const exports = await moduleOf(name, path);
@@ -158,7 +164,7 @@ export async function modelOf(name: string): Promise<Partial<ModelOptions<AnySta
   if (typeof model === 'object' && model !== null) return model;
   throw chartError(
     'MESH_ERR_CHART_MODULE',
-    `Looking for a model in ${name}: there is no ${wanted ?? 'default export'}.`,
-    { hint: 'Export the model, and name it as in `--model ./door.model.ts#doorModel`.' },
+    `Cannot find a model in ${name}: there is no ${wanted ?? 'default export'}.`,
+    { hint: 'Export the model and specify it, as in `--model ./door.model.ts#doorModel`.' },
   );
 }

@@ -1,39 +1,42 @@
 /**
- * A state machine as plain data: what every picture of it is drawn from. Made from the definition
- * alone; no actor runs.
+ * Describes a state machine as plain data, from which all diagrams are drawn. It reads only the
+ * definition and starts no actor.
  */
 import type { AnyStateMachine, AnyStateNode } from 'xstate';
 
-/** `event`: by its name. `after`: by time. `always`: at once. The others: by what it invoked. */
+/**
+ * What triggers a transition: a named `event`, a delay (`after`), nothing (`always`), or completion
+ * (`done`, `error`).
+ */
 export type TransitionKind = 'event' | 'after' | 'always' | 'done' | 'error';
 
-/** One transition of a state, also one that stays where it is. */
+/** A transition of a state, including targetless ones. */
 export interface ChartTransition {
   /** `STATE|EVENT|INDEX`, unique in its chart and stable as long as the definition is. */
   readonly id: string;
   readonly kind: TransitionKind;
-  /** The descriptor as XState knows it; '' for `always`. */
+  /** The XState event descriptor, or '' for `always`. */
   readonly event: string;
-  /** Id of the state that it leaves. */
+  /** The id of the source state. */
   readonly source: string;
-  /** Ids of the states that it enters; none when it stays where it is. */
+  /** The ids of the target states. Empty for a targetless transition. */
   readonly targets: readonly string[];
   readonly guard?: string;
   readonly actions: readonly string[];
-  /** Event and guard as people read them: `deployment.ended [isNewer]`, `after 5 s`. */
+  /** The event and guard for display: `deployment.ended [isNewer]`, `after 5 s`. */
   readonly label: string;
 }
 
 export interface ChartState {
-  /** Keys from below the root, joined by dots; '' for the root itself. */
+  /** The state keys below the root, joined by dots. '' for the root. */
   readonly id: string;
   readonly key: string;
   readonly type: 'atomic' | 'compound' | 'parallel' | 'final' | 'history';
-  /** Id of the child that is entered first. */
+  /** The id of the initial child state. */
   readonly initial?: string;
   readonly description?: string;
   readonly tags: readonly string[];
-  /** Names of actions. */
+  /** Action names. */
   readonly entry: readonly string[];
   readonly exit: readonly string[];
   /** Names of the actors that run while the state is active. */
@@ -48,14 +51,14 @@ export interface Chart {
   readonly root: ChartState;
 }
 
-/** Same for every `provide()` of a machine, as those share its definition. */
+/** The result is the same for every `provide()` of a machine, because they share its definition. */
 export function chartOf(machine: AnyStateMachine): Chart {
   return { name: machine.id, root: stateOf(machine.root) };
 }
 
 const idOf = (node: AnyStateNode): string => node.path.join('.');
 
-/** Of the transition that stands at `index` among those of `event` in a state. */
+/** `index` is the transition's position among the state's transitions for `event`. */
 const transitionId = (source: AnyStateNode, event: string, index: number): string =>
   `${idOf(source)}|${event}|${index}`;
 
@@ -101,7 +104,7 @@ function transitionsOf(node: AnyStateNode): ChartTransition[] {
   });
 }
 
-/** Its label without the guard. */
+/** The transition's label without the guard. */
 export const triggerOf = ({ label, guard }: ChartTransition): string =>
   guard === undefined ? label : label.slice(0, -` [${guard}]`.length);
 
@@ -118,7 +121,9 @@ export function* statesOf(state: ChartState): Generator<ChartState> {
   for (const child of state.states) yield* statesOf(child);
 }
 
-/** XState adds these two to make `after` work; nobody wrote them. */
+/**
+ * XState adds these two actions to implement `after`. They are not part of the user's definition.
+ */
 const BEHIND_AFTER = new Set(['xstate.raise', 'xstate.cancel']);
 
 const typeOf = (thing: unknown): string | undefined => {
@@ -127,7 +132,7 @@ const typeOf = (thing: unknown): string | undefined => {
   return typeof type === 'string' ? type : undefined;
 };
 
-/** Names of actions; a built-in one without a name is called by its kind, as in `assign`. */
+/** Action names. An unnamed built-in action is listed by its kind, such as `assign`. */
 function actionNames(actions: readonly unknown[]): string[] {
   return actions.flatMap((action) => {
     const type = typeOf(action) ?? 'inline';
@@ -144,7 +149,7 @@ function functionFields(_: string, value: unknown): unknown {
   return typeof value === 'function' ? Object.fromEntries(Object.entries(value)) : value;
 }
 
-/** Combined guards read as `and(a, not(b))`. */
+/** Formats combined guards as `and(a, not(b))`. */
 function guardLabel(guard: unknown): string | undefined {
   if (guard === undefined) return undefined;
   const combined = (guard as { readonly guards?: readonly unknown[] }).guards;
@@ -153,7 +158,10 @@ function guardLabel(guard: unknown): string | undefined {
   return `${name.replace(/^xstate\./, '')}(${combined.map(guardLabel).join(', ')})`;
 }
 
-/** An event of this state in words: `done(startProcess)`, `after 5 s`. Other events keep their type. */
+/**
+ * Formats XState's internal events for display: `done(startProcess)`, `after 5 s`. Other events
+ * keep their type.
+ */
 export function eventLabel(event: string, node: AnyStateNode): string {
   if (event === '') return 'always';
   const timer = node.after.find(({ eventType }) => eventType === event);
@@ -165,13 +173,16 @@ export function eventLabel(event: string, node: AnyStateNode): string {
   return `${what}(${invoked ? (effectName(invoked) ?? node.key) : id})`;
 }
 
-/** Its name in `setup`, or else the id that it was given. XState numbers those that have neither. */
+/**
+ * The invoked actor's name in `setup`, or else its explicit id. XState numbers actors that have
+ * neither.
+ */
 export function effectName({ id, src }: AnyStateNode['invoke'][number]): string | undefined {
   if (typeof src === 'string' && !src.startsWith('xstate.invoke.')) return src;
   return /^\d+\./.test(id) ? undefined : id;
 }
 
-/** In the largest unit that keeps it whole; a computed one by its name. */
+/** Formats a delay in the largest unit that gives an integer. A computed delay is shown by name. */
 function delayLabel(delay: unknown, machine: AnyStateMachine): string {
   if (typeof delay === 'number') return milliseconds(delay);
   if (typeof delay !== 'string') return 'inline';
@@ -189,16 +200,19 @@ function milliseconds(ms: number): string {
   return `${ms} ms`;
 }
 
-/** As much of XState's definition of a transition as tells which one it is. */
+/** The fields of an XState transition definition that identify it. */
 export interface TransitionDefinition {
-  /** Descriptor of the event; empty where the transition needs none. */
+  /** The event descriptor. Empty for an eventless transition. */
   readonly eventType: string;
   readonly source: { readonly path: readonly string[] };
 }
 
 const ids = new WeakMap<TransitionDefinition, string>();
 
-/** Its id in the chart. A definition lives as long as its machine, and is taken again and again. */
+/**
+ * Returns the transition's id in the chart. Cached, because a definition lives as long as its
+ * machine and is taken many times.
+ */
 export function transitionIdOf(definition: TransitionDefinition): string {
   const known = ids.get(definition);
   if (known !== undefined) return known;

@@ -1,10 +1,10 @@
 /**
- * How often each transition of a chart was taken, as a file:
+ * Reads and writes coverage files, which record how often each transition of a chart was taken:
  *
  *     {"machine": "door", "hash": "…", "transitions": [{"source": "closed", "event": "open", "index": 0, "count": 3}]}
  *
- * `hash` is of the definition that was walked. Every transition of the chart has a row, also one that
- * was never taken. A walk replaces the file; several files in a folder add up.
+ * `hash` identifies the tested definition. Every transition has a row, even if it was never taken.
+ * A test run replaces its file, and the counts of all files in a folder are summed.
  */
 import { createHash } from 'node:crypto';
 import { mkdir, readFile, readdir, stat, writeFile } from 'node:fs/promises';
@@ -40,21 +40,21 @@ export interface Coverage {
   }[];
 }
 
-/** Files of one folder; a project has one for each machine. */
+/** Maximum files read from a folder. A project has one per machine. */
 const FILES_MAX = 500;
-/** Bytes of one file: a thousand transitions take about 80 kB. */
+/** Maximum file size. A thousand transitions take about 80 kB. */
 const FILE_BYTES_MAX = 8 * 1024 * 1024;
 
 const transitionsOf = (chart: Chart): readonly ChartTransition[] =>
   [...statesOf(chart.root)].flatMap(({ transitions }) => transitions);
 
-/** Changes with what the transitions are, and not with how the machine is described. */
+/** The hash depends on the transitions, not on the machine's descriptions. */
 export function chartHash(chart: Chart): string {
   const facts = transitionsOf(chart).map(({ id, targets, guard }) => [id, targets, guard ?? null]);
   return createHash('sha256').update(JSON.stringify(facts)).digest('hex');
 }
 
-/** Of counts by the id of the chart's transition. */
+/** `counts` is keyed by transition id. */
 export function coverageOf(chart: Chart, counts: ReadonlyMap<string, number>): Coverage {
   const transitions = transitionsOf(chart).map(({ id, source, event }) => ({
     source,
@@ -65,11 +65,11 @@ export function coverageOf(chart: Chart, counts: ReadonlyMap<string, number>): C
   return { machine: chart.name, hash: chartHash(chart), transitions };
 }
 
-/** Makes missing folders. MESH_ERR_CHART_COVERAGE. */
+/** Creates missing folders. Throws MESH_ERR_CHART_COVERAGE. */
 export const writeCoverage = (path: string, coverage: Coverage): Promise<void> =>
   writeText(path, `${JSON.stringify(coverage, undefined, 1)}\n`);
 
-/** Coverage in any format. Makes missing folders. MESH_ERR_CHART_COVERAGE. */
+/** Writes coverage in any format and creates missing folders. Throws MESH_ERR_CHART_COVERAGE. */
 export async function writeText(path: string, text: string): Promise<void> {
   try {
     await mkdir(dirname(path), { recursive: true });
@@ -81,18 +81,20 @@ export async function writeText(path: string, text: string): Promise<void> {
   }
 }
 
-/** MESH_ERR_CHART_COVERAGE where it is none, or cannot be read. */
+/** Throws MESH_ERR_CHART_COVERAGE if the file is unreadable or is not a coverage file. */
 export async function readCoverage(path: string): Promise<Coverage> {
   try {
     const { size } = await stat(path);
-    if (size > FILE_BYTES_MAX) throw new Error(`it has ${size} bytes`);
+    if (size > FILE_BYTES_MAX) throw new Error(`the file is too large (${size} bytes)`);
     return schema.parse(JSON.parse(await readFile(path, 'utf8')));
   } catch (cause) {
-    throw chartError('MESH_ERR_CHART_COVERAGE', `Reading the coverage ${path} failed.`, { cause });
+    throw chartError('MESH_ERR_CHART_COVERAGE', `Reading the coverage file ${path} failed.`, {
+      cause,
+    });
   }
 }
 
-/** What the files of a folder say of a machine of that name; one that is no coverage is left out. */
+/** Reads a machine's coverage from all files in a folder. Invalid files are skipped. */
 export async function coverageIn(folder: string, machine: string): Promise<Coverage[]> {
   const names = await readdir(folder).catch((error: unknown) => {
     if (codeOf(error) === 'ENOENT') return [];
@@ -107,7 +109,7 @@ export async function coverageIn(folder: string, machine: string): Promise<Cover
   );
 }
 
-/** Counts of all that are of this definition, by the id of the transition. */
+/** Sums the counts by transition id. Coverage of other definitions is ignored. */
 export function countsOf(chart: Chart, coverages: readonly Coverage[]): Map<string, number> {
   const hash = chartHash(chart);
   const counts = new Map<string, number>();

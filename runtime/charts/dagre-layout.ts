@@ -1,6 +1,7 @@
 /**
- * Places the graph of a chart by dagre, which knows no edges into the inside of a node: each state is laid out by itself, from the
- * inside out, with the edges that lead from one of its parts to another. An edge is then led on to the state that it means.
+ * Lays out a chart with dagre. Dagre does not support edges into nested nodes, so each state is
+ * laid out separately, innermost first, with the edges between its children. Each edge is then
+ * extended to its real endpoints.
  */
 import { Graph, layout } from '@dagrejs/dagre';
 import type { ElkEdge, ElkNode } from './elk-graph.ts';
@@ -8,7 +9,10 @@ import type { Box, Point } from './geometry.ts';
 
 const SPACING = { rankdir: 'TB', nodesep: 30, edgesep: 18, ranksep: 36 };
 
-/** A node with its parts placed from its own corner, and the edges between them. */
+/**
+ * A node with its children and the edges between them, positioned relative to the node's top left
+ * corner.
+ */
 interface Inner {
   readonly node: ElkNode;
   readonly parts: readonly { readonly inner: Inner; readonly at: Point }[];
@@ -24,7 +28,10 @@ interface Inner {
 const numberIn = (text: string, name: string): number =>
   Number(new RegExp(`${name}=(\\d+)`).exec(text)?.[1] ?? 0);
 
-/** The graph with the places of all nodes, edges and labels, from the corner of the picture, as elkjs gives it. */
+/**
+ * Returns the graph with absolute positions for all nodes, edges and labels, in the output format
+ * of elkjs.
+ */
 export function placeGraph(graph: ElkNode): ElkNode {
   const parentOf = new Map<string, ElkNode>();
   const note = (node: ElkNode): void => {
@@ -34,12 +41,13 @@ export function placeGraph(graph: ElkNode): ElkNode {
     }
   };
   note(graph);
-  /** The node itself, then those around it. */
+  /** The node followed by its ancestors. */
   const around = (id: string): string[] => {
     const parent = parentOf.get(id);
     return parent === undefined ? [id] : [id, ...around(parent.id)];
   };
-  // Each belongs to the smallest node with both of its ends, which may be one of them.
+  // Each edge belongs to the smallest node that contains both endpoints, which may be one of the
+  // endpoints.
   const owned = Map.groupBy(graph.edges ?? [], ({ sources: [from = ''], targets: [to = ''] }) => {
     const ofTarget = new Set(from === to ? around(to).slice(1) : around(to));
     return around(from).find((id) => ofTarget.has(id)) ?? graph.id;
@@ -51,7 +59,7 @@ export function placeGraph(graph: ElkNode): ElkNode {
     const inner = new Map(children.map((child) => [child.id, layOut(child)]));
     const edges = owned.get(node.id) ?? [];
     const partOf = (id = ''): string | undefined => around(id).find((one) => inner.has(one));
-    // An end that is the node itself has a point of its own inside.
+    // If an endpoint is the containing node, a placeholder point inside the node represents it.
     const endsOf = ({ id, sources, targets }: ElkEdge) =>
       [partOf(sources[0]) ?? `${id}|end`, partOf(targets[0]) ?? `${id}|end`] as const;
     const placed = new Graph({ multigraph: true });
@@ -137,7 +145,7 @@ function routed(
 const isNear = (one: Point, other: Point): boolean =>
   Math.hypot(one.x - other.x, one.y - other.y) < 1;
 
-/** Of the border of a box, what is nearest to a point. */
+/** The point on the border of a box that is nearest to the given point. */
 function borderOf(box: Box | undefined, { x, y }: Point): Point {
   if (box === undefined) return { x, y };
   const [right, bottom] = [box.x + box.width, box.y + box.height];

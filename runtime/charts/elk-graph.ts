@@ -1,6 +1,6 @@
 /**
- * A chart as the graph that the layout engine takes. Sizes are computed from a font of fixed width,
- * so no browser is needed to measure a text.
+ * Converts a chart to the layout engine's input graph. Sizes assume a monospace font, so no browser
+ * is needed to measure text.
  */
 import { statesOf, type Chart, type ChartState, type ChartTransition } from './chart.ts';
 import type { Point } from './geometry.ts';
@@ -8,7 +8,7 @@ import { notesOf } from './mermaid.ts';
 
 type LayoutOptions = Readonly<Record<string, string>>;
 
-/** What this project uses of the graphs that elkjs takes and gives back. */
+/** The subset of the elkjs graph format that this project uses. */
 export interface ElkNode {
   readonly id: string;
   readonly x?: number;
@@ -38,15 +38,15 @@ interface ElkLabel extends Partial<Point> {
   readonly height?: number;
 }
 
-/** Advance of one character and height of one line, in the user units of the picture. */
+/** Character width and line height, in SVG user units. */
 export const TITLE = { width: 7.3, height: 18 } as const;
 export const NOTE = { width: 6.1, height: 14 } as const;
 export const PADDING = 10;
 const DOT = 10;
-/** Wider texts are cut; a picture is no place to read a paragraph. */
+/** Longer text is truncated to keep the diagram readable. */
 export const CHARACTERS_MAX = 48;
 
-/** From the prettiest to the one that always comes to an end. */
+/** `orthogonal` looks best, and `plain` always terminates. */
 export type LayoutStyle = 'orthogonal' | 'plain';
 
 /** Nested nodes do not inherit any of these, so every node gets them all. */
@@ -74,7 +74,7 @@ const STYLES: Readonly<Record<LayoutStyle, LayoutOptions>> = {
   plain: { 'elk.edgeRouting': 'POLYLINE', 'elk.layered.nodePlacement.strategy': 'SIMPLE' },
 };
 
-/** The id of the small circle from which the first state of `state` is entered. */
+/** The id of the dot that marks a state's initial child. */
 export const dotOf = (id: string): string => `${id}|initial`;
 
 export const cut = (text: string): string =>
@@ -112,12 +112,12 @@ function nodeOf(state: ChartState, options: LayoutOptions): ElkNode {
       'elk.nodeSize.constraints': 'MINIMUM_SIZE',
       'elk.nodeSize.minimum': `(${width},${height})`,
     },
-    // Declared first, so that the start stands on top.
+    // The dot comes first, so that the initial state is placed at the top.
     children: [...dot, ...state.states.map((child) => nodeOf(child, options))],
   };
 }
 
-/** The engine takes no empty id. */
+/** The layout engine does not accept an empty id. */
 export const nodeIdOf = (id: string): string => `state|${id}`;
 
 export function sizeOf(state: ChartState): { width: number; height: number } {
@@ -137,7 +137,7 @@ const initialEdges = ({ id, initial }: ChartState): ElkEdge[] =>
     ? []
     : [{ id: dotOf(id), sources: [dotOf(id)], targets: [nodeIdOf(initial)] }];
 
-/** One for each target; only the first carries the text. */
+/** One edge per target. Only the first has the label. */
 function edgesOf({ id, source, targets, label }: ChartTransition): ElkEdge[] {
   return targets.map((target, index) => ({
     id: index === 0 ? id : `${id}|${index}`,

@@ -1,4 +1,4 @@
-/** How boxes and arrows of a chart are drawn, in an SVG file and on the page. */
+/** The geometry of a chart's boxes and arrows, shared by SVG export and the inspector. */
 
 export interface Point {
   readonly x: number;
@@ -11,24 +11,27 @@ export interface Box extends Point {
 }
 
 export interface PlacedEdge {
-  /** Of the transition; a second target's has a number behind it, an initial one its dot's id. */
+  /**
+   * The transition's id, with a numeric suffix for additional targets. An initial edge has the id
+   * of its dot.
+   */
   readonly id: string;
   readonly points: readonly Point[];
   readonly label?: Box & { readonly text: string };
 }
 
-/** Coordinates from the top left corner, in the user units of the picture. Plain JSON. */
+/** Coordinates are relative to the top left corner, in SVG user units. Plain JSON. */
 export interface Layout {
   readonly width: number;
   readonly height: number;
-  /** By the id of a state, or of the dot before its first one. */
+  /** Keyed by the id of a state or of an initial-state dot. */
   readonly boxes: Readonly<Record<string, Box>>;
   readonly edges: readonly PlacedEdge[];
-  /** The engine gave no answer in time: the states stand in a list, without arrows. */
+  /** Set if the layout engine timed out. The states are then shown as a list without arrows. */
   readonly isList?: true;
 }
 
-/** Of corners. */
+/** The corner radius. */
 export const RADIUS = 5;
 
 /** The inner box of a final state. */
@@ -55,7 +58,7 @@ export function pathOf(points: readonly Point[]): string {
   return parts.join('');
 }
 
-/** The point on the way from `corner` to `other` where the rounding begins. */
+/** The point between `corner` and `other` at which the curve begins. */
 function towards(corner: Point, other: Point): Point {
   const length = Math.hypot(other.x - corner.x, other.y - corner.y);
   const share = length === 0 ? 0 : Math.min(RADIUS, length / 2) / length;
@@ -67,5 +70,8 @@ function towards(corner: Point, other: Point): Point {
 
 const at = ({ x, y }: Point): string => `${fixed(x)} ${fixed(y)}`;
 
-/** Tenths are finer than any screen, and the same on every machine. */
+/**
+ * Rounds to one decimal, which is precise enough for any screen and gives the same output on every
+ * platform.
+ */
 export const fixed = (value: number): string => String(Math.round(value * 10) / 10);

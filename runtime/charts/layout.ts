@@ -1,6 +1,7 @@
 /**
- * Where everything of a chart stands in its picture. Those of this package's machines were drawn beforehand by elkjs, whose
- * licence (EPL or GPL) keeps some from installing it: layouts.jsonl has them. Others are drawn by dagre.
+ * Computes the layout of a chart. Layouts of the built-in machines are precomputed with elkjs and
+ * stored in layouts.jsonl, because its licence (EPL or GPL) prevents some users from installing it.
+ * Other machines are laid out with dagre.
  */
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -11,18 +12,18 @@ import { elkGraphOf, sizeOf, type ElkEdge, type ElkNode, type LayoutStyle } from
 import type { Box, Layout, PlacedEdge } from './geometry.ts';
 
 /**
- * A layout that takes longer never ends: the engine has options under which it does not. The whole
- * catalogue of this project takes a fraction of a second each.
+ * With some options the engine never terminates. Each built-in machine takes a fraction of a
+ * second, so a layout that takes this long is assumed to hang.
  */
 const LAYOUT_TIMEOUT_MS = 10_000;
 const STYLES: readonly LayoutStyle[] = ['orthogonal', 'plain'];
-/** Which machine it is, and how it is drawn: another release may draw the same one in another way. */
+/** Hashes the whole chart, because another release may draw the same machine differently. */
 export const keyOf = (chart: Chart): string =>
   createHash('sha256').update(JSON.stringify(chart)).digest('base64url');
 
 let known: ReadonlyMap<string, Layout> | undefined;
 
-/** Of the machines of this package, by `keyOf`; `golden.spec.ts` renews them. */
+/** The precomputed layouts, keyed by `keyOf`. `golden.spec.ts` regenerates them. */
 function knownLayouts(): ReadonlyMap<string, Layout> {
   if (known !== undefined) return known;
   try {
@@ -31,37 +32,38 @@ function knownLayouts(): ReadonlyMap<string, Layout> {
       .split('\n');
     known = new Map(lines.map((line) => JSON.parse(line) as [string, Layout]));
   } catch {
-    // A program that was bundled does not have the file.
+    // The file is missing in a bundled program.
     known = new Map();
   }
   return known;
 }
 
 export interface LayoutOptions {
-  /** For each attempt. Default 10,000. */
+  /** The timeout for each attempt. Default: 10,000. */
   readonly timeoutMs?: number;
 }
 
-/** The one that is known, or a new one. */
+/** Returns the precomputed layout, or computes one. */
 export const layoutOf = async (chart: Chart, options: LayoutOptions = {}): Promise<Layout> =>
   knownLayouts().get(keyOf(chart)) ?? drawLayout(chart, options);
 
-/** Definitions whose layout is remembered; the oldest gives way. */
+/** Maximum cached layouts. The oldest is evicted. */
 const LAYOUTS_MAX = 500;
-/** The time for an attempt doubles after each failure, up to this. Milliseconds. */
+/** The timeout doubles after each failed attempt, up to this limit. */
 const RETRY_TIMEOUT_MS_MAX = 80_000;
 
 interface Drawing {
   readonly layout: Promise<Layout>;
   readonly timeoutMs: number;
-  /** Set when it has failed. The machine gets a pause as long as the attempt. */
+  /** Set after a failure. The next attempt is delayed by the length of the timeout. */
   againAtMs: number;
 }
 const drawings = new Map<string, Drawing>();
 
 /**
- * A chart with its layout, computed once for all pages: the engine takes a second to begin. Answers
- * within `waitMs`, with a list if need be. Whoever asks again later has it drawn again, with more time.
+ * Returns a chart with its layout, cached for all clients because the engine takes a second to
+ * start. Resolves within `waitMs`, falling back to a list. After a failure, a later call retries
+ * with a longer timeout.
  */
 export async function drawnChart(chart: Chart | undefined, waitMs = LAYOUT_TIMEOUT_MS) {
   if (chart === undefined) return undefined;
@@ -72,7 +74,7 @@ export async function drawnChart(chart: Chart | undefined, waitMs = LAYOUT_TIMEO
       waitMs,
       Math.min(2 * (drawing?.timeoutMs ?? 0), RETRY_TIMEOUT_MS_MAX),
     );
-    // A thread that cannot be started now may be later.
+    // If the worker thread cannot start now, a later attempt may succeed.
     const layout = layoutOf(chart, { timeoutMs }).catch(() => listOf(chart));
     const next = { layout, timeoutMs, againAtMs: Infinity };
     void layout.then(({ isList }) => isList && (next.againAtMs = performance.now() + timeoutMs));
@@ -85,8 +87,8 @@ export async function drawnChart(chart: Chart | undefined, waitMs = LAYOUT_TIMEO
 }
 
 /**
- * Computed in a thread, which is ended when it takes too long. Then a simpler style is tried, and at
- * last the states stand in a plain list without arrows; so there always is a picture.
+ * Computes a layout in a worker thread, which is terminated on timeout. Falls back to a simpler
+ * style, and finally to a list of states without arrows, so there is always a result.
  */
 export async function drawLayout(chart: Chart, options: LayoutOptions = {}): Promise<Layout> {
   const { timeoutMs = LAYOUT_TIMEOUT_MS } = options;
@@ -102,7 +104,7 @@ async function inThread(graph: ElkNode, timeoutMs: number): Promise<ElkNode | un
   const worker = new Worker(new URL('./layout.worker.ts', import.meta.url), { workerData: graph });
   const timer = setTimeout(() => resolve(undefined), timeoutMs);
   worker.once('message', resolve);
-  // What the engine cannot do is answered by the next style, and at last by the list.
+  // If the engine fails, the caller falls back to the next style or to the list.
   worker.once('error', () => resolve(undefined));
   worker.once('exit', () => resolve(undefined));
   try {
@@ -149,7 +151,7 @@ function edgeFrom({ id, sections = [], labels = [] }: ElkEdge): PlacedEdge {
   };
 }
 
-/** Every state below the one before it, moved in by its depth. */
+/** Lists the states vertically, indented by depth. */
 function listOf(chart: Chart): Layout {
   const boxes: Record<string, Box> = {};
   let [width, y] = [0, 8];

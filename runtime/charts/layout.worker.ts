@@ -1,6 +1,7 @@
 /**
- * Lays out one graph and ends. Both engines block their thread, and elkjs never comes back from some graphs; so they get a
- * thread that can be ended. elkjs draws at right angles, and is taken where somebody has installed it.
+ * Lays out one graph and exits. Both engines are synchronous, and elkjs hangs on some graphs, so
+ * they run in a thread that can be terminated. elkjs draws orthogonal edges and is preferred if it
+ * is installed.
  */
 import { parentPort, workerData } from 'node:worker_threads';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
@@ -11,7 +12,7 @@ interface Elk {
   layout(graph: unknown): Promise<unknown>;
 }
 
-/** By a name that the compiler does not follow: who builds the package need not have the engine. */
+/** The indirection hides the import from the compiler, so the package builds without elkjs. */
 const load = (name: string) => import(name) as Promise<{ default: { default: new () => Elk } }>;
 
 async function place(graph: ElkNode): Promise<unknown> {

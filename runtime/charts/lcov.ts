@@ -1,11 +1,11 @@
 /**
- * Transitions of a machine as lcov's tracefile, for `genhtml`, editors and coverage services: each is
- * a branch, on the line of its module that names its event.
+ * Formats transition coverage as an lcov tracefile for `genhtml`, editors and coverage services.
+ * Each transition is reported as a branch on the source line that names its event.
  */
 import type { Chart, ChartState, ChartTransition } from './chart.ts';
 import type { Coverage } from './coverage.ts';
 
-/** The key of a state's configuration under which a transition stands. */
+/** The state config key under which each kind of transition is defined. */
 const KEY_OF: Readonly<Record<Exclude<ChartTransition['kind'], 'event'>, string>> = {
   after: 'after',
   always: 'always',
@@ -13,7 +13,7 @@ const KEY_OF: Readonly<Record<Exclude<ChartTransition['kind'], 'event'>, string>
   error: 'onError',
 };
 
-/** `text` is what is in the module at `path`. */
+/** `text` is the source of the module at `path`. */
 export function lcovOf(chart: Chart, coverage: Coverage, path: string, text: string): string {
   const lines = new Map<number, number[]>();
   const places = placesOf(chart, text);
@@ -26,7 +26,7 @@ export function lcovOf(chart: Chart, coverage: Coverage, path: string, text: str
     counts.map((count, at) => `BRDA:${line},0,${at},${count}`),
   );
   const taken = coverage.transitions.filter(({ count }) => count > 0).length;
-  // A line counts as taken when all of its transitions are.
+  // A line is covered only if all of its transitions are.
   const data = sorted.map(([line, counts]) => `DA:${line},${Math.min(...counts)}`);
   const hit = sorted.filter(([, counts]) => !counts.includes(0)).length;
   return [
@@ -43,12 +43,12 @@ export function lcovOf(chart: Chart, coverage: Coverage, path: string, text: str
 }
 
 /**
- * Where the text names each transition: the first such key after that of its state. What is made by
- * code, and so not written there, is shown at its state.
+ * Finds each transition's source offset: the first matching key after its state's key. A generated
+ * transition does not appear in the source and is attributed to its state.
  */
 function placesOf({ name, root }: Chart, text: string): Map<string, number> {
   const places = new Map<string, number>();
-  /** Returns the last place in the state: the next one is written after it. */
+  /** Returns the last offset within the state, after which the next state is defined. */
   const visit = (state: ChartState, from: number): number => {
     let last = from;
     for (const { id, kind, event } of state.transitions) {
@@ -66,7 +66,7 @@ function placesOf({ name, root }: Chart, text: string): Map<string, number> {
 
 const escaped = (key: string): string => key.replaceAll(/\W/g, String.raw`\$&`);
 
-/** Of a key; `from` if it is not there. */
+/** The offset of a key, or `from` if it is not found. */
 function placeOf(text: string, key: string, from: number): number {
   const keys = new RegExp(`(?<=[{,\\s])(['"]?)${escaped(key)}\\1\\s*:`, 'g');
   keys.lastIndex = from;

@@ -1,7 +1,7 @@
-/** A chart as a Mermaid state diagram, which Git hosts and editors draw by themselves. */
+/** Formats a chart as a Mermaid state diagram, which Git hosts and editors can render. */
 import { statesOf, type Chart, type ChartState, type ChartTransition } from './chart.ts';
 
-/** Text of a `stateDiagram-v2`, newline at its end. */
+/** Returns a `stateDiagram-v2` with a trailing newline. */
 export function mermaidOf({ name, root }: Chart): string {
   const transitions = [...statesOf(root)].flatMap((state) => state.transitions);
   const lines = [
@@ -15,7 +15,7 @@ export function mermaidOf({ name, root }: Chart): string {
   return `${lines.join('\n')}\n`;
 }
 
-/** Mermaid splits ids at dots; the root gets the one name that no path has. */
+/** Mermaid splits ids at dots. The root's id is empty, so it gets a reserved alias. */
 const aliasOf = (id: string): string => (id === '' ? 'root_' : id.replaceAll('.', '__'));
 
 /** Statements end at a semicolon, and a hash starts an entity. */
@@ -34,7 +34,7 @@ function blockOf(state: ChartState): string[] {
   return [`${head} {`, ...inside.map((line) => `  ${line}`), '}'];
 }
 
-/** What a state does by itself, a line each. */
+/** One line for each entry action, exit action, invocation and targetless transition of a state. */
 export function notesOf(state: ChartState): string[] {
   return [
     ...state.entry.map((action) => `entry / ${action}`),

@@ -1,7 +1,7 @@
 /**
- * A chart as an SVG picture that stands alone: no script, no font to load, no style from outside. It
- * follows the reader's light or dark mode, and every state and transition carries its id, so that a
- * page can light them.
+ * Renders a chart as a self-contained SVG with no scripts, external fonts or external styles. It
+ * follows the viewer's light or dark mode. States and transitions carry their ids, so that a web
+ * page can highlight them.
  */
 import {
   statesOf,
@@ -43,7 +43,7 @@ const MARKER =
   '<marker id="arrow" viewBox="0 0 8 8" refX="7" refY="4" markerWidth="7" markerHeight="7" ' +
   'orient="auto-start-reverse"><path d="M0 0 8 4 0 8Z"/></marker>';
 
-/** The picture as text, newline at its end. */
+/** Returns the SVG source with a trailing newline. */
 export function svgOf(chart: Chart, layout: Layout): string {
   const states = [...statesOf(chart.root)];
   const kinds = new Map(
@@ -61,7 +61,7 @@ export function svgOf(chart: Chart, layout: Layout): string {
   ].join('\n');
 }
 
-/** Further targets of a transition have a number behind its id. */
+/** Edges to additional targets have the transition's id with a numeric suffix. */
 const transitionOf = (
   { id }: PlacedEdge,
   kinds: ReadonlyMap<string, ChartTransition>,

@@ -1,12 +1,15 @@
-/** What can be seen of keyed actors, wherever they are. All of it is plain JSON. */
+/** Read-only views of keyed actors across all processes. All of them are plain JSON. */
 import type { AnyActorLogic } from 'xstate';
 
 /** The processes that share a journal. Methods reject with `MESH_ERR_CLUSTER_UNAVAILABLE`. */
 export interface Cluster {
-  /** The number of this process; undefined while it joins again. */
+  /** This process's node number. Undefined while it is rejoining. */
   readonly node: number | undefined;
   overview(): Promise<ClusterOverview>;
-  /** Actors whose key or path starts with `text`, ordered by path. At most `limit`, default 50. */
+  /**
+   * Finds actors whose key or path starts with `text`, ordered by path. Returns at most `limit`
+   * (default: 50).
+   */
   find(text: string, limit?: number): Promise<readonly KeyedActorView[]>;
   /** The logic of the keyed actor at this path; undefined for any other path. */
   logicOf(path: string): AnyActorLogic | undefined;
@@ -20,9 +23,12 @@ export interface ClusterOverview {
     readonly count: number;
     readonly newest: readonly (LetterView & { readonly reason: string })[];
   };
-  /** Actors that do not run because of an error in their code. They keep their state and their mail. */
+  /**
+   * Actors that are suspended because of an error in their code. They keep their state and their
+   * messages.
+   */
   readonly held: { readonly count: number; readonly newest: readonly HeldActorView[] };
-  /** The newest records that were set aside. */
+  /** The most recently quarantined records. */
   readonly quarantined: readonly {
     readonly path: string;
     readonly code: string;
@@ -31,32 +37,32 @@ export interface ClusterOverview {
 }
 
 export interface ProcessView {
-  /** Only grows, and is never used again. */
+  /** The node number. Numbers increase and are never reused. */
   readonly node: number;
   readonly name: string;
-  /** Negative when the lease is over; null with SQLite, which needs none. */
+  /** Negative if the lease has expired. Null with SQLite, which needs no lease. */
   readonly leaseLeftMs: number | null;
   readonly slots: number;
-  /** Actors in its memory. */
+  /** The number of actors in this process's memory. */
   readonly awake: number;
-  /** How long its last commit took. */
+  /** The duration of the last commit. */
   readonly commitMs: number;
-  /** The version of the machine, by the path of its supervisor; empty where it has none. */
+  /** Machine versions by supervisor path. The version is empty if the machine has none. */
   readonly versions: Readonly<Record<string, string>>;
 }
 
 export interface KeyedSupervisorView {
   readonly path: string;
   readonly slots: number;
-  /** Slots without a process: their mail waits. */
+  /** The number of slots that no process owns. Their messages stay queued. */
   readonly unowned: number;
-  /** Awake, asleep and finished. */
+  /** The total number of awake, sleeping and finished actors. */
   readonly actors: number;
 }
 
 export interface HeldActorView {
   readonly path: string;
-  /** The code and the message of the error that caused the hold. */
+  /** The code of the error that suspended the actor. `reason` is its message. */
   readonly code: string;
   readonly reason: string;
   readonly ageMs: number;
@@ -71,18 +77,18 @@ export interface LetterView {
 
 export interface KeyedActorView {
   readonly path: string;
-  /** As `TreeNode.state`, at its last commit. */
+  /** The state at the last commit, formatted like `TreeNode.state`. */
   readonly state: string;
   readonly isFinished: boolean;
   /** The name of the process that owns its slot. */
   readonly process: string | null;
   readonly savedAtMs: number;
-  /** When its next timer is due; 0 while it has work under way, such as a promise. */
+  /** When the actor's next timer is due, or 0 while it has work in progress, such as a promise. */
   readonly wakeAtMs: number | null;
-  /** Letters that wait for it. */
+  /** The number of queued messages. */
   readonly waiting: number;
-  /** Why the actor is held; null if it is not. */
+  /** Why the actor is suspended, or null if it is not. */
   readonly heldReason: string | null;
-  /** The size of its record. */
+  /** The size of the actor's record in characters. */
   readonly chars: number;
 }

@@ -1,8 +1,14 @@
-/** The commits of one process. One is under way at a time; what changes meanwhile gathers into the next. */
+/**
+ * Group commit for one process. One commit runs at a time, and changes made meanwhile are batched
+ * into the next.
+ */
 import { Loop, type ClusterScope } from './loop.ts';
 import { BATCH_CHARS_MAX, type Changes } from './store.ts';
 
-/** Timers go on while the database is away. After so many steps without a commit, the process gives its actors up. */
+/**
+ * Timers keep firing during a database outage. After this many uncommitted steps, the process drops
+ * its actors.
+ */
 const UNCOMMITTED_MAX = 1_000_000;
 
 interface Group {
@@ -26,9 +32,11 @@ export const noChanges = (): Changes => ({
 });
 
 export class Commits {
-  /** How long the last one took. */
+  /** The duration of the last commit. */
   lastMs = 0;
-  /** Resolves when all changes so far are committed; never, if the process was declared dead before. */
+  /**
+   * Resolves when all changes so far are committed. Never resolves if the process is evicted first.
+   */
   settled = Promise.resolve();
   readonly #loop: Loop;
   readonly #waiting: Group[] = [];
@@ -62,7 +70,7 @@ export class Commits {
     });
   }
 
-  /** Where to add one step of one actor, which takes about so many characters. */
+  /** Returns the batch to which to add one actor step of about `chars` characters. */
   next(chars: number): Changes {
     let group = this.#waiting.at(-1);
     if (!group || group.chars >= BATCH_CHARS_MAX) {

@@ -1,4 +1,7 @@
-/** Keyed actors as seen from outside: the last commit that this process knows, and refs that follow it. */
+/**
+ * The caller's view of keyed actors: a cache of the latest commits known to this process, and refs
+ * that track them.
+ */
 import { Actor, type EventObject, type Observer, type Snapshot, type Subscription } from 'xstate';
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import { assertEvent } from '../delivery/mail.ts';
@@ -10,7 +13,7 @@ import { Loop, once, type ClusterScope } from './loop.ts';
 import { snapshotFrom } from './records.ts';
 import { BATCH_MAX, type ActorRow } from './store.ts';
 
-/** Characters of records in one generation of the cache; there are two. */
+/** The total record size per cache generation. The cache has two generations. */
 const CACHE_CHARS_MAX = 8 * 1024 * 1024;
 
 type Next = (snapshot: Snapshot<unknown>) => void;
@@ -18,7 +21,7 @@ type Next = (snapshot: Snapshot<unknown>) => void;
 export class Snapshots {
   readonly #scope: ClusterScope;
   readonly #loop: Loop;
-  /** Observers by path, each with the `rev` that it was last told. */
+  /** Observers by path, each with the last `rev` that it was notified of. */
   readonly #observers = new Map<string, Map<Observer<Snapshot<unknown>>, number>>();
   readonly #restored = new WeakMap<ActorRow, Snapshot<unknown>>();
   #rows = new Map<string, ActorRow>();
@@ -32,7 +35,7 @@ export class Snapshots {
     this.#loop = new Loop(scope, () => this.#poll());
   }
 
-  /** A row as it was committed or read. */
+  /** Caches a row that was committed or read, and notifies its observers. */
   saw(row: ActorRow): void {
     const { path } = row;
     const known = this.#rowOf(path);
@@ -52,7 +55,7 @@ export class Snapshots {
     return row && this.#restore(row);
   }
 
-  /** The reads of one turn of the event loop share a statement. */
+  /** Reads made in the same turn of the event loop are batched into one query. */
   async read(path: string): Promise<Snapshot<unknown> | undefined> {
     if (!this.#reading || this.#reading.paths.size === BATCH_MAX) {
       const paths = new Set<string>();
@@ -88,7 +91,7 @@ export class Snapshots {
     this.#observers.clear();
   }
 
-  /** One query for all that this process watches. */
+  /** Polls all observed actors with one query. */
   async #poll(): Promise<number> {
     const { store, pollMs } = this.#scope;
     if (this.#observers.size === 0) return Infinity;
@@ -144,7 +147,9 @@ export class Snapshots {
 const sizeOf = (row: ActorRow | undefined): number =>
   row ? row.path.length + (row.record?.length ?? 0) : 0;
 
-/** What a listener throws is an uncaught error, as with XState, and stops no commit. */
+/**
+ * As in XState, a listener's exception becomes an uncaught error. It does not interrupt the commit.
+ */
 function guarded(listener: () => void): void {
   try {
     listener();
@@ -182,7 +187,10 @@ export class KeyedActor extends PathRef {
     super.send(event);
   }
 
-  /** The initial one until this process has seen a commit, so that `matches` and `context` are always there. */
+  /**
+   * Returns the initial snapshot until this process has seen a commit, so that `matches` and
+   * `context` are always available.
+   */
   getSnapshot(): Snapshot<unknown> {
     this.#last = this.#snapshots.last(this.id) ?? this.#last ?? snapshotFrom(this.#kind, this.id);
     return this.#last;
@@ -229,6 +237,10 @@ export class KeyedActor extends PathRef {
 }
 
 export const unsupported = (call: string, path: string): Error =>
-  clusterError('MESH_ERR_CLUSTER_UNSUPPORTED', `\`${call}\` was refused: ${path} is keyed.`, {
-    details: { path, call },
-  });
+  clusterError(
+    'MESH_ERR_CLUSTER_UNSUPPORTED',
+    `\`${call}\` is not supported because ${path} is keyed.`,
+    {
+      details: { path, call },
+    },
+  );

@@ -1,4 +1,7 @@
-/** A tree with keyed supervisors: mail for their children goes through the store, wherever they are. */
+/**
+ * A tree with keyed supervisors. Messages for their children always go through the store, whichever
+ * process runs them.
+ */
 import type { AnyActor, AnyActorRef, EventObject, Snapshot } from 'xstate';
 import type { TimerId } from '../../machines/kernel/clock.ts';
 import { codeOf, type CodedError } from '../../machines/kernel/coded-error.ts';
@@ -44,23 +47,33 @@ import {
   type StoredLetter,
 } from './store.ts';
 
-/** Time between two looks for mail, answers and watched actors. A hint ends it early. */
+/**
+ * The polling interval for messages, replies and observed actors. A notification triggers an early
+ * poll.
+ */
 const POLL_MS = 100;
-/** How long a tree that has ended waits for the database to take what is left. */
+/** How long a stopped tree waits for its remaining writes to reach the database. */
 const LEAVE_MS = 5000;
-/** What follows the root's id in the address of an answer; the number is an inbox. */
+/**
+ * The part of a reply address that follows the root's id. The number identifies the requester's
+ * inbox.
+ */
 const ANSWER_ADDRESS = /^\/\/@(\d{1,15})\/\/[\w-]{1,64}$/;
 
-/** How a process takes part. With a `leaseMs` of Infinity it is the only one, and never polls. */
+/**
+ * How a process joins the cluster. If `leaseMs` is Infinity, it is the only process and never
+ * polls.
+ */
 export interface Membership extends Joining {
   readonly owns: boolean;
-  /** The tree closes it when it has ended. */
+  /** Opens the store. The tree closes it after it stops. */
   open(): Promise<ClusterStore>;
 }
 
 /**
- * As `createTree`; the process has joined when it resolves, and the tree is to be started. Rejects with
- * `MESH_ERR_SUPERVISOR_SPEC_INVALID`, `MESH_ERR_CLUSTER_UNAVAILABLE` and what `open` rejects with.
+ * Like `createTree`, but resolves once the process has joined the cluster. The caller must then
+ * start the tree. Rejects with `MESH_ERR_SUPERVISOR_SPEC_INVALID`, `MESH_ERR_CLUSTER_UNAVAILABLE`
+ * or an error from `open`.
  */
 export async function createKeyedTree(
   spec: SupervisorSpec,
@@ -82,7 +95,9 @@ export async function createKeyedTree(
   }
 }
 
-/** Every process has its own copy of a child that is not keyed, so none of them can be the durable one. */
+/**
+ * Every process runs its own copy of a child that is not keyed, so such a child cannot be durable.
+ */
 function checkAllDurableKeyed(spec: AnyChildSpec, path: string): void {
   const wanted = 'fresh unless its supervisor is `keyed`, because processes share this journal';
   if (!isSupervisorSpec(spec)) {
@@ -99,7 +114,7 @@ class KeyedTree extends RootedTree {
   readonly #snapshots: Snapshots;
   readonly #answers: Loop;
   #forwarder: Loop | undefined;
-  /** The loop of answers looks again by itself. */
+  /** True while the reply loop is polling and needs no wake-up. */
   #isAwaiting = false;
   #hasEnded = false;
 
@@ -112,7 +127,8 @@ class KeyedTree extends RootedTree {
     super(spec, options);
     const { path, scope } = this;
     const { clock, logger, reports } = scope;
-    // Any question may be passed on to another process, so each address says where it was asked.
+    // Any request may be forwarded to another process, so each reply address includes the
+    // requester's inbox.
     Object.assign(scope, { asks: new Asks(`${path}//@${inbox}`, clock) });
     const cluster: ClusterScope = {
       store,
@@ -155,7 +171,8 @@ class KeyedTree extends RootedTree {
       },
       async overview() {
         const overview = await overviewOf(store);
-        // Its own row is as of its last beat, and a tree with a file does not beat.
+        // This process's row is only as recent as its last heartbeat, and a SQLite tree sends no
+        // periodic heartbeats.
         const { node, awake = 0, commitMs = 0 } = member.owner ?? {};
         const processes = overview.processes.map((one) =>
           one.node === node ? { ...one, awake, commitMs } : one,
@@ -195,7 +212,7 @@ class KeyedTree extends RootedTree {
   async #leave(): Promise<void> {
     const { store, clock, report } = this.#cluster;
     const inOrder = async (): Promise<void> => {
-      // The effects of the last commit may still send.
+      // The effects of the last commit may still send messages.
       await this.#member.owner?.settled();
       this.#hasEnded = true;
       await this.#outbox.drained();
@@ -203,7 +220,7 @@ class KeyedTree extends RootedTree {
     };
     let timer: TimerId;
     const deadline = new Promise<never>((_, reject) => {
-      const message = `Leaving took more than ${LEAVE_MS} ms. Others take over after the lease.`;
+      const message = `Leaving the cluster took more than ${LEAVE_MS} ms. Other processes take over when the lease expires.`;
       const giveUp = () => reject(clusterError('MESH_ERR_CLUSTER_UNAVAILABLE', message));
       timer = clock.setTimeout(giveUp, LEAVE_MS);
     });
@@ -219,13 +236,16 @@ class KeyedTree extends RootedTree {
     return kindAt(this.#cluster.kinds, path);
   }
 
-  /** The path of a ref in an event. Each process has its own copy of a child that is not keyed, so only a keyed one has a path for all. */
+  /**
+   * The path under which to store a ref in an event. Each process has its own copy of a child that
+   * is not keyed, so only keyed paths are valid across processes.
+   */
   readonly #pathOf = (value: object): string | undefined => {
     const path = pathOfRef(value, this.scope.host);
     return path && (this.#kindAt(path) || this.#cluster.pollMs === Infinity) ? path : undefined;
   };
 
-  /** Of the process that waits for an answer at this path. */
+  /** The inbox of the process that is waiting for a reply at this path. */
   #inboxAt(path: string): number | undefined {
     const found = path.startsWith(this.path) && ANSWER_ADDRESS.exec(path.slice(this.path.length));
     return found ? Number(found[1]) : undefined;
@@ -293,7 +313,7 @@ class KeyedTree extends RootedTree {
     return super.ask(path, event, options);
   }
 
-  /** Tells those for whom letters were stored. */
+  /** Notifies the recipients of newly stored messages. */
   #posted(letters: readonly Letter[]): void {
     const { store, inbox } = this.#cluster;
     const { owner } = this.#member;
@@ -313,7 +333,7 @@ class KeyedTree extends RootedTree {
     const { store, inbox, pollMs } = this.#cluster;
     const prefix = `${this.path}//@${inbox}//`;
     this.#isAwaiting = true;
-    const letters = await this.#answers.retry('Reading answers', () => store.answers(prefix));
+    const letters = await this.#answers.retry('Reading replies', () => store.answers(prefix));
     for (const letter of letters) {
       const event = eventOf(letter, this.scope) ?? { type: '?' };
       if (!letter.path.endsWith(REFUSAL_SUFFIX)) super.mail(letter.path, event, undefined);
@@ -322,7 +342,7 @@ class KeyedTree extends RootedTree {
         this.scope.asks.fail(
           letter.path.slice(0, -REFUSAL_SUFFIX.length),
           isFinished ? 'UNREACHABLE' : 'UNANSWERED',
-          isFinished ? 'and it has finished' : 'and the question became a dead letter',
+          isFinished ? 'and it has finished' : 'and the request became a dead letter',
         );
       }
     }
@@ -332,11 +352,14 @@ class KeyedTree extends RootedTree {
     return letters.length > 0 ? 0 : pollMs;
   }
 
-  /** Hands letters of keyed actors to durable children that are not keyed; their ids make them count once. */
+  /**
+   * Forwards messages from keyed actors to durable children that are not keyed. Message ids
+   * deduplicate them.
+   */
   async #forward(loop: Loop): Promise<number> {
     const slots = Uint8Array.from({ length: LOCAL_SLOT + 1 }, (_, at) => Number(at === LOCAL_SLOT));
     const read = () => this.#cluster.store.mail({ slots, except: [], also: [] });
-    const letters = await loop.retry('Reading mail', read);
+    const letters = await loop.retry('Reading messages', read);
     if (letters.length === 0) return Infinity;
     const results = await Promise.allSettled(
       letters.map((letter) =>
@@ -349,7 +372,7 @@ class KeyedTree extends RootedTree {
     const through = letters.filter((_, at) => {
       const result = results[at];
       if (result?.status !== 'rejected') return true;
-      // It crashed its actor, which was reported, or it is a dead letter.
+      // The message crashed its recipient, which was reported, or it became a dead letter.
       return isRunning && !/_(TIMED_OUT|UNAVAILABLE)$/.test(codeOf(result.reason) ?? '');
     });
     await this.#remove(loop, through);
@@ -358,7 +381,7 @@ class KeyedTree extends RootedTree {
 
   #remove(loop: Loop, letters: readonly StoredLetter[]): Promise<void> {
     const seqs = letters.map(({ seq }) => seq);
-    return loop.retry('Deleting mail', () => this.#cluster.store.remove(seqs));
+    return loop.retry('Deleting messages', () => this.#cluster.store.remove(seqs));
   }
 
   override read(path: string): Promise<Snapshot<unknown> | undefined> {

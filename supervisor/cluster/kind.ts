@@ -1,4 +1,7 @@
-/** A kind is the actors of one keyed supervisor. Their keys are hashed to slots, and slots to processes. */
+/**
+ * A kind is the set of actors under one keyed supervisor. Keys are hashed to slots, and slots to
+ * processes.
+ */
 import {
   hasKeyed,
   isSupervisorSpec,
@@ -15,28 +18,31 @@ import { SLOTS, type Process, type Slot } from './store.ts';
 
 const SLEEP_AFTER_MS_DEFAULT = 60_000;
 const KEEP_FINISHED_MS_DEFAULT = 30 * 24 * 3_600_000;
-/** Actors of one kind in the memory of a process: about 150 MiB of small ones. */
+/**
+ * The default limit on awake actors per kind and process. Small actors use about 150 MiB at this
+ * limit.
+ */
 const AWAKE_MAX_DEFAULT = 10_000;
-/** Letters that may wait for one actor. */
+/** The default limit on queued messages per actor. */
 const CAPACITY_DEFAULT = 100_000;
-/** An id of a child that any database can store: no control character, no half of a surrogate pair. */
+/** A child id that any database can store: no control characters and no lone surrogates. */
 const KEY = /^[^/\p{Cc}\p{Cs}]{1,200}$/u;
 
 export interface Kind {
-  /** Of the supervisor. */
+  /** The supervisor's path. */
   readonly path: string;
   readonly firstSlot: number;
   readonly template: ChildSpec & { readonly resume: ResumeOptions };
   readonly tag: MachineTag;
   readonly sleepAfterMs: number;
   readonly keepFinishedMs: number;
-  /** How long an actor that has to leave this process may wait for its running promises. */
+  /** How long an actor that must leave this process may wait for its running promises. */
   readonly graceMs: number;
   readonly awakeMax: number;
   readonly capacity: number;
 }
 
-/** The keyed supervisors of a checked spec. Throws `MESH_ERR_SUPERVISOR_SPEC_INVALID`. */
+/** Finds the keyed supervisors in a validated spec. Throws `MESH_ERR_SUPERVISOR_SPEC_INVALID`. */
 export function kindsOf(spec: SupervisorSpec, path = spec.id): Omit<Kind, 'firstSlot'>[] {
   const { keyed, children = [] } = spec;
   if (spec.strategy === 'simple_one_for_one' && children.some(hasKeyed))
@@ -72,7 +78,7 @@ export function kindsOf(spec: SupervisorSpec, path = spec.id): Omit<Kind, 'first
     ['restart', child.restart, 'transient', 'permanent'],
     ['mailbox', mailbox.onRestart, 'keep'],
     ['mailbox.overflow', mailbox.overflow, 'refuse'],
-    ['ready', child.ready, 'left out'],
+    ['ready', child.ready, 'omitted'],
   ] as [string, unknown, ...unknown[]][])
     demand(
       found === undefined || allowed.includes(found),
@@ -86,11 +92,12 @@ export function kindsOf(spec: SupervisorSpec, path = spec.id): Omit<Kind, 'first
 
   const template = {
     ...child,
-    // Its mailbox is the table: what an incarnation leaves unread is read from there again.
+    // The table is the mailbox. Messages that an incarnation did not process are read from the
+    // table again.
     mailbox: 'drop',
-    // Running promises get a grace time only if the spec asks for one.
+    // Running promises get a grace period only if the spec asks for one.
     shutdown: child.shutdown ?? 'brutal_kill',
-    // It resumes at every wake-up: a few bad events in a row must not cost it its state.
+    // The actor resumes on every wake-up, so a few bad events in a row must not discard its state.
     resume: { from: 'snapshot', ...resume, failuresMax: resume?.failuresMax ?? Infinity },
   } as const;
   const { capacity = CAPACITY_DEFAULT } = mailbox;
@@ -102,7 +109,7 @@ export function kindsOf(spec: SupervisorSpec, path = spec.id): Omit<Kind, 'first
 export const keyOf = (kind: Pick<Kind, 'path'>, path: string): string =>
   path.slice(kind.path.length + 1);
 
-/** Undefined unless the path is that of a keyed actor. */
+/** Returns undefined unless the path belongs to a keyed actor. */
 export const kindAt = <One extends Pick<Kind, 'path'>>(
   kinds: readonly One[],
   path: string,
@@ -112,13 +119,14 @@ export const kindAt = <One extends Pick<Kind, 'path'>>(
       path[kind.path.length] === '/' && path.startsWith(kind.path) && KEY.test(keyOf(kind, path)),
   );
 
-/** Stored rows know their slot, so this can never change. */
+/** Stored rows include their slot, so this function must never change. */
 export const slotOf = (kind: Pick<Kind, 'path' | 'firstSlot'>, path: string): number =>
   kind.firstSlot + (mixed(hashOf(keyOf(kind, path))) % SLOTS);
 
 /**
- * Who should own a slot of this kind, by rendezvous hashing: all processes find the same one, and few slots
- * move when one comes or goes. Of two with the same name it is the one that started later.
+ * Assigns the slots of a kind to processes by rendezvous hashing. All processes compute the same
+ * owner, and few slots move when a process joins or leaves. If two processes have the same name,
+ * the one that started later wins.
  */
 export function placement(
   kind: Kind,

@@ -1,4 +1,7 @@
-/** What each part of a process runs on: one turn after the other, and statements that are repeated until they succeed. */
+/**
+ * The loop on which each cluster component runs. It runs one turn at a time and retries statements
+ * until they succeed.
+ */
 import type { Clock, TimerId } from '../../machines/kernel/clock.ts';
 import { CodedError, errorMessage } from '../../machines/kernel/coded-error.ts';
 import type { Defer, Logger } from '../ports.ts';
@@ -7,29 +10,34 @@ import type { Kind } from './kind.ts';
 import type { ClusterStore, Letter } from './store.ts';
 
 const RETRY_MS_MIN = 50;
-/** Half of the shortest lease: after an outage, all processes are back before any of them may evict. */
+/**
+ * Half of the shortest lease, so that after an outage all processes reconnect before any can evict
+ * another.
+ */
 const RETRY_MS_MAX = 250;
-/** A trouble that lasts is reported again after this time. */
+/** A persistent problem is reported again at this interval. */
 export const REMIND_MS = 60_000;
 
-/** What the parts of one process share. */
+/** State shared by the cluster components of one process. */
 export interface ClusterScope {
   readonly store: ClusterStore;
   readonly kinds: readonly Kind[];
   readonly clock: Clock;
   readonly defer: Defer;
   readonly logger: Logger | undefined;
-  /** The first number of this process; it stays when the process joins again. */
+  /** This process's first node number, which it keeps as its inbox after rejoining. */
   readonly inbox: number;
-  /** Time between two looks for what other processes have written; Infinity where there are none. */
+  /**
+   * The polling interval for writes by other processes. Infinity if there are no other processes.
+   */
   readonly pollMs: number;
   report(error: CodedError): void;
-  /** These letters are stored. */
+  /** Called after these messages have been stored. */
   posted(letters: readonly Letter[]): void;
 }
 
 export class Loop {
-  /** Why the present statement is being repeated. */
+  /** The error for which the current statement is being retried. */
   failure: CodedError | undefined;
   readonly #scope: ClusterScope;
   #isStopped = false;
@@ -37,25 +45,28 @@ export class Loop {
   #wake: (() => void) | undefined;
   #timer: TimerId;
 
-  /** `turn` returns the milliseconds until the next one. */
+  /** `turn` returns the delay until the next turn, in milliseconds. */
   constructor(scope: ClusterScope, turn: () => Promise<number>) {
     this.#scope = scope;
     void this.#run(turn);
   }
 
-  /** Asks for a turn: now, or after the one that is under way. */
+  /** Requests a turn, either now or after the current one. */
   wake(): void {
     this.#isWoken = true;
     this.#wake?.();
   }
 
-  /** A turn that waits for a statement never continues. */
+  /** Stops the loop. A turn that is waiting for a statement never resumes. */
   stop(): void {
     this.#isStopped = true;
     this.#scope.clock.clearTimeout(this.#timer);
   }
 
-  /** Repeats a call of the store until it succeeds. One failure alone, as of a stale connection, is not reported. */
+  /**
+   * Retries a store call until it succeeds. A single failure, such as a stale connection, is not
+   * reported.
+   */
   async retry<Result>(what: string, call: () => Promise<Result>): Promise<Result> {
     const { clock, logger, report } = this.#scope;
     let reportedMs = -Infinity;
@@ -64,7 +75,7 @@ export class Loop {
         const result = await call();
         if (this.#isStopped) break;
         this.failure = undefined;
-        if (failures > 1) logger?.({ level: 'warn', message: `${what} works again.` });
+        if (failures > 1) logger?.({ level: 'warn', message: `${what} succeeded after retrying.` });
         return result;
       } catch (cause) {
         if (this.#isStopped) break;
@@ -83,7 +94,7 @@ export class Loop {
   async #run(turn: () => Promise<number>): Promise<void> {
     const { clock, defer } = this.#scope;
     for (;;) {
-      // What happens in one turn of the event loop shares a statement.
+      // Wait, so that work from the same turn of the event loop is batched into one statement.
       await new Promise<void>((resolve) => defer(resolve));
       if (this.#isStopped) return;
       this.#isWoken = false;
@@ -99,7 +110,9 @@ export class Loop {
   }
 }
 
-/** A call of the store for a caller who waits: it is not repeated, and its error has a code. */
+/**
+ * Calls the store without retrying, for a caller that is waiting. Errors are wrapped with a code.
+ */
 export async function once<Result>(what: string, call: () => Promise<Result>): Promise<Result> {
   try {
     return await call();
@@ -110,7 +123,7 @@ export async function once<Result>(what: string, call: () => Promise<Result>): P
 
 function unavailable(what: string, cause: unknown): CodedError {
   if (cause instanceof CodedError) return cause;
-  // A host with several addresses fails with one error for each, and no message of its own.
+  // Connecting to a host with several addresses fails with an AggregateError that has no message.
   const first: unknown = cause instanceof AggregateError ? cause.errors[0] : cause;
   const found = errorMessage(first);
   return clusterError('MESH_ERR_CLUSTER_UNAVAILABLE', `${what} failed: ${found}.`, { cause });

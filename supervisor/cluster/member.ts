@@ -1,15 +1,18 @@
-/** A process among others: it renews its lease, declares the dead dead, and joins again if that happens to itself. */
+/**
+ * Cluster membership. A process renews its lease, evicts processes whose leases have expired, and
+ * rejoins if it is evicted.
+ */
 import { clusterError } from './errors.ts';
 import { Loop, type ClusterScope } from './loop.ts';
 import { Owner, type OwnerHost } from './owner.ts';
 import { EVERYBODY, type Joining } from './store.ts';
 
-/** Without hints, others learn only at a beat that a process has come or left. */
+/** Without notifications, other processes only notice a join or leave at their next heartbeat. */
 const BEAT_MS_MAX = 1000;
 const CLEAN_UP_MS = 60_000;
 
 export class Member {
-  /** Undefined from the loss of a lease until the next join. */
+  /** Undefined between losing the lease and rejoining. */
   owner: Owner | undefined;
   readonly #scope: ClusterScope;
   readonly #host: OwnerHost;
@@ -18,17 +21,17 @@ export class Member {
   readonly #cleaner: Loop;
   #node: number;
   #beatenMs: number;
-  /** Since when all its beats were in time. */
+  /** The time since which all heartbeats have been on schedule. */
   #steadySinceMs: number;
   #cleanedMs = -Infinity;
   #announced = '{}';
   #seen = '';
 
-  /** The process has joined already, as `scope.inbox`. */
+  /** The process has already joined, with the node number `scope.inbox`. */
   constructor(scope: ClusterScope, host: OwnerHost, joining: Joining) {
     this.#scope = scope;
     this.#host = host;
-    // Two living processes with one name must not evict each other for ever.
+    // Two live processes with the same name must not keep evicting each other.
     this.#joining = { ...joining, replaces: false };
     this.#node = scope.inbox;
     this.#steadySinceMs = this.#beatenMs = scope.clock.monotonicNow();
@@ -40,12 +43,12 @@ export class Member {
     this.#own();
   }
 
-  /** Processes, slots or this tree's keyed supervisors may have changed. */
+  /** Call this when processes, slots or this tree's keyed supervisors may have changed. */
   beatNow(): void {
     this.#heart.wake();
   }
 
-  /** Called at beats and commits: an idle tree with a file has no timer. */
+  /** Called on heartbeats and commits, so that an idle SQLite tree needs no timer. */
   cleanUpIfDue(): void {
     const nowMs = this.#scope.clock.monotonicNow();
     if (nowMs - this.#cleanedMs < CLEAN_UP_MS) return;
@@ -53,7 +56,9 @@ export class Member {
     this.#cleaner.wake();
   }
 
-  /** Others take over at once, not after the lease. */
+  /**
+   * Leaves the cluster, so that other processes take over without waiting for the lease to expire.
+   */
   async leave(): Promise<void> {
     const { store } = this.#scope;
     this.stop();
@@ -82,11 +87,11 @@ export class Member {
     owner.stop();
     const { name } = this.#joining;
     if (isStale) {
-      const message = `A commit of process ${name} was refused because it was based on outdated rows. The process drops its actors and joins again.`;
+      const message = `A commit by process ${name} was rejected because it was based on outdated rows. The process drops its actors and rejoins.`;
       this.#scope.report(
         clusterError('MESH_ERR_CLUSTER_COMMIT_STALE', message, { details: { name } }),
       );
-    } else this.#reportLoss(name, 'It is this process, which drops its actors and joins again');
+    } else this.#reportLoss(name, 'This process drops its actors and rejoins');
     this.#heart.wake();
   }
 
@@ -120,7 +125,8 @@ export class Member {
     if (leaseMs === Infinity) return Infinity;
 
     this.cleanUpIfDue();
-    // After an outage of the database all leases are over. So only a process that has been there for a whole lease evicts.
+    // After a database outage, all leases have expired. A process therefore evicts others only
+    // after it has been connected for a whole lease.
     const nowMs = clock.monotonicNow();
     if (nowMs - this.#beatenMs > leaseMs * 0.75) this.#steadySinceMs = nowMs;
     this.#beatenMs = nowMs;
@@ -130,10 +136,10 @@ export class Member {
 
   async #evict(): Promise<boolean> {
     const { store, clock } = this.#scope;
-    // It must not be repeated after an outage, for the same reason.
+    // For the same reason, an eviction must not be retried after an outage.
     const isFresh = () => clock.monotonicNow() - this.#beatenMs < this.#joining.leaseMs / 4;
     const names = await this.#heart.retry('Evicting', async () => (isFresh() ? store.evict() : []));
-    for (const name of names) this.#reportLoss(name, 'Others take over its actors');
+    for (const name of names) this.#reportLoss(name, 'Other processes take over its actors');
     if (names.length > 0) store.notify?.(EVERYBODY, 'layout');
     return names.length > 0;
   }

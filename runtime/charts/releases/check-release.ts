@@ -1,6 +1,7 @@
 /**
- * Checks whether a new release of a machine can continue from what an older one has stored. It runs the same
- * fit as the runtime, on the records that the old release can reach and on the rows of a real journal.
+ * Checks whether a new release of a machine can resume from the records of an older one. It runs
+ * the runtime's own fitting code on the records that the old release can reach, and on the rows of
+ * a real journal.
  */
 import type { AnyStateMachine, StateValue } from 'xstate';
 import { CodedError, errorMessage } from '../../../machines/kernel/coded-error.ts';
@@ -19,36 +20,40 @@ type OldState = Pick<ChartState, 'id' | 'key' | 'type' | 'initial'> & {
   readonly states: readonly OldState[];
 };
 
-/** What the check reads of `savedRelease`, or of a plain chart. */
+/** The fields that the check reads from the result of `savedRelease` or from a plain chart. */
 export interface OldChart extends Pick<Chart, 'name'> {
   readonly root: OldState;
   readonly saved?: readonly object[];
   readonly finishing?: readonly string[];
 }
 
-/** What becomes of an actor that was saved in a state. */
+/** The outcome for an actor that was saved in a given state. */
 interface SavedState {
   readonly state: string;
   readonly canContinue: boolean;
-  /** Why not. */
+  /** Why the actor cannot continue. */
   readonly reason?: string;
 }
 
-/** Brings a persisted snapshot into the form of the new release, as `resume.migrate`. */
+/** Converts a persisted snapshot for the new release, like `resume.migrate`. */
 export type Migrate = (snapshot: unknown, version: string | undefined) => unknown;
 
-/** What a release does to some of the records. */
+/** An effect that the new release has on some records. */
 export interface Finding {
   /**
-   * `held`: they do not fit. `stranded`: they had a way to a final state, and have none now. `ends`, `begins`,
-   * `shifts`: a running timer or invocation ends, a new one begins, or a timer gets another due time.
+   * `held`: the records are incompatible. `stranded`: they can no longer reach a final state.
+   * `ends`: a running timer or invocation is cancelled. `begins`: a new one starts. `shifts`: a
+   * timer's due time changes.
    */
   readonly type: 'held' | 'stranded' | Acceptable;
   readonly what: string;
-  /** How many records that the old machine can reach, and how many stored ones. */
+  /**
+   * The number of affected records among those that the old machine can reach. `stored` counts
+   * those in the journal.
+   */
   readonly reachable: number;
   readonly stored: number;
-  /** The path of one such actor in the journal, or else the state of one such record. */
+  /** The path of an affected actor in the journal, or else the state of an affected record. */
   readonly sample: string;
   readonly isAccepted: boolean;
 }
@@ -58,13 +63,19 @@ export type Acceptable = 'ends' | 'begins' | 'shifts';
 export interface CheckReleaseOptions {
   /** The `resume.migrate` of the new release. */
   readonly migrate?: Migrate | undefined;
-  /** Its `resume.version`, if that is not the machine's own `version`. Without either, every record is migrated. */
+  /**
+   * The new release's `resume.version`, if it differs from the machine's `version`. If neither is
+   * set, every record is migrated.
+   */
   readonly version?: string | undefined;
-  /** The input of a fresh actor, for new fields of the context that depend on it. */
+  /** The input of a fresh actor, used to initialize new context fields. */
   readonly input?: unknown;
-  /** Changes that are intended. */
+  /** The kinds of change that are intended. */
   readonly accept?: readonly Acceptable[] | undefined;
-  /** Also checks every actor of this machine that is stored there. The journal is only read. */
+  /**
+   * Also checks every actor of this machine that is stored in this journal. The journal is not
+   * modified.
+   */
   readonly journal?: string | PostgresJournal | undefined;
   /** Checks only the stored actors at or below this path. */
   readonly path?: string | undefined;
@@ -74,21 +85,26 @@ export interface ReleaseCheck {
   /** Whether every finding is accepted. */
   readonly isOk: boolean;
   readonly findings: readonly Finding[];
-  /** The innermost states of the old machine that the records are in. */
+  /** The leaf states of the old machine that the records are in. */
   readonly states: readonly SavedState[];
   /** How many records were checked. */
   readonly reachable: number;
   readonly stored: number;
-  /** A timer or an invocation changes, and the version does not: a process of the old release would undo that. */
+  /**
+   * True if a timer or an invocation changes but the version does not. A process running the old
+   * release would undo that change.
+   */
   readonly needsNewVersion: boolean;
 }
 
 /**
- * `old` is what `savedRelease` or `mesh machine graph --format json` gave for the old release. Rejects with
- * MESH_ERR_SUPERVISOR_SPEC_INVALID for an invalid `meta.renamed`, or if the journal cannot be read.
+ * Checks whether `machine` can resume the actors that an older release stored. `old` is the output
+ * of `savedRelease` or `mesh machine graph --format json` for that release. Rejects with
+ * MESH_ERR_SUPERVISOR_SPEC_INVALID if `meta.renamed` is invalid or the journal cannot be read.
  *
  * @example
- * const { findings } = await checkRelease(JSON.parse(readFileSync('plan.json', 'utf8')), planMachine);
+ * const { findings } = await checkRelease(JSON.parse(readFileSync('plan.json', 'utf8')),
+ * planMachine);
  * expect(findings).toEqual([]);
  */
 export async function checkRelease(
@@ -113,9 +129,12 @@ export async function checkRelease(
 type Problem = Pick<Finding, 'type' | 'what'>;
 
 const SEVERITY = ['held', 'stranded', 'ends', 'begins', 'shifts'];
-/** Stands in for an unknown version. It is above any other, so that `migrate` runs. */
+/** A placeholder for an unknown version. It is higher than any other, so that `migrate` runs. */
 const NEWEST = String(Number.MAX_SAFE_INTEGER);
-/** An error of `migrate` may differ for each record; further ones are counted together. */
+/**
+ * `migrate` may throw a different error for each record. Findings beyond this limit are grouped
+ * together.
+ */
 const FINDINGS_MAX = 100;
 
 class Check {
@@ -188,7 +207,10 @@ class Check {
     }
   }
 
-  /** All that a chart without records allows: whether each of its states is known, with an empty context. */
+  /**
+   * For a chart without records, the only possible check is whether each state still exists. It
+   * uses an empty context.
+   */
   stateNames(): void {
     const { migrate = (snapshot) => snapshot } = this.#options;
     for (const { leaf, value = {} } of placesIn(this.#old.root)) {
@@ -196,7 +218,7 @@ class Check {
       const snapshot = { status: 'active', value, context: {}, children: {}, historyValue: {} };
       try {
         const migrated = migrate(structuredClone(snapshot), undefined) as object;
-        // The names of a stopped machine are mapped, and nothing else is asked of it.
+        // For a stopped machine, `fit` only maps state names and checks nothing else.
         fit(
           this.#machine,
           { snapshot } as DurableRecord,
@@ -210,7 +232,9 @@ class Check {
     }
   }
 
-  /** Describes each machine of the record that had a way to its end and has none now. */
+  /**
+   * Describes each machine in the record that could reach a final state before and no longer can.
+   */
   #stranded(stored: SavedMachine, { record, addresses }: Fitted): string[] {
     const visit = (
       before: SavedMachine,
@@ -237,7 +261,7 @@ class Check {
       const isStranded = couldFinish && leavesOf(before.value).length > 0 && stuck !== undefined;
       return [
         ...(isStranded
-          ? [`machine ${machine.id}: no way leads from state ${stuck} to a final state`]
+          ? [`machine ${machine.id}: no final state is reachable from state ${stuck}`]
           : []),
         ...Object.entries(before.children ?? {}).flatMap(([id, { src, snapshot }]) =>
           visit(snapshot, [...actors, src], [...from, id]),
@@ -290,7 +314,7 @@ function headOf(text: string): Partial<DurableRecord & { readonly snapshot: Save
 
 interface Place {
   readonly leaf: OldState;
-  /** Below the state that was asked; undefined where that is the leaf itself. */
+  /** The state value relative to the given state. Undefined if that state is the leaf. */
   readonly value: StateValue | undefined;
 }
 
@@ -302,7 +326,10 @@ function* placesIn(state: OldState): Generator<Place> {
       yield { leaf, value: valueOf(state, inner.key, value) };
 }
 
-/** Where the other regions of a parallel state are does not matter: they have places of their own. */
+/**
+ * The other regions of a parallel state can be in any state here, because they are checked
+ * separately.
+ */
 function valueOf(state: OldState, key: string, value: StateValue | undefined): StateValue {
   if (state.type !== 'parallel') return value === undefined ? key : { [key]: value };
   const regions = state.states.map((region) => [region.key, initialOf(region) ?? {}]);

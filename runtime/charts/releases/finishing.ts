@@ -1,4 +1,7 @@
-/** From which states a machine can still reach its end. Every guard counts as open, so "cannot" is certain. */
+/**
+ * Finds the states from which a machine can still finish. Every guard is assumed to pass, so a
+ * negative result is certain.
+ */
 import type { AnyStateMachine } from 'xstate';
 import {
   actorNamesOf,
@@ -17,7 +20,7 @@ export const leafNodesOf = (machine: AnyStateMachine): StateNode[] =>
 export const stateIn = (actors: readonly string[], path: string): string =>
   [...actors, path].join(' > ');
 
-/** The innermost states, of child machines too, that have a way to the end of their machine. */
+/** The leaf states from which their machine can finish, including those of child machines. */
 export function finishingStates(
   machine: AnyStateMachine,
   actors: readonly string[] = [],
@@ -57,7 +60,8 @@ export function canFinish(machine: AnyStateMachine, leaf: StateNode): boolean {
     enter(node);
     for (const state of Object.values(node.states)) enterAll(state);
   };
-  // A state that is reached late can complete one that was looked at before.
+  // Repeat until nothing changes, because a newly reached state can complete a state that was
+  // already visited.
   for (let size = 0; size < reached.size;) {
     size = reached.size;
     for (const node of reached)

@@ -1,4 +1,4 @@
-/** Reads what `mesh machine graph --format json` wrote, in this release or an earlier one. */
+/** Parses the output of `mesh machine graph --format json` from this release or an earlier one. */
 import { z } from 'zod';
 import { chartError } from '../errors.ts';
 import type { OldChart } from './check-release.ts';

@@ -1,7 +1,7 @@
 /**
- * The records that actors of a machine can leave in a journal, for checking its next release. The state
- * graph is explored without effects. Child machines are explored separately, so their records add up
- * with those of their parent instead of multiplying.
+ * Generates the records that a machine's actors can leave in a journal, for checking its next
+ * release. The state graph is explored without running effects. Child machines are explored
+ * separately, so their record counts add to the parent's instead of multiplying it.
  */
 import type { AnyMachineSnapshot, AnyStateMachine } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
@@ -36,22 +36,22 @@ import { finishingStates, leafNodesOf } from './finishing.ts';
 
 type ReleaseModel = Partial<ModelOptions<AnyStateMachine>>;
 
-/** What `mesh machine graph --format json` writes for a machine of yours. */
+/** The output of `mesh machine graph --format json` for a user's machine. */
 export interface SavedRelease extends Chart {
-  /** Records as a journal holds them. */
+  /** Records in the journal's format. */
   readonly saved: readonly object[];
-  /** See `finishingStates`. */
+  /** The leaf states from which the machine can reach a final state. */
   readonly finishing: readonly string[];
 }
 
 export interface SavedReleaseOptions {
   /** Input and sample events, as for `testMachine`. They give the records realistic contexts. */
   readonly model?: ReleaseModel | undefined;
-  /** The `resume.version` of the child, if it is not the machine's own `version`. */
+  /** The child spec's `resume.version`, if it differs from the machine's `version`. */
   readonly version?: string | undefined;
 }
 
-/** A snapshot, with the inputs that its children got. */
+/** A snapshot with the inputs of its children. */
 interface Found {
   readonly saved: SavedMachine;
   readonly inputs: Readonly<Record<string, unknown>>;
@@ -104,7 +104,7 @@ function explore(machine: AnyStateMachine, model: ReleaseModel): Found[] {
   return [...found.values()].filter((one) => one !== undefined);
 }
 
-/** Undefined for a snapshot that a journal would refuse. */
+/** Returns undefined for a snapshot that a journal would reject. */
 function persisted(machine: AnyStateMachine, snapshot: AnyMachineSnapshot): Found | undefined {
   const children = Object.entries<{ readonly options?: { readonly input?: unknown } }>(
     snapshot.children,
@@ -167,15 +167,15 @@ function exploreChild(
       samples: [...samples, ...bareEvents(chartOf(machine))],
     });
   } catch {
-    // It needs an input that is not known here; its states are still listed.
+    // The child needs an input that is not known here. Its states are still listed.
     return [];
   }
 }
 
-/** The children that a context refers to belong to the snapshot that it was taken from. */
+/** Removes actor refs, which are only valid in the snapshot that the context came from. */
 const withoutRefs = (context: object): object => withRefs(context, () => ({})) as object;
 
-/** A snapshot made from the definition; none for a state that an actor only passes through. */
+/** Builds a snapshot from the definition. Returns none for a transient state. */
 function constructed(
   machine: AnyStateMachine,
   leaf: StateNode,
@@ -203,7 +203,7 @@ function constructed(
   return [{ saved: { status: 'active', value, context, historyValue: {}, children }, inputs: {} }];
 }
 
-/** Every timer and invocation of its states is still running. */
+/** Builds a record in which every timer and invocation of the active states is still running. */
 function recordOf(
   machine: AnyStateMachine,
   snapshot: SavedMachine,

@@ -1,4 +1,4 @@
-/** What the specs of a user's own machines import from `mycelium-mesh/testing`. */
+/** The entry point `mycelium-mesh/testing`, with which users test their own machines. */
 export { modelTests } from './model-tests.ts';
 export type { ModelTest, ModelTestOptions, ModelTests, SystemUnderTest } from './model-tests.ts';
 export { testMachine, type MachineFailure, type MachineTest } from './test-machine.ts';

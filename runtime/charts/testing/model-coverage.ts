@@ -1,4 +1,4 @@
-/** How often each transition of a machine's chart was taken, by a walk or by tests. */
+/** Counts how often each transition of a machine is taken during exploration or tests. */
 import {
   createEmptyActor,
   type AnyMachineSnapshot,
@@ -11,7 +11,7 @@ import { serialize } from '../../../machines/kernel/serialize.ts';
 import { chartOf, statesOf, triggerOf, transitionIdOf, type Chart } from '../chart.ts';
 import { coverageOf, writeCoverage, type Coverage } from '../coverage.ts';
 
-/** Counts for one machine. */
+/** The transition counts of one machine. */
 export class ModelCoverage {
   readonly chart: Chart;
   readonly #counts = new Map<string, number>();
@@ -21,7 +21,7 @@ export class ModelCoverage {
     this.chart = chartOf(machine);
   }
 
-  /** A step that was taken. */
+  /** Records a step. */
   add(from: AnyMachineSnapshot, event: EventObject): void {
     for (const id of takenBy(from, event)) this.#counts.set(id, (this.#counts.get(id) ?? 0) + 1);
   }
@@ -30,7 +30,10 @@ export class ModelCoverage {
     return coverageOf(this.chart, this.#counts);
   }
 
-  /** `state: event` of each transition that was never taken; one by `always` has no event. */
+  /**
+   * Lists the transitions that were never taken, as `state: event`. Eventless ones appear as
+   * `always`.
+   */
   uncovered(): readonly string[] {
     const all = [...statesOf(this.chart.root)].flatMap(({ transitions }) => transitions);
     const names = all
@@ -39,13 +42,18 @@ export class ModelCoverage {
     return [...new Set(names)];
   }
 
-  /** One after the other; the last one has everything. MESH_ERR_CHART_COVERAGE. */
+  /**
+   * Writes are serialized, so the last one has all counts. Rejects with MESH_ERR_CHART_COVERAGE.
+   */
   write(file: string): Promise<void> {
     return this.#inTurn(() => writeCoverage(file, this.coverage()));
   }
 }
 
-/** Ids of the chart's transitions that a step takes, those by `always` and by raised events included. */
+/**
+ * The ids of the transitions that a step takes, including eventless ones and those triggered by
+ * raised events.
+ */
 export function takenBy(from: AnyMachineSnapshot, event: EventObject): readonly string[] {
   const taken: string[] = [];
   const scope = inertScope(from, (seen) => {
@@ -58,8 +66,8 @@ export function takenBy(from: AnyMachineSnapshot, event: EventObject): readonly 
 const nothing = (): void => undefined;
 
 /**
- * Lets a machine take a step without effects. It has a parent, so `sendParent` works, and a system
- * that knows the children of `from` and none of another step.
+ * An actor scope in which a machine can transition without effects. It has a parent, so that
+ * `sendParent` works, and a system that knows only the children of `from`.
  */
 export function inertScope(
   from?: AnyMachineSnapshot,

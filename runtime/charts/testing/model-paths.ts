@@ -1,11 +1,12 @@
 /**
- * A machine's reachable graph, and from it one path for each transition: the shortest way to its
- * source, then the transition. Simple paths would explode (16 states made 90,677); this is linear.
- * A way leads to the very snapshot that stands for a state, so that each path can be replayed also
- * where `serialize` takes several contexts for one: the graph package's own shortest paths cannot.
+ * Explores a machine's reachable state graph and derives one path per transition: the shortest path
+ * to its source, followed by the transition. This is linear, whereas the number of simple paths
+ * explodes (90,677 for 16 states). Each path leads to the exact snapshot that represents a state,
+ * so it can be replayed even if `serialize` merges several contexts. The shortest paths of XState's
+ * graph package do not guarantee that.
  *
- * The machine runs with its effects unbound. What they would report is fed in their place, in the
- * states that wait for it: `xstate.done.actor.*`, `xstate.error.actor.*`, `xstate.snapshot.*` and
+ * Effects do not run. Instead, the events that they would produce are sent to the states that wait
+ * for them: `xstate.done.actor.*`, `xstate.error.actor.*`, `xstate.snapshot.*` and
  * `xstate.after.*`.
  */
 import { getAdjacencyMap } from '@xstate/graph';
@@ -26,47 +27,55 @@ import { inertScope, takenBy } from './model-coverage.ts';
 
 export interface ModelOptions<TMachine extends AnyStateMachine> {
   readonly input: InputFrom<TMachine>;
-  /** At least one sample of every event that the machine takes from outside. */
+  /** At least one sample of every external event that the machine handles. */
   readonly samples: readonly EventFrom<TMachine>[];
   /**
-   * Outputs by name of the effect that gives them, or what makes them of the effect's input; an
-   * effect left out gives `undefined`.
+   * Sample outputs by invoked actor name, or a function that computes them from the actor's input.
+   * An actor that is not listed outputs `undefined`.
    */
   readonly outputs?: {
     readonly [effect: string]: readonly unknown[] | ((input: never) => readonly unknown[]);
   };
-  /** Errors by name of the effect that fails with them; default one plain `Error`. */
+  /** Sample errors by invoked actor name. Default: one plain `Error`. */
   readonly errors?: { readonly [effect: string]: readonly unknown[] };
   /**
-   * For `onSnapshot`, by name of the effect: the fields that differ from its first snapshot, as in
-   * `[{ context: 7 }]`. Default: its first snapshot.
+   * Sample snapshots for `onSnapshot`, by invoked actor name. List only the fields that differ from
+   * the actor's initial snapshot, as in `[{ context: 7 }]`. Default: the initial snapshot.
    */
   readonly snapshots?: { readonly [effect: string]: readonly object[] };
   /**
-   * The part of the context that tells two states apart. What an effect under way was given may
-   * matter, too. Default: the whole context.
+   * Selects the part of the context that distinguishes two states. Use `inputOf` if the input of a
+   * running invoked actor matters too. Default: the whole context.
    */
   readonly serialize?: (
     context: ContextFrom<TMachine>,
     inputOf: (effect: string) => unknown,
   ) => unknown;
-  /** Told of each guard or action that throws, which then counts as no transition. Default: exploring fails. */
+  /**
+   * Called for each guard or action that throws. That step is then not counted as a transition. By
+   * default, exploration throws.
+   */
   readonly onThrow?: (thrown: ThrownStep) => void;
-  /** Demands the whole graph: exploring fails beyond this many states. Default: it stops when it finds nothing new. */
+  /**
+   * Requires the complete graph, and throws if it has more states than this. By default,
+   * exploration of a large graph stops when it finds nothing new.
+   */
   readonly statesMax?: number;
 }
 
-/** One transition that was taken, and how to get there. */
+/** A transition and the path that leads to it. */
 export interface EdgePath<TMachine extends AnyStateMachine> {
-  /** `running: worker.died → degraded`; unique, and short enough for the title of a test. */
+  /**
+   * A unique name that is short enough for a test title, such as `running: worker.died → degraded`.
+   */
   readonly name: string;
   readonly from: SnapshotFrom<TMachine>;
   readonly event: EventObject;
   readonly to: SnapshotFrom<TMachine>;
   readonly initial: SnapshotFrom<TMachine>;
-  /** From the initial state to `from`; then comes `event`. */
+  /** The events that lead from the initial state to `from`. */
   readonly prefix: readonly EventObject[];
-  /** Where each event of the prefix leads to. */
+  /** The snapshot after each event of `prefix`. */
   readonly via: readonly SnapshotFrom<TMachine>[];
 }
 
@@ -75,7 +84,10 @@ export interface Model<TMachine extends AnyStateMachine> {
   readonly states: readonly SnapshotFrom<TMachine>[];
   /** Every transition that is enabled in a reached state, each once. */
   readonly edges: readonly EdgePath<TMachine>[];
-  /** False if the graph is too large or has no end. Then only steps that showed something new are listed. */
+  /**
+   * False if the graph is too large or infinite. In that case, only steps that revealed something
+   * new are listed.
+   */
   readonly isComplete: boolean;
 }
 
@@ -84,7 +96,7 @@ export interface ThrownStep {
   readonly from: AnyMachineSnapshot;
   readonly event: EventObject;
   readonly error: unknown;
-  /** The way there as a Mermaid state diagram, with this step at its end. */
+  /** The path to the failure as a Mermaid state diagram, ending with this step. */
   readonly mermaid: string;
 }
 
@@ -95,16 +107,25 @@ export interface Step {
   readonly thrown?: { readonly error: unknown };
 }
 
-/** A graph is explored in full up to this many states, and characters of all their contexts. */
+/** A graph is fully explored up to this many states and this total size of serialized contexts. */
 const FULL = { states: 5_000, characters: 20_000_000 };
-/** Beyond that, for each state of the chart: the fields of the context that are followed, and the values of each. */
+/**
+ * Beyond that, the number of context fields that are tracked per state node, and the number of
+ * values per field.
+ */
 const NEW = { fields: 50, values: 100 };
-/** How often a step of an incomplete graph is listed: the second `inc` tells `+= 1` from `= 1`. */
+/**
+ * How often a step of an incomplete graph is listed. The second `inc` distinguishes `+= 1` from
+ * `= 1`.
+ */
 const REPEATS_MAX = 2;
-/** Vitest cuts `$name` at 40 characters, and some versions count two quotes. */
+/** Vitest truncates `$name` at 40 characters, and some versions count the two quotes. */
 const NAME_MAX = 38;
 
-/** Explores `machine` from its initial state, breadth first. Throws where an action fails on a sample. */
+/**
+ * Explores `machine` breadth first from its initial state. Throws if an action throws on a sample
+ * event.
+ */
 export function exploreMachine<TMachine extends AnyStateMachine>(
   machine: TMachine,
   options: ModelOptions<TMachine>,
@@ -151,7 +172,9 @@ export function exploreMachine<TMachine extends AnyStateMachine>(
       isComplete = states.length <= FULL.states && characters <= FULL.characters;
       if (!isNew(state) && !isComplete) return [];
     } else if (states.length > statesMax)
-      throw new Error(`${machine.id} has over ${statesMax} states: give a coarser serialize.`);
+      throw new Error(
+        `${machine.id} has over ${statesMax} states. Use a coarser serialize function.`,
+      );
     return [...new Map(eventsIn(state, options).map((event) => [keyOf(event), event])).values()];
   };
   const logic = { transition } as unknown as ActorLogic<AnyMachineSnapshot, EventObject, unknown>;
@@ -176,8 +199,9 @@ export function exploreMachine<TMachine extends AnyStateMachine>(
 }
 
 /**
- * Tells whether a snapshot shows something new: a state of the chart, or in that state a value of one
- * field. Combinations are not new, so several counters and lists do not multiply.
+ * Creates a test for whether a snapshot reveals something new: a state node, or a value of one
+ * context field in that state. New combinations do not count, so several counters and lists do not
+ * multiply.
  */
 function createNovelty(): (snapshot: AnyMachineSnapshot) => boolean {
   const seen = new Map<string, Map<string, Set<unknown>>>();
@@ -199,7 +223,7 @@ function createNovelty(): (snapshot: AnyMachineSnapshot) => boolean {
   };
 }
 
-/** The plain values in `value` by their paths. Of a collection only the size counts. */
+/** The primitive values in `value` by path. A collection is represented by its size. */
 function fieldsOf(value: unknown, path: string, depth: number): (readonly [string, unknown])[] {
   if (typeof value !== 'object' || value === null) return [[path, value]];
   if (Array.isArray(value)) return [[path, value.length]];
@@ -213,7 +237,7 @@ function fieldsOf(value: unknown, path: string, depth: number): (readonly [strin
   ];
 }
 
-/** Two steps are alike if the same sample takes the same transitions in the same states of the chart. */
+/** A step is a repeat if the same sample takes the same transitions in the same state nodes. */
 function withoutRepeats(steps: readonly Step[], samples: readonly unknown[]): Step[] {
   const counts = new Map<string, number>();
   return steps.filter(({ from, event, to, thrown }) => {
@@ -226,7 +250,7 @@ function withoutRepeats(steps: readonly Step[], samples: readonly unknown[]): St
   });
 }
 
-/** `exploreMachine(…).edges`: every transition once, for `it.each`. */
+/** Returns `exploreMachine(…).edges`, which lists every transition once, for use with `it.each`. */
 export function edgePaths<TMachine extends AnyStateMachine>(
   machine: TMachine,
   options: ModelOptions<TMachine>,
@@ -234,13 +258,16 @@ export function edgePaths<TMachine extends AnyStateMachine>(
   return exploreMachine(machine, options).edges;
 }
 
-/** What can happen in a state: the samples, and what its effects and delays may report. */
+/**
+ * The events that can occur in a state: the samples, and the events of its invoked actors and
+ * delays.
+ */
 export function eventsIn<TMachine extends AnyStateMachine>(
   snapshot: AnyMachineSnapshot,
   options: ModelOptions<TMachine>,
 ): EventObject[] {
   if (snapshot.status !== 'active') return [];
-  // The effect of a state that gives up fails at once: nothing else can come before that.
+  // The `crash` actor fails immediately, so no other event can arrive first.
   if (inputOf(snapshot, 'crash') !== undefined)
     return lifecycleEvents(snapshot, options).filter(({ type }) => type.includes('.error.'));
   const samples = options.samples as readonly EventObject[];
@@ -250,7 +277,10 @@ export function eventsIn<TMachine extends AnyStateMachine>(
   return [...samples, ...lifecycleEvents(snapshot, options), ...unsampled];
 }
 
-/** XState sends the snapshots of a child while it is active, and only to a parent that asked for them. */
+/**
+ * XState sends a child's snapshots only while the child is active, and only if the parent has
+ * `onSnapshot`.
+ */
 function snapshotEvents(
   { children, _nodes }: AnyMachineSnapshot,
   { snapshots }: Pick<ModelOptions<AnyStateMachine>, 'snapshots'>,
@@ -265,7 +295,7 @@ function snapshotEvents(
   });
 }
 
-/** What the effects and delays of a state may report. */
+/** The events that a state's invoked actors and delays can produce. */
 export function lifecycleEvents<TMachine extends AnyStateMachine>(
   snapshot: AnyMachineSnapshot,
   options: Pick<ModelOptions<TMachine>, 'outputs' | 'errors'>,
@@ -290,7 +320,7 @@ export function lifecycleEvents<TMachine extends AnyStateMachine>(
   ]);
 }
 
-/** What the effect of that name was given, while it is under way. */
+/** The input of the named invoked actor while it is running. */
 export function inputOf(snapshot: AnyMachineSnapshot, effect: string): unknown {
   const children = Object.values<AnyActorRef | undefined>(snapshot.children);
   const child = children.find((one) => one?.src === effect);
@@ -310,7 +340,7 @@ export function stateKey<TMachine extends AnyStateMachine>(
   return keyOf([status, value, part]);
 }
 
-/** JSON, also of what JSON leaves out or refuses. */
+/** Serializes to JSON, including values that JSON normally omits or rejects. */
 const keyOf = (whole: unknown): string =>
   JSON.stringify(whole, (_key, value: unknown) => {
     if (typeof value !== 'object') return typeof value === 'bigint' ? `${value}n` : value;
@@ -318,7 +348,10 @@ const keyOf = (whole: unknown): string =>
     return value instanceof Map || value instanceof Set ? [...value] : value;
   });
 
-/** Whether no transition takes the event. An error of an effect is never ignored: unhandled, it is a crash. */
+/**
+ * Whether no transition handles the event. An invoked actor's error is never ignored, because it
+ * crashes the machine if unhandled.
+ */
 export const isIgnored = (from: AnyMachineSnapshot, event: EventObject): boolean =>
   from.status === 'done' ||
   (!event.type.startsWith('xstate.error.actor') &&
@@ -327,14 +360,17 @@ export const isIgnored = (from: AnyMachineSnapshot, event: EventObject): boolean
 const leavesOf = ({ _nodes }: AnyMachineSnapshot) =>
   _nodes.filter(({ type }) => type === 'atomic' || type === 'final');
 
-/** `serving.running`, and for parallel regions `left.idle + right.busy`. */
+/**
+ * Names a snapshot's active states: `serving.running`, or `left.idle + right.busy` for parallel
+ * regions.
+ */
 export function stateName(snapshot: AnyMachineSnapshot): string {
   return leavesOf(snapshot)
     .map(({ path }) => path.join('.'))
     .join(' + ');
 }
 
-/** As the chart says it: `pay`, `error(sendMail)`, `after 5 s`. */
+/** The event's label in the chart: `pay`, `error(sendMail)`, `after 5 s`. */
 export function eventName({ _nodes, machine }: AnyMachineSnapshot, { type }: EventObject): string {
   const node =
     _nodes.find(({ invoke }) => invoke.some(({ id }) => type.endsWith(`.${id}`))) ??
@@ -343,10 +379,10 @@ export function eventName({ _nodes, machine }: AnyMachineSnapshot, { type }: Eve
   return eventLabel(type, timed ?? node ?? machine.root);
 }
 
-/** The fullest name that fits, with a number if `names` has it already. */
+/** The most detailed name that fits, with a numeric suffix if it is already in `names`. */
 function stepName({ from, event, to }: Step, names: Map<string, number>): string {
   const whole = (state: AnyMachineSnapshot): string => stateName(state) || state.machine.id;
-  // Only the last key of each state, and of parallel regions only those that move.
+  // Uses only the last key of each state, and only the parallel regions that change.
   const brief = (state: AnyMachineSnapshot, other: AnyMachineSnapshot): string => {
     const moved = leavesOf(state).filter((leaf) => !other._nodes.includes(leaf));
     return (moved.length > 0 ? moved : leavesOf(state)).map(({ key }) => key).join(' + ');
@@ -361,7 +397,7 @@ function stepName({ from, event, to }: Step, names: Map<string, number>): string
     const least = cut(`${cut(source, Math.max(12, room - what.length - 2))}: ${what}`, room);
     const name = `${[full, short].find(({ length }) => length <= room) ?? least}${number}`;
     if (names.has(name)) continue;
-    // The second entry spares the next step of this kind the numbers that are taken.
+    // The second entry lets the next step with this name skip the numbers that are already used.
     names.set(name, count).set(`\n${full}`, count);
     return name;
   }
@@ -370,13 +406,13 @@ function stepName({ from, event, to }: Step, names: Map<string, number>): string
 const cut = (text: string, max: number): string =>
   text.length <= max ? text : `${text.slice(0, max - 1)}…`;
 
-/** The same complaint, and the way on which it came. */
+/** Wraps an error, appending the path that led to it. */
 export function withWay(error: unknown, mermaid: string, lead = ''): Error {
   const message = errorMessage(error);
-  return new Error(`${lead}${message}\n\nThe way there:\n\n${mermaid}`, { cause: error });
+  return new Error(`${lead}${message}\n\nPath to the failure:\n\n${mermaid}`, { cause: error });
 }
 
-/** A way through a machine as a Mermaid state diagram. The last step is the one that failed. */
+/** Formats a path as a Mermaid state diagram. The last step is the one that failed. */
 export function pathMermaid(start: AnyMachineSnapshot, steps: readonly Step[]): string {
   const names = [...new Set([start, ...steps.map(({ to }) => to)].map(stateName))];
   const alias = (state: AnyMachineSnapshot): string => `s${names.indexOf(stateName(state))}`;

@@ -1,8 +1,8 @@
 /**
- * Tests of a system against the machine that describes it: one for each transition that the machine
- * can take, by the shortest way to it. Each ends with the events that the machine ignores there.
- * The machine says what to do and what must be so afterwards;
- * the system under test says how that is done and looked at.
+ * Generates model-based tests that compare a system with the machine that describes it. There is
+ * one test per reachable transition, which follows the shortest path to it and then sends the
+ * events that the machine ignores there. The machine supplies the events and the expected states.
+ * The system under test applies the events and checks the states.
  */
 import type { AnyMachineSnapshot, AnyStateMachine, EventFrom, SnapshotFrom } from 'xstate';
 import { ModelCoverage, inertScope } from './model-coverage.ts';
@@ -17,47 +17,51 @@ import {
   type Step,
 } from './model-paths.ts';
 
-/** One fresh system, for one test. */
+/** An adapter for the system under test. Each test gets a fresh one. */
 export interface SystemUnderTest<TMachine extends AnyStateMachine> {
   /**
-   * Makes happen what the event stands for. An effect that ends comes as `xstate.done.actor.ID` or
-   * `xstate.error.actor.ID`, a delay that is over as `xstate.after.…`; `name` is the same in words:
-   * `error(sendMail)`, `after 5 s`. It may refuse an event that the machine ignores by throwing.
+   * Applies an event to the system. An invoked actor's result arrives as `xstate.done.actor.ID` or
+   * `xstate.error.actor.ID`, and an elapsed delay as `xstate.after.…`. `name` is the readable form,
+   * such as `error(sendMail)` or `after 5 s`. The method may throw to reject an event that the
+   * machine ignores.
    */
   apply(event: EventFrom<TMachine>, name?: string): void | Promise<void>;
-  /** Throws unless the system is as the machine says; called at the start and after each event. */
+  /**
+   * Throws if the system does not match the expected snapshot. Called at the start and after each
+   * event.
+   */
   check(expected: SnapshotFrom<TMachine>): void | Promise<void>;
-  /** Called at the end, however it came. */
+  /** Called after the test, whether it passed or failed. */
   dispose?(): void | Promise<void>;
 }
 
-/** What a test of a machine is made of. */
+/** Options for `modelTests`. */
 export interface ModelTestOptions<TMachine extends AnyStateMachine> extends Omit<
   ModelOptions<TMachine>,
   'samples' | 'input'
 > {
-  /** At least one sample of each event that the machine takes from outside. */
+  /** At least one sample of each external event that the machine handles. */
   readonly events: readonly EventFrom<TMachine>[];
   readonly input?: ModelOptions<TMachine>['input'];
   /**
-   * Whether the system also gets the events that a state ignores, and must not change. A function
-   * chooses among them. Default true.
+   * Whether to also send the events that a state ignores, and check that the system does not
+   * change. Pass a function to select among them. Default: true.
    */
   readonly sendIgnored?:
     | boolean
     | ((state: SnapshotFrom<TMachine>, event: EventFrom<TMachine>) => boolean);
-  /** Makes the system, once for each test. */
+  /** Creates the system under test. Called once per test. */
   sut(this: void): SystemUnderTest<TMachine> | Promise<SystemUnderTest<TMachine>>;
   /**
-   * A file that says how often the tests took each transition, written anew after each one that
-   * passed; in `MESH_HOME/coverage` it paints the charts of the inspector. Default: none.
+   * A file to which transition coverage is written after each passing test. The inspector shows the
+   * coverage of files in `MESH_HOME/coverage` on its statecharts. Default: none.
    */
   readonly coverage?: { readonly file: string };
 }
 
 /** One test: `it(name, run)`. */
 export interface ModelTest {
-  /** `closed: open → ajar`; unique. */
+  /** A unique name, such as `closed: open → ajar`. */
   readonly name: string;
   run(this: void): Promise<void>;
 }
@@ -65,19 +69,23 @@ export interface ModelTest {
 /** The tests of one machine. */
 export interface ModelTests {
   readonly cases: readonly ModelTest[];
-  /** Transitions of the chart that no sample takes, as `state: event`. */
+  /** The transitions that no sample event triggers, as `state: event`. */
   readonly uncovered: readonly string[];
-  /** False if the graph is too large or has no end, and exploring stopped when it found nothing new. */
+  /**
+   * False if the graph is too large or infinite, so that exploration stopped when it found nothing
+   * new.
+   */
   readonly isComplete: boolean;
 }
 
 /**
- * Makes the tests. Throws where an action of the machine throws on a sample.
+ * Generates one test per transition of a machine. Throws if an action throws on a sample event.
  *
  * @example
- * const tests = modelTests(doorMachine, { events: [{ type: 'open' }], sut: () => new DoorDriver() });
+ * const tests = modelTests(doorMachine, { events: [{ type: 'open' }], sut: () => new DoorDriver()
+ * });
  * it.each(tests.cases)('$name', ({ run }) => run());
- * it('leaves nothing out', () => expect(tests.uncovered).toEqual([]));
+ * it('covers every transition', () => expect(tests.uncovered).toEqual([]));
  */
 export function modelTests<TMachine extends AnyStateMachine>(
   machine: TMachine,
@@ -104,7 +112,8 @@ export function modelTests<TMachine extends AnyStateMachine>(
     const check = async (): Promise<void> => system.check(state as SnapshotFrom<TMachine>);
     const tryIgnored = async (): Promise<void> => {
       for (ignored of ignoredIn(state)) {
-        // To throw is one way to refuse an event. What counts is that nothing has changed.
+        // The system may reject an event by throwing. What matters is that its state does not
+        // change.
         await apply(ignored).catch(() => undefined);
         await check();
       }
@@ -112,7 +121,7 @@ export function modelTests<TMachine extends AnyStateMachine>(
     };
     try {
       await check();
-      // No transition need lead to the initial state.
+      // The initial state may not be the target of any transition, so the first test covers it.
       if (isFirst) await tryIgnored();
       for (const event of way) {
         const step = {
@@ -149,13 +158,15 @@ export function modelTests<TMachine extends AnyStateMachine>(
   return { cases, uncovered: found.uncovered(), isComplete };
 }
 
-/** Nothing is expected after a crash. Events of XState's own come only to states that wait for them. */
+/**
+ * Nothing is checked after a crash. XState's internal events only reach states that wait for them.
+ */
 function mustIgnore(state: AnyMachineSnapshot, event: Step['event']): boolean {
   if (state.status === 'error' || /^xstate\.(?!route$)/.test(event.type)) return false;
   try {
     return isIgnored(state, event);
   } catch {
-    // A guard that throws is for `onThrow`, which exploring tells.
+    // Exploration has already reported a throwing guard to `onThrow`.
     return false;
   }
 }

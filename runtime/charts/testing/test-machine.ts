@@ -1,4 +1,4 @@
-/** Walks everything that a machine can do, without a system beside it. */
+/** Tests a machine on its own by exploring its state graph. */
 import type { AnyStateMachine } from 'xstate';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { chartError } from '../errors.ts';
@@ -20,27 +20,34 @@ export interface MachineFailure {
   readonly state: string;
   readonly event: string;
   readonly message: string;
-  /** The way there as a Mermaid state diagram. */
+  /** The path to the failure as a Mermaid state diagram. */
   readonly mermaid: string;
 }
 
-/** What a walk found. */
+/** The result of `testMachine`. */
 export interface MachineTest {
   readonly machine: string;
   readonly states: number;
-  /** Transitions of the graph, which has one state for each context that matters. */
+  /**
+   * The number of transitions in the state graph, which has a separate state for each distinct
+   * context.
+   */
   readonly steps: number;
   readonly coverage: Coverage;
-  /** Transitions of the chart that nothing takes, as `state: event`. */
+  /** The transitions that were never taken, as `state: event`. */
   readonly uncovered: readonly string[];
   readonly failures: readonly MachineFailure[];
-  /** False if the graph is too large or has no end, and the walk stopped when it found nothing new. */
+  /**
+   * False if the graph is too large or infinite, so that exploration stopped when it found nothing
+   * new.
+   */
   readonly isComplete: boolean;
 }
 
 /**
- * Takes each transition that can be reached, effects that end, fail and time out included. Without
- * samples, each event comes bare. MESH_ERR_CHART_MODEL where the walk cannot begin or passes `statesMax`.
+ * Takes every reachable transition, including those for invoked actors that finish, fail or time
+ * out. Without samples, events have only a type. Throws MESH_ERR_CHART_MODEL if the machine cannot
+ * start or has more than `statesMax` states.
  */
 export function testMachine(machine: AnyStateMachine, given: AnyModel = {}): MachineTest {
   const failures: MachineFailure[] = [];
@@ -78,11 +85,11 @@ function begin(machine: AnyStateMachine, given: AnyModel, failures: MachineFailu
     return { found, model };
   } catch (cause) {
     const why = errorMessage(cause);
-    throw chartError('MESH_ERR_CHART_MODEL', `Walking ${machine.id} failed: ${why}`, { cause });
+    throw chartError('MESH_ERR_CHART_MODEL', `Exploring ${machine.id} failed: ${why}`, { cause });
   }
 }
 
-/** One event without data for each type that the chart names. */
+/** One event without data for each event type in the chart. */
 export function bareEvents(chart: Chart): { readonly type: string }[] {
   const all = [...statesOf(chart.root)].flatMap(({ transitions }) => transitions);
   const types = all.filter(({ kind }) => kind === 'event').map(({ event }) => event);

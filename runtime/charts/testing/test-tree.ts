@@ -1,4 +1,4 @@
-/** A supervision tree for tests: time moves when the test says so, and actors crash on demand. */
+/** A supervision tree for tests, with a virtual clock and crashes on demand. */
 import type { CallbackActorLogic, EventObject } from 'xstate';
 import { fromCallback } from '../../../supervisor/xstate/xstate-five.ts';
 import { checkSupervisorSpec } from '../../../supervisor/check-spec.ts';
@@ -15,29 +15,29 @@ import {
 } from '../../../supervisor/index.ts';
 import { VirtualClock, settle } from './virtual-clock.ts';
 
-/** What a test can do with its tree. */
+/** The extra methods of a test tree. */
 export interface TestTools extends AsyncDisposable {
-  /** Everything that was reported since the start. */
+  /** All reports since the tree started. */
   readonly reports: readonly SupervisorReport[];
-  /** Lets all happen that is under way; no time passes. */
+  /** Waits for pending work to finish without advancing the clock. */
   settle(): Promise<void>;
-  /** Moves time by that many milliseconds; what becomes due happens in its order. */
+  /** Advances the clock by `ms` milliseconds and fires due timers in order. */
   advance(ms: number): Promise<void>;
   /**
-   * Makes the actor at that path fail as if its code had thrown, also one that a machine invoked, and
-   * lets the restart happen. Throws an `Error` where no actor runs.
+   * Crashes the actor at `path` as if its code had thrown, and lets its supervisor react. This also
+   * works for an actor invoked by a machine. Throws an `Error` if no actor is running at that path.
    */
   crash(path: string, error?: unknown): Promise<void>;
 }
 
-/** A tree, typed by its spec, and what a test can do with it. */
+/** A tree that is typed by its spec and has the test methods. */
 export type TestTree<Spec extends SupervisorSpec> = TreeOf<Spec> & TestTools;
 
 interface Owner {
   readonly path: string;
 }
 
-/** Knows who runs, so that an error can be given to it. */
+/** Tracks running actors, so that an error can be injected into one. */
 class Crashes implements AsyncAttribution {
   readonly #owners = new Map<string, Owner>();
   #fail: ((owner: object, error: unknown) => boolean) | undefined;
@@ -61,7 +61,7 @@ class Crashes implements AsyncAttribution {
   crash(path: string, error: unknown): void {
     const owner = this.#owners.get(path);
     if (!owner || this.#fail?.(owner, error) !== true)
-      throw new Error(`Crashing ${path}: no actor runs there.`);
+      throw new Error(`Cannot crash ${path}: no actor is running at that path.`);
   }
 }
 
@@ -69,7 +69,8 @@ class Crashes implements AsyncAttribution {
 let journalRuns = 0;
 
 /**
- * Starts a tree on a clock of its own, whose randomness is the same in each run. Keyed actors sleep in memory.
+ * Starts a tree with a virtual clock and deterministic randomness. Keyed actors are stored in
+ * memory.
  *
  * @example
  * await using tree = await startTestTree({ id: 'shop', type: 'supervisor', children: [cart] });
@@ -104,7 +105,7 @@ export async function startTestTree<const Spec extends SupervisorSpec>(
       const stopped = tree.stop();
       let isThrough = false;
       void tree.ended.then(() => (isThrough = true));
-      // Whoever does not stop in order is killed when its time is over.
+      // Fire the shutdown timeouts, so that actors that do not stop gracefully are killed.
       while (!isThrough && (await clock.fireNext()));
       await stopped;
     },
@@ -112,23 +113,23 @@ export async function startTestTree<const Spec extends SupervisorSpec>(
   return Object.assign(tree, tools) as unknown as TestTree<Spec>;
 }
 
-/** Stands in for an actor, and keeps the events that it gets. */
+/** A test double for an actor that records the events it receives. */
 export interface Probe<Event extends EventObject> {
-  /** For the spec of a child, or for `machine.provide`. */
+  /** Use this logic in a child spec or in `machine.provide`. */
   readonly logic: CallbackActorLogic<Event>;
-  /** Events that nobody has asked for yet, oldest first. */
+  /** The events that `expect` has not consumed yet, oldest first. */
   readonly events: readonly Event[];
   /**
-   * Lets all happen that is under way, and takes the oldest event. Rejects with an `Error` where there
-   * is none, or one of another type.
+   * Waits for pending work, then removes and returns the oldest event. Rejects with an `Error` if
+   * there is no event or it has a different type.
    */
   expect<Type extends Event['type']>(type: Type): Promise<Extract<Event, { type: Type }>>;
-  /** The same for no event at all. */
+  /** Waits for pending work, and rejects with an `Error` if there is an unconsumed event. */
   expectNothing(): Promise<void>;
 }
 
 /**
- * Makes a probe.
+ * Creates a probe.
  *
  * @example
  * const bank = createProbe<{ type: 'charge'; cents: number }>();

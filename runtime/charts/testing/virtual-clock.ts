@@ -11,8 +11,9 @@ const isBefore = (a: Timer, b: Timer): boolean =>
   a.due < b.due || (a.due === b.due && a.sequence < b.sequence);
 
 /**
- * A clock that moves only when told to. Timers fire in the order of (due, sequence), each at its own
- * instant, also those that a firing timer sets: XState's SimulatedClock fires chained timers wrongly.
+ * A clock that is advanced manually. Timers fire in (due, sequence) order, each at its own due
+ * time, including timers set by other timers. XState's SimulatedClock fires such chained timers
+ * incorrectly.
  */
 export class VirtualClock implements Clock {
   #nowMs: number;
@@ -29,7 +30,7 @@ export class VirtualClock implements Clock {
     return this.#live;
   }
 
-  /** Whole milliseconds, as those of the system's wall clock are, however long a timer was. */
+  /** Returns whole milliseconds like the system clock, even after a fractional delay. */
   now(): number {
     return Math.floor(this.#nowMs);
   }
@@ -53,7 +54,7 @@ export class VirtualClock implements Clock {
     this.#live--;
   }
 
-  /** Moves time forward by `ms`; what each fired timer set in motion settles before the next. */
+  /** Advances time by `ms`. The work that a timer triggers settles before the next timer fires. */
   async advance(ms: number): Promise<void> {
     const end = this.#nowMs + ms;
     await settle();
@@ -68,7 +69,7 @@ export class VirtualClock implements Clock {
     this.#nowMs = end;
   }
 
-  /** Moves time to the next timer and fires it; false when none is set. */
+  /** Advances to the next timer and fires it. Returns false if no timer is set. */
   async fireNext(): Promise<boolean> {
     await settle();
     const next = this.#peek();
@@ -78,8 +79,8 @@ export class VirtualClock implements Clock {
   }
 
   /**
-   * Moves time to the next timer, fires it, and lets `turns` of the event loop pass: one is enough for all
-   * that promises alone set in motion. False when no timer is set.
+   * Advances to the next timer, fires it, and waits for `turns` turns of the event loop. One turn
+   * is enough for work that uses only promises. Returns false if no timer is set.
    */
   async step(turns = 1): Promise<boolean> {
     const next = this.#peek();
@@ -131,7 +132,7 @@ export class VirtualClock implements Clock {
   }
 }
 
-/** Lets microtasks and one turn of setImmediate pass, so that run queues drain. */
+/** Waits for a few turns of the event loop, so that run queues drain. */
 export async function settle(turns = 3): Promise<void> {
   for (let turn = 0; turn < turns; turn++)
     await new Promise<void>((resolve) => {
