@@ -1,6 +1,7 @@
-// Builds the pages when what is built is older: the inspector's from runtime/inspector/ui into
-// runtime/inspector/dist, the feed's from runtime/inspector/ui/feed into runtime/inspector/dist/feed. The package has
-// them built; a clone builds each at its first use.
+// Builds the web UIs if their output is stale: the inspector from runtime/inspector/ui into
+// runtime/inspector/dist, and the feed from runtime/inspector/ui/feed into
+// runtime/inspector/dist/feed. The package ships them prebuilt. A clone builds each one on first
+// use.
 import {
   existsSync,
   mkdirSync,
@@ -15,10 +16,10 @@ import { ROOT } from './manifest.ts';
 
 const sources = join(ROOT, 'runtime', 'inspector', 'ui');
 
-/** The default output folder, next to the code that serves the page. */
+/** The default output folder, next to the code that serves the UI. */
 const PAGE = join(ROOT, 'runtime', 'inspector', 'dist');
 
-/** Compares with the sources of both pages, because they share styles. */
+/** Checks the sources of both UIs, because they share styles. */
 function isFresh(out: string): boolean {
   const page = join(out, 'index.html');
   if (!existsSync(page)) return false;
@@ -29,8 +30,8 @@ function isFresh(out: string): boolean {
 }
 
 /**
- * Moves the build to the folder that is served. index.html is renamed last, so that a concurrent request or build
- * sees either the old page or the new one.
+ * Moves the build into the served folder. index.html is renamed last, so a concurrent request or
+ * build sees either the old UI or the new one.
  */
 function moveIn(built: string, out: string): void {
   const assets = readdirSync(join(built, 'assets'));
@@ -55,7 +56,7 @@ export async function buildPage(out = PAGE, from = sources): Promise<void> {
       base: './',
       configFile: false,
       logLevel: 'error',
-      // Also where a spec builds it: without the places of a development build.
+      // Omit the source locations of a development build, even when a spec runs this.
       oxc: { jsx: { runtime: 'automatic', importSource: 'preact', development: false } },
       build: { outDir: built, emptyOutDir: true, target: 'es2022', modulePreload: false },
     });

@@ -1,6 +1,7 @@
-// Writes runtime/coordinator/rpc/generated/ from runtime/coordinator/rpc/proto/: `node .ci/protos.ts`. Needs `protoc` on the
-// PATH (Debian: protobuf-compiler); what it writes is committed, so nobody else does. The plugin
-// names files NAME_pb.ts; the house names them NAME.ts, which is why no .proto imports another.
+// Generates runtime/coordinator/rpc/generated/ from runtime/coordinator/rpc/proto/: `node
+// .ci/protos.ts`. Requires `protoc` on the PATH (Debian: protobuf-compiler). The output is
+// committed, so no other step needs `protoc`. The plugin writes NAME_pb.ts and this script renames
+// it to NAME.ts, so a .proto file cannot import another.
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

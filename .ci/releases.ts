@@ -41,7 +41,10 @@ const HOME = '/var/lib/mesh';
 
 const say = (text: string) => process.stderr.write(`releases: ${text}\n`);
 
-/** As `mesh service install --config /etc/mycelium-mesh/mesh.toml` writes them; those in /etc go before these. */
+/**
+ * The same units that `mesh service install --config /etc/mycelium-mesh/mesh.toml` writes. Units in
+ * /etc take precedence over these.
+ */
 const SERVICE = {
   command: [...PROGRAM, 'up', '--home', HOME, '--config', SETTINGS],
   reload: [...PROGRAM, 'upgrade', '--home', HOME, '--config', SETTINGS],
@@ -73,7 +76,7 @@ function completionFor(shell: string): Buffer {
 }
 
 const HAS_SYSTEMD = '[ -d /run/systemd/system ]';
-/** What dpkg runs. Nothing is started unasked, and nothing of anybody's is deleted. */
+/** The dpkg maintainer scripts. They never start the service unasked and never delete user data. */
 const SCRIPTS = {
   postinst: `if ${HAS_SYSTEMD}; then
   systemctl daemon-reload
@@ -86,8 +89,8 @@ if [ "$1" = configure ] && [ -z "$2" ]; then
   echo "To start the mesh of this machine, now and at boot: systemctl enable --now mesh.socket mesh.service"
 fi
 `,
-  // Apps outlive the service, so that it can be replaced, but not the package: a mesh in the foreground takes them over, and
-  // ends them in order when it is stopped.
+  // Apps outlive the service so that it can be upgraded, but they must stop when the package is
+  // removed. A foreground mesh adopts them and shuts them down gracefully when it is stopped.
   prerm: `if [ "$1" = remove ] && ${HAS_SYSTEMD}; then
   running=$(systemctl is-active mesh.service || true)
   systemctl --quiet disable --now mesh.socket mesh.service || true
@@ -142,7 +145,7 @@ function debianFiles(files: readonly ReleaseFile[]): ReleaseFile[] {
   ].map((file) => ({ ...file, path: `./${file.path}` }));
 }
 
-/** A file of ar(5), which a Debian package is: deb(5). */
+/** One member of an ar(5) archive, the container format of a Debian package. See deb(5). */
 const member = (name: string, data: Buffer): Buffer[] => {
   const head = [name.padEnd(16), '0'.padEnd(12), '0'.padEnd(6), '0'.padEnd(6), '100644'.padEnd(8)];
   const size = String(data.length).padEnd(10);
@@ -152,14 +155,17 @@ const member = (name: string, data: Buffer): Buffer[] => {
 const sha256 = (data: Buffer): string => createHash('sha256').update(data).digest('hex');
 const PACKAGE = /(?:^|\/)node_modules\/(?:@[^/]+\/)?[^/]+\/package\.json$/;
 
-/** Read from what is shipped. `sha256sum -c` takes the list where the file was unpacked, and skips the lines with `#`. */
+/**
+ * Lists the packages and files by reading the shipped archive. Run `sha256sum -c` on the list in
+ * the directory where the archive was unpacked. It skips the lines that start with `#`.
+ */
 async function writeContents(
   name: string,
   tarball: Readable = createReadStream(join(out, name)),
 ): Promise<void> {
   const packages = new Set<string>();
   const sums: string[] = [];
-  // An error of any part ends the loop, too.
+  // An error in any stage of the pipeline also stops the loop.
   for await (const entry of pipeline(
     tarball,
     createGunzip({ chunkSize: 2 ** 20 }),

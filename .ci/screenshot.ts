@@ -1,6 +1,6 @@
-// Takes the pictures of the inspector that the documentation shows, from a real mesh in a real Chromium:
-// `npm run screenshot`. It takes a quarter of an hour, so that the charts have something to show. The mesh lives
-// in a folder of its own and is gone afterwards.
+// Takes the screenshots for the documentation from a real mesh in a real Chromium: `npm run
+// screenshot`. The run takes 15 minutes so that the graphs have data. The mesh uses a temporary
+// state directory.
 import { spawn, type ChildProcessByStdio } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { Agent, get } from 'node:http';
@@ -19,7 +19,7 @@ const SETTLED_MS = 1_500;
 const QUALITY = 85;
 const SIZE = { width: 1440, height: 900 };
 const TRAFFIC_MS = 12 * 60_000;
-/** The last part of it, in which one app fails. */
+/** The final part of the traffic period, during which one app crashes. */
 const TROUBLE_MS = 3 * 60_000;
 const REQUESTS_PERIOD_MS = 250;
 
@@ -36,7 +36,7 @@ const failing = `${steady}
 interface App {
   readonly version: string;
   readonly program: string;
-  /** The number of requests that it gets in each period. */
+  /** The number of requests that the app receives per period. */
   readonly requests?: number;
   readonly instances?: number;
   readonly type?: string;
@@ -56,7 +56,10 @@ const APPS = {
   shop: { requests: 5, version: '2.4.1', program: steady, instances: 2 },
 } satisfies Record<string, App>;
 
-/** The addresses of the inspector and of the edge, and the folder of the mesh, once the sample serves. */
+/**
+ * Resolves with the dashboard URL, the edge URL and the state directory once the sample app is
+ * serving.
+ */
 function upAt(running: ChildProcessByStdio<null, null, Readable>) {
   const { promise, resolve, reject } = Promise.withResolvers<{
     url: string;
@@ -81,7 +84,10 @@ const mesh = (home: string, ...args: string[]) =>
 
 const filterTree = (page: Page, text: string) => page.getByLabel('Filter of the tree').fill(text);
 
-/** The pair of a node while its service is switched: states, transitions, messages of many kinds. */
+/**
+ * Shows an agent's app actor during a rollout, which produces a variety of states, transitions and
+ * events.
+ */
 async function composeActor(page: Page, home: string): Promise<void> {
   await filterTree(page, 'machine:agent-app');
   await page.getByRole('treeitem').filter({ hasText: 'hello' }).first().click();
@@ -92,7 +98,7 @@ async function composeActor(page: Page, home: string): Promise<void> {
   await page.getByRole('button', { name: 'Only this actor' }).click();
   await page.evaluate('document.activeElement.blur()');
   await page.mouse.move(0, 0);
-  // What moves has come to rest.
+  // Wait for the animations to finish.
   await page.waitForTimeout(SETTLED_MS);
 }
 
@@ -112,7 +118,7 @@ async function deploy(
   await mesh(home, 'run', name, app, ...count);
 }
 
-/** More and fewer requests, as a day has them. */
+/** Sends traffic at a varying rate, so that the graphs look realistic. */
 function visit(edgeUrl: string): NodeJS.Timeout {
   const agent = new Agent({ keepAlive: true });
   return setInterval(() => {
@@ -129,7 +135,10 @@ function visit(edgeUrl: string): NodeJS.Timeout {
   }, REQUESTS_PERIOD_MS);
 }
 
-/** Apps that were busy for a while, one of which fails since its last version. */
+/**
+ * Shows apps that have had traffic for a while. One of them has been crashing since its latest
+ * deployment.
+ */
 async function composeApps(page: Page, home: string, edge: string): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), 'apps-'));
   const traffic = visit(edge);
@@ -145,7 +154,10 @@ async function composeApps(page: Page, home: string, edge: string): Promise<void
   }
 }
 
-/** In WebP, which Playwright does not write: a third of the bytes of a PNG. */
+/**
+ * Saves a WebP, which is a third of the size of a PNG. Playwright cannot write WebP, so this uses
+ * CDP.
+ */
 async function take(page: Page, name: string): Promise<void> {
   const session = await page.context().newCDPSession(page);
   const options = { format: 'webp', quality: QUALITY } as const;

@@ -10,7 +10,8 @@ import { summarize, type StepResult } from './summary.ts';
 
 const suite = process.argv.slice(2).join(' ');
 
-// These specs spend half of their time waiting for processes, leases and timeouts. The extra worker is for the month.
+// These specs spend half of their time waiting for processes, leases and timeouts. The extra worker
+// runs the `month` project.
 const PROOF = `vitest run --maxWorkers=${2 * availableParallelism() + 1}`;
 const CHECKS = {
   // With several checkers, each one checks the same library types again.
