@@ -67,7 +67,7 @@ function upAt(running: ChildProcessByStdio<null, null, Readable>) {
     home: string;
   }>();
   let said = '';
-  const timer = setTimeout(() => reject(new Error(`The mesh is not up:\n${said}`)), READY_MS);
+  const timer = setTimeout(() => reject(new Error(`The mesh did not start:\n${said}`)), READY_MS);
   running.stderr.setEncoding('utf8').on('data', (piece: string) => {
     said += piece;
     const [, url = ''] = /page\s+(http:\S+)/.exec(said) ?? [];
@@ -75,7 +75,7 @@ function upAt(running: ChildProcessByStdio<null, null, Readable>) {
     const [, home] = /mesh --home (\S+) status/.exec(said) ?? [];
     if (home !== undefined) resolve({ url, edge, home });
   });
-  running.once('exit', () => reject(new Error(`The mesh ended:\n${said}`)));
+  running.once('exit', () => reject(new Error(`The mesh exited:\n${said}`)));
   return promise.finally(() => clearTimeout(timer));
 }
 
