@@ -1,10 +1,10 @@
-// What people install, in dist-releases/, from the package in dist/: `node .ci/releases.ts [OUT [DIST [PLATFORM]]]`.
+// Builds the release files in dist-releases/ from dist/: `node .ci/releases.ts [OUT [DIST [PLATFORM]]]`.
 //
 //   mycelium-mesh-VERSION.tgz                   for npm, pnpm and yarn
-//   mycelium-mesh-VERSION-linux-x64.tar.gz      with Node inside; unpacked anywhere, bin/mesh runs
+//   mycelium-mesh-VERSION-linux-x64.tar.gz      includes Node; unpack it anywhere and run bin/mesh
 //   mycelium-mesh_VERSION_amd64.deb             the same as a Debian package
-//   FILE.contents                               for each of these: the packages and the files in it
-//   SHA256SUMS                                  of all of them
+//   FILE.contents                               the packages and files in each archive
+//   SHA256SUMS                                  checksums of all the files above
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import {
@@ -54,10 +54,10 @@ const SERVICE = {
   isSystem: true,
 };
 
-const SETTINGS_TEXT = `# The mesh of this machine. \`mesh service install --config ${SETTINGS}\` starts it with what stands here;
+const SETTINGS_TEXT = `# Server configuration. \`mesh service install --config ${SETTINGS}\` starts the mesh with this file.
 # \`mesh up --help\` lists the settings.
 #
-# Serve the hosts of apps by HTTPS, with certificates of Let's Encrypt:
+# To serve your apps' domains over HTTPS with Let's Encrypt certificates:
 # listen = [":80", ":443"]
 # acme_email = "me@example.com"
 `;
@@ -80,13 +80,13 @@ const HAS_SYSTEMD = '[ -d /run/systemd/system ]';
 const SCRIPTS = {
   postinst: `if ${HAS_SYSTEMD}; then
   systemctl daemon-reload
-  # Replaces a mesh that runs; no request fails.
+  # Upgrade the running mesh with zero downtime.
   if [ "$1" = configure ] && systemctl --quiet is-active mesh.service; then
-    systemctl reload mesh.service || echo "The mesh goes on with the version before. Try: systemctl reload mesh" >&2
+    systemctl reload mesh.service || echo "The reload failed, so the previous version is still running. To retry: systemctl reload mesh" >&2
   fi
 fi
 if [ "$1" = configure ] && [ -z "$2" ]; then
-  echo "To start the mesh of this machine, now and at boot: systemctl enable --now mesh.socket mesh.service"
+  echo "To start the mesh now and at boot: systemctl enable --now mesh.socket mesh.service"
 fi
 `,
   // Apps outlive the service so that it can be upgraded, but they must stop when the package is
@@ -109,11 +109,11 @@ fi
 case "$1" in
   remove)
     if [ -e ${HOME} ]; then
-      echo "Apps and their data stay in ${HOME} and /var/lib/mycelium-mesh. Delete both if nobody needs them."
+      echo "Apps and their data were kept in ${HOME} and /var/lib/mycelium-mesh. Delete both if you no longer need them."
     fi
     ;;
   purge)
-    # Written by \`mesh service install\`, for a program that is gone.
+    # Remove the units that \`mesh service install\` wrote for this package.
     units=/etc/systemd/system
     if grep -qs /${FOLDER}/ $units/mesh.service; then rm -f $units/mesh.service $units/mesh.socket; fi
     ;;
@@ -200,9 +200,9 @@ Depends: libc6 (>= 2.28), libstdc++6 (>= 7)
 Suggests: bubblewrap, passt, restic
 Section: admin
 Priority: optional
-Description: runs services on your own machines
- One command deploys signed services, supervises them, replaces them without
- a failed request, and serves them by HTTPS. Node is inside.
+Description: runs services on your own servers
+ One command deploys signed services, supervises them, updates them with zero
+ downtime, and serves them over HTTPS. Node is included.
 `;
   const sums = contents.map(
     ([path, data]) => `${createHash('md5').update(data).digest('hex')}  ${path}\n`,
