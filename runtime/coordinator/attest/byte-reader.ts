@@ -1,8 +1,8 @@
 import { attestError } from '../../../machines/coordinator/attest-errors.ts';
 
 /**
- * Reads fixed layouts front to back. Every read is bounded by what is there; whatever does not fit
- * is MESH_ERR_ATTEST_MALFORMED, with the offset. Numbers are little-endian, as AMD and Intel write.
+ * Reads a fixed binary layout sequentially. A read past the end throws MESH_ERR_ATTEST_MALFORMED
+ * with the offset. Numbers are little-endian, as in AMD's and Intel's formats.
  */
 export class ByteReader {
   readonly #bytes: Buffer;
@@ -22,7 +22,7 @@ export class ByteReader {
     return this.#bytes.length - this.#at;
   }
 
-  /** A view, not a copy. */
+  /** Returns a view, not a copy. */
   take(count: number): Buffer {
     if (count > this.left) this.fail(`${count} bytes are due and ${this.left} are left`);
     const from = this.#at;
@@ -46,12 +46,12 @@ export class ByteReader {
     return this.take(4).readUInt32LE();
   }
 
-  /** Sixteen digits, most significant first. */
+  /** Returns 16 hex digits, most significant first. */
   u64Hex(): string {
     return this.take(8).readBigUInt64LE().toString(16).padStart(16, '0');
   }
 
-  /** Bytes that the layout reserves and that must be zero. */
+  /** Skips reserved bytes, which must be zero. */
   zeros(count: number): void {
     const from = this.#at;
     if (this.take(count).some((byte) => byte !== 0))

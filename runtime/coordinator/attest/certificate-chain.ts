@@ -1,21 +1,23 @@
-/** Certificates of a hardware vendor, up to a root that is pinned by the SHA-256 of its DER. */
+/**
+ * Verifies a hardware vendor's certificate chain against roots pinned by the SHA-256 of their DER.
+ */
 import { X509Certificate, createHash } from 'node:crypto';
 import { attestError, type AttestErrorCode } from '../../../machines/coordinator/attest-errors.ts';
 
-/** Leaf, intermediate, root: both vendors have exactly these. */
+/** Leaf, intermediate and root. Both vendors use exactly three certificates. */
 export type CertificateChain = readonly [X509Certificate, X509Certificate, X509Certificate];
 
 /** SHA-256 of a certificate's DER, lower-case hex. */
 export const fingerprintOf = (certificate: X509Certificate): string =>
   createHash('sha256').update(certificate.raw).digest('hex');
 
-/** The one common name of its subject; empty where there is none, or more than one. */
+/** Returns the subject's common name, or an empty string unless there is exactly one. */
 export function commonNameOf({ subject }: X509Certificate): string {
   const names = subject.split('\n').filter((line) => line.startsWith('CN='));
   return names.length === 1 ? (names[0]?.slice('CN='.length) ?? '') : '';
 }
 
-/** Reads one certificate; trailing bytes are refused. MESH_ERR_ATTEST_MALFORMED. */
+/** Parses one DER certificate. Throws MESH_ERR_ATTEST_MALFORMED, even for trailing bytes. */
 export function parseCertificate(bytes: Uint8Array, what: string): X509Certificate {
   let certificate: X509Certificate;
   try {
@@ -28,7 +30,7 @@ export function parseCertificate(bytes: Uint8Array, what: string): X509Certifica
   return certificate;
 }
 
-/** As `parseCertificate`, for three of them. */
+/** Parses a chain of three certificates with `parseCertificate`. */
 export function parseChain(ders: readonly Uint8Array[], what: string): CertificateChain {
   const [leaf, intermediate, root] = ders.map((der) => parseCertificate(der, what));
   if (leaf === undefined || intermediate === undefined || root === undefined || ders.length !== 3)
@@ -40,7 +42,8 @@ export function parseChain(ders: readonly Uint8Array[], what: string): Certifica
 }
 
 /**
- * Checks names, signatures, CA flags and validity. MESH_ERR_ATTEST_CHAIN, MESH_ERR_ATTEST_EXPIRED.
+ * Checks names, signatures, CA flags and validity periods. Throws MESH_ERR_ATTEST_CHAIN or
+ * MESH_ERR_ATTEST_EXPIRED.
  */
 export function verifyChain(
   chain: readonly X509Certificate[],

@@ -20,30 +20,30 @@ import { writeFileAtomic } from '../../system/durable.ts';
 import type { CollateralState } from '../coordinator-view.ts';
 import { tdxCollateralSchema, type TdxCollateral } from './tdx/collateral.schema.ts';
 
-/** Which authority of Intel certified a platform. */
+/** The Intel CA that certified a platform. */
 export type PckAuthority = 'processor' | 'platform';
 
-/** Where documents come from. Each method rejects with MESH_ERR_ATTEST_COLLATERAL. */
+/** A source of vendor documents. Each method rejects with MESH_ERR_ATTEST_COLLATERAL. */
 export interface Collateral {
-  /** DER. */
+  /** Returns the revocation list as DER. */
   amdRevocationList(product: SnpProduct): Promise<Uint8Array>;
-  /** PEM: intermediate, then root. */
+  /** Returns the intermediate and then the root, as PEM. */
   amdAuthorities(kind: 'vcek' | 'vlek', product: SnpProduct): Promise<string>;
-  /** DER. */
+  /** Returns the chip's VCEK certificate as DER. */
   amdChipKey(product: SnpProduct, chipId: string, tcb: SnpTcb): Promise<Uint8Array>;
   tdx(authority: PckAuthority, fmspc: string): Promise<TdxCollateral>;
-  /** Of what was asked for since the start. */
+  /** Returns the state of each document requested since startup. */
   states(): readonly CollateralState[];
 }
 
 export interface CollateralOptions {
-  /** Made when something is written to it. */
+  /** The cache directory. It is created on the first write. */
   readonly folder: string;
   readonly clock: Pick<Clock, 'now'>;
-  /** False uses the files alone. Default true. */
+  /** If false, only cached files are used. Default: true. */
   readonly isOnline?: boolean;
   readonly fetch?: typeof fetch;
-  /** Default: the vendors' own services. */
+  /** Base URLs to download from. Default: the vendors' own services. */
   readonly services?: Partial<typeof SERVICES>;
 }
 
@@ -53,14 +53,14 @@ const SERVICES = {
   intelRoots: 'https://certificates.trustedservices.intel.com',
 };
 
-/** Documents are renewed after this; AMD and Intel publish new ones every few weeks. */
+/** The age at which a document is refreshed. AMD and Intel publish new ones every few weeks. */
 export const REFRESH_MS = 24 * 3_600_000;
-/** A fetch that failed is not tried again before this. */
+/** The minimum delay before a failed download is retried. */
 export const RETRY_MS = 5 * 60_000;
 const FETCH_TIMEOUT_MS = 5_000;
 const BYTES_MAX = 512 * 1024;
 
-/** Makes the source; it reads and fetches nothing until it is asked. */
+/** Creates the source. Documents are read and downloaded only on demand. */
 export function createCollateral(options: CollateralOptions): Collateral {
   const { amd, intel, intelRoots } = { ...SERVICES, ...options.services };
   const cache = new DocumentCache(options);
@@ -95,7 +95,7 @@ export function createCollateral(options: CollateralOptions): Collateral {
   };
 }
 
-/** AMD 57230, "VCEK Endpoint": security versions as the query names them. */
+/** Encodes security versions as query parameters. See AMD 57230, "VCEK Endpoint". */
 const tcbQuery = (tcb: SnpTcb, product: SnpProduct): string =>
   new URLSearchParams({
     blSPL: String(tcb.bootloader),
@@ -114,7 +114,7 @@ function parseTdx(name: string, text: string): TdxCollateral {
   }
 }
 
-/** Files that are renewed from elsewhere. */
+/** An on-disk cache of downloaded documents. */
 class DocumentCache {
   readonly #options: CollateralOptions;
   readonly #states = new Map<string, CollateralState & { readonly triedAtMs: number }>();
@@ -132,7 +132,7 @@ class DocumentCache {
     }));
   }
 
-  /** The newest that can be had; one fetch for all that ask at once. */
+  /** Returns the newest available version. Concurrent callers share one download. */
   read(
     name: string,
     fetchNew: () => Promise<Uint8Array>,
@@ -234,7 +234,7 @@ async function fetchTdx({ intel, intelRoots, authority, fmspc }: TdxSource, get:
   return new TextEncoder().encode(JSON.stringify(tdxCollateralSchema.parse(collateral)));
 }
 
-/** `{"FIELD":{…},"signature":"…"}`: what is signed is the exact text of the field. */
+/** Splits `{"FIELD":{…},"signature":"…"}`. The signature covers the exact text of the field. */
 export function signedDocument(answer: Uint8Array, field: string) {
   const text = Buffer.from(answer).toString('utf8').trim();
   const start = `{"${field}":`;

@@ -1,6 +1,6 @@
 /**
- * Evidence of the hardware that this program runs on, with everything that a verifier needs: the
- * certificates of the chip, or what Intel publishes for the platform.
+ * Issues evidence for the hardware that this process runs on. The evidence includes everything a
+ * verifier needs: the chip's certificates for AMD, or the platform's collateral for Intel.
  */
 import { X509Certificate } from 'node:crypto';
 import type { Issuer } from '../../../actors/coordinator/ports/attestation.ts';
@@ -26,8 +26,8 @@ const TYPES: Readonly<Record<TsmProvider, string>> = {
 };
 
 /**
- * An issuer for the hardware of this machine; `undefined` where it has none. It rejects with
- * MESH_ERR_ATTEST_HARDWARE and MESH_ERR_ATTEST_COLLATERAL.
+ * Creates an issuer for this server's hardware, or returns `undefined` if the hardware cannot
+ * attest. The issuer rejects with MESH_ERR_ATTEST_HARDWARE or MESH_ERR_ATTEST_COLLATERAL.
  */
 export async function createHardwareIssuer(
   collateral: Sources,
@@ -56,7 +56,7 @@ async function snpBody({ report, auxiliary }: TsmReport, collateral: Sources) {
   const parsed = parseSnpReport(report);
   const product = productOf(parsed);
   const kind = parsed.signingKey === 'vlek' ? 'vlek' : 'vcek';
-  // A VLEK is loaded by the host, which alone has its certificate.
+  // The host loads a VLEK, so only the host can supply its certificate.
   const key =
     certificateTable(auxiliary).get(kind) ??
     (await collateral.amdChipKey(product, parsed.chipId, snpTcbOf(parsed.reportedTcb, product)));
@@ -65,7 +65,10 @@ async function snpBody({ report, auxiliary }: TsmReport, collateral: Sources) {
   return { report: base64(report), x5c: chain.map(base64) };
 }
 
-/** By CPUID family and model (AMD 57230, "Product Name"), which reports have from version 3 on. */
+/**
+ * Identifies the product by CPUID family and model (AMD 57230, "Product Name"). Reports include
+ * these from version 3.
+ */
 function productOf({ cpu }: SnpReport): SnpProduct {
   if (cpu?.family === 0x1a) return 'Turin';
   if (cpu?.family === 0x19) return cpu.model <= 0x0f ? 'Milan' : 'Genoa';
@@ -85,8 +88,9 @@ async function tdxBody({ report }: TsmReport, collateral: Sources) {
 }
 
 /**
- * Evidence of the hardware where the manifest accepts it and the machine has it, else of the process. The
- * hardware is looked for once, when a manifest first accepts any.
+ * Issues hardware evidence if the manifest accepts it and the server supports it, and process
+ * evidence otherwise. The hardware is detected once, the first time a manifest accepts hardware
+ * evidence.
  */
 export function chooseIssuer(
   software: Issuer,

@@ -26,7 +26,7 @@ import { appIdentity } from '../app-identity.ts';
 import { keyId, type KeyFile } from '../../workload/spore/signing.ts';
 
 const PAYLOAD_TYPE = 'application/vnd.mycelium-mesh.process-evidence.v1+json';
-/** Bytes of an envelope: the payload has some 500, and base64 a third more. */
+/** The size limit of an envelope. The payload is about 500 bytes, and base64 adds a third. */
 const ENVELOPE_BYTES_MAX = 4096;
 
 const hex = (bytes: number) => z.string().regex(new RegExp(`^[0-9a-f]{${2 * bytes}}$`));
@@ -48,26 +48,31 @@ const envelopeSchema = z.strictObject({
   signatures: z.tuple([z.strictObject({ keyid: hex(32), sig: z.base64().length(88) })]),
 });
 
-/** What a node says of an instance that it launches. */
+/** An agent's statement about an instance that it launches. */
 export interface ProcessFacts {
-  /** Digest of the spore, 64 lower-case hex digits. */
+  /** The spore's digest, as 64 lower-case hex digits. */
   readonly spore: string;
   /** SHA-256 of the binary, 64 lower-case hex digits. */
   readonly binary: string;
   readonly instance: string;
-  /** Name of the app that the spore runs as: a policy may name it in place of each version. */
+  /** The app that the spore runs as. A policy can list the app instead of each version. */
   readonly app?: string;
-  /** Id of the key that signed the spore. Coordinators of earlier releases refuse evidence that has it. */
+  /**
+   * The id of the key that signed the spore. Older Coordinators reject evidence with this field.
+   */
   readonly signer?: string;
 }
 
-/** A believed statement, and the report data that it was made for. */
+/** A verified statement and the report data that it is bound to. */
 export interface VerifiedProcessEvidence {
   readonly claims: ProcessClaims;
   readonly reportData: Buffer;
 }
 
-/** An issuer that signs with the node's key. It says `isHardware: false` wherever it is believed. */
+/**
+ * Creates an issuer that signs with the agent's key. Verifiers report its evidence as `isHardware:
+ * false`.
+ */
 export function createProcessIssuer(
   key: Pick<KeyFile, 'publicKey' | 'secretKey'>,
   facts: ProcessFacts,
@@ -108,8 +113,8 @@ export function createProcessIssuer(
 }
 
 /**
- * Verifies the envelope under the key that it names; whether that key counts is the manifest's to
- * say. MESH_ERR_ATTEST_MALFORMED, MESH_ERR_ATTEST_SIGNATURE.
+ * Verifies the envelope with the key that it contains. The manifest decides whether that key is
+ * trusted. Throws MESH_ERR_ATTEST_MALFORMED or MESH_ERR_ATTEST_SIGNATURE.
  */
 export function verifyProcessEvidence(bytes: Uint8Array): VerifiedProcessEvidence {
   if (bytes.length > ENVELOPE_BYTES_MAX)
@@ -127,7 +132,7 @@ export function verifyProcessEvidence(bytes: Uint8Array): VerifiedProcessEvidenc
   return { claims: claimsOf(statement), reportData: Buffer.from(statement.reportData, 'hex') };
 }
 
-/** What a manifest is asked about. */
+/** Returns the claims that are checked against a manifest. */
 export function claimsOf(
   statement: ProcessFacts & Pick<ProcessClaims, 'nodeKey' | 'issuedAtMs'>,
 ): ProcessClaims {
@@ -136,7 +141,7 @@ export function claimsOf(
   return app === undefined ? claims : { ...claims, appIdentity: appIdentity(app) };
 }
 
-/** One form for one content: a signature over bytes that could also be written otherwise is refused. */
+/** Accepts only canonical JSON, so that each statement has exactly one signed encoding. */
 function parseCanonical<Schema extends z.ZodType>(
   schema: Schema,
   bytes: Uint8Array,

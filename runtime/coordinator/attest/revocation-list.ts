@@ -3,7 +3,7 @@ import { constants, verify, type X509Certificate } from 'node:crypto';
 import { attestError, type AttestErrorCode } from '../../../machines/coordinator/attest-errors.ts';
 import { evidenceReader, encode, type Der, type DerReader } from '../x509/der.ts';
 
-/** Bytes of one list; Intel's largest has some 10 KiB. */
+/** The size limit of a list. Intel's largest is about 10 KiB. */
 const LIST_BYTES_MAX = 256 * 1024;
 
 /** Signature algorithms of the two vendors, by OID. */
@@ -21,13 +21,14 @@ interface RevocationList {
   readonly issuer: Buffer;
   readonly thisUpdateMs: number;
   readonly nextUpdateMs: number;
-  /** Lower-case hex without leading zeros. */
+  /** Revoked serial numbers, in lower-case hex without leading zeros. */
   readonly serials: ReadonlySet<string>;
 }
 
 /**
- * Refuses `certificate` if its issuer's list has it. The list must be signed by `issuer` and be in
- * force. MESH_ERR_ATTEST_REVOKED, _SIGNATURE, _EXPIRED, _CHAIN (another issuer's list), _MALFORMED.
+ * Throws if `certificate` is on the list. The list must be current and signed by `issuer`. Error
+ * codes: MESH_ERR_ATTEST_REVOKED, _SIGNATURE, _EXPIRED, _CHAIN (the list has a different issuer)
+ * and _MALFORMED.
  */
 export function checkNotRevoked(
   certificate: X509Certificate,
@@ -70,7 +71,7 @@ function parseRevocationList(bytes: Uint8Array, issuer: X509Certificate): Revoca
   return list;
 }
 
-/** `revokedCertificates` is a bare SEQUENCE and may be left out; `crlExtensions` is tagged. */
+/** `revokedCertificates` is an optional untagged SEQUENCE, whereas `crlExtensions` is tagged. */
 function serialsOf(der: DerReader, rest: readonly Der[]): string[] {
   const revoked = rest.find((node) => !der.isTagged(node));
   if (revoked === undefined) return [];

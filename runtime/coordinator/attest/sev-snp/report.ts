@@ -17,9 +17,9 @@
 import type { SnpProduct, SnpTcb } from '../../../../machines/coordinator/evidence.ts';
 import { ByteReader } from '../byte-reader.ts';
 
-/** Bytes of a report, whatever its version. */
+/** The size of a report, which is the same in every version. */
 const SNP_REPORT_BYTES = 1184;
-/** Bytes that the signature covers. */
+/** The number of bytes that the signature covers. */
 const SNP_SIGNED_BYTES = 0x2a0;
 
 const VERSIONS: ReadonlySet<number> = new Set([2, 3, 4, 5]);
@@ -27,11 +27,11 @@ const ECDSA_P384_SHA384 = 1;
 const SCALAR_FIELD_BYTES = 72;
 const SCALAR_BYTES = 48;
 
-/** Which key signed, from bits 2 to 4 of the flags. */
+/** The key that signed the report, from bits 2 to 4 of the flags. */
 type SnpSigningKey = 'vcek' | 'vlek' | 'none';
 const SIGNING_KEYS: Readonly<Record<number, SnpSigningKey>> = { 0: 'vcek', 1: 'vlek', 7: 'none' };
 
-/** A report's fields; none of it is true before its signature was checked. */
+/** A report's fields. Do not trust them until the signature is verified. */
 export interface SnpReport {
   readonly version: number;
   readonly policy: string;
@@ -43,7 +43,7 @@ export interface SnpReport {
   readonly measurement: string;
   readonly hostData: string;
   readonly chipId: string;
-  /** CPUID family and model, which reports have from version 3. */
+  /** The CPUID family and model. Present from report version 3. */
   readonly cpu: { readonly family: number; readonly model: number } | undefined;
   readonly reportedTcb: Buffer;
   readonly committedTcb: Buffer;
@@ -53,20 +53,20 @@ export interface SnpReport {
   readonly signature: Buffer;
 }
 
-/** Reads a report; MESH_ERR_ATTEST_MALFORMED with the offset of the first fault. */
+/** Parses a report. Throws MESH_ERR_ATTEST_MALFORMED with the offset of the first error. */
 export function parseSnpReport(bytes: Uint8Array): SnpReport {
   const reader: ByteReader = new ByteReader(bytes, 'an SEV-SNP report');
   if (bytes.length !== SNP_REPORT_BYTES)
     reader.fail(`it has ${bytes.length} bytes, ${SNP_REPORT_BYTES} are due`);
   const version = reader.u32();
   if (!VERSIONS.has(version)) reader.fail(`version ${version} is not known`);
-  reader.take(4); // guest SVN: the guest owner's own count
+  reader.take(4); // guest SVN, set by the guest owner
   const policy = reader.u64Hex();
-  reader.take(32); // family and image id: the guest owner's own labels
+  reader.take(32); // family and image id, set by the guest owner
   const vmpl = reader.u32();
   const algorithm = reader.u32();
   if (algorithm !== ECDSA_P384_SHA384) reader.fail(`signature algorithm ${algorithm} is not known`);
-  reader.take(8); // current TCB: what the key vouches for is the reported one
+  reader.take(8); // current TCB; the key certifies the reported TCB instead
   const platformInfo = reader.u64Hex();
   const flags = reader.u32();
   const signingKey = SIGNING_KEYS[(flags >>> 2) & 7];
@@ -75,7 +75,7 @@ export function parseSnpReport(bytes: Uint8Array): SnpReport {
   const reportData = reader.take(64);
   const measurement = reader.hex(48);
   const hostData = reader.hex(32);
-  reader.take(160); // digests of id and author keys, report ids: nothing here appraises them
+  reader.take(160); // id and author key digests and report ids, which are not checked
   const reportedTcb = reader.take(8);
   const [family, model] = reader.take(24);
   const chipId = reader.hex(64);
@@ -112,8 +112,8 @@ function scalar(reader: ByteReader): Buffer {
 }
 
 /**
- * The components of a TCB version. Turin counts its FMC in byte 0 and moves the others up (SEV-SNP
- * Firmware ABI, table "TCB_VERSION").
+ * Splits a TCB version into its components. Turin stores the FMC version in byte 0 and shifts the
+ * others (SEV-SNP Firmware ABI, table "TCB_VERSION").
  */
 export function snpTcbOf(bytes: Uint8Array, product: SnpProduct): SnpTcb {
   const [b0 = 0, b1 = 0, b2 = 0, b3 = 0, , , b6 = 0, b7 = 0] = bytes;
@@ -136,7 +136,10 @@ const KINDS: Readonly<Record<string, 'vcek' | 'vlek'>> = {
   a8074bc2a25a483eaae639c045a0b8a1: 'vlek',
 };
 
-/** Signing keys in the table, DER. What points outside of it is left out: the host wrote it. */
+/**
+ * Returns the DER certificates of the signing keys. The host is untrusted, so out-of-bounds entries
+ * are skipped.
+ */
 export function certificateTable(table: Uint8Array): ReadonlyMap<'vcek' | 'vlek', Uint8Array> {
   const bytes = Buffer.from(table);
   const found = new Map<'vcek' | 'vlek', Uint8Array>();

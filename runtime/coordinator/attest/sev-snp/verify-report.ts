@@ -1,4 +1,7 @@
-/** From a report and its certificates to claims: everything that the manifest has no say in. */
+/**
+ * Verifies an SEV-SNP report and its certificates, and extracts the claims. These checks do not
+ * depend on the manifest.
+ */
 import { verify, type X509Certificate } from 'node:crypto';
 import { isAtLeast } from '../../../../machines/coordinator/appraisal.ts';
 import {
@@ -18,29 +21,31 @@ import { parseSnpReport, snpTcbOf, type SnpReport } from './report.ts';
 
 const WHAT = 'an SEV-SNP signing key';
 
-/** What a report is verified with. */
+/** The inputs for verifying a report. */
 export interface SnpVerification {
   /** DER: the VCEK or VLEK, AMD's intermediate, AMD's root. */
   readonly chain: readonly Uint8Array[];
-  /** Time to judge validity at, in milliseconds since the epoch. */
+  /** The time at which validity is checked, in milliseconds since the epoch. */
   readonly nowMs: number;
-  /** Revocation lists of the roots, DER; without one revocation is not checked. */
+  /** The roots' revocation lists, as DER. Without a list, revocation is not checked. */
   readonly revocationLists?: Partial<Readonly<Record<SnpProduct, Uint8Array>>>;
-  /** Where a list comes from that is not among them. What it rejects with refuses the report. */
+  /**
+   * Fetches a list that is missing from `revocationLists`. If it rejects, so does the verification.
+   */
   readonly revocationListOf?: (product: SnpProduct) => Promise<Uint8Array>;
-  /** Pinned roots; default: AMD's. */
+  /** The pinned roots. Default: AMD's roots. */
   readonly roots?: ReadonlyMap<string, SnpProduct>;
 }
 
-/** What a sound report says, and the report data that it was made for. */
+/** The claims of a verified report and the report data that it is bound to. */
 export interface VerifiedSnpReport {
   readonly claims: SnpClaims;
   readonly reportData: Buffer;
 }
 
 /**
- * Verifies the chain, the report's signature and that both speak of the same chip and firmware.
- * MESH_ERR_ATTEST_MALFORMED, _CHAIN, _EXPIRED, _REVOKED, _SIGNATURE, _TCB.
+ * Verifies the chain and the report's signature, and checks that both describe the same chip and
+ * firmware. Throws MESH_ERR_ATTEST_MALFORMED, _CHAIN, _EXPIRED, _REVOKED, _SIGNATURE or _TCB.
  */
 export async function verifySnpReport(
   bytes: Uint8Array,
@@ -90,7 +95,7 @@ async function verifySnpChain(
   return product;
 }
 
-/** What differs between report, key and root; `undefined` when they agree. */
+/** Describes a mismatch between the report, key and root, or returns `undefined` if they agree. */
 function mismatch(report: SnpReport, facts: SnpKeyFacts, product: SnpProduct): string | undefined {
   if (facts.product !== product) return `its key is of ${facts.product}, its root of ${product}`;
   if (report.signingKey !== facts.kind)
@@ -98,7 +103,7 @@ function mismatch(report: SnpReport, facts: SnpKeyFacts, product: SnpProduct): s
   if (!isCpuOf(report, product)) return `its CPU is not of ${product}`;
   if (!isSameTcb(snpTcbOf(report.reportedTcb, product), facts.tcb))
     return 'the reported firmware is not that of its key';
-  // A VLEK belongs to a fleet: the chip then says itself which one it is, and may keep silent.
+  // A VLEK is shared by a fleet, so the chip id comes only from the report and may be masked.
   if (facts.kind === 'vlek') return undefined;
   if (report.isChipIdMasked) return 'the chip id is masked';
   return report.chipId === facts.chipId ? undefined : 'it is of another chip than its key';
@@ -129,8 +134,9 @@ export const AMD_ROOTS: ReadonlyMap<string, SnpProduct> = new Map([
 ]);
 
 /*
- * What the certificate of a VCEK or VLEK says of the chip and its firmware (AMD, "Versioned Chip
- * Endorsement Key (VCEK) Certificate and KDS Interface Specification", 57230, table "Extensions").
+ * The extensions in which a VCEK or VLEK certificate describes the chip and its firmware (AMD,
+ * "Versioned Chip Endorsement Key (VCEK) Certificate and KDS Interface Specification", 57230, table
+ * "Extensions").
  */
 
 const AMD = '1.3.6.1.4.1.3704.1';
@@ -144,7 +150,7 @@ const SVN: Readonly<Record<keyof SnpTcb, string>> = {
   fmc: `${AMD}.3.9`,
 };
 const PRODUCTS: readonly SnpProduct[] = ['Milan', 'Genoa', 'Turin'];
-/** Bytes of a hardware id; Turin's is short and padded with zeros in the report. */
+/** The valid sizes of a hardware id. Turin's id is short and zero-padded in the report. */
 const HARDWARE_ID_BYTES: ReadonlySet<number> = new Set([8, 64]);
 
 /** The key that signs reports, as its certificate describes it. */
@@ -152,11 +158,11 @@ export interface SnpKeyFacts {
   readonly kind: 'vcek' | 'vlek';
   readonly product: SnpProduct;
   readonly tcb: SnpTcb;
-  /** 128 digits, filled up with zeros; `undefined` for a VLEK, which is no chip's. */
+  /** 128 hex digits, zero-padded. `undefined` for a VLEK, which is not tied to a chip. */
   readonly chipId: string | undefined;
 }
 
-/** Reads the facts; MESH_ERR_ATTEST_MALFORMED. */
+/** Extracts the key's properties from its certificate. Throws MESH_ERR_ATTEST_MALFORMED. */
 export function snpKeyFactsOf(certificate: X509Certificate): SnpKeyFacts {
   const der: DerReader = evidenceReader('the certificate of an SEV-SNP signing key');
   const extensions = der.extensions(certificate.raw);
@@ -189,7 +195,7 @@ function kindOf({ subject }: X509Certificate): SnpKeyFacts['kind'] | undefined {
   return lines.includes('CN=SEV-VLEK') ? 'vlek' : undefined;
 }
 
-/** KDS writes the id bare; DER would have it in an OCTET STRING, so both are read. */
+/** KDS writes the raw id, whereas DER would wrap it in an OCTET STRING. Both forms are accepted. */
 function chipIdOf(der: DerReader, value: Buffer): string {
   const id = HARDWARE_ID_BYTES.has(value.length) ? value : der.octets(der.parse(value));
   if (!HARDWARE_ID_BYTES.has(id.length)) der.fail(`its hardware id has ${id.length} bytes`);
