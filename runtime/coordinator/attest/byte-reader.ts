@@ -24,7 +24,7 @@ export class ByteReader {
 
   /** Returns a view, not a copy. */
   take(count: number): Buffer {
-    if (count > this.left) this.fail(`${count} bytes are due and ${this.left} are left`);
+    if (count > this.left) this.fail(`expected ${count} bytes, but only ${this.left} are left`);
     const from = this.#at;
     this.#at += count;
     return this.#bytes.subarray(from, this.#at);
@@ -61,7 +61,7 @@ export class ByteReader {
   fail(found: string): never {
     throw attestError(
       'MESH_ERR_ATTEST_MALFORMED',
-      `Reading ${this.#what} at offset ${this.#at}: ${found}.`,
+      `Cannot parse ${this.#what} at offset ${this.#at}: ${found}.`,
     );
   }
 }

@@ -23,10 +23,10 @@ export function parseCertificate(bytes: Uint8Array, what: string): X509Certifica
   try {
     certificate = new X509Certificate(bytes);
   } catch (cause) {
-    throw chainError('MESH_ERR_ATTEST_MALFORMED', `${what}: it is no certificate`, cause);
+    throw chainError('MESH_ERR_ATTEST_MALFORMED', `${what}: the data is not a certificate`, cause);
   }
   if (!certificate.raw.equals(bytes))
-    throw chainError('MESH_ERR_ATTEST_MALFORMED', `${what}: it is not one certificate in DER`);
+    throw chainError('MESH_ERR_ATTEST_MALFORMED', `${what}: expected exactly one DER certificate`);
   return certificate;
 }
 
@@ -36,7 +36,7 @@ export function parseChain(ders: readonly Uint8Array[], what: string): Certifica
   if (leaf === undefined || intermediate === undefined || root === undefined || ders.length !== 3)
     throw chainError(
       'MESH_ERR_ATTEST_MALFORMED',
-      `${what}: ${ders.length} certificates, 3 are due`,
+      `${what}: expected 3 certificates, got ${ders.length}`,
     );
   return [leaf, intermediate, root];
 }
@@ -52,7 +52,7 @@ export function verifyChain(
   const { what, nowMs } = options;
   const root = chain.at(-1);
   if (root === undefined || !options.roots.has(fingerprintOf(root)))
-    throw chainError('MESH_ERR_ATTEST_CHAIN', `${what}: its root is not one that is pinned here`);
+    throw chainError('MESH_ERR_ATTEST_CHAIN', `${what}: the root is not a pinned root`);
   for (const [index, certificate] of chain.entries()) {
     const issuer = chain[index + 1] ?? root;
     if (!issuer.ca || !certificate.checkIssued(issuer) || !certificate.verify(issuer.publicKey))
@@ -65,12 +65,11 @@ export function verifyChain(
     if (!isValid)
       throw chainError(
         'MESH_ERR_ATTEST_EXPIRED',
-        `${what}: certificate ${index} is valid from ${certificate.validFrom} to ` +
-          `${certificate.validTo}, and it is ${new Date(nowMs).toISOString()}`,
+        `${what}: certificate ${index} is valid from ${certificate.validFrom} to ${certificate.validTo}, but the time is ${new Date(nowMs).toISOString()}`,
       );
   }
 }
 
 function chainError(code: AttestErrorCode, found: string, cause?: unknown): Error {
-  return attestError(code, `Checking the certificates of ${found}.`, { cause });
+  return attestError(code, `Invalid certificate chain for ${found}.`, { cause });
 }

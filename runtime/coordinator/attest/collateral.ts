@@ -109,7 +109,7 @@ function parseTdx(name: string, text: string): TdxCollateral {
   try {
     return tdxCollateralSchema.parse(JSON.parse(text));
   } catch (cause) {
-    const found = `Reading the collateral ${name}: it is not what it should be.`;
+    const found = `The collateral file ${name} is malformed.`;
     throw attestError('MESH_ERR_ATTEST_COLLATERAL', found, { cause });
   }
 }
@@ -172,8 +172,8 @@ class DocumentCache {
     if (kept !== undefined) return kept.bytes;
     throw attestError(
       'MESH_ERR_ATTEST_COLLATERAL',
-      `Reading the collateral ${name}: there is none, and ${failure ?? 'nothing is fetched here'}.`,
-      { hint: `Allow the connection, or put the file there: ${path}` },
+      `The collateral file ${name} is not cached and could not be downloaded: ${failure ?? 'downloads are disabled'}.`,
+      { hint: `Allow the connection to the vendor, or copy the file to ${path}` },
     );
   }
 }
@@ -193,12 +193,12 @@ async function download(url: string, get: typeof fetch) {
     signal: AbortSignal.timeout(FETCH_TIMEOUT_MS),
     redirect: 'error',
   });
-  if (!response.ok) throw new Error(`${url} answered with status ${response.status}`);
+  if (!response.ok) throw new Error(`${url} returned status ${response.status}`);
   const pieces: Uint8Array[] = [];
   let length = 0;
   for await (const piece of response.body ?? []) {
     length += piece.length;
-    if (length > BYTES_MAX) throw new Error(`${url} answered with over ${BYTES_MAX} bytes`);
+    if (length > BYTES_MAX) throw new Error(`${url} returned more than ${BYTES_MAX} bytes`);
     pieces.push(piece);
   }
   return { bytes: new Uint8Array(Buffer.concat(pieces)), headers: response.headers };
@@ -241,6 +241,6 @@ export function signedDocument(answer: Uint8Array, field: string) {
   const end = text.lastIndexOf(',"signature":"');
   const signature = /^,"signature":"([0-9a-fA-F]{128})"\}$/.exec(text.slice(end))?.[1];
   if (!text.startsWith(start) || end < 0 || signature === undefined)
-    throw new Error(`Intel answered with something that is no signed ${field}`);
+    throw new Error(`Intel's response is not a signed ${field}`);
   return { text: text.slice(start.length, end), signature };
 }

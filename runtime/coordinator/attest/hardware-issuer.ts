@@ -74,8 +74,8 @@ function productOf({ cpu }: SnpReport): SnpProduct {
   if (cpu?.family === 0x19) return cpu.model <= 0x0f ? 'Milan' : 'Genoa';
   throw attestError(
     'MESH_ERR_ATTEST_HARDWARE',
-    'Reading a report of the hardware: it does not say which CPU it is of.',
-    { hint: 'Update the firmware of the host: reports say it from version 3 on.' },
+    'The hardware report does not identify a supported CPU.',
+    { hint: 'Update the host firmware. Reports identify the CPU from version 3.' },
   );
 }
 

@@ -118,17 +118,20 @@ export function createProcessIssuer(
  */
 export function verifyProcessEvidence(bytes: Uint8Array): VerifiedProcessEvidence {
   if (bytes.length > ENVELOPE_BYTES_MAX)
-    throw processError('MESH_ERR_ATTEST_MALFORMED', `it has ${bytes.length} bytes`);
-  const envelope = parseCanonical(envelopeSchema, bytes, 'its envelope');
+    throw processError(
+      'MESH_ERR_ATTEST_MALFORMED',
+      `expected at most ${ENVELOPE_BYTES_MAX} bytes, got ${bytes.length}`,
+    );
+  const envelope = parseCanonical(envelopeSchema, bytes, 'the envelope');
   const payload = Buffer.from(envelope.payload, 'base64');
-  const statement = parseCanonical(statementSchema, payload, 'its statement');
+  const statement = parseCanonical(statementSchema, payload, 'the statement');
   const publicKey = Buffer.from(statement.nodeKey, 'hex');
   const [{ keyid, sig }] = envelope.signatures;
   if (keyid !== keyId(publicKey))
-    throw processError('MESH_ERR_ATTEST_MALFORMED', 'its key id is of another key');
+    throw processError('MESH_ERR_ATTEST_MALFORMED', 'the key id does not match the node key');
   const signature = Buffer.from(sig, 'base64');
   if (!verifyEd25519(publicKey, preAuthEncoding(PAYLOAD_TYPE, payload), signature))
-    throw processError('MESH_ERR_ATTEST_SIGNATURE', 'its node key did not sign it');
+    throw processError('MESH_ERR_ATTEST_SIGNATURE', 'the signature does not match the node key');
   return { claims: claimsOf(statement), reportData: Buffer.from(statement.reportData, 'hex') };
 }
 
@@ -155,10 +158,13 @@ function parseCanonical<Schema extends z.ZodType>(
   }
   const parsed = schema.safeParse(value);
   if (!parsed.success || !Buffer.from(canonicalJsonBytes(value)).equals(bytes))
-    throw processError('MESH_ERR_ATTEST_MALFORMED', `${what} is not in its one form`);
+    throw processError(
+      'MESH_ERR_ATTEST_MALFORMED',
+      `${what} is not canonical JSON with the expected fields`,
+    );
   return parsed.data;
 }
 
 function processError(code: AttestErrorCode, found: string, cause?: unknown): Error {
-  return attestError(code, `Verifying process evidence: ${found}.`, { cause });
+  return attestError(code, `Invalid process evidence: ${found}.`, { cause });
 }

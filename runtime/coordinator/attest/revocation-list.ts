@@ -38,25 +38,30 @@ export function checkNotRevoked(
 ): void {
   const parsed = parseRevocationList(list, issuer);
   if (!isSignedBy(parsed, issuer))
-    throw listError('MESH_ERR_ATTEST_SIGNATURE', 'its signature is not of its issuer');
+    throw listError('MESH_ERR_ATTEST_SIGNATURE', 'the list is not signed by its issuer');
   if (nowMs < parsed.thisUpdateMs || nowMs > parsed.nextUpdateMs)
     throw listError(
       'MESH_ERR_ATTEST_EXPIRED',
-      `it holds from ${isoOf(parsed.thisUpdateMs)} to ${isoOf(parsed.nextUpdateMs)}`,
+      `the list is only valid from ${isoOf(parsed.thisUpdateMs)} to ${isoOf(parsed.nextUpdateMs)}`,
     );
   if (parsed.serials.has(trimmed(certificate.serialNumber)))
-    throw listError('MESH_ERR_ATTEST_REVOKED', `it has certificate ${certificate.serialNumber}`);
+    throw listError(
+      'MESH_ERR_ATTEST_REVOKED',
+      `certificate ${certificate.serialNumber} is revoked`,
+    );
 }
 
 function parseRevocationList(bytes: Uint8Array, issuer: X509Certificate): RevocationList {
   const der: DerReader = evidenceReader('a revocation list');
-  if (bytes.length > LIST_BYTES_MAX) der.fail(`${bytes.length} bytes, at most ${LIST_BYTES_MAX}`);
+  if (bytes.length > LIST_BYTES_MAX)
+    der.fail(`expected at most ${LIST_BYTES_MAX} bytes, got ${bytes.length}`);
   const [tbs, algorithm, signature] = der.children(der.parse(bytes));
   const [version, , issuerName, thisUpdate, nextUpdate, ...rest] = der.children(tbs);
-  if (der.integer(version) !== 1) der.fail('it is not of version 2');
+  if (der.integer(version) !== 1) der.fail('expected version 2');
   const issuerCertificate = der.children(der.children(der.parse(issuer.raw))[0]);
   const subject = issuerCertificate[5];
-  if (issuerName === undefined || subject === undefined || tbs === undefined) der.fail('no issuer');
+  if (issuerName === undefined || subject === undefined || tbs === undefined)
+    der.fail('the issuer is missing');
   const list = {
     signed: encode(tbs),
     algorithm: der.oid(der.children(algorithm)[0]),
@@ -67,7 +72,7 @@ function parseRevocationList(bytes: Uint8Array, issuer: X509Certificate): Revoca
     serials: new Set(serialsOf(der, rest)),
   };
   if (!list.issuer.equals(encode(subject)))
-    throw listError('MESH_ERR_ATTEST_CHAIN', 'it is the list of another issuer');
+    throw listError('MESH_ERR_ATTEST_CHAIN', 'the list is from a different issuer');
   return list;
 }
 
@@ -82,7 +87,7 @@ function serialsOf(der: DerReader, rest: readonly Der[]): string[] {
 
 function bitsOf(der: DerReader, node: Der | undefined): Buffer {
   const bits = der.bytes(node);
-  if (bits[0] !== 0) der.fail('its signature is not whole bytes');
+  if (bits[0] !== 0) der.fail('the signature is not a whole number of bytes');
   return bits.subarray(1);
 }
 
@@ -101,4 +106,4 @@ const isoOf = (timeMs: number): string => new Date(timeMs).toISOString();
 const trimmed = (hex: string): string => hex.toLowerCase().replace(/^0+(?=.)/, '');
 
 const listError = (code: AttestErrorCode, found: string): Error =>
-  attestError(code, `Checking a revocation list: ${found}.`);
+  attestError(code, `The revocation check failed: ${found}.`);

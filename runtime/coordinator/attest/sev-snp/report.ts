@@ -57,20 +57,20 @@ export interface SnpReport {
 export function parseSnpReport(bytes: Uint8Array): SnpReport {
   const reader: ByteReader = new ByteReader(bytes, 'an SEV-SNP report');
   if (bytes.length !== SNP_REPORT_BYTES)
-    reader.fail(`it has ${bytes.length} bytes, ${SNP_REPORT_BYTES} are due`);
+    reader.fail(`expected ${SNP_REPORT_BYTES} bytes, got ${bytes.length}`);
   const version = reader.u32();
-  if (!VERSIONS.has(version)) reader.fail(`version ${version} is not known`);
+  if (!VERSIONS.has(version)) reader.fail(`unknown version ${version}`);
   reader.take(4); // guest SVN, set by the guest owner
   const policy = reader.u64Hex();
   reader.take(32); // family and image id, set by the guest owner
   const vmpl = reader.u32();
   const algorithm = reader.u32();
-  if (algorithm !== ECDSA_P384_SHA384) reader.fail(`signature algorithm ${algorithm} is not known`);
+  if (algorithm !== ECDSA_P384_SHA384) reader.fail(`unknown signature algorithm ${algorithm}`);
   reader.take(8); // current TCB; the key certifies the reported TCB instead
   const platformInfo = reader.u64Hex();
   const flags = reader.u32();
   const signingKey = SIGNING_KEYS[(flags >>> 2) & 7];
-  if (signingKey === undefined) reader.fail(`flags ${flags} name no signing key`);
+  if (signingKey === undefined) reader.fail(`flags ${flags} specify an unknown signing key`);
   reader.zeros(4);
   const reportData = reader.take(64);
   const measurement = reader.hex(48);

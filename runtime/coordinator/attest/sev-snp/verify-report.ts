@@ -57,14 +57,17 @@ export async function verifySnpReport(
   const facts = snpKeyFactsOf(chain[0]);
   const key = { key: chain[0].publicKey, dsaEncoding: 'ieee-p1363' as const };
   if (chain[0].publicKey.asymmetricKeyDetails?.namedCurve !== 'secp384r1')
-    throw reportError('MESH_ERR_ATTEST_CHAIN', 'its key is not one of P-384');
+    throw reportError('MESH_ERR_ATTEST_CHAIN', 'the signing key is not a P-384 key');
   if (!verify('sha384', report.signed, key, report.signature))
-    throw reportError('MESH_ERR_ATTEST_SIGNATURE', 'the chip did not sign it');
+    throw reportError('MESH_ERR_ATTEST_SIGNATURE', "the signature does not match the chip's key");
   const fault = mismatch(report, facts, product);
   if (fault !== undefined) throw reportError('MESH_ERR_ATTEST_CHAIN', fault);
   const reportedTcb = snpTcbOf(report.reportedTcb, product);
   if (!isAtLeast(snpTcbOf(report.committedTcb, product), reportedTcb))
-    throw reportError('MESH_ERR_ATTEST_TCB', 'it reports firmware that is not committed');
+    throw reportError(
+      'MESH_ERR_ATTEST_TCB',
+      'the reported firmware is newer than the committed firmware',
+    );
   return {
     reportData: report.reportData,
     claims: {
@@ -89,7 +92,8 @@ async function verifySnpChain(
   verifyChain(chain, { roots: new Set(roots.keys()), nowMs, what: WHAT });
   const [, intermediate, root] = chain;
   const product = roots.get(fingerprintOf(root));
-  if (product === undefined) throw reportError('MESH_ERR_ATTEST_CHAIN', 'its root has no product');
+  if (product === undefined)
+    throw reportError('MESH_ERR_ATTEST_CHAIN', 'the root belongs to no known product');
   const list = options.revocationLists?.[product] ?? (await options.revocationListOf?.(product));
   if (list !== undefined) checkNotRevoked(intermediate, root, list, nowMs);
   return product;
@@ -97,16 +101,19 @@ async function verifySnpChain(
 
 /** Describes a mismatch between the report, key and root, or returns `undefined` if they agree. */
 function mismatch(report: SnpReport, facts: SnpKeyFacts, product: SnpProduct): string | undefined {
-  if (facts.product !== product) return `its key is of ${facts.product}, its root of ${product}`;
+  if (facts.product !== product)
+    return `the key is for ${facts.product}, but the root is for ${product}`;
   if (report.signingKey !== facts.kind)
-    return `it says ${report.signingKey}, its certificate ${facts.kind}`;
-  if (!isCpuOf(report, product)) return `its CPU is not of ${product}`;
+    return `the report specifies a ${report.signingKey} key, but the certificate is for a ${facts.kind} key`;
+  if (!isCpuOf(report, product)) return `the CPU is not a ${product} CPU`;
   if (!isSameTcb(snpTcbOf(report.reportedTcb, product), facts.tcb))
-    return 'the reported firmware is not that of its key';
+    return "the reported firmware does not match the key's certificate";
   // A VLEK is shared by a fleet, so the chip id comes only from the report and may be masked.
   if (facts.kind === 'vlek') return undefined;
   if (report.isChipIdMasked) return 'the chip id is masked';
-  return report.chipId === facts.chipId ? undefined : 'it is of another chip than its key';
+  return report.chipId === facts.chipId
+    ? undefined
+    : "the chip id does not match the key's certificate";
 }
 
 const isSameTcb = (one: SnpTcb, other: SnpTcb): boolean =>
@@ -121,7 +128,7 @@ function isCpuOf({ cpu }: SnpReport, product: SnpProduct): boolean {
 }
 
 const reportError = (code: AttestErrorCode, found: string): Error =>
-  attestError(code, `Verifying an SEV-SNP report: ${found}.`);
+  attestError(code, `Invalid SEV-SNP report: ${found}.`);
 
 /**
  * AMD's root keys: SHA-256 of the DER of each ARK certificate, as AMD's key distribution service
@@ -169,12 +176,12 @@ export function snpKeyFactsOf(certificate: X509Certificate): SnpKeyFacts {
   const valueOf = (oid: string): Buffer => extensions.get(oid) ?? der.fail(`${oid} is missing`);
   const svn = (part: keyof SnpTcb): number => {
     const value = der.integer(der.parse(valueOf(SVN[part])));
-    return value <= 255 ? value : der.fail(`${part} version ${value} is no byte`);
+    return value <= 255 ? value : der.fail(`${part} version ${value} does not fit in a byte`);
   };
   const name = der.bytes(der.parse(valueOf(PRODUCT_NAME))).toString('latin1');
   const product = PRODUCTS.find((one) => name === one || name.startsWith(`${one}-`));
-  if (product === undefined) der.fail('its product is not known');
-  const kind = kindOf(certificate) ?? der.fail('its subject is neither SEV-VCEK nor SEV-VLEK');
+  if (product === undefined) der.fail('unknown product');
+  const kind = kindOf(certificate) ?? der.fail('the subject is neither SEV-VCEK nor SEV-VLEK');
   return {
     kind,
     product,
@@ -198,6 +205,7 @@ function kindOf({ subject }: X509Certificate): SnpKeyFacts['kind'] | undefined {
 /** KDS writes the raw id, whereas DER would wrap it in an OCTET STRING. Both forms are accepted. */
 function chipIdOf(der: DerReader, value: Buffer): string {
   const id = HARDWARE_ID_BYTES.has(value.length) ? value : der.octets(der.parse(value));
-  if (!HARDWARE_ID_BYTES.has(id.length)) der.fail(`its hardware id has ${id.length} bytes`);
+  if (!HARDWARE_ID_BYTES.has(id.length))
+    der.fail(`expected a hardware id of 8 or 64 bytes, got ${id.length}`);
   return id.toString('hex').padEnd(128, '0');
 }
