@@ -1,7 +1,7 @@
 /**
- * What AMD and Intel publish about their hardware: revocation lists, certificates, ratings. It is fetched
- * once a day at most and kept as files, so that a vendor's outage stops nobody; a machine without the
- * internet is given the files. Everything is signed by the vendor and verified where it is used.
+ * Downloads attestation collateral from AMD and Intel: revocation lists, certificates and TCB ratings. Documents
+ * are cached on disk and refreshed at most daily, so a vendor outage does not block attestation. For an offline
+ * server, copy the files in. Every document is signed by the vendor and verified when it is used.
  *
  *     amd-PRODUCT.crl           revocation list of AMD's root, DER
  *     amd-KIND-PRODUCT.pem      AMD's intermediate and root for VCEKs or VLEKs

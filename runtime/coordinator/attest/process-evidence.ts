@@ -1,6 +1,6 @@
 /**
- * `process` evidence: the node's key says which spore it runs. SOFTWARE ONLY: it proves that whoever
- * holds the key wanted to say this, not that it is so. A manifest that requires hardware refuses it.
+ * `process` evidence: an agent signs a statement of which spore it runs. SOFTWARE ONLY: this proves that the
+ * key's holder made the statement, not that it is true. A manifest that requires hardware rejects it.
  *
  * The bytes are a DSSE v1 envelope (secure-systems-lab/dsse, envelope.md) with one signature, in
  * canonical JSON (RFC 8785), and its payload is canonical JSON as well:
@@ -9,7 +9,7 @@
  *       "reportData", "signer", "spore", "version": 1 }          "app" and "signer" may be missing
  *
  * Ed25519 signs the pre-authentication encoding with the payload type below, so that no other
- * signature of the same key is evidence. Version history: 1 is the first.
+ * signature by the same key can pass as evidence.
  */
 import { createPrivateKey, sign } from 'node:crypto';
 import { z } from 'zod';

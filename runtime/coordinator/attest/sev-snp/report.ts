@@ -12,7 +12,7 @@
  *     0x048 flags                  0x050 report data, 64        0x090 measurement, 48
  *
  * The signature covers 0x000 to 0x29F: ECDSA P-384 with SHA-384. Reserved bytes of the signature
- * field are not covered by it, and must be zero, so that one report has one form.
+ * field are not covered by it, and must be zero, so that each report has exactly one encoding.
  */
 import type { SnpProduct, SnpTcb } from '../../../../machines/coordinator/evidence.ts';
 import { ByteReader } from '../byte-reader.ts';
@@ -123,8 +123,8 @@ export function snpTcbOf(bytes: Uint8Array, product: SnpProduct): SnpTcb {
 }
 
 /**
- * The certificates that a host gives along with a report (AMD 56421, GHCB standardization, §4.1.8.1):
- * entries of 24 bytes until one of zeros, then what they point to.
+ * The certificate table that the host supplies with a report (AMD 56421, GHCB standardization, §4.1.8.1):
+ * 24-byte entries, terminated by an all-zero entry and followed by the certificates.
  *
  *     offset 0    16 bytes   GUID, in the order of its text
  *     offset 16   4 bytes    offset in the table, little-endian
