@@ -1,4 +1,4 @@
-/** Exports, replaces and moves the data of an app, from outside the mesh's process. */
+/** Exports, replaces and moves an app's data from outside the mesh process. */
 import { closeSync, existsSync, fsyncSync, mkdirSync, openSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -26,10 +26,10 @@ import { deployError } from './errors.ts';
 import { originHere, withOrigin } from './origin.ts';
 
 const STOP_POLL_MS = 50;
-/** As long as an instance may take to drain and to exit. */
+/** The longest time an instance may take to drain and exit. */
 const STOP_TIMEOUT_MS = 330_000;
 const POLL_MS = 250;
-/** After this time, the app's state says what is wrong. */
+/** After this time, the app's current state is reported even if it is degraded. */
 const START_TIMEOUT_MS = 60_000;
 
 /** Writes the data of an app to a new `.tar.gz`. The mesh need not be running. No file is left after a failure. */
@@ -40,7 +40,7 @@ export async function exportAppData(home: string, app: string, path: string): Pr
   try {
     for await (const copy of copyOf(home, app)) {
       await runTar(`Saving the data of ${app}`, ['-cz', '-C', copy.folder, '.'], output);
-      // A mesh that stops removes its copy, even while tar reads it.
+      // A stopping mesh removes its copy, even while tar is reading it.
       if (existsSync(copy.folder)) saved = copy;
       break;
     }
@@ -59,7 +59,10 @@ const noData = (app: string): Error =>
     hint: 'An app keeps data if its mesh.json has "data": true.',
   });
 
-/** By the mesh; from the files of the state folder where none runs, or one of an earlier release. */
+/**
+ * Asks the mesh for a copy. Reads the state directory directly if no mesh is running, or if the
+ * mesh is too old to have the route.
+ */
 async function* copyOf(home: string, app: string): ReturnType<MeshControl['copyData']> {
   const paths = homePaths(home);
   try {
@@ -71,7 +74,8 @@ async function* copyOf(home: string, app: string): ReturnType<MeshControl['copyD
   checkData(paths, app);
   if (!existsSync(join(paths.data, app))) throw noData(app);
   const folder = join(paths.data, `.export-${process.pid}`);
-  // Apps outlive their mesh. One that has overwritten its environment may be this one.
+  // Apps can outlive their mesh. A process that has overwritten its environment might belong to
+  // this app, so it counts as a writer.
   const writers = async (): Promise<readonly number[]> =>
     (await findStrays(homeIdOf(home), new Set()))
       .map(({ pid }) => pid)
@@ -110,7 +114,7 @@ export const fromArchive =
 
 interface ReplaceOptions<Result> extends Pick<ProgressOptions, 'onProgress'> {
   readonly fill: FillData;
-  /** Waits for the deployments that start the apps again. If it rejects, the old data is put back. */
+  /** Waits for the deployments that restart the apps. If it rejects, the old data is restored. */
   readonly follow: (plans: readonly Plan[]) => Promise<Result>;
 }
 
@@ -135,7 +139,7 @@ export async function replaceAppData<Result>(
     rmSync(folder, { recursive: true, force: true });
     throw error;
   }
-  // From here on that folder has the old data, which no failure may remove.
+  // After the swap, `folder` holds the old data, so no failure may remove it.
   await take('swap');
   const running = toStart(users);
   let result: Result | undefined;
@@ -164,14 +168,14 @@ export async function initAppData(
   return restartAll(control, toStart((await dataOf(control, app)).users));
 }
 
-/** The name of the data of an app, or of shared data, and the apps that have it. */
+/** Returns the name of an app's data, which may be shared, and the apps that use it. */
 async function dataOf(control: MeshControl, app: string) {
   const plans = (await control.apps()).map(({ plan }) => plan);
   const name = dataNameOf(plans.find((plan) => plan.app === app) ?? { app });
   return { name, users: plans.filter((plan) => dataNameOf(plan) === name) };
 }
 
-/** Those that ran; processes start with their app. */
+/** Returns the apps that were running. Omits Procfile processes that start with their app. */
 function toStart(users: readonly Plan[]): readonly string[] {
   const running = users.filter(({ intent }) => intent === 'run');
   return running
@@ -179,7 +183,10 @@ function toStart(users: readonly Plan[]): readonly string[] {
     .map(({ app }) => app);
 }
 
-/** Does not wait for one before it restarts the next, because each may need the others. */
+/**
+ * Restarts the apps without waiting for each to become healthy, because they may depend on each
+ * other.
+ */
 async function restartAll(control: MeshControl, apps: readonly string[]): Promise<readonly Plan[]> {
   const plans: Plan[] = [];
   await attemptAll(apps, async (app) => plans.push(await control.restart(app)));
@@ -233,7 +240,7 @@ export async function moveAppData(
   return states;
 }
 
-/** Runs it with these arguments; `attempt` begins the message of what went wrong. */
+/** Runs tar. `attempt` is the prefix of the error message. */
 async function runTar(
   attempt: string,
   args: readonly string[],

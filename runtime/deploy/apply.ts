@@ -61,7 +61,7 @@ export function applyProject(
     if (others.length > 0) note(context, `Not in the file, and left alone: ${others.join(', ')}.`);
     for (const { app, plan, state, why } of statuses) {
       if (!project.has(plan.ties?.partOf ?? app)) continue;
-      // It is not known yet which version such an app would be rolled back to.
+      // While an app is deploying, the version to roll back to is not yet known.
       if (state === 'deploying' && !dryRun)
         throw deployError(
           'MESH_ERR_CLI_PROJECT_FAILED',
@@ -80,14 +80,17 @@ export function applyProject(
   });
 }
 
-/** It has no signal, because rolling back must not be interrupted. */
+/** A rollout has no signal, because rolling back must not be interrupted. */
 interface Rollout extends Omit<WaitOptions, 'signal'> {
   readonly control: MeshControl;
   readonly origin: Origin;
   readonly before: MeshState;
 }
 
-/** `signal` counts as a failure. MESH_ERR_CLI_PROJECT_FAILED says what could not be taken back, if anything. */
+/**
+ * Deploys the steps in order and rolls back on failure or abort. MESH_ERR_CLI_PROJECT_FAILED lists
+ * anything that could not be rolled back.
+ */
 export async function rollOut(
   rollout: Rollout,
   steps: readonly Step[],
@@ -111,7 +114,7 @@ export async function rollOut(
           left.push(`${plan.app} was not taken back: ${asCoded(error).message}`),
         );
       }
-      // The plan of this app may have been published, though no answer came.
+      // This app's plan may have been published even though no response arrived.
       const isKnown = published.at(-1)?.app === app;
       if (!isKnown && /CONTROL_(?!INVALID)|UNAVAILABLE/.test(asCoded(cause).code))
         left.push(`The mesh did not answer: see \`mesh status ${app}\`.`);
@@ -160,14 +163,14 @@ async function takeBack(rollout: Rollout, { app, generation }: Plan): Promise<vo
     await control.configure({ app, env, remove: set.filter((name) => !Object.hasOwn(env, name)) });
     return;
   }
-  // The mesh has brought back the last version itself.
+  // The mesh has already rolled back to the previous version.
   if (newest.outcome === 'reverted' && then.intent === 'run') return;
   const { digest, min, max, strategy, hosts = [] } = then;
   const request = { app, digest, min, max, strategy, hosts, variables: env, anyName: true, origin };
   const processes = countsIn(before, then);
   const hasProcesses = Object.keys(processes).length > 0;
   const plan = await control.run({ ...request, ...(hasProcesses && { processes }) });
-  // Hosts change only with a deployment that succeeds.
+  // Hosts only change when a deployment succeeds.
   if (then.intent === 'run' || !isDeepStrictEqual(hostsIn(now), hostsIn(then)))
     await succeeded(rollout, plan);
   if (then.intent === 'stop') await control.stopApp(app, origin);

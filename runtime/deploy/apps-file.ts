@@ -1,4 +1,4 @@
-/** `apps.toml`, which names all apps of a project: how it is read, checked and written. */
+/** Reads, validates and writes `apps.toml`, which lists the apps of a project. */
 import { readFileSync } from 'node:fs';
 import { domainToASCII } from 'node:url';
 import { parse, stringify, TomlError } from 'smol-toml';
@@ -14,7 +14,9 @@ import { deployError } from './errors.ts';
 
 export const APPS_FILE = 'apps.toml';
 
-/** Fields of mesh.json that an app may have here. They are checked with the rest of its manifest. */
+/**
+ * The mesh.json fields allowed in an app's table. They are validated with the rest of its manifest.
+ */
 export const MANIFEST_FIELDS = (
   'type port ports data dataName keep backup release schedule timeZone overlap stopSignal stopTimeoutMs ' +
   'jobTimeoutMs withoutMajority drainTimeoutMs health nutrients edge serve security identity onRenewal'
@@ -23,10 +25,10 @@ export const MANIFEST_FIELDS = (
 export const hostText = ({ host, path, port }: HostClaim): string =>
   (port === undefined ? '' : `${port}=`) + (path === '/' ? host : host + path);
 
-/** Without the port that answers there: one app can have it. */
+/** Strips the `PORT=` prefix, leaving the host and path, which only one app can claim. */
 export const placeIn = (text: string): string => text.replace(/^[^=/]*=/, '');
 
-/** Of `shop.example.com`, `shop.example.com/api` or `console=admin.example.com`. */
+/** Parses `shop.example.com`, `shop.example.com/api` or `console=admin.example.com`. */
 export function claimIn(text: string): HostClaim {
   const port = /^([^=/]*)=/.exec(text)?.[1];
   const [name = '', ...path] = placeIn(text).replace(/\/$/, '').split('/');
@@ -69,7 +71,7 @@ const fileSchema = z.strictObject({
 const KEYS = [...Object.keys(appSchema.shape), ...MANIFEST_FIELDS];
 
 export type ProjectApp = z.output<typeof appSchema>;
-/** By name, in the order of the file. */
+/** The apps by name, in file order. */
 export type Project = ReadonlyMap<string, ProjectApp>;
 
 export const projectError = (attempt: string, faults: readonly string[]): Error =>
@@ -91,7 +93,7 @@ export async function readText(
   return savedText(bytes, file === '-' ? 'stdin' : file);
 }
 
-/** MESH_ERR_CLI_PROJECT_INVALID. */
+/** Parses and validates a project file. Throws MESH_ERR_CLI_PROJECT_INVALID. */
 export function parseProject(text: string, file: string): Project {
   const parsed = fileSchema.safeParse(tomlIn(text, file));
   if (!parsed.success) {
@@ -113,7 +115,7 @@ function tomlIn(text: string, file: string): unknown {
     return parse(text);
   } catch (error) {
     if (!(error instanceof TomlError)) throw error;
-    // The other lines of the message quote the file.
+    // Use only the first line of the message, because the rest quotes the file.
     const fault = /^services:/m.test(text)
       ? `it is a compose file; make a draft of it by \`mesh convert ${shellWord(file)} > ${APPS_FILE}\``
       : `line ${error.line}: ${error.message.split('\n')[0]}${pastedIn(text, error.line)}`;
@@ -145,7 +147,10 @@ function withNearest(word: string, known: readonly string[]): string {
   return near === undefined ? `"${word}"` : `"${word}" (did you mean ${near}?)`;
 }
 
-/** Each app after those that it waits for, and else as given. MESH_ERR_CLI_PROJECT_INVALID names a circle. */
+/**
+ * Sorts apps after their dependencies, and otherwise keeps the given order. Throws
+ * MESH_ERR_CLI_PROJECT_INVALID for a cycle.
+ */
 export function startOrder(
   waitsFor: ReadonlyMap<string, readonly string[]>,
   attempt: string,
@@ -173,7 +178,7 @@ export interface WrittenApp {
 const isEmpty = (field: unknown): boolean =>
   field === undefined || (typeof field === 'object' && Object.keys(field ?? {}).length === 0);
 
-/** Empty fields are left out. */
+/** Formats apps as TOML, omitting empty fields. */
 export function projectText(apps: readonly WrittenApp[]): string {
   const tables = apps.map(({ app, fields, comments = [] }) => {
     const said = Object.fromEntries(Object.entries(fields).filter(([, one]) => !isEmpty(one)));

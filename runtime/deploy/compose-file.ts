@@ -1,4 +1,7 @@
-/** A first draft of `apps.toml` from a compose file (https://compose-spec.io). What is not taken over becomes a comment. */
+/**
+ * Drafts `apps.toml` from a compose file (https://compose-spec.io). Anything that cannot be
+ * converted becomes a comment.
+ */
 import { parse, type YAMLError } from 'yaml';
 import { z } from 'zod';
 import { pastedIn } from '../../machines/kernel/pasted.ts';
@@ -6,13 +9,13 @@ import { variables } from '../workload/fabric/arguments.schema.ts';
 import { inCapitals } from '../workload/services.fs.ts';
 import { projectError, type WrittenApp } from './apps-file.ts';
 
-/** Images that speak no HTTP. */
+/** Images that do not speak HTTP. */
 const TCP_IMAGE =
   /(?:^|\/)(?:postgres|postgis|mysql|mariadb|redis|valkey|mongo|memcached|rabbitmq|eclipse-mosquitto|nats)(?:[:@]|$)/;
 const SECRET_NAME = /PASS|PWD|SECRET|TOKEN|KEY|CREDENTIAL|SALT|DSN/i;
-/** A URL with a password, or what compose takes from its own environment. */
+/** Matches a URL with a password, or a value that compose interpolates from its environment. */
 const SECRET_VALUE = /:\/\/[^/]*:.*@|(?<!\$)\$[{\w]/;
-/** The mesh does that by itself. */
+/** Compose keys for things the mesh does automatically. */
 const NEEDLESS = ['restart', 'container_name', 'networks', 'init'];
 
 /** A map, or a list of NAME=VALUE. */
@@ -35,7 +38,7 @@ const line = z
 const volume = z.union([
   z.string().transform((text) => {
     const [source = '', target = source, mode = ''] = text.split(':');
-    // One without a source belongs to its container alone.
+    // A volume without a source is private to its container.
     return {
       source: text.includes(':') ? source : undefined,
       target,
@@ -80,13 +83,13 @@ const appName = (service: string): string =>
     .replaceAll(/[^a-z0-9]+/g, '-')
     .replaceAll(/^-|-$/g, '');
 
-/** MESH_ERR_CLI_PROJECT_INVALID. */
+/** Converts a compose file to app tables. Throws MESH_ERR_CLI_PROJECT_INVALID. */
 export function draftOf(text: string, file: string): readonly WrittenApp[] {
   const refusal = (...faults: string[]): Error =>
     projectError(`Reading ${file} as a compose file`, faults);
   let document: unknown;
   try {
-    // Values stay as they are written: 1.10 is not 1.1.
+    // Keep values as written, so that 1.10 does not become 1.1.
     document = parse(text, {
       schema: 'failsafe',
       customTags: ['null'],
@@ -94,7 +97,7 @@ export function draftOf(text: string, file: string): readonly WrittenApp[] {
       logLevel: 'error',
     });
   } catch (error) {
-    // The other lines of the message quote the file.
+    // Use only the first line of the message, because the rest quotes the file.
     const { message, linePos } = error as YAMLError;
     throw refusal(message.replace(/:?\n[^]*/, '') + pastedIn(text, linePos?.[0].line ?? 0));
   }
@@ -112,7 +115,10 @@ export function draftOf(text: string, file: string): readonly WrittenApp[] {
   );
 }
 
-/** By service. Those that a written volume joins, also by way of others, have the data of the first of them. */
+/**
+ * Maps services to data names. Services connected by a writable volume, even indirectly, share the
+ * first service's data.
+ */
 function dataNames(services: Readonly<Record<string, Service>>): ReadonlyMap<string, string> {
   const mounts = Object.entries(services).flatMap(([name, { volumes }]) =>
     (volumes ?? []).map((one) => ({ ...one, name })),
@@ -120,7 +126,7 @@ function dataNames(services: Readonly<Record<string, Service>>): ReadonlyMap<str
   const names = new Map<string, string>();
   for (const [source, same] of Map.groupBy(mounts, (one) => one.source)) {
     const users = [...new Set(same.map(({ name }) => name))];
-    // The sources, a socket or the time zone of the machine are no data.
+    // Mounts of the source code, a socket or the host's time zone are not app data.
     if (source === undefined || OF_MACHINE.test(source) || users.length < 2) continue;
     if (same.every((one) => one.read_only === 'true')) continue;
     const joined = users.map((user) => names.get(user) ?? appName(user));
@@ -163,7 +169,7 @@ function typeOf(service: Service): string | undefined {
   return (service.ports ?? service.expose ?? hostsOf(service)[0]) ? undefined : 'worker';
 }
 
-/** As Traefik and nginx-proxy are told them. */
+/** Reads hosts from Traefik labels and nginx-proxy's VIRTUAL_HOST. */
 function hostsOf({ labels, environment }: Service): readonly string[] {
   const rules = (labels ?? []).flatMap(([, rule]) => rule?.match(/(?<=Host\(`)[^`]+/g) ?? []);
   const listed = new Map(environment).get('VIRTUAL_HOST')?.split(/\s*,\s*/) ?? [];

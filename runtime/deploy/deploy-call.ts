@@ -1,4 +1,7 @@
-/** What the exported functions have in common: a checked timeout, a worker pool, and only coded errors. */
+/**
+ * The wrapper shared by the exported functions. It validates the timeout, provides a worker pool
+ * and converts failures to coded errors.
+ */
 import { createWorkerPool } from '../system/pool/worker-pool.piscina.ts';
 import type { DeployContext, DeployTarget } from './deploy-context.ts';
 import { TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX, type WaitOptions } from './deployment.ts';

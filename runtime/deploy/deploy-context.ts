@@ -1,4 +1,7 @@
-/** What all steps of a deployment share: the mesh, its worker pool, progress events and cancellation. */
+/**
+ * The context shared by all deployment steps: the mesh, its worker pool, progress events and
+ * cancellation.
+ */
 import type { WorkerPool } from '../../actors/pool/ports.ts';
 import type { Plan } from '../../machines/workload/plan.ts';
 import type { DeploymentProgress, MeshControl } from '../mesh/control/mesh-control.ts';
@@ -13,15 +16,18 @@ export interface DeployTarget extends MeshControl {
 
 /** The differences between a project and the mesh. */
 export interface ProjectChanges {
-  /** In deployment order. Each change is a phrase for people, such as "change files". An app without changes is not deployed. */
+  /**
+   * The apps in deployment order. Each change is a human-readable phrase, such as "change files".
+   * An app without changes is not deployed.
+   */
   readonly apps: readonly { readonly app: string; readonly changes: readonly string[] }[];
   /** Apps of the mesh that the project does not name. They are not changed. */
   readonly others: readonly string[];
 }
 
-/** What `onProgress` receives. Later releases may add types. */
+/** An event passed to `onProgress`. Later releases may add types. */
 export type DeployEvent =
-  /** A sentence for people, such as which files were left out. */
+  /** A human-readable message, such as which files were excluded. */
   | { readonly type: 'note' | 'warning'; readonly message: string }
   /** Not sent for small folders, which are packed in one step. */
   | {

@@ -49,7 +49,7 @@ export function startFolder(mesh: DeployTarget, options: DeployFolderOptions): P
     assertAppName(app);
     if (!existsSync(folder))
       throw deployError('MESH_ERR_CLI_INPUT', `There is no folder "${folder}".`);
-    // Nothing is packed or stored for a mesh that is not running.
+    // Contact the mesh first, so that nothing is packed or stored if it is not running.
     const info = await mesh.info();
     const [origin, digest] = await Promise.all([
       request.origin ?? originOf(folder),

@@ -6,7 +6,7 @@ import { missingDataHint } from '../workload/data/errors.ts';
 import { DEPLOY_ERRORS, deployError } from './errors.ts';
 
 const CODES: Readonly<Record<Outcome, keyof typeof DEPLOY_ERRORS>> = {
-  // A stream that ends without an outcome was cut by a plan that removed the app.
+  // If the stream ends without an outcome, a later plan removed the app.
   pending: 'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN',
   succeeded: 'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN',
   superseded: 'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN',
@@ -27,7 +27,7 @@ const ENDS: Readonly<Record<Outcome, string>> = {
 const ENDED_BY_HAND: readonly Outcome[] = ['pending', 'stopped'];
 const RUN_AGAIN = 'The app was stopped or removed meanwhile. Run it again if it is wanted.';
 
-/** What people run into first, by what their programs say then. */
+/** Hints for common first-deployment failures, matched against the app's log. */
 const HINTS: readonly (readonly [RegExp, string])[] = [
   [
     /listen EACCES|bind[^\n]*permission denied/i,
@@ -87,7 +87,7 @@ const HINTS: readonly (readonly [RegExp, string])[] = [
   ],
 ];
 
-/** How programs say that a variable is not set, with its name. */
+/** Patterns for "variable is not set" errors. Each captures the variable name. */
 const NO_VARIABLE = [
   /(?:KeyError: |key not found: |[Ee]nvironment [Vv]ariables?:? |[Mm]issing(?: required)?(?: env\w*)?:? |Set the )\W?([A-Z][A-Z\d]*_[A-Z\d_]+)\b/,
   /\b([A-Z][A-Z\d]*_[A-Z\d_]+)\W? (?:(?:environment |env )?(?:variable|var|setting) )?(?:is |was )?(?:not (?:set|defined|found)|required|missing|undefined|must (?:be (?:set|defined)|not be empty))/,
@@ -98,26 +98,29 @@ const NO_FILE = /no such file or directory|Cannot find module '\.\.?\//i;
 const NOT_PACKED =
   'The program misses a file or folder. Make it, or pack it if it was left out: a .meshignore counts in place of .gitignore, and a folder needs a file in it.';
 
-/** Of a program that has ended for a reason that is not known here. */
+/** The hint for a program that exited for an unrecognized reason. */
 const ENDED =
   'Fix the error above. Arguments for the program go into a Procfile (web: PROGRAM ARGUMENTS), variables into `mesh secret set APP NAME`.';
 const NOT_SERVING =
   'The program has ended instead of serving. Write the command that serves into a Procfile: web: PROGRAM ARGUMENTS';
 
-/** Node says ENOENT of a folder that it may not make. PostgreSQL says "permission denied for" of its tables. */
+/**
+ * Node reports ENOENT for a folder that it may not create. PostgreSQL's "permission denied for" is
+ * about tables, not files.
+ */
 const CANNOT_WRITE =
   /^.*(?:read-?only (?:file system|database)|EROFS|EACCES|ENOENT.* mkdir|permission denied(?! for| to)|unable to open database file).*$/im;
 
 const WRITABLE =
   'An app writes to its own folder, which is temporary, and with "data": true in mesh.json to one that stays: MESH_DATA_DIR.';
 
-/** By the place that the line of a log names. */
+/** Chooses a hint based on the path in the log line. */
 function writingHint(line: string): string {
   const [, path = ''] = /(?:^|[\s'"‘(])(\.{0,2}\/[^\s'"’:),]+)/.exec(line) ?? [];
   const [, packages] = /\b(node_modules|\.?venv|vendor)\//.exec(line) ?? [];
   if (packages !== undefined)
     return `Installed packages are read-only, and the program writes into ${packages}. Let it write elsewhere in its folder or to TMPDIR, or make those files before you run it.`;
-  // The unpacked files of a version, and the folder of an instance.
+  // Matches a version's unpacked files or an instance's folder.
   const isOwn =
     !path.startsWith('/') || /\/[0-9a-f]{64}-[^/]+\/app\b|-[0-9a-f]{8}\/files\b/.test(path);
   if (!isOwn)
@@ -127,7 +130,10 @@ function writingHint(line: string): string {
   return WRITABLE;
 }
 
-/** By the status with which the health path was answered. */
+/**
+ * Hints matched against the result of the last health check (see
+ * `workload/process/health.http.ts`).
+ */
 const STATUS_HINTS: readonly (readonly [RegExp, string])[] = [
   [
     /^HTTP 30\d/,
@@ -164,10 +170,13 @@ const OTHER_PORT = /^connection refused: it listens on port (\d+)/;
 const NOT_LISTENING =
   'The program has to listen on 127.0.0.1 at the port in PORT. In mesh.json, "type": "worker" is for one that has no port, and health.startTimeoutMs for one that needs longer.';
 
-/** By itself. One that fails its checks is ended, and has an exit code, too. */
+/**
+ * True if the instance exited by itself. The exit code cannot show this, because an instance
+ * stopped for failing health checks also has one.
+ */
 const hasEnded = (reason: Reason | null): boolean => reason?.code === 'MESH_ERR_INSTANCE_EXITED';
 
-/** What to do about the reason, where that is known. */
+/** Returns a hint for the failure, if one is known. */
 export function hintFor(reason: Reason | null): { readonly hint?: string } {
   const [, withoutData] = /The data of (\S+) is missing/.exec(reason?.message ?? '') ?? [];
   if (withoutData !== undefined) return { hint: missingDataHint(withoutData) };
@@ -198,7 +207,7 @@ export function hintFor(reason: Reason | null): { readonly hint?: string } {
   return isDone ? { hint: NOT_SERVING } : {};
 }
 
-/** The error of a deployment that did not succeed. */
+/** Builds the error for a deployment that did not succeed. */
 export function deploymentError(
   plan: Pick<Plan, 'app' | 'generation'>,
   last: DeploymentProgress | undefined,

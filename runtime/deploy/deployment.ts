@@ -20,7 +20,7 @@ const REPLACED_MS = 10_000;
 const RETRY_MS = 100;
 const AWAY = new Set(['MESH_ERR_CONTROL_DISCONNECTED', 'MESH_ERR_CONTROL_UNREACHABLE']);
 
-/** The share of a manifest that sets none. It is not a limit. */
+/** The default CPU share. It is a weight, not a limit. */
 const CPU_DEFAULT = 100;
 const CONTROLLERS = { cpu_milli: 'cpu', processes: 'pids' } as const;
 
@@ -32,7 +32,7 @@ export interface WaitOptions extends ProgressOptions {
 export const deploymentName = ({ app, generation }: Pick<Plan, 'app' | 'generation'>): string =>
   `${app} generation ${generation}`;
 
-/** Throws MESH_ERR_CLI_USAGE. */
+/** Throws MESH_ERR_CLI_USAGE if `app` is not a valid app name. */
 export function assertAppName(app: string): void {
   if (typeof app === 'string' && isName(app)) return;
   throw deployError(

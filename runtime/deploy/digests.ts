@@ -1,4 +1,4 @@
-/** Digests as people type them: whole, or the beginning that the tables print. */
+/** Resolves digests typed by users: either a full digest or the prefix that tables print. */
 import { existsSync } from 'node:fs';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { isDigest, type Digest } from '../../machines/kernel/ids.ts';
@@ -10,18 +10,18 @@ import { createRepo } from '../workload/spore/repo.fs.ts';
 import type { DeployContext } from './deploy-context.ts';
 import { deployError } from './errors.ts';
 
-/** A shorter one would be a mistyped word. */
+/** A prefix shorter than four digits is more likely a mistyped word. */
 const BEGINNING = /^[0-9a-f]{4,63}$/;
-/** Candidates that an error lists. */
+/** The maximum number of candidates listed in an error. */
 const LISTED_MAX = 10;
 
-/** Whether it can stand for a digest. */
 export const isDigestOrBeginning = (given: string): boolean =>
   isDigest(given) || BEGINNING.test(given);
 
 /**
- * The only one of `known` that begins with `given`, or undefined where none does. A whole digest is
- * itself. MESH_ERR_CLI_USAGE lists the candidates where there are several.
+ * Returns the digest in `known` that starts with `given`, or undefined if there is none. A full
+ * digest is returned unchanged. Throws MESH_ERR_CLI_USAGE, listing the candidates, if the prefix is
+ * ambiguous.
  */
 export async function wholeDigest(
   given: string,
@@ -43,7 +43,10 @@ export async function wholeDigest(
   );
 }
 
-/** One of several machines has only the spores that it has needed. */
+/**
+ * Lists the digests deployed anywhere in a multi-server mesh, because each server stores only the
+ * spores it has needed.
+ */
 async function deployedElsewhere(home: string): Promise<readonly string[]> {
   const { machine, socket } = homePaths(home);
   if (!existsSync(machine) || !(await isLiving(socket))) return [];
@@ -52,8 +55,8 @@ async function deployedElsewhere(home: string): Promise<readonly string[]> {
 }
 
 /**
- * The digest of a spore that was published in a state folder. MESH_ERR_REPO_UNKNOWN for a beginning
- * that none has; a whole digest is not looked up.
+ * Resolves a prefix to the digest of a published spore. Throws MESH_ERR_REPO_UNKNOWN if none
+ * matches. A full digest is not looked up.
  */
 export async function publishedDigest(
   { home, pool }: DeployContext,

@@ -1,28 +1,37 @@
 /**
- * A file `.env`, read as docker compose, dotenv with dotenv-expand, and shells agree on it. Where they disagree, the value
- * stays as it is written, and a note says so. No note and no error has a value in it.
+ * A parsed `.env` file. The syntax is the common subset of docker compose, dotenv with
+ * dotenv-expand, and shells. If they disagree, the value is kept as written and a note is added.
+ * Notes and errors never contain values.
  */
 import { trimmed } from '../system/saved-text.ts';
 import { deployError } from './errors.ts';
 
 export interface EnvFile {
   readonly variables: Record<string, string>;
-  /** Sentences about lines that were left out, or can be read in two ways. */
+  /** Messages about lines that were skipped or are ambiguous. */
   readonly notes: readonly string[];
 }
 
-/** Lines that name each other could double a value forty times. More than the mesh takes. */
+/**
+ * Limits expansion, because lines that refer to each other can double a value repeatedly. This is
+ * more than the mesh accepts.
+ */
 const VALUE_CHARACTERS_MAX = 1024 * 1024;
-/** Of `${A:-${B:-…}}`. */
+/** The maximum nesting depth of `${A:-${B:-…}}`. */
 const NESTING_MAX = 16;
 
 const NAME = /^[A-Za-z_]\w*$/;
-/** A line without a value may be the rest of a secret, so only such a name is shown. */
+/**
+ * A line without a value may be part of a secret, so only names matching this pattern are shown.
+ */
 const USUAL_NAME = /^[A-Z][A-Z\d]*(?:_[A-Z\d]+)*$/;
 const START = /^(?:export\s+)?([\w.-]+)\s*(?:=|:(?=\s|$))/;
 const AS_WRITTEN = 'It is kept as written; single quotes around the value say that this is meant';
 
-/** `text` as `savedText` gives it; `source` names it. MESH_ERR_CLI_INPUT for a value whose end is not clear. */
+/**
+ * Parses `text`, as decoded by `savedText`. `source` is the name used in messages. Throws
+ * MESH_ERR_CLI_INPUT if the end of a value is ambiguous.
+ */
 export function parseEnvFile(text: string, source: string): EnvFile {
   const variables = new Map<string, string>();
   const notes = new Set<string>();
@@ -63,7 +72,7 @@ function whyLeftOut(line: string): string {
 }
 
 interface Context {
-  /** Of the lines above. */
+  /** The variables set by earlier lines. */
   readonly variables: ReadonlyMap<string, string>;
   readonly note: (found: string) => void;
   readonly fault: (found: string, hint: string) => Error;
@@ -71,7 +80,7 @@ interface Context {
 
 interface Value {
   readonly value: string;
-  /** How many further lines it took. */
+  /** The number of additional lines consumed. */
   readonly more: number;
 }
 
@@ -104,7 +113,10 @@ function valueOf(first: string, lines: readonly string[], next: number, context:
 }
 
 const ESCAPES = { n: '\n', r: '\r', t: '\t', '"': '"', '\\': '\\', $: '$' };
-/** In single quotes `\'` is a quote, but for the last one, as in `'C:\'`; so is the `'\''` of shells. */
+/**
+ * In single quotes, `\'` is a literal quote unless it ends the value, as in `'C:\'`. The shell
+ * idiom `'\''` is also a literal quote.
+ */
 const QUOTED: Readonly<Record<string, RegExp>> = {
   '"': /^"([^"\\]*(?:\\[^][^"\\]*)*)"(.*)/,
   "'": /^'([^']*(?:(?:'\\''|(?<=\\)'(?![^\S\n]*(?:\n|$)|[^\S\n]+#))[^']*)*)'(.*)/,
@@ -177,7 +189,7 @@ function expanded(
   return result + text.slice(at);
 }
 
-/** The place behind the `}` of the `${` at `start`. */
+/** Returns the index after the `}` that closes the `${` at `start`. */
 function closingBrace(text: string, start: number): number | undefined {
   let depth = 0;
   for (const { 0: brace, index } of text.slice(start).matchAll(/[{}]/g)) {

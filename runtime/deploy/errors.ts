@@ -81,7 +81,10 @@ export const DEPLOY_ERRORS = {
 
 export const deployError = errorsOf(DEPLOY_ERRORS);
 
-/** Anything thrown as a coded error; what has no code of ours is a defect, but for a full disk. */
+/**
+ * Converts any thrown value to a coded error. An error without a mesh code is reported as a bug,
+ * unless the disk is full.
+ */
 export function asCoded(thrown: unknown): CodedError {
   if (thrown instanceof CodedError) return thrown;
   if (codeOf(thrown)?.startsWith('MESH_ERR_') === true) return CodedError.fromJSON(thrown);
@@ -90,7 +93,10 @@ export function asCoded(thrown: unknown): CodedError {
   return deployError('MESH_ERR_CLI_DEFECT', `The command failed: ${message}`, { cause: thrown });
 }
 
-/** What the system says of a path is no defect of this program. A full disk has a code of its own. */
+/**
+ * Converts a system error about a path to MESH_ERR_CLI_FILE_SYSTEM, so that it is not reported as a
+ * bug. A full disk has its own code.
+ */
 export function fileError(thrown: unknown): unknown {
   const isOfPath = thrown instanceof Error && 'syscall' in thrown && 'path' in thrown;
   if (!isOfPath || isNoSpace(thrown)) return thrown;

@@ -1,6 +1,7 @@
 /**
- * Installs and builds what was pushed, as `git push` brings sources alone. The commands are the pusher's, so they run as
- * apps do: as a user of their own, in a sandbox where the machine has one.
+ * Installs dependencies and builds pushed code, because `git push` delivers only sources. The
+ * pusher controls the commands, so they run like apps: as a dedicated user, and in a sandbox if the
+ * server supports one.
  */
 import { execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -26,29 +27,31 @@ import { packageIn, scriptOf, workspacesOf } from '../../workload/workspace.ts';
 import { note, type ProgressOptions } from '../deploy-context.ts';
 import { deployError } from '../errors.ts';
 
-/** A large program is compiled in minutes. */
+/** Large programs take minutes to compile. */
 const BUILD_TIMEOUT_MS = 1_800_000;
-/** How a shell says that there is no such program. */
+/** The shell's exit code for "command not found". */
 const NOT_FOUND = 127;
 
-/** What one push is unpacked to and built in. */
+/** The directories in which a push is unpacked and built. */
 export interface Workplace {
   readonly app: string;
   readonly files: string;
-  /** Caches of package managers, kept for the next push. */
+  /** Holds package manager caches, which are kept for the next push. */
   readonly home: string;
   readonly temp: string;
   readonly passwd: string;
-  /** Null where apps have no users of their own. */
+  /** Null if apps do not run as dedicated users. */
   readonly user: number | null;
   readonly hidden: readonly string[];
   readonly readable: readonly string[];
 }
 
-/** Beside the folders of instances, as the sandbox of an app has it. */
+/**
+ * Builds are placed next to the instance folders, which is the layout that the app sandbox expects.
+ */
 const placeOf = (home: string, app: string): string => join(homePaths(home).instances, '@git', app);
 
-/** By a program that follows no link which somebody puts there meanwhile. */
+/** Uses rm, which does not follow symlinks that are created during the removal. */
 const remove = (...paths: readonly string[]): void =>
   void execFileSync('rm', ['-rf', '--', ...paths]);
 
@@ -76,7 +79,10 @@ export function makeWorkplace(home: string, app: string): Workplace {
 
 export const clearWorkplace = ({ files, temp }: Workplace): void => remove(files, temp);
 
-/** How each tool installs all packages, those that an app runs with, and how the others go. */
+/**
+ * Each tool's commands to install all packages, install production packages, and prune development
+ * packages.
+ */
 const INSTALLS: Readonly<Record<NodeTool | 'unlocked', readonly [string, string, string?]>> = {
   npm: ['npm ci', 'npm ci --omit=dev', 'npm prune --omit=dev'],
   unlocked: ['npm install', 'npm install --omit=dev', 'npm prune --omit=dev'],
@@ -89,7 +95,10 @@ const INSTALLS: Readonly<Record<NodeTool | 'unlocked', readonly [string, string,
   bun: ['bun install --frozen-lockfile', 'bun install --frozen-lockfile --production'],
 };
 
-/** As `npm install` and `npm run build` by hand; none where packages were pushed, or there are none. */
+/**
+ * Returns the install and build commands. Returns none if node_modules was pushed or there is
+ * nothing to do.
+ */
 function nodeCommands(folder: string): readonly string[] {
   if (has(folder, 'node_modules')) return [];
   const about = packageIn(folder);
@@ -106,7 +115,7 @@ function nodeCommands(folder: string): readonly string[] {
   ];
 }
 
-/** What `mesh run` would tell its user to install or build in the folder. */
+/** Returns the install or build commands that `mesh run` would suggest for the folder. */
 function missingCommands(folder: string, app: string): readonly string[] {
   try {
     const { from } = findStart(folder, app);
@@ -114,13 +123,16 @@ function missingCommands(folder: string, app: string): readonly string[] {
   } catch (error) {
     const { install } = (error as { details?: { readonly install?: unknown } }).details ?? {};
     if (typeof install === 'string') return [install];
-    // What else is wrong is said when it is packed.
+    // Other problems are reported when the folder is packed.
     if (codeOf(error)?.startsWith('MESH_ERR_') !== true) throw error;
   }
   return [];
 }
 
-/** `command`: in place of what is found. MESH_ERR_CLI_INPUT where one fails, or its program is missing. */
+/**
+ * Builds the pushed files. `command` overrides the detected commands. Rejects with
+ * MESH_ERR_CLI_INPUT if a command fails or is not installed.
+ */
 export async function build(
   options: ProgressOptions,
   place: Workplace,
@@ -141,7 +153,7 @@ export async function build(
     await give(user, [files, place.home, place.temp]);
   }
   for (const one of commands) await runIn(options, place, one);
-  // Nobody else may change what is packed as this user.
+  // Take ownership back, so that the build user cannot change the files while they are packed.
   if (user !== null) await give(process.getuid?.() ?? 0, [files]);
 }
 
@@ -165,7 +177,7 @@ async function runIn(options: ProgressOptions, place: Workplace, command: string
         npm_config_audit: 'false',
         npm_config_fund: 'false',
         npm_config_update_notifier: 'false',
-        // Else Plug'n'Play leaves the packages in the home folder, which is not packed.
+        // Otherwise Plug'n'Play keeps the packages in the home folder, which is not packed.
         YARN_ENABLE_GLOBAL_CACHE: 'false',
       },
       cwd: files,
@@ -193,11 +205,11 @@ async function runIn(options: ProgressOptions, place: Workplace, command: string
     detached: true,
   });
   const end = (): void => {
-    // The group, as a shell does not pass it on.
+    // Kill the whole group, because a shell does not forward signals.
     if (child.pid !== undefined) killGroup(child.pid);
   };
   const deadline = setTimeout(end, BUILD_TIMEOUT_MS);
-  // What it left in the background would keep the streams open.
+  // Background processes left by the command would keep the streams open.
   child.once('exit', end);
   process.once('exit', end);
   for (const stream of [child.stdout, child.stderr])
@@ -221,7 +233,7 @@ function killGroup(pid: number): void {
   try {
     process.kill(-pid, 'SIGKILL');
   } catch (error) {
-    // All of it has ended.
+    // ESRCH means that the whole group has already exited.
     if (codeOf(error) !== 'ESRCH') throw error;
   }
 }
