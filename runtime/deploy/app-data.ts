@@ -45,7 +45,10 @@ export async function exportAppData(home: string, app: string, path: string): Pr
       break;
     }
     if (saved === undefined)
-      throw dataError('MESH_ERR_DATA_COPY', `The mesh ended while the data of ${app} was saved.`);
+      throw dataError(
+        'MESH_ERR_DATA_COPY',
+        `The mesh stopped while the data of ${app} was being saved.`,
+      );
     fsyncSync(output);
     return saved;
   } finally {
@@ -55,8 +58,8 @@ export async function exportAppData(home: string, app: string, path: string): Pr
 }
 
 const noData = (app: string): Error =>
-  deployError('MESH_ERR_CLI_USAGE', `${app} keeps no data.`, {
-    hint: 'An app keeps data if its mesh.json has "data": true.',
+  deployError('MESH_ERR_CLI_USAGE', `${app} has no persistent volume.`, {
+    hint: 'To give an app a persistent volume, set "data": true in its mesh.json.',
   });
 
 /**
@@ -95,7 +98,7 @@ function openOutput(path: string): number {
   try {
     return openSync(path, 'wx', 0o600);
   } catch (cause) {
-    throw deployError('MESH_ERR_CLI_OUTPUT', `${path} cannot be written, or is there already.`, {
+    throw deployError('MESH_ERR_CLI_OUTPUT', `${path} already exists or cannot be written.`, {
       cause,
     });
   }
@@ -124,7 +127,7 @@ export async function replaceAppData<Result>(
   app: string,
   options: ReplaceOptions<Result>,
 ): Promise<Result | undefined> {
-  if (!isName(app)) throw deployError('MESH_ERR_CLI_USAGE', `"${app}" is not the name of an app.`);
+  if (!isName(app)) throw deployError('MESH_ERR_CLI_USAGE', `"${app}" is not a valid app name.`);
   const { name, users } = await dataOf(control, app);
   const paths = ensureHome(control.home);
   const id = randomBytes(8).toString('hex');
@@ -150,7 +153,7 @@ export async function replaceAppData<Result>(
     await take('swap');
     await take('drop');
     await restartAll(control, running);
-    note(options, `The old data of ${app} was put back.`);
+    note(options, `Restored the previous data of ${app}.`);
     throw error;
   }
   await take('drop');
@@ -164,7 +167,7 @@ export async function initAppData(
   options: ProgressOptions,
 ): Promise<readonly Plan[]> {
   await control.initData(app);
-  note(options, `${app} begins with an empty folder.`);
+  note(options, `${app} starts with an empty data directory.`);
   return restartAll(control, toStart((await dataOf(control, app)).users));
 }
 
@@ -223,8 +226,8 @@ export async function moveAppData(
       if (from?.name === machine) break;
       throw machineError(
         'MESH_ERR_MACHINE_DATA',
-        `The data of ${app} did not move and is on ${from?.name ?? 'no machine'}.`,
-        { hint: `Read in the log of ${machine} why, then repeat it.` },
+        `The data of ${app} was not moved. It is on ${from?.name ?? 'no server'}.`,
+        { hint: `Find the cause in the log on ${machine}, then try again.` },
       );
     }
     onMoving(app, from.name);
@@ -256,7 +259,7 @@ async function runTar(
   const said = stderr.trim().split('\n')[0] ?? '';
   throw deployError(
     'MESH_ERR_CLI_INPUT',
-    `${attempt}: ${isMissing ? 'there is no program tar' : said || `tar ended with ${String(exitCode)}`}.`,
+    `${attempt}: ${isMissing ? 'tar is not installed' : said || `tar exited with code ${String(exitCode)}`}.`,
     isMissing ? { hint: 'Install tar.' } : {},
   );
 }

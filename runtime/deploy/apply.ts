@@ -58,7 +58,8 @@ export function applyProject(
       .filter(({ app, ties }) => !project.has(app) && ties?.partOf === undefined)
       .map(({ app }) => app);
     onProgress?.({ type: 'project.planned', apps, others });
-    if (others.length > 0) note(context, `Not in the file, and left alone: ${others.join(', ')}.`);
+    if (others.length > 0)
+      note(context, `Not in the file, so left unchanged: ${others.join(', ')}.`);
     for (const { app, plan, state, why } of statuses) {
       if (!project.has(plan.ties?.partOf ?? app)) continue;
       // While an app is deploying, the version to roll back to is not yet known.
@@ -67,7 +68,7 @@ export function applyProject(
           'MESH_ERR_CLI_PROJECT_FAILED',
           `${app} is being deployed. Nothing was changed.`,
           {
-            hint: `Apply it again when that has ended: mesh status ${app}`,
+            hint: `Apply again when the deployment has finished. To check: mesh status ${app}`,
           },
         );
       if (state === 'degraded' || state === 'crash_looping')
@@ -109,18 +110,18 @@ export async function rollOut(
       const isInterrupted = signal?.aborted === true;
       const left: string[] = [];
       for (const plan of published.toReversed()) {
-        note(rollout, `Taking back ${plan.app}.`);
+        note(rollout, `Rolling back ${plan.app}.`);
         await takeBack(rollout, plan).catch((error: unknown) =>
-          left.push(`${plan.app} was not taken back: ${asCoded(error).message}`),
+          left.push(`${plan.app} was not rolled back: ${asCoded(error).message}`),
         );
       }
       // This app's plan may have been published even though no response arrived.
       const isKnown = published.at(-1)?.app === app;
       if (!isKnown && /CONTROL_(?!INVALID)|UNAVAILABLE/.test(asCoded(cause).code))
-        left.push(`The mesh did not answer: see \`mesh status ${app}\`.`);
+        left.push(`The mesh did not respond: see \`mesh status ${app}\`.`);
       throw deployError(
         'MESH_ERR_CLI_PROJECT_FAILED',
-        `Deploying ${app} ${isInterrupted ? 'was interrupted' : 'failed'}. ${left.join(' ') || 'All apps are as they were.'}`,
+        `Deploying ${app} ${isInterrupted ? 'was interrupted' : 'failed'}. ${left.join(' ') || 'All apps are in their previous state.'}`,
         { details: { app, left }, ...(!isInterrupted && { cause, hint: asCoded(cause).hint }) },
       );
     }
@@ -137,9 +138,9 @@ async function succeeded(
       // The default hint says that the deployment continues, but here it is rolled back.
       throw deployError(
         'MESH_ERR_CLI_TIMED_OUT',
-        `${plan.app} was not deployed after ${timeoutMs / 1_000} s.`,
+        `${plan.app} was not deployed within ${timeoutMs / 1_000} s.`,
         {
-          hint: 'Give it more time with --timeout.',
+          hint: 'Allow more time with --timeout.',
         },
       );
     },
@@ -153,7 +154,7 @@ async function takeBack(rollout: Rollout, { app, generation }: Plan): Promise<vo
   if (newest?.generation !== generation)
     throw deployError(
       'MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN',
-      'Somebody else has changed it meanwhile.',
+      'Someone else changed the app in the meantime.',
     );
   const then = before.plans.get(app);
   const { env } = settingsIn(before, app);

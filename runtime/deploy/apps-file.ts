@@ -42,10 +42,10 @@ export function claimIn(text: string): HostClaim {
 
 const count = z.int().min(0).max(APP_INSTANCES_MAX);
 const host = z.preprocess((text) => claimIn(String(text)), hostClaimSchema).transform(hostText);
-const value = z.union([z.string(), z.int(), z.boolean()], 'needs quotes').transform(String);
+const value = z.union([z.string(), z.int(), z.boolean()], 'must be quoted').transform(String);
 
 const appSchema = z.looseObject({
-  source: z.string('must name a folder, a program or a package').min(1),
+  source: z.string('must be the path of a folder, a program or a package').min(1),
   process: z.string().min(1).optional(),
   command: z.string().trim().min(1).optional(),
   after: z.array(z.string()).default([]),
@@ -53,12 +53,12 @@ const appSchema = z.looseObject({
   instances: z
     .union(
       [count, z.strictObject({ min: count, max: count })],
-      'is a count without quotes, or { min = 1, max = 3 }',
+      'must be an unquoted number, or { min = 1, max = 3 }',
     )
     .transform((said) => (typeof said === 'number' ? { min: said, max: said } : said))
-    .refine(({ min, max }) => min <= max, 'has a min that is over its max')
+    .refine(({ min, max }) => min <= max, 'min must not be greater than max')
     .optional(),
-  processes: z.record(nameSchema, count, 'are counts such as { worker = 2 }').optional(),
+  processes: z.record(nameSchema, count, 'must be counts such as { worker = 2 }').optional(),
   strategy: z.enum(['blue_green', 'stop_first']).optional(),
   env: z.record(z.string(), value).pipe(variables).default({}),
   secrets: z
@@ -117,7 +117,7 @@ function tomlIn(text: string, file: string): unknown {
     if (!(error instanceof TomlError)) throw error;
     // Use only the first line of the message, because the rest quotes the file.
     const fault = /^services:/m.test(text)
-      ? `it is a compose file; make a draft of it by \`mesh convert ${shellWord(file)} > ${APPS_FILE}\``
+      ? `this is a compose file; convert it with \`mesh convert ${shellWord(file)} > ${APPS_FILE}\``
       : `line ${error.line}: ${error.message.split('\n')[0]}${pastedIn(text, error.line)}`;
     throw projectError(`Reading ${file}`, [fault]);
   }
@@ -130,9 +130,9 @@ function* faultsOf(project: Project): Generator<string> {
       if (!KEYS.includes(key)) yield `${app} has the unknown key ${withNearest(key, KEYS)}`;
     for (const other of said.after)
       if (!project.has(other))
-        yield `${app} comes after the unknown app ${withNearest(other, [...project.keys()])}`;
+        yield `${app} depends on the unknown app ${withNearest(other, [...project.keys()])}`;
     for (const one of said.hosts.map(placeIn)) {
-      if (owners.has(one)) yield `${one} is a host of ${owners.get(one)} and of ${app}`;
+      if (owners.has(one)) yield `${one} is claimed by both ${owners.get(one)} and ${app}`;
       owners.set(one, app);
     }
     for (const name of said.secrets)
@@ -160,7 +160,7 @@ export function startOrder(
     if (order.has(app)) return;
     if (path.includes(app)) {
       const circle = [...path.slice(path.indexOf(app)), app].join(' after ');
-      throw projectError(attempt, [`apps wait for each other in a circle: ${circle}`]);
+      throw projectError(attempt, [`circular dependency: ${circle}`]);
     }
     for (const other of waitsFor.get(app) ?? []) visit(other, [...path, app]);
     order.add(app);

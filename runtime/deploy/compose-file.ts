@@ -189,7 +189,7 @@ function settingsOf(app: string, { environment }: Service, services: readonly st
     const host = /^(?:[\w+]+:\/\/(?:.*@)?)?([\w.-]+)(?:[:/]|$)/.exec(value ?? '')?.[1] ?? '';
     if (/HOST|UR[LI]|ADDR|SERVER|DSN/i.test(name) && services.includes(host))
       notes.push(
-        `${name} names ${host}, which is no host name here: use $MESH_SERVICE_${inCapitals(appName(host))} in the command.`,
+        `${name} refers to ${host}, which is not a host name in the mesh: use $MESH_SERVICE_${inCapitals(appName(host))} in the command.`,
       );
   }
   notes.push(...secrets.map((name) => `Set the secret: mesh secret set ${app} ${name}`));
@@ -198,13 +198,13 @@ function settingsOf(app: string, { environment }: Service, services: readonly st
 
 function* notesOn(app: string, service: Service): Generator<string> {
   yield service.build === undefined
-    ? `No image is run: install the program of ${service.image ?? app}, and put what starts it into ./${app}.`
-    : `No Dockerfile is run: install and build in ${service.build} first.`;
+    ? `The mesh does not run images: install the program from ${service.image ?? app}, and put its start command in ./${app}.`
+    : `The mesh does not run Dockerfiles: install and build in ${service.build} first.`;
   yield typeOf(service) === 'worker'
-    ? 'It had no port. If it answers HTTP, remove its type.'
-    : 'It has to listen at $PORT, or say its own as port = NUMBER.';
+    ? 'This service had no port. If it serves HTTP, remove its type.'
+    : 'The app must listen on $PORT, or declare its port with port = NUMBER.';
   for (const { target, read_only } of service.volumes ?? [])
-    yield `What was in ${target} belongs in ${read_only === 'true' ? 'the source' : '$MESH_DATA_DIR'}.`;
+    yield `Move the contents of ${target} to ${read_only === 'true' ? 'the source' : '$MESH_DATA_DIR'}.`;
   const left = [
     ...Object.keys(service).filter(
       (key) => !(key in serviceSchema.shape) && !NEEDLESS.includes(key),
@@ -213,5 +213,5 @@ function* notesOn(app: string, service: Service): Generator<string> {
       key === 'replicas' ? [] : `deploy.${key}`,
     ),
   ];
-  if (left.length > 0) yield `Not taken over: ${left.join(', ')}.`;
+  if (left.length > 0) yield `Not converted: ${left.join(', ')}.`;
 }

@@ -48,7 +48,7 @@ export function startFolder(mesh: DeployTarget, options: DeployFolderOptions): P
     const { app } = request;
     assertAppName(app);
     if (!existsSync(folder))
-      throw deployError('MESH_ERR_CLI_INPUT', `There is no folder "${folder}".`);
+      throw deployError('MESH_ERR_CLI_INPUT', `The folder "${folder}" does not exist.`);
     // Contact the mesh first, so that nothing is packed or stored if it is not running.
     const info = await mesh.info();
     const [origin, digest] = await Promise.all([

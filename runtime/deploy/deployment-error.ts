@@ -25,65 +25,63 @@ const ENDS: Readonly<Record<Outcome, string>> = {
 };
 
 const ENDED_BY_HAND: readonly Outcome[] = ['pending', 'stopped'];
-const RUN_AGAIN = 'The app was stopped or removed meanwhile. Run it again if it is wanted.';
+const RUN_AGAIN =
+  'The app was stopped or removed during the deployment. Run it again if you still need it.';
 
 /** Hints for common first-deployment failures, matched against the app's log. */
 const HINTS: readonly (readonly [RegExp, string])[] = [
   [
     /listen EACCES|bind[^\n]*permission denied/i,
-    'The program has to listen at the port in PORT; those below 1024 are not for apps.',
+    'The program must listen on the port in PORT. Apps cannot use ports below 1024.',
   ],
   [
     /^(?:\S*sh|env): .*: Permission denied$/m,
-    'That program may not be executed. Give it its x bit, and run the app again: chmod +x FILE',
+    'The program is not executable. Make it executable, then run the app again: chmod +x FILE',
   ],
   [
     /\$'[^'\n]*\\r'|\^M: bad interpreter|\\r['’]: No such file/,
-    String.raw`That script has Windows line ends (CRLF). Save it with LF, or: sed -i 's/\r$//' FILE`,
+    String.raw`The script has Windows line endings (CRLF). Save it with LF, or run: sed -i 's/\r$//' FILE`,
   ],
   [
     /NODE_MODULE_VERSION/,
-    'A package was compiled for another Node. Name the one that installed it in package.json: "engines": { "node": "VERSION" }',
+    'A package was compiled for a different Node version. Set the version that installed it in package.json: "engines": { "node": "VERSION" }',
   ],
   [
     /Could not locate the bindings file|Cannot find module '[^']*\.node'/,
-    'The machine code of a package is not built. Let its install script run, in the folder: npm rebuild, or pnpm approve-builds',
+    'A native addon is not built. Run its install script in the app folder: npm rebuild, or pnpm approve-builds',
   ],
   [
     /Missing staticfiles manifest entry/,
-    'Collect them first, in the folder, where they are packed: .venv/bin/python manage.py collectstatic',
+    'Collect the static files in the app folder first: .venv/bin/python manage.py collectstatic',
   ],
   [
     /Cannot find module '\/[^']*\/(?:dist|build|out|lib)\/|Could not find a production build/,
-    'Build it first, in the folder, where it is packed: npm run build',
+    'Build the app in its folder first: npm run build',
   ],
   [
     /: No module named |(?:[a-z]+corn|flask|streamlit|celery): not found/,
-    'Install the packages in the folder, where they are packed: python3 -m venv .venv && .venv/bin/pip install NAME',
+    'Install the packages in the app folder: python3 -m venv .venv && .venv/bin/pip install NAME',
   ],
   [
     /Bundler::(?:GemNotFound|ProductionError)|bundler: command not found|Could not find .* in locally installed gems/,
-    'Install the gems in the folder, where they are packed: env BUNDLE_PATH=vendor/bundle bundle install',
+    'Install the gems in the app folder: env BUNDLE_PATH=vendor/bundle bundle install',
   ],
   [
     /vendor\/autoload\.php.*(?:No such file|Failed to open)/,
-    'Install the packages in the folder, where they are packed: composer install --no-dev',
+    'Install the packages in the app folder: composer install --no-dev',
   ],
-  [
-    /Cannot find (?:module|package) '[^./']/,
-    'Install the packages in the folder, where they are packed: npm install',
-  ],
+  [/Cannot find (?:module|package) '[^./']/, 'Install the packages in the app folder: npm install'],
   [
     /(?:error|fail|unable|cannot|could not).*\b(?:load|open|read).*(?<![\w.])\.env\b(?!\.)|\.env: no such/i,
-    'The program wants a file .env, which is never packed. Give it an empty one in a Procfile (web: touch .env && exec PROGRAM), and its variables by: mesh secret set APP --env-file .env',
+    'The program needs a .env file, which is never packed. Create an empty one in a Procfile (web: touch .env && exec PROGRAM), and set its variables with: mesh secret set APP --env-file .env',
   ],
   [
     /^(?=.*refused).*\b(?:5432|3306|27017|6379)\b|Mongo\w*ServerSelectionError/im,
-    'The app finds no database. Run one, and give the app its address in the variable that it reads: mesh secret set APP DATABASE_URL',
+    'The app cannot connect to its database. Start the database, and set its address in the variable that the app reads: mesh secret set APP DATABASE_URL',
   ],
   [
     /no such table|(?:relation|Table) \S+ does(?: not|n't) exist|PendingMigrationError/,
-    'Its database has no tables. Let the Procfile make them first: web: COMMAND-THAT-MIGRATES && exec PROGRAM',
+    'The database has no tables. Run the migrations first in the Procfile: web: COMMAND-THAT-MIGRATES && exec PROGRAM',
   ],
 ];
 
@@ -96,13 +94,13 @@ const NO_VARIABLE = [
 
 const NO_FILE = /no such file or directory|Cannot find module '\.\.?\//i;
 const NOT_PACKED =
-  'The program misses a file or folder. Make it, or pack it if it was left out: a .meshignore counts in place of .gitignore, and a folder needs a file in it.';
+  'The program cannot find a file or folder. Create it, or check whether it was excluded from the package: .meshignore takes precedence over .gitignore, and empty folders are not packed.';
 
 /** The hint for a program that exited for an unrecognized reason. */
 const ENDED =
-  'Fix the error above. Arguments for the program go into a Procfile (web: PROGRAM ARGUMENTS), variables into `mesh secret set APP NAME`.';
+  'Fix the error above. Put program arguments in a Procfile (web: PROGRAM ARGUMENTS), and set environment variables with `mesh secret set APP NAME`.';
 const NOT_SERVING =
-  'The program has ended instead of serving. Write the command that serves into a Procfile: web: PROGRAM ARGUMENTS';
+  'The program exited instead of serving. Put the command that starts the server in a Procfile: web: PROGRAM ARGUMENTS';
 
 /**
  * Node reports ENOENT for a folder that it may not create. PostgreSQL's "permission denied for" is
@@ -112,21 +110,21 @@ const CANNOT_WRITE =
   /^.*(?:read-?only (?:file system|database)|EROFS|EACCES|ENOENT.* mkdir|permission denied(?! for| to)|unable to open database file).*$/im;
 
 const WRITABLE =
-  'An app writes to its own folder, which is temporary, and with "data": true in mesh.json to one that stays: MESH_DATA_DIR.';
+  'An app can write to its own folder, which is temporary. For persistent files, set "data": true in mesh.json and write to MESH_DATA_DIR.';
 
 /** Chooses a hint based on the path in the log line. */
 function writingHint(line: string): string {
   const [, path = ''] = /(?:^|[\s'"‘(])(\.{0,2}\/[^\s'"’:),]+)/.exec(line) ?? [];
   const [, packages] = /\b(node_modules|\.?venv|vendor)\//.exec(line) ?? [];
   if (packages !== undefined)
-    return `Installed packages are read-only, and the program writes into ${packages}. Let it write elsewhere in its folder or to TMPDIR, or make those files before you run it.`;
+    return `The program writes to ${packages}, but installed packages are read-only. Configure it to write elsewhere in its folder or to TMPDIR, or create those files before deploying.`;
   // Matches a version's unpacked files or an instance's folder.
   const isOwn =
     !path.startsWith('/') || /\/[0-9a-f]{64}-[^/]+\/app\b|-[0-9a-f]{8}\/files\b/.test(path);
   if (!isOwn)
-    return `${plainText(path)} is outside of the app, which may not write there. Give the program a path in its own folder, in TMPDIR or, for what has to stay, in MESH_DATA_DIR.`;
+    return `${plainText(path)} is outside the app, so the app cannot write there. Use a path in the app's folder or TMPDIR, or in MESH_DATA_DIR for persistent files.`;
   if (/EROFS|read-only file system/i.test(line))
-    return 'That place is read-only: mesh.json says "read_only_fs", or it is a large file, which all instances share. Let the program write to TMPDIR or MESH_DATA_DIR.';
+    return 'The path is read-only, either because mesh.json sets "read_only_fs" or because it is a large file shared by all instances. Write to TMPDIR or MESH_DATA_DIR instead.';
   return WRITABLE;
 }
 
@@ -137,38 +135,38 @@ function writingHint(line: string): string {
 const STATUS_HINTS: readonly (readonly [RegExp, string])[] = [
   [
     /^HTTP 30\d/,
-    'The health path redirects. If it leads to HTTPS or to its own host, send what the app expects by health.headers in mesh.json: "health": { "headers": { "x-forwarded-proto": "https", "host": "HOST" } }. Else name where it leads in health.path.',
+    'The health path redirects. If it redirects to HTTPS or to its own host, send the headers that the app expects with health.headers in mesh.json: "health": { "headers": { "x-forwarded-proto": "https", "host": "HOST" } }. Otherwise, set health.path to the redirect target.',
   ],
   [
     /^HTTP (?:40[013]|421)/,
-    'The app refuses the health check. Send the host or the login that it expects by health.headers in mesh.json, or name an open path in health.path.',
+    'The app rejects the health check. Send the host or credentials that it expects with health.headers in mesh.json, or set health.path to a public path.',
   ],
   [
     /^HTTP 40[45]/,
-    'The app has no such health path. Name one that it has in health.path of mesh.json.',
+    'The app does not serve the health path. Set health.path in mesh.json to a path that exists.',
   ],
   [
     /^HTTP \d+, and the body did not end/,
-    'Its answer at the health path does not end. Name a path with a short answer in mesh.json: "health": { "path": "/PATH" }. Where there is none: "type": "tcp"',
+    'The health check response never finishes. Set a path with a short response in mesh.json: "health": { "path": "/PATH" }. If there is none, set "type": "tcp"',
   ],
   [
     /^(?:no valid answer|connection reset before)/,
-    'The port speaks no plain HTTP. Turn off the TLS of the app, as the mesh does that; for another protocol say in mesh.json: "type": "tcp"',
+    'The port does not speak plain HTTP. Turn off TLS in the app, because the mesh terminates TLS. For another protocol, set in mesh.json: "type": "tcp"',
   ],
 ];
 
-const PORT_TAKEN = 'End the process that has the port: `ss -ltnp` names it.';
+const PORT_TAKEN = 'Stop the process that is using the port. Find it with `ss -ltnp`.';
 
 const NO_COORDINATOR =
-  'If `mesh coordinator init` made one here, run `mesh coordinator start`, and give `mesh up` its address by --coordinator. Else start the mesh without `coordinator = "none"`.';
+  'If you created a Coordinator here with `mesh coordinator init`, run `mesh coordinator start` and pass its address to `mesh up` with --coordinator. Otherwise, start the mesh without `coordinator = "none"`.';
 
 const NO_NETWORK =
-  'Let the program listen at the port in PORT. Or install passt, with which each app gets the port that it wants: apt-get install passt';
+  'Make the program listen on the port in PORT. Or install passt, which lets each app use any port: apt-get install passt';
 
 const OTHER_PORT = /^connection refused: it listens on port (\d+)/;
 
 const NOT_LISTENING =
-  'The program has to listen on 127.0.0.1 at the port in PORT. In mesh.json, "type": "worker" is for one that has no port, and health.startTimeoutMs for one that needs longer.';
+  'The program must listen on 127.0.0.1 at the port in PORT. In mesh.json, set "type": "worker" if it has no port, or raise health.startTimeoutMs if it starts slowly.';
 
 /**
  * True if the instance exited by itself. The exit code cannot show this, because an instance
@@ -191,7 +189,7 @@ export function hintFor(reason: Reason | null): { readonly hint?: string } {
     const [, port] = OTHER_PORT.exec(lastProbe ?? '') ?? [];
     if (port !== undefined)
       return {
-        hint: `Port ${port} answers no HTTP on 127.0.0.1. Let it listen there at the port in PORT; for another protocol say in mesh.json: "type": "tcp", "port": ${port}`,
+        hint: `Port ${port} does not serve HTTP on 127.0.0.1. Listen on that address at the port in PORT. For another protocol, set in mesh.json: "type": "tcp", "port": ${port}`,
       };
   }
   const text = reason?.logTail?.join('\n') ?? '';
@@ -199,7 +197,9 @@ export function hintFor(reason: Reason | null): { readonly hint?: string } {
   if (found !== undefined) return { hint: found[1] };
   const name = NO_VARIABLE.map((pattern) => pattern.exec(text)?.[1]).find(Boolean);
   if (name !== undefined)
-    return { hint: `The app needs a variable: mesh secret set APP ${name.toUpperCase()}` };
+    return {
+      hint: `The app needs an environment variable: mesh secret set APP ${name.toUpperCase()}`,
+    };
   const [refusal] = CANNOT_WRITE.exec(text) ?? [];
   if (refusal !== undefined) return { hint: writingHint(refusal) };
   if (NO_FILE.test(text)) return { hint: NOT_PACKED };

@@ -37,7 +37,7 @@ export function assertAppName(app: string): void {
   if (typeof app === 'string' && isName(app)) return;
   throw deployError(
     'MESH_ERR_CLI_USAGE',
-    `"${app}" cannot be the name of an app: lower-case letters, digits and inner hyphens.`,
+    `"${app}" is not a valid app name: use lower-case letters, digits and inner hyphens.`,
   );
 }
 
@@ -48,7 +48,7 @@ export function noteLimit(
   field: keyof typeof CONTROLLERS,
 ): void {
   if (!limits.includes(CONTROLLERS[field]))
-    note(options, `nutrients.${field} is not enforced on this machine: see \`mesh doctor\`.`);
+    note(options, `nutrients.${field} is not enforced on this server: see \`mesh doctor\`.`);
 }
 
 export function reportRelease({ onProgress }: ProgressOptions, error: unknown): void {

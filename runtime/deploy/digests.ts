@@ -38,8 +38,8 @@ export async function wholeDigest(
   const more = hidden > 0 ? `, and ${String(hidden)} more` : '';
   throw deployError(
     'MESH_ERR_CLI_USAGE',
-    `${given} is the beginning of several: ${shown.map((one) => one.trim()).join(', ')}${more}.`,
-    { hint: 'Type more digits of the one that you mean.', details: { candidates } },
+    `${given} matches several digests: ${shown.map((one) => one.trim()).join(', ')}${more}.`,
+    { hint: 'Type more digits of the digest.', details: { candidates } },
   );
 }
 

@@ -26,7 +26,7 @@ const NAME = /^[A-Za-z_]\w*$/;
  */
 const USUAL_NAME = /^[A-Z][A-Z\d]*(?:_[A-Z\d]+)*$/;
 const START = /^(?:export\s+)?([\w.-]+)\s*(?:=|:(?=\s|$))/;
-const AS_WRITTEN = 'It is kept as written; single quotes around the value say that this is meant';
+const AS_WRITTEN = 'It is kept as written; put the value in single quotes if this is intended';
 
 /**
  * Parses `text`, as decoded by `savedText`. `source` is the name used in messages. Throws
@@ -42,7 +42,7 @@ export function parseEnvFile(text: string, source: string): EnvFile {
     if (line === '' || line.startsWith('#')) continue;
     const [start, name = ''] = START.exec(line) ?? [];
     if (start === undefined) {
-      notes.add(`${place} is left out: ${whyLeftOut(line)}.`);
+      notes.add(`${place} is skipped: ${whyLeftOut(line)}.`);
       continue;
     }
     const context: Context = {
@@ -56,9 +56,12 @@ export function parseEnvFile(text: string, source: string): EnvFile {
     const { value, more } = valueOf(first, lines, index + 1, context);
     index += more;
     if (variables.get(name) !== undefined && variables.get(name) !== value)
-      context.note('is set again, and this line counts');
+      context.note('is set again, and this line takes precedence');
     if (NAME.test(name)) variables.set(name, value);
-    else context.note('is left out: a name has only letters, digits and _, and no digit first');
+    else
+      context.note(
+        'is skipped: a name may contain only letters, digits and _, and must not start with a digit',
+      );
   }
   return { variables: Object.fromEntries(variables), notes: [...notes] };
 }
@@ -90,7 +93,7 @@ function valueOf(first: string, lines: readonly string[], next: number, context:
     return quotedValue(first.slice(first.indexOf(written)), lines, next, context);
   if (/^-----BEGIN [A-Z\d ]+-----$/.test(written)) {
     const last = lines.findIndex((line, at) => at >= next && line.includes('-----END '));
-    if (last === -1) throw context.fault('has no line -----END', 'Paste the whole block again.');
+    if (last === -1) throw context.fault('has no -----END line', 'Paste the whole block again.');
     const block = [written, ...lines.slice(next, last + 1).map(trimmed)];
     return { value: block.join('\n'), more: block.length - 1 };
   }
@@ -98,7 +101,7 @@ function valueOf(first: string, lines: readonly string[], next: number, context:
   const value = trimmed(first.slice(0, comment));
   const following = trimmed(lines[next] ?? '');
   if (/^\s#[^\s#]/.test(first.slice(comment)))
-    context.note('ends before " #", where a comment begins. Put it in quotes if it goes on');
+    context.note('ends before " #", which starts a comment. Quote the value if it continues');
   if (/^[“”„‘’«]/.test(value)) context.note('has curly quotes, which are part of its value');
   if (/\s[A-Z][A-Z\d_]*=/.test(value))
     context.note(`has another NAME= in its value. ${AS_WRITTEN}`);
@@ -108,7 +111,7 @@ function valueOf(first: string, lines: readonly string[], next: number, context:
     !/^(?:#|(?:export\s+)?[A-Z_]+$)/.test(following) &&
     !START.test(following)
   )
-    context.note('ends with its line. Put it in quotes if it goes on');
+    context.note('ends at the end of the line. Quote the value if it continues');
   return { value: expanded(value, { $: '$' }, context), more: 0 };
 }
 
@@ -131,17 +134,19 @@ function quotedValue(first: string, lines: readonly string[], next: number, cont
     throw context.fault(
       inner === undefined || inner.includes('\n')
         ? `has no closing ${quote} at the end of a line`
-        : `goes on behind its closing ${quote}`,
+        : `has text after its closing ${quote}`,
       String.raw`Write NAME="VALUE", with \" for each quote and \\ for each backslash in it.`,
     );
   if (/\n[A-Z]+_\w+=/.test(inner))
-    context.note(`has lines NAME=VALUE in its value: its closing ${quote} may be missing`);
+    context.note(`has NAME=VALUE lines in its value: its closing ${quote} may be missing`);
   const more = inner.split('\n').length - 1;
   if (quote === '`') return { value: inner, more };
   if (quote === "'") return { value: inner.replaceAll(/'\\''|\\'/g, "'"), more };
   const escaped = inner.match(/\\[^]/g)?.join('') ?? '';
   if (/^(?:[A-Z]:|\\)\\/i.test(inner) && /[nrt]/.test(escaped))
-    context.note(String.raw`has \n, \r or \t as one character. Put a path in single quotes`);
+    context.note(
+      String.raw`contains \n, \r or \t, which is read as one character. Put paths in single quotes`,
+    );
   return { value: expanded(inner, ESCAPES, context), more };
 }
 
@@ -163,7 +168,7 @@ function expanded(
   const braced = (written: string): string => {
     const [, name, colon, operator, other = ''] = BRACED.exec(written.slice(2, -1)) ?? [];
     if (name === undefined || depth === NESTING_MAX)
-      return kept(written, 'has a ${…} that is not understood');
+      return kept(written, 'has an unsupported ${…} expression');
     const value = variables.get(name);
     const isSet = value !== undefined && (colon !== ':' || value !== '');
     const instead = (): string => expanded(other, escapes, context, depth + 1);
@@ -171,8 +176,8 @@ function expanded(
     if (isSet) return value;
     if (operator === '-') return instead();
     const shown = USUAL_NAME.test(name) ? name : 'a variable';
-    if (operator === '?') throw fault(`needs ${shown}`, 'Set it in a line above.');
-    return kept(written, `names ${shown}, which no line above sets`);
+    if (operator === '?') throw fault(`needs ${shown}`, 'Set it on an earlier line.');
+    return kept(written, `refers to ${shown}, which no earlier line sets`);
   };
   let [result, at] = ['', 0];
   for (const { 0: found, 1: escaped, 2: name, index } of text.matchAll(SPECIAL)) {
@@ -183,7 +188,9 @@ function expanded(
     if (end !== undefined) result += braced(text.slice(index, end));
     else if (escaped !== undefined) result += escapes[escaped] ?? found;
     else if (name === undefined) result += kept(found, `has ${found}`);
-    else result += variables.get(name) ?? kept(found, 'has a $ that names no variable above');
+    else
+      result +=
+        variables.get(name) ?? kept(found, 'has a $ that does not refer to an earlier variable');
     if (result.length > VALUE_CHARACTERS_MAX) throw fault('is too long', 'Shorten it.');
   }
   return result + text.slice(at);

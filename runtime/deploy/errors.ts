@@ -10,39 +10,32 @@ export const DEPLOY_ERRORS = {
       'value out of range. Nothing was done.',
   },
   MESH_ERR_CLI_INPUT: {
-    hint: 'Name a readable file of the right kind.',
+    hint: 'Specify a readable file in the expected format.',
     explain: 'An input file could not be read, or has the wrong format.',
   },
   MESH_ERR_CLI_OUTPUT: {
-    hint: 'Name a file in an existing, writable folder.',
-    explain: 'The output file could not be written. The cause has the error of the system.',
+    hint: 'Specify a file in an existing, writable folder.',
+    explain: 'The output file could not be written. The cause contains the system error.',
   },
   MESH_ERR_CLI_PROJECT_INVALID: {
-    hint: 'Correct what the message names. No app was changed.',
+    hint: 'Fix the problems listed in the message. No app was changed.',
     explain:
-      'The file given to `mesh apply` or `mesh convert` is malformed, or does not fit the mesh: ' +
-      'an unknown key or app, apps that wait for each other, two apps with one host, a source ' +
-      'that is not there, or a secret that is not set.',
+      'The file given to `mesh apply` or `mesh convert` is malformed or does not fit the mesh: an unknown key or app, a circular dependency, two apps with the same host, a missing source, or a secret that is not set.',
   },
   MESH_ERR_CLI_PROJECT_FAILED: {
-    hint: 'See what is still to do with `mesh apply --plan`.',
+    hint: 'See the remaining changes with `mesh apply --plan`.',
     explain:
-      '`mesh apply` could not deploy one of the apps, or was interrupted. Those that it had ' +
-      'changed were taken back, last one first; the message names any for which that failed. ' +
-      'What apps and release commands wrote to their data stays.',
+      '`mesh apply` could not deploy one of the apps, or was interrupted. The apps it had changed were rolled back in reverse order; the message lists any that could not be. Data written by apps and release commands is not rolled back.',
   },
   MESH_ERR_CLI_DEPLOYMENT_REVERTED: {
     hint: 'Fix the error above, then build and deploy again.',
     explain:
-      'The new instances did not start, so the previous version keeps running. No request was ' +
-      'lost. The details have the exit code, the last health check and the last lines of the ' +
-      'log.',
+      'The new instances did not start, so the previous version keeps running. No request was lost. The details contain the exit code, the last health check and the last lines of the log.',
   },
   MESH_ERR_CLI_DEPLOYMENT_FAILED: {
     hint: 'Fix the error above, then build and deploy again. See also `mesh logs APP`.',
     explain:
-      'The new instances did not start, and there is no previous version to go back to. The ' +
-      'app is not running.',
+      'The new instances did not start, and there is no previous version to roll back to. The app is not running.',
   },
   MESH_ERR_CLI_DEPLOYMENT_OVERTAKEN: {
     hint: 'See `mesh history APP` for the newer deployment.',
@@ -64,12 +57,12 @@ export const DEPLOY_ERRORS = {
       'in the mesh.',
   },
   MESH_ERR_CLI_FILE_SYSTEM: {
-    hint: 'Check that the path exists, that its disk is mounted, and that this user may use it.',
+    hint: 'Check that the path exists, that its disk is mounted, and that this user has permission to use it.',
     explain:
-      'The operating system refused to read or write a file or a folder. The message names it and the reason.',
+      'The operating system refused to read or write a file or folder. The message gives the path and the reason.',
   },
   MESH_ERR_CLI_DEFECT: {
-    hint: 'Report it with the command line and the stack, which MESH_DEBUG=1 prints.',
+    hint: 'Report this bug with the command line and the stack trace, which MESH_DEBUG=1 prints.',
     explain: 'The command failed with an unexpected error, which is a bug in `mesh`.',
   },
   MESH_ERR_DEPLOY_CANCELLED: {

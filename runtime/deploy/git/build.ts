@@ -220,12 +220,12 @@ async function runIn(options: ProgressOptions, place: Workplace, command: string
   clearTimeout(deadline);
   process.off('exit', end);
   if (status === 0) return;
-  const how = signal === null ? `exited with code ${String(status)}` : `was ended by ${signal}`;
+  const how = signal === null ? `exited with code ${String(status)}` : `was killed by ${signal}`;
   throw deployError('MESH_ERR_CLI_INPUT', `Building ${app} failed: \`${command}\` ${how}.`, {
     hint:
       status === NOT_FOUND
-        ? 'Install that program on this machine, or deploy from one that has it: mesh --host USER@MACHINE run APP FOLDER'
-        : `Correct it and push again. Another command: mesh git create ${app} --build COMMAND`,
+        ? 'Install that program on this server, or deploy from a computer that has it: mesh --host USER@MACHINE run APP FOLDER'
+        : `Fix the error and push again. To use a different build command: mesh git create ${app} --build COMMAND`,
   });
 }
 
