@@ -146,11 +146,11 @@ const STATUS_HINTS: readonly (readonly [RegExp, string])[] = [
     'The app does not serve the health path. Set health.path in mesh.json to a path that exists.',
   ],
   [
-    /^HTTP \d+, and the body did not end/,
+    /^HTTP \d+, (?:but the body was not complete|and the body did not end)/,
     'The health check response never finishes. Set a path with a short response in mesh.json: "health": { "path": "/PATH" }. If there is none, set "type": "tcp"',
   ],
   [
-    /^(?:no valid answer|connection reset before)/,
+    /^(?:no valid (?:response|answer)|connection reset before)/,
     'The port does not speak plain HTTP. Turn off TLS in the app, because the mesh terminates TLS. For another protocol, set in mesh.json: "type": "tcp"',
   ],
 ];
