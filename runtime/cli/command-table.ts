@@ -1,4 +1,6 @@
-/** All commands as data: the help, the completion and the dispatch are made from this. */
+/**
+ * Every command as data. The help, shell completion and dispatch are all generated from this table.
+ */
 import type { CommandSpec, OptionSpec } from './command.ts';
 import { ACCESS_COMMANDS } from './commands/access/table.ts';
 import { APP_COMMANDS } from './commands/app/table.ts';
@@ -28,7 +30,7 @@ export const GLOBAL_OPTIONS: readonly OptionSpec[] = [
   },
 ];
 
-/** Commands of several words. */
+/** Summaries of the command groups, such as `env` for `mesh env set`. */
 export const GROUPS: Readonly<Record<string, string>> = {
   access: 'say who may deploy and look at which app',
   cert: 'list, revoke and print the certificates of apps',
@@ -48,7 +50,7 @@ export const GROUPS: Readonly<Record<string, string>> = {
   ...GOSSIP_GROUPS,
 };
 
-/** First words of commands, by what they are about. The help shows the topics in this order. */
+/** Top-level commands by topic. The help shows the topics in this order. */
 export const TOPICS: Readonly<Record<string, readonly string[]>> = {
   Apps: ['run', 'status', 'ps', 'logs', 'history', 'rollback', 'restart', 'scale', 'stop', 'rm'],
   'With an app': ['exec', 'env', 'secret', 'data', 'backup', 'restore', 'job', 'init'],
@@ -62,11 +64,11 @@ export const TOPICS: Readonly<Record<string, readonly string[]>> = {
   Help: ['help', 'explain', 'doctor', 'completion'],
 };
 
-/** The topic of a first word. */
+/** Returns the help topic of a top-level command. */
 export const topicOf = (name: string): string =>
   Object.keys(TOPICS).find((topic) => TOPICS[topic]?.includes(name)) ?? 'Help';
 
-/** By topic, and within one as it names them. */
+/** Sorts commands in the order of `TOPICS`. */
 export const inOrder = (specs: readonly CommandSpec[]): readonly CommandSpec[] => {
   const order = Object.values(TOPICS).flat();
   const place = ({ name }: CommandSpec): number => {

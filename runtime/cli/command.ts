@@ -1,53 +1,61 @@
-/** A command as data, and what it is given when it runs. */
+/** Types that describe a command and the invocation it receives. */
 import type { Settings } from './config.ts';
 import type { ExitCode } from './exit-code.ts';
 import type { Output } from './output/output.ts';
 
 export interface OptionSpec {
-  /** As commander takes it: `-f, --follow`, `--min <count>`. */
+  /** In commander syntax: `-f, --follow`, `--min <count>`. */
   readonly flags: string;
   readonly summary: string;
   readonly choices?: readonly string[];
   readonly isRequired?: true;
-  /** It can be given several times, or once with commas. */
+  /** The option can be repeated, or given once with comma-separated values. */
   readonly isList?: true;
-  /** It can be given several times; the values are separated by NUL. */
+  /** The option can be repeated; its values are joined with NUL. */
   readonly isRepeated?: true;
-  /** Typed by programs, and left out of the help. */
+  /** For internal use; hidden from the help. */
   readonly isHidden?: true;
 }
 
 export interface CommandSpec {
-  /** Words: `ps`, `trust add`. */
+  /** The full command name, such as `ps` or `trust add`. */
   readonly name: string;
-  /** As commander takes them: `<app>`, `[code]`. */
+  /** In commander syntax: `<app>`, `[code]`. */
   readonly args?: readonly { readonly name: string; readonly summary: string }[];
   readonly summary: string;
   readonly options?: readonly OptionSpec[];
-  /** Runs until it is stopped, whatever becomes of its terminal. */
+  /** The command runs until it is stopped, even if its terminal closes. */
   readonly isService?: true;
-  /** Typed by programs, and left out of the help. */
+  /** For internal use; hidden from the help. */
   readonly isHidden?: true;
-  /** Shown below the help. */
+  /** Shown at the end of the help. */
   readonly examples?: readonly string[];
-  /** Loads the module only when the command runs, so that each pays for itself alone. */
+  /** Imports the implementation lazily, so that a command loads only its own modules. */
   readonly load: () => Promise<Run>;
 }
 
 export type OptionValue = string | boolean | undefined;
 
 export interface Invocation {
-  /** Positional arguments by their name; absent ones are missing. */
+  /** Positional arguments by name. Optional arguments that were not given are omitted. */
   readonly args: Readonly<Record<string, string>>;
-  /** All positional arguments in their order, for a command that takes a list of them. */
+  /** All positional arguments in order, for variadic commands. */
   readonly operands: readonly string[];
   readonly options: Readonly<Record<string, OptionValue>>;
   readonly out: Output;
-  /** Absolute path of the state folder. Throws MESH_ERR_CLI_UNSAFE_FOLDER where others can write to it. */
+  /**
+   * Absolute path of the state directory. Throws MESH_ERR_CLI_UNSAFE_FOLDER if other users can
+   * write to it.
+   */
   readonly home: string;
-  /** All settings; reads the project file. Their `home` is not checked. */
+  /**
+   * Reads the configuration file and returns all settings. Their `home` is not checked for safety.
+   */
   settings(): Promise<Settings>;
 }
 
-/** Resolves to an exit code, by default 0; what it throws is printed by its caller. */
+/**
+ * Runs a command and resolves to its exit code (default 0). The caller prints any error that it
+ * throws.
+ */
 export type Run = (invocation: Invocation) => Promise<ExitCode | void>;

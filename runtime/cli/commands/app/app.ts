@@ -29,7 +29,8 @@ export const rollback: Run = async (invocation) => {
   const generation = said === undefined ? undefined : Number(said);
   const control = connectControl(home);
   const app = args['app'] ?? '';
-  // A mesh of an earlier release does not know it, and must not ignore it.
+  // Omitted unless requested: an older runtime does not know this field and rejects it rather than
+  // ignoring it.
   const withSettings = options['settings'] === true ? true : undefined;
   const plan = await withOrigin(originHere(), (origin) =>
     control.rollback(app, generation, withSettings, origin),
@@ -39,7 +40,7 @@ export const rollback: Run = async (invocation) => {
   return exitCode;
 };
 
-/** The code of an earlier version may have run with other settings. */
+/** Warns if the restored version originally ran with different environment variables or secrets. */
 async function noteKept(
   { args, out }: Invocation,
   history: readonly Deployment[],
@@ -59,7 +60,7 @@ const COUNTS = { min: 0, max: APP_INSTANCES_MAX };
 
 export const scale: Run = async (invocation) => {
   const given = invocation.args['count'] ?? invocation.options['min'];
-  // `worker=3`, as people know it from Heroku.
+  // Accepts Heroku's `worker=3` syntax.
   const [, process = 'web', said = given] = /^([a-z][a-z0-9-]*)=(.*)$/.exec(String(given)) ?? [];
   const named = invocation.args['app'] ?? '';
   if (said === undefined)
@@ -76,7 +77,7 @@ export const scale: Run = async (invocation) => {
   return followDeployment(invocation, control, plan);
 };
 
-/** Resolves when the plan is published; the instances drain after that. */
+/** Resolves once the plan is published. The instances drain afterwards. */
 export const stop: Run = async ({ args, home, out }) => {
   const control = connectControl(home);
   const plan = await withOrigin(originHere(), (origin) =>
@@ -88,7 +89,7 @@ export const stop: Run = async ({ args, home, out }) => {
   );
 };
 
-/** Resolves when the instances are gone and the app is forgotten. */
+/** Resolves once the instances have stopped and the app is deleted. */
 export const rm: Run = async ({ args, options, home, out }) => {
   const app = args['app'] ?? '';
   const withData = options['data'] === true;

@@ -29,7 +29,10 @@ const INPUT_BYTES_MAX = 16 * 1024;
 const refused = (message: string, hint: string): Error =>
   dataError('MESH_ERR_BACKUP_REFUSED', message, { hint });
 
-/** As restic names it. A word alone is more likely a mistyped command than a folder. */
+/**
+ * Converts a target to restic's syntax. A bare word is rejected: it is more likely a mistyped
+ * command than a folder.
+ */
 function targetOf(said: string): string {
   if (/^(?:sftp|s3|rest|b2|azure|gs|swift|rclone):/.test(said) && !said.startsWith('s3://'))
     return said;
@@ -45,7 +48,10 @@ function knownAccess(home: string): TargetAccess | undefined {
   return settings && accessOf(settings, createSecrets(homePaths(home).secrets));
 }
 
-/** The target that was named, with what stdin has: the passphrase, or lines NAME=VALUE. */
+/**
+ * Returns the target argument with its credentials from stdin: either the passphrase or NAME=VALUE
+ * lines.
+ */
 async function namedAccess(
   { args, home, out }: Invocation,
   isTypedTwice = false,
@@ -82,7 +88,10 @@ async function namedAccess(
 
 const LINES = /^(?:export )?(?:RESTIC|AWS)_\w+=/m;
 
-/** Earlier releases kept a byte order mark, and ended a value at `#`. Their backups open with the same file. */
+/**
+ * Parses the input as older releases did (byte order mark kept, values cut at `#`), so that the
+ * same file still opens their backups.
+ */
 function asReadEarlier(bytes: Buffer): Record<string, string> {
   const given = bytes.toString().replace(/\r?\n$/, '');
   return LINES.test(given)
@@ -105,7 +114,7 @@ async function accessFor(invocation: Invocation): Promise<TargetAccess> {
       );
 }
 
-/** Ctrl-C ends the waiting only; the mesh goes on with the backup. */
+/** Ctrl-C only stops the waiting; the backup continues. */
 export const backup: Run = async (invocation) => {
   const { options, home, out } = invocation;
   const control = connectControl(home);

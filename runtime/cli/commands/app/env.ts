@@ -13,7 +13,7 @@ import { followDeployment } from '../../output/follow-deployment.ts';
 import type { Output } from '../../output/output.ts';
 import { readHidden, readStdin } from '../../stdin.ts';
 
-/** More than the mesh takes. */
+/** Higher than the runtime's own limit, so that the runtime reports oversized values. */
 const SECRET_BYTES_MAX = 1024 * 1024;
 const GENERATION_MAX = 999_999_999;
 
@@ -33,7 +33,7 @@ async function configure(
   return EXIT.ok;
 }
 
-/** Values of secrets never leave the mesh. */
+/** Lists secrets by name only: their values never leave the runtime. */
 export const ls: Run = async (invocation) => {
   const { args, home, out } = invocation;
   const generation = count(invocation, 'generation', { min: 1, max: GENERATION_MAX });
@@ -52,13 +52,17 @@ export const set: Run = (invocation) =>
 export const rm: Run = (invocation) =>
   configure(invocation, { remove: invocation.operands.slice(1) });
 
-/** Never from an argument, which everybody on the machine can read. The last newline is part of a file alone. */
+/**
+ * The value is never taken from an argument, which every local user can read. A trailing newline is
+ * kept only with `--as-file`.
+ */
 export const setSecret: Run = async (invocation) => {
-  // Whoever has to become root does so when the state folder is looked up, and stdin is read only once.
+  // Reading `home` may re-run the command as root. That must happen before stdin, which can be read
+  // only once, is consumed.
   const { args, options, out, home: _home } = invocation;
   const name = args['name'] ?? '';
   const envFile = text(options['envFile']);
-  // What `mesh` on another machine read of a file there.
+  // A remote `mesh` sends the contents of its local env file this way.
   const isImport = options['import'] === true;
   if ([envFile !== undefined, isImport, name !== ''].filter(Boolean).length !== 1)
     throw cliError('MESH_ERR_CLI_USAGE', 'Give the name of a secret, or a file with --env-file.');
@@ -80,7 +84,10 @@ export const setSecret: Run = async (invocation) => {
   return configure(invocation, { secrets: { [name]: value }, asFiles });
 };
 
-/** One line that a person saved or pasted loses what cannot be seen at its ends. Other values may be meant as they are. */
+/**
+ * Trims invisible characters from a single line that a user saved or pasted. Other values are kept
+ * as they are, since the whitespace may be intended.
+ */
 export function valueIn(
   given: string,
   isLine: boolean,
@@ -122,7 +129,7 @@ function read(path: string): Buffer {
   }
 }
 
-/** A file in UTF-8 stays as it is, but for a byte order mark. */
+/** Decodes a secret. A UTF-8 file is kept unchanged, except for a byte order mark. */
 function secretIn(bytes: Buffer, source: string, isFile: boolean): string {
   if (isFile && isUtf8(bytes)) return new TextDecoder().decode(bytes);
   try {

@@ -11,7 +11,7 @@ import type { Run } from '../../command.ts';
 import { EXIT, type ExitCode } from '../../exit-code.ts';
 import { onSignals } from '../../signals.ts';
 
-/** It has the streams of this process. Its exit code is that of the command. */
+/** The command inherits this process's stdio, and its exit code becomes ours. */
 export const run: Run = async ({ home, operands, out }) => {
   const [app = '', ...command] = operands;
   const signals = onSignals();
@@ -21,7 +21,7 @@ export const run: Run = async ({ home, operands, out }) => {
   try {
     for await (const line of connectControl(home).exec(request, signals.signal)) {
       const child = spawn(...spawned(terminal ? inTerminal(line) : line, home, out.json));
-      // The mesh ends it when this process is told to end.
+      // If this process receives a signal, the runtime terminates the command.
       const ended = once(child, 'exit') as Promise<[number | null, NodeJS.Signals | null]>;
       const [exitCode, signal] = (await Promise.race([ended, signals.second])) ?? [null, 'SIGKILL'];
       if (signals.signal.aborted) return signals.exitCode();
@@ -39,10 +39,10 @@ export const run: Run = async ({ home, operands, out }) => {
 
 function spawned({ file, args, env, cwd }: CommandLine, home: string, isJson: boolean) {
   const { uid, gid } = statSync(homePaths(home).socket);
-  // In a session of its own: it could type into the terminal of this one (TIOCSTI).
+  // Run in a separate session, or the command could inject input into our terminal (TIOCSTI).
   const options = { env, cwd, detached: file !== programOnPath('script') };
   const stdio: StdioOptions = isJson ? ['inherit', 2, 2] : 'inherit';
-  // What another user's mesh says is not run as root.
+  // Never run a command line from another user's runtime as root.
   const user = process.getuid?.() === 0 && uid !== 0 && { uid, gid };
   return [file, args, { ...options, stdio, ...user }] as const;
 }

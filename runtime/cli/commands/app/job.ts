@@ -46,7 +46,7 @@ function outcomeOf({ startedAt, endedAt, exitCode, signal, failure, missed }: Jo
 const POLL_MS = 20;
 const BLOCK_BYTES = 65_536;
 
-/** Its exit code is that of the job. */
+/** Runs a job and exits with the job's exit code. */
 export const runJob: Run = async (invocation) => {
   const app = invocation.args['app'] ?? '';
   const signals = onSignals();
@@ -61,7 +61,7 @@ export const runJob: Run = async (invocation) => {
   }
 };
 
-/** Shows its output as it is written, and gives the exit code of the command. */
+/** Streams the command's output and returns its exit code. */
 async function followCommand(
   { home, out }: Pick<Invocation, 'home' | 'out'>,
   app: string,
@@ -71,7 +71,7 @@ async function followCommand(
   const first = await reading.next();
   const instance = first.done === true ? '' : first.value.instance;
   const output = createTail(join(homePaths(home).logs, app, `${instance}.log`));
-  // The output of a run on another machine comes with the steps.
+  // If the job runs on another server, its output arrives with the steps.
   const lastStep = async (): Promise<ExecStep | undefined> => {
     for (;;) {
       const { value: step } = (await reading.next()) as { readonly value?: ExecStep };
@@ -81,7 +81,7 @@ async function followCommand(
   };
   const ended = lastStep();
   let isOver = false;
-  // What went wrong is thrown below, after the rest of the output.
+  // A failure is rethrown below, after the remaining output is printed.
   const end = ended.finally(() => (isOver = true)).catch(() => undefined);
   while (!isOver) {
     if (!out.json) output.copy();
@@ -94,7 +94,7 @@ async function followCommand(
   return (last?.exitCode ?? EXIT.failed) as ExitCode;
 }
 
-/** Copies what was added to a file to stdout, also of one that appears later or begins again. */
+/** Copies whatever is appended to a file to stdout. The file need not exist yet. */
 function createTail(path: string) {
   let position = 0;
   const block = Buffer.alloc(BLOCK_BYTES);

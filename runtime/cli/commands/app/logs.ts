@@ -26,18 +26,18 @@ import { onSignals } from '../../signals.ts';
 const LINES_DEFAULT = 50;
 const SINCE_MS_MAX = 366 * 24 * 60 * 60 * 1_000;
 
-/** Files `FOLDER/GROUP/NAME.log`, and how their lines are shown. */
+/** A set of log files (`FOLDER/GROUP/NAME.log`) and the formatting of their lines. */
 interface Source {
   readonly folder: string;
   readonly group: string;
   readonly files: Pick<LogFilesOnDisk, 'follow'>;
-  /** Whether a line is of a file that is wanted, and that may be seen. */
+  /** Whether the line comes from a file that was requested and that the user may view. */
   readonly isShown: (line: LogLine) => boolean;
   readonly value: (line: LogLine) => unknown;
   readonly text: (line: LogLine) => string;
 }
 
-/** Reads the files of the state folder, so that the logs of a mesh that ended are there, too. */
+/** Reads the log files directly, so logs are available even if the mesh is not running. */
 export const run: Run = async (invocation) => {
   const { args, options, home, out } = invocation;
   const isAccess = options['access'] === true;
@@ -69,11 +69,13 @@ export const run: Run = async (invocation) => {
   return EXIT.ok;
 };
 
-/** The app that is meant where there is one alone. MESH_ERR_CLI_USAGE names those that there are. */
+/**
+ * Returns the only app. If there is not exactly one, throws MESH_ERR_CLI_USAGE and lists the apps.
+ */
 async function onlyApp(home: string): Promise<string> {
   const person = currentPerson();
   const { logs, machine, socket } = homePaths(home);
-  // One of several machines has the logs only of what it has run.
+  // With multiple servers, the local logs cover only the apps that ran on this one.
   const all =
     existsSync(machine) && (await isLiving(socket))
       ? (await connectControl(home).apps()).map(({ app }) => app)
@@ -86,7 +88,7 @@ async function onlyApp(home: string): Promise<string> {
   });
 }
 
-/** Says of which instances there may be more lines of that time. */
+/** Notes the instances whose output in the requested period was cut off by the line limit. */
 function noteCut(all: readonly LogLine[], lines: number, out: Output | undefined): void {
   const found = new Map<string, number>();
   for (const { instance } of all) found.set(instance, (found.get(instance) ?? 0) + 1);
@@ -114,7 +116,7 @@ function accessLogs(home: string, only: string | undefined): Source {
     folder: home,
     group: 'access',
     files: createLogFiles({ folder: home, clock: systemClock, charsMax }),
-    // Files of requests are named for their apps.
+    // Access log files are named after their app.
     isShown: ({ instance }) =>
       (only === undefined || only === instance) &&
       (person === undefined || mayLook(person, instance)),
@@ -129,7 +131,7 @@ function accessLogs(home: string, only: string | undefined): Source {
 
 const pad = (number: number): string => String(number).padStart(2, '0');
 
-/** `09:05:00`, and `12-24 09:05:00` on another day. */
+/** Formats as `09:05:00`, or `12-24 09:05:00` if the time is not today. */
 function timeText(atMs: number): string {
   const at = new Date(atMs);
   const time = [at.getHours(), at.getMinutes(), at.getSeconds()].map(pad).join(':');
@@ -151,7 +153,7 @@ async function followLines(
 
 const SUFFIX = '.log';
 
-/** Instances of an app that have a log, the ones written last at the end. */
+/** Lists the instances of an app that have a log, least recently written first. */
 async function logNames(folder: string, app: string): Promise<readonly string[]> {
   let names: string[];
   try {

@@ -4,7 +4,7 @@ import { noteMissing } from '../../output/all-machines.ts';
 import { age } from '../../output/format.ts';
 import { certificateText, hasIdentities } from '../../output/identity-text.ts';
 
-/** Lists the instances in 80 columns; the JSON is the rows as the mesh gives them, with all fields. */
+/** Lists the instances in a table that fits 80 columns. The JSON output contains every field. */
 export const run: Run = async (invocation) => {
   const { home, out } = invocation;
   const rows = await noteMissing(invocation, connectControl(home).ps());

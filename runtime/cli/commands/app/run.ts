@@ -16,7 +16,7 @@ import { followDeployment } from '../../output/follow-deployment.ts';
 const COUNTS = { min: 0, max: APP_INSTANCES_MAX };
 const AMOUNTS = { min: 0, max: AMOUNT_MAX };
 
-/** Sets the budget, publishes the plan, and follows it to its end. */
+/** Sets the budget, publishes the plan and waits for the deployment to finish. */
 export const run: Run = async (invocation) => {
   const { args, home } = invocation;
   const hosts = await hostsOf(invocation);
@@ -51,9 +51,12 @@ const startSource: Start = async (invocation, control, folder, wanted) => {
   );
 };
 
-/** A package may be an old one that somebody brings back by mistake, so it must be newer unless `--older` is given. */
+/**
+ * To prevent accidental downgrades, a package must be newer than the deployed one unless `--older`
+ * is given.
+ */
 const startPackage: Start = async (invocation, control, source, wanted) => {
-  // Nothing is verified or stored for a mesh that is not running.
+  // Fail early if the mesh is not running, before anything is verified or stored.
   const info = await control.info();
   const digest = await digestOf(invocation, source);
   const request = {
@@ -72,7 +75,7 @@ function rangeOf(invocation: Invocation): Pick<RunRequest, 'min' | 'max'> {
   return { ...(min === undefined ? {} : { min }), ...(max === undefined ? {} : { max }) };
 }
 
-/** MESH_ERR_CLI_USAGE. */
+/** Builds the plan from the command-line options. Throws MESH_ERR_CLI_USAGE. */
 export function planOf(
   invocation: Invocation,
 ): Omit<RunRequest, 'digest' | 'newerOnly' | 'min' | 'max'> {
@@ -112,7 +115,10 @@ async function digestOf(invocation: Invocation, spore: string): Promise<string> 
   throw cliError('MESH_ERR_CLI_USAGE', `There is no file "${spore}", and it is not a digest.`);
 }
 
-/** Of `--host` and `--path`; `none` takes all hosts from the app. MESH_ERR_CLI_USAGE. */
+/**
+ * Parses `--host` and `--path`. `--host none` removes all hosts from the app. Throws
+ * MESH_ERR_CLI_USAGE.
+ */
 export async function hostsOf({ options }: Invocation): Promise<HostClaim[] | undefined> {
   const path = text(options['path']);
   const said = text(options['host']);
@@ -125,7 +131,7 @@ export async function hostsOf({ options }: Invocation): Promise<HostClaim[] | un
   return claimsOf(said, path);
 }
 
-/** Parses a comma-separated list of hosts. MESH_ERR_CLI_USAGE. */
+/** Parses a comma-separated list of hosts. Throws MESH_ERR_CLI_USAGE. */
 export async function claimsOf(said: string, path?: string): Promise<HostClaim[]> {
   if (said === 'none') return [];
   const { hostClaimSchema } = await import('../../../workload/fabric/arguments.schema.ts');
@@ -133,7 +139,8 @@ export async function claimsOf(said: string, path?: string): Promise<HostClaim[]
     const [, port, name = ''] = /^(?:([^=/]*)=)?(.*)$/s.exec(one) ?? [];
     const claim = hostClaimSchema.safeParse({
       ...(port !== undefined && { port: port.trim() }),
-      // As browsers ask for it: `münchen.example` has an ASCII form (RFC 5891). What follows a host is dropped.
+      // Browsers request `münchen.example` in its ASCII form (RFC 5891). The conversion drops
+      // anything after the host, so such names are left for the schema to reject.
       host: (/[/\\?#]/.test(name) ? name : domainToASCII(name.trim()) || name).replace(/\.$/, ''),
       path: `/${(path ?? '').replace(/^\/|\/$/g, '')}`,
     });

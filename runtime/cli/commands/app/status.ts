@@ -18,13 +18,13 @@ import { hasIdentities, identityText } from '../../output/identity-text.ts';
 import type { Output } from '../../output/output.ts';
 import { table } from '../../output/table.ts';
 
-/** Deployments that the text shows; `mesh history` has them all. */
+/** Number of deployments in the text output. `mesh history` lists all of them. */
 const RECENT = 5;
 
-/** The disk is absent until it was measured. */
+/** `disk` is absent until disk usage has been measured. */
 type Shown = AppStatus & { readonly disk?: AppDisk | undefined };
 
-/** One app in detail, or a line for each. */
+/** Shows one app in detail, or one line per app. */
 export const run: Run = async (invocation) => {
   const { args, home, out } = invocation;
   const control = connectControl(home);
@@ -56,7 +56,8 @@ async function noteBackup(control: ControlClient, out: Output): Promise<void> {
     if (status?.failure) out.note(`The last backup failed: ${status.failure.message}`);
     if (status) out.note(`${lastGoodText(status)}.`);
   } catch (error) {
-    // A runtime of an earlier release makes none, and people with rights to some apps are not told.
+    // An older runtime has no backups, and users with access to only some apps may not see their
+    // status.
     if (!/_(?:UNKNOWN_ROUTE|ACCESS_REFUSED)$/.test(codeOf(error) ?? ''))
       out.warn(`The backup status cannot be read: ${errorMessage(error)}`);
   }
@@ -100,11 +101,11 @@ function listApps(out: Output, apps: readonly Shown[]): void {
   }
 }
 
-/** Apps of whose failure the list says what to do. */
+/** Maximum number of failing apps for which the list prints advice. */
 const ADVISED = 3;
 const TROUBLED: readonly AppStatus['state'][] = ['crash_looping', 'failed', 'degraded'];
 
-/** Those that fail come first. */
+/** Sorts failing apps first. */
 export function inUrgency<App extends Pick<AppStatus, 'app' | 'state'>>(
   apps: readonly App[],
 ): readonly App[] {
@@ -112,9 +113,9 @@ export function inUrgency<App extends Pick<AppStatus, 'app' | 'state'>>(
   return apps.toSorted((a, b) => rank(a) - rank(b) || a.app.localeCompare(b.app));
 }
 
-/** What to do about an app that fails; undefined for others. */
+/** Returns advice for a failing app, or undefined for any other app. */
 function adviceFor({ app, state, why, plan, slots, deployments }: AppStatus): string | undefined {
-  // Where its data is away, the reason names the commands.
+  // If the app's data is unavailable, the reason already includes the commands to run.
   if (!TROUBLED.includes(state) || why?.startsWith('Its data ')) return undefined;
   // A deployed job: either a run has failed, or the job cannot run and the reason says what to do.
   if (state === 'failed' && plan.intent === 'run')
@@ -132,7 +133,7 @@ function adviceFor({ app, state, why, plan, slots, deployments }: AppStatus): st
   );
 }
 
-/** Log lines of the last end that the text shows. */
+/** Number of log lines shown from an instance's last exit. */
 const LOG_LINES = 10;
 
 const troubleText = ({ node, state, reason }: SlotReport): string[] => [
@@ -199,7 +200,7 @@ function textOf(status: Shown, nowMs: number): string {
     );
   const troubled = slots.filter(({ reason }) => reason !== null);
   if (troubled.length > 0) parts.push('', ...troubled.flatMap(troubleText));
-  // Earlier releases, which may still run, leave this and the next one out.
+  // An older runtime may still be running; it omits `lastEnd` and `lastFailure`.
   else if (lastEnd) {
     const message = lastEnd.reason?.message ?? '';
     parts.push('', eventText('restart', { ...lastEnd, message }, nowMs));

@@ -2,7 +2,7 @@
 import type { CommandSpec, OptionSpec } from '../../command.ts';
 
 export const APP = { name: '<app>', summary: 'name of the app' };
-/** Of commands that wait for a deployment. */
+/** Options of the commands that wait for a deployment. */
 const FOLLOW: readonly OptionSpec[] = [
   { flags: '-d, --detach', summary: 'do not wait for the deployment to end' },
   { flags: '--timeout <seconds>', summary: 'wait at most this long (default 600)' },

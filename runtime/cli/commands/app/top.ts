@@ -10,28 +10,34 @@ import { byteCount } from '../../output/format.ts';
 import { table } from '../../output/table.ts';
 import { onSignals } from '../../signals.ts';
 
-/** Processor time is counted in steps of 10 ms, so a shorter look would be rough. */
+/** CPU time is counted in 10 ms ticks, so a shorter sampling interval would be imprecise. */
 const SPACING_MS = 1_000;
-/** The disk is measured at one of so many looks. */
+/** Disk usage is measured once per this many samples. */
 const DISK_LOOKS = 10;
 
 interface Look {
   readonly rows: readonly InstanceView[];
-  /** By instance; `atMs` is on the clock of its machine. */
+  /** Keyed by instance. `atMs` uses the clock of the instance's server. */
   readonly usage: ReadonlyMap<string, GroupUsage & { readonly atMs: number }>;
   readonly silent: readonly string[];
 }
 
 interface UsageRow extends Pick<InstanceView, 'app' | 'node' | 'instance' | 'pid'> {
-  /** 100 is one core. Null where it began, or ended, since the last look. */
+  /** 100 means one core. Null if the instance started or exited since the last sample. */
   readonly cpuPercent: number | null;
   readonly memoryBytes: number | null;
-  /** On all machines: of its version, and of its app with all versions, data and logs. Null until it was measured. */
+  /**
+   * Disk usage across all servers, for this version and for the whole app (all versions, data and
+   * logs). Null until measured.
+   */
   readonly versionDiskBytes: number | null;
   readonly appDiskBytes: number | null;
 }
 
-/** Shows what the instances of all machines take: live on a terminal, else once. */
+/**
+ * Shows the resource usage of the instances on all servers. Refreshes on a terminal; otherwise
+ * prints once.
+ */
 export const run: Run = async ({ home, out }) => {
   const control = connectControl(home);
   const look = async (): Promise<Look> => {
@@ -47,7 +53,7 @@ export const run: Run = async ({ home, out }) => {
     let before = await look();
     let disks: Disks = new Map();
     for (let looks = 0; ; looks++) {
-      // It rejects for the signal alone.
+      // This rejects only when the signal aborts it.
       const pause = wait(SPACING_MS, undefined, { signal: signals.signal }).catch(() => undefined);
       if (looks % DISK_LOOKS === 0) disks = await disksOf(control);
       await pause;
@@ -72,10 +78,13 @@ export const run: Run = async ({ home, out }) => {
   }
 };
 
-/** Beside notes, the head of the table and the cursor; some terminals do not know their height. */
+/**
+ * Rows left after the notes, the table header and the cursor. Some terminals do not report their
+ * height.
+ */
 const linesFree = (notes: number): number => Math.max(1, (process.stdout.rows || 24) - 2 - notes);
 
-/** The busiest first. */
+/** Computes the usage between two samples, busiest instance first. */
 function usageBetween(before: Look, now: Look, disks: Disks): readonly UsageRow[] {
   const rows = now.rows.map(({ app, node, instance, pid, digest }) => {
     const [old, usage] = [before.usage.get(instance), now.usage.get(instance)];

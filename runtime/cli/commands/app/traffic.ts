@@ -10,7 +10,7 @@ import { table } from '../../output/table.ts';
 const DAY_MS = 86_400_000;
 const HOUR_MS = 3_600_000;
 
-/** Sums what an app has answered on all machines: by the hour for up to a day, else by the day. */
+/** Sums an app's traffic across all servers: hourly for periods of up to a day, otherwise daily. */
 export const run: Run = async (invocation) => {
   const { args, home, out } = invocation;
   const sinceMs = milliseconds(invocation, 'since', PAST_MS) ?? DAY_MS;
@@ -22,7 +22,10 @@ export const run: Run = async (invocation) => {
     out.note('The access log is off, so visitors and pages are not counted.');
 };
 
-/** The first period is what is left of its hour or day, in the time zone of this machine. */
+/**
+ * Returns the start of each period in the local time zone. The first period is a partial hour or
+ * day.
+ */
 function startsOf(nowMs: number, sinceMs: number): number[] {
   const startsMs = [];
   for (let atMs = nowMs - sinceMs; atMs <= nowMs;) {
@@ -34,7 +37,7 @@ function startsOf(nowMs: number, sinceMs: number): number[] {
   return startsMs;
 }
 
-/** `2026-03-01 14:00`, local. */
+/** Formats as `2026-03-01 14:00` in local time. */
 const timeText = (atMs: number): string =>
   new Date(atMs - new Date(atMs).getTimezoneOffset() * 60_000)
     .toISOString()
@@ -58,7 +61,7 @@ function textOf({ app, total, periods }: Traffic, isDaily: boolean): string {
   const head =
     `${app} since ${timeText(fromMs)}: ${counted(visitors, 'visitor')}, ${counted(pages, 'page')}, ` +
     `${counted(errors, 'error')} in ${counted(requests, 'request')}, ${byteCount(bytesOut)} sent`;
-  // What lies before the first measurement is not known to have been quiet.
+  // Skip the periods before the first measurement: they are unknown, not idle.
   const first = periods.findIndex((one) => one.measuredMs + one.requests > 0);
   const rows = periods
     .slice(first)

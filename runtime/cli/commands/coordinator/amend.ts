@@ -1,4 +1,4 @@
-/** Commands that add one thing to a manifest: to its file, and with `--set` to the one in force. */
+/** Commands that add one entry to the manifest file and, with `--set`, to the active manifest. */
 import { createHash } from 'node:crypto';
 import { existsSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -37,12 +37,12 @@ import { keptTransitions } from './owner-files.ts';
 import { ownerKeyOf, setAndKeep } from './set-manifest.ts';
 import { addressOf, commandFor, connectTo, folderOf, prove, readManifestFile } from './target.ts';
 
-/** The manifest with it; `undefined` where it has it already. */
+/** Returns the manifest with the entry added, or `undefined` if it already has the entry. */
 type Change = (manifest: MeshManifest) => MeshManifest | undefined;
 
 /**
- * Adds a policy for a spore, given as a file or by the digest of a published one. A spore that does not verify is
- * never named: MESH_ERR_CLI_VERIFICATION_FAILED.
+ * Adds a policy for a package, given as a file or as the digest of a published package. Throws
+ * MESH_ERR_CLI_VERIFICATION_FAILED if the package fails verification.
  */
 export const allow: Run = async (invocation) => {
   const { args, out } = invocation;
@@ -75,7 +75,10 @@ async function verified(given: string, home: string) {
   );
 }
 
-/** Names one more owner. His key is made in a folder, unless it is there. MESH_ERR_CLI_USAGE, MESH_ERR_KEY_*. */
+/**
+ * Adds an owner, and generates the owner's key if the folder has none. Throws MESH_ERR_CLI_USAGE or
+ * MESH_ERR_KEY_*.
+ */
 export const addOwner: Run = async (invocation) => {
   const { args, out } = invocation;
   const kind = args['kind'] ?? '';
@@ -87,7 +90,7 @@ export const addOwner: Run = async (invocation) => {
   const folder = resolve(args['folder'] ?? coordinatorPaths(folderOf(invocation)).keys);
   const key = ownerKeyPath(folder, owner);
   if (!existsSync(key)) {
-    // The public half of a key that was lost; the manifest has it, too.
+    // Remove the public half of a lost key. The manifest still has a copy.
     rmSync(join(folder, `${owner}.pub`), { force: true });
     await generateOwnerKey(folder, owner);
   }
@@ -114,7 +117,10 @@ function withOwner(owner: Owner, publicKey: Uint8Array): Change {
 const manifestPathOf = (invocation: Invocation): string =>
   resolve(text(invocation.options['manifest']) ?? join(folderOf(invocation), 'manifest.json'));
 
-/** Sets the change, and keeps the owner's file in step. `change` sees the manifest in force last. */
+/**
+ * Applies the change to the active manifest and to the owner's file. The last call of `change`
+ * receives the active manifest.
+ */
 export async function amendInForce(invocation: Invocation, change: Change): Promise<void> {
   const { manifest } = readManifestFile(manifestPathOf(invocation));
   const options = { ...invocation.options, set: true };
@@ -124,13 +130,13 @@ export async function amendInForce(invocation: Invocation, change: Change): Prom
 interface Amended {
   /** Whether the file was changed. */
   readonly isNew: boolean;
-  /** Of the manifest in force, where it was set. */
+  /** The transition hash of the active manifest, if `--set` was given. */
   readonly transition?: string;
-  /** What is left to do, for a person. */
+  /** The next step for the user. */
   readonly next: string;
 }
 
-/** `again`: the words of this command, for the advice to repeat it with `--set`. */
+/** `again` holds this command's arguments, for the hint to repeat it with `--set`. */
 async function amend(
   invocation: Invocation,
   manifest: MeshManifest,
@@ -140,7 +146,7 @@ async function amend(
   const path = manifestPathOf(invocation);
   const changed = change(manifest);
   const wanted = changed ?? manifest;
-  // First what can be refused: the file stays as it is then.
+  // Do the step that can be rejected first, so that a failure leaves the file unchanged.
   const outcome =
     invocation.options['set'] === true
       ? await setChange(invocation, wanted, change)
@@ -154,7 +160,7 @@ interface InForce {
   readonly transition: string;
 }
 
-/** Undefined before the first one is set. */
+/** Returns the active manifest, or undefined if none has been set. */
 async function inForceAt({ userApi }: UserApiClient): Promise<InForce | undefined> {
   if ((await userApi.getStatus({})).state === 'empty') return undefined;
   const { manifests, transitionHashes } = await userApi.getManifests({});
@@ -162,7 +168,10 @@ async function inForceAt({ userApi }: UserApiClient): Promise<InForce | undefine
   return { manifest: readManifest(manifests.at(-1) ?? new Uint8Array()), transition };
 }
 
-/** As the Coordinator says; where none answers, as its owner last saw it. */
+/**
+ * Asks the Coordinator for the active manifest. If it is unreachable, returns the last one that the
+ * owner verified.
+ */
 async function lastKnown(invocation: Invocation): Promise<InForce | undefined> {
   try {
     await using client = await connectTo(await addressOf(invocation));
@@ -178,7 +187,7 @@ async function lastKnown(invocation: Invocation): Promise<InForce | undefined> {
   }
 }
 
-/** Whether `outer` says all that `inner` does. */
+/** Whether `outer` contains everything in `inner`. */
 function contains(outer: unknown, inner: unknown): boolean {
   if (typeof outer !== 'object' || typeof inner !== 'object' || outer === null || inner === null)
     return outer === inner;
@@ -207,7 +216,10 @@ async function nextStep(
   ].join('\n');
 }
 
-/** Changes the manifest in force, and nothing else in it; the file is set only as the first one. */
+/**
+ * Applies only this change to the active manifest. The whole file is used only if no manifest has
+ * been set yet.
+ */
 async function setChange(invocation: Invocation, wanted: MeshManifest, change: Change) {
   const folder = folderOf(invocation);
   const keyPath = ownerKeyOf(invocation, folder);

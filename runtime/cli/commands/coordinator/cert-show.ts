@@ -11,10 +11,10 @@ import { paint } from '../../output/output.ts';
 import { readStdin } from '../../stdin.ts';
 import { readBytes } from './target.ts';
 
-/** More than any chain of certificates has. */
+/** Larger than any realistic certificate chain. */
 const BYTES_MAX = 1024 * 1024;
 
-/** Shows the certificates of a file, leaf first; `-` reads stdin. */
+/** Prints the certificates in a file, leaf first. `-` reads stdin. */
 export const run: Run = async ({ args, out }) => {
   const file = args['file'] ?? '';
   const shown = showCertificates(
