@@ -25,7 +25,7 @@ export const rollback: Run = async (invocation) => {
   const { args, options, home } = invocation;
   const said = args['generation'];
   if (said !== undefined && !/^[1-9]\d{0,8}$/.test(said))
-    throw cliError('MESH_ERR_CLI_USAGE', `"${said}" is not a generation, such as 3.`);
+    throw cliError('MESH_ERR_CLI_USAGE', `"${said}" is not a generation number, such as 3.`);
   const generation = said === undefined ? undefined : Number(said);
   const control = connectControl(home);
   const app = args['app'] ?? '';
@@ -51,8 +51,8 @@ async function noteKept(
   if (rollback === undefined || rollback.kept.length === 0) return;
   const to = String(rollback.generation);
   out.note(
-    `Variables and secrets stay as they are. Not as in generation ${to}: ${rollback.kept.join(', ')}. ` +
-      `Take them back, too: mesh rollback ${args['app'] ?? ''} ${to} --settings`,
+    `Environment variables and secrets were not rolled back. These differ from generation ${to}: ${rollback.kept.join(', ')}. ` +
+      `To roll them back too: mesh rollback ${args['app'] ?? ''} ${to} --settings`,
   );
 }
 
@@ -64,11 +64,17 @@ export const scale: Run = async (invocation) => {
   const [, process = 'web', said = given] = /^([a-z][a-z0-9-]*)=(.*)$/.exec(String(given)) ?? [];
   const named = invocation.args['app'] ?? '';
   if (said === undefined)
-    throw cliError('MESH_ERR_CLI_USAGE', 'Say how many instances, as in: mesh scale shop 3');
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      'Specify the number of instances, for example: mesh scale shop 3',
+    );
   const min = count({ options: { min: said } }, 'min', COUNTS) ?? 1;
   const max = count(invocation, 'max', COUNTS) ?? min;
   if (min > max)
-    throw cliError('MESH_ERR_CLI_USAGE', `--min ${String(min)} is over --max ${String(max)}.`);
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      `--min ${String(min)} is greater than --max ${String(max)}.`,
+    );
   const control = connectControl(invocation.home);
   const range = { app: process === 'web' ? named : processApp(named, process), min, max };
   const plan = await withOrigin(originHere(), (origin) =>
@@ -85,7 +91,7 @@ export const stop: Run = async ({ args, home, out }) => {
   );
   out.data(plan, () => `${plan.app} generation ${String(plan.generation)} stops`);
   out.note(
-    `Its instances finish their requests and stop. Run it again: mesh run ${plan.app} ${shortDigest(plan.digest)}`,
+    `Stopping ${plan.app}. Its instances finish their requests first. To start it again: mesh run ${plan.app} ${shortDigest(plan.digest)}`,
   );
 };
 
@@ -98,10 +104,14 @@ export const rm: Run = async ({ args, options, home, out }) => {
   out.data({ app, removed: true }, () => app);
   const data = join(homePaths(home).data, app);
   if (!withData && existsSync(data))
-    out.note(`Its data stays in ${data}; delete it with \`mesh rm ${app} --data\`.`);
+    out.note(
+      `The data of ${app} is still stored in ${data}. Delete it with \`mesh rm ${app} --data\`.`,
+    );
   for (const { name, isHere, data: kept } of withData ? [] : await control.machines())
     if (!isHere && kept.some((one) => one.app === app))
-      out.note(`Its data stays on ${name}; delete it with \`mesh rm ${app} --data\`.`);
+      out.note(
+        `The data of ${app} is still stored on ${name}. Delete it with \`mesh rm ${app} --data\`.`,
+      );
 };
 
 export const history: Run = async ({ args, home, out }) => {

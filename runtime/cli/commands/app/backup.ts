@@ -38,8 +38,8 @@ function targetOf(said: string): string {
     return said;
   if (/^\w[\w.@-]*:(?!\/\/)./.test(said)) return `sftp:${said}`;
   if (said.includes('/') && !said.includes('://')) return resolve(said);
-  throw cliError('MESH_ERR_CLI_USAGE', `"${targetText(said)}" is no target for backups.`, {
-    hint: 'Name a folder such as /mnt/backup or ./backup, USER@MACHINE:FOLDER, or s3:HOST/BUCKET.',
+  throw cliError('MESH_ERR_CLI_USAGE', `"${targetText(said)}" is not a valid backup target.`, {
+    hint: 'Specify a folder such as /mnt/backup or ./backup, USER@HOST:FOLDER, or s3:HOST/BUCKET.',
   });
 }
 
@@ -63,17 +63,15 @@ async function namedAccess(
   if (isTTY && known?.target === target) return known;
   const read = (question: string): Promise<Buffer> =>
     (isTTY ? readHidden : readStdin)(INPUT_BYTES_MAX, () => out.note(question));
-  const bytes = await read(
-    'Type the passphrase of the backups, then press Enter. It is not shown.',
-  );
+  const bytes = await read('Enter the backup passphrase (input is hidden):');
   const given = savedText(bytes, 'stdin', { isLenient: true }).replace(/\n$/, '');
   if (given === '' && known?.target === target) return known;
   if (given === '')
     throw cliError('MESH_ERR_CLI_USAGE', 'No passphrase was given.', {
-      hint: 'Type it, or add: < passphrase.txt',
+      hint: 'Type it at the prompt, or append: < passphrase.txt',
     });
-  if (isTTY && isTypedTwice && !(await read('Type it again.')).equals(bytes))
-    throw cliError('MESH_ERR_CLI_INPUT', 'The two passphrases differ.');
+  if (isTTY && isTypedTwice && !(await read('Enter the passphrase again:')).equals(bytes))
+    throw cliError('MESH_ERR_CLI_INPUT', 'The passphrases do not match.');
   const { variables, notes } = LINES.test(given)
     ? parseEnvFile(given, 'stdin')
     : { variables: { RESTIC_PASSWORD: given }, notes: [] };
@@ -107,10 +105,13 @@ async function accessFor(invocation: Invocation): Promise<TargetAccess> {
     ? await connectControl(home).backupStatus()
     : undefined;
   throw status === undefined
-    ? refused('No target for backups is set.', 'Name it after the command, such as /mnt/backup.')
+    ? refused(
+        'No backup target is configured.',
+        'Pass the target as an argument, such as /mnt/backup.',
+      )
     : refused(
-        `${status.machine} makes the backups. ${lastGoodText(status)}.`,
-        `Call this on ${status.machine}, or name the target: ${status.target}`,
+        `Backups are made by the server ${status.machine}. ${lastGoodText(status)}.`,
+        `Run this command on ${status.machine}, or specify the target: ${status.target}`,
       );
 }
 
@@ -121,19 +122,19 @@ export const backup: Run = async (invocation) => {
   const before = await control.backupStatus();
   const access = await namedAccess(invocation, true);
   const schedule = options['schedule'] === 'off' ? null : text(options['schedule']);
-  if (before !== undefined) out.note(`${lastGoodText(before)}. Making a new one.`);
+  if (before !== undefined) out.note(`${lastGoodText(before)}. Starting a new backup.`);
   const made = await control.backup({ ...access, schedule, timeZone: text(options['timeZone']) });
   out.data(made, () => made.id);
   for (const saved of made.data) noteSaved(out, saved);
   out.note(
-    `Saved ${byteCount(made.bytes)} to ${made.target}; ${byteCount(made.addedBytes)} of it are new.`,
+    `Backed up ${byteCount(made.bytes)} to ${made.target} (${byteCount(made.addedBytes)} new).`,
   );
   if (before?.target !== made.target)
-    out.note('Keep the passphrase in another place: nothing can be restored without it.');
+    out.note('Store the passphrase somewhere else: backups cannot be restored without it.');
   out.note(
     made.next === null
-      ? 'For one every night: mesh backup --schedule "0 3 * * *"'
-      : `The next one is at ${made.next}.`,
+      ? 'To back up every night: mesh backup --schedule "0 3 * * *"'
+      : `The next backup is scheduled for ${made.next}.`,
   );
 };
 
@@ -165,7 +166,7 @@ export const restore: Run = async (invocation) => {
   const access = await accessFor(invocation);
   const backup = await findBackup(access, text(options['id']));
   const { id, at } = backup;
-  out.note(`Restoring the backup ${id} of ${at}, made ${age(at, Date.now())} ago.`);
+  out.note(`Restoring backup ${id}, created ${age(at, Date.now())} ago (${at}).`);
   const source = { home, access, backup };
   if (app !== undefined)
     return withAppData(source, app, (extract) => importWith(invocation, app, extract));
@@ -180,6 +181,6 @@ export const restore: Run = async (invocation) => {
       `Scheduled backups are off. If this mesh replaces the original: mesh backup --schedule "${schedule}"`,
     );
   if (failing.length === 0) return EXIT.ok;
-  out.note(`Not running yet: ${failing.join(', ')}. See why: mesh status`);
+  out.note(`Not running yet: ${failing.join(', ')}. For details, run: mesh status`);
   return EXIT.failed;
 };

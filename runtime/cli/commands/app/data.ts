@@ -28,7 +28,9 @@ export const exportData: Run = async ({ args, options, home, out }) => {
   noteSaved(out, await exportAppData(home, app, path));
   const { size } = statSync(path);
   out.data({ app, path, bytes: size }, () => path);
-  out.note(`${byteCount(size)}. Restore it with \`mesh data import ${app} ${shellWord(path)}\`.`);
+  out.note(
+    `Exported the data of ${app} (${byteCount(size)}). Restore it with \`mesh data import ${app} ${shellWord(path)}\`.`,
+  );
 };
 
 export function noteSaved(out: Output, { app, byCommand, pausedMs }: SavedData): void {
@@ -39,7 +41,7 @@ export function noteSaved(out: Output, { app, byCommand, pausedMs }: SavedData):
 export const importData: Run = async (invocation) => {
   const { app = '', file = '' } = invocation.args;
   if (isName(app) && !existsSync(file))
-    throw cliError('MESH_ERR_CLI_INPUT', `There is no file ${file}.`);
+    throw cliError('MESH_ERR_CLI_INPUT', `The file ${file} does not exist.`);
   return importWith(invocation, app, fromArchive(file));
 };
 
@@ -85,7 +87,7 @@ export const move: Run = async ({ args, home, out }) => {
     progress.update(`${name} is stopped while its data moves from ${from} to ${machine}.`),
   ).finally(() => progress.end());
   for (const [user, state] of states)
-    out.note(`${user} has its data on ${machine} now, and is ${state}.`);
+    out.note(`The data of ${user} is now stored on ${machine}, and the app is ${state}.`);
   const [first = 'stopped'] = states.values();
   out.data({ app, machine, state: states.get(app) ?? first }, () => machine);
 };

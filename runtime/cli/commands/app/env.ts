@@ -29,7 +29,7 @@ async function configure(
   );
   if (plan !== undefined) return followDeployment(invocation, control, plan);
   out.data({ app, deployed: false }, () => app);
-  out.note(`${app} does not run; it gets this at its next start.`);
+  out.note(`Saved the change. ${app} is not running, so it applies at the next start.`);
   return EXIT.ok;
 }
 
@@ -42,7 +42,7 @@ export const ls: Run = async (invocation) => {
     ...Object.entries(settings.env).map(([name, value]) => `${name}=${value}`),
     ...settings.secrets.map((name) => `${name}=••••••`),
   ];
-  if (lines.length === 0) out.note('No variables are set.');
+  if (lines.length === 0) out.note('No environment variables are set.');
   if (lines.length > 0 || out.json) out.data(settings, () => lines.toSorted().join('\n'));
 };
 
@@ -65,14 +65,17 @@ export const setSecret: Run = async (invocation) => {
   // A remote `mesh` sends the contents of its local env file this way.
   const isImport = options['import'] === true;
   if ([envFile !== undefined, isImport, name !== ''].filter(Boolean).length !== 1)
-    throw cliError('MESH_ERR_CLI_USAGE', 'Give the name of a secret, or a file with --env-file.');
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      'Specify either the name of a secret or a file with --env-file.',
+    );
   if (envFile !== undefined || isImport) {
     const bytes = envFile === undefined ? await readStdin(SECRET_BYTES_MAX) : read(envFile);
     return configure(invocation, { secrets: variablesOf(bytes, envFile ?? 'stdin', out) });
   }
   const path = text(options['fromFile']);
   const ask = (): void => {
-    out.note(`Type or paste ${name}, then press Enter. It is not shown.`);
+    out.note(`Enter the value of ${name} (input is hidden):`);
   };
   const typed = process.stdin.isTTY ? readHidden : readStdin;
   const bytes = path === undefined ? await typed(SECRET_BYTES_MAX, ask) : read(path);
@@ -97,12 +100,12 @@ export function valueIn(
   const value = given.replace(/\n$/, '');
   const clean = trimmed(value);
   if (clean === value) return value;
-  const found = `${name} begins or ends with a space, an empty line or an unseen character`;
+  const found = `${name} begins or ends with a space, an empty line or an invisible character`;
   const isCleaned = isLine && !clean.includes('\n');
   out.warn(
     isCleaned
-      ? `${found}, which is left out. To keep it, pipe the value in without a line end.`
-      : `${found}. It is kept.`,
+      ? `${found}, which was removed. To keep it, pipe the value in without a trailing newline.`
+      : `${found}. The value is stored unchanged.`,
   );
   return isCleaned ? clean : value;
 }
@@ -112,10 +115,10 @@ function variablesOf(bytes: Buffer, source: string, out: Output): Record<string,
   for (const note of notes) out.warn(note);
   const names = Object.keys(variables);
   if (names.length === 0)
-    throw cliError('MESH_ERR_CLI_INPUT', `${source} has no lines NAME=VALUE.`);
-  if (names.includes('PORT')) out.note('PORT is left out: each instance gets one of its own.');
+    throw cliError('MESH_ERR_CLI_INPUT', `${source} contains no NAME=VALUE lines.`);
+  if (names.includes('PORT')) out.note('PORT was skipped: each instance is assigned its own port.');
   for (const name of names.filter((one) => one.startsWith('MESH_')))
-    out.warn(`${name} is left out: variables MESH_* are set by the mesh itself.`);
+    out.warn(`${name} was skipped: MESH_* variables are set by the mesh.`);
   return Object.fromEntries(
     Object.entries(variables).filter(([name]) => !/^(?:PORT$|MESH_)/.test(name)),
   );
@@ -125,7 +128,7 @@ function read(path: string): Buffer {
   try {
     return readFileSync(path);
   } catch (cause) {
-    throw cliError('MESH_ERR_CLI_INPUT', `${path} cannot be read.`, { cause });
+    throw cliError('MESH_ERR_CLI_INPUT', `Cannot read ${path}.`, { cause });
   }
 }
 
@@ -135,9 +138,9 @@ function secretIn(bytes: Buffer, source: string, isFile: boolean): string {
   try {
     return savedText(bytes, source, { isValue: true, keepsLineEnds: isFile });
   } catch (cause) {
-    throw cliError('MESH_ERR_CLI_INPUT', `${source} is no text: a secret is UTF-8.`, {
+    throw cliError('MESH_ERR_CLI_INPUT', `${source} is not valid text. Secrets must be UTF-8.`, {
       cause,
-      hint: 'Save it as UTF-8. Encode what is no text, such as by base64, and decode it in the app.',
+      hint: 'Save the file as UTF-8. Encode binary data, for example as base64, and decode it in the app.',
     });
   }
 }

@@ -37,10 +37,10 @@ const tookOf = ({ startedAt, endedAt }: JobRun): string =>
     : duration(Date.parse(endedAt) - Date.parse(startedAt));
 
 function outcomeOf({ startedAt, endedAt, exitCode, signal, failure, missed }: JobRun): string {
-  if (startedAt === null) return `left out ${counted(missed, 'time')}`;
+  if (startedAt === null) return `skipped ${counted(missed, 'time')}`;
   if (endedAt === null) return 'running';
   if (failure !== null) return failure;
-  return signal === null ? `exit code ${String(exitCode)}` : `ended by ${signal}`;
+  return signal === null ? `exit code ${String(exitCode)}` : `killed by ${signal}`;
 }
 
 const POLL_MS = 20;
@@ -90,7 +90,7 @@ async function followCommand(
   if (!out.json) output.copy();
   const last = await ended;
   if (out.json) out.data(last, () => '');
-  if (typeof last?.signal === 'string') out.note(`It was ended by ${last.signal}.`);
+  if (typeof last?.signal === 'string') out.note(`The job was killed by ${last.signal}.`);
   return (last?.exitCode ?? EXIT.failed) as ExitCode;
 }
 

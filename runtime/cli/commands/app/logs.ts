@@ -43,7 +43,7 @@ export const run: Run = async (invocation) => {
   const isAccess = options['access'] === true;
   const app = args['app'] ?? (isAccess ? undefined : await onlyApp(home));
   if (app !== undefined && !isName(app))
-    throw cliError('MESH_ERR_CLI_USAGE', `"${app}" is not the name of an app.`);
+    throw cliError('MESH_ERR_CLI_USAGE', `"${app}" is not a valid app name.`);
   const isFollowing = options['follow'] === true;
   const since = milliseconds(invocation, 'since', SINCE_MS_MAX);
   const most = since === undefined ? LINES_DEFAULT : TAIL_LINES_MAX;
@@ -83,9 +83,13 @@ async function onlyApp(home: string): Promise<string> {
   const apps = all.filter((app) => person === undefined || mayLook(person, app));
   const [only] = apps;
   if (only !== undefined && apps.length === 1) return only;
-  throw cliError('MESH_ERR_CLI_USAGE', 'Name an app, or ask for all requests with --access.', {
-    ...(apps.length > 0 && { hint: `There are ${apps.toSorted().join(', ')}.` }),
-  });
+  throw cliError(
+    'MESH_ERR_CLI_USAGE',
+    'Specify an app, or use --access to show the requests to all apps.',
+    {
+      ...(apps.length > 0 && { hint: `Available apps: ${apps.toSorted().join(', ')}.` }),
+    },
+  );
 }
 
 /** Notes the instances whose output in the requested period was cut off by the line limit. */
@@ -93,7 +97,7 @@ function noteCut(all: readonly LogLine[], lines: number, out: Output | undefined
   const found = new Map<string, number>();
   for (const { instance } of all) found.set(instance, (found.get(instance) ?? 0) + 1);
   for (const [instance, number] of found)
-    if (number === lines) out?.note(`Of ${instance} only the last ${lines} lines are shown.`);
+    if (number === lines) out?.note(`Only the last ${lines} lines of ${instance} are shown.`);
 }
 
 function instanceLogs(home: string, app: string, only: string | undefined): Source {

@@ -8,7 +8,8 @@ import { certificateText, hasIdentities } from '../../output/identity-text.ts';
 export const run: Run = async (invocation) => {
   const { home, out } = invocation;
   const rows = await noteMissing(invocation, connectControl(home).ps());
-  if (rows.length === 0) out.note('No instance runs. Deploy an app: mesh run shop ./shop');
+  if (rows.length === 0)
+    out.note('No instances are running. To deploy an app: mesh run shop ./shop');
   if (rows.length === 0 && !out.json) return;
   const { table } = await import('../../output/table.ts');
   const isCertified = hasIdentities(rows);

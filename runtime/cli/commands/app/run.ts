@@ -71,7 +71,10 @@ function rangeOf(invocation: Invocation): Pick<RunRequest, 'min' | 'max'> {
   const min = count(invocation, 'min', COUNTS);
   const max = count(invocation, 'max', COUNTS);
   if ((min ?? 1) > (max ?? Infinity))
-    throw cliError('MESH_ERR_CLI_USAGE', `--min ${String(min ?? 1)} is over --max ${String(max)}.`);
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      `--min ${String(min ?? 1)} is greater than --max ${String(max)}.`,
+    );
   return { ...(min === undefined ? {} : { min }), ...(max === undefined ? {} : { max }) };
 }
 
@@ -112,7 +115,10 @@ async function digestOf(invocation: Invocation, spore: string): Promise<string> 
   const { isDigestOrBeginning, publishedDigest } = await import('../../../deploy/digests.ts');
   if (isDigestOrBeginning(spore))
     return withDeployContext(invocation, (context) => publishedDigest(context, spore));
-  throw cliError('MESH_ERR_CLI_USAGE', `There is no file "${spore}", and it is not a digest.`);
+  throw cliError(
+    'MESH_ERR_CLI_USAGE',
+    `"${spore}" is neither an existing file nor a package digest.`,
+  );
 }
 
 /**
@@ -124,9 +130,15 @@ export async function hostsOf({ options }: Invocation): Promise<HostClaim[] | un
   const said = text(options['host']);
   if (said === undefined) {
     if (options['takeHost'] === true)
-      throw cliError('MESH_ERR_CLI_USAGE', '--take-host needs --host: it moves those hosts.');
+      throw cliError(
+        'MESH_ERR_CLI_USAGE',
+        '--take-host requires --host, which specifies the hosts to move.',
+      );
     if (path === undefined) return undefined;
-    throw cliError('MESH_ERR_CLI_USAGE', '--path needs --host: it is a path of that host.');
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      '--path requires --host, because the path applies to those hosts.',
+    );
   }
   return claimsOf(said, path);
 }
@@ -147,7 +159,7 @@ export async function claimsOf(said: string, path?: string): Promise<HostClaim[]
     if (claim.success) return claim.data;
     const [issue] = claim.error.issues;
     const option = issue?.path[0] === 'path' ? `--path "${path ?? ''}"` : `--host "${one}"`;
-    throw cliError('MESH_ERR_CLI_USAGE', `${option} ${issue?.message ?? 'is wrong'}.`);
+    throw cliError('MESH_ERR_CLI_USAGE', `${option} ${issue?.message ?? 'is invalid'}.`);
   });
   return [...new Map(claims.map((claim) => [claim.host, claim])).values()];
 }

@@ -30,7 +30,7 @@ export const run: Run = async (invocation) => {
   const control = connectControl(home);
   const { app } = args;
   const { logFailure, lastOverload } = await control.info();
-  if (logFailure !== undefined) out.note(`The mesh runs, but ${logFailureText(logFailure)}.`);
+  if (logFailure !== undefined) out.note(`The mesh is running, but ${logFailureText(logFailure)}.`);
   if (lastOverload !== undefined)
     out.note(`${duration(Date.now() - lastOverload.atMs)} ago: ${lastOverload.message}`);
   await noteFailingReceivers(control, out);
@@ -47,7 +47,7 @@ export const run: Run = async (invocation) => {
   const advice = adviceFor(status);
   if (advice !== undefined) out.note(advice);
   if (status.state === 'stopped')
-    out.note(`Run it again: mesh run ${status.app} ${shortDigest(status.plan.digest)}`);
+    out.note(`To start it again: mesh run ${status.app} ${shortDigest(status.plan.digest)}`);
 };
 
 async function noteBackup(control: ControlClient, out: Output): Promise<void> {
@@ -59,12 +59,12 @@ async function noteBackup(control: ControlClient, out: Output): Promise<void> {
     // An older runtime has no backups, and users with access to only some apps may not see their
     // status.
     if (!/_(?:UNKNOWN_ROUTE|ACCESS_REFUSED)$/.test(codeOf(error) ?? ''))
-      out.warn(`The backup status cannot be read: ${errorMessage(error)}`);
+      out.warn(`Cannot read the backup status: ${errorMessage(error)}`);
   }
 }
 
 function listApps(out: Output, apps: readonly Shown[]): void {
-  if (apps.length === 0) out.note('There are no apps. Deploy one: mesh run shop ./shop');
+  if (apps.length === 0) out.note('No apps are deployed. To deploy one: mesh run shop ./shop');
   if (apps.length === 0 && !out.json) return;
   const sorted = inUrgency(apps);
   const hasDisk = apps.some(({ disk }) => disk !== undefined);
@@ -120,7 +120,7 @@ function adviceFor({ app, state, why, plan, slots, deployments }: AppStatus): st
   // A deployed job: either a run has failed, or the job cannot run and the reason says what to do.
   if (state === 'failed' && plan.intent === 'run')
     return why?.includes(' run of ')
-      ? `See what it printed: mesh logs ${app}. Run it again: mesh job run ${app}`
+      ? `Check its logs: mesh logs ${app}. Run it again: mesh job run ${app}`
       : undefined;
   const reason = slots.find((slot) => slot.reason !== null)?.reason ?? deployments[0]?.reason;
   const last = deployments.find(({ outcome }) => outcome === 'succeeded');
@@ -129,7 +129,7 @@ function adviceFor({ app, state, why, plan, slots, deployments }: AppStatus): st
   );
   return (
     hintFor(reason ?? null).hint?.replaceAll(/\bAPP\b/g, app) ??
-    `See what it printed: mesh logs ${app}${isWorse ? `. The version before comes back with: mesh rollback ${app}` : ''}`
+    `Check its logs: mesh logs ${app}${isWorse ? `. Roll back to the previous version: mesh rollback ${app}` : ''}`
   );
 }
 
@@ -146,8 +146,9 @@ const stateText = (state: AppStatus['state']): string => state.replaceAll('_', '
 function certificateText(certificate: HostCertificate, nowMs: number): string {
   const { host, validUntil, problem, nextTryAt } = certificate;
   const until =
-    validUntil === null ? 'no certificate' : `certificate until ${validUntil.slice(0, 10)}`;
-  const next = nextTryAt === null ? '' : ` Next try in ${duration(Date.parse(nextTryAt) - nowMs)}.`;
+    validUntil === null ? 'no certificate' : `certificate valid until ${validUntil.slice(0, 10)}`;
+  const next =
+    nextTryAt === null ? '' : ` Next attempt in ${duration(Date.parse(nextTryAt) - nowMs)}.`;
   return `https://${host}: ${until}${problem === null ? '' : `: ${problem}.${next}`}`;
 }
 

@@ -4,32 +4,31 @@ import type { CommandSpec, OptionSpec } from '../../command.ts';
 export const APP = { name: '<app>', summary: 'name of the app' };
 /** Options of the commands that wait for a deployment. */
 const FOLLOW: readonly OptionSpec[] = [
-  { flags: '-d, --detach', summary: 'do not wait for the deployment to end' },
-  { flags: '--timeout <seconds>', summary: 'wait at most this long (default 600)' },
+  { flags: '-d, --detach', summary: 'do not wait for the deployment to finish' },
+  { flags: '--timeout <seconds>', summary: 'maximum time to wait (default 600)' },
 ];
 
 export const VARIABLE: OptionSpec = {
   flags: '-e, --env <NAME=VALUE>',
-  summary: 'variable for this run only (default: see `mesh env`)',
+  summary: 'environment variable for this run only (to keep one, use `mesh env`)',
   isRepeated: true,
 };
 
 const TARGET = {
   name: '[target]',
   summary:
-    'folder, USER@MACHINE:FOLDER or s3:HOST/BUCKET (default: that of the last backup); its passphrase is typed or read from stdin',
+    'folder, USER@HOST:FOLDER or s3:HOST/BUCKET (default: the last target); the passphrase is prompted for or read from stdin',
 };
 
 export const APP_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'run',
-    summary: 'deploy a folder or a program, and wait until it serves',
+    summary: 'deploy a folder or program and wait until it is healthy',
     args: [
       APP,
       {
         name: '<source>',
-        summary:
-          'folder, script, executable or jar; or a package: its file, or the digest of a published one',
+        summary: 'folder, script, executable, jar, package file, or digest of a published package',
       },
     ],
     options: [
@@ -45,39 +44,39 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
       },
       {
         flags: '--host <name>',
-        summary: 'host to answer at: shop.example.com, *.example.com, none (default: unchanged)',
+        summary: 'domain to serve: shop.example.com, *.example.com or none (default: unchanged)',
         isList: true,
       },
       VARIABLE,
       {
         flags: '--path <path>',
         summary:
-          'answer below this path of the hosts only, such as /api; this prefix is cut off, unless mesh.json has edge.keepPath',
+          'serve only this path prefix of the hosts, such as /api; the prefix is stripped unless mesh.json sets edge.keepPath',
       },
       {
         flags: '--process <name>',
-        summary: 'run only this line of the Procfile (default: all of them)',
+        summary: 'run only this Procfile process (default: all)',
       },
       {
         flags: '--take-host',
-        summary: 'move the hosts from the apps that have them, once it serves',
+        summary: 'take the hosts over from other apps once this app is healthy',
       },
       { flags: '--any-name', summary: 'allow a package whose name is not APP' },
       {
         flags: '--origin <json>',
-        summary: 'who deploys it, and from which commit, as `mesh` on another machine says it',
+        summary: 'user and commit of the deployment, as reported by a remote `mesh`',
         isHidden: true,
       },
       { flags: '--older', summary: 'allow a package that is older than the deployed one' },
       {
         flags: '--max-instances <count>',
-        summary: 'budget: most instances that the app may ever have',
+        summary: 'resource limit: maximum number of instances the app may ever have',
       },
       {
         flags: '--cpu <milli>',
-        summary: 'budget: processor time of all instances, in thousandths of a core',
+        summary: 'resource limit: total CPU of all instances, in thousandths of a core',
       },
-      { flags: '--memory <mb>', summary: 'budget: memory of all instances, in MiB' },
+      { flags: '--memory <mb>', summary: 'resource limit: total memory of all instances, in MiB' },
       ...FOLLOW,
       { flags: '-f, --follow', summary: 'with --json: print a line for each step' },
     ],
@@ -96,42 +95,45 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'top',
-    summary: 'show CPU, memory and disk of the instances',
+    summary: 'show the CPU, memory and disk usage of instances',
     load: async () => (await import('./top.ts')).run,
   },
   {
     name: 'traffic',
-    summary: 'sum the visitors, pages and errors of an app, by the hour or by the day',
+    summary: "show an app's visitors, page views and errors by hour or day",
     args: [APP],
-    options: [{ flags: '--since <time>', summary: 'how far back, at most 5w (default 24h)' }],
+    options: [{ flags: '--since <time>', summary: 'period to show, at most 5w (default 24h)' }],
     examples: ['mesh traffic shop --since 7d'],
     load: async () => (await import('./traffic.ts')).run,
   },
   {
     name: 'status',
-    summary: 'show the state of all apps, or of one in detail',
+    summary: 'show the status of all apps, or of one in detail',
     args: [{ name: '[app]', summary: 'name of the app (default all)' }],
     load: async () => (await import('./status.ts')).run,
   },
   {
     name: 'history',
-    summary: 'list the deployments of an app: who, what changed, and how they ended',
+    summary: "list an app's deployments with their author, changes and outcome",
     args: [APP],
     load: async () => (await import('./app.ts')).history,
   },
   {
     name: 'logs',
-    summary: 'print the logs of an app, or the requests to it',
+    summary: "print an app's logs or its access log",
     args: [
-      { name: '[app]', summary: 'name of the app (default: the only one; with --access all)' },
+      {
+        name: '[app]',
+        summary: 'name of the app (default: the only app, or all apps with --access)',
+      },
     ],
     options: [
-      { flags: '--access', summary: 'print the access log: a line for each request' },
+      { flags: '--access', summary: 'print the access log, with one line per request' },
       { flags: '-f, --follow', summary: 'keep printing new lines' },
       { flags: '-n, --lines <count>', summary: 'number of lines per instance (default 50)' },
       {
         flags: '--since <time>',
-        summary: 'print what was written in the last 30s, 10m or 2h',
+        summary: 'print lines from this period, such as 30s, 10m or 2h',
       },
       { flags: '--instance <instance>', summary: 'print only the log of this instance' },
     ],
@@ -145,18 +147,20 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'rollback',
-    summary: 'deploy the previous version again, or that of a generation',
+    summary: 'roll back to the previous version or to a given generation',
     args: [
       APP,
       {
         name: '[generation]',
-        summary: 'number from `mesh history` (default: the last success with another digest)',
+        summary:
+          'number from `mesh history` (default: the last successful deployment of another package)',
       },
     ],
     options: [
       {
         flags: '--settings',
-        summary: 'also take back variables and secrets as they were then (default: they stay)',
+        summary:
+          'also roll back environment variables and secrets (default: keep the current ones)',
       },
       ...FOLLOW,
     ],
@@ -168,7 +172,10 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
     summary: 'change the number of instances',
     args: [APP, { name: '[count]', summary: 'number of instances' }],
     options: [
-      { flags: '--min <count>', summary: 'minimum number of instances, in place of the argument' },
+      {
+        flags: '--min <count>',
+        summary: 'minimum number of instances (alternative to the argument)',
+      },
       { flags: '--max <count>', summary: 'maximum number of instances (default: the minimum)' },
       ...FOLLOW,
     ],
@@ -192,12 +199,12 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
     name: 'rm',
     summary: 'stop an app and delete it, with its history and logs',
     args: [APP],
-    options: [{ flags: '--data', summary: 'also delete the data that it keeps' }],
+    options: [{ flags: '--data', summary: "also delete the app's persistent data" }],
     load: async () => (await import('./app.ts')).rm,
   },
   {
     name: 'env set',
-    summary: 'set variables of an app; a running one is deployed again with them',
+    summary: 'set environment variables, and redeploy the app if it is running',
     args: [APP, { name: '<variables...>', summary: 'NAME=VALUE' }],
     options: FOLLOW,
     examples: ['mesh env set shop LOG=debug REGION=eu'],
@@ -205,19 +212,19 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'env ls',
-    summary: 'list the variables and the names of the secrets of an app',
+    summary: "list an app's environment variables and secret names",
     args: [APP],
     options: [
       {
         flags: '--generation <number>',
-        summary: 'as they were then, by the number in `mesh history`',
+        summary: 'show the values of this generation from `mesh history`',
       },
     ],
     load: async () => (await import('./env.ts')).ls,
   },
   {
     name: 'env rm',
-    summary: 'remove variables or secrets of an app',
+    summary: 'remove environment variables or secrets',
     args: [APP, { name: '<names...>', summary: 'names of variables or secrets' }],
     options: FOLLOW,
     examples: ['mesh env rm shop LOG'],
@@ -225,13 +232,16 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'secret set',
-    summary: 'set a secret of an app, typed or read from stdin',
-    args: [APP, { name: '[name]', summary: 'name of the variable that it is given as' }],
+    summary: 'set a secret from a prompt, stdin or a file',
+    args: [
+      APP,
+      { name: '[name]', summary: 'name of the environment variable that holds the secret' },
+    ],
     options: [
-      { flags: '--env-file <file>', summary: 'set all variables of a file such as .env' },
-      { flags: '--import', summary: 'set all variables of lines NAME=VALUE on stdin' },
-      { flags: '--from-file <file>', summary: 'read it from a file' },
-      { flags: '--as-file', summary: 'give it as a file; the variable has the path' },
+      { flags: '--env-file <file>', summary: 'import every variable in a file such as .env' },
+      { flags: '--import', summary: 'import NAME=VALUE lines from stdin' },
+      { flags: '--from-file <file>', summary: 'read the value from a file' },
+      { flags: '--as-file', summary: 'provide the secret as a file; the variable holds its path' },
       ...FOLLOW,
     ],
     examples: [
@@ -244,14 +254,14 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'exec',
-    summary: 'run a command once in the environment of an app',
+    summary: "run a one-off command in an app's environment",
     args: [APP, { name: '<command...>', summary: 'program and arguments, after --' }],
     examples: ['mesh exec shop -- node migrate.js', 'mesh exec shop -- bash'],
     load: async () => (await import('./exec.ts')).run,
   },
   {
     name: 'job ls',
-    summary: 'show when a job runs next, and what came of its last runs',
+    summary: "show a cron job's next run and recent results",
     args: [APP],
     load: async () => (await import('./job.ts')).ls,
   },
@@ -263,7 +273,7 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'data export',
-    summary: 'save the data of an app as a .tar.gz, also while it runs',
+    summary: "export an app's data as a .tar.gz, even while it is running",
     args: [APP],
     options: [
       {
@@ -276,34 +286,34 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'data import',
-    summary: 'replace the data of an app; a running one is stopped meanwhile',
-    args: [APP, { name: '<file>', summary: 'file made by `mesh data export`' }],
+    summary: "replace an app's data; the app is stopped during the import",
+    args: [APP, { name: '<file>', summary: 'file created by `mesh data export`' }],
     options: FOLLOW.slice(1),
     examples: ['mesh data import shop backup.tar.gz'],
     load: async () => (await import('./data.ts')).importData,
   },
   {
     name: 'data move',
-    summary: 'move an app that keeps data to another machine; it is stopped meanwhile',
-    args: [APP, { name: '<machine>', summary: 'name from `mesh node ls`' }],
+    summary: 'move an app and its data to another server; the app is stopped during the move',
+    args: [APP, { name: '<machine>', summary: 'server name from `mesh node ls`' }],
     examples: ['mesh data move shop beta'],
     load: async () => (await import('./data.ts')).move,
   },
   {
     name: 'data init',
-    summary: 'let an app whose data is missing begin with an empty folder',
+    summary: 'start an app whose data is missing with an empty volume',
     args: [APP],
     load: async () => (await import('./data.ts')).init,
   },
   {
     name: 'backup',
-    summary: 'save the whole mesh with the data of its apps, encrypted',
+    summary: 'create an encrypted backup of the mesh and all app data',
     args: [TARGET],
     options: [
-      { flags: '--schedule <cron>', summary: 'repeat it at these times, or no more: off' },
+      { flags: '--schedule <cron>', summary: 'back up on this cron schedule; "off" disables it' },
       {
         flags: '--time-zone <zone>',
-        summary: 'of the schedule, such as Europe/Berlin (default UTC)',
+        summary: 'time zone of the schedule, such as Europe/Berlin (default UTC)',
       },
     ],
     examples: [
@@ -321,11 +331,11 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'restore',
-    summary: 'bring back a mesh on an empty machine, or the data of one app',
+    summary: "restore a mesh on an empty server, or one app's data",
     args: [TARGET],
     options: [
       { flags: '--id <id>', summary: 'backup from `mesh backup ls` (default: the newest)' },
-      { flags: '--app <app>', summary: 'only replace the data of this app, in the running mesh' },
+      { flags: '--app <app>', summary: "restore only this app's data, into the running mesh" },
     ],
     examples: ['mesh restore /mnt/backup', 'mesh restore --app shop --id 3f2a1bc4'],
     load: async () => (await import('./backup.ts')).restore,

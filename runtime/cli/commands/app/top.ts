@@ -66,7 +66,7 @@ export const run: Run = async ({ home, out }) => {
         clearScreenDown(process.stdout);
       }
       noteSilent(out, now.silent);
-      if (usage.length === 0) out.note('No instance runs.');
+      if (usage.length === 0) out.note('No instances are running.');
       if (usage.length > 0 || out.json)
         out.data(usage, (rows) =>
           textOf(isLive ? rows.slice(0, linesFree(now.silent.length)) : rows),

@@ -19,7 +19,7 @@ export const run: Run = async (invocation) => {
   out.data(traffic, () => textOf(traffic, sinceMs > DAY_MS));
   noteSilent(out, traffic.silent);
   if (!traffic.countsVisits)
-    out.note('The access log is off, so visitors and pages are not counted.');
+    out.note('The access log is disabled, so visitors and page views are not counted.');
 };
 
 /**

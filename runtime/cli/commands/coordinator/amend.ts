@@ -54,7 +54,7 @@ export const allow: Run = async (invocation) => {
   const { isNew, transition, next } = await amend(invocation, manifest, change, ['allow', given]);
   const result = { manifest: path, identity: digest, app, isNew };
   out.data({ ...result, ...(transition && { transition }) }, () => digest);
-  out.note(`${path} names ${app} (${shortDigest(digest)})${isNew ? '' : ' already'}. ${next}`);
+  out.note(`${path} ${isNew ? 'now' : 'already'} allows ${app} (${shortDigest(digest)}). ${next}`);
 };
 
 async function verified(given: string, home: string) {
@@ -70,8 +70,8 @@ async function verified(given: string, home: string) {
   if (report.ok && report.manifest) return { digest: report.digest, app: report.manifest.name };
   throw cliError(
     'MESH_ERR_CLI_VERIFICATION_FAILED',
-    `${given} was not added, because its verification failed.`,
-    { hint: `See why with \`mesh verify ${shellWord(given)}\`.`, details: { report } },
+    `${given} was not added, because it failed verification.`,
+    { hint: `For details, run \`mesh verify ${shellWord(given)}\`.`, details: { report } },
   );
 }
 
@@ -83,7 +83,10 @@ export const addOwner: Run = async (invocation) => {
   const { args, out } = invocation;
   const kind = args['kind'] ?? '';
   if (kind !== 'seed-share' && kind !== 'workload')
-    throw cliError('MESH_ERR_CLI_USAGE', `An owner is "seed-share" or "workload", not "${kind}".`);
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      `The kind of owner must be "seed-share" or "workload", not "${kind}".`,
+    );
   const owner: Owner = `${kind}-owner`;
   const path = manifestPathOf(invocation);
   const { manifest } = readManifestFile(path);
@@ -99,7 +102,7 @@ export const addOwner: Run = async (invocation) => {
   const { isNew, transition, next } = await amend(invocation, manifest, change, again);
   out.data({ manifest: path, key, isNew, ...(transition && { transition }) }, () => key);
   out.note(
-    `${path} names the key ${key}${isNew ? '' : ' already'}. Keep a copy elsewhere. ${next}`,
+    `${path} ${isNew ? 'now' : 'already'} lists the key ${key}. Keep a copy of the key elsewhere. ${next}`,
   );
 };
 
@@ -204,15 +207,17 @@ async function nextStep(
 ): Promise<string> {
   const path = manifestPathOf(invocation);
   const inForce = await lastKnown(invocation);
-  if (inForce === undefined) return `Set it: ${commandFor(invocation, ['set-manifest', path])}`;
-  if (change(inForce.manifest) === undefined) return 'So does the manifest in force.';
+  if (inForce === undefined)
+    return `To apply it: ${commandFor(invocation, ['set-manifest', path])}`;
+  if (change(inForce.manifest) === undefined)
+    return 'The active manifest already includes this entry.';
   const set = commandFor(invocation, ['set-manifest', path, '--previous', inForce.transition]);
-  if (contains(wanted, inForce.manifest)) return `Set it: ${set}`;
+  if (contains(wanted, inForce.manifest)) return `To apply it: ${set}`;
   const file = invocation.options['manifest'] === undefined ? [] : ['--manifest', path];
   return [
-    'The manifest in force says things that this file does not.',
-    `To add only this to it: ${commandFor(invocation, [...again, '--set', ...file])}`,
-    `To replace it by the file: ${set}`,
+    'The active manifest has entries that this file lacks.',
+    `To add only this entry: ${commandFor(invocation, [...again, '--set', ...file])}`,
+    `To replace the active manifest with the file: ${set}`,
   ].join('\n');
 }
 
@@ -230,7 +235,10 @@ async function setChange(invocation: Invocation, wanted: MeshManifest, change: C
   const inForce = await inForceAt(client);
   const next = inForce ? change(inForce.manifest) : wanted;
   if (next === undefined)
-    return { transition: inForce?.transition ?? '', next: 'So does the manifest in force.' };
+    return {
+      transition: inForce?.transition ?? '',
+      next: 'The active manifest already includes this entry.',
+    };
   const { answer, files } = await setAndKeep(client, {
     folder,
     shares: join(folder, 'seed-shares'),
@@ -243,6 +251,6 @@ async function setChange(invocation: Invocation, wanted: MeshManifest, change: C
   const shares = hasNewShares ? files.map(({ path }) => `\nSeed share: ${path}`) : [];
   return {
     transition: Buffer.from(answer.transitionHash).toString('hex'),
-    next: `It is in force: generation ${String(answer.generation)}.${shares.join('')}`,
+    next: `The change is active as generation ${String(answer.generation)}.${shares.join('')}`,
   };
 }

@@ -29,11 +29,10 @@ function parse(file: string, bytes: Uint8Array) {
     const text = trimmedLines(savedText(bytes, file, { isLenient: true })).join('\n');
     return certificatesIn(text.includes('-----BEGIN') ? Buffer.from(text) : bytes);
   } catch (cause) {
-    throw cliError(
-      'MESH_ERR_CLI_INPUT',
-      `Reading ${file}: it is not a certificate in PEM or DER.`,
-      { cause, hint: 'Name a file with certificates, as MESH_CERT_FILE is.' },
-    );
+    throw cliError('MESH_ERR_CLI_INPUT', `${file} is not a certificate in PEM or DER format.`, {
+      cause,
+      hint: 'Specify a certificate file, such as the one in MESH_CERT_FILE.',
+    });
   }
 }
 
@@ -41,7 +40,7 @@ function textOf(one: ShownCertificate, index: number): string {
   const left = Date.parse(one.notAfter) - Date.now();
   const validity = one.isValidNow
     ? `until ${one.notAfter}, ${duration(left)} left`
-    : paint(process.stdout, 'red', `not now: ${one.notBefore} to ${one.notAfter}`);
+    : paint(process.stdout, 'red', `not currently valid: ${one.notBefore} to ${one.notAfter}`);
   const rows: readonly (readonly [string, string | null])[] = [
     ['subject', one.subject],
     ['kind', one.kind ?? 'not a mesh certificate'],
