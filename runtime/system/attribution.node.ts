@@ -14,9 +14,9 @@ const isTaken = (error: unknown): boolean => {
 };
 
 /**
- * While a tree runs, uncaught exceptions come here first; Node then tells no `uncaughtException`
- * listener, so those without an owner are handed on by hand. With nobody to hand them to, the
- * process ends as it would have.
+ * Receives uncaught exceptions while a tree runs. Node then skips the `uncaughtException`
+ * listeners, so this function forwards errors that no actor owns. If there are no listeners, the
+ * process crashes as it normally would.
  */
 function onException(error: Error): void {
   if (isTaken(error)) return;
@@ -33,7 +33,10 @@ function onRejection(reason: unknown): void {
   throw reason;
 }
 
-/** A resource puts back the context before it; `owners.run` would make a second one for that. */
+/**
+ * An AsyncResource restores the previous context itself. `owners.run` would allocate a second
+ * context to do that.
+ */
 const RESOURCE = { requireManualDestroy: true };
 
 function scopeFromHere(owner: object): AsyncResource {
@@ -48,8 +51,8 @@ interface Frames {
 }
 
 /**
- * No public API compares two contexts or makes an empty one, so this finds the class through the frame that a resource
- * stores. The result is undefined in a runtime that works differently.
+ * No public API compares two contexts or creates an empty one, so this finds the class through the
+ * frame that a resource stores. The result is undefined in a runtime that works differently.
  */
 const frames = owners.run({}, (): Frames | undefined => {
   const resource = new AsyncResource('Actor', RESOURCE) as AsyncResource &
@@ -99,7 +102,7 @@ function contextsByFrames(of: Frames): Contexts {
   };
 }
 
-/** Every event gets a context of its own, which is slower but correct. */
+/** The fallback: every event gets its own context, which is slower but correct. */
 const contextsByResources = (): Contexts => ({
   scope: (owner) =>
     new AsyncResource('Actor', RESOURCE).runInAsyncScope(scopeFromHere, undefined, owner),
@@ -109,8 +112,9 @@ const contextsByResources = (): Contexts => ({
 });
 
 /**
- * Attributes errors by Node's asynchronous context. It hooks the process only while a tree listens,
- * and not at all where another capture callback is set (then such errors stay nobody's).
+ * Attributes errors to actors through Node's asynchronous context. The process hooks are installed
+ * only while a tree is listening. If another capture callback is already set, uncaught exceptions
+ * are not attributed.
  */
 export const nodeAttribution: Required<AsyncAttribution> = {
   ...(frames ? contextsByFrames(frames) : contextsByResources()),

@@ -1,15 +1,15 @@
 import { readFileSync } from 'node:fs';
 import { uptime } from 'node:os';
 
-/** A moment that no setting of the clock changes. */
+/** A timestamp that is unaffected by changes to the system clock. */
 export interface BootTime {
-  /** Changes with each start of the machine. */
+  /** Changes on every boot. */
   readonly bootId: string;
-  /** Since that start, with the time that it slept. */
+  /** Time since boot, including time spent suspended. */
   readonly ms: number;
 }
 
-/** Null where the system does not tell one start from another. */
+/** Returns null if the operating system has no boot ID. */
 export function bootTime(): BootTime | null {
   try {
     const bootId = readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim();

@@ -3,9 +3,9 @@ import canonicalize from 'canonicalize';
 const utf8 = new TextEncoder();
 
 /**
- * The RFC 8785 (JCS) form of a JSON value: sorted keys, no white space, ECMAScript numbers. Throws a
- * plain error for what JSON cannot say, which is a fault of the program: values come from the strict
- * parser or from a schema.
+ * Returns the RFC 8785 (JCS) form of a JSON value: sorted keys, no whitespace, ECMAScript numbers.
+ * Throws a plain error if JSON cannot represent the value. That is a programming error, because
+ * values come from the strict parser or from a schema.
  */
 export function canonicalJson(value: unknown): string {
   const text = canonicalize(value);

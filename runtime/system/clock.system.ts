@@ -1,10 +1,12 @@
 import { performance } from 'node:perf_hooks';
 import type { Clock } from '../../machines/kernel/clock.ts';
 
-/** Longest delay that Node's timers take, 24.8 days; a longer one would fire at once. */
+/**
+ * The longest delay that Node's timers support (24.8 days). A longer one would fire immediately.
+ */
 const DELAY_MS_MAX = 2 ** 31 - 1;
 
-/** A delay that needs several of Node's timers, one after the other. */
+/** Chains several Node timers to cover a longer delay. */
 class LongTimer {
   #timer: NodeJS.Timeout;
 
@@ -24,7 +26,7 @@ class LongTimer {
   }
 }
 
-/** The machine's own time. */
+/** The real system clock. */
 export const systemClock: Clock = {
   now: () => Date.now(),
   monotonicNow: () => performance.now(),

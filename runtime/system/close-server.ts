@@ -1,6 +1,6 @@
 import type { Server } from 'node:http';
 
-/** Ends a server with all of its connections. */
+/** Closes a server and all of its connections. */
 export async function closeServer(server: Server): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>();
   server.close(() => resolve());

@@ -1,8 +1,11 @@
 import { cpus } from 'node:os';
 
-/** How far back it looks: over two looks that are ten seconds apart. */
+/** The averaging window. It covers two samples taken ten seconds apart. */
 const WINDOW_MS = 15_000;
-/** The kernel counts in steps of 10 ms, so a shorter time says little. */
+/**
+ * The minimum time between samples. The kernel counts in 10 ms ticks, so shorter intervals are
+ * noisy.
+ */
 const SPACING_MS = 900;
 
 interface Look {
@@ -11,12 +14,15 @@ interface Look {
   readonly allMs: number;
 }
 
-/** The processor time that this machine spends, whoever takes it. */
+/** Measures this server's CPU usage across all processes. */
 export class CpuLoad {
   #looks: readonly Look[] = [];
   readonly cores = cpus().length;
 
-  /** Percent of all cores since the oldest look of the last seconds; null at the first one. */
+  /**
+   * Returns the usage of all cores, in percent, since the oldest sample in the window. Returns null
+   * for the first sample.
+   */
   percent(atMs: number): number | null {
     const kept = this.#looks.filter((look) => atMs - look.atMs <= WINDOW_MS);
     const times = cpus().map((core) => core.times);

@@ -9,7 +9,7 @@ import {
 } from '../../machines/kernel/coded-error.ts';
 import { sporeError, type SporeErrorCode } from '../../machines/workload/spore-errors.ts';
 
-/** What the operating system says when there is no room: the disk, the quota, or the file's limit. */
+/** The errno codes for a full disk, an exceeded quota and the file size limit. */
 const NO_SPACE = new Set(['ENOSPC', 'EDQUOT', 'EFBIG']);
 
 export const isNoSpace = (error: unknown): boolean => NO_SPACE.has(codeOf(error) ?? '');
@@ -35,7 +35,10 @@ export const FILE_ERRORS = {
 
 export const fileError = errorsOf(FILE_ERRORS);
 
-/** The coded error for a failure of the operating system while writing. Coded errors pass unchanged. */
+/**
+ * Wraps an operating system error from a write in a coded error. Coded errors pass through
+ * unchanged.
+ */
 export function fileFailure(attempted: string, cause: unknown): CodedError {
   if (cause instanceof CodedError) return cause;
   const errno = codeOf(cause) ?? '';
@@ -45,7 +48,10 @@ export function fileFailure(attempted: string, cause: unknown): CodedError {
     : fileError('MESH_ERR_FILE_WRITE', `${attempted} failed${errno && ` with ${errno}`}.`, options);
 }
 
-/** As `fileFailure`, for the files of a spore: MESH_ERR_SPORE_NO_SPACE, else `code`. */
+/**
+ * Like `fileFailure`, but for package files. Uses MESH_ERR_SPORE_NO_SPACE for a full disk, and
+ * otherwise `code`.
+ */
 export function writeFailure(
   attempted: string,
   cause: unknown,
@@ -59,7 +65,7 @@ export function writeFailure(
   });
 }
 
-/** Makes a rename or removal in `folder` survive a loss of power. */
+/** Makes a rename or removal in `folder` survive a power loss. */
 export async function syncFolder(folder: string): Promise<void> {
   const handle = await open(folder, 'r');
   try {
@@ -70,15 +76,18 @@ export async function syncFolder(folder: string): Promise<void> {
 }
 
 export interface WriteOptions {
-  /** Permissions of a new file; default 0644, less the umask. */
+  /** The permissions of a new file, before the umask is applied. Default: 0644. */
   readonly mode?: number;
-  /** For a file of spores: as of `writeFailure`. Default: MESH_ERR_FILE_WRITE and _NO_SPACE. */
+  /**
+   * The error code for a package file (see `writeFailure`). Default: MESH_ERR_FILE_WRITE or
+   * MESH_ERR_FILE_NO_SPACE.
+   */
   readonly code?: SporeErrorCode;
 }
 
 /**
- * Writes a file whole or not at all: a temporary file beside it, fsync, rename, fsync of the folder.
- * `write` gets the open file and its temporary path.
+ * Writes a file atomically: writes a temporary file in the same directory, fsyncs it, renames it
+ * and fsyncs the directory. `write` receives the open file and its temporary path.
  */
 export async function writeAtomically<Result>(
   path: string,

@@ -1,22 +1,24 @@
 /**
- * Ed25519 verification (RFC 8032 §5.1.7), strict: two peers that disagree on one signature would
- * hold different stores for ever, so what counts as valid is decided here, before any library.
+ * Strict Ed25519 verification (RFC 8032 §5.1.7). If two peers disagreed on one signature, their
+ * stores would diverge forever, so this module decides what is valid before it calls a library.
  *
  * Both engines compare the encoding of R (no cofactor), so with the pre-check they accept the same
- * set, mixed-order points included. A differential spec holds them to it.
+ * signatures, including mixed-order points. A differential spec verifies this.
  */
 import { createPublicKey, verify, type KeyObject } from 'node:crypto';
 import { createRequire } from 'node:module';
 
-/** `sodium` is about 2.4 times as fast; `node` is there wherever Node is. */
+/** `sodium` is about 2.4 times as fast. `node` is always available. */
 export type Ed25519Engine = 'sodium' | 'node';
 
 export const PUBLIC_KEY_BYTES = 32;
 
-/** Bytes of a signature: the point R, then the scalar S. */
+/** The length of a signature: the point R, then the scalar S. */
 export const SIGNATURE_BYTES = 64;
 
-/** Parsed keys kept by the `node` engine: parsing one costs half as much as a verification. */
+/**
+ * The size of the `node` engine's key cache. Parsing a key costs half as much as a verification.
+ */
 const CACHED_KEYS_MAX = 1024;
 
 /** The group order L = 2^252 + 27742317777372353535851937790883648493, little-endian. */
@@ -54,13 +56,13 @@ const ENGINES: Record<Ed25519Engine, Verify | undefined> = {
   node: verifyByNode,
 };
 
-/** The engine that `verifyEd25519` uses when none is named: the fastest that loads here. */
+/** The default engine for `verifyEd25519`: the fastest one that loads on this platform. */
 export const defaultEngine: Ed25519Engine = sodium === undefined ? 'node' : 'sodium';
 
 /**
- * Whether `signature` is `publicKey`'s over `message`; anything malformed is `false`. Rejected are
- * other lengths than 32 and 64 bytes, A or R with y ≥ p or of small order, and S ≥ L. `engine`
- * falls back to `node` where libsodium does not load.
+ * Verifies `signature` over `message` with `publicKey`. Returns false for malformed input: lengths
+ * other than 32 and 64 bytes, A or R with y ≥ p or of small order, and S ≥ L. `engine` falls back
+ * to `node` if libsodium does not load.
  */
 export function verifyEd25519(
   publicKey: Uint8Array,
@@ -74,7 +76,7 @@ export function verifyEd25519(
   return (ENGINES[engine] ?? verifyByNode)(key, unshared(message), sig);
 }
 
-/** The pre-check alone: lengths, canonical A and R of large order, S < L. */
+/** Runs only the pre-check: correct lengths, canonical A and R of large order, and S < L. */
 export function isWellFormed(publicKey: Uint8Array, signature: Uint8Array): boolean {
   return (
     publicKey.length === PUBLIC_KEY_BYTES &&
@@ -85,11 +87,11 @@ export function isWellFormed(publicKey: Uint8Array, signature: Uint8Array): bool
   );
 }
 
-/** Whether a public key counts: 32 bytes, canonical, of large order. */
+/** Whether a public key is valid: 32 bytes, canonical and of large order. */
 export const isAcceptableKey = (publicKey: Uint8Array): boolean =>
   publicKey.length === PUBLIC_KEY_BYTES && isAcceptablePoint(publicKey);
 
-/** Looks at the first 32 bytes: y below p = 2^255 - 19, and not a point of small order. */
+/** Checks that the first 32 bytes encode y below p = 2^255 - 19, and not a point of small order. */
 function isAcceptablePoint(bytes: Uint8Array): boolean {
   return isBelowPrime(bytes) && !SMALL_ORDER_Y.some((y) => hasY(bytes, y));
 }
@@ -106,7 +108,9 @@ function hasY(bytes: Uint8Array, y: Uint8Array): boolean {
   return true;
 }
 
-/** S, the last 32 bytes, is below L: otherwise S + L would be a second valid signature. */
+/**
+ * Checks that S (the last 32 bytes) is below L. Otherwise S + L would be a second valid signature.
+ */
 function isReducedScalar(signature: Uint8Array): boolean {
   for (let index = 31; index >= 0; index--) {
     const digit = at(signature, 32 + index);
@@ -118,7 +122,10 @@ function isReducedScalar(signature: Uint8Array): boolean {
 
 const at = (bytes: Uint8Array, index: number): number => bytes[index] ?? 0;
 
-/** Shared memory could change between check and use, and libsodium's binding does not take it. */
+/**
+ * Copies shared memory, which could change between check and use and which libsodium's binding
+ * rejects.
+ */
 function unshared(bytes: Uint8Array): Uint8Array {
   return bytes.buffer instanceof ArrayBuffer ? bytes : Uint8Array.from(bytes);
 }
@@ -127,7 +134,8 @@ function loadSodium(): Sodium | undefined {
   try {
     return createRequire(import.meta.url)('sodium-native') as Sodium;
   } catch {
-    // No prebuilt library for this platform: the node engine gives the same verdicts, slower.
+    // There is no prebuilt library for this platform. The node engine gives the same results, more
+    // slowly.
     return undefined;
   }
 }

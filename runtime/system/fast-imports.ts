@@ -5,11 +5,12 @@ const LARGE_PACKAGE =
   /\/node_modules\/(zod|execa|@bufbuild\/protobuf|@connectrpc\/[\w-]+)\/(?!.*node_modules)/;
 
 /**
- * For each import, Node looks for the file, its symbolic links and its package.json, which takes a sixth of the time of a
- * short command. Our own modules and those of the large packages are always where their imports say.
+ * Skips Node's lookup of the file, its symlinks and its package.json on each import, which takes a
+ * sixth of a short command's run time. Our own modules and those of the large packages are always
+ * at the imported path.
  */
 export function resolveKnownModulesDirectly(): void {
-  // Yarn's Plug'n'Play reads from archives with hooks of its own.
+  // Yarn Plug'n'Play uses its own hooks to read from archives.
   if (process.versions['pnp'] !== undefined) return;
   const own = ['machines', 'supervisor', 'actors', 'runtime'].map(
     (folder) => new URL(`../../${folder}/`, import.meta.url).href,

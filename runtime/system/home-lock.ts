@@ -6,8 +6,9 @@ import { controlError } from './socket/errors.ts';
 import { tryLock, type FileLock } from './sqlite/file-lock.sqlite.ts';
 
 /**
- * Takes the right to run a mesh in this state folder, or rejects at once with
- * MESH_ERR_CONTROL_ALREADY_RUNNING, or MESH_ERR_CONTROL_COPY. It ends with the process, also after SIGKILL.
+ * Locks the state directory so that only one mesh runs in it. Throws
+ * MESH_ERR_CONTROL_ALREADY_RUNNING or MESH_ERR_CONTROL_COPY without waiting. The lock is released
+ * when the process exits, even after SIGKILL.
  */
 export function lockHome(home: string): FileLock {
   const paths = ensureHome(home);
@@ -47,7 +48,7 @@ function pidIn(path: string): number | null {
     const pid = Number(readFileSync(path, 'utf8').trim());
     return Number.isSafeInteger(pid) && pid > 0 ? pid : null;
   } catch {
-    // The holder has not written it yet; the refusal is complete without it.
+    // The lock holder has not written its PID yet. The error is still useful without it.
     return null;
   }
 }

@@ -1,10 +1,12 @@
 /**
- * Where a state folder was used last, and by which release: `home.json`. A folder that was copied, for a backup that
- * somebody tries out, says another place than its own; the processes and data of its original are not its own.
+ * `home.json` records the path at which a state directory was last used, and by which release. In a
+ * copy, such as a backup restored for testing, the recorded path differs from the real one. A copy
+ * must not touch the original's processes or data.
  *
  * `{ "kind": "MeshHome", "version": 1, "path": "/var/lib/mesh", "release": "0.1.0 (1a2b3c4d)" }`
  *
- * The version counts for all files of the folder that have none of their own. A later one is migrated here.
+ * The version applies to every file in the directory that has no version of its own. Migrations to
+ * a new version belong here.
  */
 import {
   existsSync,
@@ -39,19 +41,22 @@ function readPlace(home: string): Written | undefined {
   try {
     return JSON.parse(readFileSync(fileIn(home), 'utf8')) as Written;
   } catch (error) {
-    // Of an earlier release, or cut off: it is taken for what it is called.
+    // The file is missing (an older release) or truncated. Assume that the directory has not moved.
     if (codeOf(error) === 'ENOENT' || error instanceof SyntaxError) return undefined;
     throw error;
   }
 }
 
-/** The folder that this one is a copy of, or was until it was moved; undefined where it is neither. */
+/**
+ * Returns the path that this directory was copied or moved from, or undefined if it is still in
+ * place.
+ */
 export function formerPlace({ home }: Pick<HomePaths, 'home'>): string | undefined {
   const written = readPlace(home);
   return written === undefined || written.path === realpathSync(home) ? undefined : written.path;
 }
 
-/** From now on it belongs here. */
+/** Records the current path and release in `home.json`. */
 export function takePlace({ home }: Pick<HomePaths, 'home'>): void {
   const written = {
     kind: 'MeshHome',
@@ -67,8 +72,9 @@ export function takePlace({ home }: Pick<HomePaths, 'home'>): void {
 }
 
 /**
- * Refuses a folder of a later release, and a copy that would write into the data of its original, or speak for its machine:
- * MESH_ERR_CONTROL_COPY. A copy without data gets a folder for data of its own.
+ * Rejects a state directory written by a newer release. Also rejects, with MESH_ERR_CONTROL_COPY, a
+ * copy that would write to the original's data or use its server identity. A copy without data gets
+ * its own data directory.
  */
 export function checkHome(paths: Pick<HomePaths, 'home' | 'data' | 'machine'>): void {
   const written = readPlace(paths.home);

@@ -1,4 +1,4 @@
-/** Where things stand in a state folder (MESH_HOME), and the folder itself. */
+/** The layout of the state directory (MESH_HOME). */
 import { createHash } from 'node:crypto';
 import {
   accessSync,
@@ -17,56 +17,58 @@ import { typedPath } from './saved-text.ts';
 import { controlError } from './socket/errors.ts';
 
 export interface HomePaths {
-  /** Absolute. */
+  /** The absolute path of the state directory. */
   readonly home: string;
-  /** Control socket, 0600. */
+  /** The control socket (mode 0600). */
   readonly socket: string;
-  /** Held by the running mesh, see `home-lock.ts`. */
+  /** The lock file held by the running mesh. See `home-lock.ts`. */
   readonly lock: string;
-  /** Frees room on a full disk, see `space-reserve.ts`. */
+  /** A file that is deleted to free space when the disk is full. See `space-reserve.ts`. */
   readonly reserve: string;
   readonly fabric: string;
-  /** What actors remember that the fabric does not hold. */
+  /** The durable actor state that is not stored in the fabric. */
   readonly journal: string;
   readonly repo: string;
   readonly trust: string;
   /**
-   * Private folders of instances: what was extracted. They lie outside of the state folder, so that no way
-   * up from an app leads to keys.
+   * Holds each instance's extracted package. It is outside the state directory, so that none of an
+   * app's parent directories contains keys.
    */
   readonly instances: string;
-  /** Where they lay before; instances that were started there go on. */
+  /** The previous location of instance directories. Instances started there keep running. */
   readonly oldInstances: string;
   readonly logs: string;
   /**
-   * A folder for each app that keeps data; it outlives versions and instances. A link to a folder beside
-   * those of instances, see `data-folder.fs.ts`.
+   * The persistent volumes, one directory per app. They outlive versions and instances. This is a
+   * symlink to a directory next to the instance directories. See `data-folder.fs.ts`.
    */
   readonly data: string;
-  /** Access logs of the edge, by app. */
+  /** The proxy's access logs, by app. */
   readonly access: string;
-  /** Error pages that an operator puts there. */
+  /** Custom error pages supplied by the operator. */
   readonly pages: string;
-  /** What a machine knows of the others; missing where there are none. */
+  /** This server's information about the other servers. Absent on a single server. */
   readonly machine: string;
-  /** Keys that `mesh dev` made for itself. */
+  /** The keys that `mesh dev` generated. */
   readonly keys: string;
-  /** What came of the last runs of each job. */
+  /** The results of each cron job's recent runs. */
   readonly jobs: string;
-  /** Ports of TCP services. */
+  /** The ports assigned to TCP services. */
   readonly services: string;
-  /** Key that secrets of apps are sealed with. */
+  /** The key that encrypts app secrets. */
   readonly secrets: string;
-  /** Secrets that instances are given as files: in memory where the machine has a place for that. */
+  /**
+   * Secrets that are passed to instances as files. Stored in memory if the server has `/dev/shm`.
+   */
   readonly secretFiles: string;
-  /** How often each transition of a machine was taken, for the inspector's charts. */
+  /** Transition counts for each state machine, shown in the inspector's statecharts. */
   readonly coverage: string;
 }
 
 /** shm_overview(7) */
 const SHARED_MEMORY = '/dev/shm';
 
-/** The paths of a state folder; makes nothing. */
+/** Returns the paths in a state directory without creating anything. */
 export function homePaths(home: string): HomePaths {
   const root = resolve(home);
   return {
@@ -97,10 +99,9 @@ export function homePaths(home: string): HomePaths {
 }
 
 /**
- * Makes the state folder with mode 0700 where it is missing, and takes other users' access from an
- * empty one. A folder that already holds something keeps its mode: it may be somebody's working
- * folder, and every file that the mesh puts there is private by its own mode.
- * MESH_ERR_CONTROL_HOME_UNUSABLE.
+ * Creates the state directory with mode 0700, or restricts an existing empty one to that mode. A
+ * non-empty directory keeps its mode, because it may be someone's working directory and every file
+ * that Mesh writes there is private anyway. Throws MESH_ERR_CONTROL_HOME_UNUSABLE.
  */
 export function ensureHome(home: string): HomePaths {
   const paths = homePaths(home);
@@ -119,7 +120,7 @@ export function ensureHome(home: string): HomePaths {
   return paths;
 }
 
-/** The folder of one instance, whichever release of the mesh started it. */
+/** Returns an instance's directory, in either the current or the previous location. */
 export function instanceFolder(
   { instances, oldInstances }: Pick<HomePaths, 'instances' | 'oldInstances'>,
   instance: string,
@@ -128,11 +129,11 @@ export function instanceFolder(
   return existsSync(old) ? old : join(instances, instance);
 }
 
-/** Names a state folder in the environments of its processes: 16 hex digits. */
+/** Returns 16 hex digits that identify a state directory in the environment of its processes. */
 export const homeIdOf = (home: string): string =>
   createHash('sha256').update(realPath(home)).digest('hex').slice(0, 16);
 
-/** Also of a folder that is not made yet. */
+/** Resolves symlinks, even if the directory does not exist yet. */
 function realPath(path: string): string {
   const parent = dirname(path);
   return existsSync(path) || parent === path
@@ -140,7 +141,10 @@ function realPath(path: string): string {
     : join(realPath(parent), basename(path));
 }
 
-/** Holds the folders of instances of all meshes of this user. Those that root starts have other users. */
+/**
+ * Returns the parent of the instance directories for all of this user's meshes. When root runs the
+ * mesh, instances run as other users.
+ */
 function appsFolder(): string {
   const said = process.env['MESH_APPS_DIR'] ?? '';
   if (said !== '') return typedPath(said);
@@ -152,7 +156,7 @@ function appsFolder(): string {
     accessSync(homedir(), constants.W_OK);
     return join(homedir(), '.local/state/mycelium-mesh');
   } catch {
-    // Users of services often have no home.
+    // Service accounts often have no home directory.
     return `/var/tmp/mycelium-mesh-${user}`;
   }
 }

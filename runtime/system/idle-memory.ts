@@ -1,31 +1,35 @@
 /**
- * Gives memory back while a thread has nothing to do. By itself V8 keeps the room that a start or a burst of work has
- * needed, up to three times what is alive. No limit of the heap is set, so work is as fast as without this.
+ * Returns memory to the operating system while a thread is idle. By default V8 keeps the heap space
+ * that start-up or a burst of work needed, up to three times the live data. No heap limit is set,
+ * so throughput is unaffected.
  */
 import { flushCompileCache } from 'node:module';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
 const POLL_MS = 2_000;
-/** The thread is idle while it uses less than this part of a core. */
+/** An idle thread uses less than this fraction of a core. */
 const IDLE_SHARE = 0.05;
-/** And has work for less than this part of the time: on a busy machine it may want more than it gets. */
+/**
+ * An idle thread's event loop utilization is also below this. On a busy server, a thread may get
+ * less CPU than it needs.
+ */
 const ACTIVE_SHARE = 0.25;
-/** Less is not worth a pause. */
+/** The minimum heap growth that justifies a pause. */
 const GROWTH_BYTES = 16_000_000;
-/** A collection stops the thread. Over time, all of them may take this part of it. */
+/** A collection pauses the thread. Over time, pauses may take at most this fraction of its time. */
 const PAUSED_SHARE = 0.005;
-/** Pauses that need not wait for that: after the start, and after the first work. */
+/** The initial pause budget, which allows collections after start-up and after the first work. */
 const CREDIT_MS = 500;
 
 type Collect = (options: { type: 'major'; execution: 'sync'; flavor: 'last-resort' }) => void;
 
 /**
- * Until the result is disposed of. It keeps no process alive. `upkeep`: the part of a core that the thread uses while
- * nobody wants anything of it.
+ * Runs until the result is disposed, without keeping the process alive. `upkeep` returns the
+ * fraction of a core that the thread uses for background work when idle.
  */
 export function giveBackMemoryWhenIdle(upkeep: () => number = () => 0): Disposable {
-  // Bun has neither V8 nor a measure of its event loop.
+  // Bun has neither V8 nor event loop utilization.
   if ('bun' in process.versions) return { [Symbol.dispose]: () => undefined };
   let keptBytes = 0;
   let creditMs = CREDIT_MS;
@@ -39,7 +43,7 @@ export function giveBackMemoryWhenIdle(upkeep: () => number = () => 0): Disposab
     keptBytes = Math.min(keptBytes, heldBytes());
     if (isIdle && creditMs > 0 && heldBytes() - keptBytes > GROWTH_BYTES) {
       const fromMs = cpuMs();
-      // Else Node keeps the compiled code of every module until the process ends.
+      // Otherwise Node keeps every module's compile cache in memory until the process exits.
       flushCompileCache();
       collect();
       creditMs -= cpuMs() - fromMs;
@@ -63,13 +67,13 @@ function heldBytes(): number {
 
 let gc = globalThis.gc as Collect | undefined;
 
-/** Only a collection of the last resort shrinks the room for young objects, and drops code that ran once. */
+/** Only a last-resort collection shrinks the young generation and drops code that ran once. */
 function collect(): void {
   if (!gc) {
     setFlagsFromString('--expose-gc');
-    // Another thread may have put the flag back at this moment; then the next look tries again.
+    // Another thread may have just reset the flag. If so, the next poll tries again.
     gc = runInNewContext('globalThis.gc') as Collect | undefined;
-    // Cached code is refused under other flags than it was made with.
+    // V8 rejects cached code that was compiled with different flags.
     setFlagsFromString('--no-expose-gc');
   }
   gc?.({ type: 'major', execution: 'sync', flavor: 'last-resort' });

@@ -1,9 +1,9 @@
-/** The first process of a container has a duty that Node does not do. */
+/** PID 1 in a container must reap orphaned processes, which Node does not do. */
 const INIT_PID = 1;
 
 /**
- * What to do where process `pid` is the first of its container: it becomes the parent of orphans, has
- * to wait for their ends, and Node waits for its own children only. Null where another process does it.
+ * Returns advice if `pid` is the container's init process, and otherwise null. PID 1 inherits
+ * orphaned processes and must reap them, but Node only reaps its own children.
  */
 export const initAdvice = (pid: number): string | null =>
   pid === INIT_PID

@@ -1,4 +1,4 @@
-/** The few calls of etcd's v3 API that a mesh makes, through etcd's JSON gateway. */
+/** A client for the parts of etcd's v3 API that Mesh uses, through etcd's JSON gateway. */
 import { createHmac } from 'node:crypto';
 import { request as httpRequest, type IncomingMessage } from 'node:http';
 import { request as httpsRequest } from 'node:https';
@@ -7,14 +7,20 @@ import type { SecureContextOptions } from 'node:tls';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 
 export interface EtcdOptions {
-  /** `http://127.0.0.1:2379`, one for each member. */
+  /** One URL per member, such as `http://127.0.0.1:2379`. */
   readonly urls: readonly string[];
-  /** How the caller shows itself. Read for each connection, so that a renewed certificate is used at once. */
+  /**
+   * Returns the client's credentials. Called for each connection, so a renewed certificate applies
+   * immediately.
+   */
   readonly tls?: () => SecureContextOptions & {
     readonly user?: string;
     readonly password?: string;
   };
-  /** Shared by all who may write: values are signed with it (HMAC-SHA-256), and others are left out. */
+  /**
+   * A key shared by all writers. Values are signed with it (HMAC-SHA-256), and values without a
+   * valid signature are ignored.
+   */
   readonly key?: Uint8Array;
 }
 
@@ -24,7 +30,7 @@ export interface EtcdRecord {
   readonly revision: number;
 }
 
-/** `value` is null where the key was deleted. */
+/** `value` is null if the key was deleted. */
 export interface EtcdChange extends Omit<EtcdRecord, 'value'> {
   readonly value: string | null;
 }
@@ -37,29 +43,37 @@ export interface EtcdPut {
 }
 
 export interface EtcdTransaction {
-  /** All must hold: the revision of each key's last change, 0 where there is none. */
+  /**
+   * The transaction's conditions: the expected revision of each key's last change, or 0 if the key
+   * must not exist.
+   */
   readonly unchanged: Readonly<Record<string, number>>;
   readonly write: readonly EtcdPut[];
-  /** Prefix of the keys that are read where the condition does not hold. */
+  /** A key prefix to read if a condition fails. */
   readonly otherwiseRead?: string;
 }
 
 export interface EtcdOutcome {
   readonly isDone: boolean;
   readonly revision: number;
-  /** What `otherwiseRead` found. */
+  /** The records read for `otherwiseRead`. */
   readonly found: readonly EtcdRecord[];
 }
 
-/** No member gave an answer, or the one that did refused. Whether a write was done is not known. */
+/**
+ * No member responded, or a member rejected the request. A write may or may not have been applied.
+ */
 export class EtcdError extends Error {
-  /** It has reached its quota, and has written nothing. */
+  /** Whether etcd has reached its storage quota. If so, nothing was written. */
   get isFull(): boolean {
     return this.message.includes('database space exceeded');
   }
 }
 
-/** A token ends after a while, with a change of users, and with the member that gave it. */
+/**
+ * An auth token becomes invalid when it expires, when the users change, or when the member that
+ * issued it stops.
+ */
 const STALE_TOKEN = /invalid auth token|revision of auth store is old|revision in header is old/;
 
 const CALL_TIMEOUT_MS = 2_000;
@@ -76,10 +90,10 @@ interface Header {
 
 const encode = (text: string): string => Buffer.from(text).toString('base64');
 const decode = (text: string | undefined): string => Buffer.from(text ?? '', 'base64').toString();
-/** Of a value, which begins with it. */
+/** The length of the signature at the start of each value. */
 const SIGNATURE_LENGTH = 43;
 
-/** The keys that begin with `prefix`, as etcd's ranges have it. */
+/** Returns etcd's range for all keys that begin with `prefix`. */
 function rangeOf(prefix: string): { readonly key: string; readonly range_end: string } {
   const end = Buffer.from(prefix);
   end[end.length - 1] = (end.at(-1) ?? 0) + 1;
@@ -91,12 +105,15 @@ export class EtcdClient {
   readonly #tls: EtcdOptions['tls'];
   readonly #key: EtcdOptions['key'];
   #at = 0;
-  /** Where etcd has users. */
+  /** The auth token, if etcd has authentication enabled. */
   #token: string | undefined;
   #isFull = false;
-  /** Keys whose value was not written with the key of `EtcdOptions`, and their revisions. */
+  /** Keys whose values are not signed with `EtcdOptions.key`, and their revisions. */
   readonly foreign = new Map<string, number>();
-  /** Ends the watches of a member that was left: a connection without an answer would not say so. */
+  /**
+   * Aborts watches when the client switches members, because a hung connection would not fail by
+   * itself.
+   */
   #left = new AbortController();
 
   constructor({ urls, tls, key }: EtcdOptions) {
@@ -107,12 +124,12 @@ export class EtcdClient {
 
   #signed(name: string, value: string): string {
     if (this.#key === undefined) return value;
-    // The name is part of it, so that a value cannot be moved to another key.
+    // The signature covers the key name, so a value cannot be moved to another key.
     const signature = createHmac('sha256', this.#key).update(`${name}\n${value}`);
     return signature.digest('base64url') + value;
   }
 
-  /** Nothing for a value that is foreign. */
+  /** Returns no record if the value's signature is invalid. */
   readonly #recordOf = ({ key, value, mod_revision }: Keyed): readonly EtcdRecord[] => {
     const [name, text, revision] = [decode(key), decode(value), Number(mod_revision)];
     const own = this.#key === undefined ? text : text.slice(SIGNATURE_LENGTH);
@@ -124,14 +141,17 @@ export class EtcdClient {
     return [{ key: name, value: own, revision }];
   };
 
-  /** Members come and go; the one in use is kept where it is still there. */
+  /**
+   * Updates the member list. The client keeps using its current member if that member is still
+   * listed.
+   */
   setUrls(urls: readonly string[]): void {
     const current = this.#url;
     this.#urls = urls;
     this.#at = Math.max(0, urls.indexOf(current));
   }
 
-  /** Whether the last write was refused for that. */
+  /** Whether etcd rejected the last write because its storage quota was reached. */
   get isFull(): boolean {
     return this.#isFull;
   }
@@ -174,14 +194,14 @@ export class EtcdClient {
     };
   }
 
-  /** Resolves to the lease's id. */
+  /** Creates a lease and resolves to its ID. */
   async grant(ttlSeconds: number): Promise<string> {
     const { ID } = await this.#call<{ ID: string }>('lease/grant', { TTL: String(ttlSeconds) });
     this.#isFull = false;
     return ID;
   }
 
-  /** False where the lease had ended. */
+  /** Renews a lease. Resolves to false if the lease has already expired. */
   async keepAlive(lease: string): Promise<boolean> {
     const { result } = await this.#call<{ result?: { TTL?: string } }>('lease/keepalive', {
       ID: lease,
@@ -193,7 +213,7 @@ export class EtcdClient {
     await this.#call('lease/revoke', { ID: lease });
   }
 
-  /** Any call of the API by its path; each member is asked once. */
+  /** Calls an API path, trying each member at most once. */
   async #call<Answer>(path: string, body?: object): Promise<Answer> {
     let failure: unknown;
     for (let tries = 0; tries < this.#urls.length; tries++) {
@@ -235,20 +255,20 @@ export class EtcdClient {
     this.#token = (await this.#ask<{ token: string }>(LOG_IN, { name, password }, signal)).token;
   }
 
-  /** As `3.4.23`. */
+  /** Returns the server version, such as `3.4.23`. */
   async version(): Promise<string> {
     const { etcdserver } = await this.#call<{ readonly etcdserver: string }>('version');
     return etcdserver;
   }
 
-  /** Any call, on an administration path such as `cluster/member/list`. */
+  /** Calls an administrative path such as `cluster/member/list`. */
   admin<Answer>(path: string, body: object): Promise<Answer> {
     return this.#call<Answer>(path, body);
   }
 
   /**
-   * Changes below `prefix` from `revision` on, those of one answer together. Ends by throwing: when the
-   * member is gone, has no leader, or no longer knows that revision.
+   * Yields changes under `prefix`, starting at `revision`, in one batch per response. Never
+   * returns: it throws when the member goes away, has no leader, or has compacted that revision.
    */
   async *watch(
     prefix: string,
@@ -264,7 +284,7 @@ export class EtcdClient {
       await this.#logIn(both);
       const response = await this.#post('watch', { create_request }, both);
       const lines = createInterface({ input: response });
-      // The loop sees it, unless it was left before.
+      // The loop below receives the error, unless it has already exited.
       lines.on('error', () => {});
       for await (const line of lines) {
         clearTimeout(silence);
@@ -287,7 +307,7 @@ export class EtcdClient {
       }
       throw new EtcdError(`${url} closed the connection of a watch`);
     } catch (error) {
-      // What the caller does with a change does not come here.
+      // Errors that the caller throws while handling a change do not arrive here.
       if (this.#url === url && !signal.aborted) this.#leave();
       throw error instanceof EtcdError ? error : new EtcdError(String(error), { cause: error });
     } finally {
@@ -302,7 +322,7 @@ export class EtcdClient {
     this.#left = new AbortController();
   }
 
-  /** Without a body it is a question beside the API. */
+  /** Without a body, sends a GET to a path outside the v3 API. */
   #post(path: string, body: object | undefined, signal: AbortSignal): Promise<IncomingMessage> {
     const url = `${this.#url}/${body === undefined ? '' : 'v3/'}${path}`;
     const text = body === undefined ? '' : JSON.stringify(body);

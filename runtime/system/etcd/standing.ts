@@ -1,4 +1,4 @@
-/** Whether the others still count on this machine: its lease has not ended, by its own monotonic clock. */
+/** Tracks whether this server's lease is still valid, using the local monotonic clock. */
 export class LeaseStatus {
   readonly #listeners = new Set<() => void>();
   readonly #first = Promise.withResolvers<void>();
@@ -14,7 +14,7 @@ export class LeaseStatus {
     return this.#untilMs - performance.now();
   }
 
-  /** Resolves when it is good for the first time. */
+  /** Resolves when the lease first becomes valid. */
   get first(): Promise<void> {
     return this.#first.promise;
   }
@@ -25,7 +25,7 @@ export class LeaseStatus {
     return () => this.#listeners.delete(listener);
   }
 
-  /** Good until then, as `performance.now()` has it. */
+  /** Marks the lease as valid until `untilMs`, a `performance.now()` time. */
   renew(untilMs: number): void {
     this.#untilMs = untilMs;
     clearTimeout(this.#timer);
@@ -34,7 +34,7 @@ export class LeaseStatus {
     this.#first.resolve();
   }
 
-  /** Nobody is told anything from here on. */
+  /** Cancels the expiry timer, so listeners are not notified of the expiry. */
   close(): void {
     clearTimeout(this.#timer);
     this.#first.resolve();

@@ -1,7 +1,7 @@
 /**
- * The journal in one SQLite file: write-ahead log, every commit synced, one writer. It only ever
- * appends, because a sequential insert costs a tenth of an update by key, and forgets what is out of
- * date in one sweep when that is three quarters of the file.
+ * A journal in one SQLite file, with a write-ahead log, a sync on every commit and a single writer.
+ * It is append-only, because a sequential insert costs a tenth as much as an update by key. The
+ * file is compacted when three quarters of it is obsolete.
  */
 import { crc32 } from 'node:zlib';
 import type { Clock } from '../../../machines/kernel/clock.ts';
@@ -17,23 +17,26 @@ import {
 } from '../../../supervisor/index.ts';
 import { Database } from '../sqlite/database.ts';
 
-/** Where a journal is, and what it works with. */
+/** Options for `openJournal`. */
 export interface SqliteJournalOptions {
-  /** The file, made where it is missing; its folder must exist. `:memory:` for one that is lost. */
+  /**
+   * The file, which is created if missing. Its directory must exist. Use `:memory:` for a temporary
+   * journal.
+   */
   readonly path: string;
   readonly clock: Clock;
-  /** Largest size of the file, in bytes; a commit beyond it is refused. Default 8 GiB. */
+  /** The maximum file size in bytes. A commit that would exceed it is rejected. Default: 8 GiB. */
   readonly bytesMax?: number;
   /**
-   * Is told of a damaged file that was renamed and replaced: MESH_ERR_JOURNAL_CORRUPT. Default: a
-   * warning of the process.
+   * Called with MESH_ERR_JOURNAL_CORRUPT after a corrupt file has been renamed and replaced.
+   * Default: emit a process warning.
    */
   readonly onCorrupt?: (error: CodedError) => void;
 }
 
 /**
- * Opens a journal. Throws MESH_ERR_JOURNAL_LOCKED where another one has the file, else
- * MESH_ERR_JOURNAL_SCHEMA_NEWER or MESH_ERR_JOURNAL_UNAVAILABLE.
+ * Opens a SQLite journal. Throws MESH_ERR_JOURNAL_LOCKED if the file is already open elsewhere. Can
+ * also throw MESH_ERR_JOURNAL_SCHEMA_NEWER or MESH_ERR_JOURNAL_UNAVAILABLE.
  */
 export function openJournal(options: SqliteJournalOptions): Journal {
   const { path, clock, bytesMax = BYTES_MAX_DEFAULT } = options;
@@ -45,7 +48,8 @@ export function openJournal(options: SqliteJournalOptions): Journal {
     bytesMax,
     setAside: { clock, onCorrupt },
     error: (fault, message, more) => {
-      // Damage that is met while the file is in use fails that call; the next opening sets the file aside.
+      // Corruption found while the file is in use only fails the current call. The next open
+      // quarantines the file.
       const isInUse = fault === 'corrupt' && more.details?.['keptAt'] === undefined;
       return journalError(CODES[isInUse ? 'unavailable' : fault], message, more);
     },
@@ -58,7 +62,10 @@ export function openJournal(options: SqliteJournalOptions): Journal {
   }
 }
 
-/** The file of a journal that `openJournal` gave, for tables beside its own. */
+/**
+ * Returns the database behind a journal from `openJournal`, so that other tables can share the
+ * file.
+ */
 export const databaseOf = (journal: Journal): Database | undefined =>
   journal instanceof SqliteJournal ? journal.db : undefined;
 
@@ -70,7 +77,7 @@ const CODES = {
   unavailable: 'MESH_ERR_JOURNAL_UNAVAILABLE',
 } as const;
 
-/** `Myj1` in ASCII: the file is a journal of actors. */
+/** `Myj1` in ASCII. Identifies the file as an actor journal. */
 const APPLICATION_ID = 0x4d796a31;
 
 const SCHEMA = `
@@ -93,7 +100,7 @@ const SCHEMA = `
 `;
 
 const BYTES_MAX_DEFAULT = 8 * 1024 ** 3;
-/** Appends to let pass after a sweep that failed. */
+/** The number of appends to wait after a failed compaction. */
 const SWEEP_PAUSE = 1000;
 
 /** One row, without its `seq`. */
@@ -101,9 +108,9 @@ interface Row {
   readonly path: string;
   readonly kind: 'write' | 'forget';
   readonly record: string | null;
-  /** A JSON array of texts. */
+  /** A JSON array of strings. */
   readonly ids: string | null;
-  /** CRC-32 of all the others. */
+  /** The CRC-32 of the other fields. */
   readonly crc: number;
 }
 
@@ -127,16 +134,16 @@ const isWhole = ({ path, kind, record, ids, crc }: Row): boolean =>
 class SqliteJournal implements Journal {
   readonly db: Database;
   #index = new JournalIndex();
-  /** Of the newest row. */
+  /** The sequence number of the newest row. */
   #seq = 0;
-  /** Appends before the next try to sweep. */
+  /** The number of appends left before compaction is tried again. */
   #appendsToSweep = 0;
-  /** A row never changes, and the start of an actor asks for its row twice. */
+  /** Caches the last row read. Rows never change, and starting an actor reads its row twice. */
   #lastRead: { readonly seq: number; readonly row: Row | undefined } | undefined;
 
   constructor(db: Database) {
     this.db = db;
-    // Files that an earlier program has made do not have it.
+    // Files created by older releases lack this index.
     db.exec('CREATE INDEX IF NOT EXISTS quarantine_path ON quarantine (path, seq)');
     for (const found of db.statement('SELECT * FROM journal ORDER BY seq').iterate()) {
       const row = found as unknown as Row;
@@ -222,7 +229,7 @@ class SqliteJournal implements Journal {
     this.db.close();
   }
 
-  /** The rows and whatever `also` writes, all or nothing. */
+  /** Writes the rows and runs `also` in one transaction. */
   #write(rows: readonly Row[], also?: () => void): void {
     this.db.transaction(() => {
       const insert = this.db.statement('INSERT INTO journal VALUES (?, ?, ?, ?, ?, ?)');
@@ -233,7 +240,7 @@ class SqliteJournal implements Journal {
     });
   }
 
-  /** The index follows what is on disk. */
+  /** Updates the index only after the write has succeeded. */
   #append(rows: readonly Row[], also?: () => void): void {
     this.#write(rows, also);
     for (const row of rows) this.#index.add(++this.#seq, row, true);
@@ -241,19 +248,19 @@ class SqliteJournal implements Journal {
     try {
       this.#sweep();
     } catch {
-      // What was to be committed is: a full disk only keeps the file from shrinking, for now.
+      // The commit itself succeeded. A full disk only delays compaction.
       this.#appendsToSweep = SWEEP_PAUSE;
     }
   }
 
-  /** Appends what is live once more, as one row for each path, and deletes everything before. */
+  /** Compacts the file: appends one row for each live path, then deletes all older rows. */
   #sweep(): void {
     const rows: Row[] = [];
     for (const path of this.#index.live.keys()) {
       const entry = this.load(path);
       if (!entry) continue;
       const row = writeRow({ path, ...entry });
-      // What is damaged stays so, for whoever asks for it.
+      // Keep a corrupt entry marked as corrupt, so that its reader still detects it.
       rows.push(entry.isSound ? row : { ...row, crc: row.crc === 0 ? 1 : 0 });
     }
     this.#write(rows, () => this.db.statement('DELETE FROM journal WHERE seq <= ?').run(this.#seq));
@@ -267,7 +274,7 @@ function idsOf(row: Row | undefined): string[] {
   try {
     return JSON.parse(row.ids) as string[];
   } catch {
-    // Its checksum does not match either, so nobody uses the entry.
+    // The row also fails its checksum, so the entry is never used.
     return [];
   }
 }
@@ -280,13 +287,13 @@ interface Live {
   isSound: boolean;
 }
 
-/** A file of this size is not worth sweeping. */
+/** Smaller files are not worth compacting. */
 const ROWS_MIN = 20_000;
 const CHARS_MIN = 16 * 1024 * 1024;
-/** The file may be so many times as large as what counts of it. */
+/** The file may grow to this multiple of its live data. */
 const WASTE_FACTOR = 4;
 
-/** Which rows count: for each path its newest record, and the rows with its newest ids. */
+/** Tracks the live rows: each path's newest record, and the rows that hold its newest event IDs. */
 class JournalIndex {
   readonly live = new Map<string, Live>();
   #rows = 0;
@@ -294,7 +301,7 @@ class JournalIndex {
   #liveRows = 0;
   #liveChars = 0;
 
-  /** Most of the file is out of date. */
+  /** Whether most of the file is obsolete. */
   get isWasteful(): boolean {
     return (
       this.#rows > Math.max(ROWS_MIN, WASTE_FACTOR * this.#liveRows) ||
@@ -312,7 +319,7 @@ class JournalIndex {
       this.#liveRows -= 1 + known.idRows.length;
       this.#liveChars -= known.chars;
     }
-    // A damaged row may have been anything: it is looked at as a write, and spoils the entry.
+    // The kind of a corrupt row is unknown, so treat it as a write that marks the entry as corrupt.
     if (kind === 'forget' && isSound) {
       this.live.delete(path);
       return;
@@ -327,7 +334,7 @@ class JournalIndex {
     this.#liveChars += live.chars;
   }
 
-  /** Rows whose ids are all older than the newest EVENT_IDS_MAX do not count any more. */
+  /** Drops rows whose IDs are all older than the newest EVENT_IDS_MAX. */
   #addIds(live: Live, seq: number, ids: string): void {
     const count = idCountOf(ids);
     live.idRows.push({ seq, count });
@@ -341,7 +348,7 @@ class JournalIndex {
   }
 }
 
-/** In JSON a quotation mark inside of a text is escaped, so this finds the commas between texts. */
+/** Counts the commas between strings. This is safe because JSON escapes quotes inside a string. */
 function idCountOf(ids: string): number {
   let count = 1;
   for (let at = ids.indexOf('","'); at >= 0; at = ids.indexOf('","', at + 3)) count++;

@@ -1,6 +1,6 @@
 /**
- * The connections of one process: at most 12, all to the primary. Apart from the one that listens for hints, no connection
- * keeps any state in its session.
+ * Manages a process's PostgreSQL connections: at most 12, all to the primary. Only the connection
+ * that listens for notifications keeps session state.
  */
 import { Socket } from 'node:net';
 import tls from 'node:tls';
@@ -12,41 +12,48 @@ import { systemClock } from '../clock.system.ts';
 import type { Query } from './schema.postgres.ts';
 import { parseConnectionUrl } from './url.postgres.ts';
 
-/** Each loop of a process has one statement under way. Readers have a pool of their own, so that a beat never waits. */
+/**
+ * Each of a process's loops runs one statement at a time. Readers have their own pool, so a
+ * heartbeat never waits.
+ */
 const OWN_MAX = 7;
 const READERS_MAX = 3;
 const CONNECT_MS = 10_000;
 /** A statement fails if the server has not answered it within this time. */
 const STATEMENT_MS = 30_000;
-/** How often the listening connection is tested, and made again if it is lost. */
+/** How often the listening connection is checked, and reopened if it was lost. */
 const LISTEN_CHECK_MS = 2000;
-/** How long connections may take to close in order. */
+/** The timeout for closing connections gracefully. */
 const CLOSE_MS = 1000;
 /** SQLSTATEs after which the primary may be another server: read-only, shutting down, connection failure. */
 const SERVER_CHANGED = /^(25006|57P|08)/;
 
 export interface Connections {
   readonly query: Query;
-  /** For calls of the program, of which any number may be under way. */
+  /** Runs queries for the application, which may issue any number concurrently. */
   readonly read: Query;
-  /** A transaction that no other one of this kind overlaps. */
+  /** Runs a transaction that excludes all other `exclusively` transactions. */
   exclusively<Result>(work: (query: Query) => Promise<Result>): Promise<Result>;
   listen(channels: readonly string[], onPayload: (payload: string) => void): void;
-  /** Outside of any commit: PostgreSQL commits transactions that notify one after the other. */
+  /** Notifies outside any commit, because PostgreSQL serializes transactions that notify. */
   notify(channel: string, payload: string): void;
-  /** Replaces each connection before its next use, because it may lead to a former primary. */
+  /** Replaces each connection before its next use, because it may point to a former primary. */
   reconnect(): void;
   close(): Promise<void>;
 }
 
-/** Errors of idle connections and of hints: the next statement meets the cause, and polling finds the mail. */
+/**
+ * Ignores errors from idle connections and notifications. The next statement hits the same problem,
+ * and polling still finds new messages.
+ */
 const ignore = (): void => {};
 
 const backendPidOf = (client: PoolClient): unknown => (client as { processID?: number }).processID;
 
 /**
- * Connects at the first statement. Rejects with MESH_ERR_CLUSTER_SETUP if `pg` is not installed, and as `parseConnectionUrl`.
- * `acceptsStandby` is for commands that can work with old data, and applies only to a URL with one host.
+ * Connects lazily, on the first statement. Rejects with MESH_ERR_CLUSTER_SETUP if `pg` is not
+ * installed or `parseConnectionUrl` rejects the URL. `acceptsStandby` is for commands that tolerate
+ * stale data, and applies only to a URL with one host.
  */
 export async function connectTo(
   url: string,
@@ -58,7 +65,7 @@ export async function connectTo(
   const closing = new AbortController();
   const sockets = new Set<Socket>();
   const { INT2, INT4, INT8, FLOAT8, NUMERIC, BOOL, JSON: JSON_TYPE } = pg.types.builtins;
-  // Its own, because a program may change those of `pg` for its tables.
+  // Use private type parsers, because the application may override the global ones in `pg`.
   const parsers = new Map<number, (text: string) => unknown>([
     ...[INT2, INT4, INT8, FLOAT8, NUMERIC].map((type) => [type, Number] as const),
     [BOOL, (text) => text === 't'],
@@ -165,8 +172,9 @@ export async function connectTo(
   }
 
   /**
-   * A backend that waits for a lock or a standby does not notice that its connection was closed, so the connection keeps its
-   * place in the pool for as long as the server is working on it. Cancelling it would confirm a commit that no standby has.
+   * A backend that is waiting for a lock or a standby does not notice that its connection was
+   * closed, so the connection keeps its place in the pool while the server is working on it.
+   * Cancelling the statement would confirm a commit that no standby has.
    */
   async function releaseWhenIdle(client: PoolClient, statement: Promise<unknown>): Promise<void> {
     const answered = Promise.allSettled([statement]);
@@ -189,7 +197,8 @@ export async function connectTo(
     const { signal } = closing;
     const listenOn = async (query: Query, client: PoolClient): Promise<'pooler' | 'outdated'> => {
       const [backend] = await query<{ pid: number }>('SELECT pg_backend_pid() AS pid');
-      // A pooler makes up the process id that it tells its clients, and cannot pass notifications on.
+      // A connection pooler reports a fake process ID to its clients, and cannot forward
+      // notifications.
       if (backend?.pid !== backendPidOf(client)) return 'pooler';
       client.on('notification', ({ payload = '' }) => onPayload(payload));
       await query(channels.map((channel) => `LISTEN "${channel}"`).join(';'));
@@ -199,7 +208,7 @@ export async function connectTo(
       }
       return 'outdated';
     };
-    // Polling finds the mail while nothing listens.
+    // Polling still finds new messages while no connection is listening.
     while (
       !signal.aborted &&
       (await withConnection(listeners, listenOn).catch(ignore)) !== 'pooler'
@@ -228,7 +237,7 @@ export async function connectTo(
 
     exclusively: (work) =>
       withConnection(own, async (query) => {
-        // The lock ends with the transaction, so it works through a pooler. A paused process loses it.
+        // The lock is transaction-scoped, so it works through a pooler. A paused process loses it.
         await query(`BEGIN ISOLATION LEVEL READ COMMITTED;
           SET LOCAL idle_in_transaction_session_timeout = ${CONNECT_MS};
           SELECT pg_advisory_xact_lock(hashtext('mycelium ${schema}'))`);

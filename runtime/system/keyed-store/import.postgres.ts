@@ -1,4 +1,7 @@
-/** Copies the keyed actors of a SQLite journal into PostgreSQL, with their timers, ids and mail. */
+/**
+ * Copies the keyed actors in a SQLite journal to PostgreSQL, with their timers, event IDs and
+ * pending messages.
+ */
 import { clusterError } from '../../../supervisor/cluster/errors.ts';
 import { once } from '../../../supervisor/cluster/loop.ts';
 import { BATCH_CHARS_MAX, BATCH_MAX, SLOTS } from '../../../supervisor/cluster/store.ts';
@@ -9,7 +12,7 @@ import { MIGRATIONS, migrate, type Query } from './schema.postgres.ts';
 
 const AT = `strftime('%Y-%m-%dT%H:%M:%fZ', at / 1000, 'unixepoch') AS at`;
 
-/** What is selected in SQLite for each table. Numbers of processes mean nothing in another database. */
+/** The SQLite columns to select for each table. Process IDs are meaningless in another database. */
 const COPIED = {
   mesh_supervisor: 'id, path',
   mesh_slot: 'slot, version',
@@ -20,7 +23,10 @@ const COPIED = {
   mesh_quarantine: `path, record, code, ${AT}`,
 };
 
-/** All or nothing. Returns the number of actors. Rejects with MESH_ERR_CLUSTER_SETUP unless the schema is unused. */
+/**
+ * Imports atomically and returns the number of actors. Rejects with MESH_ERR_CLUSTER_SETUP if the
+ * schema is already in use.
+ */
 export async function importActors(
   from: Database,
   { url, schema }: PostgresJournal,

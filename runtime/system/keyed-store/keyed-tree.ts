@@ -1,11 +1,14 @@
-/** Chooses the store for a tree with keyed actors. Loaded only for such a tree. */
+/** Chooses the store for a tree with keyed actors. Other trees never load this module. */
 import { hostname } from 'node:os';
 import { createKeyedTree } from '../../../supervisor/cluster/keyed-tree.ts';
 import type { SupervisorSpec, Tree, TreeOptions } from '../../../supervisor/index.ts';
 import { systemRandom } from '../random.system.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
 
-/** Keeps keyed actors in PostgreSQL if that is given, else in the file of the journal, else in memory. */
+/**
+ * Stores keyed actors in PostgreSQL if it is configured, otherwise in the journal file, otherwise
+ * in memory.
+ */
 export function openKeyedTree(
   spec: SupervisorSpec,
   options: TreeOptions,

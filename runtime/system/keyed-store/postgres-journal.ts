@@ -1,23 +1,32 @@
-/** The options of a journal in PostgreSQL. Loads neither `pg` nor the protocol. */
+/** Options for a PostgreSQL journal. This module loads neither `pg` nor the cluster protocol. */
 import { clusterError } from '../../../supervisor/cluster/errors.ts';
 
 export interface PostgresJournalOptions {
-  /** `postgres://USER:PASSWORD@HOST:PORT/DATABASE`, with the parameters that `pg` knows. There is no default. */
+  /**
+   * `postgres://USER:PASSWORD@HOST:PORT/DATABASE`, with any parameters that `pg` supports.
+   * Required.
+   */
   readonly url: string;
-  /** Holds the tables; made where it is missing. Default `mesh`. */
+  /** The schema that holds the tables. It is created if missing. Default: `mesh`. */
   readonly schema?: string;
-  /** How long a process may be silent before others take over its actors. Default 10 000, at least 500. */
+  /**
+   * How long a process may be unreachable before others take over its actors, in milliseconds.
+   * Default: 10,000. Minimum: 500.
+   */
   readonly leaseMs?: number;
   /**
-   * A name that this process has again after a restart, and no other has. It then takes over from its predecessor at once,
-   * not after the lease. Default: `MESH_SLOT`, which `mesh` sets; without it, none.
+   * A unique process name that stays the same across restarts. With a name, a restarted process
+   * takes over from its predecessor immediately instead of waiting for the lease to expire.
+   * Default: `MESH_SLOT` (which `mesh` sets), or none.
    */
   readonly name?: string | undefined;
-  /** False for a process that sends, asks and reads, but runs no keyed actor. Default true. */
+  /**
+   * Set to false for a process that sends, asks and reads, but runs no keyed actors. Default: true.
+   */
   readonly owns?: boolean;
 }
 
-/** For the option `journal` of `startTree`, which connects. */
+/** A value for the `journal` option of `startTree`, which opens the connection. */
 export interface PostgresJournal extends Required<PostgresJournalOptions> {
   readonly type: 'postgres';
 }
@@ -26,7 +35,8 @@ const isPostgresUrl = (text: unknown): boolean =>
   typeof text === 'string' && /^postgres(ql)?:\/\/./i.test(text);
 
 /**
- * The long form of `journal: 'postgres://…'`. Throws MESH_ERR_CLUSTER_SETUP.
+ * Configures a PostgreSQL journal. This is the long form of `journal: 'postgres://…'`. Throws
+ * MESH_ERR_CLUSTER_SETUP for invalid options.
  *
  * @example
  * await startTree(shop, { journal: postgresJournal({ url, owns: false }) });
@@ -39,7 +49,7 @@ export function postgresJournal({
   owns = true,
   ...unknown
 }: PostgresJournalOptions): PostgresJournal {
-  // No message repeats a value: the URL holds a password.
+  // Messages never include the values, because the URL contains a password.
   const demand = (holds: boolean, rule: string): void => {
     if (!holds) throw clusterError('MESH_ERR_CLUSTER_SETUP', `The journal was refused: ${rule}.`);
   };

@@ -1,4 +1,7 @@
-/** The tables of keyed actors in PostgreSQL, and how they are brought up to date. `@.` stands for the schema. */
+/**
+ * The PostgreSQL tables for keyed actors, and their migrations. `@.` is a placeholder for the
+ * schema.
+ */
 import { clusterError } from '../../../supervisor/cluster/errors.ts';
 import { ANSWER_SLOT } from '../../../supervisor/cluster/store.ts';
 import { journalError } from '../../../supervisor/index.ts';
@@ -6,13 +9,14 @@ import { journalError } from '../../../supervisor/index.ts';
 export interface Migration {
   readonly sql: string;
   /**
-   * The oldest version whose programs still work afterwards. It must be below the step's own, so that old and new
-   * processes run side by side: add in one release, and remove in a later one.
+   * The oldest schema version whose programs still work after this step. It must be lower than the
+   * step's own version, so that old and new processes can run side by side: add in one release, and
+   * remove in a later one.
    */
   readonly oldest: number;
 }
 
-/** From each version to the next. Never change a step that was released. */
+/** One step per schema version. Never change a released step. */
 export const MIGRATIONS: readonly Migration[] = [
   {
     oldest: 1,
@@ -91,8 +95,9 @@ export const MIGRATIONS: readonly Migration[] = [
 export type Query = <Row>(sql: string, ...values: unknown[]) => Promise<Row[]>;
 
 /**
- * Runs inside of a transaction that holds the schema's lock. Needs no right to create anything where the tables are up to
- * date. Returns their version. Rejects with MESH_ERR_JOURNAL_SCHEMA_NEWER and MESH_ERR_CLUSTER_SETUP.
+ * Migrates the tables and returns their version. Must run in a transaction that holds the schema
+ * lock. Needs no CREATE privilege if the tables are up to date. Rejects with
+ * MESH_ERR_JOURNAL_SCHEMA_NEWER or MESH_ERR_CLUSTER_SETUP.
  */
 export async function migrate(
   query: Query,
