@@ -9,7 +9,7 @@ const utf8 = new TextEncoder();
  */
 export function canonicalJson(value: unknown): string {
   const text = canonicalize(value);
-  if (typeof text !== 'string') throw new TypeError('The value has no JSON form.');
+  if (typeof text !== 'string') throw new TypeError('The value cannot be represented as JSON.');
   return text;
 }
 

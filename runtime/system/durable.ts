@@ -16,20 +16,20 @@ export const isNoSpace = (error: unknown): boolean => NO_SPACE.has(codeOf(error)
 
 export const FILE_ERRORS = {
   MESH_ERR_FILE_WRITE: {
-    hint: 'Check that the folder exists and is writable.',
-    explain: 'A file could not be written; the message says which. No partial file is left behind.',
+    hint: 'Check that the directory exists and is writable.',
+    explain: 'The file named in the message could not be written. No partial file is left behind.',
   },
   MESH_ERR_FILE_NO_SPACE: {
     retryable: true,
     hint: 'Free some space on the file system, then try again.',
-    explain: 'The disk or a quota was full while a file was written.',
+    explain: 'The disk filled up, or a quota was exceeded, while a file was being written.',
   },
   MESH_ERR_FILE_ENCODING: {
     hint: 'Save it as UTF-8.',
     explain:
-      'Text is read as UTF-8, UTF-16 or UTF-32, with any line ends. This text has an older encoding such as ' +
-      'Windows-1252, has two encodings, or is no text. The letters of older encodings cannot be told apart, ' +
-      'so they are not guessed.',
+      'Text files may be UTF-8, UTF-16 or UTF-32, with any line endings. This file uses a legacy encoding such as ' +
+      'Windows-1252, mixes encodings, or is binary. Legacy encodings cannot be detected reliably, ' +
+      'so Mesh does not guess.',
   },
 } as const satisfies ErrorTable;
 

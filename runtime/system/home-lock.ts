@@ -29,7 +29,7 @@ export function lockHome(home: string): FileLock {
   const pid = pidIn(holder);
   throw controlError(
     'MESH_ERR_CONTROL_ALREADY_RUNNING',
-    `A mesh already runs in ${paths.home}${pid === null ? '' : `, as process ${String(pid)}`}.`,
+    `A mesh is already running in ${paths.home}${pid === null ? '' : `, as process ${String(pid)}`}.`,
     { details: { home: paths.home, pid } },
   );
 }
@@ -38,7 +38,7 @@ function unusable(path: string, cause: unknown): Error {
   const found = errorMessage(cause);
   return controlError(
     'MESH_ERR_CONTROL_HOME_UNUSABLE',
-    `The state folder's lock ${path} cannot be taken: ${found}.`,
+    `Cannot acquire the state directory lock ${path}: ${found}.`,
     { cause },
   );
 }

@@ -81,9 +81,9 @@ export function checkHome(paths: Pick<HomePaths, 'home' | 'data' | 'machine'>): 
   if (written && written.version > VERSION)
     throw controlError(
       'MESH_ERR_CONTROL_HOME_UNUSABLE',
-      `${paths.home} was written by a later release, ${written.release}.`,
+      `${paths.home} was written by a newer release, ${written.release}.`,
       {
-        hint: 'Start that release, or a later one; or take a copy that was made before the upgrade.',
+        hint: 'Run that release or a newer one, or restore a backup from before the upgrade.',
       },
     );
   const former = formerPlace(paths);
@@ -91,8 +91,8 @@ export function checkHome(paths: Pick<HomePaths, 'home' | 'data' | 'machine'>): 
   if (existsSync(paths.machine) && isRunning(former))
     throw controlError(
       'MESH_ERR_CONTROL_COPY',
-      `${paths.home} is a copy of ${former}, whose mesh runs as one of several machines.`,
-      { hint: 'Stop that one first: two of them would answer for the same machine.' },
+      `${paths.home} is a copy of ${former}, which is running as part of a multi-server mesh.`,
+      { hint: 'Stop the original first. Otherwise both would act as the same server.' },
     );
   const isLink = lstatSync(paths.data, { throwIfNoEntry: false })?.isSymbolicLink() === true;
   if (!isLink) return;
@@ -100,9 +100,9 @@ export function checkHome(paths: Pick<HomePaths, 'home' | 'data' | 'machine'>): 
   if (existsSync(target) && readdirSync(target).length > 0)
     throw controlError(
       'MESH_ERR_CONTROL_COPY',
-      `${paths.home} is a copy of ${former}, and the data of its apps is still that of the original.`,
+      `${paths.home} is a copy of ${former}, and its apps still point to the original's data.`,
       {
-        hint: `Copy it, too: rm ${shellWord(paths.data)} && cp -a ${shellWord(target)} ${shellWord(paths.data)}`,
+        hint: `Copy the data too: rm ${shellWord(paths.data)} && cp -a ${shellWord(target)} ${shellWord(paths.data)}`,
       },
     );
   rmSync(paths.data);

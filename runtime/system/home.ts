@@ -113,7 +113,7 @@ export function ensureHome(home: string): HomePaths {
     const found = errorMessage(cause);
     throw controlError(
       'MESH_ERR_CONTROL_HOME_UNUSABLE',
-      `The state folder ${paths.home} cannot be used: ${found}.`,
+      `The state directory ${paths.home} cannot be used: ${found}.`,
       { cause },
     );
   }

@@ -7,5 +7,5 @@ const INIT_PID = 1;
  */
 export const initAdvice = (pid: number): string | null =>
   pid === INIT_PID
-    ? 'Start it below an init process, which removes ended orphans: `docker run --init`, or `tini -- mesh up`.'
+    ? 'Run mesh under an init process that reaps orphans: `docker run --init`, or `tini -- mesh up`.'
     : null;

@@ -230,7 +230,7 @@ export class EtcdClient {
           throw error;
         }
         failure = signal.aborted
-          ? new EtcdError(`${this.#url} did not answer in ${CALL_TIMEOUT_MS} ms`)
+          ? new EtcdError(`${this.#url} did not respond within ${CALL_TIMEOUT_MS} ms`)
           : error;
       }
       this.#leave();
@@ -245,7 +245,7 @@ export class EtcdClient {
     const text = await textOf(response);
     if (response.statusCode === 200) return JSON.parse(text) as Answer;
     const message = /"message":\s*"((?:[^"\\]|\\.)*)"/.exec(text)?.[1] ?? text.trim();
-    throw new EtcdError(`${url} answered ${response.statusCode}: ${message}`);
+    throw new EtcdError(`${url} returned ${response.statusCode}: ${message}`);
   }
 
   async #logIn(signal: AbortSignal): Promise<void> {
@@ -297,7 +297,9 @@ export class EtcdClient {
           readonly error?: unknown;
         };
         if (result === undefined || result.canceled === true)
-          throw new EtcdError(`${url} ended a watch: ${result?.cancel_reason ?? String(error)}`);
+          throw new EtcdError(
+            `${url} cancelled a watch: ${result?.cancel_reason ?? String(error)}`,
+          );
         yield (result.events ?? []).flatMap(({ type, kv }): readonly EtcdChange[] => {
           if (type !== 'DELETE') return this.#recordOf(kv);
           const key = decode(kv.key);
@@ -305,7 +307,7 @@ export class EtcdClient {
           return [{ key, revision: Number(kv.mod_revision), value: null }];
         });
       }
-      throw new EtcdError(`${url} closed the connection of a watch`);
+      throw new EtcdError(`${url} closed the watch connection`);
     } catch (error) {
       // Errors that the caller throws while handling a change do not arrive here.
       if (this.#url === url && !signal.aborted) this.#leave();

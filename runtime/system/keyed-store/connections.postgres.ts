@@ -106,7 +106,8 @@ export async function connectTo(
 
   async function answerOf<Result>(statement: Promise<Result>): Promise<Result> {
     const result = await withTimeout(systemClock, statementMs, statement);
-    if (result === undefined) throw new Error(`the server did not answer within ${statementMs} ms`);
+    if (result === undefined)
+      throw new Error(`the server did not respond within ${statementMs} ms`);
     return result;
   }
 
@@ -273,7 +274,7 @@ async function loadPg() {
     if (!codeOf(cause)?.endsWith('MODULE_NOT_FOUND')) throw cause;
     throw clusterError(
       'MESH_ERR_CLUSTER_SETUP',
-      'A journal in PostgreSQL needs the package `pg`.',
+      'A PostgreSQL journal requires the `pg` package.',
       {
         cause,
         hint: 'Run `npm install pg`.',

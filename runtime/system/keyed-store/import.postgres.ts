@@ -39,9 +39,9 @@ export async function importActors(
     if (used.length > 0)
       throw clusterError(
         'MESH_ERR_CLUSTER_SETUP',
-        `Schema ${schema} has actors, mail or processes.`,
+        `Schema ${schema} already contains actors, messages or processes.`,
         {
-          hint: 'Import into a new schema, before the first process starts with it.',
+          hint: 'Import into a new schema before any process starts using it.',
         },
       );
     await query('DELETE FROM @.mesh_slot; DELETE FROM @.mesh_supervisor');

@@ -51,10 +51,13 @@ export function postgresJournal({
 }: PostgresJournalOptions): PostgresJournal {
   // Messages never include the values, because the URL contains a password.
   const demand = (holds: boolean, rule: string): void => {
-    if (!holds) throw clusterError('MESH_ERR_CLUSTER_SETUP', `The journal was refused: ${rule}.`);
+    if (!holds) throw clusterError('MESH_ERR_CLUSTER_SETUP', `Invalid journal options: ${rule}.`);
   };
-  demand(isPostgresUrl(url), 'url must start with postgres:// and name a server');
-  demand(/^[a-z_][a-z\d_]{0,39}$/.test(schema), 'schema must be 1 to 40 of a-z, 0-9 and _');
+  demand(isPostgresUrl(url), 'url must start with postgres:// and specify a server');
+  demand(
+    /^[a-z_][a-z\d_]{0,39}$/.test(schema),
+    'schema must be 1 to 40 characters from a-z, 0-9 and _',
+  );
   demand(Number.isFinite(leaseMs) && leaseMs >= 500, 'leaseMs must be a number of at least 500');
   const isName = typeof name === 'string' && /^\P{Cc}{1,200}$/u.test(name);
   demand(name === undefined || isName, 'name must be a string of 1 to 200 characters');

@@ -114,7 +114,7 @@ export async function migrate(
   if (found?.encoding !== 'UTF8' && found?.encoding !== 'SQL_ASCII')
     throw clusterError(
       'MESH_ERR_CLUSTER_SETUP',
-      `The database is in ${found?.encoding}, not in UTF8.`,
+      `The database encoding must be UTF8, got ${found?.encoding}.`,
     );
   const [{ version, oldest } = { version: 0, oldest: 0 }] = found.hasTables
     ? await query<{ version: number; oldest: number }>(
@@ -124,18 +124,14 @@ export async function migrate(
   if (oldest > migrations.length)
     throw journalError(
       'MESH_ERR_JOURNAL_SCHEMA_NEWER',
-      `The tables in schema ${schema} need version ${oldest}; this program knows ${migrations.length}.`,
+      `The tables in schema ${schema} need version ${oldest}, but this program supports only version ${migrations.length}.`,
       { hint: 'Run the newer program.' },
     );
   if (!creates) {
     if (found.hasTables) return version;
-    throw clusterError(
-      'MESH_ERR_CLUSTER_SETUP',
-      `Schema ${schema} has no tables of keyed actors.`,
-      {
-        hint: 'Check the URL and the schema. A tree makes the tables at its first start.',
-      },
-    );
+    throw clusterError('MESH_ERR_CLUSTER_SETUP', `Schema ${schema} has no keyed actor tables.`, {
+      hint: 'Check the URL and the schema. The tables are created when a tree first starts.',
+    });
   }
   if (!found.hasSchema) await query(`CREATE SCHEMA "${schema}"`);
   for (const [at, step] of migrations.entries()) {
