@@ -1,15 +1,21 @@
 import type { Person } from './rights.ts';
 
-/** Set for a command alone; whoever has a shell as the user of the mesh may do everything anyway. */
+/**
+ * Set for a single command. It is not a barrier against anyone with a shell as the mesh's system
+ * user, who has full access anyway.
+ */
 const PERSON_VARIABLE = 'MESH_PERSON';
 
-/** For whom a command runs. Undefined: somebody who has a shell, and may do everything. */
+/**
+ * The user that this command runs for. Undefined means a caller with shell access, who is
+ * unrestricted.
+ */
 export function currentPerson(environment = process.env): Person | undefined {
   const text = environment[PERSON_VARIABLE];
   return text === undefined ? undefined : (JSON.parse(text) as Person);
 }
 
-/** What the environment of a command is given for that person. */
+/** The environment variables that make a command run as the given user. */
 export const asPerson = (person: Person): Readonly<Record<string, string>> => ({
   [PERSON_VARIABLE]: JSON.stringify(person),
 });

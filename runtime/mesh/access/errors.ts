@@ -1,6 +1,6 @@
 import { errorsOf, type ErrorTable } from '../../../machines/kernel/coded-error.ts';
 
-/** What a person may not do, and what is wrong with who may. */
+/** Errors of access control and user management. */
 export const ACCESS_ERRORS = {
   MESH_ERR_ACCESS_REFUSED: {
     hint: 'See what you may do with `mesh --host USER@MACHINE help`, or ask whoever runs this mesh.',

@@ -1,4 +1,7 @@
-/** A mesh as one person may see and change it. Whatever is not named here is refused, also what is added later. */
+/**
+ * Restricts the control API to one user's permissions. Operations not listed here are denied,
+ * including ones added later.
+ */
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { HostClaim } from '../../../machines/workload/plan.ts';
 import type { LogRequest, LogStep, MeshControl, RunRequest } from '../control/mesh-control.ts';
@@ -8,14 +11,14 @@ import { mayLook, refuseOther, type Need, type Person } from './rights.ts';
 
 type Method = (...given: readonly unknown[]) => unknown;
 
-/** Of which app, in their first argument. */
+/** The permission that each operation requires on the app named in its first argument. */
 const NEEDS: { readonly [Name in keyof MeshControl]?: Need } = {
   status: 'look',
   history: 'look',
   follow: 'look',
   job: 'look',
   traffic: 'look',
-  // Variables often have passwords.
+  // Environment variables often contain passwords.
   settings: 'change',
   run: 'change',
   configure: 'change',
@@ -24,11 +27,14 @@ const NEEDS: { readonly [Name in keyof MeshControl]?: Need } = {
   restart: 'change',
   stopApp: 'change',
   runJob: 'change',
-  // Whoever deploys an app decides what it runs anyway.
+  // A user who can deploy an app can already make it run any code.
   exec: 'change',
 };
 
-/** Which argument says who wants it; for others it is a field of the first. */
+/**
+ * The index of the `origin` argument. Other operations take `origin` as a field of the first
+ * argument.
+ */
 const ORIGIN_AT: { readonly [Name in keyof MeshControl]?: number } = {
   restart: 1,
   stopApp: 1,
@@ -57,14 +63,14 @@ export function limitedControl(control: MeshControl, person: Person): MeshContro
       const usage = await control.diskUsage();
       return { ...usage, apps: usage.apps.filter(isHis) };
     },
-    // Whoever else is told is not his business.
+    // Alert channels are hidden from restricted users.
     notices: async () => ({
       receivers: [],
       troubles: (await control.notices()).troubles.filter(
         ({ app }) => app !== null && mayLook(person, app),
       ),
     }),
-    // For himself, whatever is asked for.
+    // Always act on the calling user, whatever the request specifies.
     pageLink: () => control.pageLink({ person: person.name }),
     pageLogOut: () => control.pageLogOut({ person: person.name }),
     logs: (request, signal) => logsOf(control, person, request, signal),
@@ -99,7 +105,10 @@ export function limitedControl(control: MeshControl, person: Person): MeshContro
   return Object.fromEntries(methods) as unknown as MeshControl;
 }
 
-/** Whatever is said, it was that person. An absent origin stays so: earlier releases know none. */
+/**
+ * Attributes the call to the user, overriding any name it claims. A missing origin stays missing,
+ * because older releases do not accept one.
+ */
 function signed(
   given: readonly unknown[],
   at: number | undefined,
@@ -120,7 +129,10 @@ function refuse(person: Person, what: string): never {
   throw accessError('MESH_ERR_ACCESS_REFUSED', `${person.name} may not ${what}.`);
 }
 
-/** What a deployment takes from others: their hosts, their name, or room that the app was not given. */
+/**
+ * Rejects a deployment that would take another app's host or name, or change the app's resource
+ * budget.
+ */
 async function refuseBeyondApp(
   control: MeshControl,
   person: Person,
@@ -156,7 +168,9 @@ async function hostsOf(control: MeshControl, app: string): Promise<readonly Host
   }
 }
 
-/** The lines of access logs have the app in place of an instance. */
+/**
+ * Streams the logs that the user may view. In access logs, the `instance` field holds the app name.
+ */
 async function* logsOf(
   control: MeshControl,
   person: Person,

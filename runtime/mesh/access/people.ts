@@ -1,8 +1,8 @@
 /**
- * The people of a mesh, in people.json of its state folder (0600): what each may do, and the keys that he is known by.
- * It is written whole or not at all, and changes of several processes happen one after the other.
+ * The users of a mesh, with their permissions and keys, stored in people.json (mode 0600) in the
+ * state directory. Writes are atomic, and a file lock serializes changes across processes.
  *
- * Version history: 1 is the first.
+ * The current file format is version 1.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -16,16 +16,16 @@ import { withFileLock } from '../../system/sqlite/file-lock.sqlite.ts';
 import { accessError } from './errors.ts';
 import type { Person } from './rights.ts';
 
-/** Each login reads the whole list. */
+/** Limited because every login reads the whole list. */
 const PEOPLE_MAX = 1_000;
-/** Patience with another command that changes the list; a change takes milliseconds. */
+/** How long to wait for another command that is changing the list. A change takes milliseconds. */
 const LOCK_TIMEOUT_MS = 5_000;
 
 export interface PersonRecord extends Person {
   readonly since: string;
   /** SSH keys as `ssh-ed25519 AAAA…`, without a comment. */
   readonly keys: readonly string[];
-  /** Names in the trust store that were made for him; see `signers.ts`. */
+  /** Names of the trust store entries created for this user; see `signers.ts`. */
   readonly signers: readonly string[];
 }
 
@@ -50,12 +50,15 @@ const fileSchema = z.strictObject({
   people: listSchema,
 });
 
-/** A list that another machine has sent. Throws where it is none. */
+/** Validates a user list received from another server. Throws if it is invalid. */
 export const peopleIn = (value: unknown): readonly PersonRecord[] => listSchema.parse(value);
 
 const fileIn = (home: string): string => join(home, 'people.json');
 
-/** As they are now. MESH_ERR_ACCESS_FILE where the list is not readable: nobody may do anything then. */
+/**
+ * Reads the current users. Throws MESH_ERR_ACCESS_FILE if the list is unreadable, which denies
+ * access to all users.
+ */
 export async function readPeople(home: string): Promise<readonly PersonRecord[]> {
   const file = fileIn(home);
   try {
@@ -66,7 +69,7 @@ export async function readPeople(home: string): Promise<readonly PersonRecord[]>
   }
 }
 
-/** MESH_ERR_ACCESS_UNKNOWN. */
+/** Reads one user. Throws MESH_ERR_ACCESS_UNKNOWN if there is no such user. */
 export async function readPerson(home: string, wanted: string): Promise<PersonRecord> {
   return personIn(await readPeople(home), wanted);
 }
@@ -78,8 +81,8 @@ export function personIn(people: readonly PersonRecord[], wanted: string): Perso
 }
 
 /**
- * `decide` gives the new list. `afterwards` runs while no other command changes it; where that fails, the list is as it
- * was. MESH_ERR_ACCESS_FILE.
+ * Replaces the user list with the result of `decide`. `afterwards` runs while the lock is still
+ * held; if it fails, the old list is restored. Throws MESH_ERR_ACCESS_FILE.
  */
 export async function changePeople(
   home: string,

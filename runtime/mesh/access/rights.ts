@@ -1,20 +1,29 @@
-/** What a person may do. Whoever has a shell on the machine as the user of the mesh may do everything, and is none of these. */
+/**
+ * A user and their permissions. Anyone with a shell as the mesh's system user is unrestricted and
+ * needs no such record.
+ */
 import { accessError } from './errors.ts';
 
 export interface Person {
-  /** A name as apps have them. */
+  /** Follows the same rules as app names. */
   readonly name: string;
-  /** Null: all apps. */
+  /** The apps that the user can access, or null for all apps. */
   readonly apps: readonly string[] | null;
-  /** `look`: status, logs, history. `deploy`: also deploy, restart, scale, roll back and stop. */
+  /**
+   * The role. `look` (viewer) allows status, logs and history. `deploy` (deployer) also allows
+   * deploy, restart, scale, rollback and stop.
+   */
   readonly may: 'look' | 'deploy';
-  /** Hosts that his apps may be given, beside those that they have. Default: none. */
+  /** Additional hosts that the user may assign to their apps. Default: none. */
   readonly hosts?: readonly string[];
-  /** RFC 3339, when he was added: another time is another person, also of the same name. */
+  /**
+   * When the user was added (RFC 3339). Distinguishes a user from an earlier one with the same
+   * name.
+   */
   readonly since?: string;
 }
 
-/** What is wanted of an app. */
+/** The permission that an operation requires on an app. */
 export type Need = 'look' | 'change';
 
 export const mayLook = ({ apps }: Person, app: string): boolean => apps?.includes(app) ?? true;
@@ -22,14 +31,17 @@ export const mayLook = ({ apps }: Person, app: string): boolean => apps?.include
 export const mayChange = (person: Person, app: string): boolean =>
   person.may === 'deploy' && mayLook(person, app);
 
-/** MESH_ERR_ACCESS_REFUSED. It does not say whether there is such an app. */
+/**
+ * Throws MESH_ERR_ACCESS_REFUSED unless the user has the permission. The error does not reveal
+ * whether the app exists.
+ */
 export function refuseOther(person: Person, app: string, need: Need): void {
   if (need === 'look' ? mayLook(person, app) : mayChange(person, app)) return;
   const what = mayLook(person, app) ? 'only look at' : 'do nothing with';
   throw accessError('MESH_ERR_ACCESS_REFUSED', `${person.name} may ${what} the app ${app}.`);
 }
 
-/** `look at shop and site`. */
+/** Describes a user's permissions, for example `view shop and site`. */
 export function rightsText({ apps, may }: Person): string {
   const what = may === 'look' ? 'look at' : 'deploy and look at';
   if (apps === null) return `${what} all apps`;

@@ -1,4 +1,7 @@
-/** Keys that sign on behalf of a person: they are trusted with him, and no longer than he is let in. */
+/**
+ * Keys that sign packages on behalf of a user. They are trusted only as long as that user has
+ * access.
+ */
 import type { TrustEntry } from '../../../machines/workload/spore-rules.ts';
 import { homePaths } from '../../system/home.ts';
 import { createTrustStore } from '../../workload/spore/trust.fs.ts';
@@ -6,12 +9,15 @@ import { keyId } from '../../workload/spore/signing.ts';
 import { changePeople, personIn } from './people.ts';
 import { mayChange, type Person } from './rights.ts';
 
-/** Of the id of a key, in its name. */
+/** How many characters of the key ID go into the trust entry's name. */
 const ID_CHARS = 8;
-/** The whole has to be a name, too: 63 characters. */
+/** Keeps the whole entry name within the 63-character limit for names. */
 const PERSON_CHARS_MAX = 54;
 
-/** Trusts a raw Ed25519 key for one app, or for all, until that person is removed. What is trusted anyway stays as it is. */
+/**
+ * Trusts a raw Ed25519 key for one app, or for all apps, until the user is removed. Does nothing if
+ * the key is already trusted.
+ */
 export async function trustSigner(
   home: string,
   person: string,
@@ -23,7 +29,7 @@ export async function trustSigner(
   const isKnown = (one: TrustEntry): boolean =>
     one.publicKey === hex && (one.app === undefined || one.app === app);
   if ((await store.list()).some(isKnown)) return;
-  // Nobody else's key has that name, and the same key always has it.
+  // The name is deterministic, and unique to this user and key.
   const name = `${person.slice(0, PERSON_CHARS_MAX)}-${keyId(publicKey).slice(0, ID_CHARS)}`;
   await changePeople(
     home,
@@ -40,7 +46,10 @@ export async function trustSigner(
   );
 }
 
-/** Takes the trust back for apps that somebody may not deploy any more, and gives what was taken. Null: for all. */
+/**
+ * Revokes the signing keys for apps that the user may no longer deploy, and returns the removed
+ * entries. A null user revokes all.
+ */
 export async function distrustSigners(
   home: string,
   signers: readonly string[],

@@ -1,4 +1,7 @@
-/** Public keys as OpenSSH writes them: RFC 4253 §6.6, RFC 5656 §3.1, RFC 8709 §4, and PROTOCOL.u2f of OpenSSH. */
+/**
+ * Parses OpenSSH public keys: RFC 4253 §6.6, RFC 5656 §3.1, RFC 8709 §4, and OpenSSH's
+ * PROTOCOL.u2f.
+ */
 import { createHash } from 'node:crypto';
 import { trimmedLines } from '../../system/saved-text.ts';
 import { accessError } from './errors.ts';
@@ -6,11 +9,11 @@ import { accessError } from './errors.ts';
 export interface SshKey {
   /** `ssh-ed25519 AAAA…` */
   readonly key: string;
-  /** Often USER@MACHINE; empty where there is none. */
+  /** The key's comment, often USER@HOST. May be empty. */
   readonly comment: string;
 }
 
-/** How many fields follow the name of the type. */
+/** The number of fields that follow the type name in each kind of key. */
 const FIELDS: Readonly<Record<string, number>> = {
   'ssh-ed25519': 1,
   'ecdsa-sha2-nistp256': 2,
@@ -21,12 +24,14 @@ const FIELDS: Readonly<Record<string, number>> = {
   'sk-ecdsa-sha2-nistp256@openssh.com': 3,
 };
 const ED25519_BYTES = 32;
-/** What NIST SP 800-131A asks for. */
+/** The minimum required by NIST SP 800-131A. */
 const RSA_BITS_MIN = 2_048;
-/** One for each machine of a person. */
+/** Enough for one key on each of a user's computers. */
 const KEYS_MAX = 50;
 
-/** All keys of a text, one in each line. MESH_ERR_ACCESS_KEY. `source` is for the message. */
+/**
+ * Parses one key per line. `source` names the input in error messages. Throws MESH_ERR_ACCESS_KEY.
+ */
 export function sshKeysIn(text: string, source: string): readonly SshKey[] {
   const lines = trimmedLines(text).filter((line) => line !== '' && !line.startsWith('#'));
   if (text.includes('PRIVATE KEY-----'))
@@ -62,7 +67,10 @@ function keyIn(line: string, where: string): SshKey {
   return { key: `${type} ${base64}`, comment: comment.join(' ') };
 }
 
-/** Strings of RFC 4251 §5: four bytes of length, then that many; undefined where they do not fill it. */
+/**
+ * Splits a blob into RFC 4251 §5 strings (a four-byte length, then the bytes). Returns undefined if
+ * they do not fill it exactly.
+ */
 function partsOf(blob: Buffer): readonly Buffer[] | undefined {
   const parts: Buffer[] = [];
   let at = 0;
@@ -75,11 +83,11 @@ function partsOf(blob: Buffer): readonly Buffer[] | undefined {
   return at === blob.length ? parts : undefined;
 }
 
-/** Of a positive mpint, which may begin with a zero byte. */
+/** The bit length of a positive mpint, which may begin with a zero byte. */
 const bitsOf = (number: Buffer): number =>
   number.length === 0 ? 0 : BigInt(`0x${number.toString('hex')}`).toString(2).length;
 
-/** As `ssh-keygen -l` prints it. */
+/** The key's fingerprint in the format of `ssh-keygen -l`. */
 export const fingerprintOf = (key: string): string => {
   const blob = Buffer.from(key.split(' ')[1] ?? '', 'base64');
   return `SHA256:${createHash('sha256').update(blob).digest('base64').replaceAll('=', '')}`;

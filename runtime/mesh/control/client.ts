@@ -8,11 +8,14 @@ import { MESH_API } from './operations.ts';
 export interface ControlClient extends MeshControl {
   /** The state directory of the mesh. */
   readonly home: string;
-  /** Frees what the client holds; idempotent. */
+  /** Releases the client's resources. Idempotent. */
   close(): void;
 }
 
-/** The mesh that runs in a state folder, over its control socket; see `connectSocket`. A person of `mesh access` has it as far as he may. */
+/**
+ * Connects to the control socket of the mesh in a state directory; see `connectSocket`. For a user
+ * added with `mesh access`, the client is restricted to that user's permissions.
+ */
 export function connectControl(home: string): ControlClient {
   const control = connectSocket(homePaths(home).socket, MESH_API);
   const person = currentPerson();

@@ -1,4 +1,7 @@
-/** What can be asked of a running mesh: from a script directly, from the CLI over the socket. */
+/**
+ * The control API of a running mesh. Scripts call it directly, and the CLI calls it over the
+ * control socket.
+ */
 import type {
   Budget,
   Deployment,
@@ -30,88 +33,102 @@ import type { UsageControl } from '../usage/usage-control.ts';
 
 export interface RunRequest {
   readonly app: string;
-  /** Of a published spore. */
+  /** The digest of a published spore. */
   readonly digest: string;
-  /** Default: as it was, or 1 for a new app. */
+  /** Minimum number of instances. Default: unchanged, or 1 for a new app. */
   readonly min?: number;
-  /** Default: as it was, or `min` where that is more. */
+  /** Maximum number of instances. Default: unchanged, but at least `min`. */
   readonly max?: number;
-  /** Default: as it was, or `blue_green` for a new app. */
+  /** Rollout strategy. Default: unchanged, or `blue_green` for a new app. */
   readonly strategy?: Strategy;
-  /** Default: unlimited, with `maxInstances` = `max`. */
+  /** Resource budget. Default: unlimited, with `maxInstances` equal to `max`. */
   readonly budget?: Partial<Omit<Budget, 'app'>>;
-  /** Where it answers beside `/{app}/`. Default: unchanged. */
+  /** The hosts that route to the app, in addition to `/{app}/`. Default: unchanged. */
   readonly hosts?: readonly HostClaim[];
-  /** How many instances the other lines of its Procfile get, by name. Default: as it was, or 1. */
+  /**
+   * Instance counts for the other process types in the Procfile, by name. Default: unchanged, or 1.
+   */
   readonly processes?: Readonly<Record<string, number>>;
-  /** Refuses a package whose `dataName` is none of these. Default: it may have any. */
+  /** Rejects a package whose `dataName` is not in this list. Default: any name is allowed. */
   readonly onlyData?: readonly string[];
-  /** Variables for this run alone; they take precedence. */
+  /** Environment variables for this run only. They override the stored ones. */
   readonly env?: Readonly<Record<string, string>>;
-  /** All its variables from now on, in the same deployment. Secrets stay. Default: unchanged. */
+  /**
+   * Replaces all stored environment variables in the same deployment. Secrets are kept. Default:
+   * unchanged.
+   */
   readonly variables?: Readonly<Record<string, string>>;
-  /** Whether the spore may have another name than `app`. Default false. */
+  /** Allows the spore's name to differ from `app`. Default: false. */
   readonly anyName?: boolean;
-  /** Those of `hosts` that other apps have move to this one once it is deployed. Default: they are refused. */
+  /**
+   * Moves any of `hosts` that belong to other apps to this app once it is deployed. Default: such
+   * hosts are rejected.
+   */
   readonly takesHosts?: boolean;
-  /** Refuses a spore that is older than the last one that succeeded. Default false. */
+  /** Rejects a spore that is older than the last successfully deployed one. Default: false. */
   readonly newerOnly?: boolean;
-  /** Who wants it, and from which commit. Default: it is not known. */
+  /** The user and commit behind this deployment. Default: unknown. */
   readonly origin?: Origin;
 }
 
 export interface ConfigureRequest {
   readonly app: string;
   readonly env?: Readonly<Record<string, string>>;
-  /** Kept sealed, and given to instances alone. */
+  /** Stored encrypted, and passed only to instances. */
   readonly secrets?: Readonly<Record<string, string>>;
-  /** Whether instances get `secrets` as files, and their paths as variables. Default false. */
+  /** Passes `secrets` to instances as files, with their paths in the variables. Default: false. */
   readonly asFiles?: boolean;
-  /** Names of variables or secrets. */
+  /** Names of the variables or secrets to remove. */
   readonly remove?: readonly string[];
   readonly origin?: Origin;
 }
 
 export interface AppSettings {
   readonly env: Readonly<Record<string, string>>;
-  /** Names alone. */
+  /** The names of the secrets, without their values. */
   readonly secrets: readonly string[];
 }
 
 export interface ExecRequest {
   readonly app: string;
-  /** A program and its arguments; it runs in the folder of the app. */
+  /** A program and its arguments. It runs in the app's directory. */
   readonly command: readonly string[];
-  /** What its terminal is (TERM). Default: it has none. */
+  /** The terminal type (TERM). Default: no terminal. */
   readonly terminal?: string;
 }
 
-/** The first has only the name under which the output is in the logs; the last one how it ended. */
+/**
+ * A progress update of a job run. The first carries only the instance name used in the logs, and
+ * the last carries the exit status.
+ */
 export interface ExecStep {
   readonly instance: string;
-  /** What a run on another machine has printed, in steps of their own between the two. */
+  /** Output of a run on another server, sent in separate steps between the first and the last. */
   readonly output?: string;
   readonly exitCode?: number | null;
   readonly signal?: string | null;
 }
 
-/** One run of a job, or times that were left out. */
+/** One run of a job, or a record of skipped runs. */
 export interface JobRun {
   readonly instance: string;
-  /** RFC 3339, as are the next two; null where somebody started it by hand. */
+  /** The scheduled time, or null for a manual run. All three times are RFC 3339. */
   readonly due: string | null;
-  /** Null: it did not run, as the mesh did not, or the last run had not ended. */
+  /** Null if the run was skipped because the mesh was down or the previous run was still active. */
   readonly startedAt: string | null;
   readonly endedAt: string | null;
   readonly exitCode: number | null;
   readonly signal: string | null;
-  /** Why it failed, if its exit does not tell: it could not start, exceeded its time limit, or its end was not recorded. */
+  /**
+   * The reason for a failure that the exit status does not show: the run could not start, timed
+   * out, or its exit was not recorded.
+   */
   readonly failure: string | null;
-  /** A user or a shutdown ended it, so it does not count as a failure of the job. */
+  /** True if a user or a shutdown stopped the run, which does not count as a failure. */
   readonly isInterrupted?: boolean;
-  /** Only where there are several. */
+  /** The server that ran the job. Set only in a multi-server mesh. */
   readonly machine?: string;
-  /** Times before it that were left out. */
+  /** The number of scheduled runs skipped before this one. */
   readonly missed: number;
 }
 
@@ -119,7 +136,7 @@ export interface JobView {
   readonly app: string;
   readonly schedule: string;
   readonly timeZone?: string;
-  /** RFC 3339. */
+  /** The next scheduled time (RFC 3339). */
   readonly next: string | null;
   /** Newest first, at most 100. */
   readonly runs: readonly JobRun[];
@@ -132,76 +149,80 @@ export interface ScaleRequest {
   readonly origin?: Origin;
 }
 
-/** How far a deployment is; the last one has an `outcome` other than `pending`. */
+/** The progress of a deployment. The last update has an `outcome` other than `pending`. */
 export interface DeploymentProgress {
   readonly deployment: Deployment;
   readonly wanted: number;
   readonly ready: number;
   readonly serving: number;
   readonly slots: readonly SlotReport[];
-  /** What serves now, whatever came of the deployment. */
+  /** The digests that are serving now, regardless of the deployment's outcome. */
   readonly servingDigests: readonly string[];
   readonly reason: Reason | null;
 }
 
 export interface LogRequest {
-  /** Undefined for all, which access logs allow. */
+  /** May be omitted for access logs, to select all apps. */
   readonly app?: string | undefined;
-  /** The requests to apps in place of their output. Default false. */
+  /** Reads access logs instead of the apps' output. Default: false. */
   readonly isAccess?: boolean;
-  /** Lines of each instance, or of each app, that are there already: the last ones. */
+  /** How many of the most recent lines to return per instance (per app for access logs). */
   readonly lines: number;
-  /** Of those, the ones that were written since. Default: all. */
+  /** Returns only those lines written since this time. Default: all. */
   readonly sinceMs?: number | undefined;
-  /** Whether to go on with lines as they are written. Default false. */
+  /** Keeps streaming new lines as they are written. Default: false. */
   readonly isFollowing?: boolean;
 }
 
-/** What machines have answered, and which of them did not. */
+/** The responses of the servers that replied, and the names of those that did not. */
 export interface FromMachines<Answer> {
   readonly answers: readonly { readonly machine: string; readonly answer: Answer }[];
   readonly silent: readonly string[];
 }
 
 export interface MachineUsage {
-  /** On a clock of that machine which never goes back. */
+  /** The time of the sample on that server's monotonic clock. */
   readonly atMs: number;
-  /** Of those that have a process, by name. */
+  /** Resource usage by instance name, for instances that have a process. */
   readonly instances: Readonly<Record<string, GroupUsage>>;
 }
 
 export interface LogStep {
   readonly lines: readonly LogLine[];
-  /** Machines that do not answer, from here on: their lines are missing until they do. */
+  /**
+   * The servers that are currently unreachable. Their lines are missing until they respond again.
+   */
   readonly silent: readonly string[];
 }
 
 interface RecordRequest {
-  /** When it ends by itself. Default: it does not. */
+  /** Stops the recording after this duration. Default: no limit. */
   readonly forMs?: number;
 }
 
 export interface UpgradeRequest {
-  /** Node and the script of `mesh`, as absolute paths. */
+  /** Absolute paths of the Node binary and the `mesh` script. */
   readonly program: readonly [node: string, script: string];
 }
 
-/** All methods reject with coded errors; MESH_ERR_FABRIC_UNKNOWN_APP where an app is not known. */
 interface InspectRequest extends InvitationOptions {
-  /** Whether the inspectors of the other machines are wanted, too. Default false. */
+  /** Also opens the inspectors of the other servers. Default: false. */
   readonly machines?: boolean;
 }
 
 export interface MachineInspector {
   readonly machine: string;
-  /** On this machine; it works once. */
+  /** A single-use URL on this server. */
   readonly url: string;
 }
 
-/** `machines` and `silent` only where there are several machines, and all were wanted. */
+/**
+ * An inspector link. `machines` and `silent` are set only in a multi-server mesh when all
+ * inspectors were requested.
+ */
 export interface MeshInvitation extends Invitation {
   readonly machines?: readonly MachineInspector[];
-  /** Those that did not answer. */
+  /** The servers that did not respond. */
   readonly silent?: readonly string[];
 }
 
@@ -209,45 +230,58 @@ export interface MeshControl
   extends CertificateControl, DataControl, NoticeControl, PageControl, UsageControl {
   info(): Promise<MeshInfo>;
   /**
-   * Starts another runtime, which takes over once it has read its settings: `info` has its pid then. No request fails.
-   * MESH_ERR_CLI_UPGRADE where it does not start, and this one goes on.
+   * Starts a new runtime, which takes over without dropping requests once it has read its
+   * configuration; `info` then reports its pid. If it fails to start, rejects with
+   * MESH_ERR_CLI_UPGRADE and the current runtime keeps running.
    */
   upgrade(request: UpgradeRequest): Promise<{ readonly pid: number }>;
   /**
-   * Runs its peer from now on, for people who are invited. Without a relay of others the mesh becomes one (`isOwn`). `at`:
-   * `HOST` or `HOST:PORT` by which they reach this machine; default: as before, or its first address.
-   * MESH_ERR_PEER_RELAY, MESH_ERR_RELAY_LISTEN.
+   * Enables the mesh's gossip peer for invited contacts. If no external relay is configured, the
+   * mesh runs its own (`isOwn`). `at` is the `HOST` or `HOST:PORT` at which contacts reach this
+   * server; it defaults to the previous value or the server's first address. Rejects with
+   * MESH_ERR_PEER_RELAY or MESH_ERR_RELAY_LISTEN.
    */
   openRelay(request?: {
     readonly at?: string;
   }): Promise<{ readonly urls: readonly string[]; readonly isOwn: boolean }>;
   /**
-   * Sets the budget and publishes the plan, both or neither. MESH_ERR_REPO_UNKNOWN for an unpublished
-   * digest, MESH_ERR_FABRIC_NAME_MISMATCH for a spore of another name, MESH_ERR_FABRIC_OLDER,
-   * MESH_ERR_FABRIC_NEEDS, MESH_ERR_FABRIC_RELEASE.
+   * Deploys an app: atomically sets its budget and publishes its plan. Rejects with
+   * MESH_ERR_REPO_UNKNOWN for an unpublished digest, MESH_ERR_FABRIC_NAME_MISMATCH for a spore with
+   * a different name, MESH_ERR_FABRIC_OLDER, MESH_ERR_FABRIC_NEEDS or MESH_ERR_FABRIC_RELEASE.
    */
   run(request: RunRequest): Promise<Plan>;
   /**
-   * Changes variables and secrets. A running app is deployed again with them; undefined for one that does not run,
-   * which has them from its next start on.
+   * Changes environment variables and secrets, and redeploys the app if it is running. For a
+   * stopped app, resolves to undefined and the changes apply at its next start.
    */
   configure(request: ConfigureRequest): Promise<Plan | undefined>;
   /**
-   * Gives what to start for a command in the environment of the app: secrets are in it. The caller starts it, so that
-   * it has the caller's streams. When no more is read, or `signal` says so, all that it started is ended.
+   * Yields the command line that runs a command in the app's environment, including its secrets.
+   * The caller spawns it, so that it inherits the caller's streams. When iteration stops or
+   * `signal` aborts, all processes that the command started are terminated.
    */
   exec(request: ExecRequest, signal?: AbortSignal): AsyncIterable<CommandLine>;
-  /** When a job runs next, and what came of its last runs. MESH_ERR_FABRIC_INVALID for an app that is no job. */
+  /**
+   * Returns a job's next scheduled time and recent runs. Rejects with MESH_ERR_FABRIC_INVALID if
+   * the app is not a job.
+   */
   job(app: string): Promise<JobView>;
-  /** Runs a job now; `signal` ends it. MESH_ERR_FABRIC_JOB_RUNNING, MESH_ERR_FABRIC_JOB_TIMED_OUT. */
+  /**
+   * Runs a job now; aborting `signal` stops it. Rejects with MESH_ERR_FABRIC_JOB_RUNNING or
+   * MESH_ERR_FABRIC_JOB_TIMED_OUT.
+   */
   runJob(app: string, signal?: AbortSignal): AsyncIterable<ExecStep>;
-  /** Variables, and names of secrets: of now, or of a generation in its history. MESH_ERR_FABRIC_NO_ROLLBACK. */
+  /**
+   * Returns the environment variables and secret names, either current or from an earlier
+   * generation. Rejects with MESH_ERR_FABRIC_NO_ROLLBACK.
+   */
   settings(app: string, generation?: number): Promise<AppSettings>;
   scale(request: ScaleRequest): Promise<Plan>;
   /**
-   * To the code of `generation`, by default of the last succeeded one with another digest. `withSettings` also takes
-   * back variables and secrets as they were then, and the default is the last succeeded one in which either differs;
-   * default false. MESH_ERR_FABRIC_NO_ROLLBACK.
+   * Rolls back to the code of `generation`, by default the last successful one with a different
+   * digest. `withSettings` (default: false) also restores that generation's variables and secrets;
+   * the default is then the last successful generation whose code or settings differ. Rejects with
+   * MESH_ERR_FABRIC_NO_ROLLBACK.
    */
   rollback(
     app: string,
@@ -255,65 +289,96 @@ export interface MeshControl
     withSettings?: boolean,
     origin?: Origin,
   ): Promise<Plan>;
-  /** The same digest again, as a new switch. */
+  /** Redeploys the current digest with new instances. */
   restart(app: string, origin?: Origin): Promise<Plan>;
   stopApp(app: string, origin?: Origin): Promise<Plan>;
   /**
-   * Stops, waits until the instances and job runs are gone, and forgets the app. `keepsSettings`: its variables and secrets stay for
-   * the next app of that name. Both default to false.
+   * Stops the app, waits for its instances and job runs to exit, and removes it. `withData` also
+   * deletes its volume. `keepsSettings` keeps its variables and secrets for the next app with that
+   * name. Both default to false.
    */
   remove(app: string, withData?: boolean, keepsSettings?: boolean): Promise<void>;
-  /** Current, then each change, until the deployment of that generation has ended. */
+  /**
+   * Yields the current progress and then every change, until that generation's deployment finishes.
+   */
   follow(app: string, generation: number, signal?: AbortSignal): AsyncIterable<DeploymentProgress>;
-  /** Of all machines: first what is there, in the order of its times, then lines as they are written. */
+  /**
+   * Streams logs from all servers: first the existing lines in time order, then new lines as they
+   * are written.
+   */
   logs(request: LogRequest, signal?: AbortSignal): AsyncIterable<LogStep>;
-  /** The instances and job runs of all servers that answer within two seconds. */
+  /** Lists the instances and job runs of all servers that respond within two seconds. */
   ps(): Promise<readonly InstanceView[]>;
-  /** In the order in which they joined; none for a mesh on one machine. */
+  /** Lists the servers in the order they joined. Empty for a single-server mesh. */
   machines(): Promise<readonly MachineView[]>;
-  /** The text that lets one machine join within an hour. MESH_ERR_MACHINE_ALONE. */
+  /**
+   * Creates an invitation that lets one server join within an hour. Rejects with
+   * MESH_ERR_MACHINE_ALONE.
+   */
   invite(): Promise<{ readonly invitation: string }>;
-  /** Forgets a machine that is gone. MESH_ERR_MACHINE_UNKNOWN. */
+  /** Removes a server that is permanently gone. Rejects with MESH_ERR_MACHINE_UNKNOWN. */
   removeMachine(name: string): Promise<void>;
-  /** Its instances begin to leave, and it gets no more; false lets it have some again. MESH_ERR_MACHINE_UNKNOWN. */
+  /**
+   * Starts moving instances off a server and places no new ones there; `false` undoes this. Rejects
+   * with MESH_ERR_MACHINE_UNKNOWN.
+   */
   drainMachine(name: string, isDrained: boolean): Promise<void>;
   /**
-   * Begins to move what an app keeps to that machine, where it then runs; it does not run meanwhile. Where it is
-   * now, that ends a move. MESH_ERR_MACHINE_UNKNOWN, MESH_ERR_FABRIC_UNKNOWN_APP for an app that keeps none.
+   * Starts moving an app's volume to another server, where the app then runs. The app is stopped
+   * during the move. Naming the current server cancels a move. Rejects with
+   * MESH_ERR_MACHINE_UNKNOWN, or MESH_ERR_FABRIC_UNKNOWN_APP if the app has no volume.
    */
   moveData(app: string, machine: string, origin?: Origin): Promise<void>;
-  /** Whether it is to keep the plans. MESH_ERR_MACHINE_UNKNOWN, MESH_ERR_MACHINE_VOTERS. */
+  /**
+   * Sets whether a server is an etcd member. Rejects with MESH_ERR_MACHINE_UNKNOWN or
+   * MESH_ERR_MACHINE_VOTERS.
+   */
   setVoter(name: string, isVoter: boolean): Promise<void>;
-  /** Resolves when that machine has begun to replace its runtime by one with the new name. MESH_ERR_MACHINE_NAME. */
+  /**
+   * Renames a server. Resolves once that server has begun to replace its runtime under the new
+   * name. Rejects with MESH_ERR_MACHINE_NAME.
+   */
   renameMachine(name: string, to: string): Promise<void>;
-  /** Takes this machine out of its mesh, and ends it. MESH_ERR_MACHINE_DATA, MESH_ERR_MACHINE_VOTERS. */
+  /**
+   * Removes this server from its mesh and stops the runtime. Rejects with MESH_ERR_MACHINE_DATA or
+   * MESH_ERR_MACHINE_VOTERS.
+   */
   leave(): Promise<void>;
-  /** The edge's first; empty for a mesh without a Coordinator. */
+  /**
+   * Lists the mesh certificates, starting with the edge's. Empty if the mesh has no Coordinator.
+   */
   certificates(): Promise<readonly CertificateView[]>;
   apps(): Promise<readonly AppStatus[]>;
   status(app: string): Promise<AppStatus>;
   history(app: string): Promise<readonly Deployment[]>;
-  /** Those that do not answer within two seconds: what they run is missing in other answers. */
+  /**
+   * Lists the servers that do not respond within two seconds. Their instances are missing from
+   * other results.
+   */
   silentMachines(): Promise<readonly string[]>;
   describe(): Promise<TreeNode>;
-  /** The trees of all machines that answer within two seconds. */
+  /** Returns the supervision trees of all servers that respond within two seconds. */
   trees(): Promise<FromMachines<TreeNode>>;
-  /** What instances have taken so far, on all machines that answer within two seconds. */
+  /** Returns the resource usage of instances on all servers that respond within two seconds. */
   instanceUsage(): Promise<FromMachines<MachineUsage>>;
-  /** Prometheus text exposition format. */
+  /** Returns the metrics in the Prometheus text exposition format. */
   metrics(): Promise<string>;
-  /** The Coordinator that is part of this mesh; undefined where there is none. */
+  /** Describes the Coordinator embedded in this mesh, or returns undefined if there is none. */
   coordinator(): Promise<CoordinatorView | undefined>;
   /**
-   * Serves the inspector on 127.0.0.1 for as long as the mesh runs, and gives an address that works
-   * once. MESH_ERR_INSPECT_PORT, MESH_ERR_INSPECT_PAGE.
+   * Serves the inspector on 127.0.0.1 until the mesh stops, and returns a single-use URL. Rejects
+   * with MESH_ERR_INSPECT_PORT or MESH_ERR_INSPECT_PAGE.
    */
   inspect(request?: InspectRequest): Promise<MeshInvitation>;
-  /** Lines of a recording, until `signal` says so, the time is over, or it is full; see `recordTree`. */
+  /**
+   * Streams a recording line by line until `signal` aborts, the duration elapses or the size limit
+   * is reached; see `recordTree`.
+   */
   record(request?: RecordRequest, signal?: AbortSignal): AsyncIterable<string>;
   /**
-   * Sends an event to an actor, and writes that down. MESH_ERR_INSPECT_READ_ONLY unless the mesh, or
-   * an inspector of it, was started to allow it; MESH_ERR_INSPECT_UNKNOWN where nobody took it.
+   * Sends an event to an actor and logs the action. Rejects with MESH_ERR_INSPECT_READ_ONLY unless
+   * the mesh or one of its inspectors was started with sending allowed, and with
+   * MESH_ERR_INSPECT_UNKNOWN if no actor received the event.
    */
   send(request: SendRequest): Promise<void>;
 }

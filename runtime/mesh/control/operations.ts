@@ -1,4 +1,6 @@
-/** The control API of a mesh as a table: its socket server and its client are made from this. */
+/**
+ * The table of control API operations, from which both the socket server and the client are built.
+ */
 import type * as zod from 'zod';
 import { isDigest, isName } from '../../../machines/kernel/ids.ts';
 import { isInternal } from '../../../supervisor/delivery/commands.ts';
@@ -11,22 +13,22 @@ import { PAGE_OPERATIONS } from '../team-page/page-control.ts';
 import { USAGE_OPERATIONS } from '../usage/usage-control.ts';
 import type { MeshControl } from './mesh-control.ts';
 
-/** More instances of one app than this is a mistake in the arguments. */
+/** A higher instance count for one app is assumed to be a mistake. */
 export const APP_INSTANCES_MAX = 1_000;
-/** Milli-CPUs and MiB: a thousand cores, a thousand GiB. */
+/** The limit for milli-CPUs and MiB: about a thousand cores or a thousand GiB. */
 export const AMOUNT_MAX = 1_048_576;
-/** A week: a recording is full long before. */
+/** One week. A recording reaches its size limit long before that. */
 const RECORD_MS_MAX = 7 * 24 * 60 * 60 * 1_000;
 
-/** A question, or a change that ends with its transaction. */
+/** The timeout for queries and for changes that take a single transaction. */
 const TIMEOUT_MS = 30_000;
-/** The release command of a version may migrate a large database. */
+/** Long, because a release command may migrate a large database. */
 export const RELEASE_TIMEOUT_MS = 1_800_000;
-/** A new runtime reads its settings first. */
+/** Allows time for the new runtime to read its configuration. */
 const UPGRADE_TIMEOUT_MS = 70_000;
-/** Removing waits for the drain of every instance, which may take five minutes and a half. */
+/** Removal waits for every instance to drain, which can take five and a half minutes. */
 const REMOVE_TIMEOUT_MS = 340_000;
-/** Another machine has to read all plans first. */
+/** Allows time for another server to replicate all plans first. */
 const LEAVE_TIMEOUT_MS = 90_000;
 
 type Z = typeof zod;
@@ -41,10 +43,13 @@ const app = (z: Z) =>
       'an app is named with lower-case letters, digits and inner hyphens, at most 63',
     );
 
-/** Their names and sizes are checked where they are kept. */
+/** Names and sizes are validated when the variables are stored. */
 const variables = (z: Z) => z.record(z.string(), z.string());
 
-/** Who wants a change. Texts are cut where they are kept; what a later release adds is left out. */
+/**
+ * The author of a change. Long strings are truncated when stored, and fields added by newer
+ * releases are dropped.
+ */
 const origin = (z: Z) =>
   z
     .object({
@@ -82,7 +87,9 @@ const changeOfApp = (path: string): Operation => ({
   input: (z) => z.strictObject({ app: app(z), origin: origin(z) }),
 });
 
-/** Version 1. A later one takes another first path segment and leaves this one as it is. */
+/**
+ * Version 1 of the API. A later version must use a new path prefix and leave this one unchanged.
+ */
 export const MESH_API: SocketApi<MeshControl> = {
   program: 'mesh',
   requestBytesMax: 1024 * 1024,
@@ -314,7 +321,7 @@ export const MESH_API: SocketApi<MeshControl> = {
       input: (z) =>
         z.strictObject({
           path: z.string().min(1).max(1_024),
-          // Events of XState's own say what has happened to an actor; nobody may make them up.
+          // XState's internal events report what happened to an actor, so they must not be forged.
           event: z.looseObject({
             type: z
               .string()

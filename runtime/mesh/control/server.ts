@@ -9,16 +9,16 @@ import { MESH_API } from './operations.ts';
 export type ControlServer = SocketServer;
 
 export interface ControlServerOptions {
-  /** State folder; the socket is `mesh.sock` in it. */
+  /** The state directory. The socket is `mesh.sock` inside it. */
   readonly home: string;
-  /** Told of errors without a code, which are defects. Default: nobody. */
+  /** Called for errors without a code, which indicate bugs. Default: they are ignored. */
   readonly onDefect?: (error: unknown) => void;
 }
 
 /**
- * Serves a mesh on the control socket of its state folder. A socket file that nobody answers on is
- * replaced; MESH_ERR_CONTROL_ALREADY_RUNNING where somebody does, MESH_ERR_CONTROL_HOME_UNUSABLE where
- * the socket cannot be made.
+ * Serves the control API on the socket in the state directory, replacing a stale socket file.
+ * Rejects with MESH_ERR_CONTROL_ALREADY_RUNNING if the socket is in use, or
+ * MESH_ERR_CONTROL_HOME_UNUSABLE if it cannot be created.
  */
 export async function serveControl(
   control: MeshControl,

@@ -1,6 +1,7 @@
 /**
- * Copies and replaces the data of apps, on whichever machine it is. What is under way lies beside the data as
- * `.copy-ID` or `.import-ID`: no name of an app begins with a dot.
+ * Copies and replaces app volumes, on whichever server stores them. Work in progress is kept next
+ * to the volumes as `.copy-ID` or `.import-ID`, which cannot collide with an app name because those
+ * never start with a dot.
  */
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -29,7 +30,9 @@ import type { MachineRoute } from '../servers/machine-server.ts';
 import type { ImportStep, SavedData } from './data-control.ts';
 import { answering, askMachine, fetchFolder, sendFolder } from './transfer.ts';
 
-/** In the data of the app, which is the one lasting place that its command can write to. */
+/**
+ * Created inside the app's volume, the only persistent place that its backup command can write to.
+ */
 const DUMP = '.mesh-backup';
 const WITH_DUMP = `export MESH_BACKUP_DIR="$MESH_DATA_DIR/${DUMP}"; mkdir -m 700 "$MESH_BACKUP_DIR" && exec "$@"`;
 const COMMAND_TIMEOUT_MS = 6 * 3_600_000;
@@ -40,14 +43,17 @@ const remove = (folder: string): Promise<void> => rm(folder, { recursive: true, 
 
 export class AppData {
   readonly #mesh: MeshParts;
-  /** One copy of an app at a time: the end of one would end the pause of the other. */
+  /**
+   * Allows one copy per app at a time, because finishing one copy would resume the app in the
+   * middle of another.
+   */
   readonly #copying = new Set<string>();
 
   constructor(mesh: MeshParts) {
     this.#mesh = mesh;
   }
 
-  /** What other machines may ask. */
+  /** The routes that other servers can call. */
   routes(): Readonly<Record<string, MachineRoute>> {
     return {
       'data-copy': answering(async (app: string, _, signal) => {
@@ -85,7 +91,7 @@ export class AppData {
     return existsSync(data) ? readdirSync(data) : [];
   }
 
-  /** Before any app starts. Also removes the copies that a killed mesh has left. */
+  /** Must be called before any app starts. Also removes copies left behind by a killed mesh. */
   async open(): Promise<void> {
     const { fabric, paths, machine } = this.#mesh;
     const expected = [];
@@ -110,7 +116,7 @@ export class AppData {
     return join(this.#mesh.paths.data, `.copy-${randomBytes(8).toString('hex')}`);
   }
 
-  /** All that have data, also those that were removed without it. */
+  /** Lists all apps that have a volume, including removed apps whose data was kept. */
   async apps(): Promise<readonly string[]> {
     const homes = await this.#mesh.fabric.dataHomes();
     return [...new Set([...homes.map(({ app }) => app), ...this.#namesHere().filter(isName)])];
@@ -125,7 +131,7 @@ export class AppData {
     return home?.machine ?? this.#mesh.machine;
   }
 
-  /** As `DataControl.copyData`. */
+  /** Implements `DataControl.copyData`. */
   async *lend(asked: string, signal: AbortSignal = new AbortController().signal) {
     const app = await dataNameIn(this.#mesh.fabric, asked);
     if (!(await this.apps()).includes(app))
@@ -135,13 +141,13 @@ export class AppData {
       yield { ...(await this.copy(app, folder, signal)), folder };
       if (!signal.aborted) await once(signal, 'abort');
     } finally {
-      // At once, so that its reader does not take a part for the whole.
+      // Rename first, so that a reader cannot mistake a half-deleted directory for a complete copy.
       if (existsSync(folder)) renameSync(folder, `${folder}-gone`);
       await remove(`${folder}-gone`);
     }
   }
 
-  /** Makes `to`, in the data folder of this machine. */
+  /** Copies the app's volume to `to`, a new path in this server's data directory. */
   async copy(app: string, to: string, signal: AbortSignal): Promise<SavedData> {
     const machine = await this.#machineOf(app);
     if (machine === REMOVED_MACHINE) throw missingData(app, 'its machine was removed');
@@ -167,7 +173,7 @@ export class AppData {
     this.#copying.add(app);
     try {
       ensureDataFolder(paths);
-      // A job that has never run has none yet.
+      // A job that has never run has no directory yet.
       await mkdir(folder, { recursive: true, mode: 0o700 });
       await recordData(paths, app);
       await remove(join(folder, DUMP));
@@ -205,7 +211,10 @@ export class AppData {
     return (await this.#mesh.fabric.instances()).filter(({ app }) => apps.includes(app));
   }
 
-  /** Of their instances, and of their jobs and commands, which have no record. */
+  /**
+   * Returns the pids of the apps' instances, and of their job runs and one-off commands, which have
+   * no instance record.
+   */
   async #processesOf(apps: readonly string[]): Promise<readonly number[]> {
     const { fabric, ports } = this.#mesh;
     const records = await fabric.instances();
@@ -244,7 +253,7 @@ export class AppData {
       let fault =
         exit.signal === null ? `exited with code ${exit.exitCode}` : `was ended by ${exit.signal}`;
       if (exit.exitCode === 0) {
-        // The data of one app may be a disk of its own.
+        // Use `mv` because the app's volume may be on a separate file system.
         const { execa } = await import('execa');
         await execa('mv', ['-T', dump, to]);
         if (lstatSync(to).isDirectory() && readdirSync(to).length > 0) return;
@@ -259,7 +268,10 @@ export class AppData {
     }
   }
 
-  /** As `DataControl.importData`. Data whose machine was removed comes to this one. */
+  /**
+   * Implements `DataControl.importData`. If the volume's server was removed, the data is imported
+   * on this server.
+   */
   async import(asked: ImportStep): Promise<void> {
     const step = { ...asked, app: await dataNameIn(this.#mesh.fabric, asked.app) };
     const machine = await this.#machineOf(step.app);
@@ -285,7 +297,7 @@ export class AppData {
         `The data of ${app} is not replaced while ${running.app === app ? 'it' : running.app} runs.`,
       );
     const last = `${other}-last`;
-    // What was missing is missing again after a swap back.
+    // Data that was missing must be reported as missing again if the swap is undone.
     if (isDataMissing(paths, app)) await remove(data);
     if (existsSync(data)) renameSync(data, last);
     if (existsSync(other)) renameSync(other, data);
@@ -294,7 +306,7 @@ export class AppData {
     await this.#settleHere(app);
   }
 
-  /** As `DataControl.initData`. */
+  /** Implements `DataControl.initData`. */
   async init(asked: string): Promise<void> {
     const app = await dataNameIn(this.#mesh.fabric, asked);
     const machine = await this.#machineOf(app);

@@ -1,10 +1,10 @@
 /**
- * What a backup holds, and how it becomes a state folder again:
+ * The layout of a backup, and the code that turns one back into a state directory:
  *
- *     state/      the state folder, without what belongs to one machine or one run
- *     data/APP/   the data of each app, from whichever machine
+ *     state/      the state directory, without files specific to one server or one run
+ *     data/APP/   each app's volume, from whichever server stores it
  *
- * Format 1 is the first.
+ * The current format is 1.
  */
 import { createHash } from 'node:crypto';
 import { constants, existsSync, readFileSync, statSync } from 'node:fs';
@@ -23,12 +23,15 @@ import type { MeshParts } from '../compose.ts';
 
 export const FORMATS = { format: 1, fabric: MIGRATIONS.length } as const;
 
-/** At the top of the state folder. All else is saved, so that no new file can be forgotten. */
+/**
+ * Top-level entries of the state directory to exclude. Everything else is saved, so that new files
+ * cannot be forgotten.
+ */
 const LEFT_OUT =
   /^(?:data|data\.next|repo|git|logs|access|instances|machine|coverage|reserve|home\.json|journal\.sqlite)$/;
 const TEMPORARY = /\.(?:lock|pid|tmp|sqlite\.v\d+)$/;
 const COPIES_MAX = 20;
-/** What the fabric knows of machines and processes. */
+/** The fabric tables that describe servers and processes. */
 const OF_MACHINES = [
   'nodes',
   'lostNodes',
@@ -39,7 +42,10 @@ const OF_MACHINES = [
   'instances',
 ];
 
-/** The key of secrets is the same on all machines of a mesh, and after a restore. Undefined before there is one. */
+/**
+ * Identifies a mesh by its secrets key, which is the same on all servers and after a restore.
+ * Undefined until the key exists.
+ */
 export const meshIdOf = ({ secrets }: HomePaths): string | undefined =>
   existsSync(secrets)
     ? createHash('sha256')
@@ -49,7 +55,10 @@ export const meshIdOf = ({ secrets }: HomePaths): string | undefined =>
         .slice(0, 16)
     : undefined;
 
-/** Writes the state of a running mesh as that of one server on which nothing runs yet. Skips packages that it cannot read. */
+/**
+ * Saves the state of a running mesh in the form of a single server with nothing running yet. Skips
+ * unreadable packages.
+ */
 export async function saveState(
   { paths, repo }: MeshParts,
   to: string,
@@ -61,7 +70,7 @@ export async function saveState(
   fabric.exec('PRAGMA synchronous = OFF');
   for (const table of OF_MACHINES) fabric.exec(`DELETE FROM ${table}`);
   fabric.prepare('UPDATE homes SET machine = ?, next = NULL').run(ONLY_MACHINE);
-  // What runs, and what `mesh rollback` goes back to.
+  // Save the current package of each app and the one that `mesh rollback` would return to.
   const packages = fabric
     .prepare(`
     SELECT app, digest, NULL AS earlier FROM plans UNION
@@ -79,7 +88,11 @@ export async function saveState(
     }
 }
 
-/** The mesh replaces its files whole. Its databases and locks are known by name: reading one as a file would unlock it. */
+/**
+ * Plain files are safe to copy because the mesh replaces them atomically. Databases and lock files
+ * are recognized by name, because reading one as a plain file would release this process's lock on
+ * it.
+ */
 async function copyState(paths: HomePaths, folder: string, to: string): Promise<void> {
   await mkdir(join(to, folder), { recursive: true, mode: 0o700 });
   for (const name of await readdir(join(paths.home, folder))) {
@@ -105,7 +118,10 @@ async function copyState(paths: HomePaths, folder: string, to: string): Promise<
   }
 }
 
-/** Peer and relay keep theirs locked: another process copies such a one with its log, between two writes. */
+/**
+ * The peer and the relay keep their databases locked, so a child process copies those with their
+ * WAL between two writes.
+ */
 async function copyOwnDatabase(from: string, to: string): Promise<void> {
   try {
     return await copyDatabase(from, to);
@@ -123,10 +139,13 @@ async function copyOwnDatabase(from: string, to: string): Promise<void> {
   throw dataError('MESH_ERR_DATA_COPY', `${from} changes each time that it is copied.`);
 }
 
-/** A backup that was read whole, and waits for `finishRestore`. */
+/** The directory where a fully downloaded backup waits for `finishRestore`. */
 export const restoredIn = ({ data }: HomePaths): string => join(data, '.restored');
 
-/** For who holds the lock of the state folder, before anything is opened. Where it is killed, the next call goes on. */
+/**
+ * Moves a downloaded backup into place. Call it while holding the state directory's lock, before
+ * opening anything. If it is interrupted, the next call resumes.
+ */
 export async function finishRestore(paths: HomePaths): Promise<void> {
   const folder = restoredIn(paths);
   if (!existsSync(folder)) return;

@@ -1,4 +1,4 @@
-/** Where backups go, when, and what came of the last one: `backup.json` in the state folder. */
+/** The backup target, schedule and last result, stored as `backup.json` in the state directory. */
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { writeFileAtomic } from '../../system/durable.ts';
@@ -7,7 +7,7 @@ import type { BackupStatus } from './data-control.ts';
 
 export interface BackupSettings extends Omit<BackupStatus, 'machine' | 'next'> {
   readonly timeZone: string;
-  /** `TargetAccess` as JSON, sealed as the secrets of apps are. */
+  /** `TargetAccess` as JSON, encrypted in the same way as app secrets. */
   readonly sealed: string;
 }
 

@@ -1,4 +1,7 @@
-/** Backups of the whole mesh, by hand and on a schedule. The machine on which they were set up makes them. */
+/**
+ * Manual and scheduled backups of the whole mesh. They run on the server where they were
+ * configured.
+ */
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CodedError, errorMessage } from '../../../machines/kernel/coded-error.ts';
@@ -25,7 +28,10 @@ import {
 import { Restic } from './restic.ts';
 import { askMachine } from './transfer.ts';
 
-/** A scheduled backup that failed is tried again after this, unless its next time comes first. */
+/**
+ * A failed scheduled backup is retried after this delay, unless the next scheduled time comes
+ * first.
+ */
 const RETRY_MS = 3_600_000;
 const STATUS_TIMEOUT_MS = 1_000;
 
@@ -42,7 +48,10 @@ function incomplete(id: string, skipped: ReadonlyMap<string, unknown>): Error {
     : dataError('MESH_ERR_DATA_COPY', message, { cause });
 }
 
-/** Counted from the last attempt, so that a time which the mesh has missed is made up for. */
+/**
+ * The next backup time, computed from the last attempt so that a backup missed during downtime
+ * still runs.
+ */
 export function nextBackupMs({
   schedule,
   timeZone,
@@ -76,7 +85,7 @@ export class Backups {
     this.#data = data;
   }
 
-  /** Makes the scheduled backup if it is due. Rejects if that backup fails. */
+  /** Runs the scheduled backup if it is due. Rejects if that backup fails. */
   async runIfDue(): Promise<void> {
     const { clock, paths } = this.#mesh;
     const settings = readBackupSettings(paths.home);
@@ -135,10 +144,11 @@ export class Backups {
     const { paths, clock, ports } = this.#mesh;
     const { settings, restic, isNew } = await this.#settingsFor(request);
     const now = (): string => new Date(clock.now()).toISOString();
-    // A target or a passphrase that has never worked does not replace one that has.
+    // An untested target or passphrase must not replace one that has worked.
     let isKept = !isNew && request.variables === undefined;
     try {
-      // A known target without a repository is a disk that is not mounted.
+      // Create a repository only for a new target. If a known target has none, its disk is probably
+      // not mounted.
       const earlier = await restic.list(isNew);
       if (earlier.some(({ mesh }) => mesh !== meshIdOf(paths)))
         throw refused(

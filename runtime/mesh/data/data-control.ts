@@ -1,44 +1,47 @@
-/** What can be asked of a running mesh about the data of its apps, and about backups. */
+/** The control API for app volumes and backups. */
 import type * as zod from 'zod';
 import { isName } from '../../../machines/kernel/ids.ts';
 import type { OperationsOf } from '../../system/socket/operation.ts';
 
-/** How the data of one app was saved. */
+/** Describes how one app's data was saved. */
 export interface SavedData {
   readonly app: string;
-  /** Whether it is what the backup command of the app wrote. */
+  /** True if the data is the output of the app's backup command. */
   readonly byCommand: boolean;
   readonly pausedMs: number;
 }
 
 export interface ImportStep {
   readonly app: string;
-  /** The new data lies in `.import-ID` of the data folder of this machine. 16 hex digits. */
+  /** 16 hex digits. The new data is in `.import-ID` in this server's data directory. */
   readonly id: string;
-  /** `stage` brings it to the machine of the app; `swap` exchanges it with the data, also back; `drop` removes the other one. */
+  /**
+   * `stage` transfers the new data to the app's server. `swap` exchanges it with the current data,
+   * and a second `swap` undoes that. `drop` deletes the copy that is not in use.
+   */
   readonly step: 'stage' | 'swap' | 'drop';
 }
 
-/** What is left out stays as it was. */
+/** Omitted fields keep their previous values. */
 export interface BackupRequest {
-  /** A repository of restic. */
+  /** A restic repository. */
   readonly target?: string | undefined;
-  /** RESTIC_PASSWORD, and the keys of the target. */
+  /** RESTIC_PASSWORD and the credentials for the target. */
   readonly variables?: Readonly<Record<string, string>> | undefined;
-  /** Five fields of cron; null for none. */
+  /** A five-field cron expression, or null for no schedule. */
   readonly schedule?: string | null | undefined;
   readonly timeZone?: string | undefined;
 }
 
 export interface BackupStatus {
-  /** The one that makes the backups; null where it is this one. */
+  /** The server that runs the backups, or null for this server. */
   readonly machine: string | null;
   readonly target: string;
   readonly schedule: string | null;
-  /** RFC 3339, as is each `at`. */
+  /** The next scheduled time. All times are RFC 3339. */
   readonly next: string | null;
   readonly lastGood: { readonly id: string; readonly at: string } | null;
-  /** Of the last attempt. */
+  /** The error of the last attempt, if it failed. */
   readonly failure: { readonly message: string; readonly at: string } | null;
 }
 
@@ -51,24 +54,31 @@ export interface BackupResult extends BackupStatus {
 
 export interface DataControl {
   /**
-   * Gives a folder of this machine with the data of an app as it was at one moment, wherever the app runs. The folder
-   * goes when no more is read. MESH_ERR_DATA_COPY, MESH_ERR_DATA_MISSING.
+   * Yields a directory on this server with a point-in-time copy of the app's data, wherever the app
+   * runs. The directory is deleted when iteration stops. Rejects with MESH_ERR_DATA_COPY or
+   * MESH_ERR_DATA_MISSING.
    */
   copyData(
     app: string,
     signal?: AbortSignal,
   ): AsyncIterable<SavedData & { readonly folder: string }>;
-  /** The app has to be stopped for `swap`. */
+  /** Performs one step of an import. The app must be stopped for `swap`. */
   importData(step: ImportStep): Promise<void>;
-  /** Gives an empty folder to an app whose data is missing. MESH_ERR_FABRIC_INVALID where it is not. */
+  /**
+   * Creates an empty volume for an app whose data is missing. Rejects with MESH_ERR_FABRIC_INVALID
+   * if the data exists.
+   */
   initData(app: string): Promise<void>;
-  /** Saves the whole mesh. MESH_ERR_BACKUP_TARGET, MESH_ERR_BACKUP_REFUSED, and the errors of `copyData`. */
+  /**
+   * Backs up the whole mesh. Rejects with MESH_ERR_BACKUP_TARGET, MESH_ERR_BACKUP_REFUSED or the
+   * errors of `copyData`.
+   */
   backup(request: BackupRequest): Promise<BackupResult>;
-  /** Undefined where no backup was set up. */
+  /** Returns the backup status, or undefined if backups are not configured. */
   backupStatus(): Promise<BackupStatus | undefined>;
 }
 
-/** For whatever reads or writes all data: a terabyte at 100 Mbit/s. */
+/** The timeout for operations that read or write all data: enough for a terabyte at 100 Mbit/s. */
 export const TRANSFER_TIMEOUT_MS = 24 * 3_600_000;
 const TIMEOUT_MS = 30_000;
 
