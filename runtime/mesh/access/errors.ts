@@ -3,38 +3,38 @@ import { errorsOf, type ErrorTable } from '../../../machines/kernel/coded-error.
 /** Errors of access control and user management. */
 export const ACCESS_ERRORS = {
   MESH_ERR_ACCESS_REFUSED: {
-    hint: 'See what you may do with `mesh --host USER@MACHINE help`, or ask whoever runs this mesh.',
+    hint: 'List the commands you may run with `mesh --host USER@SERVER help`, or ask the administrator of this mesh.',
     explain:
-      'Whoever runs the mesh has allowed this key certain apps, by `mesh access add`. The command is about another ' +
-      'app, needs more rights than these, or has an option that reaches beyond the app. Nothing was done.',
+      'The administrator granted this key access to specific apps with `mesh access add`. The command targets another ' +
+      'app, needs a higher role, or uses an option that affects more than the app. Nothing was changed.',
   },
   MESH_ERR_ACCESS_UNKNOWN: {
-    hint: 'See all people with `mesh access ls`.',
-    explain: 'Nobody of that name was added to this mesh, or they were removed.',
+    hint: 'List all users with `mesh access ls`.',
+    explain: 'No user with that name was added to this mesh, or the user was removed.',
   },
   MESH_ERR_ACCESS_KNOWN: {
-    hint: 'Change what they may do with `mesh access set NAME`, or choose another name with --name.',
+    hint: 'Change their permissions with `mesh access set NAME`, or choose another name with --name.',
     explain:
-      'There is somebody of that name already, with other keys or other rights. `mesh access add` never changes ' +
-      'what a person may do, as two people often have key files of the same name.',
+      'A user with that name already exists, with different keys or permissions. `mesh access add` never changes ' +
+      'the permissions of an existing user, because different users often have key files with the same name.',
   },
   MESH_ERR_ACCESS_KEY: {
-    hint: 'Ask for the public key: the file in ~/.ssh that ends with .pub.',
+    hint: 'Ask the user for their public key: the file in ~/.ssh that ends in .pub.',
     explain:
-      'People are known by their public keys as OpenSSH writes them, one in each line: Ed25519, ECDSA, those of ' +
-      'security keys, and RSA of at least 2,048 bits. A key that `mesh keygen` made is taken for signing.',
+      'Users are identified by their OpenSSH public keys, one per line. Supported types are Ed25519, ECDSA, hardware ' +
+      'security keys, and RSA with at least 2,048 bits. A key created by `mesh keygen` is accepted as a signing key.',
   },
   MESH_ERR_ACCESS_KEY_TAKEN: {
-    hint: 'Ask for another key, or remove what the message names.',
+    hint: 'Ask for another key, or remove the existing entry named in the message.',
     explain:
-      'A key stands for one person, and sshd takes the first line of authorized_keys that has it. If that line gives a ' +
-      'shell, the key may do everything that its user may, whatever `mesh access` says.',
+      'A key identifies one user, and sshd uses the first line of authorized_keys that contains it. If that line grants ' +
+      'a shell, the key has all the permissions of the system user, regardless of `mesh access`.',
   },
   MESH_ERR_ACCESS_FILE: {
-    hint: 'Look at the file that the message names.',
+    hint: 'Check the file named in the message.',
     explain:
-      'The list of people (people.json in the state folder), or the authorized_keys of the user whom the mesh runs ' +
-      'as, could not be read or written, or sshd would ignore it. Nothing was changed.',
+      'The user list (people.json in the state directory) or the authorized_keys file of the system user that runs ' +
+      'the mesh could not be read or written, or sshd would ignore it. Nothing was changed.',
   },
 } as const satisfies ErrorTable;
 

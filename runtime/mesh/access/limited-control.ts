@@ -139,7 +139,7 @@ async function refuseBeyondApp(
   { app, anyName, budget, takesHosts, hosts = [] }: RunRequest,
 ): Promise<void> {
   refuseOther(person, app, 'change');
-  if (anyName === true) refuse(person, `run a spore of another name as ${app}`);
+  if (anyName === true) refuse(person, `deploy a package with a different name as ${app}`);
   if (budget !== undefined) refuse(person, `change the budget of ${app}`);
   if (hosts.length === 0 || person.apps === null) return;
   if (takesHosts === true) refuse(person, 'take a host from another app');
@@ -152,9 +152,9 @@ async function refuseBeyondApp(
   const { host, path } = claimed;
   throw accessError(
     'MESH_ERR_ACCESS_REFUSED',
-    `${person.name} may not give ${app} the host ${host}${path === '/' ? '' : path}.`,
+    `${person.name} may not assign the host ${host}${path === '/' ? '' : path} to ${app}.`,
     {
-      hint: `Deploy it without --host, or ask whoever runs this mesh for: mesh access set ${person.name} --host ${host}`,
+      hint: `Deploy without --host, or ask the administrator to run: mesh access set ${person.name} --host ${host}`,
     },
   );
 }

@@ -65,7 +65,9 @@ export async function readPeople(home: string): Promise<readonly PersonRecord[]>
     return fileSchema.parse(parseStrictJsonBytes(readFileSync(file))).people;
   } catch (cause) {
     if (codeOf(cause) === 'ENOENT') return [];
-    throw accessError('MESH_ERR_ACCESS_FILE', `${file} is no list of people.`, { cause });
+    throw accessError('MESH_ERR_ACCESS_FILE', `${file} could not be read as a user list.`, {
+      cause,
+    });
   }
 }
 
@@ -77,7 +79,7 @@ export async function readPerson(home: string, wanted: string): Promise<PersonRe
 export function personIn(people: readonly PersonRecord[], wanted: string): PersonRecord {
   const found = people.find(({ name }) => name === wanted);
   if (found !== undefined) return found;
-  throw accessError('MESH_ERR_ACCESS_UNKNOWN', `This mesh knows nobody called ${wanted}.`);
+  throw accessError('MESH_ERR_ACCESS_UNKNOWN', `This mesh has no user named ${wanted}.`);
 }
 
 /**
@@ -94,7 +96,10 @@ export async function changePeople(
     const before = await readPeople(home);
     const after = decide(before);
     if (after.length > PEOPLE_MAX)
-      throw accessError('MESH_ERR_ACCESS_FILE', `${file} is full: it has ${PEOPLE_MAX} people.`);
+      throw accessError(
+        'MESH_ERR_ACCESS_FILE',
+        `${file} has reached the limit of ${PEOPLE_MAX} users.`,
+      );
     await write(file, after);
     try {
       await afterwards?.();
@@ -106,7 +111,7 @@ export async function changePeople(
   if (locked === undefined)
     throw accessError(
       'MESH_ERR_ACCESS_FILE',
-      `Another command has been changing ${file} for long.`,
+      `Timed out waiting for another command to finish changing ${file}.`,
     );
 }
 

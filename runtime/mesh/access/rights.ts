@@ -37,13 +37,13 @@ export const mayChange = (person: Person, app: string): boolean =>
  */
 export function refuseOther(person: Person, app: string, need: Need): void {
   if (need === 'look' ? mayLook(person, app) : mayChange(person, app)) return;
-  const what = mayLook(person, app) ? 'only look at' : 'do nothing with';
+  const what = mayLook(person, app) ? 'only view' : 'not access';
   throw accessError('MESH_ERR_ACCESS_REFUSED', `${person.name} may ${what} the app ${app}.`);
 }
 
 /** Describes a user's permissions, for example `view shop and site`. */
 export function rightsText({ apps, may }: Person): string {
-  const what = may === 'look' ? 'look at' : 'deploy and look at';
+  const what = may === 'look' ? 'view' : 'deploy and view';
   if (apps === null) return `${what} all apps`;
   return `${what} ${new Intl.ListFormat('en').format(apps)}`;
 }

@@ -35,7 +35,7 @@ const KEYS_MAX = 50;
 export function sshKeysIn(text: string, source: string): readonly SshKey[] {
   const lines = trimmedLines(text).filter((line) => line !== '' && !line.startsWith('#'));
   if (text.includes('PRIVATE KEY-----'))
-    throw refusal(`${source} is a private key, which nobody else may have.`);
+    throw refusal(`${source} is a private key, which must never be shared.`);
   if (lines.length === 0) throw refusal(`${source} is empty.`);
   if (lines.length > KEYS_MAX) throw refusal(`${source} has more than ${KEYS_MAX} lines.`);
   const keys = lines.map((line, index) =>
@@ -50,8 +50,8 @@ function keyIn(line: string, where: string): SshKey {
   const [type = '', base64 = '', ...comment] = line.split(/\s+/);
   const fields = Object.hasOwn(FIELDS, type) ? FIELDS[type] : undefined;
   if (type.includes('-cert-')) throw refusal(`${where} is a certificate, not a key.`);
-  if (type === 'ssh-dss') throw refusal(`${where} is a DSA key, which OpenSSH no longer takes.`);
-  if (fields === undefined) throw refusal(`${where} is no public SSH key.`);
+  if (type === 'ssh-dss') throw refusal(`${where} is a DSA key, which OpenSSH no longer accepts.`);
+  if (fields === undefined) throw refusal(`${where} is not a public SSH key.`);
   const blob = Buffer.from(base64, 'base64');
   const parts = partsOf(blob);
   const isWhole =
@@ -61,9 +61,11 @@ function keyIn(line: string, where: string): SshKey {
   if (!isWhole) throw refusal(`${where} is damaged: part of the key is missing or was changed.`);
   const last = parts.at(type.startsWith('sk-') ? -2 : -1) ?? Buffer.alloc(0);
   if (type.includes('ed25519') && last.length !== ED25519_BYTES)
-    throw refusal(`${where} is damaged: an Ed25519 key has ${ED25519_BYTES} bytes.`);
+    throw refusal(`${where} is damaged: an Ed25519 key must be ${ED25519_BYTES} bytes long.`);
   if (type === 'ssh-rsa' && bitsOf(last) < RSA_BITS_MIN)
-    throw refusal(`${where} is an RSA key of ${bitsOf(last)} bits; ${RSA_BITS_MIN} are needed.`);
+    throw refusal(
+      `${where} is an RSA key of ${bitsOf(last)} bits; at least ${RSA_BITS_MIN} are required.`,
+    );
   return { key: `${type} ${base64}`, comment: comment.join(' ') };
 }
 

@@ -32,7 +32,7 @@ const REMOVE_TIMEOUT_MS = 340_000;
 const LEAVE_TIMEOUT_MS = 90_000;
 
 type Z = typeof zod;
-const machine = (z: Z) => z.string().refine(isName, 'is no name of a machine');
+const machine = (z: Z) => z.string().refine(isName, 'is not a valid server name');
 const count = (z: Z) => z.int().min(0).max(APP_INSTANCES_MAX);
 const amount = (z: Z) => z.int().min(0).max(AMOUNT_MAX);
 const app = (z: Z) =>
@@ -40,7 +40,7 @@ const app = (z: Z) =>
     .string()
     .refine(
       isName,
-      'an app is named with lower-case letters, digits and inner hyphens, at most 63',
+      'an app name consists of at most 63 lower-case letters, digits and inner hyphens',
     );
 
 /** Names and sizes are validated when the variables are stored. */
@@ -63,7 +63,7 @@ const origin = (z: Z) =>
 
 const isRange = ({ min, max }: { min?: number | undefined; max?: number | undefined }): boolean =>
   min === undefined || max === undefined || min <= max;
-const RANGE = { message: 'min is at most max', path: ['min'] };
+const RANGE = { message: 'min must not exceed max', path: ['min'] };
 
 const question = (path: string): Operation => ({
   method: 'GET',
@@ -207,7 +207,7 @@ export const MESH_API: SocketApi<MeshControl> = {
         z
           .strictObject({
             app: app(z),
-            digest: z.string().refine(isDigest, 'a digest has 64 lower-case hex digits'),
+            digest: z.string().refine(isDigest, 'a digest must be 64 lower-case hex digits'),
             min: count(z).optional(),
             max: count(z).optional(),
             strategy: z.enum(['blue_green', 'stop_first']).optional(),
@@ -327,7 +327,7 @@ export const MESH_API: SocketApi<MeshControl> = {
               .string()
               .min(1)
               .max(256)
-              .refine((type) => !isInternal(type), 'events of XState cannot be sent'),
+              .refine((type) => !isInternal(type), 'internal XState events cannot be sent'),
           }),
         }),
     },

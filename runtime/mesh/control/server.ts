@@ -27,9 +27,13 @@ export async function serveControl(
   const { home, socket } = ensureHome(folder);
   const isFree = async (path: string): Promise<void> => {
     if (!(await isLiving(path))) return;
-    throw controlError('MESH_ERR_CONTROL_ALREADY_RUNNING', `A mesh already runs in ${home}.`, {
-      details: { home },
-    });
+    throw controlError(
+      'MESH_ERR_CONTROL_ALREADY_RUNNING',
+      `A mesh is already running in ${home}.`,
+      {
+        details: { home },
+      },
+    );
   };
   try {
     return await serveSocket(control, socket, { ...MESH_API, onDefect, isFree });
@@ -38,7 +42,7 @@ export async function serveControl(
     const found = errorMessage(cause);
     throw controlError(
       'MESH_ERR_CONTROL_HOME_UNUSABLE',
-      `The control socket in ${home} cannot be made: ${found}.`,
+      `Could not create the control socket in ${home}: ${found}.`,
       { cause },
     );
   }

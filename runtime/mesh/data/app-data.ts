@@ -62,7 +62,8 @@ export class AppData {
       }),
       'data-folder': async ({ url, response }) => {
         const folder = this.#pathOf(basename(url.pathname), UNDER_WAY);
-        if (!existsSync(folder)) throw dataError('MESH_ERR_DATA_COPY', `${folder} is gone.`);
+        if (!existsSync(folder))
+          throw dataError('MESH_ERR_DATA_COPY', `${folder} no longer exists.`);
         await sendFolder(folder, response).finally(() => remove(folder));
       },
       'data-import': answering(async (step: ImportStep, machine, signal) => {
@@ -83,7 +84,7 @@ export class AppData {
 
   #pathOf(name: string, form = { test: (text: string): boolean => isName(text) }): string {
     if (form.test(name)) return join(this.#mesh.paths.data, name);
-    throw fabricError('MESH_ERR_FABRIC_INVALID', `"${name}" names no data.`);
+    throw fabricError('MESH_ERR_FABRIC_INVALID', `"${name}" is not a valid volume name.`);
   }
 
   #namesHere(): string[] {
@@ -126,7 +127,7 @@ export class AppData {
     const home = (await this.#mesh.fabric.dataHomes()).find((one) => one.app === app);
     if (home?.next)
       throw dataError('MESH_ERR_DATA_COPY', `The data of ${app} is being moved to ${home.next}.`, {
-        hint: 'Repeat it after the move.',
+        hint: 'Try again after the move has finished.',
       });
     return home?.machine ?? this.#mesh.machine;
   }
@@ -135,7 +136,7 @@ export class AppData {
   async *lend(asked: string, signal: AbortSignal = new AbortController().signal) {
     const app = await dataNameIn(this.#mesh.fabric, asked);
     if (!(await this.apps()).includes(app))
-      throw fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `${app} keeps no data.`);
+      throw fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `${app} has no persistent volume.`);
     const folder = this.newCopyPath();
     try {
       yield { ...(await this.copy(app, folder, signal)), folder };
@@ -150,7 +151,7 @@ export class AppData {
   /** Copies the app's volume to `to`, a new path in this server's data directory. */
   async copy(app: string, to: string, signal: AbortSignal): Promise<SavedData> {
     const machine = await this.#machineOf(app);
-    if (machine === REMOVED_MACHINE) throw missingData(app, 'its machine was removed');
+    if (machine === REMOVED_MACHINE) throw missingData(app, 'its server was removed');
     if (machine === this.#mesh.machine) return this.#copyHere(app, to, signal);
     const { name, ...saved } = await askMachine<SavedData & { name: string }>(
       this.#mesh,
@@ -167,8 +168,8 @@ export class AppData {
     const folder = this.#pathOf(app);
     checkData(paths, app);
     if (this.#copying.has(app))
-      throw dataError('MESH_ERR_DATA_COPY', `The data of ${app} is being copied already.`, {
-        hint: 'Repeat it when that has ended.',
+      throw dataError('MESH_ERR_DATA_COPY', `The data of ${app} is already being copied.`, {
+        hint: 'Try again after that copy has finished.',
       });
     this.#copying.add(app);
     try {
@@ -251,7 +252,9 @@ export class AppData {
       const exit = await runOnce(ports, one, instance, AbortSignal.any([signal, late]));
       for (const ending of [signal, late]) ending.throwIfAborted();
       let fault =
-        exit.signal === null ? `exited with code ${exit.exitCode}` : `was ended by ${exit.signal}`;
+        exit.signal === null
+          ? `exited with code ${exit.exitCode}`
+          : `was terminated by ${exit.signal}`;
       if (exit.exitCode === 0) {
         // Use `mv` because the app's volume may be on a separate file system.
         const { execa } = await import('execa');
@@ -260,7 +263,7 @@ export class AppData {
         fault = 'wrote nothing to MESH_BACKUP_DIR';
       }
       throw dataError('MESH_ERR_DATA_COPY', `The backup command of ${app} ${fault}.`, {
-        hint: `See what it printed: mesh logs ${app}`,
+        hint: `See its output with: mesh logs ${app}`,
         details: { app, instance, logTail: await ports.logs.tail(app, instance, LOG_LINES) },
       });
     } finally {
@@ -294,7 +297,7 @@ export class AppData {
     if (running !== undefined)
       throw fabricError(
         'MESH_ERR_FABRIC_APP_RUNNING',
-        `The data of ${app} is not replaced while ${running.app === app ? 'it' : running.app} runs.`,
+        `Cannot replace the data of ${app} while ${running.app === app ? 'it' : running.app} is running.`,
       );
     const last = `${other}-last`;
     // Data that was missing must be reported as missing again if the swap is undone.
@@ -317,13 +320,13 @@ export class AppData {
   async #initHere(app: string): Promise<void> {
     const folder = this.#pathOf(app);
     if (!(await this.apps()).includes(app))
-      throw fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `${app} keeps no data.`);
+      throw fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `${app} has no persistent volume.`);
     if (existsSync(folder) && readdirSync(folder).length > 0)
       throw fabricError(
         'MESH_ERR_FABRIC_INVALID',
         `The data of ${app} is not missing: it is in ${folder}.`,
         {
-          hint: `To delete it with the app: mesh rm ${app} --data`,
+          hint: `To delete the app and its data, run: mesh rm ${app} --data`,
         },
       );
     renewDataFolder(this.#mesh.paths);

@@ -136,7 +136,7 @@ async function copyOwnDatabase(from: string, to: string): Promise<void> {
     await execa('cp', [...files, dirname(to)]);
     if (stamp() === before) return;
   }
-  throw dataError('MESH_ERR_DATA_COPY', `${from} changes each time that it is copied.`);
+  throw dataError('MESH_ERR_DATA_COPY', `Could not copy ${from}: it changed during every attempt.`);
 }
 
 /** The directory where a fully downloaded backup waits for `finishRestore`. */

@@ -42,7 +42,7 @@ const refused = (message: string, hint: string): Error =>
 function incomplete(id: string, skipped: ReadonlyMap<string, unknown>): Error {
   const [cause] = skipped.values();
   const apps = [...skipped.keys()].join(', ');
-  const message = `${errorMessage(cause)} The partial backup ${id} has all apps except ${apps}.`;
+  const message = `${errorMessage(cause)} The partial backup ${id} contains all apps except ${apps}.`;
   return cause instanceof CodedError
     ? CodedError.fromJSON({ ...cause.toJSON(), message })
     : dataError('MESH_ERR_DATA_COPY', message, { cause });
@@ -133,8 +133,8 @@ export class Backups {
   async runHere(request: BackupRequest): Promise<BackupResult> {
     if (this.#running)
       throw refused(
-        'Another backup is under way.',
-        'Wait for its end; `mesh backup ls` then lists it.',
+        'Another backup is in progress.',
+        'Wait for it to finish. It then appears in `mesh backup ls`.',
       );
     this.#running = this.#attempt(request).finally(() => (this.#running = undefined));
     return this.#running;
@@ -152,8 +152,8 @@ export class Backups {
       const earlier = await restic.list(isNew);
       if (earlier.some(({ mesh }) => mesh !== meshIdOf(paths)))
         throw refused(
-          `${restic.target} holds the backups of another mesh.`,
-          'Name another folder or bucket, or bring that mesh back by `mesh restore`.',
+          `${restic.target} contains backups of another mesh.`,
+          'Choose another directory or bucket, or restore that mesh with `mesh restore`.',
         );
       isKept ||= readBackupSettings(paths.home) === undefined;
       const saved = await this.#save(restic, settings);
@@ -180,14 +180,20 @@ export class Backups {
     const { schedule = before?.schedule ?? null, timeZone = before?.timeZone ?? 'UTC' } = request;
     if (target === undefined)
       throw refused(
-        'No target for backups is set.',
-        'Name one: mesh backup /mnt/backup, or USER@MACHINE:FOLDER, or s3:HOST/BUCKET.',
+        'No backup target is configured.',
+        'Specify one: mesh backup /mnt/backup, or USER@SERVER:DIRECTORY, or s3:HOST/BUCKET.',
       );
     if ([paths.home, paths.instances].some((folder) => isIn(folder, target)))
-      throw refused(`${target} is part of what is saved.`, 'Name a folder on another disk.');
+      throw refused(
+        `${target} is inside a directory that is being backed up.`,
+        'Choose a directory on another disk.',
+      );
     const fault = faultOf({ schedule: schedule ?? '0 0 * * *', timeZone });
     if (fault !== undefined)
-      throw refused(`The schedule ${fault}.`, 'Every night at three is --schedule "0 3 * * *".');
+      throw refused(
+        `The schedule ${fault}.`,
+        'For example, --schedule "0 3 * * *" runs every night at 03:00.',
+      );
     const restic = new Restic(target, variables, this.#ending.signal);
     const isNew = target !== known?.target;
     const sealed = await secrets.seal(JSON.stringify({ target, variables }));
@@ -221,8 +227,8 @@ export class Backups {
       if (deployed !== undefined)
         throw dataError(
           'MESH_ERR_DATA_COPY',
-          `${deployed.split(' ')[0]} was deployed while the data was copied.`,
-          { hint: 'Repeat the backup.' },
+          `${deployed.split(' ')[0]} was deployed while the data was being copied.`,
+          { hint: 'Run the backup again.' },
         );
       const about = { ...FORMATS, mesh: meshIdOf(this.#mesh.paths) ?? '', release: VERSION };
       if (skipped.size === 0) return { ...(await restic.save(folder, about)), data };

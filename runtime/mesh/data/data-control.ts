@@ -83,7 +83,7 @@ export const TRANSFER_TIMEOUT_MS = 24 * 3_600_000;
 const TIMEOUT_MS = 30_000;
 
 const ofApp = (z: typeof zod) =>
-  z.strictObject({ app: z.string().refine(isName, 'is no name of an app') });
+  z.strictObject({ app: z.string().refine(isName, 'is not a valid app name') });
 
 export const DATA_OPERATIONS = {
   copyData: {
