@@ -226,6 +226,7 @@ export interface MeshInvitation extends Invitation {
   readonly silent?: readonly string[];
 }
 
+/** Controls a running mesh. Methods reject with coded errors, such as MESH_ERR_FABRIC_UNKNOWN_APP. */
 export interface MeshControl
   extends CertificateControl, DataControl, NoticeControl, PageControl, UsageControl {
   info(): Promise<MeshInfo>;
