@@ -1,4 +1,4 @@
-/** What a script imports from `mycelium-actors`: supervised actors, and nothing of a mesh. */
+/** The entry point of `mycelium-actors`: supervised actors, without the deployment platform. */
 import type { Tree } from '../supervisor/index.ts';
 import type { Inspector, InspectorOptions } from './inspector/inspector.types.ts';
 
@@ -34,8 +34,11 @@ export {
 export { CodedError, codeOf } from '../machines/kernel/coded-error.ts';
 
 /**
- * Serves the inspector of a tree on 127.0.0.1; the tree goes on as it is, and pays one constant for
- * each event. Rejects with MESH_ERR_INSPECT_PORT and MESH_ERR_INSPECT_PAGE.
+ * Serves the inspector for a running tree on 127.0.0.1. The tree's behaviour is unchanged, and
+ * recording adds a constant cost per event.
+ *
+ * Rejects with MESH_ERR_INSPECT_PORT if the port cannot be opened, and with MESH_ERR_INSPECT_PAGE
+ * if the inspector's files are unavailable.
  *
  * @example
  * const inspector = await startInspector(tree);

@@ -1,6 +1,7 @@
 /**
- * What a script imports from `mycelium-mesh`: all of `mycelium-actors`, and the mesh. Each part is loaded when it is
- * first called, so that a tree of actors does not pay for certificates and gRPC.
+ * The entry point of `mycelium-mesh`: everything in `mycelium-actors`, plus the deployment
+ * platform. Each subsystem is loaded on first use, so a program that only runs actors does not load
+ * the certificate and gRPC code.
  */
 import type { KeyObject } from 'node:crypto';
 import { resolve } from 'node:path';
@@ -30,9 +31,9 @@ import type { Mesh } from './mesh/mesh.ts';
 import { systemClock } from './system/clock.system.ts';
 
 export * from './actors.ts';
-/** @deprecated Called `InstanceView`. */
+/** @deprecated Use `InstanceView`. */
 export type { InstanceView as InstanceRow } from './workload/mesh-status.ts';
-/** @deprecated Called `MessageView` and `PeerView`. */
+/** @deprecated Use `MessageView` and `PeerView`. */
 export type { MessageView as MessageRow, PeerView as PeerRow } from './gossip/message-view.ts';
 export type { Mesh } from './mesh/mesh.ts';
 export type { MeshOptions } from './mesh/compose.ts';
@@ -67,10 +68,12 @@ export type { MeshPeerOptions } from './mesh/mesh-peer.ts';
 export type { Relay, RelayOptions } from './gossip/relay/relay.ts';
 
 /**
- * Starts a mesh in this process: agents, edge, control plane. Resolves when the edge listens and
- * every agent has joined; instances that survived an earlier runtime are adopted. Rejects with
- * MESH_ERR_CONTROL_ALREADY_RUNNING where another one has the state folder, and with
- * MESH_ERR_SUPERVISOR_START_FAILED (its cause says which port or file) where a part cannot start.
+ * Starts a mesh (agents, reverse proxy and control plane) in this process. Resolves when the proxy
+ * is listening and every agent has joined. Instances that survived an earlier runtime are adopted.
+ *
+ * Rejects with MESH_ERR_CONTROL_ALREADY_RUNNING if another mesh is using the state directory, and
+ * with MESH_ERR_SUPERVISOR_START_FAILED if a component cannot start. In that case `cause` names the
+ * port or file.
  *
  * @example
  * const mesh = await startMesh({ home: '.mesh', port: 0 });
@@ -131,8 +134,13 @@ export const applyProject = async (
 ): Promise<ApplyProjectResult> => (await import('./deploy/apply.ts')).applyProject(mesh, options);
 
 /**
- * Starts a peer: it asks the peers that were added for what it has missed, answers theirs, and sends
- * what waits. See `runtime/gossip/peer/start-peer.ts` for what it rejects with.
+ * Starts a gossip peer in this process. The peer fetches missed messages from its contacts, answers
+ * their sync requests, and sends the messages in its outbox. Resolves when the peer is running,
+ * even if the relay is unreachable.
+ *
+ * Rejects with MESH_ERR_PEER_RELAY if `relay` is invalid, MESH_ERR_PEER_HOME if `home` is unusable,
+ * MESH_ERR_DATABASE_LOCKED if the peer is already running, and MESH_ERR_SUPERVISOR_START_FAILED if
+ * a component cannot start. Errors from reading the key or opening the store are passed on.
  *
  * @example
  * const peer = await startPeer({ home: '.mesh', relay: 'http://127.0.0.1:7070' });
@@ -148,8 +156,11 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
 }
 
 /**
- * Starts a relay: inboxes for peers that cannot reach each other, or not now. Rejects with
- * MESH_ERR_RELAY_LISTEN, and with what its store rejects with.
+ * Starts a relay, which stores and forwards messages for peers that are offline or cannot reach
+ * each other directly.
+ *
+ * Rejects with MESH_ERR_RELAY_LISTEN if the port cannot be opened. Errors from opening the database
+ * are passed on.
  *
  * @example
  * const relay = await startRelay({ path: 'relay.sqlite', port: 7070 });
@@ -163,11 +174,29 @@ export async function startRelay(options: RelayOptions): Promise<Relay> {
 type WithoutClock<Options extends { readonly clock: unknown }> = Omit<Options, 'clock'> &
   Partial<Pick<Options, 'clock'>>;
 
-/** Starts a Coordinator in this process; see `start-coordinator.ts` for what it rejects with. */
+/**
+ * Starts a Coordinator (the mesh's certificate authority) in this process, using the history in
+ * `folder`. Resolves when it is listening. It may still need a manifest or recovery at that point;
+ * `view()` reports its state.
+ *
+ * Rejects with MESH_ERR_SUPERVISOR_START_FAILED if the port is in use. Errors from reading its
+ * configuration, keys or history are passed on.
+ *
+ * @example
+ * const coordinator = await startCoordinator({ folder: '.mesh/coordinator', port: 7443 });
+ * const { state } = await coordinator.view();
+ * await coordinator.stop();
+ */
 export const startCoordinator = async (options: CoordinatorOptions): Promise<Coordinator> =>
   (await import('./coordinator/start-coordinator.ts')).startCoordinator(options);
 
-/** An attested connection to whatever speaks the protocol; see `attested-tls/connect.ts`. */
+/**
+ * Opens a TLS 1.3 connection on which both ends exchange attestation evidence before any
+ * application data. Resolves with the socket and the peer's attested identity.
+ *
+ * Rejects with a MESH_ERR_TRANSPORT_* code if the connection fails, and with a MESH_ERR_ATTEST_*
+ * code if the peer's evidence is not accepted.
+ */
 export const attestedConnect = async (
   options: WithoutClock<AttestedConnectOptions>,
 ): Promise<AttestedConnection> =>
@@ -176,19 +205,30 @@ export const attestedConnect = async (
     ...options,
   });
 
-/** MeshAPI and UserAPI over an attested connection; see `rpc/client.ts`. */
+/**
+ * Connects to a Coordinator over an attested connection and returns gRPC clients for MeshAPI and
+ * UserAPI. Rejects with the same errors as `attestedConnect`.
+ */
 export const connectMeshApi = async (
   options: WithoutClock<AttestedConnectOptions>,
 ): Promise<MeshApiClient> =>
   (await import('./coordinator/rpc/client.ts')).connectMeshApi({ clock: systemClock, ...options });
 
-/** UserAPI, for owners and for whoever checks a mesh; see `rpc/client.ts`. */
+/**
+ * Connects to a Coordinator's UserAPI without attestation. Owners and auditors use this API to set
+ * and verify manifests.
+ *
+ * Rejects with MESH_ERR_TRANSPORT_CONNECT, MESH_ERR_TRANSPORT_TLS or MESH_ERR_TRANSPORT_DEADLINE.
+ */
 export const connectUserApi = async (
   options: WithoutClock<UserApiConnectOptions>,
 ): Promise<UserApiClient> =>
   (await import('./coordinator/rpc/client.ts')).connectUserApi({ clock: systemClock, ...options });
 
-/** Evidence of a process, signed with the node key in that file: MESH_ERR_KEY_*. */
+/**
+ * Creates an issuer of software (`process`) attestation evidence, signed with the node key in
+ * `keyFile`. Rejects with a MESH_ERR_KEY_* code if the key cannot be read.
+ */
 export const createProcessIssuer = async (
   keyFile: string,
   facts: ProcessFacts,
@@ -198,13 +238,19 @@ export const createProcessIssuer = async (
   return create(readKey(keyFile), facts, systemClock);
 };
 
-/** Appraises the evidence of others by the reference values of a manifest. */
+/**
+ * Creates a validator that checks a peer's attestation evidence against the reference values of a
+ * mesh manifest.
+ */
 export const createValidator = async (references: ReferenceValues): Promise<Validator> =>
   (await import('./coordinator/attest/validator.ts')).createValidator(references, {
     clock: systemClock,
   });
 
-/** A TLS key with a certificate that says nothing; by default a new key of P-256. */
+/**
+ * Creates a TLS identity for attested connections: a key and a self-signed certificate that carries
+ * no identity. Generates a P-256 key unless `privateKey` is given.
+ */
 export const createTlsIdentity = async (privateKey?: KeyObject): Promise<TlsIdentity> =>
   (await import('./coordinator/attested-tls/tls-identity.ts')).createTlsIdentity(
     systemClock.now(),

@@ -20,51 +20,59 @@ import { stayAliveUntil, stopAtSignals } from './system/process-lifetime.ts';
 import { startSystemTree } from './system/system-tree.ts';
 import { BUNDLE_HINT } from './system/threads/threads.node.ts';
 
-/** What a tree can be given; all of it has a default. */
+/** Options for `startTree`. Every option has a default. */
 export interface StartTreeOptions extends Omit<Partial<TreeOptions>, 'journal' | 'inspect'> {
   /**
-   * As in `TreeOptions`. Default: what machines `log` goes to standard output, as with `createActor`,
-   * and what somebody should look at is a warning of the process.
+   * Receives the tree's log lines. By default, `log` actions of machines go to standard output, as
+   * with `createActor`, and warnings and errors become process warnings.
    */
   readonly logger?: Logger;
   /**
-   * The file in which children with `resume: 'snapshot'` survive, also a `kill -9`; made where it is
-   * missing, and closed when the tree has ended. Or a journal that is its owner's to close.
-   * With `postgres://…` or `postgresJournal(…)`, processes share the children of `keyed` supervisors.
+   * Storage for children with `resume: 'snapshot'`, whose state then survives restarts and `kill
+   * -9`. One of:
+   * - A path to a SQLite file, which is created if missing and closed when the tree stops.
+   * - A `Journal`, which the caller must close.
+   * - A `postgres://…` URL or `postgresJournal(…)`, which lets several processes share the children
+   *   of `keyed` supervisors.
    */
   readonly journal?: string | Journal | PostgresJournal | undefined;
   /**
-   * Serves the inspector on 127.0.0.1 and keeps the program alive, for as long as the tree runs.
-   * `true` is a free port, and a page
-   * that may look and not touch. A function or an observer gets XState's own inspection events instead, as from
-   * `createActor`. Default: none.
+   * Serves the inspector on 127.0.0.1 and keeps the process alive while the tree runs. `true` picks
+   * a free port and makes the inspector read-only. A function or observer instead receives XState's
+   * inspection events, as with `createActor`. Default: `false`.
    */
   readonly inspect?: boolean | InspectorOptions | TreeOptions['inspect'];
   /**
-   * At Ctrl-C (SIGINT) and SIGTERM the tree stops in order, as by `stop()`; a program that awaits `ended`
-   * stays alive until then. It then has five seconds to end by itself before the signal ends it. A second
-   * signal ends it at once. Neither ends a program that has a listener of its own for the signal. Default false.
+   * Stops the tree gracefully on SIGINT (Ctrl-C) and SIGTERM, like `stop()`. A program that awaits
+   * `ended` stays alive until the tree has stopped, and then has five seconds to exit before the
+   * signal terminates it. A second signal terminates it immediately. A program with its own
+   * listener for the signal is never terminated. Default: `false`.
    */
   readonly stopOnSignals?: boolean;
 }
 
-/** Where to look at a tree that was started with `inspect`. */
+/** The inspector of a tree that was started with `inspect`. */
 export interface TreeInspector {
-  /** Works once, for whoever opens it first. */
+  /** A single-use link to the inspector. */
   readonly url: string;
   readonly port: number;
-  /** A further address that works once; the one before it, if nobody used it, is void. */
+  /** Returns a new single-use link, and invalidates the previous link if it is unused. */
   invite(): string;
 }
 
-/** A tree that shows itself. */
+/** A tree that was started with the inspector enabled. */
 export interface Inspected {
   readonly inspector: TreeInspector;
 }
 
 /**
- * Supervises any XState actors: creates the tree that `spec` describes on the system's clock, and
- * resolves when all its children are ready.
+ * Starts the supervision tree that `spec` describes, and resolves when all its children are ready.
+ * Any XState actor can be a child.
+ *
+ * Rejects with MESH_ERR_SUPERVISOR_SPEC_INVALID before anything starts, or with
+ * MESH_ERR_SUPERVISOR_START_FAILED after stopping the children that had already started. With
+ * `journal`, it can also reject with the errors of `openJournal`; with `inspect`, with
+ * MESH_ERR_INSPECT_PORT or MESH_ERR_INSPECT_PAGE.
  *
  * @example
  * const tree = await startTree({
@@ -74,11 +82,6 @@ export interface Inspected {
  * });
  * tree.send('house/door', { type: 'open' });
  * await tree.stop();
- *
- * Rejects with `MESH_ERR_SUPERVISOR_SPEC_INVALID` before anything has started, and with
- * `MESH_ERR_SUPERVISOR_START_FAILED` after everything that had started was stopped again. With a
- * journal also with what `openJournal` throws, with `inspect` with MESH_ERR_INSPECT_PORT and
- * MESH_ERR_INSPECT_PAGE.
  */
 export async function startTree<const Spec extends SupervisorSpec>(
   spec: Spec & CheckedSpec<Spec>,
@@ -99,19 +102,19 @@ export async function startTree<const Spec extends SupervisorSpec>(
 ): Promise<TreeOf<Spec>> {
   const own = isObserver(inspect) ? { inspect } : {};
   const page = inspect === true ? {} : !isObserver(inspect) && inspect;
-  // A bundle has another name, or no URL at all.
+  // In a bundle, this module has a different file name or no URL at all.
   if (page && !/\/start-tree\.[jt]s/.test(import.meta.url))
     throw inspectError(
       'MESH_ERR_INSPECT_PAGE',
       'The files of the inspector are not in this bundle.',
       { hint: BUNDLE_HINT },
     );
-  // Loaded before the start, so that the page misses no step for it.
+  // Load the inspector before the tree starts, so that no transition is missed during the import.
   if (page) await import('./inspector/inspector.ts');
   const starting = startWithJournal(spec, { warnsOfDeadLetters: true, ...options, ...own, logger });
   const tree = await (stopOnSignals ? stopAtSignals(starting) : starting);
   if (page) await show(tree, page, logger);
-  // Typing adds nothing at run time: the tree takes any path, and answers for those there are.
+  // `TreeOf` only narrows the types. At run time the tree accepts any path.
   return tree as TreeOf<Spec>;
 }
 
@@ -127,7 +130,7 @@ const consoleLogger: Logger = ({ level, message, details }) => {
   else console.log(...(Array.isArray(details) ? (details as unknown[]) : [message]));
 };
 
-/** A tree that cannot be shown as it was asked for does not run either. */
+/** Starts the inspector, and stops the tree if that fails. */
 async function show(tree: Tree, options: InspectorOptions, logger: Logger): Promise<void> {
   try {
     const { startInspector } = await import('./inspector/inspector.ts');
@@ -169,7 +172,8 @@ async function startWithJournal(
   }
   if (typeof journal === 'object' && !('commit' in journal))
     return startSystemTree(spec, options, journal);
-  // Any URL, so that a misspelt one is not taken for a file and shown with its password.
+  // Match any URL, so that a misspelt scheme is not treated as a file path and logged with its
+  // password.
   if (typeof journal === 'string' && journal.includes('://'))
     return startSystemTree(spec, options, postgresJournal({ url: journal }));
   if (typeof journal !== 'string') return startSystemTree(spec, { ...options, journal });
