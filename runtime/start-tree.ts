@@ -106,7 +106,7 @@ export async function startTree<const Spec extends SupervisorSpec>(
   if (page && !/\/start-tree\.[jt]s/.test(import.meta.url))
     throw inspectError(
       'MESH_ERR_INSPECT_PAGE',
-      'The files of the inspector are not in this bundle.',
+      "The inspector's files are not included in this bundle.",
       { hint: BUNDLE_HINT },
     );
   // Load the inspector before the tree starts, so that no transition is missed during the import.
@@ -150,7 +150,8 @@ async function show(tree: Tree, options: InspectorOptions, logger: Logger): Prom
 
 const NO_JOURNAL: LogLine = {
   level: 'warn',
-  message: 'Children have `resume`, but the tree has no `journal`: nothing of them is kept.',
+  message:
+    'Some children set `resume`, but the tree has no `journal`, so their state is not saved.',
 };
 
 const isDurable = (spec: AnyChildSpec): boolean =>
