@@ -1,6 +1,6 @@
 /**
- * Appraisal (RFC 9334 §8.4): claims against the reference values of a manifest. The signatures are
- * checked before; here it is decided whether what is true is also good enough.
+ * Appraisal (RFC 9334 §8.4): compares claims with the reference values of a manifest. Signatures
+ * are verified earlier; this module decides whether genuine claims are acceptable.
  */
 import { attestError, type AttestErrorCode } from './attest-errors.ts';
 import type {
@@ -14,8 +14,8 @@ import type {
 import type { ReferenceValues, SnpReference, TdxReference } from './reference-values.schema.ts';
 
 /**
- * Clocks of two machines may differ by this much. What makes evidence fresh is the nonce in it; but
- * beyond this, a certificate of the one would not be valid yet, or any more, for the other.
+ * Maximum clock skew between two servers. Freshness comes from the nonce in the evidence, but with
+ * more skew one server would see the other's certificates as expired or not yet valid.
  */
 export const EVIDENCE_SKEW_MS = 60 * 60_000;
 
@@ -28,7 +28,9 @@ const POLICY_MIGRATE = 1n << 18n;
 const POLICY_DEBUG = 1n << 19n;
 const POLICY_KNOWN = (1n << 26n) - 1n;
 
-/** One bit, and what a reference value says of it: it may be set, or it has to be. */
+/**
+ * How a reference value constrains one bit: the bit may be set (`allowed`) or must be set (`due`).
+ */
 interface BitRule {
   readonly bit: bigint;
   readonly rule: 'allowed' | 'due';
@@ -56,16 +58,17 @@ const PLATFORM_INFO: Readonly<Record<keyof NonNullable<SnpReference['platformInf
   aliasCheck: { bit: 5n, rule: 'due', isDefault: false, what: 'a check for memory aliases' },
 };
 
-/** SEPT_VE_DISABLE alone (Intel TDX module ABI, "ATTRIBUTES"). */
+/** Only SEPT_VE_DISABLE is set (Intel TDX module ABI, "ATTRIBUTES"). */
 const TD_ATTRIBUTES_DEFAULT = '0000001000000000';
 /** The low byte is the "TD under debug" group. */
 const TD_DEBUG_GROUP = /^00/;
-/** The digest of a policy, filled up to 48 bytes. */
+/** A policy digest, zero-padded to 48 bytes. */
 const MR_CONFIG_ID = /^[0-9a-f]{64}0{32}$/;
 
 /**
- * The identity behind claims, if a reference value accepts them. MESH_ERR_ATTEST_SOFTWARE_ONLY,
- * _TYPE, _UNKNOWN_KEY, _CLOCK, _REVOKED, _MEASUREMENT, _GUEST_POLICY, _TCB.
+ * Returns the identity that the claims prove, if a reference value accepts them. Throws
+ * MESH_ERR_ATTEST_SOFTWARE_ONLY, _TYPE, _UNKNOWN_KEY, _CLOCK, _REVOKED, _MEASUREMENT, _GUEST_POLICY
+ * or _TCB.
  */
 export function appraise(
   attested: AttestedClaims,
@@ -116,16 +119,19 @@ function appraiseProcess(claims: ProcessClaims, references: ReferenceValues, now
   }
 }
 
-/** What one reference value finds wrong with claims; `undefined` when it has nothing against them. */
+/**
+ * Checks claims against one reference value. `fault` describes the mismatch, or returns
+ * `undefined`.
+ */
 type Check<Claims, Reference> = readonly [
   code: AttestErrorCode,
   fault: (claims: Claims, reference: Reference) => string | undefined,
 ];
 
 /**
- * Names of the reference values that claims meet in every point. Where none does, the error is that of
- * the one that they come closest to: the checks are in the order in which a reference value is told
- * from another.
+ * Returns the names of the reference values that pass every check. If none does, throws the error
+ * for the closest match: the checks are ordered so that the ones that identify a reference value
+ * come first.
  */
 function matching<Claims, Reference extends { readonly name?: string }>(
   about: string,
@@ -180,7 +186,7 @@ const SNP_CHECKS: readonly Check<SnpClaims, SnpReference>[] = [
   ],
 ];
 
-/** The first bit that is not as the reference value, or its default, wants it. */
+/** Describes the first bit that violates the reference value or its default. */
 function bitFault<Name extends string>(
   whose: string,
   value: string,
@@ -197,7 +203,7 @@ function bitFault<Name extends string>(
   return undefined;
 }
 
-/** What in a guest's policy would let its host look inside; `undefined` when nothing does. */
+/** Describes a guest policy setting that would expose the guest to its host, if there is one. */
 export function snpPolicyFault(claims: Pick<SnpClaims, 'policy' | 'vmpl'>): string | undefined {
   const policy = BigInt(`0x${claims.policy}`);
   if ((policy & POLICY_RESERVED_ONE) === 0n) return 'bit 17 of its policy is not one';
@@ -207,7 +213,7 @@ export function snpPolicyFault(claims: Pick<SnpClaims, 'policy' | 'vmpl'>): stri
   return claims.vmpl === 0 ? undefined : `it was asked for at privilege level ${claims.vmpl}`;
 }
 
-/** Each component by itself: a newer microcode does not make up for an older firmware. */
+/** Compares each component separately: newer microcode does not make up for older firmware. */
 export const isAtLeast = (tcb: SnpTcb, minimum: Partial<SnpTcb>): boolean =>
   (['fmc', 'bootloader', 'tee', 'snp', 'microcode'] as const).every(
     (part) => tcb[part] >= (minimum[part] ?? 0),

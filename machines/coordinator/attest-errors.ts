@@ -1,6 +1,6 @@
 import { errorsOf, type ErrorTable } from '../kernel/coded-error.ts';
 
-/** Why evidence is not issued, not believed, or not good enough. */
+/** Errors for evidence that cannot be issued, fails verification or is not accepted. */
 export const ATTEST_ERRORS = {
   MESH_ERR_ATTEST_MALFORMED: {
     hint: 'Use the same version of this program on both sides.',
@@ -101,5 +101,4 @@ export const ATTEST_ERRORS = {
 
 export type AttestErrorCode = keyof typeof ATTEST_ERRORS;
 
-/** Makes an error of this table. */
 export const attestError = errorsOf(ATTEST_ERRORS);

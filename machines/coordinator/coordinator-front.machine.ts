@@ -1,28 +1,28 @@
 /**
- * The front of a Coordinator as an actor: when it listens, under which certificate, and that its peers
- * can find it while it does. Connections never pass here: `runtime/coordinator/front.ts` serves them.
- * A front that ends by itself crashes this actor, and the next one opens the same port; the guard's
- * state is not here and stays. Bound by `actors/coordinator/coordinator-front.actor.ts`.
+ * The lifecycle of a Coordinator's network listener (the "front"): it opens the port, renews its
+ * certificate and announces itself to peers. Connections are served by
+ * `runtime/coordinator/front.ts`. If the listener closes unexpectedly, this actor crashes and its
+ * replacement reopens the same port; the stateguard's state is unaffected. Bound by
+ * `actors/coordinator/coordinator-front.actor.ts`.
  */
 import { assign, setup } from 'xstate';
 import { causeIn, crash, unbound, unboundWatch } from '../kernel/unbound.ts';
 
-/** Where a front listens. */
 export interface FrontAddress {
   readonly host: string;
   readonly port: number;
 }
 
-/** The certificate that plain clients are shown. */
+/** The certificate presented to clients that do not use attestation. */
 export interface FrontCertificate {
   readonly spiffeId: string;
   readonly notAfterMs: number;
 }
 
 export interface FrontContext extends FrontAddress {
-  /** `null` while it is a self-signed one: no state is in memory to issue a better one. */
+  /** `null` while the certificate is self-signed, because no state is loaded to issue one from. */
   readonly certificate: FrontCertificate | null;
-  /** Why the last attempt to renew the certificate failed; empty when it did not. */
+  /** Why the last certificate renewal failed; empty if it succeeded. */
   readonly failure: string;
 }
 
@@ -33,9 +33,9 @@ export type FrontFact =
   | { type: 'certificate.failed'; message: string };
 export type FrontEvent = FrontCommand | FrontFact;
 
-/** Taking a port is immediate. */
+/** Binding a port is normally immediate. */
 const OPEN_TIMEOUT_MS = 10_000;
-/** Calls under way get this long when the front itself goes. */
+/** Time allowed for in-flight calls to finish on shutdown. */
 const DRAIN_DEADLINE_MS = 3_000;
 const DRAIN_TIMEOUT_MS = DRAIN_DEADLINE_MS + 1_000;
 
@@ -64,7 +64,7 @@ export const coordinatorFrontMachine = setup({
   initial: 'opening',
   states: {
     opening: {
-      // No onError: a taken port is its supervisor's matter, and the reason of a failed start.
+      // No onError: if the port is in use, the supervisor reports that error as the start failure.
       invoke: {
         src: 'openFront',
         input: {},
@@ -96,7 +96,7 @@ export const coordinatorFrontMachine = setup({
         src: 'drainFront',
         input: { deadlineMs: DRAIN_DEADLINE_MS },
         onDone: 'closed',
-        // Whatever is left ends with the process.
+        // Remaining connections close when the process exits.
         onError: 'closed',
       },
       after: { DRAIN_TIMEOUT_MS: 'closed' },

@@ -1,6 +1,6 @@
 import { errorsOf, type ErrorTable } from '../kernel/coded-error.ts';
 
-/** What a Coordinator refuses, and why a recovery fails. */
+/** Errors for rejected Coordinator requests and failed recoveries. */
 export const COORDINATOR_ERRORS = {
   MESH_ERR_COORDINATOR_NO_MANIFEST: {
     hint: 'Set the first manifest with `mesh coordinator set-manifest`.',
@@ -116,10 +116,9 @@ export const COORDINATOR_ERRORS = {
   },
 } as const satisfies ErrorTable;
 
-/** Makes an error of this table. */
 export const coordinatorError = errorsOf(COORDINATOR_ERRORS);
 
-/** What a person reads of an error: its message, and that of its cause. */
+/** Returns an error's message followed by the message of its cause. */
 export function messageOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const { message, cause } = error;
@@ -150,11 +149,11 @@ const FAILURES: Readonly<Record<string, RecoveryFailure>> = {
   MESH_ERR_HISTORY_UNAVAILABLE: 'store_unavailable',
 };
 
-/** The reason behind an error's code; `undefined` for a fault of the program. */
+/** Maps an error code to a recovery failure. Returns `undefined` for unexpected errors. */
 export const recoveryFailureOf = (code: string | undefined): RecoveryFailure | undefined =>
   code === undefined ? undefined : FAILURES[code];
 
-/** What can be wrong with the history of a Coordinator: its content, its latest transition, its minimum generation. */
+/** Errors for a Coordinator's history: its content, latest transition and minimum generation. */
 export const HISTORY_ERRORS = {
   MESH_ERR_HISTORY_UNAVAILABLE: {
     retryable: true,
@@ -188,5 +187,4 @@ export const HISTORY_ERRORS = {
   },
 } as const satisfies ErrorTable;
 
-/** Makes an error of this table. */
 export const historyError = errorsOf(HISTORY_ERRORS);

@@ -1,10 +1,10 @@
 /**
- * What a manifest must not say, although every field of it is well-formed. Checked when one is set: what
- * is in the history already stays readable.
+ * Cross-field rules for a well-formed manifest. They are checked only when a manifest is set, so
+ * manifests already in the history stay readable.
  */
 import { manifestInvalid, type MeshManifest, type MeshPolicy } from './mesh-manifest.schema.ts';
 
-/** MESH_ERR_COORDINATOR_MANIFEST_INVALID with every finding. */
+/** Throws MESH_ERR_COORDINATOR_MANIFEST_INVALID, listing every violation. */
 export function checkManifestRules(manifest: MeshManifest): void {
   const findings = Object.entries(manifest.policies).flatMap(([identity, policy]) =>
     proofFaults(policy, manifest).map((fault) => `policies.${identity}: ${fault}`),
@@ -13,7 +13,7 @@ export function checkManifestRules(manifest: MeshManifest): void {
   if (findings.length > 0) throw manifestInvalid(findings);
 }
 
-/** Whether somebody can prove the identity of a policy, and not just anybody. */
+/** Reports a policy whose identity nobody could prove, or that anybody could claim. */
 function proofFaults(policy: MeshPolicy, { referenceValues }: MeshManifest): readonly string[] {
   const { process, sevSnp = [], tdx = [], hardware } = referenceValues;
   const { role, nodeKeys, measurements = [] } = policy;
@@ -36,8 +36,8 @@ function proofFaults(policy: MeshPolicy, { referenceValues }: MeshManifest): rea
 }
 
 /**
- * A client that only knows HTTPS looks at host names and addresses: what two workloads share, either can
- * serve for the other.
+ * Plain HTTPS clients check only host names and addresses, so two workloads that share a name could
+ * impersonate each other.
  */
 function sharedNames({ policies }: MeshManifest): readonly string[] {
   const owners = new Map<string, string>();

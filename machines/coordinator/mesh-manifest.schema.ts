@@ -1,9 +1,7 @@
 /**
- * The manifest of a mesh, version 1: who may join it and under which names, who may change it, who
- * can recover it, and what evidence must show. On disk and on the wire it is strict JSON; what
- * counts are its exact bytes, whose SHA-256 is in the transition.
- *
- * Version history: 1 is the first.
+ * The mesh manifest, version 1. It defines which workloads may join and under which names, who may
+ * update the manifest or recover the mesh, and what evidence is required. It is stored and sent as
+ * strict JSON. The exact bytes matter, because the transition contains their SHA-256.
  */
 import { z } from 'zod';
 import type { CodedError } from '../kernel/coded-error.ts';
@@ -19,13 +17,12 @@ import {
 } from './reference-values.schema.ts';
 import { revokedSchema, rootListOf, rootSchema } from './roots.ts';
 
-/** Bytes of a manifest: a thousand policies with long names. */
+/** Size limit for a manifest: enough for a thousand policies with long names. */
 export const MESH_MANIFEST_BYTES_MAX = 256 * 1024;
-/** Bytes of one policy document given along with a manifest. */
+/** Size limit for each policy document sent with a manifest. */
 export const POLICY_BYTES_MAX = 256 * 1024;
-/** Policies of one manifest. */
 const POLICIES_MAX = 1024;
-/** Names of one policy: certificates with more are refused by some TLS stacks. */
+/** Names per policy. Some TLS stacks reject certificates with more. */
 const SAN_MAX = 32;
 
 const FINDINGS_MAX = 20;
@@ -34,14 +31,17 @@ const MEASUREMENTS_MAX = 64;
 
 const LABEL = '[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?';
 const NAME = new RegExp(`^${LABEL}$`);
-/** RFC 1123 §2.1; no wildcard: it would let one workload speak for another. */
+/**
+ * RFC 1123 §2.1. Wildcards are not allowed, because they would let one workload impersonate
+ * another.
+ */
 const HOST = new RegExp(`^(?=.{1,253}$)${LABEL}(?:\\.${LABEL})*$`);
-/** A host whose last label is a number reads as an IPv4 address to some (RFC 3696 §2). */
+/** Some parsers treat a host whose last label is numeric as an IPv4 address (RFC 3696 §2). */
 const isHost = (text: string): boolean => HOST.test(text) && !/(?:^|\.)\d+$/.test(text);
 const isAddress = (text: string): boolean =>
   z.ipv4().safeParse(text).success || z.ipv6().safeParse(text).success;
 
-/** Whether a text can stand in a certificate as a DNS name or an address. */
+/** Whether `text` can appear in a certificate as a DNS name or IP address. */
 export const isUsableSan = (text: string): boolean => isHost(text) || isAddress(text);
 
 const policy = z.strictObject({
@@ -59,15 +59,16 @@ const policy = z.strictObject({
     .regex(/^[A-Za-z0-9][A-Za-z0-9._/-]{0,127}$/, 'is not the id of a secret')
     .exactOptional(),
   /**
-   * Node keys whose `process` evidence may prove this identity. Default for workloads: all of the
-   * reference values; for other roles: none.
+   * Node keys whose `process` evidence may prove this identity. Default: every key in the reference
+   * values for workloads, and none for other roles.
    */
   nodeKeys: nodeKeyList.exactOptional(),
-  /** Ids of the keys that may have signed the spore, as the node says. Default: any. */
+  /** IDs of the keys allowed to have signed the spore, as reported by the node. Default: any. */
   signers: z.array(hexBytes(32)).min(1).max(KEYS_MAX).exactOptional(),
   /**
-   * Names of the reference values (`name` in `sevSnp` and `tdx`) that may prove this identity. Without
-   * any no evidence of hardware does: the identity in it is what the host has said at the launch.
+   * Names of the reference values (`name` in `sevSnp` and `tdx`) that may prove this identity. If
+   * omitted, no hardware evidence is accepted, because the host chooses the identity in that
+   * evidence at launch.
    */
   measurements: z
     .array(measurementName)
@@ -77,7 +78,7 @@ const policy = z.strictObject({
     .exactOptional(),
 });
 
-/** RSA public keys: SubjectPublicKeyInfo, canonical base64. Their size is checked where they are used. */
+/** RSA public keys: SubjectPublicKeyInfo in canonical base64. The key size is checked on use. */
 const rsaKey = z.base64().min(300).max(1600);
 
 /** The whole manifest; unknown fields are refused at every level. */
@@ -85,49 +86,55 @@ const meshManifestSchema = z.strictObject({
   kind: z.literal('MeshManifest'),
   version: z.literal(1),
   trustDomain: z.string().max(255).refine(isHost, 'is not a trust domain'),
-  /** By the identity that evidence proves: the digest of a spore, or the host data of a guest. */
+  /** Keyed by attested identity: a spore digest, or a guest's host data. */
   policies: z
     .record(hexBytes(32), policy)
     .refine((all) => Object.keys(all).length > 0, 'has no policy')
     .refine((all) => Object.keys(all).length <= POLICIES_MAX, `has over ${POLICIES_MAX} policies`),
-  /** SHA-256 of the SubjectPublicKeyInfo of those who may set the next manifest; none: it is the last. */
+  /**
+   * SHA-256 of the SubjectPublicKeyInfo of each key that may set the next manifest. If empty, the
+   * manifest is final.
+   */
   workloadOwnerKeyDigests: z.array(hexBytes(32)).max(KEYS_MAX).refine(isUnique, UNIQUE),
-  /** Who can recover a Coordinator when no peer can. Without any, the mesh ends with the last of them. */
+  /**
+   * Keys that can recover a Coordinator when no peer can. If empty, losing every Coordinator loses
+   * the mesh.
+   */
   seedShareOwnerKeys: z.array(rsaKey).max(KEYS_MAX).refine(isUnique, UNIQUE),
   referenceValues: referenceValuesSchema,
-  /** Default: the root that the mesh began with. */
+  /** Default: the mesh's original root. */
   roots: rootListOf(rootSchema).exactOptional(),
   revoked: revokedSchema.exactOptional(),
 });
 
 /** A manifest that passed every check. */
 export type MeshManifest = z.output<typeof meshManifestSchema>;
-/** What the manifest grants one identity. */
+/** The permissions that the manifest grants to one identity. */
 export type MeshPolicy = MeshManifest['policies'][string];
 export type { ReferenceValues } from './reference-values.schema.ts';
 
-/** Checks a manifest; MESH_ERR_COORDINATOR_MANIFEST_INVALID with every finding. */
+/** Validates a manifest. Throws MESH_ERR_COORDINATOR_MANIFEST_INVALID, listing the violations. */
 export function parseMeshManifest(value: unknown): MeshManifest {
   const parsed = meshManifestSchema.safeParse(value);
   if (!parsed.success) throw manifestInvalid(findingsOf(parsed.error));
   return parsed.data;
 }
 
-/** The policy of an identity; `undefined` where the manifest names none. */
+/** Returns the policy for an identity, if the manifest has one. */
 export const policyOf = (manifest: MeshManifest, identity: string): MeshPolicy | undefined =>
   Object.hasOwn(manifest.policies, identity) ? manifest.policies[identity] : undefined;
 
-/** What sound evidence proves, as far as a policy is chosen by it. */
+/** The verified claims that select a policy. */
 export interface ProvenClaims {
   readonly identity: string;
   readonly attested?: AttestedClaims;
-  /** Names of the reference values that evidence of hardware has met. */
+  /** Names of the reference values that hardware evidence matched. */
   readonly measurements?: readonly string[];
 }
 
 /**
- * The policy that sound evidence is given: that of its identity, or else of its app, if the policy
- * accepts the node key or the measurement behind it.
+ * Returns the policy for verified evidence, looked up by identity and then by app, provided that
+ * the policy accepts the evidence's node key or measurement.
  */
 export function policyFor(manifest: MeshManifest, proven: ProvenClaims): MeshPolicy | undefined {
   const { identity, attested } = proven;
@@ -147,14 +154,14 @@ function isProvenBy(policy: MeshPolicy, { attested, measurements = [] }: ProvenC
   return policy.nodeKeys?.includes(attested.claims.nodeKey) ?? policy.role === 'workload';
 }
 
-/** The one SPIFFE ID of a policy (SPIFFE ID §2): names are labels, so nothing needs escaping. */
+/** The SPIFFE ID of a policy (SPIFFE ID §2). Names are DNS labels, so nothing needs escaping. */
 export const spiffeIdOf = ({ trustDomain }: MeshManifest, { role, name }: MeshPolicy): string =>
   `spiffe://${trustDomain}/${role}/${name}`;
 
 const findingsOf = ({ issues }: z.ZodError): readonly string[] =>
   issues.map(({ path, message }) => `${path.map(String).join('.') || 'the manifest'}: ${message}`);
 
-/** MESH_ERR_COORDINATOR_MANIFEST_INVALID with these findings, or the first of them. */
+/** Creates MESH_ERR_COORDINATOR_MANIFEST_INVALID with the first `FINDINGS_MAX` findings. */
 export function manifestInvalid(findings: readonly string[]): CodedError {
   const listed = findings.slice(0, FINDINGS_MAX);
   const more = findings.length - listed.length;

@@ -1,8 +1,8 @@
 /**
- * Peer recovery, on the side that is in need: wait, check, discover peers, try each of them with a
- * deadline of its own, and wait again. Decides whom to ask and when to give up a round; the exchange
- * with one peer, in the order of the Recover flow, is an effect that leaves the old state untouched
- * unless it succeeds. Bound by `actors/coordinator/recovery.actor.ts`.
+ * Peer recovery, on the side that needs the state: wait, check, discover peers, try each with its
+ * own timeout, and wait again. This machine decides which peer to ask and when to abandon a round.
+ * The Recover exchange with one peer is an effect that leaves the old state untouched unless it
+ * succeeds. Bound by `actors/coordinator/recovery.actor.ts`.
  */
 import { assign, setup } from 'xstate';
 import { unbound } from '../kernel/unbound.ts';
@@ -12,7 +12,7 @@ import type { StateSummary } from './stateguard.machine.ts';
 export interface RecoveryInput {
   /** A number in [0, 1) that spreads the first waits of Coordinators started together. */
   readonly jitter: number;
-  /** Before each round; default `WAIT_MS`. */
+  /** Delay before each round. Default: `WAIT_MS`. */
   readonly waitMs?: number;
 }
 
@@ -22,7 +22,7 @@ export interface RecoveryReason {
   readonly message: string;
 }
 
-/** What one try came to. A fault of the program is no result: it rejects. */
+/** The result of one attempt. Unexpected errors reject instead. */
 export type RecoveryResult =
   | { readonly type: 'recovered'; readonly state: StateSummary }
   | ({ readonly type: 'failed' } & RecoveryReason);
@@ -39,13 +39,12 @@ export type RecoveryEvent = RecoveryCommand;
 
 /** Long enough for a burst of new manifests to settle. */
 const WAIT_MS = 15_000;
-/** The wait is this fraction longer or shorter, so that peers do not ask in step. */
+/** The wait varies by this fraction, so that peers do not all ask at the same time. */
 const WAIT_JITTER = 0.2;
-/** Looking at memory and at the history. */
+/** Timeout for comparing the in-memory state with the history. */
 const CHECK_TIMEOUT_MS = 10_000;
-/** Asking who else is there. */
 const DISCOVER_TIMEOUT_MS = 10_000;
-/** Handshake, request and reading the history, for one peer. */
+/** Per peer. Covers the handshake, the request and reading the history. */
 const PEER_TIMEOUT_MS = 10_000;
 /** Peers asked in one round. */
 const PEERS_MAX = 32;
@@ -54,12 +53,11 @@ const PEERS_MAX = 32;
 export const jitteredMs = (jitter: number, waitMs = WAIT_MS): number =>
   Math.round(waitMs * (1 + WAIT_JITTER * (2 * jitter - 1)));
 
-/** Another peer's answer could differ only where the fault is the peer's. */
+/** Trying another peer only helps if this peer caused the failure. */
 const canAskNext = (result: RecoveryResult): boolean =>
   result.type === 'failed' &&
   ['peer_refused', 'wrong_seed', 'state_changed'].includes(result.reason);
 
-/** What a result leaves in the context. */
 const outcomeOf = (result: RecoveryResult): Pick<RecoveryContext, 'failure' | 'recovered'> =>
   result.type === 'recovered'
     ? { failure: null, recovered: result.state }
@@ -83,7 +81,7 @@ export const recoveryMachine = setup({
   },
   actions: {
     assignJitter: assign((_, { jitter }: { jitter: number }) => ({ jitter })),
-    // What a round before has failed with is shown until the next one fails, or does not.
+    // Keep the previous round's failure visible until this round has a result.
     assignPeers: assign(({ context }, { peers }: { peers: readonly string[] }) => ({
       peers: peers.slice(0, PEERS_MAX),
       failure: peers.length === 0 ? NO_PEERS : context.failure,

@@ -1,6 +1,7 @@
 /**
- * What evidence must show (RFC 9334 §8.3), as a manifest says it. Everything that is left out has the
- * strict default, except for what no cloud offers by default; each field says so.
+ * Reference values (RFC 9334 §8.3): what a manifest requires of evidence. Omitted fields have
+ * strict defaults, except for features that no cloud enables by default. Each field states its
+ * default.
  */
 import { z } from 'zod';
 
@@ -8,33 +9,34 @@ const REFERENCES_MAX = 64;
 const NODE_KEYS_MAX = 1024;
 const LABEL = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
 
-/** That many bytes in lower-case hex. */
+/** Schema for exactly `bytes` bytes in lower-case hex. */
 export const hexBytes = (bytes: number) =>
   z.string().regex(new RegExp(`^[0-9a-f]{${2 * bytes}}$`), `is not ${bytes} bytes in lower hex`);
 
-/** A list in which nothing stands twice. */
 export const isUnique = (list: readonly string[]): boolean => new Set(list).size === list.length;
-/** What is said of a list that names something twice. */
 export const UNIQUE = { message: 'names one twice' };
 
 /** Node keys (Ed25519), 64 hex digits each. */
 export const nodeKeyList = z.array(hexBytes(32)).min(1).max(NODE_KEYS_MAX).refine(isUnique, UNIQUE);
 
-/** By which policies name a measurement: one image may have one on each kind of hardware. */
+/**
+ * The name by which policies refer to a measurement. One image may have a measurement for each kind
+ * of hardware.
+ */
 export const measurementName = z.string().regex(LABEL, 'is not a DNS label in lower case');
 
 const flag = z.boolean().exactOptional();
 
 /**
- * The guest policy that a machine was launched with (SEV-SNP ABI 1.58, table 10). Debugging and
- * migration agents are always refused.
+ * The policy that a guest was launched with (SEV-SNP ABI 1.58, table 10). Debugging and migration
+ * agents are always rejected.
  */
 const guestPolicy = z.strictObject({
   /** Whether it may run with simultaneous multithreading. Default true. */
   smt: flag,
   /** Whether it may have CXL memory. Default false. */
   cxl: flag,
-  /** What the policy has to insist on. Default false each. */
+  /** Protections that the policy must require. Each defaults to false. */
   singleSocket: flag,
   memAes256Xts: flag,
   raplDisabled: flag,
@@ -42,16 +44,16 @@ const guestPolicy = z.strictObject({
   pageSwapDisabled: flag,
 });
 
-/** What the firmware says of the host (SEV-SNP ABI 1.58, table 24). */
+/** The firmware's description of the host (SEV-SNP ABI 1.58, table 24). */
 const platformInfo = z.strictObject({
   /** Whether simultaneous multithreading may be enabled. Default true. */
   smt: flag,
-  /** What has to be enabled. Default false each. */
+  /** Features that must be enabled. Each defaults to false. */
   tsme: flag,
   ecc: flag,
   raplDisabled: flag,
   ciphertextHiding: flag,
-  /** The firmware has checked that no two addresses lead to one cell of memory. */
+  /** The firmware has verified that no two addresses alias the same memory. */
   aliasCheck: flag,
 });
 
@@ -61,7 +63,9 @@ const sevSnp = z
     name: measurementName.exactOptional(),
     product: z.enum(['Milan', 'Genoa', 'Turin']),
     measurement: hexBytes(48),
-    /** Of the firmware, at launch and now. `fmc` is a component of Turin alone; default 0. */
+    /**
+     * Minimum firmware versions, both at launch and now. Only Turin has `fmc`, which defaults to 0.
+     */
     minimumTcb: z.strictObject({
       fmc: svn.exactOptional(),
       bootloader: svn,
@@ -86,8 +90,8 @@ const tdx = z.strictObject({
   mrSeam: hexBytes(48).exactOptional(),
   xfam: hexBytes(8),
   /**
-   * Attributes of the domain, exactly. Default `0000001000000000`: SEPT_VE_DISABLE, and nothing that
-   * lets anybody look inside or move it. A domain under debug is always refused.
+   * The exact attributes of the trust domain. The default, `0000001000000000`, sets only
+   * SEPT_VE_DISABLE and allows neither inspection nor migration. Debug mode is always rejected.
    */
   tdAttributes: hexBytes(8).exactOptional(),
   tcbStatuses: z
@@ -103,18 +107,20 @@ const tdx = z.strictObject({
     )
     .min(1)
     .refine(isUnique, UNIQUE),
-  /** Number of Intel's TCB evaluation that the collateral must have at least. Default: any in force. */
+  /** Minimum Intel TCB evaluation number of the collateral. Default: any valid collateral. */
   minTcbEvaluationDataNumber: z.int().min(0).max(1_000_000).exactOptional(),
 });
 
-/** What evidence of each kind must show. */
+/** Requirements for each kind of evidence. */
 export const referenceValuesSchema = z
   .strictObject({
-    /** Node keys (Ed25519) whose `process` evidence counts. It proves software only. */
+    /**
+     * Node keys (Ed25519) whose `process` evidence is accepted. This is software attestation only.
+     */
     process: z.strictObject({ nodeKeys: nodeKeyList }).exactOptional(),
     sevSnp: z.array(sevSnp).min(1).max(REFERENCES_MAX).exactOptional(),
     tdx: z.array(tdx).min(1).max(REFERENCES_MAX).exactOptional(),
-    /** With `required`, evidence of software is refused. */
+    /** `required` rejects software evidence. */
     hardware: z.enum(['required', 'optional']),
   })
   .refine(({ process, sevSnp, tdx }) => Boolean(process ?? sevSnp ?? tdx), {
@@ -124,7 +130,7 @@ export const referenceValuesSchema = z
     message: 'requires hardware and names process evidence',
   });
 
-/** What evidence must show. */
+/** The requirements that a mesh manifest places on attestation evidence. */
 export type ReferenceValues = z.output<typeof referenceValuesSchema>;
 export type SnpReference = NonNullable<ReferenceValues['sevSnp']>[number];
 export type TdxReference = NonNullable<ReferenceValues['tdx']>[number];

@@ -1,19 +1,21 @@
 /**
- * How a root is replaced. For the first half of the overlap the old one issues and both are trusted; for the second
- * the new one issues and both are trusted; then only the new one is. So whoever has heard of one step accepts
- * whoever has heard of the next.
+ * Root CA rotation. Both roots are trusted during the overlap: the old root issues certificates in
+ * the first half, and the new root in the second. Afterwards only the new root is trusted. Two
+ * parties that are one step apart therefore still accept each other.
  */
 import { z } from 'zod';
 
-/** Replacements that overlap each other. */
+/** Limits the number of overlapping rotations. */
 const ROOTS_MAX = 8;
-/** Revocations that are remembered; an instance that was revoked is replaced within minutes. */
+/** Number of revocations kept. A revoked instance is replaced within minutes. */
 const REVOKED_MAX = 512;
 
-/** Each half has room for holders to hear of it, and for a restart of those that need one. */
+/**
+ * Each half must be long enough for certificate holders to be notified, and restarted if necessary.
+ */
 export const OVERLAP_MS_MIN = 4 * 60_000;
 
-/** The root that a mesh begins with has the empty id. */
+/** The mesh's original root has the empty ID. */
 export const rootSchema = z.strictObject({
   id: z.string().regex(/^[0-9a-f]{0,32}$/, 'is not the id of a root'),
   issuesFrom: z.iso.datetime().exactOptional(),
@@ -29,14 +31,14 @@ export const rootListOf = <Schema extends z.ZodType<Root>>(root: Schema) =>
     .refine((all) => all.at(-1)?.trustedUntil === undefined, 'has an end for its newest root')
     .refine((all) => new Set(all.map(({ id }) => id)).size === all.length, 'names a root twice');
 
-/** Names of instances that get no certificate any more. */
+/** Names of instances that are no longer issued certificates. */
 export const revokedSchema = z.array(z.string().min(1).max(128)).max(REVOKED_MAX);
 
 export type Root = z.output<typeof rootSchema>;
 
 export const FIRST_ROOTS: readonly Root[] = [{ id: '' }];
 
-/** Those that are trusted at that time; the one that issues comes first. */
+/** Returns the roots trusted at `nowMs`, with the issuing root first. */
 export function rootsAt<One extends Root>(roots: readonly One[], nowMs: number): readonly One[] {
   const isPast = (time: string): boolean => Date.parse(time) <= nowMs;
   const trusted = roots.filter(({ trustedUntil }) => !trustedUntil || !isPast(trustedUntil));
@@ -44,13 +46,16 @@ export function rootsAt<One extends Root>(roots: readonly One[], nowMs: number):
   return issuing ? [issuing, ...trusted.filter((one) => one !== issuing)] : trusted;
 }
 
-/** What is asked for: a new root, and with it the end of these instances' certificates. */
+/** A rotation request, optionally revoking the certificates of some instances. */
 export interface Replacement {
   readonly overlapMs: number;
   readonly revoked?: readonly string[];
 }
 
-/** A root that has not begun to issue is dropped, and none is trusted for longer than the overlap. */
+/**
+ * Applies a rotation. Roots that have not started issuing are dropped, and no old root is trusted
+ * beyond the overlap.
+ */
 export function replaced<One extends Root>(
   before: { readonly roots: readonly One[]; readonly revoked?: readonly string[] },
   next: One,
@@ -64,7 +69,7 @@ export function replaced<One extends Root>(
   const endOf = ({ trustedUntil = end }: One): string =>
     Date.parse(trustedUntil) < Date.parse(end) ? trustedUntil : end;
   const ending = begun.filter((one) => trusted.includes(one));
-  // An end that was set stays: a revocation must not be put off by a slow replacement after it.
+  // Keep an earlier expiry, so that a slow rotation cannot postpone a pending revocation.
   const lastMs = Math.max(...ending.map((one) => Date.parse(endOf(one)) - nowMs));
   const leftMs = Math.max(lastMs, Math.min(overlapMs, OVERLAP_MS_MIN));
   const old = ending.map((one) => ({

@@ -1,8 +1,8 @@
 /**
- * The guard of a Coordinator's state: decides what a request gets, from what is in memory and what
- * the history's latest transition is. It holds no secret and no state itself, only which one there
- * is; memory is `StateCell`, which outlives it, and the history is told of by its watch. A stale
- * state is never served and ends only when a recovery swaps in a newer one.
+ * Decides whether a Coordinator can serve requests, by comparing its in-memory state with the
+ * latest transition in the history. This machine holds only a summary; the state and its secrets
+ * are in `StateCell`, which outlives it. A stale state is never served, and stays stale until a
+ * recovery swaps in a newer one.
  * Source: the Recover flow of the mesh API. Bound by `actors/coordinator/stateguard.actor.ts`.
  */
 import { assign, setup } from 'xstate';
@@ -10,32 +10,32 @@ import { messageOf } from './errors.ts';
 import type { Digest } from '../kernel/ids.ts';
 import { unbound, unboundAction, unboundWatch } from '../kernel/unbound.ts';
 
-/** What a request meets. */
+/** The Coordinator's status, as seen by a request. */
 export type GuardStatus = 'empty' | 'recovering' | 'ready' | 'stale' | 'storeUnavailable';
 
-/** Which state is in memory; nothing of it is secret. */
+/** Identifies the in-memory state. Contains no secrets. */
 export interface StateSummary {
   readonly transition: Digest;
   /** 1 for the first transition. */
   readonly generation: number;
 }
 
-/** Both sides at one moment. */
+/** The in-memory state and the history, observed at the same moment. */
 export interface GuardView {
   readonly held: StateSummary | null;
   /** The history has a latest transition. */
   readonly isStored: boolean;
-  /** It is neither the held one nor one of its ancestors. */
+  /** The latest transition is neither the held transition nor one of its ancestors. */
   readonly isSuperseded: boolean;
 }
 
 export interface StateguardInput {
-  /** What a predecessor served last, also one whose program was killed. */
+  /** The state last served before a restart, even if the process was killed. */
   readonly served: StateSummary | null;
 }
 
 export interface StateguardContext extends GuardView, StateguardInput {
-  /** What the history's last failure said; empty when there was none. */
+  /** The message of the last history failure, or empty. */
   readonly failure: string;
 }
 
@@ -46,9 +46,9 @@ export type StateguardFact =
   | { type: 'state.swapped'; view: GuardView };
 export type StateguardEvent = StateguardCommand | StateguardFact;
 
-/** A history that does not answer one read in this time counts as unavailable. */
+/** The history is considered unavailable if a read takes longer than this. */
 const READ_TIMEOUT_MS = 10_000;
-/** As long as the watch waits before it looks again. */
+/** Matches the retry delay of the history watcher. */
 const READ_RETRY_MS = 5_000;
 
 const isHeld = ({ held }: GuardView): boolean => held !== null;
@@ -162,7 +162,7 @@ export const stateguardMachine = setup({
         },
       },
     },
-    // What is in memory is served whether the history can be read or not.
+    // The in-memory state is served even if the history cannot be read.
     ready: {
       entry: {
         type: 'publishStatus',
@@ -175,7 +175,7 @@ export const stateguardMachine = setup({
         params: ({ context: { held } }) => ({ status: 'stale', held }),
       },
       on: {
-        // A later look at the history makes no stale state fresh: only a swap does.
+        // Only a swap makes a stale state fresh; a later history read does not.
         'history.observed': {},
       },
     },

@@ -1,13 +1,13 @@
 /**
- * Transitions, as they lie in the history.
+ * The storage format of transitions, version 1.
  *
  *     transition        offset 0   32 bytes   SHA-256 of the manifest's exact bytes
- *     (64 bytes)        offset 32  32 bytes   id of the transition before, zeros for the first
- *     latest            offset 0   32 bytes   id of the latest transition
+ *     (64 bytes)        offset 32  32 bytes   ID of the previous transition, zeros for the first
+ *     latest            offset 0   32 bytes   ID of the latest transition
  *     (128 bytes)       offset 32  96 bytes   ECDSA P-384 with SHA-384, r ‖ s (IEEE P1363)
  *
- * The id of a transition is the SHA-256 of its 64 bytes. The signature of `latest` covers
- * `latestMessage`. Any other length is MESH_ERR_HISTORY_CORRUPT. Version history: 1 is the first.
+ * A transition's ID is the SHA-256 of its 64 bytes. The signature in `latest` covers
+ * `latestMessage`. Any other length is MESH_ERR_HISTORY_CORRUPT.
  */
 import type { Digest } from '../kernel/ids.ts';
 import { historyError } from './errors.ts';
@@ -19,7 +19,7 @@ export interface Transition {
   readonly previous: Digest | null;
 }
 
-/** What `latest` says: which transition, vouched for by the seed's signing key. */
+/** The `latest` record: the current transition, signed with the seed's signing key. */
 export interface LatestRecord {
   readonly transition: Digest;
   /** 192 hex digits. */
@@ -31,7 +31,7 @@ const TRANSITION_BYTES = 64;
 const LATEST_BYTES = 128;
 /** Bytes of a P-384 signature, r ‖ s. */
 const SIGNATURE_BYTES = 96;
-/** Transitions that a history may have: a manifest every ten minutes for a year. */
+/** Maximum length of a history: a new manifest every ten minutes for a year. */
 export const GENERATIONS_MAX = 52_560;
 
 const DIGEST_BYTES = 32;
@@ -43,7 +43,7 @@ const digestBytes = (digest: Digest): Uint8Array => bytesOfHex(digest) ?? ZEROS;
 export const encodeTransition = ({ manifest, previous }: Transition): Uint8Array<ArrayBuffer> =>
   concatBytes(digestBytes(manifest), previous === null ? ZEROS : digestBytes(previous));
 
-/** Reads the 64 bytes of a transition; MESH_ERR_HISTORY_CORRUPT for another length. */
+/** Decodes a transition. Throws MESH_ERR_HISTORY_CORRUPT unless it is 64 bytes long. */
 export function decodeTransition(bytes: Uint8Array): Transition {
   if (bytes.length !== TRANSITION_BYTES) throw lengthError('transition', bytes, TRANSITION_BYTES);
   const previous = bytes.subarray(DIGEST_BYTES);
@@ -53,14 +53,14 @@ export function decodeTransition(bytes: Uint8Array): Transition {
   };
 }
 
-/** The 128 bytes of `latest`; MESH_ERR_HISTORY_CORRUPT for a signature of another length. */
+/** Encodes `latest`. Throws MESH_ERR_HISTORY_CORRUPT if the signature has the wrong length. */
 export function encodeLatest({ transition, signature }: LatestRecord): Uint8Array<ArrayBuffer> {
   const bytes = bytesOfHex(signature) ?? new Uint8Array();
   if (bytes.length !== SIGNATURE_BYTES) throw lengthError('signature', bytes, SIGNATURE_BYTES);
   return concatBytes(digestBytes(transition), bytes);
 }
 
-/** Reads the 128 bytes of `latest`; MESH_ERR_HISTORY_CORRUPT for another length. */
+/** Decodes `latest`. Throws MESH_ERR_HISTORY_CORRUPT unless it is 128 bytes long. */
 export function decodeLatest(bytes: Uint8Array): LatestRecord {
   if (bytes.length !== LATEST_BYTES) throw lengthError('latest transition', bytes, LATEST_BYTES);
   return {
@@ -69,11 +69,11 @@ export function decodeLatest(bytes: Uint8Array): LatestRecord {
   };
 }
 
-/** What is signed for a latest transition. */
+/** The bytes that the signature in `latest` covers. */
 export const latestMessage = (transition: Digest): Uint8Array<ArrayBuffer> =>
   concatBytes(LATEST_DOMAIN, digestBytes(transition));
 
-/** Two records are one only with the same signature: two seeds can sign the same transition. */
+/** Also compares the signatures, because two seeds can sign the same transition. */
 export const isSameRecord = (one: LatestRecord | null, other: LatestRecord | null): boolean =>
   one?.transition === other?.transition && one?.signature === other?.signature;
 
@@ -84,7 +84,7 @@ function lengthError(what: string, { length }: Uint8Array, due: number): Error {
   );
 }
 
-/* Bytes as lower-case hex and back, without the world's Buffer. */
+/* Hex helpers, because Node's Buffer is not available in machines/. */
 
 /** Two lower-case digits for each byte. */
 export function hexOf(bytes: Uint8Array): string {
@@ -93,7 +93,7 @@ export function hexOf(bytes: Uint8Array): string {
   return text;
 }
 
-/** The bytes of hex digits of either case; `undefined` where the text is none. */
+/** Decodes hex digits of either case. Returns `undefined` for invalid input. */
 export function bytesOfHex(text: string): Uint8Array<ArrayBuffer> | undefined {
   if (!/^(?:[0-9a-fA-F]{2})*$/.test(text)) return undefined;
   const bytes = new Uint8Array(text.length / 2);
@@ -102,7 +102,6 @@ export function bytesOfHex(text: string): Uint8Array<ArrayBuffer> | undefined {
   return bytes;
 }
 
-/** One after the other. */
 export function concatBytes(...parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
   const whole = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
   let at = 0;

@@ -1,6 +1,6 @@
 import { errorsOf, type ErrorTable } from '../kernel/coded-error.ts';
 
-/** Why an envelope, or what claims to be one, is refused. Retrying the same bytes never helps. */
+/** Errors for rejected envelopes. None of them is retryable. */
 export const ENVELOPE_ERRORS = {
   MESH_ERR_ENVELOPE_MALFORMED: {
     hint: 'Send the canonical JSON of an envelope of version 1, with the fields of its form only.',
@@ -65,5 +65,4 @@ export const ENVELOPE_ERRORS = {
 
 export type EnvelopeErrorCode = keyof typeof ENVELOPE_ERRORS;
 
-/** Makes an error of this table. */
 export const envelopeError = errorsOf(ENVELOPE_ERRORS);
