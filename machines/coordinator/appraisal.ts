@@ -113,8 +113,8 @@ function appraiseProcess(claims: ProcessClaims, references: ReferenceValues, now
     const minutes = Math.round(Math.abs(aheadMs) / 60_000);
     const timeOf = (atMs: number): string => new Date(Math.min(atMs, DATE_MS_MAX)).toISOString();
     const found =
-      `the clock of its machine says ${timeOf(claims.issuedAtMs)}, ${minutes} minutes ` +
-      `${aheadMs > 0 ? 'ahead of' : 'behind'} the clock of this machine, which says ${timeOf(nowMs)}`;
+      `its server's clock reads ${timeOf(claims.issuedAtMs)}, ${minutes} minutes ` +
+      `${aheadMs > 0 ? 'ahead of' : 'behind'} this server's clock (${timeOf(nowMs)})`;
     throw refusal('MESH_ERR_ATTEST_CLOCK', `${about}: ${found}`);
   }
 }
@@ -143,7 +143,8 @@ function matching<Claims, Reference extends { readonly name?: string }>(
   for (const [code, faultOf] of checks) {
     const faults = left.map((reference) => faultOf(claims, reference));
     const passed = left.filter((_, index) => faults[index] === undefined);
-    if (passed.length === 0) throw refusal(code, `${about}: ${faults[0] ?? 'nothing accepts it'}`);
+    if (passed.length === 0)
+      throw refusal(code, `${about}: ${faults[0] ?? 'no reference value accepts it'}`);
     left = passed;
   }
   return left.flatMap(({ name }) => (name === undefined ? [] : [name]));
@@ -206,11 +207,11 @@ function bitFault<Name extends string>(
 /** Describes a guest policy setting that would expose the guest to its host, if there is one. */
 export function snpPolicyFault(claims: Pick<SnpClaims, 'policy' | 'vmpl'>): string | undefined {
   const policy = BigInt(`0x${claims.policy}`);
-  if ((policy & POLICY_RESERVED_ONE) === 0n) return 'bit 17 of its policy is not one';
-  if ((policy & ~POLICY_KNOWN) !== 0n) return 'its policy has bits that are not known';
+  if ((policy & POLICY_RESERVED_ONE) === 0n) return 'reserved bit 17 of its policy is not set';
+  if ((policy & ~POLICY_KNOWN) !== 0n) return 'its policy has unknown bits set';
   if ((policy & POLICY_DEBUG) !== 0n) return 'its policy allows debugging';
   if ((policy & POLICY_MIGRATE) !== 0n) return 'its policy allows a migration agent';
-  return claims.vmpl === 0 ? undefined : `it was asked for at privilege level ${claims.vmpl}`;
+  return claims.vmpl === 0 ? undefined : `it was requested at privilege level ${claims.vmpl}`;
 }
 
 /** Compares each component separately: newer microcode does not make up for older firmware. */
@@ -226,11 +227,14 @@ function appraiseTdx(claims: TdxClaims, references: readonly TdxReference[]): re
   const about = `a TDX quote of platform ${claims.fmspc}`;
   if (references.length === 0) throw noReference(about);
   if (!TD_DEBUG_GROUP.test(claims.tdAttributes))
-    throw refusal('MESH_ERR_ATTEST_GUEST_POLICY', `${about}: the domain is under debug`);
+    throw refusal('MESH_ERR_ATTEST_GUEST_POLICY', `${about}: the trust domain is in debug mode`);
   if (claims.tcbStatus === 'Revoked')
     throw refusal('MESH_ERR_ATTEST_REVOKED', `${about}: its TCB is revoked`);
   if (!MR_CONFIG_ID.test(claims.mrConfigId))
-    throw refusal('MESH_ERR_ATTEST_MEASUREMENT', `${about}: MRCONFIGID holds more than a digest`);
+    throw refusal(
+      'MESH_ERR_ATTEST_MEASUREMENT',
+      `${about}: MRCONFIGID is not a zero-padded digest`,
+    );
   return matching(about, claims, references, TDX_CHECKS);
 }
 
@@ -243,7 +247,7 @@ const TDX_CHECKS: readonly Check<TdxClaims, TdxReference>[] = [
       reference.rtMrs.every((rtMr, at) => rtMr === claims.rtMrs[at]) &&
       (reference.mrSeam === undefined || reference.mrSeam === claims.mrSeam)
         ? undefined
-        : `no reference value has ${claims.mrTd} with its registers, features and module`,
+        : `no reference value matches MRTD ${claims.mrTd} with these registers, features and module`,
   ],
   [
     'MESH_ERR_ATTEST_GUEST_POLICY',
@@ -263,7 +267,7 @@ const TDX_CHECKS: readonly Check<TdxClaims, TdxReference>[] = [
     ({ tcbEvaluation }, { minTcbEvaluationDataNumber: least = 0 }) =>
       tcbEvaluation >= least
         ? undefined
-        : `its collateral is of TCB evaluation ${tcbEvaluation}, at least ${least} is due`,
+        : `its collateral has TCB evaluation number ${tcbEvaluation}, expected at least ${least}`,
   ],
 ];
 
@@ -271,4 +275,4 @@ const noReference = (about: string): Error =>
   refusal('MESH_ERR_ATTEST_TYPE', `${about}: the manifest has no reference value of that kind`);
 
 const refusal = (code: AttestErrorCode, found: string): Error =>
-  attestError(code, `Appraising ${found}.`);
+  attestError(code, `Rejected ${found}.`);

@@ -16,29 +16,27 @@ export const COORDINATOR_ERRORS = {
   },
   MESH_ERR_COORDINATOR_STORE_UNAVAILABLE: {
     retryable: true,
-    hint: 'Look at the cause, and at the disk that holds the history.',
+    hint: 'Check the cause, and the disk that stores the history.',
     explain:
       'The history cannot be read or verified, so the Coordinator does not know the latest ' +
       'state. It tries again automatically.',
   },
   MESH_ERR_COORDINATOR_MANIFEST_INVALID: {
-    hint: 'Correct the manifest at the places that the message names.',
+    hint: 'Correct the manifest fields listed in the message.',
     explain:
-      'A field of the manifest is missing, unknown or invalid; a policy has no usable name, or one ' +
-      'that another workload has; a policy with the role of a coordinator or an edge lists neither ' +
-      'node keys nor measurements; or a policy document is not named in the manifest. Nothing was ' +
-      'changed.',
+      'A manifest field is missing, unknown or invalid; a policy has no usable name or shares one ' +
+      'with another workload; a coordinator or edge policy lists neither node keys nor ' +
+      'measurements; or a policy document is not listed in the manifest. Nothing was changed.',
   },
   MESH_ERR_COORDINATOR_MANIFEST_CONFLICT: {
-    hint: 'Run `mesh coordinator manifest`, merge your changes, and set it as its last line says.',
+    hint: 'Run `mesh coordinator manifest`, merge your changes, and run the command on its last line.',
     explain:
-      'Somebody else set a manifest in the meantime, so the latest transition is not the one ' +
-      'that this request replaces. Nothing was changed.',
+      'Someone else set a manifest in the meantime, so this request is based on an outdated one. Nothing was changed.',
   },
   MESH_ERR_COORDINATOR_NOT_OWNER: {
-    hint: 'Use a workload owner key that the current manifest names.',
+    hint: 'Use a workload owner key that is listed in the current manifest.',
     explain:
-      'Only an owner of a workload key in the current manifest may replace it. A manifest ' +
+      'Replacing the manifest requires one of the workload owner keys that it lists. A manifest ' +
       'without such keys can never be replaced.',
   },
   MESH_ERR_COORDINATOR_IDEMPOTENCY_KEY: {
@@ -51,12 +49,12 @@ export const COORDINATOR_ERRORS = {
   MESH_ERR_COORDINATOR_NOT_AUTHORISED: {
     hint: 'Add a policy with the required role for this caller to the manifest.',
     explain:
-      'The evidence is valid, but the manifest has no policy for the identity that it proves, ' +
-      'or not with the role of a coordinator, which this request needs.',
+      'The evidence is valid, but the manifest has no policy for the identity that it proves, or ' +
+      'the request needs the coordinator role and the policy has a different one.',
   },
   MESH_ERR_COORDINATOR_NOT_SEED_OWNER: {
-    hint: 'Use a seed share owner key that the manifest in the history names.',
-    explain: 'Only the owner of a seed share may recover a Coordinator by hand.',
+    hint: 'Use a seed share owner key that is listed in the stored manifest.',
+    explain: 'Only the owner of a seed share may recover a Coordinator manually.',
   },
   MESH_ERR_COORDINATOR_PEER_AVAILABLE: {
     hint: 'Wait for recovery from the other Coordinator, or use --force.',
@@ -71,8 +69,8 @@ export const COORDINATOR_ERRORS = {
       'restore it with `mesh coordinator recover --history FOLDER`.',
   },
   MESH_ERR_COORDINATOR_SEED_MALFORMED: {
-    hint: 'Give the decrypted share as it was delivered: 64 bytes of seed and 32 of salt.',
-    explain: 'A seed has 64 bytes and a salt 32; the given data has another length.',
+    hint: 'Pass the decrypted share unchanged: a 64-byte seed and a 32-byte salt.',
+    explain: 'The seed must be 64 bytes long and the salt 32 bytes.',
   },
   MESH_ERR_COORDINATOR_WRONG_SEED: {
     hint: 'Use the seed share of this mesh.',
@@ -84,26 +82,23 @@ export const COORDINATOR_ERRORS = {
     retryable: true,
     hint: 'Nothing to do: recovery starts again automatically.',
     explain:
-      'The latest transition changed during recovery, or the other Coordinator has another ' +
-      'one than the history.',
+      "The latest transition changed during recovery, or the other Coordinator's state does not match the history.",
   },
   MESH_ERR_COORDINATOR_PEER_REFUSED: {
     retryable: true,
-    hint:
-      'Check the log of the other Coordinator; it must be ready, and the manifest must name ' +
-      'both.',
+    hint: 'Check the log of the other Coordinator. It must be ready, and the manifest must list both.',
     explain:
       'The other Coordinator could not be reached, did not prove its identity, refused to ' +
       'hand over its state, or sent an invalid answer.',
   },
   MESH_ERR_COORDINATOR_CERTIFICATE_REFUSED: {
-    hint: 'Send a P-256, P-384 or Ed25519 key, and name only hosts and addresses.',
+    hint: 'Send a P-256, P-384 or Ed25519 key, and request only host names and IP addresses.',
     explain:
-      'The requested or presented certificate is not allowed: its key is of another kind, it ' +
-      'has a name that cannot be certified, or it has unexpected extensions.',
+      'The requested or presented certificate has an unsupported key type, a name that cannot be ' +
+      'certified, or unexpected extensions.',
   },
   MESH_ERR_COORDINATOR_INITIALISED: {
-    hint: 'Start it with `mesh coordinator start`, or name another folder with --folder.',
+    hint: 'Start it with `mesh coordinator start`, or specify another folder with --folder.',
     explain:
       'The folder already has a Coordinator. Nothing was changed, because a new one would ' +
       'replace the keys that owners and other Coordinators rely on.',
@@ -111,8 +106,7 @@ export const COORDINATOR_ERRORS = {
   MESH_ERR_COORDINATOR_CONFIG: {
     hint: 'Create a Coordinator with `mesh coordinator init`, or correct its coordinator.json.',
     explain:
-      'The file coordinator.json in the folder of the Coordinator is missing, is not JSON, or ' +
-      'has an unknown or invalid field.',
+      "The Coordinator's coordinator.json is missing, is not valid JSON, or has an unknown or invalid field.",
   },
 } as const satisfies ErrorTable;
 
@@ -157,33 +151,33 @@ export const recoveryFailureOf = (code: string | undefined): RecoveryFailure | u
 export const HISTORY_ERRORS = {
   MESH_ERR_HISTORY_UNAVAILABLE: {
     retryable: true,
-    hint: 'Look at the cause, and check the disk of the history.',
+    hint: 'Check the cause, and the disk that stores the history.',
     explain:
       'The history could not be read or written. An interrupted write may have succeeded, so ' +
       'the Coordinator reads the history again before it continues.',
   },
   MESH_ERR_HISTORY_MISSING: {
-    hint: 'Restore it: `mesh coordinator recover --history FOLDER`, with what `verify` has kept.',
+    hint: 'Restore the copy that `verify` saved, with `mesh coordinator recover --history FOLDER`.',
     explain:
       'The latest transition refers to a manifest, a policy or an earlier transition that is ' +
       'missing from the history. Somebody deleted it.',
   },
   MESH_ERR_HISTORY_CORRUPT: {
-    hint: 'Restore it: `mesh coordinator recover --history FOLDER`, with what `verify` has kept.',
+    hint: 'Restore the copy that `verify` saved, with `mesh coordinator recover --history FOLDER`.',
     explain:
-      'What was read is not what its name says: content with another SHA-256 than its name, a latest ' +
-      'transition or a minimum generation of the wrong form, or a chain of transitions that does not end.',
+      'The history is corrupt: an entry does not match its SHA-256, the latest transition or the ' +
+      'minimum generation is malformed, or the chain of transitions does not terminate.',
   },
   MESH_ERR_HISTORY_ROLLED_BACK: {
-    hint: 'Restore the newest one: `mesh coordinator recover --history FOLDER`; find out who replaced it.',
+    hint: 'Restore the newest history with `mesh coordinator recover --history FOLDER`, and find out who replaced it.',
     explain:
-      'The history is older than, or another one than, what this Coordinator has already seen: its ' +
-      'minimum generation, which is kept outside of the history, is not in the chain of transitions. ' +
-      'An old manifest could let in what a newer one keeps out, so nothing is served from it.',
+      'The history is older than, or has diverged from, the one this Coordinator has already seen: ' +
+      'the minimum generation, which is stored separately, is not in the chain of transitions. ' +
+      'An old manifest could admit workloads that a newer one excludes, so it is not used.',
   },
   MESH_ERR_HISTORY_TOO_LARGE: {
     hint: 'Shorten the manifest or the policy.',
-    explain: 'A manifest or a policy document may have at most 1 MiB.',
+    explain: 'A manifest or policy document is limited to 1 MiB.',
   },
 } as const satisfies ErrorTable;
 

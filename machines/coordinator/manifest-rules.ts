@@ -20,19 +20,19 @@ function proofFaults(policy: MeshPolicy, { referenceValues }: MeshManifest): rea
   const known = new Set([...sevSnp, ...tdx].flatMap(({ name }) => name ?? []));
   const unknown = measurements
     .filter((name) => !known.has(name))
-    .map((name) => `names the measurement ${name}, which is in no reference value`);
+    .map((name) => `lists the measurement ${name}, which is not in any reference value`);
   if (unknown.length > 0 || measurements.length > 0) return unknown;
-  if (hardware === 'required') return ['names no measurement, and the manifest requires hardware'];
+  if (hardware === 'required') return ['lists no measurement, but the manifest requires hardware'];
   if (nodeKeys === undefined)
     return role === 'workload'
       ? []
       : [
-          `has the role ${role} and names neither node keys nor measurements: any node could take it`,
+          `has the role ${role} but lists neither node keys nor measurements, so any node could claim it`,
         ];
   const accepted = new Set(process?.nodeKeys);
   return nodeKeys
     .filter((key) => !accepted.has(key))
-    .map((key) => `names the node key ${key}, which is not in referenceValues.process.nodeKeys`);
+    .map((key) => `lists the node key ${key}, which is not in referenceValues.process.nodeKeys`);
 }
 
 /**
@@ -50,7 +50,7 @@ function sharedNames({ policies }: MeshManifest): readonly string[] {
       if (first !== owner)
         shared.set(
           one,
-          `policies: ${first} and ${owner} share the name ${one}; give it to one of them`,
+          `policies: ${first} and ${owner} share the name ${one}; remove it from one of them`,
         );
     }
   }

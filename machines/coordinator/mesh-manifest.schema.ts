@@ -46,17 +46,17 @@ export const isUsableSan = (text: string): boolean => isHost(text) || isAddress(
 
 const policy = z.strictObject({
   /** Names the workload in its SPIFFE ID. */
-  name: z.string().regex(NAME, 'is not a DNS label in lower case'),
+  name: z.string().regex(NAME, 'must be a lower-case DNS label'),
   /** The edge is the proxy of a mesh; its policy is keyed by `EDGE_IDENTITY`. */
   role: z.enum(['workload', 'coordinator', 'edge']),
   san: z
-    .array(z.string().refine(isUsableSan, 'is neither a host name nor an address'))
+    .array(z.string().refine(isUsableSan, 'must be a host name or an IP address'))
     .min(1, 'has no subject alternative name')
     .max(SAN_MAX)
     .refine(isUnique, UNIQUE),
   workloadSecretId: z
     .string()
-    .regex(/^[A-Za-z0-9][A-Za-z0-9._/-]{0,127}$/, 'is not the id of a secret')
+    .regex(/^[A-Za-z0-9][A-Za-z0-9._/-]{0,127}$/, 'is not a valid secret ID')
     .exactOptional(),
   /**
    * Node keys whose `process` evidence may prove this identity. Default: every key in the reference
@@ -85,7 +85,7 @@ const rsaKey = z.base64().min(300).max(1600);
 const meshManifestSchema = z.strictObject({
   kind: z.literal('MeshManifest'),
   version: z.literal(1),
-  trustDomain: z.string().max(255).refine(isHost, 'is not a trust domain'),
+  trustDomain: z.string().max(255).refine(isHost, 'is not a valid trust domain'),
   /** Keyed by attested identity: a spore digest, or a guest's host data. */
   policies: z
     .record(hexBytes(32), policy)
@@ -167,7 +167,7 @@ export function manifestInvalid(findings: readonly string[]): CodedError {
   const more = findings.length - listed.length;
   return coordinatorError(
     'MESH_ERR_COORDINATOR_MANIFEST_INVALID',
-    `Reading a mesh manifest: ${listed.join('; ')}${more > 0 ? `; ${more} more` : ''}.`,
+    `Invalid mesh manifest: ${listed.join('; ')}${more > 0 ? `; ${more} more` : ''}.`,
     { details: { findings: listed } },
   );
 }

@@ -11,10 +11,12 @@ const LABEL = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
 
 /** Schema for exactly `bytes` bytes in lower-case hex. */
 export const hexBytes = (bytes: number) =>
-  z.string().regex(new RegExp(`^[0-9a-f]{${2 * bytes}}$`), `is not ${bytes} bytes in lower hex`);
+  z
+    .string()
+    .regex(new RegExp(`^[0-9a-f]{${2 * bytes}}$`), `must be ${bytes} bytes in lower-case hex`);
 
 export const isUnique = (list: readonly string[]): boolean => new Set(list).size === list.length;
-export const UNIQUE = { message: 'names one twice' };
+export const UNIQUE = { message: 'contains a duplicate' };
 
 /** Node keys (Ed25519), 64 hex digits each. */
 export const nodeKeyList = z.array(hexBytes(32)).min(1).max(NODE_KEYS_MAX).refine(isUnique, UNIQUE);
@@ -23,7 +25,7 @@ export const nodeKeyList = z.array(hexBytes(32)).min(1).max(NODE_KEYS_MAX).refin
  * The name by which policies refer to a measurement. One image may have a measurement for each kind
  * of hardware.
  */
-export const measurementName = z.string().regex(LABEL, 'is not a DNS label in lower case');
+export const measurementName = z.string().regex(LABEL, 'must be a lower-case DNS label');
 
 const flag = z.boolean().exactOptional();
 
@@ -79,7 +81,7 @@ const sevSnp = z
     chipIds: z.array(hexBytes(64)).max(REFERENCES_MAX).exactOptional(),
   })
   .refine(({ product, minimumTcb }) => product === 'Turin' || !minimumTcb.fmc, {
-    message: 'wants an FMC version, which only Turin has',
+    message: 'sets an FMC version, which only Turin has',
   });
 
 const tdx = z.strictObject({
@@ -127,7 +129,7 @@ export const referenceValuesSchema = z
     message: 'accepts no evidence at all',
   })
   .refine(({ process, hardware }) => hardware === 'optional' || process === undefined, {
-    message: 'requires hardware and names process evidence',
+    message: 'requires hardware but also accepts process evidence',
   });
 
 /** The requirements that a mesh manifest places on attestation evidence. */

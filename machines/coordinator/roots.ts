@@ -17,7 +17,7 @@ export const OVERLAP_MS_MIN = 4 * 60_000;
 
 /** The mesh's original root has the empty ID. */
 export const rootSchema = z.strictObject({
-  id: z.string().regex(/^[0-9a-f]{0,32}$/, 'is not the id of a root'),
+  id: z.string().regex(/^[0-9a-f]{0,32}$/, 'is not a valid root ID'),
   issuesFrom: z.iso.datetime().exactOptional(),
   trustedUntil: z.iso.datetime().exactOptional(),
 });
@@ -28,8 +28,8 @@ export const rootListOf = <Schema extends z.ZodType<Root>>(root: Schema) =>
     .array(root)
     .min(1)
     .max(ROOTS_MAX)
-    .refine((all) => all.at(-1)?.trustedUntil === undefined, 'has an end for its newest root')
-    .refine((all) => new Set(all.map(({ id }) => id)).size === all.length, 'names a root twice');
+    .refine((all) => all.at(-1)?.trustedUntil === undefined, 'sets an expiry on the newest root')
+    .refine((all) => new Set(all.map(({ id }) => id)).size === all.length, 'lists a root twice');
 
 /** Names of instances that are no longer issued certificates. */
 export const revokedSchema = z.array(z.string().min(1).max(128)).max(REVOKED_MAX);

@@ -80,7 +80,7 @@ export const isSameRecord = (one: LatestRecord | null, other: LatestRecord | nul
 function lengthError(what: string, { length }: Uint8Array, due: number): Error {
   return historyError(
     'MESH_ERR_HISTORY_CORRUPT',
-    `Reading a ${what}: it has ${length} bytes, ${due} are due.`,
+    `Invalid ${what}: expected ${due} bytes, got ${length}.`,
   );
 }
 
