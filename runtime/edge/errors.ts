@@ -1,13 +1,13 @@
 import { errorsOf, type ErrorRow } from '../../machines/kernel/coded-error.ts';
 
-/** A row of the edge also says which status code (RFC 9110 §15) a client sees. */
+/** An edge error also has the HTTP status (RFC 9110 §15) that the client receives. */
 interface EdgeErrorRow extends ErrorRow {
   readonly status: number;
 }
 
 /**
- * Every refusal and failure of the edge. Those with a status below 502 are the client's doing and
- * nothing of the request reached an instance, but for a body that went wrong after its head.
+ * All edge errors. A status below 502 means that the client is at fault. Such a request never
+ * reaches an instance, unless its body turns out to be invalid after the head was forwarded.
  */
 export const EDGE_ERRORS = {
   MESH_ERR_EDGE_HEAD_MALFORMED: {

@@ -1,49 +1,63 @@
 import { closeSync, openSync, readFileSync } from 'node:fs';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 
-/** What can be set for the whole edge and for each app. Times in milliseconds, sizes in bytes. */
+/**
+ * Limits that can be set for the whole edge and overridden per app. Times are in milliseconds and
+ * sizes in bytes.
+ */
 export interface AppLimits {
-  /** Request line and fields of one message, both directions. */
+  /** The maximum size of the start line and headers of a request or response. */
   readonly headBytesMax: number;
-  /** Fields of one head. */
+  /** The maximum number of headers in a request or response. */
   readonly fieldsMax: number;
-  /** Payload of one request body. */
+  /** The maximum payload size of a request body. */
   readonly bodyBytesMax: number;
-  /** From the end of the request to the response head. */
+  /** The timeout from the end of the request to the response head. */
   readonly responseTimeoutMs: number;
-  /** Between two reads of one request body. */
+  /** The timeout between two reads of a request body. */
   readonly bodyIdleTimeoutMs: number;
 }
 
-/** Every bound of the edge. */
+/** All limits of the edge. */
 export interface EdgeLimits extends AppLimits {
-  /** As in `AppLimits`; earlier releases declare it here. */
+  /** The same as in `AppLimits`. Redeclared here for compatibility. */
   readonly bodyIdleTimeoutMs: number;
-  /** Client connections at once; a further one gets a 503 and is closed. */
+  /**
+   * The maximum number of concurrent client connections. Further clients get a 503 and are
+   * disconnected.
+   */
   readonly connectionsMax: number;
-  /** Bytes of requests and responses of slow clients that are held in memory, for all of them. */
+  /** The total memory for buffering the requests and responses of slow clients. */
   readonly spoolMemoryBytesMax: number;
-  /** The same on disk; 0: none. */
+  /** The total disk space for buffering the bodies of slow clients. 0 disables disk buffering. */
   readonly spoolDiskBytesMax: number;
-  /** Bytes of further requests that a client may send ahead before it is no longer read. */
+  /** The amount of pipelined requests at which the edge stops reading from a client. */
   readonly pipelinedBytesMax: number;
-  /** Interim (1xx) responses before the final one. */
+  /** The maximum number of interim (1xx) responses before the final response. */
   readonly interimResponsesMax: number;
-  /** Idle connections kept per instance. */
+  /** The maximum number of idle connections per instance. */
   readonly idleUpstreamsMax: number;
-  /** From the first byte of a head to its end (RFC 9110 §15.5.9). */
+  /** The timeout from the first to the last byte of a request head (RFC 9110 §15.5.9). */
   readonly headTimeoutMs: number;
-  /** Between requests of one connection, and before its first byte. */
+  /** The idle timeout between requests, and before the first request of a connection. */
   readonly keepAliveTimeoutMs: number;
-  /** For a connection to an instance. */
+  /** The timeout for connecting to an instance. */
   readonly connectTimeoutMs: number;
-  /** Without a byte either way in a response body or a WebSocket: longer than any sane heartbeat. */
+  /**
+   * The idle timeout of a response body or WebSocket. The default is longer than any reasonable
+   * heartbeat interval.
+   */
   readonly streamIdleTimeoutMs: number;
-  /** An idle connection to an instance; Node's servers close theirs after 5 s. */
+  /**
+   * The idle timeout of a pooled connection to an instance. Node's servers close idle connections
+   * after 5 s.
+   */
   readonly upstreamIdleTimeoutMs: number;
-  /** For a client that was told that its connection ends: without a byte of it, it is cut off. */
+  /**
+   * How long a client may stay idle, after the edge has closed its side, before it is disconnected.
+   */
   readonly lingerTimeoutMs: number;
-  /** How long a WebSocket may take to answer a close frame. */
+  /** How long a WebSocket peer may take to answer a close frame. */
   readonly closeGraceMs: number;
 }
 
@@ -68,11 +82,13 @@ export const DEFAULT_LIMITS: EdgeLimits = {
   closeGraceMs: 1_000,
 };
 
-/** Bounds of how often deadlines are looked at: late by at most a tick, never busy. */
+/**
+ * The range of the interval at which deadlines are checked. A deadline fires at most one tick late.
+ */
 const TICK_MS_MIN = 5;
 const TICK_MS_MAX = 250;
 
-/** How often deadlines must be looked at so that the shortest is late by an eighth at most. */
+/** Returns a check interval at which the shortest timeout fires at most an eighth late. */
 export function tickMs(limits: EdgeLimits): number {
   const shortest = Math.min(
     limits.headTimeoutMs,
@@ -88,35 +104,41 @@ export function tickMs(limits: EdgeLimits): number {
   return Math.min(TICK_MS_MAX, Math.max(TICK_MS_MIN, shortest / 8));
 }
 
-/** Left to the rest of this process: health probes, SQLite, the control socket, starting instances. */
+/**
+ * File descriptors reserved for the rest of the process: health checks, SQLite, the control socket
+ * and starting instances.
+ */
 const RESERVE_MAX = 256;
-/** Refused clients that are given time to read their answer. */
+/** The maximum number of refused clients that are given time to read the error response. */
 const REFUSED_MAX = 256;
 
 const RAISE_OPEN_FILES = 'raise `ulimit -Hn`, or `LimitNOFILE` of the service';
 
-/** How many connections the edge may hold without taking the last file descriptor. */
+/** The number of connections that the edge can hold without running out of file descriptors. */
 export interface ConnectionBounds {
-  /** Clients that are served; each may have a connection to an instance as well. */
+  /** The maximum number of clients served. Each may also need a connection to an instance. */
   readonly clientsMax: number;
-  /** Clients that are told that there are too many; further ones are closed unanswered. */
+  /**
+   * The maximum number of refused clients that get a 503. Further clients are disconnected without
+   * a response.
+   */
   readonly refusedMax: number;
 }
 
-/** The soft RLIMIT_NOFILE, which Node raises to the hard one when it starts. */
+/** Returns the soft RLIMIT_NOFILE, which Node raises to the hard limit at startup. */
 export function openFilesMax(pid: number | 'self' = 'self'): number {
   let text = '';
   try {
     text = readFileSync(`/proc/${pid}/limits`, 'latin1');
   } catch {
-    // Not Linux: the configured limit alone counts.
+    // Not Linux, so only the configured limit applies.
   }
   return Number(/^Max open files\s+(\d+)/m.exec(text)?.[1] ?? Infinity);
 }
 
 /**
- * For the operator, if no descriptor is left now. Then libuv closes each client that connects, and tells nobody. Other
- * parts of the process may have taken them, or other processes.
+ * Returns a warning if file descriptors have run out. In that state libuv silently closes every new
+ * connection. Other parts of this process, or other processes, may be holding the descriptors.
  */
 export function shortageText(): string | null {
   try {
@@ -131,7 +153,10 @@ export function shortageText(): string | null {
   }
 }
 
-/** For the operator of an edge process that refuses a client while it has `open` ones. */
+/**
+ * Returns the warning for an edge process that refused a client while `open` clients were
+ * connected.
+ */
 export function overloadText(open: number, connectionsMax: number, openFiles: number): string {
   const { clientsMax } = connectionBounds(connectionsMax, openFiles);
   const bound =
@@ -146,7 +171,7 @@ export function overloadText(open: number, connectionsMax: number, openFiles: nu
 
 export function connectionBounds(connectionsMax: number, openFiles: number): ConnectionBounds {
   const available = openFiles - Math.min(RESERVE_MAX, openFiles / 4);
-  // Two for each client and an eighth of one for a refused client.
+  // Each served client needs two descriptors, plus an eighth of one for the refused clients.
   const affordable = Math.floor(available / 2.125);
   const clientsMax = Math.max(1, Math.min(connectionsMax, affordable));
   return { clientsMax, refusedMax: Math.min(REFUSED_MAX, Math.ceil(clientsMax / 8)) };

@@ -2,22 +2,23 @@ import { createServer, isIP, type Server } from 'node:net';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { edgeError } from './errors.ts';
 
-/** Connections that wait to be accepted. */
+/** The length of the accept queue. */
 export const BACKLOG = 4_096;
 
-/** Where an edge accepts connections. */
+/** An address on which the edge accepts connections. */
 export interface ListenAddress {
   readonly host: string;
   readonly port: number;
-  /** An open socket that listens there already. It is closed with the edge. */
+  /** A socket that is already listening on the address. It is closed with the edge. */
   readonly fd?: number;
-  /** The same as a handle of this process. */
+  /** Like `fd`, but as a handle in this process. */
   readonly handle?: object;
 }
 
 /**
- * The edge's own address and the further ones, with the sockets that were given for them. Given ones that nobody
- * asked for are served, too: the first on 127.0.0.1 is the edge's own, whatever port was wanted.
+ * Matches inherited sockets to the edge's loopback address and its additional addresses. Sockets
+ * that match no address are served too. If none matches `own`, the first on 127.0.0.1 replaces it,
+ * whatever its port.
  */
 export function withSockets(
   own: ListenAddress,
@@ -32,7 +33,10 @@ export function withSockets(
   return [first, ...further, ...rest];
 }
 
-/** `8443`, `:8443`, `10.0.0.1:8443`, `[::1]:8443`; null for anything else. Without a host: all addresses. */
+/**
+ * Parses `8443`, `:8443`, `10.0.0.1:8443` or `[::1]:8443`, and returns null for anything else. No
+ * host means all addresses.
+ */
 export function readListenAddress(text: string): ListenAddress | null {
   const [, bracketed, plain, digits = ''] =
     /^(?:\[([^\]]*)\]|([^:]*)(?=:))?:?(\d{1,5})$/.exec(text) ?? [];
@@ -44,14 +48,14 @@ export function readListenAddress(text: string): ListenAddress | null {
 export const addressText = ({ host, port }: ListenAddress): string =>
   `${host.includes(':') ? `[${host}]` : host}:${port}`;
 
-/** Whether listening at `address` is listening at `other`, too: `::` is all addresses, of IPv4 as well. */
+/** Whether listening on `address` includes `other`. `::` includes all IPv6 and IPv4 addresses. */
 export const coversAddress = (address: ListenAddress, other: ListenAddress): boolean =>
   address.port === other.port &&
   (address.host === other.host ||
     address.host === '::' ||
     (address.host === '0.0.0.0' && isIP(other.host) === 4));
 
-/** Each address once, and none that another one covers. */
+/** Removes duplicates and addresses that another address covers. */
 export const distinctAddresses = (addresses: readonly ListenAddress[]): readonly ListenAddress[] =>
   addresses.filter(
     (one, at) =>
@@ -61,17 +65,20 @@ export const distinctAddresses = (addresses: readonly ListenAddress[]): readonly
       ),
   );
 
-/** Where clients of plain HTTP are led: 443, else the first port that is no 80. */
+/** The port that HTTPS redirects point to: 443, or else the first port other than 80. */
 export const httpsPortOf = (listen: readonly ListenAddress[]): number | null => {
   const ports = listen.map(({ port }) => port);
   return ports.includes(443) ? 443 : (ports.find((port) => port !== 80) ?? null);
 };
 
-/** Where others reach claimed hosts by plain HTTP, which each port speaks; null: nowhere. */
+/**
+ * The public port for plain HTTP, which every port accepts. Prefers 80. Null if there is no public
+ * port.
+ */
 export const httpPortOf = (listen: readonly ListenAddress[]): number | null =>
   (listen.find(({ port }) => port === 80) ?? listen[0])?.port ?? null;
 
-/** Resolves to the port. MESH_ERR_EDGE_LISTEN. */
+/** Listens and resolves with the port. Rejects with MESH_ERR_EDGE_LISTEN. */
 export function listenOn(server: Server, address: ListenAddress): Promise<number> {
   const { host, port, fd, handle } = address;
   return new Promise((resolve, reject) => {
@@ -83,7 +90,7 @@ export function listenOn(server: Server, address: ListenAddress): Promise<number
         }),
       );
     server.once('error', failed);
-    // Without it the queue of a socket that listens already would shrink.
+    // Always pass the backlog, or the queue of an inherited socket would shrink.
     server.listen(handle ?? (fd === undefined ? { host, port } : { fd }), BACKLOG, () => {
       server.off('error', failed);
       const bound = server.address();
@@ -92,7 +99,7 @@ export function listenOn(server: Server, address: ListenAddress): Promise<number
   });
 }
 
-/** MESH_ERR_EDGE_LISTEN where an edge could not listen there now. */
+/** Rejects with MESH_ERR_EDGE_LISTEN if an edge could not listen on the address now. */
 export async function tryAddress(address: ListenAddress): Promise<void> {
   const server = createServer();
   await listenOn(server, address);

@@ -6,34 +6,37 @@ import { readProxyHeader } from './wire/proxy-header.ts';
 
 export type AcceptedSocket = Socket | BareSocket;
 
-/** What is known of a connection when its first request comes. */
+/** A connection that is ready for its first request. */
 export interface Opened {
   readonly socket: AcceptedSocket;
-  /** Of the client, as far as a trusted proxy tells it by a PROXY header. */
+  /** The client's origin. The address comes from the PROXY header if a trusted proxy sent one. */
   readonly origin: Origin;
 }
 
 export interface Opening {
-  /** Of the other end of the socket. */
+  /** The socket's remote address. */
   readonly address: string;
-  /** It begins by a PROXY header. */
+  /** Whether the connection must start with a PROXY header. */
   readonly isProxied: boolean;
-  /** Begins TLS on a socket whose first bytes are still to be read; null: this port speaks none. */
+  /**
+   * Starts TLS on a socket whose first bytes are still unread. Null if this port does not serve
+   * TLS.
+   */
   readonly secure: ((socket: Socket, onSecure: (socket: Socket) => void) => void) | null;
   readonly onOpened: (opened: Opened) => void;
-  /** There is no PROXY header where there has to be one. */
+  /** Called if a required PROXY header is missing. */
   readonly onRefused: () => void;
 }
 
-/** First byte of a TLS record that begins a handshake (RFC 8446 §5.1). */
+/** The first byte of a TLS handshake record (RFC 8446 §5.1). */
 const HANDSHAKE = 0x16;
 
-/** Type, version and length of a TLS record. */
+/** The size of a TLS record header: type, version and length. */
 const RECORD_HEAD_BYTES = 5;
 
 /**
- * Whether the first bytes tell how to go on: those of TLS as a whole record, because a hello with its
- * list of protocols often comes in two packets.
+ * Whether enough bytes have arrived to choose the protocol. TLS needs the whole first record,
+ * because a ClientHello with its ALPN list often spans two packets.
  */
 function hasFirstRecord(bytes: Buffer): boolean {
   if (bytes[0] !== HANDSHAKE) return bytes.length > 0;
@@ -42,7 +45,10 @@ function hasFirstRecord(bytes: Buffer): boolean {
   );
 }
 
-/** A connection whose first bytes tell how to go on with it. It ends at its deadline. */
+/**
+ * A new connection that is waiting for the bytes that identify its protocol. It is closed at its
+ * deadline.
+ */
 export class OpeningConnection {
   listedAt = -1;
   deadlineMs: number;
@@ -62,7 +68,7 @@ export class OpeningConnection {
     this.#opening = opening;
     this.#address = opening.address;
     this.#isProxied = opening.isProxied;
-    // What went wrong does not matter here: `close` always follows.
+    // The error can be ignored, because `close` always follows.
     socket.on('error', () => {});
     const callback = (end: number): boolean => {
       this.#read(Buffer.from(readBuffer.subarray(0, end)));
@@ -111,7 +117,7 @@ export class OpeningConnection {
     this.#opening.onOpened({ socket, origin });
   }
 
-  /** Whoever goes on reads what is there from the start. */
+  /** Pushes the buffered bytes back, so that the next handler reads them from the start. */
   #handOver(goOn: () => void): void {
     const socket = this.#socket;
     this.#isOver = true;
@@ -122,6 +128,6 @@ export class OpeningConnection {
   }
 }
 
-/** What speaks TLS and HTTP/2 works with sockets of Node's only. */
+/** Converts to a Node socket, which TLS and HTTP/2 require. */
 export const nodeSocket = (socket: AcceptedSocket): Socket =>
   socket instanceof BareSocket ? socket.toSocket() : socket;

@@ -1,18 +1,21 @@
-/** Who sent a request, what an instance is told of that, and how many connections one address may have. */
+/**
+ * Identifies the client of a request, writes the forwarding headers, and limits connections per
+ * address.
+ */
 import { randomBytes } from 'node:crypto';
 import { BlockList, isIP } from 'node:net';
 import { inOnePiece, isHost } from './wire/fields.ts';
 import type { RequestHead } from './wire/request-head.ts';
 
-/** IPv4 addresses look like this on a socket that takes both kinds. */
+/** The prefix of IPv4-mapped addresses on a dual-stack socket. */
 const MAPPED = /^::ffff:(?=\d+\.\d+\.\d+\.\d+$)/i;
 
 export const plainAddress = (address: string): string => address.replace(MAPPED, '');
 
-/** This machine. */
+/** The loopback ranges. */
 export const LOOPBACK: readonly string[] = ['127.0.0.0/8', '::1'];
 
-/** Addresses and ranges such as `10.0.0.0/8`. Throws where one is none. */
+/** Parses addresses and ranges such as `10.0.0.0/8`. Throws on an invalid entry. */
 export function addressList(entries: readonly string[]): BlockList {
   const list = new BlockList();
   for (const entry of entries) {
@@ -37,8 +40,9 @@ let ids = '';
 let idsUsed = 0;
 
 /**
- * A name for a request, of 128 random bits: nobody learns from his own how many others there are. A part
- * of a longer text costs a fraction of `randomUUID`, also where it is written.
+ * Returns a request id of 128 random bits, so that ids do not reveal the request volume. Slicing a
+ * pregenerated string is much cheaper than `randomUUID`, even when the cost of writing the id is
+ * included.
  */
 export function newRequestId(): string {
   if (idsUsed === ids.length) {
@@ -49,19 +53,19 @@ export function newRequestId(): string {
   return ids.slice(idsUsed - ID_CHARS, idsUsed);
 }
 
-/** What a proxy in front says. */
+/** The parsed forwarding headers of a trusted proxy. */
 interface Said {
   address: string;
   scheme: string;
   host: string | null;
   prefix: string;
-  /** `Forwarded`, which is continued where it was used. */
+  /** Whether the proxy sent `Forwarded`. If so, the instance receives that header too. */
   hasForwarded: boolean;
-  /** Other `X-Forwarded-*` lines, such as the user that a proxy has signed in. */
+  /** Other `X-Forwarded-*` lines, such as the user that the proxy authenticated. */
   others: string;
 }
 
-/** The lines for an instance, and all that they follow from. */
+/** Cached forwarding headers and the inputs that they were built from. */
 interface Written extends Pick<RequestHead, 'fields' | 'host'> {
   readonly prefix: string;
   readonly text: string;
@@ -71,18 +75,20 @@ const REQUEST_ID = /^[\w.:+/=@-]{1,128}$/;
 const PREFIX = /^(?:\/[\w.~-]+)+$/;
 const first = (list: string): string => list.split(',', 1)[0]?.trim() ?? '';
 
-/** One end of a connection from a client: its own address, and whether it may speak for others. */
+/** The remote end of a client connection: its address, and whether it is a trusted proxy. */
 export class Origin {
   readonly address: string;
-  /** It came by the address of that app, which gets all its requests. */
+  /** Set if the client connected to a per-app listener. That app receives all its requests. */
   readonly app: string | undefined;
   readonly #scheme: 'http' | 'https';
-  /** Null: nobody is believed. */
+  /** The trusted proxies, or null if there are none. */
   readonly #trusted: BlockList | null;
   readonly #lines: string;
   #isTrusted: boolean | null = null;
   #lastRead: { readonly lines: string; readonly said: Said } | null = null;
-  /** Of the last request: most of one connection say the same. */
+  /**
+   * Cached from the last request, because requests on one connection usually have the same headers.
+   */
   #written: Written | null = null;
 
   constructor(address: string, scheme: 'http' | 'https', trusted: BlockList | null, app?: string) {
@@ -98,14 +104,16 @@ export class Origin {
     return this.#isTrusted;
   }
 
-  /** Who asks, for whoever may be behind a trusted proxy. */
+  /**
+   * Returns the client's address, taken from the forwarding headers if the peer is a trusted proxy.
+   */
   clientOf({ fields }: RequestHead): string {
     return fields.forwarded === '' || !this.isTrusted
       ? this.address
       : this.#read(fields.forwarded).address;
   }
 
-  /** What a trusted proxy took off the path; '' for nothing. */
+  /** Returns the path prefix that a trusted proxy stripped, or ''. */
   prefixOf({ fields }: RequestHead): string {
     return fields.forwarded === '' || !this.isTrusted ? '' : this.#read(fields.forwarded).prefix;
   }
@@ -115,19 +123,22 @@ export class Origin {
     return this.#scheme === 'https';
   }
 
-  /** Whether whoever asks does so by HTTPS. */
+  /** Whether the original client uses HTTPS. */
   isSecure({ fields }: RequestHead): boolean {
     const isPlain = fields.forwarded === '' || !this.isTrusted;
     return (isPlain ? this.#scheme : this.#read(fields.forwarded).scheme) === 'https';
   }
 
-  /** The name of a request in all logs: a trusted proxy may have given it one. */
+  /** Returns the request id for all logs: a trusted proxy's id if it sent one, or else a new id. */
   requestIdOf({ fields: { requestId } }: RequestHead): string {
     const isGiven = requestId !== '' && REQUEST_ID.test(requestId) && this.isTrusted;
     return isGiven ? requestId : newRequestId();
   }
 
-  /** Field lines for the instance; what the client said of itself is in none of them. */
+  /**
+   * Returns the forwarding headers for the instance. Values supplied by an untrusted client are
+   * never included.
+   */
   linesFor(head: RequestHead, prefix: string): string {
     const { fields, host } = head;
     const last = this.#written;
@@ -157,7 +168,10 @@ export class Origin {
     );
   }
 
-  /** Requests of one connection tend to say the same. */
+  /**
+   * Parses with a one-entry cache, because requests on one connection usually have the same
+   * headers.
+   */
   #read(lines: string): Said {
     if (this.#lastRead?.lines !== lines) this.#lastRead = { lines, said: this.#parse(lines) };
     return this.#lastRead.said;
@@ -193,7 +207,10 @@ export class Origin {
     return said;
   }
 
-  /** The last address that no trusted proxy has: all before it is what that one says of itself. */
+  /**
+   * Returns the last address that is not a trusted proxy. That client could have forged every
+   * earlier entry.
+   */
   #clientIn(chain: readonly string[]): string {
     let client = this.address;
     for (const entry of chain.toReversed()) {
@@ -206,7 +223,7 @@ export class Origin {
   }
 }
 
-/** `1.2.3.4`, `1.2.3.4:5`, `::1`, `[::1]:5` or, in `Forwarded`, one of these in quotes. */
+/** Parses `1.2.3.4`, `1.2.3.4:5`, `::1` or `[::1]:5`, which `Forwarded` may put in quotes. */
 function addressIn(entry: string): string | null {
   const text = entry.trim().replace(/^"(.*)"$/, '$1');
   const bare = /^\[([^\]]+)\](?::\d+)?$/.exec(text)?.[1] ?? text.replace(/^([\d.]+):\d+$/, '$1');
@@ -223,7 +240,7 @@ function takeHost(said: Said, value: string): void {
   if (isHost(value)) said.host = value;
 }
 
-/** RFC 7239 §4; `X-Forwarded-For` counts where both are there. */
+/** Parses `Forwarded` (RFC 7239 §4). `X-Forwarded-For` takes precedence if both are present. */
 function readForwarded(lines: string, said: Said, chain: string[]): void {
   const values = [...lines.matchAll(/^forwarded: (.*)$/gm)].map(([, value = '']) => value);
   const hops = values.join(',').split(',');
@@ -242,7 +259,10 @@ function readForwarded(lines: string, said: Said, chain: string[]): void {
     }
 }
 
-/** An IPv6 client has a whole /64 of addresses. */
+/**
+ * Returns the key for per-client limits. For IPv6 this is the /64, because one client controls the
+ * whole prefix.
+ */
 export function networkOf(address: string): string {
   if (!address.includes(':')) return address;
   const [left = [], right = []] = address.split('::').map((part) => part.split(':'));
@@ -250,14 +270,17 @@ export function networkOf(address: string): string {
   return [...left, ...zeros, ...right].slice(0, 4).join(':');
 }
 
-/** Of all, what one address may have; trusted proxies may have all. */
+/** The share of all connections that one address may hold. Trusted proxies are exempt. */
 const ADDRESS_SHARE = 0.5;
 
-/** How many connections, and requests of HTTP/2, there may be at once: each may need one to an instance. */
+/**
+ * Limits concurrent connections and HTTP/2 requests, each of which may need a connection to an
+ * instance.
+ */
 export class Admission {
   readonly #max: number;
   readonly #trusted: BlockList | null;
-  /** By IPv4 address or IPv6 network. */
+  /** Counts per IPv4 address or IPv6 network. */
   readonly #counts = new Map<string, number>();
   #count = 0;
 
@@ -270,7 +293,10 @@ export class Admission {
     return this.#count;
   }
 
-  /** Counts one more from that address; null if there are too many. Else the result ends it. */
+  /**
+   * Takes a slot for the address and returns a function that releases it, or null if a limit is
+   * reached.
+   */
   enter(address: string): (() => void) | null {
     const network = networkOf(address);
     const count = this.#counts.get(network) ?? 0;

@@ -1,4 +1,7 @@
-/** What the edge answers without an instance: redirects, the list of apps, and errors. Browsers get pages, programs JSON. */
+/**
+ * Responses that the edge generates itself: redirects, the app list and errors. Browsers get HTML
+ * and other clients get JSON.
+ */
 import { statSync } from 'node:fs';
 import { STATUS_CODES } from 'node:http';
 import { join } from 'node:path';
@@ -13,25 +16,25 @@ import type { Certificates } from './tls/certificates.ts';
 import type { RequestHead } from './wire/request-head.ts';
 import type { Stamp } from './wire/response-head.ts';
 
-/** Seconds after which a client may try again what failed for want of an instance. */
+/** The `Retry-After` value of 503 and 429 responses, in seconds. */
 const RETRY_AFTER_S = 1;
-/** For so long an operator's page is shown as it was read. */
+/** How long a custom error page is cached. */
 const REFRESH_MS = 1_000;
 const PAGE_BYTES_MAX = 1024 * 1024;
 const PAGES_MAX = 1_000;
 const WELL_KNOWN = '/.well-known/';
-/** Where a load balancer asks whether to send requests here. */
+/** The health check path for load balancers. */
 const HEALTH = /^\/\.well-known\/mesh-health(?:$|\?)/;
-/** Where an ACME server asks to see that this machine has a host (RFC 8555 §8.3). */
+/** The path of ACME HTTP-01 challenges (RFC 8555 §8.3). */
 const CHALLENGE = '/.well-known/acme-challenge/';
 const TEXT = 'Content-Type: text/plain\r\n';
 const HTML = 'Content-Type: text/html; charset=utf-8\r\n';
 
 export interface OwnResponse {
   readonly status: number;
-  /** Field lines, each ended by CR LF. */
+  /** Header lines, each terminated by CR LF. */
   readonly fields: string;
-  /** Latin1. */
+  /** The body as a latin1 string. */
   readonly body: string;
 }
 
@@ -40,21 +43,24 @@ interface OwnResponsesOptions {
   readonly clock: Clock;
   readonly stamp: Stamp;
   readonly certificates?: Certificates;
-  /** Where clients of plain HTTP are led. */
+  /** The port that HTTPS redirects point to. */
   readonly httpsPort: number | null;
   readonly pagesFolder?: string;
 }
 
 export class OwnResponses {
   readonly #options: OwnResponsesOptions;
-  /** Of the operator, by the name of an app or by a status. */
+  /** Cached custom error pages, by app name or status. */
   readonly #pages = new Map<string, { text: string | undefined; readAtMs: number }>();
 
   constructor(options: OwnResponsesOptions) {
     this.#options = options;
   }
 
-  /** Null: the request is not for the edge. `isPublic`: it came by an address that other machines can reach. */
+  /**
+   * Returns the edge's own response to a request, or null if it has none. `isPublic` is true for
+   * requests to a public address.
+   */
   replyTo(
     origin: Origin,
     head: RequestHead,
@@ -83,7 +89,10 @@ export class OwnResponses {
     return body === undefined ? null : { status: 200, fields: TEXT, body };
   }
 
-  /** The same path at `host` by HTTPS, for a client that came without and could. */
+  /**
+   * Returns the HTTPS URL to redirect to, or null if the request is already secure or `host` has no
+   * certificate.
+   */
   #httpsLocation(origin: Origin, head: RequestHead, host: string | null): string | null {
     const { certificates, httpsPort } = this.#options;
     const { path } = head;
@@ -92,7 +101,10 @@ export class OwnResponses {
     return `https://${nameIn(host)}${httpsPort === 443 ? '' : `:${httpsPort}`}${path}`;
   }
 
-  /** At `http://127.0.0.1:8080/`. The names of apps are for who asks on this machine, not for clients of a proxy on it. */
+  /**
+   * Lists the apps at `http://127.0.0.1:8080/`. Only local clients may see app names, so forwarded
+   * requests are excluded.
+   */
   #appList(head: RequestHead): OwnResponse | null {
     const { host, path, method } = head;
     if (host === null || isForwarded(head) || !LOOPBACK.test(nameIn(host))) return null;
@@ -118,7 +130,10 @@ export class OwnResponses {
     return { status: 200, fields: HTML + PAGE_POLICY, body: pageWith('Apps', list) };
   }
 
-  /** An operator may have pages for these: `APP.html` while nobody answers for that app (502 to 504), else `STATUS.html`. */
+  /**
+   * Builds an error response. Browsers get a custom page if one exists: `APP.html` for 502 to 504,
+   * or else `STATUS.html`.
+   */
   error(code: EdgeErrorCode, message: string, requestId: string, asked?: Asked): OwnResponse {
     const { status } = EDGE_ERRORS[code];
     if (!asked?.head || !wantsPage(asked.head)) {
@@ -148,7 +163,10 @@ export class OwnResponses {
     return text;
   }
 
-  /** The whole response as latin1. `head`: of the request; null where that could not be read. */
+  /**
+   * Serializes a response as latin1. `head` is the request's head, or null if it could not be
+   * parsed.
+   */
   write(response: OwnResponse, head: RequestHead | null, requestId: string, keepAlive: boolean) {
     const { status, fields, body } = response;
     const { stamp } = this.#options;
@@ -163,12 +181,18 @@ export class OwnResponses {
   }
 }
 
-/** While its requests wait for the next instance, no other machine would do better. */
+/**
+ * An app whose requests are waiting for a new instance counts as served, because no other server
+ * would do better.
+ */
 const isServed = ({ targets, waiting }: AppRoute): boolean =>
   targets.length === 0 ? waiting.isOpen : targets.some(({ isSilent }) => !isSilent);
 
 const LOOPBACK = /^(?:localhost|127(?:\.\d+){3}|\[::1\])$/;
-/** What only a proxy in front adds, or takes away: browsers always ask to keep the connection. */
+/**
+ * Detects a proxy in front by the headers that it adds or removes. Browsers always request
+ * keep-alive.
+ */
 const isForwarded = ({ fields, isHttp10 }: RequestHead): boolean =>
   isHttp10 ||
   fields.forwarded !== '' ||
@@ -176,14 +200,18 @@ const isForwarded = ({ fields, isHttp10 }: RequestHead): boolean =>
   /^via:/im.test(fields.lines) ||
   (!fields.options.keepAlive && /^user-agent: *mozilla\//im.test(fields.lines));
 
-/** Browsers name the mode of a request only to HTTPS and to this machine; the other field comes always. */
+/**
+ * Browsers send `Sec-Fetch-Mode` only over HTTPS and to localhost, but always send
+ * `Upgrade-Insecure-Requests`.
+ */
 const isNavigation = ({ fields: { lines } }: RequestHead): boolean =>
   (lines.includes('avigate') || lines.includes('nsecure-')) &&
   /^(?:sec-fetch-mode: *navigate|upgrade-insecure-requests: *1)/im.test(lines);
 
 /**
- * Where to go instead, or `null`. Pages below `/{app}/` share their host, so each could read and replace
- * the others: browsers are led to a host of the app's own. Relative links need the slash behind a prefix.
+ * Returns the URL to redirect to, or `null`. Apps under `/{app}/` share an origin and could read
+ * and modify each other's pages, so browsers are redirected to the app's own host. A bare prefix
+ * gets a trailing slash, which relative links need.
  */
 function redirectOf(head: RequestHead, site: Site, place: Place, origin: Origin): string | null {
   const { host, path, method } = head;
@@ -204,7 +232,10 @@ function redirectOf(head: RequestHead, site: Site, place: Place, origin: Origin)
   return `${origin.prefixOf(head)}${prefix}/${path.slice(prefix.length)}`;
 }
 
-/** `http://shop.localhost:8080` for browsers on this machine, else a host that the app has claimed. */
+/**
+ * Returns `http://shop.localhost:8080` for local browsers, and otherwise a host that the app has
+ * claimed.
+ */
 function ownHostOf({ app, settings }: AppRoute, host: string, scheme: string): string | null {
   const name = nameIn(host);
   const port = host.slice(name.length);
@@ -218,16 +249,16 @@ function readPage(file: string): string | undefined {
     if (statSync(file).size > PAGE_BYTES_MAX) return undefined;
     return Buffer.from(readSavedText(file, { isLenient: true })).toString('latin1');
   } catch {
-    // Without one, or with one that cannot be read, the edge has its own.
+    // Fall back to the built-in page if the file is missing or unreadable.
     return undefined;
   }
 }
 
-/** Browsers name HTML first; programs name something else or anything. */
+/** Browsers list HTML first in `Accept`. Other clients list another type or a wildcard. */
 const wantsPage = ({ fields: { lines } }: RequestHead): boolean =>
   /^accept: *text\/html\b/im.test(lines);
 
-/** It loads and runs nothing. */
+/** Prevents the built-in pages from loading resources or running scripts. */
 const PAGE_POLICY =
   "Content-Security-Policy: default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'\r\n";
 
@@ -248,7 +279,7 @@ const ADVICE: Readonly<Record<number, string>> = {
   503: 'Try again in a moment.',
 };
 
-/** A whole page; `content` is HTML. */
+/** Returns a complete HTML document. `content` is HTML. */
 const pageWith = (title: string, content: string): string => `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">

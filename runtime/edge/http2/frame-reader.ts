@@ -11,7 +11,10 @@ import {
   PRIORITY,
 } from './frames.ts';
 
-/** One frame, or a part of a DATA frame, of which only the last one ends the stream; its payload is in `bytes`, without padding. */
+/**
+ * A frame, or part of a DATA frame. Only the last part can have END_STREAM. The payload is in
+ * `bytes`, without padding.
+ */
 export interface Frame {
   readonly type: number;
   readonly flags: number;
@@ -19,11 +22,11 @@ export interface Frame {
   readonly bytes: Buffer;
   readonly start: number;
   readonly end: number;
-  /** With which it counts for the windows. */
+  /** The size that counts against the flow-control windows. */
   readonly size: number;
 }
 
-/** Payloads of one length (RFC 9113 §6). */
+/** The frame types that have a fixed payload length (RFC 9113 §6). */
 const LENGTHS: Readonly<Record<number, number>> = {
   [FRAME.priority]: 5,
   [FRAME.reset]: 4,
@@ -31,30 +34,36 @@ const LENGTHS: Readonly<Record<number, number>> = {
   [FRAME.windowUpdate]: 4,
 };
 
-/** Makes frames of what a client sends. A head that comes in several is handed on as one; DATA as it comes. */
+/**
+ * Splits a client's bytes into frames. HEADERS and CONTINUATION frames are merged, and DATA is
+ * emitted as it arrives.
+ */
 export class FrameReader {
   readonly #onFrame: (frame: Frame) => number;
   readonly #headBytesMax: number;
-  /** What was read of a frame that is not there as a whole, and how much it takes. */
+  /** The buffered pieces of an incomplete frame, and the number of bytes that it needs. */
   #pieces: Buffer[] = [];
   #pieceBytes = 0;
   #wantedBytes = PREFACE.length;
   #hasPreface = false;
-  /** The DATA frame of which more has to come, and how much. */
+  /** The current incomplete DATA frame and its remaining length. */
   #data = { flags: 0, id: 0 };
   #dataLeft = 0;
-  /** A head of which more has to come, and what there is of it. */
+  /** The current incomplete header block and the bytes received so far. */
   #head: Frame | null = null;
   #headText = '';
   #headBytes = 0;
 
-  /** `onFrame` returns what is wrong with a frame, if that ends the connection. */
+  /** `onFrame` returns a connection error code, or `ERROR.none`. */
   constructor(headBytesMax: number, onFrame: (frame: Frame) => number) {
     this.#headBytesMax = headBytesMax;
     this.#onFrame = onFrame;
   }
 
-  /** `chunk` must stay as it is. Returns what ends the connection, or `ERROR.none`. */
+  /**
+   * Returns a connection error code, or `ERROR.none`. The caller must not modify `chunk`
+   * afterwards.
+   */
   read(chunk: Buffer): number {
     if (this.#dataLeft === 0) return this.#read(chunk);
     const end = Math.min(chunk.length, this.#dataLeft);
@@ -130,7 +139,7 @@ export class FrameReader {
       if (end < start) return ERROR.protocol;
     }
     const priorityAt = type === FRAME.priority ? start : hasPriority ? start - 5 : -1;
-    // A stream cannot depend on itself (RFC 7540 §5.3.1); priorities mean nothing else any more.
+    // A stream cannot depend on itself (RFC 7540 §5.3.1). Priorities are otherwise ignored.
     if (priorityAt !== -1 && (bytes.readUInt32BE(priorityAt) & 0x7fffffff) === id)
       return ERROR.protocol;
     const frame = { type, flags, id, bytes, start, end, size };
@@ -143,7 +152,7 @@ export class FrameReader {
 
   #addToHead(head: Frame, flags: number, piece: string): number {
     this.#headText += piece;
-    // Many small pieces are no way to hold more.
+    // Count the frame headers too, so that many tiny frames cannot bypass the limit.
     this.#headBytes += piece.length + FRAME_HEAD_BYTES;
     if (this.#headBytes > this.#headBytesMax) return ERROR.enhanceYourCalm;
     if ((flags & END_HEADERS) === 0) return ERROR.none;

@@ -9,10 +9,12 @@ import {
   frameHead,
 } from './frames.ts';
 
-/** So much is written at once, and not with the next turn. */
+/**
+ * Buffered output above this size is flushed immediately instead of on the next event loop turn.
+ */
 const TEXT_BYTES_MAX = 64 * 1024;
 
-/** Writes frames, all those of one turn of the event loop at once. */
+/** Writes frames, batching those of one event loop turn into a single write. */
 export class FrameWriter {
   readonly #socket: Socket;
   readonly #buffers: StreamBuffers;
@@ -24,12 +26,12 @@ export class FrameWriter {
     this.#buffers = buffers;
   }
 
-  /** Whether the client has to take something first. */
+  /** Whether the socket must drain before more is written. */
   get isFull(): boolean {
     return this.#socket.writableNeedDrain;
   }
 
-  /** `payload`: as latin1. */
+  /** `payload` is a latin1 string. */
   frame(type: number, flags: number, id: number, payload = ''): void {
     this.#text += frameHead(payload.length, type, flags, id) + payload;
     if (this.#text.length > TEXT_BYTES_MAX) this.flush();
@@ -37,7 +39,7 @@ export class FrameWriter {
     this.#isScheduled = this.#text !== '';
   }
 
-  /** Fields of a stream, in as many frames as it takes. */
+  /** Writes a header block, split into as many frames as needed. */
   head(id: number, block: string, isLast: boolean): void {
     let flags = isLast ? END_STREAM : 0;
     let type: number = FRAME.headers;
@@ -50,7 +52,7 @@ export class FrameWriter {
     this.frame(type, flags | END_HEADERS, id, at === 0 ? block : block.slice(at));
   }
 
-  /** A part of a body, in as many frames as it takes; a text is no longer than one. */
+  /** Writes part of a body, split into as many frames as needed. A string must fit in one frame. */
   data(id: number, piece: string | Buffer, isLast: boolean): void {
     const flags = isLast ? END_STREAM : 0;
     if (typeof piece === 'string') return this.frame(FRAME.data, flags, id, piece);

@@ -1,6 +1,6 @@
-/** Frames of HTTP/2 (RFC 9113 §4, §6, §7). */
+/** HTTP/2 frames (RFC 9113 §4, §6, §7). */
 
-/** By which a client begins that knows without asking that HTTP/2 is spoken (RFC 9113 §3.4). */
+/** The client connection preface (RFC 9113 §3.4). */
 export const PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
 
 export const FRAME = {
@@ -17,7 +17,7 @@ export const FRAME = {
 } as const;
 
 export const END_STREAM = 1;
-/** Of SETTINGS and PING. */
+/** A flag of SETTINGS and PING frames. */
 export const ACK = 1;
 export const END_HEADERS = 4;
 export const PADDED = 8;
@@ -47,15 +47,18 @@ export const ERROR = {
 } as const;
 
 export const FRAME_HEAD_BYTES = 9;
-/** Of a flow-control window. */
+/** The largest flow-control window. */
 export const WINDOW_MAX = 2 ** 31 - 1;
-/** Of a payload: what every recipient takes. */
+/** The largest payload that every peer must accept. */
 export const FRAME_BYTES_MAX = 16_384;
 
-/** Pieces of what is read that are kept apart: each takes more than its bytes, and there may be as many as bytes. */
+/**
+ * The number of buffered pieces at which they are merged. Each piece has overhead, and may hold
+ * only one byte.
+ */
 export const PIECES_MAX = 64;
 
-/** As latin1, like all that is written. */
+/** Encodes a 32-bit integer as latin1, like all other output. */
 export const uint32 = (value: number): string =>
   String.fromCharCode(value >>> 24, (value >> 16) & 255, (value >> 8) & 255, value & 255);
 
@@ -65,7 +68,7 @@ export const frameHead = (length: number, type: number, flags: number, id: numbe
 export const setting = (name: number, value: number): string =>
   `\0${String.fromCharCode(name)}${uint32(value)}`;
 
-/** What is wrong with a setting of the other end, if anything (RFC 9113 §6.5.2). */
+/** Validates a peer's setting and returns an error code, or `ERROR.none` (RFC 9113 §6.5.2). */
 export function settingError(name: number, value: number): number {
   if (name === SETTING.initialWindowSize && value > WINDOW_MAX) return ERROR.flowControl;
   const isFrameSize = value >= FRAME_BYTES_MAX && value < 2 ** 24;

@@ -8,11 +8,11 @@ import { LAST_CHUNK, chunkOf, requestFields, responseText, type FieldList } from
 const HEAD_END = '\r\n\r\n';
 
 /**
- * A connection to an instance that speaks HTTP/2 without TLS, as one that speaks HTTP/1.1: it carries one
- * request after another, each on a stream of its own.
+ * Adapts a cleartext HTTP/2 connection to an instance so that it looks like an HTTP/1.1 socket. It
+ * carries one request at a time, each on a new stream.
  */
 export class H2cSocket extends Duplex {
-  /** Of the last response. */
+  /** The trailers of the last response. */
   trailers: FieldList = [];
   readonly #onread: OnReadOpts;
   readonly #session: ClientHttp2Session;
@@ -64,7 +64,7 @@ export class H2cSocket extends Duplex {
     return this;
   }
 
-  /** Sends the head that the piece begins with; returns where the body begins. */
+  /** Sends the head at the start of `piece` and returns the offset of the body. */
   #begin(piece: Buffer): number {
     const end = piece.indexOf(HEAD_END);
     const { fields, length, isChunked } = requestFields(piece.toString('latin1', 0, end));
@@ -88,7 +88,7 @@ export class H2cSocket extends Duplex {
       })
       .on('error', (error) => this.destroy(error))
       .on('close', () => {
-        // Before its end: the rest of the response will not come.
+        // The stream closed early, so the rest of the response will never arrive.
         if (this.#stream === stream) this.destroy();
       });
     return end + HEAD_END.length;

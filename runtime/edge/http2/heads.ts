@@ -1,12 +1,16 @@
-/** Heads of HTTP/2 as those of HTTP/1.1, which the edge reads and writes, and back (RFC 9113 §8). */
+/**
+ * Converts between HTTP/2 header blocks and the HTTP/1.1 heads that the edge works with (RFC 9113
+ * §8).
+ */
 import type { Field, FieldEncoder } from './hpack.ts';
 
-/** Names and values by turns, as Node hands them on. */
+/** Alternating names and values, like Node's raw headers. */
 export type FieldList = readonly string[];
 
 /**
- * The head of a request; null if HTTP/2 does not allow it (RFC 9113 §8.3). What else is wrong with it is found
- * where it is read, as strictly as any other. `hasBody`: more follows on the stream.
+ * Converts a request to an HTTP/1.1 head, or returns null if it is invalid in HTTP/2 (RFC 9113
+ * §8.3). The HTTP/1.1 parser does the remaining validation. `hasBody` is true if the stream is
+ * still open.
  */
 export function requestText(fields: readonly Field[], hasBody: boolean): string | null {
   const pseudo: Record<string, string> = {};
@@ -23,7 +27,7 @@ export function requestText(fields: readonly Field[], hasBody: boolean): string 
       continue;
     }
     isBehind = true;
-    // Split for compression; programs expect one (RFC 9113 §8.2.3).
+    // Clients split cookies for better compression, but apps expect one header (RFC 9113 §8.2.3).
     if (name === 'cookie') cookies += cookies === '' ? value : `; ${value}`;
     else if (name === 'host') host = value;
     else {
@@ -34,13 +38,13 @@ export function requestText(fields: readonly Field[], hasBody: boolean): string 
   const { ':method': method, ':path': path, ':scheme': scheme, ':protocol': protocol } = pseudo;
   if (method === undefined || !path || scheme === undefined) return null;
   if (!hasBody && Number(length) > 0) return null;
-  // Of the protocols that a stream can be switched to (RFC 8441 §4) the edge knows one.
+  // WebSocket is the only extended CONNECT protocol (RFC 8441 §4) that the edge supports.
   const isSwitch = method === 'CONNECT' && protocol === 'websocket';
   const authority = pseudo[':authority'] ?? host;
   return (
     `${isSwitch ? 'GET' : method} ${path} HTTP/1.1\r\n` +
     (authority === undefined ? '' : `host: ${authority}\r\n`) +
-    // Two hosts that differ are refused as two Host fields are.
+    // Conflicting hosts become two Host headers, which the parser rejects.
     (host === undefined || host === authority ? '' : `host: ${host}\r\n`) +
     (isSwitch ? WEBSOCKET_LINES : 'connection: keep-alive\r\n') +
     (hasBody && length === '' && !isSwitch ? 'transfer-encoding: chunked\r\n' : '') +
@@ -51,11 +55,14 @@ export function requestText(fields: readonly Field[], hasBody: boolean): string 
 
 const PSEUDO_FIELDS = new Set([':method', ':path', ':scheme', ':authority', ':protocol']);
 const COLON = 0x3a;
-/** The key only proves that the other end understood (RFC 6455 §1.3), and HTTP/2 has no place for its answer. */
+/**
+ * The key can be fixed. It only confirms the upgrade (RFC 6455 §1.3), and HTTP/2 does not forward
+ * the reply to it.
+ */
 const WEBSOCKET_LINES =
   'connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-key: bXljZWxpdW0tbWVzaC1lZA==\r\n';
 
-/** Of one connection, and refused by HTTP/2 (RFC 9113 §8.2.2). */
+/** Connection-specific headers, which HTTP/2 forbids (RFC 9113 §8.2.2). */
 const CONNECTION_FIELDS = new Set([
   'connection',
   'transfer-encoding',
@@ -66,22 +73,25 @@ const CONNECTION_FIELDS = new Set([
   'sec-websocket-accept',
 ]);
 
-/** The head of a response as HTTP/2 carries it. */
+/** A response head encoded for HTTP/2. */
 interface ResponseBlock {
   readonly status: number;
   readonly block: string;
-  /** Of the body; -1 if it is not told. */
+  /** The body length, or -1 if unknown. */
   readonly length: number;
   readonly isChunked: boolean;
 }
 
-/** `text`: a head of the edge's making and maybe more; `end`: without the empty line behind it. */
+/**
+ * Encodes the head at the start of `text`, which the edge wrote. `end` is the offset of the final
+ * CR LF CR LF.
+ */
 export function responseBlock(text: string, end: number, encoder: FieldEncoder): ResponseBlock {
   const code = text.slice(STATUS_START, STATUS_START + 3);
   let block =
     encoder.start() +
     encoder.status(
-      // No recipient knows what is above; it takes it for an error of the server (RFC 9110 §15).
+      // Clients treat a status above 599 as a server error (RFC 9110 §15).
       code > '599' ? '500' : code === '101' ? '200' : code,
     );
   let length = -1;
@@ -105,7 +115,7 @@ export function responseBlock(text: string, end: number, encoder: FieldEncoder):
   return { status: Number(code), block, length, isChunked };
 }
 
-/** The fields behind a body. */
+/** Encodes trailers. */
 export function trailerBlock(fields: FieldList, encoder: FieldEncoder): string {
   let block = encoder.start();
   for (let at = 0; at < fields.length; at += 2) {
@@ -116,7 +126,7 @@ export function trailerBlock(fields: FieldList, encoder: FieldEncoder): string {
   return block;
 }
 
-/** `HTTP/1.1 ` */
+/** The length of `HTTP/1.1 `. */
 const STATUS_START = 9;
 const LINE_END = '\r\n';
 
@@ -124,12 +134,12 @@ export const GRPC = /^content-type: *application\/grpc/im;
 
 interface RequestToInstance {
   readonly fields: string[];
-  /** Of the body; -1 if it is not told. */
+  /** The body length, or -1 if unknown. */
   readonly length: number;
   readonly isChunked: boolean;
 }
 
-/** The head of a request to an instance, as the edge writes it but for the empty line behind it. */
+/** Converts a request head that the edge wrote, without its final empty line, to HTTP/2 fields. */
 export function requestFields(text: string): RequestToInstance {
   const [firstLine = '', ...lines] = text.split(LINE_END);
   const [method = '', path = ''] = firstLine.split(' ');
@@ -143,12 +153,14 @@ export function requestFields(text: string): RequestToInstance {
     if (name === 'host') fields.push(':authority', value);
     else if (!CONNECTION_FIELDS.has(name)) fields.push(name, value);
   }
-  // Without it a gRPC server takes its client for one that cannot read the outcome of a call.
+  // Without this header, a gRPC server assumes that the client cannot read the call's status.
   if (GRPC.test(text)) fields.push('te', 'trailers');
   return { fields, length, isChunked: /^transfer-encoding:/im.test(text) };
 }
 
-/** The head of a response of an instance. `isWhole`: nothing follows. */
+/**
+ * Converts an instance's response fields to an HTTP/1.1 head. `isWhole` is true if no body follows.
+ */
 export function responseText(fields: FieldList, isWhole: boolean): string {
   let status = '';
   let lines = '';
@@ -172,6 +184,6 @@ export function responseText(fields: FieldList, isWhole: boolean): string {
 const CRLF = Buffer.from('\r\n');
 export const LAST_CHUNK = Buffer.from('0\r\n\r\n');
 
-/** A piece of a body as a chunk (RFC 9112 §7.1). */
+/** Wraps part of a body in chunked encoding (RFC 9112 §7.1). */
 export const chunkOf = (piece: Uint8Array): Buffer =>
   Buffer.concat([Buffer.from(`${piece.length.toString(16)}\r\n`), piece, CRLF]);

@@ -1,6 +1,6 @@
-/** Field compression of HTTP/2 (RFC 7541). */
+/** HPACK, the header compression of HTTP/2 (RFC 7541). */
 
-/** Appendix A: names, and values behind `|`. */
+/** The static table (Appendix A). A value follows its name after `|`. */
 const STATIC = (
   ':authority,:method|GET,:method|POST,:path|/,:path|/index.html,:scheme|http,:scheme|https,:status|200,' +
   ':status|204,:status|206,:status|304,:status|400,:status|404,:status|500,accept-charset,' +
@@ -14,19 +14,21 @@ const STATIC = (
   .split(',')
   .map((entry) => entry.replace(';', ',').split('|') as [string, string?]);
 
-/** Of each table, in both directions: the default, which nobody needs to change. */
+/** The size of the dynamic table in each direction. This is the protocol's default. */
 const TABLE_BYTES_MAX = 4096;
-/** What a field counts beside its bytes (RFC 9113 §6.5.2). */
+/** The overhead added to each field when sizes are counted (RFC 9113 §6.5.2). */
 export const FIELD_OVERHEAD_BYTES = 32;
 
-/** One field as it was sent; what can be said of it is found out once, however often it comes. */
+/**
+ * A decoded field. Derived values are computed once and reused whenever the field is referenced.
+ */
 export class Field {
   readonly name: string;
   readonly value: string;
   readonly size: number;
-  /** In HTTP/1.1. */
+  /** The field as an HTTP/1.1 header line. */
   readonly line: string;
-  /** Whether HTTP/2 allows it (RFC 9113 §8.2). */
+  /** Whether the field is valid in HTTP/2 (RFC 9113 §8.2). */
   readonly isValid: boolean;
 
   constructor(name: string, value: string) {
@@ -44,7 +46,7 @@ export class Field {
 
 const NAME = /^:?[0-9a-z_!#$%&'*+.^`|~-]+$/;
 const BAD_VALUE = /^[ \t]|[\0\r\n]|[ \t]$/;
-/** Of one connection (RFC 9113 §8.2.2). */
+/** Connection-specific headers (RFC 9113 §8.2.2). */
 const CONNECTION_FIELDS = new Set(
   'connection,transfer-encoding,keep-alive,upgrade,proxy-connection'.split(','),
 );
@@ -53,9 +55,9 @@ const STATIC_FIELDS = STATIC.map(([name, value = '']) => new Field(name, value))
 
 const NOTHING: Buffer = Buffer.alloc(0);
 
-/** Reads the fields of one connection. */
+/** Decodes the header blocks of one connection. */
 export class FieldDecoder {
-  /** The newest last. */
+  /** The dynamic table, oldest first. */
   readonly #table: Field[] = [];
   #tableBytes = 0;
   #tableBytesMax = TABLE_BYTES_MAX;
@@ -64,12 +66,12 @@ export class FieldDecoder {
   #at = 0;
   #end = 0;
 
-  /** Fields beyond `listBytesMax` are left out, but for the one that exceeds it. */
+  /** Fields past `listBytesMax` are dropped, except the one that crosses the limit. */
   constructor(listBytesMax: number) {
     this.#listBytesMax = listBytesMax;
   }
 
-  /** Null if it is no such list: then nothing that follows can be read. */
+  /** Returns null if the block is invalid. Later blocks then cannot be decoded either. */
   decode(bytes: Buffer, start: number, end: number): Field[] | null {
     this.#bytes = bytes;
     this.#at = start;
@@ -90,7 +92,7 @@ export class FieldDecoder {
       if (size <= this.#listBytesMax) fields.push(field);
       size += field.size;
     }
-    // An idle connection holds nothing of what it has read.
+    // Release the buffer, so that an idle connection does not retain it.
     this.#bytes = NOTHING;
     return this.#at === end ? fields : null;
   }
@@ -121,7 +123,7 @@ export class FieldDecoder {
       this.#tableBytes -= this.#table.shift()?.size ?? 0;
   }
 
-  /** §5.1; what is too large or breaks off leads behind the end. */
+  /** Reads an integer (§5.1). An oversized or truncated integer moves the position past the end. */
   #integer(bits: number): number {
     const max = 2 ** bits - 1;
     let value = (this.#bytes[this.#at++] as number) & max;
@@ -135,7 +137,7 @@ export class FieldDecoder {
     return 0;
   }
 
-  /** §5.2. */
+  /** Reads a string literal (§5.2). */
   #text(): string | undefined {
     if (this.#at >= this.#end) return undefined;
     const isHuffman = (this.#bytes[this.#at] as number) >= 128;
@@ -148,7 +150,7 @@ export class FieldDecoder {
   }
 }
 
-/** Where the static table has each name first, and where each status. */
+/** The first static table index of each name, and the index of each status. */
 const STATIC_NAMES = new Map<string, number>();
 const STATIC_STATUS = new Map<string, number>();
 for (const [at, { name, value }] of STATIC_FIELDS.entries()) {
@@ -156,7 +158,10 @@ for (const [at, { name, value }] of STATIC_FIELDS.entries()) {
   if (name === ':status') STATIC_STATUS.set(value, at + 1);
 }
 
-/** They differ from response to response, or are secrets, which must not be guessed by how well they compress. */
+/**
+ * Headers that are not indexed. They either change with every response, or are secrets that
+ * compression could leak.
+ */
 const NOT_KEPT = new Set(
   'age,content-length,content-range,etag,last-modified,location,set-cookie,x-mycelium-edge,x-request-id'.split(
     ',',
@@ -171,25 +176,25 @@ function integer(value: number, bits: number, flags: number): string {
   return text + String.fromCharCode(value);
 }
 
-/** Of a field that is written as `name: value`. */
+/** Returns the HPACK size of a field written as `name: value`. */
 const sizeOf = (line: string): number => line.length - 2 + FIELD_OVERHEAD_BYTES;
 
 const literal = (text: string): string => integer(text.length, 7, 0) + text;
 
-/** A new size of the table: 0 (§6.3). */
+/** A dynamic table size update to 0 (§6.3). */
 const EMPTY_TABLE = '\x20';
 
-/** Writes the fields of one connection, as latin1. */
+/** Encodes the header blocks of one connection as latin1 strings. */
 export class FieldEncoder {
-  /** Fields in the table by their lines, the oldest first: how many had been added with them. */
+  /** The dynamic table, oldest first. Maps each header line to its insertion number. */
   readonly #table = new Map<string, number>();
   #added = 0;
   #tableBytes = 0;
   #tableBytesMax = TABLE_BYTES_MAX;
-  /** What the next list begins with. */
+  /** The prefix of the next header block. */
   #start = '';
 
-  /** What the other end keeps at most: with less than the default it is asked to keep nothing. */
+  /** Applies the peer's table size limit. A limit below the default disables the dynamic table. */
   resize(bytesMax: number): void {
     if (bytesMax >= TABLE_BYTES_MAX || this.#tableBytesMax === 0) return;
     this.#tableBytesMax = 0;
@@ -208,13 +213,13 @@ export class FieldEncoder {
     return known === undefined ? `\x08\x03${code}` : String.fromCharCode(128 | known);
   }
 
-  /** Empty if the other end does not know the line yet. */
+  /** Returns the indexed form of a line, or an empty string if the line is not in the table. */
   known(line: string): string {
     const added = this.#table.get(line);
     return added === undefined ? '' : integer(STATIC.length + 1 + this.#added - added, 7, 128);
   }
 
-  /** `line`: both, as `known` will be asked for them. */
+  /** Encodes a literal field. `line` is the key by which `known` looks it up later. */
   field(name: string, value: string, line: string): string {
     const index = STATIC_NAMES.get(name) ?? 0;
     const size = sizeOf(line);
@@ -238,8 +243,8 @@ export class FieldEncoder {
 }
 
 /**
- * The Huffman code (Appendix B): bits of each byte's code, in base 36, and of the end.
- * Codes of one length are in the order of their bytes.
+ * The Huffman code (Appendix B), as the code length of each byte and of EOS in base 36. Codes of
+ * equal length are assigned in byte order.
  */
 const LENGTHS =
   'dnsssssssoussussssssssusssssssss6aacd68baa8b8666555666666678f6cad677777777777777' +
@@ -250,7 +255,10 @@ const BITS_MIN = 5;
 const BITS_MAX = 30;
 const END = 256;
 
-/** Two sides for each node: the next node, or the complement of the byte that the code stands for. */
+/**
+ * Builds the decoding tree. Each node has two entries: the next node, or the bitwise complement of
+ * the decoded byte.
+ */
 function codeTree(): Int16Array {
   const sides = new Int16Array(2 * END);
   let nodes = 1;
@@ -272,12 +280,15 @@ function codeTree(): Int16Array {
 
 const SIDES = codeTree();
 
-/** The text as latin1; null if it is no such code. */
+/** Decodes Huffman data to latin1, or returns null if it is invalid. */
 function huffmanText(bytes: Buffer, start: number, end: number): string | null {
   const text = Buffer.allocUnsafe(Math.ceil(((end - start) * 8) / BITS_MIN));
   let length = 0;
   let node = 0;
-  /** Of the code at hand, and whether all of it are ones: the end is padded so, by less than a byte. */
+  /**
+   * The length of the current code and whether it is all ones. Valid padding is fewer than 8 one
+   * bits.
+   */
   let bits = 0;
   let isPadding = true;
   for (let at = start; at < end; at++)

@@ -23,25 +23,34 @@ import { FIELD_OVERHEAD_BYTES, FieldDecoder, FieldEncoder } from './hpack.ts';
 import { StreamSocket, WINDOW_BYTES, type StreamOwner } from './stream-socket.ts';
 
 const DEFAULT_WINDOW_BYTES = 65_535;
-/** Requests that one client may have under way. */
+/** The maximum number of concurrent requests per connection. */
 const STREAMS_MAX = 100;
-/** Of all request bodies together. They are taken as they come: the windows of the streams count. */
+/**
+ * The receive window for all request bodies together. It is refilled as data arrives, so only
+ * stream windows apply backpressure.
+ */
 const CONNECTION_WINDOW_BYTES = 16 * 1024 * 1024;
 /**
- * By which the windows of all streams of all connections may grow together: so much more than `WINDOW_BYTES` for each can
- * clients make the edge keep. One step takes at most a share of what is left, so a window grows to 8 MiB, and some is
- * left for others.
+ * The total by which stream windows may grow beyond `WINDOW_BYTES`, across all connections. This
+ * limits how much clients can make the edge buffer. One step may take only a share of the
+ * remainder, so a window grows to at most 8 MiB and leaves room for others.
  */
 const WIDENED_BYTES_MAX = 64 * 1024 * 1024;
 const WIDENED_SHARE = 1 / 8;
-/** In which a client that came last learns to connect anew; what it has sent meanwhile is answered. */
+/**
+ * The time that a client that connects during shutdown gets to notice GOAWAY. Requests sent
+ * meanwhile are answered.
+ */
 const NOTICE_MS = 1_000;
-/** A client that leaves more than this untaken is not read until it has taken it. */
+/** Reading from a client pauses while more than this much output is waiting for it. */
 const UNTAKEN_BYTES_MAX = 256 * 1024;
-/** Streams kept for further requests. */
+/** The maximum number of stream objects kept for reuse. */
 const IDLE_STREAMS_MAX = 16;
 
-/** Data of a stream that has ended costs its client less than the edge, if it is less than this. */
+/**
+ * A smaller DATA frame on a closed stream costs the edge more than the client, so it counts toward
+ * the flood limit.
+ */
 const SMALL_BYTES = 1024;
 
 const NOTHING = Buffer.alloc(0);
@@ -49,13 +58,16 @@ const NOTHING = Buffer.alloc(0);
 interface Stream {
   readonly socket: StreamSocket;
   readonly client: ClientConnection;
-  /** Ends its place among all requests. */
+  /** Releases the request's admission slot. */
   leave: () => void;
 }
 
-/** One client that speaks HTTP/2: to the rest of the edge its requests come by connections of their own. */
+/**
+ * An HTTP/2 client connection. To the rest of the edge, each stream looks like a separate HTTP/1.1
+ * connection.
+ */
 export class Http2Connection implements StreamOwner {
-  /** Where the edge keeps it; the edge's own. */
+  /** The index in the edge's client list. Only the edge sets it. */
   listedAt = -1;
   readonly encoder = new FieldEncoder();
   readonly writer: FrameWriter;
@@ -69,23 +81,28 @@ export class Http2Connection implements StreamOwner {
   readonly #streams = new Map<number, Stream>();
   readonly #idle: Stream[] = [];
   #lastId = 0;
-  /** The last one that the edge has refused or reset: of those up to it more may be on its way. */
+  /**
+   * The highest stream id that the edge refused or reset. Frames for streams up to this id may
+   * still be in transit.
+   */
   #refusedId = 0;
   #hasSettings = false;
-  /** Bytes that the client takes: of all streams, and of each that begins. */
+  /** The send window of the connection, and the initial send window of each stream. */
   #window = DEFAULT_WINDOW_BYTES;
   #streamWindow = DEFAULT_WINDOW_BYTES;
-  /** They have something to send, in this order. */
+  /** The streams that have data to send, in round-robin order. */
   readonly #waiting: StreamSocket[] = [];
   #isSending = false;
-  /** Of request bodies, since the client was last told to send more. */
+  /** Request body bytes received since the last connection-level WINDOW_UPDATE. */
   #receivedBytes = 0;
-  /** No further request is taken. */
+  /** Whether new requests are refused. */
   #isClosing = false;
-  /** It was opened when the edge had begun to close, and its client does not know yet. */
+  /**
+   * Whether the connection opened after the edge began to close, and has not been sent GOAWAY yet.
+   */
   #isLast: boolean;
   #idleUntilMs: number;
-  /** When the last request began. */
+  /** The time at which the last request began. */
   #begunAtMs = 0;
   readonly #floods: Floods;
 
@@ -109,7 +126,7 @@ export class Http2Connection implements StreamOwner {
       .on('data', (chunk: Buffer) => this.read(chunk))
       .on('drain', () => this.#drained())
       .on('end', () => socket.destroy())
-      // What went wrong does not matter here: `close` always follows.
+      // The error can be ignored, because `close` always follows.
       .on('error', () => {})
       .on('close', () => this.#closeStreams())
       .resume();
@@ -122,7 +139,10 @@ export class Http2Connection implements StreamOwner {
     this.sendCredit(0, CONNECTION_WINDOW_BYTES - DEFAULT_WINDOW_BYTES);
   }
 
-  /** Requests have deadlines of their own, so it is looked at whenever there are any. */
+  /**
+   * Each request has its own deadline, so the connection is checked on every tick while it has
+   * streams.
+   */
   get deadlineMs(): number {
     return this.#streams.size === 0 ? this.#idleUntilMs : 0;
   }
@@ -139,8 +159,9 @@ export class Http2Connection implements StreamOwner {
   }
 
   /**
-   * Takes no further requests (GOAWAY); those under way go on. With `idleMs` it takes them until none has come for so
-   * long, as the client may have sent them before it knew (RFC 9113 §6.8).
+   * Sends GOAWAY and lets running requests finish. With `idleMs`, new requests are still accepted
+   * until none has arrived for that long, because the client may have sent them before it saw
+   * GOAWAY (RFC 9113 §6.8).
    */
   endWhenIdle(idleMs = 0): void {
     const { clock } = this.#context;
@@ -169,7 +190,10 @@ export class Http2Connection implements StreamOwner {
     if (this.#streams.size === 0) this.#end();
   }
 
-  /** Ends once all is written; a client that does not close is cut off. */
+  /**
+   * Closes after flushing. A client that does not close its side is disconnected after the linger
+   * timeout.
+   */
   #end(): void {
     this.#idleUntilMs = this.#context.nowMs + this.#context.limits.lingerTimeoutMs;
     this.writer.flush();
@@ -185,7 +209,7 @@ export class Http2Connection implements StreamOwner {
     const code = this.#reader.read(chunk);
     if (this.#socket.writableLength > UNTAKEN_BYTES_MAX) this.#socket.pause();
     if (code === ERROR.none) return;
-    // Nothing more can be understood, or is wanted.
+    // A connection error is fatal, so drop all streams.
     this.#isClosing = false;
     this.#close(code);
     this.#closeStreams();
@@ -197,7 +221,7 @@ export class Http2Connection implements StreamOwner {
     this.#send();
   }
 
-  /** Returns what ends the connection, or `ERROR.none`. */
+  /** Handles a frame. Returns a connection error code, or `ERROR.none`. */
   #take(frame: Frame): number {
     const { type, id, flags, bytes, start } = frame;
     if (!this.#hasSettings && type !== FRAME.settings) return ERROR.protocol;
@@ -248,7 +272,7 @@ export class Http2Connection implements StreamOwner {
     return ERROR.none;
   }
 
-  /** The client takes more, of one stream or of all (RFC 9113 §6.9). */
+  /** Handles a WINDOW_UPDATE for a stream or the connection (RFC 9113 §6.9). */
   #widen(id: number, more: number): number {
     const socket = this.#streams.get(id)?.socket;
     if (id === 0) this.#window += more;
@@ -268,7 +292,7 @@ export class Http2Connection implements StreamOwner {
     const isLast = (flags & END_STREAM) !== 0;
     const socket = this.#streams.get(id)?.socket;
     if (socket !== undefined) {
-      // Fields behind a body are dropped; nothing else can follow it.
+      // A second header block must be trailers, which are dropped.
       const isAllowed = isLast && fields.every(({ name, isValid }) => isValid && name[0] !== ':');
       const isReceived = isAllowed || socket.isRead;
       const code = isReceived ? socket.receive(NOTHING, 0, true) : ERROR.protocol;
@@ -276,7 +300,7 @@ export class Http2Connection implements StreamOwner {
     }
     const isOld = id <= this.#lastId;
     if (id % 2 === 0 || (isOld && id > this.#refusedId)) return ERROR.protocol;
-    // It was on its way when the client was told to ask no more.
+    // The request was in transit when GOAWAY was sent.
     if (this.#isClosing) this.#refusedId = Math.max(id, this.#refusedId);
     if (isOld || this.#isClosing) return this.#floods.countControlFrame();
     this.#lastId = id;
@@ -292,7 +316,7 @@ export class Http2Connection implements StreamOwner {
     const leave = context.admission.enter(this.#opened.origin.address);
     if (leave === null) {
       countRefusal(context, 'MESH_ERR_EDGE_CONNECTIONS_LIMIT');
-      // Nothing was done with it, so the client may send it again (RFC 9113 §8.7).
+      // The request was not processed, so the client may retry it (RFC 9113 §8.7).
       this.sendReset(id, ERROR.refusedStream);
       return;
     }
@@ -325,12 +349,12 @@ export class Http2Connection implements StreamOwner {
     const isLast = (flags & END_STREAM) !== 0;
     const code = socket?.receive(bytes.subarray(start, end), size, isLast) ?? ERROR.none;
     if (code !== ERROR.none) return this.#refuse(id, code);
-    // After a reset, a whole window of it may be on its way.
+    // After a reset, a full window of data may still be in transit.
     const least = socket === undefined ? SMALL_BYTES : isLast ? 0 : 1;
     return end - start < least ? this.#floods.countControlFrame() : ERROR.none;
   }
 
-  /** Resets a stream for a fault of the client. */
+  /** Resets a stream because of a client error. */
   #refuse(id: number, code: number): number {
     this.sendReset(id, code);
     this.#streams.get(id)?.socket.clientGone();
@@ -346,7 +370,10 @@ export class Http2Connection implements StreamOwner {
     this.writer.frame(FRAME.windowUpdate, 0, id, uint32(bytes));
   }
 
-  /** Whether the client may send so much more ahead on a stream, until that ends. */
+  /**
+   * Reserves `bytes` of extra receive window until the stream closes. Returns false if too little
+   * is left.
+   */
   mayWiden(bytes: number): boolean {
     const context = this.#context;
     if (bytes > (WIDENED_BYTES_MAX - context.widenedBytes) * WIDENED_SHARE) return false;
@@ -360,7 +387,7 @@ export class Http2Connection implements StreamOwner {
     this.#send();
   }
 
-  /** A part of each stream in its turn, for as long as the client takes more. */
+  /** Sends from each waiting stream in turn until the window or the socket is full. */
   #send(): void {
     if (this.#isSending) return;
     this.#isSending = true;
@@ -373,7 +400,7 @@ export class Http2Connection implements StreamOwner {
     this.#isSending = false;
   }
 
-  /** Both sides have said all, or one of them is gone. */
+  /** Called when a stream is closed in both directions, or reset. */
   ended({ id, destroyed, isTunnel, readWindow }: StreamSocket): void {
     const stream = this.#streams.get(id);
     if (stream === undefined) return;
@@ -388,23 +415,30 @@ export class Http2Connection implements StreamOwner {
   }
 }
 
-/** So many streams may be reset at once (CVE-2023-44487), and so many a second after that. */
+/**
+ * The allowed burst and sustained rate of stream resets, against Rapid Reset attacks
+ * (CVE-2023-44487).
+ */
 const RESETS_MAX = 200;
 const RESETS_PER_SECOND = 33;
 /**
- * So many frames that bring nothing may come in ten seconds, or any number with responses between them: a
- * client may measure the connection while it reads. An answer to a ping alone has fewer bytes.
+ * The limit on control frames per 10 seconds. It does not apply while responses are flowing,
+ * because a client may measure the connection as it reads. A PING reply is smaller than
+ * `BYTES_PER_CONTROL_FRAME`.
  */
 const CONTROL_FRAMES_MAX = 1_000;
 const CONTROL_PERIOD_MS = 10_000;
 const BYTES_PER_CONTROL_FRAME = 64;
 
-/** Counts what costs a client little and the edge more. Each count returns what ends the connection, if it does. */
+/**
+ * Rate-limits frames that cost the edge more than the client. Each method returns a connection
+ * error code, or `ERROR.none`.
+ */
 class Floods {
   readonly #clock: Clock;
   readonly #socket: Socket;
   readonly #resets = { count: 0, atMs: 0 };
-  /** Since the last look at them. */
+  /** The count since the last check. */
   #controlFrames: { count: number; sinceMs: number; bytesWritten: number };
 
   constructor(clock: Clock, socket: Socket) {

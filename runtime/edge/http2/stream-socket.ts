@@ -8,11 +8,14 @@ import { H2cSocket } from './h2c-socket.ts';
 import { GRPC, LAST_CHUNK, chunkOf, responseBlock, trailerBlock } from './heads.ts';
 import type { FieldEncoder } from './hpack.ts';
 
-/** Of a request body, what a client may send ahead at first. It doubles while the edge takes the body as it comes. */
+/**
+ * The initial receive window for a request body. It doubles while the edge keeps up with the
+ * client.
+ */
 export const WINDOW_BYTES = 256 * 1024;
-/** What one stream sends before it is the turn of the next. */
+/** The most that one stream sends before the next stream gets a turn. */
 const TURN_BYTES_MAX = 4 * FRAME_BYTES_MAX;
-/** Clients of gRPC try a call again that ends with this. */
+/** The UNAVAILABLE status, which gRPC clients retry. */
 const UNAVAILABLE = ['grpc-status', '14', 'grpc-message', 'The service left during the call.'];
 const HEAD_END = '\r\n\r\n';
 
@@ -31,48 +34,58 @@ export interface StreamOwner {
 }
 
 /**
- * One stream after another of an HTTP/2 connection, as a connection that speaks HTTP/1.1: all rules of the edge hold
- * for it as they are.
+ * Presents successive HTTP/2 streams as one HTTP/1.1 connection, so that all of the edge's rules
+ * apply to them unchanged.
  */
 export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink {
   id = 0;
-  /** It takes no further request. */
+  /** If true, the socket cannot be reused for another request. */
   destroyed = false;
   writableNeedDrain = false;
   writableLength = 0;
-  /** Nothing more is taken before all was sent, so every piece may be lent. */
+  /**
+   * Zero, so no write is accepted until the previous one is sent. That makes it safe to write
+   * borrowed buffers.
+   */
   readonly writableHighWaterMark = 0;
-  /** Bytes that the client takes. */
+  /** The stream's send window. */
   window = 0;
-  /** Whether it is among those that send in turn. */
+  /** Whether the stream is in the connection's send queue. */
   isWaiting = false;
-  /** Whether the client sends nothing more. */
+  /** Whether the client has finished sending. */
   isRead = false;
-  /** Whether it carries a WebSocket. */
+  /** Whether the stream carries a WebSocket. */
   isTunnel = false;
   readonly #connection: StreamOwner;
   #isHead = false;
-  /** Of the request body: what is yet to come, -1 if it is not told, and what the client may send. */
+  /**
+   * The remaining length of the request body (-1 if unknown), and the client's remaining
+   * flow-control credit.
+   */
   #toRead = -1;
   #credit = WINDOW_BYTES;
-  /** To which its credit is filled up. */
+  /** The level to which the client's credit is refilled. */
   readWindow = WINDOW_BYTES;
   #isChunked = false;
   #isPaused = false;
   #unread: Buffer[] = [];
-  /** What is written belongs to: a head, a body, or the protocol that was switched to. */
+  /** How the next write is interpreted: as a head, a body, or data after a protocol switch. */
   #writing: 'head' | 'body' | 'chunks' | 'switched' = 'head';
-  /** Of the response body; -1 if the end of the connection is its end. */
+  /**
+   * The remaining length of the response body, or -1 if it is delimited by closing the connection.
+   */
   #left = -1;
   readonly #chunks = new BodyReader();
-  /** Where the response comes from, if that may send trailers. */
+  /** The upstream socket, if it can send trailers. */
   #answering: H2cSocket | null = null;
   #isGrpc = false;
   readonly #queue: (string | Buffer)[] = [];
-  /** Nothing more will be written; all of it was sent. */
+  /** Whether the whole response has been written to the queue, and whether it has been sent. */
   #hasEnded = false;
   #isSent = false;
-  /** What the client had yet to take of an answer that has ended, and since when it is that much. */
+  /**
+   * The unsent bytes of a finished response, and the time since which that amount has not changed.
+   */
   #untaken = { bytes: 0, sinceMs: 0 };
 
   constructor(connection: StreamOwner) {
@@ -80,7 +93,7 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
     this.#connection = connection;
   }
 
-  /** Hands on the head of a request. */
+  /** Starts a stream and emits its request head. */
   begin(id: number, text: string, hasBody: boolean, window: number): void {
     this.id = id;
     this.window = window;
@@ -100,14 +113,17 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
     this.emit('data', Buffer.from(text, 'latin1'));
   }
 
-  /** Takes a part of the request body; `size`: with which it counts. Returns what is wrong with it, if anything. */
+  /**
+   * Receives part of the request body. `size` counts against flow control. Returns an error code,
+   * or `ERROR.none`.
+   */
   receive(piece: Buffer, size: number, isLast: boolean): number {
     if (this.isRead) return ERROR.streamClosed;
     this.#credit -= size;
     if (this.#credit < 0) return ERROR.flowControl;
     if (this.#toRead !== -1) {
       this.#toRead -= piece.length;
-      // Else the rest would be taken for another request.
+      // Enforce Content-Length, or the excess would be parsed as another request.
       if (this.#toRead < 0 || (isLast && this.#toRead > 0)) return ERROR.protocol;
     }
     this.isRead = isLast;
@@ -118,7 +134,10 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
     return ERROR.none;
   }
 
-  /** Joins small pieces, as each takes more than its bytes; only with shorter ones, so that no byte is copied often. */
+  /**
+   * Buffers a piece. Small pieces are merged to save overhead, but only with shorter ones, so that
+   * no byte is copied often.
+   */
   #keep(piece: Buffer): void {
     let kept = piece;
     for (let last = this.#unread.at(-1); last !== undefined; last = this.#unread.at(-1)) {
@@ -136,7 +155,7 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
 
   #giveCredit(): void {
     if (this.isRead || this.#isPaused || this.#credit > this.readWindow / 2) return;
-    // With less left, it was the edge or the app that was slow.
+    // Less remaining credit means that the edge or the app is the bottleneck.
     const isTakenAtOnce = this.#credit > this.readWindow / 4;
     if (isTakenAtOnce && this.#connection.mayWiden(this.readWindow)) this.readWindow *= 2;
     this.#connection.sendCredit(this.id, this.readWindow - this.#credit);
@@ -195,7 +214,7 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
     return rest.length === 0 || this.#write(rest);
   }
 
-  /** Of a chunk. */
+  /** Receives the payload of a chunk. */
   span(bytes: Buffer, start: number, end: number): void {
     this.#push(bytes.subarray(start, end));
   }
@@ -217,12 +236,12 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
     return !this.writableNeedDrain;
   }
 
-  /** Whether anything waits that the client takes. */
+  /** Whether there is queued output that the send window allows. */
   get canSend(): boolean {
     return this.#queue.length > 0 && (this.window > 0 || this.writableLength === 0);
   }
 
-  /** Sends at most so many bytes, and returns how many it sent. */
+  /** Sends at most `bytesMax` bytes and returns the number sent. */
   sendNext(bytesMax: number): number {
     const { encoder, writer } = this.#connection;
     const first = this.#queue[0] ?? '';
@@ -252,7 +271,7 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
   }
 
   end(): void {
-    // Before its end a response cannot be told from a whole one but by an error.
+    // Only a reset tells the client that a response is truncated.
     const isBroken = this.#writing === 'head' || this.#writing === 'chunks' || this.#left > 0;
     if (!this.#hasEnded && isBroken) return this.destroy();
     this.destroyed ||= !this.isTunnel;
@@ -264,7 +283,9 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
     this.end();
   }
 
-  /** After the end of the response the client may still take what is left of it, but send no more. */
+  /**
+   * If the response is complete, the client can still read the rest of it, but can no longer send.
+   */
   destroy(): void {
     this.destroyed = true;
     if (this.#hasEnded && (!this.#isSent || this.isRead)) return;
@@ -301,15 +322,16 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
     this.#connection.ended(this);
   }
 
-  /** The client takes no response any more. */
+  /** Called when the client resets the stream or disconnects. */
   clientGone(): void {
     this.#close();
     this.emit('close');
   }
 
   /**
-   * Gives up a client that takes nothing more of a response that has ended. One that has ended its side of a WebSocket
-   * gets time to hear the other: browsers do so with their close frame.
+   * Times out a client that has stopped reading a finished response. A client that has half-closed
+   * a WebSocket gets time to receive the other side's close frame, because browsers half-close when
+   * they send theirs.
    */
   endStalled(nowMs: number, { streamIdleTimeoutMs, closeGraceMs }: EdgeLimits): void {
     const hasLeft = this.isTunnel && this.isRead && !this.#hasEnded;
@@ -324,8 +346,9 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
   }
 
   /**
-   * A client that still sends after its response is told to stop (RFC 9113 §8.1), unless it has only yet to say that this
-   * was all: some take the reset for a failure. Others, such as curl 7.88, lose a response that they read together with it.
+   * Resets a client that keeps sending after the response (RFC 9113 §8.1). There is no reset if
+   * only END_STREAM is missing, because some clients treat it as a failure. The reset is delayed by
+   * a tick, because others, such as curl 7.88, lose a response that arrives together with it.
    */
   #stopClient(nowMs: number): void {
     if (this.isRead || this.#toRead === 0 || (this.isTunnel && !this.destroyed)) return;
