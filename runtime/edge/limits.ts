@@ -112,7 +112,7 @@ const RESERVE_MAX = 256;
 /** The maximum number of refused clients that are given time to read the error response. */
 const REFUSED_MAX = 256;
 
-const RAISE_OPEN_FILES = 'raise `ulimit -Hn`, or `LimitNOFILE` of the service';
+const RAISE_OPEN_FILES = "raise `ulimit -Hn` or the service's `LimitNOFILE`";
 
 /** The number of connections that the edge can hold without running out of file descriptors. */
 export interface ConnectionBounds {
@@ -148,8 +148,8 @@ export function shortageText(): string | null {
     const code = codeOf(error);
     if (code !== 'EMFILE' && code !== 'ENFILE') return null;
     return code === 'EMFILE'
-      ? `Clients are refused, as the mesh has all the files open that it may: ${RAISE_OPEN_FILES}.`
-      : 'Clients are refused, as this machine has all the files open that it may: raise `fs.file-max`.';
+      ? `Clients are being refused because the mesh reached its open file limit: ${RAISE_OPEN_FILES}.`
+      : 'Clients are being refused because the server reached its system-wide open file limit: raise `fs.file-max`.';
   }
 }
 
@@ -161,12 +161,12 @@ export function overloadText(open: number, connectionsMax: number, openFiles: nu
   const { clientsMax } = connectionBounds(connectionsMax, openFiles);
   const bound =
     clientsMax < connectionsMax
-      ? `the limit of ${openFiles} open files leaves room for ${clientsMax} connections, not the ${connectionsMax} of ` +
-        `\`connections_max\`: ${RAISE_OPEN_FILES}`
-      : `\`connections_max\` allows ${clientsMax} connections: raise it`;
+      ? `the limit of ${openFiles} open files allows only ${clientsMax} connections, although ` +
+        `\`connections_max\` is ${connectionsMax}: ${RAISE_OPEN_FILES}`
+      : `\`connections_max\` allows only ${clientsMax} connections: raise it`;
   return open < clientsMax
-    ? `One address has half of the connections, and was refused more. If it is a proxy, name it in \`trusted_proxies\`. Otherwise ${bound}.`
-    : `Clients were refused, as ${bound}.`;
+    ? `One address holds half of the allowed connections and was refused more. If it is a proxy, add it to \`trusted_proxies\`. Otherwise, ${bound}.`
+    : `Clients were refused because ${bound}.`;
 }
 
 export function connectionBounds(connectionsMax: number, openFiles: number): ConnectionBounds {

@@ -84,7 +84,7 @@ export function listenOn(server: Server, address: ListenAddress): Promise<number
   return new Promise((resolve, reject) => {
     const failed = (cause: Error): void =>
       reject(
-        edgeError('MESH_ERR_EDGE_LISTEN', `Listening on ${addressText(address)}.`, {
+        edgeError('MESH_ERR_EDGE_LISTEN', `Cannot listen on ${addressText(address)}.`, {
           cause,
           details: { host, port, reason: codeOf(cause) },
         }),

@@ -83,7 +83,11 @@ export class OwnResponses {
     if (HEALTH.test(path))
       return place === null || isServed(place.route)
         ? { status: 200, fields: TEXT, body: 'ok\n' }
-        : { status: 503, fields: TEXT, body: 'This machine reaches no instance of the app.\n' };
+        : {
+            status: 503,
+            fields: TEXT,
+            body: 'No instance of the app is reachable from this server.\n',
+          };
     if (!path.startsWith(CHALLENGE)) return null;
     const body = this.#options.certificates?.httpAnswers.get(path.slice(CHALLENGE.length));
     return body === undefined ? null : { status: 200, fields: TEXT, body };
@@ -122,10 +126,10 @@ export class OwnResponses {
       return { status: 200, fields: 'Content-Type: application/json\r\n', body };
     const items = apps.map(({ app, url }) =>
       url === null
-        ? `<li>${escaped(app)} <small>serves no requests</small>\n`
+        ? `<li>${escaped(app)} <small>not serving requests</small>\n`
         : `<li><a href="${escaped(url)}">${escaped(app)}</a> <small>${escaped(url)}</small>\n`,
     );
-    const none = '<p>No app is deployed. Deploy one: <code>mesh run APP FOLDER</code></p>';
+    const none = '<p>No apps are deployed. To deploy one, run <code>mesh run APP FOLDER</code></p>';
     const list = apps.length === 0 ? none : `<ul>\n${items.join('')}</ul>`;
     return { status: 200, fields: HTML + PAGE_POLICY, body: pageWith('Apps', list) };
   }
@@ -271,11 +275,11 @@ const ESCAPES: Readonly<Record<string, string>> = {
 const escaped = (text: string): string => text.replace(/[&<>"]/g, (found) => ESCAPES[found] ?? '');
 
 const ADVICE: Readonly<Record<number, string>> = {
-  400: 'The request cannot be answered as it was sent.',
+  400: 'The server cannot process this request.',
   404: 'Check the address.',
-  421: 'Check the address. If it is right, no app has been given this name yet.',
-  429: 'You sent many requests in a short time. Wait a moment, then try again.',
-  500: 'The fault is not yours. Try again later.',
+  421: 'Check the address. If it is correct, this domain has not been assigned to an app yet.',
+  429: 'You sent too many requests. Wait a moment, then try again.',
+  500: 'Something went wrong on the server. Try again later.',
   503: 'Try again in a moment.',
 };
 

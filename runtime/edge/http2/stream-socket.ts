@@ -16,7 +16,12 @@ export const WINDOW_BYTES = 256 * 1024;
 /** The most that one stream sends before the next stream gets a turn. */
 const TURN_BYTES_MAX = 4 * FRAME_BYTES_MAX;
 /** The UNAVAILABLE status, which gRPC clients retry. */
-const UNAVAILABLE = ['grpc-status', '14', 'grpc-message', 'The service left during the call.'];
+const UNAVAILABLE = [
+  'grpc-status',
+  '14',
+  'grpc-message',
+  'The service became unavailable during the call.',
+];
 const HEAD_END = '\r\n\r\n';
 
 const lengthIn = (text: string): number =>
