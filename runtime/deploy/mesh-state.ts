@@ -1,4 +1,4 @@
-/** Reads what a mesh runs, to compare it with a project or to write it down as one. */
+/** Reads the mesh's current state, to compare it with a project or export it as one. */
 import { existsSync } from 'node:fs';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../machines/kernel/ids.ts';
@@ -14,7 +14,7 @@ import { projectError, type Project, type WrittenApp } from './apps-file.ts';
 import { note, type DeployContext } from './deploy-context.ts';
 import { countsIn, hostsIn, settingsIn, type MeshState } from './steps.ts';
 
-/** With settings and manifests of the apps of `project`, by default of all. */
+/** Reads all plans, and the settings and manifests of the apps in `project` (default: all apps). */
 export async function readState(
   control: MeshControl,
   { home, pool }: DeployContext,
@@ -41,7 +41,7 @@ export async function readState(
         // An app whose deployed package is missing or damaged can still be exported or replaced.
         if (digest !== wanted) continue;
         if (codeOf(error) !== 'MESH_ERR_REPO_UNKNOWN') throw error;
-        // Of several machines, another one may have it.
+        // In a multi-server mesh, another server may have the package.
         if (!existsSync(paths.machine))
           throw projectError(`Looking for the source of ${app}`, [
             `this mesh has no package ${digest}`,
@@ -62,7 +62,8 @@ export async function exportProject(
   );
   if (stop.length > 0)
     note(context, `Stopped, and left out: ${stop.map(({ app }) => app).join(', ')}.`);
-  // The mesh does not know what needs what, but apps look for databases when they start.
+  // The mesh does not know the dependencies, so list TCP apps first: apps connect to their
+  // databases on startup.
   const rank = ({ digest }: Plan): number => (mesh.manifests.get(digest)?.type === 'tcp' ? 0 : 1);
   return run.toSorted((one, other) => rank(one) - rank(other)).map((plan) => exported(plan, mesh));
 }

@@ -1,4 +1,4 @@
-/** Who deploys, and from which commit: what the history of an app says of a deployment. */
+/** Determines who deploys and from which commit, for the app's deployment history. */
 import { execFile } from 'node:child_process';
 import { statSync } from 'node:fs';
 import { hostname, userInfo } from 'node:os';
@@ -12,8 +12,9 @@ import { currentPerson } from '../mesh/access/current-person.ts';
 const GIT_TIMEOUT_MS = 5_000;
 
 /**
- * Whoever started this command: who pushed, in a pipeline; over SSH the address that the server saw, as a name of it is
- * whatever its owner says; else USER@MACHINE. `sudo` keeps who it was.
+ * Identifies the user who started this command. In CI, it is the user who pushed. Over SSH, it
+ * includes the client address, because a reverse DNS name can be forged. Otherwise it is
+ * USER@HOSTNAME. Under `sudo`, the original user is reported.
  */
 function whoIsHere(environment: NodeJS.ProcessEnv = process.env): string {
   const { GITHUB_ACTOR, GITLAB_USER_LOGIN, SUDO_USER, SSH_CONNECTION } = environment;
@@ -33,11 +34,11 @@ function userName(): string {
   }
 }
 
-/** Of a folder or a file on this machine; without a commit where Git knows none. */
+/** Returns the origin of a local folder or file. The commit is omitted if Git finds none. */
 export async function originOf(source: string): Promise<Origin> {
   const by = whoIsHere();
   const cwd = statSync(source).isDirectory() ? source : dirname(source);
-  // A hook of Git names its own repository to every `git`.
+  // Inside a Git hook, the GIT_ variables would point git at the hook's repository.
   const env = Object.fromEntries(
     Object.entries(process.env).filter(([name]) => !name.startsWith('GIT_')),
   );
@@ -48,7 +49,7 @@ export async function originOf(source: string): Promise<Origin> {
     const [id = '', subject = ''] = (await git('log', '-1', '--format=%H%n%s')).split('\n');
     commit = { by, commit: id, subject };
   } catch {
-    // No Git, no repository, or no commit yet: there is nothing to say.
+    // Git is not installed, or there is no repository or no commit yet.
     return { by };
   }
   try {
@@ -72,7 +73,10 @@ export function originHere(
   return { ...commit, by: person.name, ...(onBehalfOf !== undefined && { onBehalfOf }) };
 }
 
-/** A mesh that runs as an earlier release until `mesh upgrade` refuses what it does not know, and does nothing. */
+/**
+ * Calls with the origin, and retries without it if the mesh is an older release that rejects the
+ * field. The rejected call has no effect.
+ */
 export async function withOrigin<Answer>(
   origin: Origin,
   call: (origin?: Origin) => Promise<Answer>,

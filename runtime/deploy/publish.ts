@@ -34,38 +34,41 @@ import { note, warn, type DeployContext, type ProgressOptions } from './deploy-c
 import { noteLimit } from './deployment.ts';
 import { deployError } from './errors.ts';
 
-/** The key with which a mesh signs what it packs itself. */
+/** The name of the key that signs packages built by this mesh. */
 const KEY_NAME = 'this-mesh';
 
-/** Never packed: it has the secrets of this place. */
+/** Never packed, because it holds local secrets. */
 const DOT_ENV = '.env';
 
-/** Of what a line names. */
+/** The maximum number of paths listed in one message. */
 const NAMES_MAX = 8;
 
 export interface SourceOptions {
   readonly app: string;
   /** A folder or a program. */
   readonly path: string;
-  /** A line of its Procfile. */
+  /** The Procfile process to run. */
   readonly process?: string | undefined;
-  /** What it is started by. Default: what is found. */
+  /** The manifest to use. Default: detected from the source. */
   readonly manifest?: SporeManifestSource | undefined;
-  /** How it starts, where the caller has found that out. */
+  /** The start command, if the caller has already detected it. */
   readonly start?: FoundStart | undefined;
-  /** Looks for its programs on this machine. Absent: it runs elsewhere. */
+  /** Locates the app's programs on this server. Omit it if the app will run elsewhere. */
   readonly findPrograms?: typeof withPrograms;
-  /** With which PATH another machine finds its programs. Default: as its manifest says. */
+  /** The PATH for finding the app's programs on another server. Default: the manifest's PATH. */
   readonly programs?: string | undefined;
-  /** Told the PATH that its manifest says. */
+  /** Called with the PATH set in the app's own manifest. */
   readonly onOwnPath?: (PATH: string | undefined) => void;
-  /** The mesh that it runs in; says which limits are not enforced there. */
+  /** The target mesh, used to report limits that it does not enforce. */
   readonly mesh?: { readonly limits: readonly string[] };
-  /** RFC 3339 in whole UTC seconds. Default: when the newest of its files was changed. */
+  /** RFC 3339 in whole UTC seconds. Default: the modification time of the newest file. */
   readonly createdAt?: string | undefined;
 }
 
-/** Packs the files of a folder or a program with how they start. What `findStart` and `lookAtFolder` reject with. */
+/**
+ * Packs a folder or program together with its start command. Rejects with the errors of `findStart`
+ * and `lookAtFolder`.
+ */
 export async function packSource(
   context: Omit<DeployContext, 'home'>,
   options: SourceOptions & {
@@ -87,7 +90,7 @@ export async function packSource(
   const folder = shared ?? own;
   const placed = (one: FoundStart): SporeManifestSource =>
     shared ? startedIn(relative(shared, own), one.manifest) : one.manifest;
-  // A program that another line lacks is missed when that line starts, if it ever does.
+  // A missing program for another Procfile process is only reported if that process starts.
   const processes = mapProcesses(found, (one) =>
     placed(options.findPrograms ? withLikelyPrograms(own, one) : withPath(one, options.programs)),
   );
@@ -125,23 +128,23 @@ export async function packSource(
 
 function noteDotEnv(context: ProgressOptions, { app, path }: SourceOptions): void {
   const file = join(path, DOT_ENV);
-  // Python's virtual environments are called so, too.
+  // `.env` can also be a directory that holds a Python virtual environment.
   if (statSync(file, { throwIfNoEntry: false })?.isFile() !== true) return;
   const how = `${hasNodeOptions(file) ? '--import <' : '--env-file'} ${shellWord(file)}`;
   note(context, `${DOT_ENV} stays here. Its variables: mesh secret set ${app} ${how}`);
 }
 
-/** `npx` and its like would take these for themselves from the file of `--env-file`. */
+/** Launchers such as `npx` would apply NODE_OPTIONS from an `--env-file` to themselves. */
 function hasNodeOptions(file: string): boolean {
   try {
     return readSavedText(file, { isLenient: true }).includes('NODE_OPTIONS');
   } catch {
-    // It is not packed, so it may be another user's.
+    // The file is not packed, so it may belong to another user and be unreadable.
     return false;
   }
 }
 
-/** The first ones, folders and what lies near the top before others. */
+/** Lists the first few paths, with folders and shallow paths first. */
 function namesText(paths: readonly string[]): string {
   const rank = (path: string): number =>
     (path.endsWith('/') ? 0 : 1_000) + (path.startsWith('.') ? 2_000 : 0) + path.split('/').length;
@@ -183,7 +186,7 @@ function withPath(found: FoundStart, PATH: string | undefined): FoundStart {
   return { ...found, manifest: { ...found.manifest, runtime: { ...runtime, env } } };
 }
 
-/** Files of a folder that its command names, such as a program that was built. */
+/** Returns the files in the folder that the start commands refer to, such as a compiled program. */
 const filesNamedBy = (
   { runtime, processes = {} }: SporeManifestSource,
   folder: string,
@@ -194,7 +197,7 @@ const filesNamedBy = (
     .map((word) => word.replace(`${FOLDER_PLACEHOLDER}/`, '').replace(/^\.\//, ''))
     .filter((word) => /^[\w.-]/.test(word) && existsSync(join(folder, word)));
 
-/** Where a spore is written unless it is said. */
+/** The default file name of a spore. */
 export const sporeNameOf = ({ name, version }: SporeManifestSource): string =>
   `${name}-${version}.spore`;
 
@@ -210,8 +213,9 @@ function startOf(place: string, isFolder: boolean, options: SourceOptions): Foun
 }
 
 /**
- * Packs and publishes it, signed with a key of this mesh that is made and trusted at the first time. The same files
- * give the same digest. What `packSource` and the repo reject with.
+ * Packs and publishes a source, signed with this mesh's key, which is created and trusted on first
+ * use. The same files give the same digest. Rejects with the errors of `packSource` and the
+ * repository.
  */
 export async function publishSource(
   context: DeployContext,
@@ -222,7 +226,7 @@ export async function publishSource(
   const findPrograms = isForHere ? withPrograms : withLikelyPrograms;
   return withUnpacked(paths, isForHere && options.app, (unpackTo) => {
     const key = ownKey(paths);
-    // Met when it is needed; files are listed meanwhile.
+    // The key is awaited later, and any error surfaces then. Files are listed in the meantime.
     key.catch(() => undefined);
     return storePacked(paths.repo, (outPath) =>
       packSource(context, { ...options, findPrograms, key, outPath, unpackTo }),
@@ -231,7 +235,8 @@ export async function publishSource(
 }
 
 /**
- * Verifies a spore and puts it into the repo of a state folder; a mesh need not run. `app`: what it is about to run as.
+ * Verifies a spore and stores it in the state directory's repository. The mesh need not be running.
+ * `app` is the name it is about to run under.
  */
 export async function publishFile(
   { home, pool, signal }: DeployContext,
@@ -250,19 +255,26 @@ export async function publishFile(
 }
 
 /**
- * Publishes what `mesh` on another machine has packed and signed, and finds its programs here. Who may send it may trust keys, too, so its
- * signer is trusted for this app from now on. What `publishFile` rejects with; then nobody is trusted.
+ * Publishes a package that `mesh` packed and signed on another computer, and locates its programs
+ * on this server. A user who may send packages may also trust keys, so the signer becomes trusted
+ * for this app. Rejects with the errors of `publishFile`, in which case no key is trusted.
  */
 export async function publishReceived(
   context: DeployContext,
   of: {
     readonly file: string;
     readonly digest: Digest;
-    /** Absent: nothing is about to run. */
+    /** The app about to run, if any. */
     readonly app: string | undefined;
-    /** The PATH that the app itself wants, whichever its package has; null: none. */
+    /**
+     * The PATH that the app itself sets, regardless of the PATH in its package. Null if it sets
+     * none.
+     */
     readonly ownPath: string | null;
-    /** Trusts the key for this app, which is said. Absent: it has to be trusted already. */
+    /**
+     * Trusts the key for this app; the user is notified. If omitted, the key must already be
+     * trusted.
+     */
     readonly trustSigner?: (publicKey: Uint8Array) => Promise<void>;
   },
 ): Promise<{ readonly programs: string | null | undefined }> {
@@ -291,7 +303,7 @@ export async function publishReceived(
     );
   }
   const folder = folderOf(app);
-  // What was packed before says itself where its programs are.
+  // A prebuilt package specifies the location of its own programs.
   if (!trustSigner || !existsSync(folder)) return { programs: undefined };
   const { PATH, ...env } = manifest.runtime.env;
   const own = { ...manifest, runtime: { ...manifest.runtime, env } };
@@ -300,7 +312,10 @@ export async function publishReceived(
   return { programs: wanted === PATH ? undefined : (wanted ?? null) };
 }
 
-/** Trusts a key for one app. A name stands for one key, and somebody may deploy from several machines. */
+/**
+ * Trusts a key for one app. Key names must be unique, so a user who deploys from several computers
+ * gets a suffix.
+ */
 export async function trustFor(
   home: string,
   app: string,
@@ -316,8 +331,9 @@ export async function trustFor(
 }
 
 /**
- * Gives `publish` a folder for the files of a folder, so that the app starts at once. A mesh that runs here as this user has
- * made the one that it lies in; another one unpacks them itself.
+ * Gives `publish` a directory to unpack into, so that the app can start immediately. This requires
+ * a parent directory created by a mesh running as this user. Any other mesh unpacks the files
+ * itself.
  */
 async function withUnpacked(
   { instances }: HomePaths,
@@ -353,7 +369,7 @@ async function ownKey({ home, machine, keys, trust }: HomePaths): Promise<KeyFil
   const path = join(keys, `${KEY_NAME}.key`);
   if (!existsSync(path)) await generateKey(KEY_NAME, keys);
   const key = readKey(path);
-  // Each machine of a mesh has a key of its own, and all of them trust it.
+  // Each server has its own key, which all servers trust.
   const name = existsSync(machine) ? await machineName(home) : KEY_NAME;
   await createTrustStore(trust).add(key.publicKey, { name });
   return key;

@@ -3,7 +3,7 @@ import { readStart } from '../workload/spore/file-identity.ts';
 import { KIND_BYTES, whatIs } from '../workload/spore/file-kind.ts';
 import { findStartOfFile } from '../workload/start-command.ts';
 
-/** A folder or a program, which is packed first; anything else has to be a spore. */
+/** True for a folder or program, which must be packed first. Anything else must be a spore. */
 export function isSource(path: string): boolean {
   if (statSync(path).isDirectory()) return true;
   const isSpore = whatIs(path, readStart(path, KIND_BYTES)) === 'a spore';

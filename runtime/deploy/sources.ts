@@ -1,4 +1,4 @@
-/** Makes published packages of the sources that a project names. */
+/** Packs and publishes the sources of a project. */
 import { existsSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { CodedError } from '../../machines/kernel/coded-error.ts';
@@ -15,11 +15,14 @@ import { isSource } from './source-kind.ts';
 interface Source {
   readonly app: string;
   readonly path: string;
-  /** Undefined: it is a package. */
+  /** Undefined if the source is a prebuilt package. */
   readonly start: FoundStart | undefined;
 }
 
-/** The same project with a digest as each source. All are checked before the first one is packed. */
+/**
+ * Returns the project with each source replaced by its digest. All sources are validated before any
+ * is packed.
+ */
 export async function publishProject(
   project: Project,
   file: string,
@@ -64,7 +67,7 @@ function sourceOf(file: string, app: string, project: Project): Source {
   return { app, path, start: { ...found, manifest } };
 }
 
-/** `ofOthers`: lines of its Procfile that other apps of the project run. */
+/** `ofOthers` lists the Procfile processes that other apps in the project run. */
 function startOfFolder(
   folder: string,
   app: string,

@@ -1,4 +1,4 @@
-/** What has to change so that a mesh runs a project, and in which order. */
+/** Computes the ordered changes that make a mesh match a project. */
 import { isDeepStrictEqual } from 'node:util';
 import { shortDigest } from '../../machines/kernel/ids.ts';
 import type { SporeManifest } from '../../machines/workload/manifest.schema.ts';
@@ -17,19 +17,19 @@ import {
 } from './apps-file.ts';
 
 export interface MeshState {
-  /** Of all apps of the mesh. */
+  /** The plans of all apps in the mesh. */
   readonly plans: ReadonlyMap<string, Plan>;
-  /** By app; one that was never deployed can have some. */
+  /** Settings by app. An app that was never deployed can have settings. */
   readonly settings: ReadonlyMap<string, AppSettings>;
-  /** By digest. Those that only another machine has stored are missing. */
+  /** Manifests by digest. Packages stored only on another server are missing. */
   readonly manifests: ReadonlyMap<string, SporeManifest>;
-  /** Digests among these whose key is not trusted any more. */
+  /** The digests in `manifests` whose signing key is no longer trusted. */
   readonly distrusted?: ReadonlySet<string>;
 }
 
 export interface Step {
   readonly app: string;
-  /** For people, without values of variables. Empty: the app is left alone. */
+  /** Human-readable changes, without variable values. If empty, the app is not deployed. */
   readonly changes: readonly string[];
   readonly request: RunRequest;
 }
@@ -39,7 +39,10 @@ export const settingsIn = ({ settings }: MeshState, app: string): AppSettings =>
 
 export const hostsIn = (plan?: Plan): readonly string[] => (plan?.hosts ?? []).map(hostText);
 
-/** Of a project whose sources are digests. MESH_ERR_CLI_PROJECT_INVALID for all that the mesh is known to refuse. */
+/**
+ * Computes the steps for a project whose sources are digests. Throws MESH_ERR_CLI_PROJECT_INVALID,
+ * listing everything that the mesh is known to reject.
+ */
 export function stepsOf(project: Project, mesh: MeshState): readonly Step[] {
   const faults = [...project].flatMap(([app, said]) => [...faultsOf(app, said, mesh)]);
   const waitsFor = new Map<string, readonly string[]>();
@@ -62,7 +65,7 @@ export function stepsOf(project: Project, mesh: MeshState): readonly Step[] {
     .toSorted((one, other) => order.indexOf(one.app) - order.indexOf(other.app));
 }
 
-/** A host that changes its app stays with the first until the second serves, and takes it. */
+/** A host that moves between apps stays with the old app until the new app is healthy. */
 function withMovingHosts(step: Step, project: Project, { plans }: MeshState): Step {
   const { app, request } = step;
   const isAmong = (hosts: readonly string[]) => (host: string) =>
@@ -140,7 +143,7 @@ function* planChanges(plan: Plan, { instances, strategy }: ProjectApp): Generato
   if (strategy && strategy !== plan.strategy) yield `strategy ${plan.strategy} → ${strategy}`;
 }
 
-/** The plans of the processes that the version of an app has, by their names. */
+/** Returns the plans of the processes in an app's current version, by process name. */
 const processesIn = ({ plans }: MeshState, { app, digest }: Plan): ReadonlyMap<string, Plan> =>
   new Map(
     [...plans.values()]
@@ -148,7 +151,7 @@ const processesIn = ({ plans }: MeshState, { app, digest }: Plan): ReadonlyMap<s
       .map((one) => [one.app.slice(app.length + 1), one]),
   );
 
-/** How many instances each of them has. */
+/** Returns the instance count of each of an app's processes. */
 export const countsIn = (mesh: MeshState, plan: Plan): Record<string, number> =>
   Object.fromEntries([...processesIn(mesh, plan)].map(([name, { min }]) => [name, min]));
 
@@ -170,7 +173,10 @@ const listChanges = (kind: string, from: readonly string[], to: readonly string[
   ...from.filter((one) => !to.includes(one)).map((one) => `remove ${kind} ${one}`),
 ];
 
-/** Another checkout or another key gives the same files another digest. That is no reason to restart a database, as long as it could start again. */
+/**
+ * A different checkout or key gives the same files a different digest. That alone must not restart
+ * a database, unless its current package is no longer trusted and so could not start again.
+ */
 function packageChanges(from: string, to: string, mesh: MeshState): readonly string[] {
   if (from === to) return [];
   const { manifests, distrusted } = mesh;

@@ -1,4 +1,4 @@
-/** What the repository of an app does with a push: deploys its main branch, and keeps the others. */
+/** Handles a push to an app's repository: deploys the main branch and only stores the others. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -19,7 +19,7 @@ import { SETTINGS, branchOf, git, gitMaybe, gitProgram, repositoryOf } from './r
 /** Longer than any deployment and its build. */
 const TURN_TIMEOUT_MS = 3_600_000;
 const TURN_POLL_MS = 200;
-/** Git takes the new state of a branch within milliseconds after its hook. */
+/** Git updates the branch within milliseconds after its hook exits. */
 const TAKEN_TIMEOUT_MS = 2_000;
 const NAMES_MAX = 5;
 
@@ -28,7 +28,7 @@ export interface Push extends Pick<ProgressOptions, 'onProgress'> {
   readonly home: string;
   readonly app: string;
   readonly ref: string;
-  /** The commit that the ref had before. */
+  /** The commit that the ref pointed to before the push. */
   readonly old: string;
   readonly commit: string;
 }
@@ -72,7 +72,10 @@ export async function receivePush(options: Push, deploy: Deploy): Promise<void> 
   }
 }
 
-/** Nothing was pushed yet to the branch that is deployed unless it is said, and others call it `master`. */
+/**
+ * True if the deployed branch is the default, `main`, and has no commits yet. The user's main
+ * branch may then be `master`.
+ */
 const isUnborn = async (repository: string): Promise<boolean> =>
   (await branchOf(repository)) === 'main' &&
   (await gitMaybe(repository, 'rev-parse', '--verify', '--quiet', 'refs/heads/main')) === undefined;
@@ -89,7 +92,7 @@ async function turnOf(options: ProgressOptions, repository: string) {
   }
 }
 
-/** The commit that was deployed last, which Git is about to take as the state of the branch. */
+/** The file that records the last deployed commit, to which Git is about to move the branch. */
 const TAKEN = 'mesh-deployed';
 
 async function refuseOvertaken(repository: string, ref: string, old: string): Promise<void> {
@@ -99,7 +102,7 @@ async function refuseOvertaken(repository: string, ref: string, old: string): Pr
     old.replaceAll(/./g, '0');
   const deadline = performance.now() + TAKEN_TIMEOUT_MS;
   while (existsSync(taken) && readFileSync(taken, 'utf8') !== (await present())) {
-    // Whoever pushed that was cut off before Git took it.
+    // The previous push was interrupted before Git updated the branch.
     if (performance.now() > deadline) rmSync(taken);
     else await pause(TURN_POLL_MS);
   }
@@ -115,7 +118,7 @@ async function deployCommit(options: Push, repository: string, deploy: Deploy): 
     await git(repository, 'log', '-1', '--format=%s%n%cI', commit)
   ).split('\n');
   await refuseSubmodules(repository, commit);
-  // Before anything is built for a mesh that does not run.
+  // This fails before the build if the mesh is not running.
   const isNew = !(await isKnown(home, app));
   const host = isNew ? await gitMaybe(repository, 'config', SETTINGS.host) : undefined;
   const place = makeWorkplace(home, app);
@@ -125,7 +128,7 @@ async function deployCommit(options: Push, repository: string, deploy: Deploy): 
     refusePointers(place.files);
     await build(options, place, await gitMaybe(repository, 'config', SETTINGS.build));
     leaveOutOuter(options, place.files);
-    // A repository that the build has made could name any file of this machine as its ignore file.
+    // A repository created by the build could specify any file on this server as its ignore file.
     rmSync(join(place.files, '.git'), { recursive: true, force: true });
     const origin: Origin = { commit, subject, isChanged: false };
     const createdAt = `${new Date(committedAt).toISOString().slice(0, 19)}Z`;
@@ -137,7 +140,9 @@ async function deployCommit(options: Push, repository: string, deploy: Deploy): 
   }
 }
 
-/** Names files as the pusher does: the folder in which they are for a moment says nothing to him. */
+/**
+ * Strips the temporary build folder from paths in an error, because it means nothing to the pusher.
+ */
 function asPushed(error: unknown, folder: string): unknown {
   if (!(error instanceof CodedError)) return error;
   const text = JSON.stringify(error.toJSON())
@@ -155,7 +160,7 @@ async function isKnown(home: string, app: string): Promise<boolean> {
   }
 }
 
-/** All files of the commit, with its time. */
+/** Extracts all files of the commit, with the commit time as their modification time. */
 async function unpack(repository: string, commit: string, folder: string): Promise<void> {
   const archive = spawn(gitProgram(), ['archive', '--format=tar', commit], { cwd: repository });
   const tar = spawn('tar', ['-x', '--no-same-owner', '-C', folder]);
@@ -163,7 +168,7 @@ async function unpack(repository: string, commit: string, folder: string): Promi
   for (const { stderr } of [archive, tar])
     stderr.on('data', (bytes: Buffer) => void (said.length < 100 && said.push(bytes)));
   const ends = Promise.all([archive, tar].map((child) => once(child, 'close')));
-  // One that fails says why itself, and the other one sees no more than the end of the pipe.
+  // Ignore pipe errors: the process that fails reports its own reason on stderr.
   await pipeline(archive.stdout, tar.stdin).catch(() => undefined);
   if ((await ends).every(([status]) => status === 0)) return;
   throw deployError('MESH_ERR_CLI_OUTPUT', 'The files of the commit could not be written.', {
@@ -201,7 +206,7 @@ function refusePointers(folder: string): void {
   );
 }
 
-/** What a virtual environment has of this machine, which is not packed either. */
+/** A virtual environment's symlinks to this server's Python, which would not be packed anyway. */
 const OF_MACHINE = /(?:^|\/)\.?venv\/bin\/python[\d.]*$/;
 
 function leaveOutOuter(options: ProgressOptions, folder: string): void {

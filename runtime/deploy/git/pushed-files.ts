@@ -1,6 +1,7 @@
 /**
- * Files that somebody pushed or built, before this process reads them: it may read more than he. A link named Procfile
- * that leads to a key would have it printed.
+ * Sanitizes pushed or built files before this process reads them, because it may have more
+ * privileges than the pusher. For example, a Procfile that is a symlink to a key would cause the
+ * key to be printed.
  */
 import {
   type Dirent,
@@ -15,7 +16,9 @@ import {
 import { join, relative, sep } from 'node:path';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 
-/** All below it. Node's own recursion follows links. */
+/**
+ * Lists a folder recursively. Node's own recursive listing is not used because it follows symlinks.
+ */
 const entriesIn = (folder: string): Dirent[] =>
   readdirSync(folder, { withFileTypes: true }).flatMap((entry) =>
     entry.isDirectory() ? [entry, ...entriesIn(pathOf(entry))] : [entry],
@@ -24,8 +27,8 @@ const entriesIn = (folder: string): Dirent[] =>
 const pathOf = ({ parentPath, name }: Dirent): string => join(parentPath, name);
 
 /**
- * Removes links that lead out of the folder or nowhere, pipes and devices; their names. Nobody else may write to the
- * folder any more.
+ * Removes pipes, devices and symlinks that are dangling or point outside the folder, and returns
+ * their names. No other process may be writing to the folder.
  */
 export function removeOuter(folder: string): string[] {
   const own = realpathSync(folder) + sep;
@@ -38,7 +41,7 @@ export function removeOuter(folder: string): string[] {
     if (outer.length === 0) return removed;
     for (const entry of outer) rmSync(pathOf(entry), { force: true });
     removed.push(...outer.map((entry) => relative(folder, pathOf(entry))));
-    // Others may have led to these.
+    // Check again, because other symlinks may have pointed to the removed entries.
     left = left.filter((entry) => !outer.includes(entry));
   }
 }
@@ -52,11 +55,14 @@ function targetOf(path: string): string | undefined {
   }
 }
 
-/** https://github.com/git-lfs/git-lfs/blob/main/docs/spec.md: less than 1024 bytes, with this first. */
+/**
+ * An LFS pointer is smaller than 1024 bytes and starts with this line
+ * (https://github.com/git-lfs/git-lfs/blob/main/docs/spec.md).
+ */
 const POINTER = 'version https://git-lfs.github.com/spec/v1\n';
 const POINTER_BYTES_MAX = 1024;
 
-/** Names of files whose content Git LFS keeps elsewhere. */
+/** Lists the files that are Git LFS pointers. */
 export const pointersIn = (folder: string): string[] =>
   entriesIn(folder)
     .filter((entry) => entry.isFile() && isPointer(pathOf(entry)))

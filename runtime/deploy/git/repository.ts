@@ -1,6 +1,6 @@
 /**
- * Bare repositories in the state folder, one for each app that is deployed by `git push`. HEAD names the branch that is
- * deployed, as it names the one that a clone gets.
+ * Bare repositories in the state directory, one for each app deployed with `git push`. HEAD points
+ * to the deployed branch, which is also the branch that a clone checks out.
  */
 import { execFile } from 'node:child_process';
 import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
@@ -17,7 +17,7 @@ const BRANCH_DEFAULT = 'main';
 const GIT_TIMEOUT_MS = 60_000;
 const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
 
-/** What `mesh git create` may be told, as keys of the repository's own configuration. */
+/** The Git config keys that store the options of `mesh git create`. */
 export const SETTINGS = { build: 'mesh.build', host: 'mesh.host' } as const;
 
 const folderOf = (home: string): string => join(home, 'git');
@@ -33,13 +33,16 @@ export const repositoriesIn = (home: string): string[] =>
         .toSorted()
     : [];
 
-/** The app whose repository a client names: `shop`, `/shop.git` or the whole path. Undefined for no name of an app. */
+/**
+ * Returns the app for a repository path: `shop`, `/shop.git` or a full path. Returns undefined if
+ * the name is not a valid app name.
+ */
 export function appOfRepository(path: string): string | undefined {
   const app = basename(path, ENDING);
   return isName(app) ? app : undefined;
 }
 
-/** MESH_ERR_PROCESS_PROGRAM_MISSING. */
+/** Returns the path of git. Throws MESH_ERR_PROCESS_PROGRAM_MISSING. */
 export function gitProgram(): string {
   const program = programOnPath('git');
   if (program !== null) return program;
@@ -48,13 +51,18 @@ export function gitProgram(): string {
   });
 }
 
-/** What `git` prints, without the last newline; rejects with what it says where it fails. */
+/**
+ * Runs git and resolves to its output without the trailing newline. Rejects with git's error if it
+ * fails.
+ */
 export async function git(repository: string, ...args: readonly string[]): Promise<string> {
   const options = { cwd: repository, timeout: GIT_TIMEOUT_MS, maxBuffer: OUTPUT_BYTES_MAX };
   return (await promisify(execFile)(gitProgram(), args, options)).stdout.trimEnd();
 }
 
-/** As `git`, undefined where it says no, as for a setting or a branch that is not there. */
+/**
+ * Like `git`, but resolves to undefined on exit code 1 or 128, as for a missing setting or branch.
+ */
 export const gitMaybe = (repository: string, ...args: readonly string[]) =>
   git(repository, ...args).catch((error: { readonly code?: unknown }) => {
     if (error.code === 1 || error.code === 128) return undefined;
@@ -70,7 +78,10 @@ interface RepositoryOptions {
   readonly host?: string | undefined;
 }
 
-/** Makes it where it is missing; what is not said of one that is there stays. MESH_ERR_CLI_USAGE. */
+/**
+ * Creates the repository if needed. Omitted options keep their current values. Rejects with
+ * MESH_ERR_CLI_USAGE for an invalid name.
+ */
 export async function openRepository(
   home: string,
   app: string,
@@ -91,13 +102,13 @@ export async function openRepository(
   chmodSync(repository, 0o700);
   const head = branch ?? (isNew ? BRANCH_DEFAULT : undefined);
   if (head !== undefined) await git(repository, 'symbolic-ref', 'HEAD', `refs/heads/${head}`);
-  // What comes from outside is checked; a branch is kept as it is pushed, also after a change of history.
+  // Validate incoming objects, and allow force pushes.
   await git(repository, 'config', 'receive.fsckObjects', 'true');
   await git(repository, 'config', 'receive.denyNonFastForwards', 'false');
   for (const [name, value] of Object.entries(settings))
     if (value !== undefined)
       await git(repository, 'config', SETTINGS[name as keyof typeof SETTINGS], value);
-  // All files, whatever an archive of the sources would leave out.
+  // Make `git archive` export every file unchanged, whatever .gitattributes says.
   mkdirSync(join(repository, 'info'), { recursive: true });
   writeFileSync(join(repository, 'info/attributes'), '* -export-ignore -export-subst\n');
   return repository;
