@@ -61,7 +61,7 @@ export async function exportProject(
     ties?.partOf === undefined ? intent : 'process',
   );
   if (stop.length > 0)
-    note(context, `Stopped, and left out: ${stop.map(({ app }) => app).join(', ')}.`);
+    note(context, `Stopped apps are not included: ${stop.map(({ app }) => app).join(', ')}.`);
   // The mesh does not know the dependencies, so list TCP apps first: apps connect to their
   // databases on startup.
   const rank = ({ digest }: Plan): number => (mesh.manifests.get(digest)?.type === 'tcp' ? 0 : 1);

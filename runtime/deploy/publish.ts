@@ -131,7 +131,7 @@ function noteDotEnv(context: ProgressOptions, { app, path }: SourceOptions): voi
   // `.env` can also be a directory that holds a Python virtual environment.
   if (statSync(file, { throwIfNoEntry: false })?.isFile() !== true) return;
   const how = `${hasNodeOptions(file) ? '--import <' : '--env-file'} ${shellWord(file)}`;
-  note(context, `${DOT_ENV} stays here. Its variables: mesh secret set ${app} ${how}`);
+  note(context, `${DOT_ENV} is not packed. To set its variables: mesh secret set ${app} ${how}`);
 }
 
 /** Launchers such as `npx` would apply NODE_OPTIONS from an `--env-file` to themselves. */
@@ -170,7 +170,7 @@ function warnOfUnfetched(context: ProgressOptions, folder: string, listing: List
   if (lfsPointers.length > 0)
     warn(
       context,
-      `Git LFS has left pointers in place of ${namesText(lfsPointers)}. Fetch the files: ${git} lfs pull`,
+      `These files are Git LFS pointers: ${namesText(lfsPointers)}. Fetch their content: ${git} lfs pull`,
     );
   if (submodules.length > 0)
     warn(
@@ -207,8 +207,8 @@ function startOf(place: string, isFolder: boolean, options: SourceOptions): Foun
   const found = isFolder ? findStart(place, app, process) : findStartOfFile(place, app);
   if (found !== undefined)
     return isFolder && process === undefined ? withProcesses(place, found) : found;
-  throw deployError('MESH_ERR_CLI_USAGE', `How ${basename(place)} is started is not known.`, {
-    hint: 'Make it executable, or put it into a folder with a mesh.json: `mesh init`.',
+  throw deployError('MESH_ERR_CLI_USAGE', `Cannot determine how to start ${basename(place)}.`, {
+    hint: 'Make it executable, or put it in a folder with a mesh.json (see `mesh init`).',
   });
 }
 
@@ -297,10 +297,7 @@ export async function publishReceived(
   if (trustSigner && !(await trust.isTrusted(publicKey, app))) {
     await trustSigner(publicKey);
     const { name } = (await trust.list()).find(({ id }) => id === keyId(publicKey)) ?? {};
-    note(
-      context,
-      `The key ${name ?? ''} is trusted for ${app} from now on. See \`mesh trust ls\`.`,
-    );
+    note(context, `The key ${name ?? ''} is now trusted for ${app}. See \`mesh trust ls\`.`);
   }
   const folder = folderOf(app);
   // A prebuilt package specifies the location of its own programs.

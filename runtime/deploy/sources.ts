@@ -43,7 +43,7 @@ function sourceOf(file: string, app: string, project: Project): Source {
   const refusal = (fault: string): Error => projectError(`Reading ${app} in ${file}`, [fault]);
   const path = typedPath(said.source, dirname(file));
   const isStored = isDigest(said.source);
-  if (!isStored && !existsSync(path)) throw refusal(`its source ${path} is not there`);
+  if (!isStored && !existsSync(path)) throw refusal(`its source ${path} does not exist`);
   const isFolder = !isStored && statSync(path).isDirectory();
   if (!isFolder && (said.command ?? said.process) !== undefined)
     throw refusal('a command or a process needs a folder as the source');
@@ -55,7 +55,9 @@ function sourceOf(file: string, app: string, project: Project): Source {
   const found = isFolder ? startOfFolder(path, app, said, ofOthers) : ofFile;
   if (found === undefined) {
     if (fields.length === 0) return { app, path, start: undefined };
-    throw refusal(`a package is signed, so ${fields.map(([key]) => key).join(', ')} cannot be set`);
+    throw refusal(
+      `${fields.map(([key]) => key).join(', ')} cannot be set for a prebuilt package, because its manifest is signed`,
+    );
   }
   const manifest = patched(found.manifest, { ...Object.fromEntries(fields), name: app });
   try {

@@ -54,12 +54,15 @@ export function stepsOf(project: Project, mesh: MeshState): readonly Step[] {
         .find((host) => hosts.map(placeIn).includes(host));
       if (other === app || taken === undefined) continue;
       if (project.has(other)) givers.push(other);
-      else faults.push(`${app} wants ${taken}, a host of ${other}, which is not in the file`);
+      else
+        faults.push(
+          `${app} claims ${taken}, which belongs to ${other}, an app that is not in the file`,
+        );
     }
     waitsFor.set(app, [...after, ...givers]);
   }
   if (faults.length > 0) throw projectError('The project cannot be applied', faults);
-  const order = startOrder(waitsFor, 'Free the host that changes its app by an apply of its own');
+  const order = startOrder(waitsFor, 'Release the moving host in a separate apply first');
   return [...project]
     .map(([app, said]) => withMovingHosts(stepOf(app, said, mesh), project, mesh))
     .toSorted((one, other) => order.indexOf(one.app) - order.indexOf(other.app));
@@ -90,7 +93,7 @@ function* faultsOf(app: string, said: ProjectApp, mesh: MeshState): Generator<st
     if (!secrets.includes(name)) yield `${app} needs ${name} (mesh secret set ${app} ${name})`;
   for (const name of secrets)
     if (Object.hasOwn(said.env, name))
-      yield `${name} of ${app} is a secret, and the file has it in env (mesh env rm ${app} ${name})`;
+      yield `${name} is a secret of ${app}, but the file sets it in env (mesh env rm ${app} ${name})`;
   if (manifest === undefined) return;
   for (const name of Object.keys(said.processes ?? {}))
     if (!Object.hasOwn(manifest.processes ?? {}, name)) yield `${app} has no process ${name}`;

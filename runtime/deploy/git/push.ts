@@ -57,9 +57,9 @@ export async function receivePush(options: Push, deploy: Deploy): Promise<void> 
   const deployed = await branchOf(repository);
   if (isGone || ref !== `refs/heads/${deployed}`) {
     if (isGone) return;
-    note(options, `${branch} is kept, and not deployed: only ${deployed} is.`);
+    note(options, `${branch} was stored but not deployed: only ${deployed} is deployed.`);
     if (await isUnborn(repository))
-      note(options, `Deploy it by: git push REMOTE ${branch}:${deployed}`);
+      note(options, `To deploy it: git push REMOTE ${branch}:${deployed}`);
     return;
   }
   const lock = await turnOf(options, repository);
@@ -85,7 +85,7 @@ async function turnOf(options: ProgressOptions, repository: string) {
   for (let isFirst = true; ; isFirst = false) {
     const lock = tryLock(join(repository, 'mesh-deploy.lock'));
     if (lock !== undefined) return lock;
-    if (isFirst) note(options, 'Another push is being deployed; this one waits for it.');
+    if (isFirst) note(options, 'Waiting for another push to finish deploying.');
     if (performance.now() > deadline)
       throw deployError('MESH_ERR_CLI_TIMED_OUT', 'Another push is still being deployed.');
     await pause(TURN_POLL_MS);
@@ -107,8 +107,8 @@ async function refuseOvertaken(repository: string, ref: string, old: string): Pr
     else await pause(TURN_POLL_MS);
   }
   if ((await present()) === old) return;
-  throw deployError('MESH_ERR_CLI_INPUT', 'Somebody else has pushed to this branch meanwhile.', {
-    hint: 'Take it in and push again: git pull --rebase',
+  throw deployError('MESH_ERR_CLI_INPUT', 'Someone else pushed to this branch in the meantime.', {
+    hint: 'Pull their changes and push again: git pull --rebase',
   });
 }
 
@@ -148,7 +148,7 @@ function asPushed(error: unknown, folder: string): unknown {
   const text = JSON.stringify(error.toJSON())
     .replaceAll(`cd ${shellWord(folder)} && `, '')
     .replaceAll(`${folder}/`, '');
-  return CodedError.fromJSON(JSON.parse(text.replaceAll(folder, 'what was pushed')));
+  return CodedError.fromJSON(JSON.parse(text.replaceAll(folder, 'the pushed code')));
 }
 
 async function isKnown(home: string, app: string): Promise<boolean> {
@@ -173,7 +173,7 @@ async function unpack(repository: string, commit: string, folder: string): Promi
   if ((await ends).every(([status]) => status === 0)) return;
   throw deployError('MESH_ERR_CLI_OUTPUT', 'The files of the commit could not be written.', {
     cause: new Error(Buffer.concat(said).toString('utf8').trim()),
-    hint: 'Look whether the disk of that machine is full (df -h), and push again.',
+    hint: 'Check whether the disk on the server is full (df -h), then push again.',
   });
 }
 
@@ -191,7 +191,7 @@ async function refuseSubmodules(repository: string, commit: string): Promise<voi
   if (modules.length === 0) return;
   throw deployError(
     'MESH_ERR_CLI_INPUT',
-    `A push does not bring the files of submodules: ${namesText(modules)}.`,
+    `A push does not include the files of submodules: ${namesText(modules)}.`,
     { hint: FROM_A_CLONE },
   );
 }
@@ -201,7 +201,7 @@ function refusePointers(folder: string): void {
   if (pointers.length === 0) return;
   throw deployError(
     'MESH_ERR_CLI_INPUT',
-    `A push does not bring the files that Git LFS keeps elsewhere: ${namesText(pointers)}.`,
+    `A push does not include files stored in Git LFS: ${namesText(pointers)}.`,
     { hint: FROM_A_CLONE },
   );
 }
@@ -212,5 +212,5 @@ const OF_MACHINE = /(?:^|\/)\.?venv\/bin\/python[\d.]*$/;
 function leaveOutOuter(options: ProgressOptions, folder: string): void {
   const removed = removeOuter(folder).filter((name) => !OF_MACHINE.test(name));
   if (removed.length > 0)
-    note(options, `Left out, as they lead out of what was pushed: ${namesText(removed)}.`);
+    note(options, `Skipped because they point outside the pushed code: ${namesText(removed)}.`);
 }

@@ -46,7 +46,7 @@ export function appOfRepository(path: string): string | undefined {
 export function gitProgram(): string {
   const program = programOnPath('git');
   if (program !== null) return program;
-  throw processError('MESH_ERR_PROCESS_PROGRAM_MISSING', 'There is no program `git` here.', {
+  throw processError('MESH_ERR_PROCESS_PROGRAM_MISSING', '`git` is not installed on this server.', {
     hint: 'Install it: apt-get install git',
   });
 }
@@ -87,8 +87,7 @@ export async function openRepository(
   app: string,
   { branch, ...settings }: RepositoryOptions = {},
 ): Promise<string> {
-  if (!isName(app))
-    throw deployError('MESH_ERR_CLI_USAGE', `"${app}" cannot be the name of an app.`);
+  if (!isName(app)) throw deployError('MESH_ERR_CLI_USAGE', `"${app}" is not a valid app name.`);
   ensureHome(home);
   mkdirSync(folderOf(home), { recursive: true, mode: 0o700 });
   const repository = repositoryOf(home, app);
@@ -96,7 +95,7 @@ export async function openRepository(
     branch !== undefined &&
     (await gitMaybe(home, 'check-ref-format', '--branch', branch)) === undefined
   )
-    throw deployError('MESH_ERR_CLI_USAGE', `"${branch}" cannot be the name of a branch.`);
+    throw deployError('MESH_ERR_CLI_USAGE', `"${branch}" is not a valid branch name.`);
   const isNew = !existsSync(join(repository, 'HEAD'));
   if (isNew) await git(home, 'init', '--quiet', '--bare', repository);
   chmodSync(repository, 0o700);
@@ -117,7 +116,7 @@ export async function openRepository(
 export function removeRepository(home: string, app: string): void {
   const repository = repositoryOf(home, app);
   if (!isName(app) || !existsSync(repository))
-    throw deployError('MESH_ERR_CLI_USAGE', `There is no repository of an app "${app}".`, {
+    throw deployError('MESH_ERR_CLI_USAGE', `There is no repository for the app "${app}".`, {
       hint: 'List them with `mesh git ls`.',
     });
   rmSync(repository, { recursive: true });
