@@ -1,13 +1,13 @@
 import type { AppStatus, MeshAddresses } from './mesh-status.ts';
 
-/** Where people reach an app that speaks HTTP. */
+/** The URL at which users reach an HTTP app. */
 export interface AppAddress {
   readonly url: string;
-  /** Its certificate is ordered, and did not come yet. */
+  /** True if the certificate has been requested but not yet issued. */
   readonly isOrdered: boolean;
 }
 
-/** At a host of its own, or else below `localhost`. */
+/** Returns the URL of the app's own host, or else of `APP.localhost`. */
 export function appAddress(
   { edgeUrl, httpPort, httpsPort }: MeshAddresses,
   { app, plan, certificates = [] }: Pick<AppStatus, 'app' | 'plan' | 'certificates'>,

@@ -1,4 +1,7 @@
-/** Where data of apps lies: beside the folders of instances, so that no way up from it leads to keys. */
+/**
+ * Locates app data. It is stored next to the instance folders, so that none of its parent
+ * directories contains keys.
+ */
 import { randomBytes } from 'node:crypto';
 import {
   existsSync,
@@ -16,15 +19,21 @@ import { dataError } from './data/errors.ts';
 
 type Paths = Pick<HomePaths, 'data' | 'instances'>;
 
-/** The link to the new place until it is `data`. With it, a move that was cut short is completed. */
+/**
+ * The symlink to the new location, before it is renamed to `data`. It lets an interrupted move be
+ * completed.
+ */
 const nextOf = (data: string): string => `${data}.next`;
 const isThere = (path: string): boolean => lstatSync(path, { throwIfNoEntry: false }) !== undefined;
 
-/** Whether `data` is a link to a folder outside of the state folder. */
+/** True if `data` is a symlink to a folder outside the state directory. */
 export const isDataOutside = ({ data }: Pick<HomePaths, 'data'>): boolean =>
   lstatSync(data, { throwIfNoEntry: false })?.isSymbolicLink() === true;
 
-/** Makes the folder for the data of all apps where there has been none. MESH_ERR_DATA_MISSING where it is gone. */
+/**
+ * Creates the data directory on first use. Throws MESH_ERR_DATA_MISSING if it existed before and is
+ * gone.
+ */
 export function ensureDataFolder(paths: Paths): void {
   const { data } = paths;
   if (!existsSync(data) && isDataOutside(paths))
@@ -38,14 +47,16 @@ export function ensureDataFolder(paths: Paths): void {
   renewDataFolder(paths);
 }
 
-/** The same for who brings data back or gives it up: one that is gone is made anew. */
+/**
+ * Like `ensureDataFolder`, but recreates a missing directory. Used when data is restored or reset.
+ */
 export function renewDataFolder(paths: Paths): void {
   if (!existsSync(paths.data)) place(paths);
 }
 
 /**
- * Moves data that an earlier release put into the state folder. No app may run that uses it.
- * Data stays in the state folder if it cannot be renamed.
+ * Moves data that an earlier release stored in the state directory. No app that uses the data may
+ * be running. The data stays where it is if it cannot be renamed.
  */
 export function moveDataOutside(paths: Paths): void {
   const { data } = paths;
@@ -64,7 +75,8 @@ function place(paths: Paths): void {
       mkdirSync(data, { recursive: true, mode: 0o700 });
       return;
     }
-    // A name of its own: a new state folder at the same path does not find the data of the last one.
+    // Use a unique name, so that a new state directory at the same path does not pick up the old
+    // data.
     symlinkSync(join(instances, `@data-${randomBytes(8).toString('hex')}`), next);
   }
   const target = readlinkSync(next);
@@ -73,7 +85,7 @@ function place(paths: Paths): void {
     if (existsSync(data)) renameSync(data, target);
     else mkdirSync(target, { recursive: true, mode: 0o711 });
   } catch (error) {
-    // Such as the mount point of a disk: it is used where it is.
+    // The folder cannot be renamed, for example because it is a mount point, so use it in place.
     if (!existsSync(data)) throw error;
     rmSync(next);
     return;
@@ -82,8 +94,8 @@ function place(paths: Paths): void {
 }
 
 /**
- * Whether the folder of instances lasts as long as the state folder. In a container often only the latter
- * is on a volume, and temporary folders are emptied.
+ * True if the instances folder is as durable as the state directory. In a container, often only the
+ * state directory is on a volume, and temporary folders get cleared.
  */
 function isLasting({ data, instances }: Paths): boolean {
   if (/^\/(var\/)?tmp\//.test(instances)) return false;

@@ -34,18 +34,21 @@ import { ReportPublisher } from './report-publisher.ts';
 
 const LEASE_SECONDS = 10;
 const BEAT_MS = 2_500;
-/** How long a decision waits for an answer. */
+/** How long a decision waits for a response from etcd. */
 const DECISION_TIMEOUT_MS = 5_000;
-/** How long it is tried for while others decide first. */
+/** How long a decision is retried while other writers keep winning. */
 const CONTENTION_TIMEOUT_MS = 25_000;
 const RECONNECT_MS = 250;
-/** An etcd that was not started by a mesh allows 128 operations in a transaction. */
+/** An external etcd allows 128 operations per transaction by default. */
 const BATCH = 100;
 
-/** A deployment makes each machine report a few times within a second, and all of them hear of it. */
+/**
+ * The batching window for slot reports. During a deployment, every server reports several times a
+ * second to all others.
+ */
 const GATHER_MS = 20;
 
-/** What a machine says of its slots: `/mesh/ID/reported/MACHINE/slotReports/…`. */
+/** Matches a server's slot reports: `/mesh/ID/reported/MACHINE/slotReports/…`. */
 const isSlotReport = ({ key }: EtcdChange): boolean => {
   const [, , , kind, , table = ''] = key.split('/');
   return kind === 'reported' && table === 'slotReports';
@@ -53,20 +56,20 @@ const isSlotReport = ({ key }: EtcdChange): boolean => {
 
 export interface EtcdAgreementOptions {
   readonly etcd: EtcdClient;
-  /** Of all keys, without a slash at its end. */
+  /** The prefix of all keys, without a trailing slash. */
   readonly prefix: string;
   readonly machine: string;
-  /** The nodes of this machine. */
+  /** The agents on this server. */
   readonly nodes: readonly string[];
-  /** What the others are to know of this machine. */
+  /** The information that this server publishes about itself. */
   readonly about: string;
-  /** Called once when contact is lost, and once when it is back. */
+  /** Called once when contact with etcd is lost, and once when it is restored. */
   readonly onContact: (error?: unknown) => void;
-  /** Called once for each key that somebody else has written or deleted. */
+  /** Called once for each key that was written or deleted from outside the mesh. */
   readonly onForeign?: (key: string) => void;
 }
 
-/** The control plane of several machines; `contact` resolves when it has been read. */
+/** The multi-server control plane. `contact` resolves after the first full read. */
 export class EtcdControlPlane {
   readonly #options: EtcdAgreementOptions;
   readonly #etcd: EtcdClient;
@@ -76,18 +79,24 @@ export class EtcdControlPlane {
   readonly #reports: ReportPublisher;
   readonly #contact = Promise.withResolvers<void>();
   #replica!: Replica;
-  /** Once it is closed: connections are still passed on while another runtime takes over. */
+  /**
+   * The agent-to-server map saved on close, because connections are still forwarded while another
+   * runtime takes over.
+   */
   #lastNodes: ReadonlyMap<string, string> | undefined;
   #onChange: (what: 'reports' | 'all') => void = () => {};
   #gathered: EtcdChange[] = [];
   #gathering: NodeJS.Timeout | undefined;
-  /** Revision of the last write of what is wanted that the replica has; undefined before the first contact. */
+  /**
+   * The revision of the last desired-state write that the replica has. Undefined before first
+   * contact.
+   */
   #fence: number | undefined;
-  /** Revision of this machine's own last write of it. */
+  /** The revision of this server's own last desired-state write. */
   #last = 0;
   #lease: string | undefined;
   #isAway = false;
-  /** What was decided could not be stored here, as on a full disk. */
+  /** True if a decision could not be stored locally, for example because the disk is full. */
   #isBehind = false;
   readonly #foreign: ForeignChanges;
   readonly #inTurn = serialize();
@@ -105,12 +114,13 @@ export class EtcdControlPlane {
       fence: `/mesh/fences${options.prefix}/${options.machine}`,
       reported: () => this.#replica.reported(options.nodes),
       lease: () => (this.#closing.signal.aborted ? undefined : this.#lease),
-      // An etcd that is full still renews leases, and the client knows that it is full.
+      // A full etcd still renews leases, so this is not a loss of contact. The client tracks the
+      // condition.
       onFailure: (error) => (isFull(error) ? undefined : this.#lostContact(error)),
     });
   }
 
-  /** Begins to follow; `onChange` is called after each change that others made. */
+  /** Starts replicating. `onChange` is called after each change made by another server. */
   start(db: Database, onChange: (what: 'reports' | 'all') => void): void {
     this.#replica = new Replica(db, this.#options.nodes);
     this.#onChange = onChange;
@@ -122,12 +132,12 @@ export class EtcdControlPlane {
     return this.#contact.promise;
   }
 
-  /** The machine of a node; the first node of each has its name. */
+  /** Returns the server that an agent runs on. A server's first agent has the server's name. */
   machineOf(node: string): string {
     return (this.#lastNodes ? this.#lastNodes.get(node) : this.#replica.machineOf(node)) ?? node;
   }
 
-  /** Whether this machine carries out deployments and replaces lost machines. */
+  /** True if this server runs deployments and replaces lost servers. */
   get isLeading(): boolean {
     return this.neighbours.isLeading;
   }
@@ -137,8 +147,8 @@ export class EtcdControlPlane {
   }
 
   /**
-   * Runs `work` on the newest state and makes its changes everybody's; it may run several times. What it
-   * throws is thrown. MESH_ERR_FABRIC_UNAVAILABLE when no majority answers.
+   * Runs `work` on the latest state and commits its changes to etcd. `work` may run several times,
+   * and its errors propagate. Rejects with MESH_ERR_FABRIC_UNAVAILABLE if there is no quorum.
    */
   decide<Result>(work: (db: Database) => Result): Promise<Result> {
     return this.#inTurn(() => this.#decide(work));
@@ -150,12 +160,16 @@ export class EtcdControlPlane {
     const fence = `${prefix}/wanted/fence`;
     const beganMs = performance.now();
     let deadlineMs = beganMs + DECISION_TIMEOUT_MS;
-    /** By the id that each leaves in `last`: a request without an answer may have been done, or be sent twice. */
+    /**
+     * Results by the ID that each attempt writes to `last`. A request without a response may still
+     * have been applied, or may be sent twice.
+     */
     const tried = new Map<string, Result>();
     let failure: unknown = 'there has been no contact yet';
     let failures = 0;
     while (performance.now() < deadlineMs) {
-      // Who was only overtaken knows the newest state, and waits for nothing: else the same ones win again.
+      // Back off only after errors. A writer that lost a race already has the latest state, and
+      // waiting would let the same writers win again.
       if (failures > 0) await pause(Math.random() * Math.min(500, 20 * 2 ** failures));
       this.#closing.signal.throwIfAborted();
       if (this.#fence === undefined) {
@@ -209,7 +223,10 @@ export class EtcdControlPlane {
     throw unavailable(failure, ` within ${DECISION_TIMEOUT_MS / 1000} s`);
   }
 
-  /** What was written at `revision`, unless the watch has brought it, or more, before. */
+  /**
+   * Applies the changes written at `revision`, unless the watch has already delivered that revision
+   * or a later one.
+   */
   #take(revision: number, changes: readonly RowChange[]): void {
     if ((this.#fence ?? 0) >= revision) return;
     this.#replica.apply(changes);
@@ -232,7 +249,7 @@ export class EtcdControlPlane {
     this.#onChange('all');
   }
 
-  /** This machine's endpoints or slot reports have changed in the local file. */
+  /** Publishes this server's endpoints and slot reports after they changed in the local file. */
   reported(): void {
     if (this.#fence !== undefined) void this.#reports.publish();
   }
@@ -259,7 +276,7 @@ export class EtcdControlPlane {
       this.#lease = lease;
       this.#reports.forget();
     }
-    // The others may have given its slots away meanwhile.
+    // Catch up first, because other servers may have reassigned this server's slots.
     if (!this.standing.isGood) await this.decide(() => {});
     this.standing.renew(askedMs + LEASE_SECONDS * 1_000);
     if (this.#isAway) {
@@ -271,7 +288,10 @@ export class EtcdControlPlane {
     await this.#lead();
   }
 
-  /** Leading saves work and is no lock: what two of them decide is compared with `wanted/fence`. */
+  /**
+   * Leadership only avoids duplicate work and is not a lock. Decisions by two leaders are still
+   * serialized by `wanted/fence`.
+   */
   async #lead(): Promise<void> {
     const { prefix, machine } = this.#options;
     if (this.#fence === undefined || this.#lease === undefined) return;
@@ -293,7 +313,7 @@ export class EtcdControlPlane {
     return this.#isAway ? [] : this.neighbours.lost();
   }
 
-  /** Reads everything, then each change, for as long as one member answers. */
+  /** Reads the full state and then watches for changes, reconnecting until closed. */
   async #follow(): Promise<void> {
     const { prefix } = this.#options;
     const { signal } = this.#closing;
@@ -303,13 +323,13 @@ export class EtcdControlPlane {
       try {
         const known = this.#fence ?? 0;
         const { revision, records } = await this.#etcd.read(`${prefix}/`);
-        // An etcd that was made anew counts from the beginning.
+        // A recreated etcd starts its revisions from the beginning.
         if (revision < known) this.#fence = undefined;
         await this.#begin(records);
         for await (const changes of this.#etcd.watch(`${prefix}/`, revision + 1, both))
           this.#gather(changes);
       } catch (error) {
-        // A watch that ends is begun anew; a failure of the network is known by a call that fails.
+        // A watch that closes is restarted. Network failures are detected by the other calls.
         if (!(error instanceof EtcdError) && !both.aborted) this.#fellBehind(error);
       }
       await this.#pause(RECONNECT_MS);
@@ -322,12 +342,14 @@ export class EtcdControlPlane {
     this.#foreign.report(this.#etcd.foreign.keys());
     const isNew = !records.some(({ key }) => key === fence);
     if (isNew) {
-      // The first machine brings what it had while it was alone. Nobody reads it before there is a fence.
+      // The first server uploads its single-server state. No one reads that state until the fence
+      // exists.
       const from = `${prefix}/wanted/`;
       const found = records.filter(({ key }) => key.startsWith(from));
       const before = new Map(found.map(({ key, value }) => [key.slice(from.length), value]));
       const own = this.#replica.wanted();
-      // One that has nothing comes to others whose fence somebody has deleted.
+      // A server with no state is joining a mesh whose fence was deleted, so it must not erase
+      // anything.
       const changes = own.size === 0 ? [] : differenceOf(before, own);
       const write = changes.map(({ key, value }) => ({ key: from + key, value }));
       for (let at = 0; at < write.length; at += BATCH)
@@ -362,7 +384,10 @@ export class EtcdControlPlane {
     this.#contact.resolve();
   }
 
-  /** Keeps slot reports for a moment, to apply them together; other changes take them along, in order. */
+  /**
+   * Buffers slot reports briefly to apply them in a batch. Any other change flushes the buffer,
+   * preserving order.
+   */
   #gather(changes: readonly EtcdChange[]): void {
     const end = (isUrgent: boolean): void => {
       try {
@@ -405,7 +430,7 @@ export class EtcdControlPlane {
         else if (owner === machine && value === null) this.#reports.lose(rest.join('/'));
       } else if (value === null) {
         this.neighbours.records.delete(name);
-        // It is alive, whoever has deleted that.
+        // This server is alive even though someone deleted its key, so register again.
         if (name === `here/${machine}`) this.#lease = undefined;
       } else this.neighbours.records.set(name, value);
     }
@@ -421,11 +446,11 @@ export class EtcdControlPlane {
   }
 
   async #pause(ms: number): Promise<void> {
-    // Closing ends the pause, which is all that it can be rejected for.
+    // The pause only rejects when the control plane is closed.
     await pause(ms, undefined, { signal: this.#closing.signal }).catch(() => {});
   }
 
-  /** Another machine has to lead then. */
+  /** Marks the replica as stale, so that this server gives up leadership. */
   #fellBehind(error: unknown): void {
     this.#isBehind = true;
     this.#lostContact(error);
@@ -433,7 +458,7 @@ export class EtcdControlPlane {
 
   #lostContact(error: unknown): void {
     if (this.#closing.signal.aborted) return;
-    // The connection of the watch may be as dead, and would not say so.
+    // The watch connection may be dead too, and would not report it.
     this.#watch.abort();
     if (this.#isAway) return;
     this.#isAway = true;
@@ -441,7 +466,7 @@ export class EtcdControlPlane {
     this.#options.onContact(error);
   }
 
-  /** Lets the others know what was reported last; the lease stays, for a process that comes next. */
+  /** Publishes the latest reports and closes. The lease is kept for the next process. */
   async close(): Promise<void> {
     if (this.#closing.signal.aborted) return;
     this.standing.close();
@@ -455,7 +480,8 @@ export class EtcdControlPlane {
     try {
       this.#lastNodes = this.#replica.machinesOfNodes();
     } catch {
-      // The file cannot be read, and must be closed all the same. First nodes have the name of their machine.
+      // The file is unreadable but must still be closed. `machineOf` falls back to the agent's
+      // name.
       this.#lastNodes = new Map();
     }
   }
@@ -463,7 +489,7 @@ export class EtcdControlPlane {
 
 const isFull = (error: unknown): boolean => error instanceof EtcdError && error.isFull;
 
-/** MESH_ERR_FABRIC_UNAVAILABLE, for a failure of etcd. */
+/** Converts an etcd failure to MESH_ERR_FABRIC_UNAVAILABLE. */
 export function unavailable(cause: unknown, within = ''): Error {
   const said = errorMessage(cause);
   const [found, hint] = isFull(cause)
@@ -476,7 +502,7 @@ export function unavailable(cause: unknown, within = ''): Error {
   return fabricError('MESH_ERR_FABRIC_UNAVAILABLE', message, { cause, hint });
 }
 
-/** A refusal that nothing newer contradicts. */
+/** Wraps an error thrown by `work` on state that is confirmed to be current. */
 class Refused extends Error {
   constructor(cause: unknown) {
     super('refused', { cause });

@@ -1,4 +1,7 @@
-/** What callers may hand to the control plane. Unknown fields are refused: they would be lost. */
+/**
+ * Schemas for control plane arguments. Unknown fields are rejected, because they would be silently
+ * lost.
+ */
 import { z } from 'zod';
 import { isDigest, isName, type Digest } from '../../../machines/kernel/ids.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
@@ -18,11 +21,11 @@ import type {
 } from '../../../machines/workload/plan.ts';
 import { ENDPOINTS_MAX, SLOTS_PER_APP_MAX } from './limits.ts';
 
-/** A tail and a message may be of any length where they come from; more than this helps nobody. */
+/** Messages and log tails can be any length, so they are truncated to a useful size. */
 const MESSAGE_CHARACTERS_MAX = 10_000;
 const LOG_LINES_MAX = 20;
 const LOG_LINE_CHARACTERS_MAX = 1_000;
-/** Sums over all slots stay exact integers. */
+/** Keeps sums over all slots within the safe integer range. */
 const AMOUNT_MAX = 1_000_000_000;
 
 export const nameSchema = z.string().refine(isName, 'must be a lower-case DNS label');
@@ -30,7 +33,7 @@ const digestSchema = z.custom<Digest>(
   (value) => typeof value === 'string' && isDigest(value),
   'must be 64 lower-case hex digits',
 );
-/** It names a folder, too. */
+/** An instance ID is also used as a folder name. */
 export const instanceSchema = z.string().regex(/^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$/);
 const text = z.string().min(1).max(1_000);
 const amount = z.int().min(0).max(AMOUNT_MAX);
@@ -45,7 +48,10 @@ const limits = z.strictObject({ maxInstances: amount, cpuMilli: amount, memoryMb
 
 export const budgetSchema: z.ZodType<Budget> = limits.extend({ app: nameSchema });
 
-/** Labels with a dot between them, the first one possibly `*`. Browsers resolve `localhost` themselves. */
+/**
+ * Dot-separated labels, the first of which may be `*`. `localhost` is excluded because browsers
+ * resolve it themselves.
+ */
 const HOST =
   /^(?:\*\.)?(?:[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?\.)+[a-z](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
 const HOSTS_MAX = 64;
@@ -62,13 +68,16 @@ export const hostClaimSchema: z.ZodType<HostClaim> = z.strictObject({
   path: z
     .string()
     .max(255)
-    // Clients resolve `.` and `..` before they ask.
+    // Clients resolve `.` and `..` before they send a request.
     .regex(/^\/(?:(?!\.{1,2}(?:\/|$))[\w.~-]+(?:\/(?=[^/])|$))*$/, 'is not a path such as /api'),
   port: z.string().refine(isName, 'does not begin with the name of a port').exactOptional(),
 });
 
 const VARIABLES_MAX = 256;
-/** Linux starts no program with a longer one (MAX_ARG_STRLEN, with its name). A sealed secret is a third longer. */
+/**
+ * Linux cannot start a program with a longer variable (MAX_ARG_STRLEN, including the name). An
+ * encrypted secret is a third longer than its value.
+ */
 const VALUE_CHARACTERS_MAX = 130_000;
 export const variables = z
   .record(
@@ -91,7 +100,7 @@ const configurationSchema: z.ZodType<Configuration> = z.strictObject({
   once: variables.exactOptional(),
 });
 
-/** Whole characters: half of one would not survive as UTF-8. */
+/** Truncates at a code point boundary, because half a surrogate pair cannot be encoded as UTF-8. */
 const cutTo = (characters: number) =>
   z.string().transform((value) =>
     Array.from(value.slice(0, 2 * characters))
@@ -99,7 +108,7 @@ const cutTo = (characters: number) =>
       .join(''),
   );
 
-/** Commits have messages of any length, and more than this is never shown. */
+/** Commit messages can be any length, so fields are truncated to what is displayed. */
 const originSchema: z.ZodType<Origin> = z.object({
   by: cutTo(100).exactOptional(),
   onBehalfOf: cutTo(100).exactOptional(),
@@ -180,7 +189,7 @@ export const permitSchema = z
   .strictObject({
     app: nameSchema,
     generation: generationSchema,
-    // An assignment or a report is a slot, too: what else it says is not looked at.
+    // Assignments and reports are accepted as slots. Their other fields are ignored.
     slots: z.array(z.object(slotFields)).max(SLOTS_PER_APP_MAX),
     permission: z.enum(['hold', 'launch', 'serve'] satisfies Permission[]),
   })
@@ -261,7 +270,7 @@ export const filterSchema = z.strictObject({
   node: nameSchema.exactOptional(),
 });
 
-/** The value as the schema gives it, or MESH_ERR_FABRIC_INVALID that names the first bad field. */
+/** Returns the parsed value, or throws MESH_ERR_FABRIC_INVALID with the first invalid field. */
 export function checked<Value>(attempt: string, schema: z.ZodType<Value>, value: unknown): Value {
   const result = schema.safeParse(value);
   if (result.success) return result.data;

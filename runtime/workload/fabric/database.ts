@@ -17,7 +17,10 @@ const CODES = {
 
 const CHANGED_ROWS = { INSERT: ['NEW'], UPDATE: ['OLD', 'NEW'], DELETE: ['OLD'] };
 
-/** The file of the fabric, which several processes may use. One that is damaged is renamed, and opening fails. */
+/**
+ * The control plane's database, which several processes may share. A corrupt file is renamed, and
+ * opening it fails.
+ */
 export class Database extends SqliteDatabase {
   readonly #upserts = new Map<string, string>();
   #isSyncing = true;
@@ -48,12 +51,15 @@ export class Database extends SqliteDatabase {
     return this.use(() => this.statement(sql).all(parameters)).map((row) => ({ ...row }) as Row);
   }
 
-  /** Gives the number of changed rows. */
+  /** Returns the number of changed rows. */
   run(sql: string, parameters: Parameters = {}): number {
     return this.use(() => Number(this.statement(sql).run(parameters).changes));
   }
 
-  /** Inserts or updates a row. Fields are columns: what is nested becomes JSON text, what is missing NULL. */
+  /**
+   * Inserts or updates a row. Each field is a column. Nested values are stored as JSON, and missing
+   * fields as NULL.
+   */
   put(table: string, record: object): void {
     const values = Object.entries(record).map(([field, value]) => [
       field,
@@ -73,21 +79,21 @@ export class Database extends SqliteDatabase {
     return sql;
   }
 
-  /** One transaction. When it returns it survives a loss of power, with all that was written before. */
+  /** Runs one transaction. Once it returns, this and all earlier writes survive a power loss. */
   write<Result>(work: () => Result, isSynced = true): Result {
-    // With a write-ahead log, NORMAL leaves out the sync of each commit and keeps their order.
+    // With a write-ahead log, NORMAL skips the sync on each commit but preserves commit order.
     if (isSynced !== this.#isSyncing)
       this.use(() => this.exec(`PRAGMA synchronous = ${isSynced ? 'FULL' : 'NORMAL'}`));
     this.#isSyncing = isSynced;
     return this.transaction(work);
   }
 
-  /** As `write`, but when it returns it survives the end of this process only. */
+  /** Like `write`, but the transaction is only guaranteed to survive a process crash. */
   writeUnsynced<Result>(work: () => Result): Result {
     return this.write(work, false);
   }
 
-  /** Several reads of one and the same state. */
+  /** Runs several reads against one consistent snapshot. */
   read<Result>(work: () => Result): Result {
     this.run('BEGIN');
     try {
@@ -97,7 +103,10 @@ export class Database extends SqliteDatabase {
     }
   }
 
-  /** Tells of each app whose rows in one of these tables this connection changes, also if that is rolled back. */
+  /**
+   * Calls `listener` for each app whose rows in these tables are changed by this connection, even
+   * if the change is rolled back.
+   */
   onAppChanged(tables: readonly string[], listener: (app: string) => void): void {
     this.use(() => {
       this.define('appChanged', listener);

@@ -1,9 +1,10 @@
 /**
- * The control plane in one SQLite file: write-ahead log, safe between processes. It validates calls and decides
- * what a plan does to the rows; `watches.ts` says who hears of it. A sync of the disk holds the main
- * thread for milliseconds, so only what is wanted and what came of it is synced (`#decide`), with all that was
- * written before; the rest is not. Where there are several machines, `agreement` decides with them, and this
- * file is a replica.
+ * The control plane, stored in one SQLite file in WAL mode and safe to share between processes.
+ * This module validates calls and applies plans to the rows, and `watches.ts` notifies listeners.
+ *
+ * A disk sync blocks the main thread for milliseconds, so only the desired state and deployment
+ * outcomes are synced (`#decide`), along with all earlier writes. With multiple servers, decisions
+ * go through `agreement` and this file is a replica.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { AppView, Fabric, Unsubscribe } from '../../../actors/workload/ports/fabric.ts';
@@ -49,16 +50,19 @@ import type { DeploymentRow, PlanRow } from './records.ts';
 import { TOPICS, Watches, type Topic } from './watches.ts';
 
 export interface FabricOptions {
-  /** The file, made where it is missing; its folder must exist. `:memory:` for one that is lost. */
+  /**
+   * The database file, created if missing. Its folder must exist. Use `:memory:` for a temporary
+   * database.
+   */
   readonly path: string;
   readonly clock: Clock;
-  /** The machine whose nodes register here. Default: that of a mesh on one machine. */
+  /** The server whose agents register here. Default: the name used by a single-server mesh. */
   readonly machine?: string;
-  /** How other machines take part. Default: there are none. */
+  /** The link to other servers. Default: none. */
   readonly agreement?: EtcdControlPlane;
   /**
-   * Is given what a watch's listener threw, and what went wrong while looking for the commits of
-   * other processes. Default: a warning of the process.
+   * Receives errors thrown by watch listeners or while polling for other processes' commits.
+   * Default: emits a process warning.
    */
   readonly onListenerError?: (error: unknown) => void;
 }
@@ -72,10 +76,10 @@ export const createFabric = (options: FabricOptions): Fabric => new SqliteFabric
 const warn = (error: unknown): void =>
   process.emitWarning(error instanceof Error ? error : String(error));
 
-/** What a change of plans, nodes or slots may show in. */
+/** The topics affected by a change to plans, agents or slots. */
 const PLACING: readonly Topic[] = ['plans', 'apps', 'assignments'];
 
-/** All that `viewOf` reads. */
+/** The tables that `viewOf` reads. */
 const TABLES_OF_VIEW = ['plans', 'configurations', 'deployments', 'slots', 'slotReports'];
 
 function viewOf(db: Database, app: string): AppView | null {
@@ -241,7 +245,10 @@ class SqliteFabric implements Fabric {
     this.#forgetReports([name]);
   };
 
-  /** A replica keeps those of an own node that is removed, as the others may only have taken it for lost. */
+  /**
+   * Deletes the reports of removed local agents. The replica keeps them, because other servers may
+   * have wrongly considered the agent lost.
+   */
   #forgetReports(nodes: readonly string[]): void {
     if (this.#agreement === undefined || nodes.length === 0) return;
     this.#report(TOPICS, (db) => {
@@ -389,7 +396,7 @@ class SqliteFabric implements Fabric {
     return work(db, checked('Looking up an app', schema.nameSchema, app));
   }
 
-  /** What is wanted; it survives a loss of power. */
+  /** Writes desired state, which survives a power loss. */
   async #decide<Result>(topics: readonly Topic[], work: (db: Database) => Result): Promise<Result> {
     const db = this.#open();
     if (this.#agreement) return this.#agreement.decide(work);
@@ -398,7 +405,7 @@ class SqliteFabric implements Fabric {
     return result;
   }
 
-  /** As `#decide`, for what a loss of power ends anyway: nodes and permissions. */
+  /** Like `#decide`, for state that a power loss invalidates anyway: agents and permissions. */
   async #decideLive<Result>(
     topics: readonly Topic[],
     work: (db: Database) => Result,
@@ -406,7 +413,7 @@ class SqliteFabric implements Fabric {
     return this.#agreement ? this.#decide(topics, work) : this.#report(topics, work);
   }
 
-  /** What is so on this machine, whether or not another one can be told. */
+  /** Writes this server's observed state, even if other servers are unreachable. */
   #report<Result>(topics: readonly Topic[], work: (db: Database) => Result): Result {
     const db = this.#open();
     const result = db.writeUnsynced(() => work(db));
@@ -427,8 +434,8 @@ class SqliteFabric implements Fabric {
 }
 
 /**
- * Which nodes are alive, by this process's monotonic clock: neither a wall clock that is set nor that of
- * another machine takes part. Nothing is written, so a full disk ends no lease.
+ * Tracks which agents are alive, using this process's monotonic clock, so wall clock changes and
+ * other servers' clocks have no effect. Nothing is written, so a full disk cannot expire a lease.
  */
 class Leases {
   readonly #clock: Clock;
@@ -450,8 +457,8 @@ class Leases {
   }
 
   /**
-   * Those of `nodes` whose lease has ended. A process that stood still since the last call did not see
-   * who renewed: all leases begin anew.
+   * Returns the agents whose lease has expired. If this process stalled since the last call, it
+   * missed renewals, so all leases restart.
    */
   ended(nodes: readonly string[]): string[] {
     const nowMs = this.#clock.monotonicNow();
@@ -464,10 +471,10 @@ class Leases {
   }
 }
 
-// What publishing, ending, stopping and placing anew do to the rows; every function runs within its
-// caller's transaction.
+// Row updates for publishing, ending, stopping and placement. Each function runs in its caller's
+// transaction.
 
-/** What slots may do while their deployment is pending; the rollout opens them further. */
+/** The initial permission of slots in a pending deployment. The rollout raises it later. */
 const FIRST_PERMISSION: Readonly<Record<Strategy, Permission>> = {
   blue_green: 'launch',
   stop_first: 'hold',
@@ -481,7 +488,7 @@ const processRows = (db: Database, app: string): PlanRow[] =>
 const settingsNow = (db: Database, app: string): Configuration | undefined =>
   rows.configurationRow(db, app, rows.planRow(db, app)?.restart ?? 0);
 
-/** The same again. */
+/** Returns a request that republishes the plan unchanged. */
 function requestOf(plan: PlanRow): PlanRequest {
   const { app, digest, version, min, max, strategy, nutrients } = plan;
   return { app, digest, version, min, max, strategy, nutrients };
@@ -497,14 +504,20 @@ function deployedTogether(db: Database, app: string): DeploymentRow[] {
 
 const isPending = ({ outcome }: DeploymentRow): boolean => outcome === 'pending';
 
-/** A success counts only when all have one: until then it can be superseded or reverted. */
+/**
+ * Sets succeeded deployments back to pending. A success is final only when the whole group has
+ * succeeded, and can be superseded or reverted until then.
+ */
 function reopen(db: Database, together: readonly DeploymentRow[]): void {
   for (const one of together)
     if (one.outcome === 'succeeded')
       rows.putDeployment(db, { ...one, outcome: 'pending', endedAtMs: null });
 }
 
-/** An app with its processes; or one of them alone, unless they are being deployed together. */
+/**
+ * Publishes an app with its processes, or one of them alone unless they are currently being
+ * deployed together.
+ */
 function publishApp(db: Database, request: PlanRequest, nowMs: number): PlanRow {
   const { processes, ...own } = request;
   const app = (request.ties ?? rows.planRow(db, request.app)?.ties)?.partOf ?? request.app;
@@ -531,12 +544,13 @@ function publishApp(db: Database, request: PlanRequest, nowMs: number): PlanRow 
     if (budget) rows.putBudget(db, { ...budget, app: name });
     const known = rows.planRow(db, name);
     const now = settingsNow(db, name) ?? NO_SETTINGS;
-    // One that an earlier version has left behind has missed changes.
+    // A process left over from an earlier version has missed changes, so it takes the app's
+    // settings.
     const configuration =
       known?.digest === last?.digest && known ? followed(now, before, after) : after;
     const wanted = { ...shared, app: name, min, max, strategy };
     const isNew = !isDeepStrictEqual(configuration, now);
-    // Ties change with the package, and that comes with a list of processes.
+    // Ties change only with the package, and a new package comes with a list of processes.
     const tied = processes !== undefined &&
       (known === undefined || known.digest !== digest) && { ties };
     publish(db, { ...wanted, ...(isNew && { configuration }), ...tied }, nowMs, link);
@@ -551,7 +565,8 @@ function publish(db: Database, request: PlanRequest, nowMs: number, link?: Chang
   const last = rows.planRow(db, request.app);
   const wantedHosts = claimed ?? rows.pendingDeployment(db, request.app)?.hosts ?? null;
   refuseTakenHosts(db, request.app, claimed ?? [], takesHosts);
-  // An app that serves keeps its hosts until the deployment has succeeded, also those that this one takes.
+  // A serving app keeps its current hosts until the deployment succeeds. This includes hosts that
+  // this deployment takes from another app.
   const isKept = wantedHosts === null || rows.lastSucceeded(db, request.app) !== undefined;
   const isFree = (claim: HostClaim): boolean =>
     !rows.planRows(db).some(({ app, hosts }) => app !== request.app && hasPlace(hosts, claim));
@@ -612,7 +627,7 @@ function settingsThen(db: Database, app: string, generation: number) {
   return { generation, ...(settings && { settings }) };
 }
 
-/** A digest is of one commit, whoever deploys it again. */
+/** A digest keeps its commit, whoever redeploys it. */
 function originOf(db: Database, { app, digest }: PlanRow, origin?: Origin): Origin | null {
   if (origin?.commit !== undefined) return origin;
   const known = rows
@@ -623,7 +638,10 @@ function originOf(db: Database, { app, digest }: PlanRow, origin?: Origin): Orig
   return { ...origin, ...commit };
 }
 
-/** From the first deployment on, the data of an app is on one machine. */
+/**
+ * Pins an app's data to one server on its first deployment. Later, throws if that server is
+ * unreachable or the data is moving.
+ */
 function settleData(db: Database, plan: PlanRow, here: string): void {
   const nodes = rows.nodeRows(db);
   const home = rows.dataHome(db, dataNameOf(plan));
@@ -645,7 +663,7 @@ function settleData(db: Database, plan: PlanRow, here: string): void {
   );
 }
 
-/** A stopped app keeps what it claimed; `mesh rm` frees it. */
+/** A stopped app keeps its hosts until `mesh rm` releases them. */
 function refuseTakenHosts(
   db: Database,
   app: string,
@@ -669,14 +687,14 @@ function refuseTakenHosts(
 const hasPlace = (claims: readonly HostClaim[] | undefined, { host, path }: HostClaim): boolean =>
   claims?.some((one) => one.host === host && one.path === path) === true;
 
-/** In one step, so that each host has an app at every moment. */
+/** Transfers hosts atomically, so that each host always has an app. */
 function giveHosts(db: Database, plan: PlanRow, hosts: readonly HostClaim[]): void {
   const kept = (claims: readonly HostClaim[]) => claims.filter((one) => !hasPlace(hosts, one));
   for (const other of rows.planRows(db)) {
     const { app, hosts: theirs = [] } = other;
     if (app === plan.app || kept(theirs).length === theirs.length) continue;
     rows.putPlan(db, { ...other, hosts: kept(theirs) });
-    // Else it would get them back when one of its processes is deployed.
+    // Otherwise the other app would get the hosts back when one of its processes is deployed.
     const [newest] = rows.deploymentRows(db, app);
     if (newest?.hosts) rows.putDeployment(db, { ...newest, hosts: kept(newest.hosts) });
   }
@@ -743,7 +761,7 @@ function stop(
   if (!last)
     throw fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `Stopping ${app} found no plan of it.`);
   const together = deployedTogether(db, app);
-  // Else they would come back as different versions.
+  // Otherwise the app and its processes would restart with different versions.
   if (together.some(isPending)) reopen(db, together);
   for (const one of processRows(db, app))
     stop(db, { app: one.app, ...(origin && { origin }) }, nowMs);
@@ -755,7 +773,7 @@ function stop(
   return successor;
 }
 
-/** For the history: a plan that took effect at once. */
+/** Adds a history entry for a plan that took effect immediately. */
 function record(
   db: Database,
   plan: PlanRow,
@@ -767,7 +785,7 @@ function record(
   rows.putDeployment(db, { ...pendingFor(plan, about, nowMs), outcome, endedAtMs: nowMs });
 }
 
-/** An app that does not run, or is being deployed, has nothing to tell of it. */
+/** Records a data move in the history, unless the app is stopped or being deployed. */
 function recordMove(
   db: Database,
   { app, machine }: DataHome,
@@ -794,7 +812,10 @@ function changed(app: string, before: Configuration, change: ConfigurationChange
   };
 }
 
-/** A running app gets new instances, as by a deployment; another one has it from its next start on. */
+/**
+ * A running app gets new instances, as in a deployment. Otherwise the change applies at the next
+ * start.
+ */
 function configure(
   db: Database,
   app: string,
@@ -815,14 +836,14 @@ function configure(
     );
   if (last?.intent !== 'run') return keepSettings(db, app, configuration);
   const { origin } = change;
-  // Those of an earlier version wait to be stopped.
+  // Processes from an earlier version are waiting to be stopped.
   const current = running.filter(({ digest }) => digest === last.digest);
   const processes = current.length > 0 && { processes: current };
   const request = { ...requestOf(last), configuration, ...processes, ...(origin && { origin }) };
   return publishApp(db, request, nowMs);
 }
 
-/** For the next start. */
+/** Stores settings for the app's next start. */
 function keepSettings(db: Database, app: string, configuration: Configuration): null {
   const last = rows.planRow(db, app);
   const restart = last === undefined ? 0 : last.restartsIssued + 1;
@@ -846,7 +867,7 @@ function end(
 ): DeploymentRow | null {
   const { app, generation, outcome, reason } = ending;
   const plan = rows.planRow(db, app);
-  // A pending deployment is always that of the newest plan.
+  // A pending deployment always belongs to the newest plan.
   if (plan?.generation !== generation || !rows.pendingDeployment(db, app)) return null;
   const whole = plan.ties?.partOf ?? app;
   const together = deployedTogether(db, whole);
@@ -868,7 +889,10 @@ function end(
   return revert(db, plan, reason, nowMs);
 }
 
-/** When an app and its processes have succeeded: it gets its hosts, and processes that it has no more stop. */
+/**
+ * Once an app and its processes have succeeded, assigns its hosts and stops the processes it no
+ * longer has.
+ */
 function finish(db: Database, app: string, nowMs: number): void {
   const [plan, [newest]] = [rows.planRow(db, app), rows.deploymentRows(db, app)];
   if (plan === undefined || newest?.outcome !== 'succeeded') return;
@@ -893,10 +917,13 @@ function revert(
   return ended;
 }
 
-/** A plan that is no deployment of its own; where its room is gone it gets what there is. */
+/**
+ * Writes a plan without starting a deployment. If capacity has shrunk, the plan gets what is
+ * available.
+ */
 function putSuccessor(db: Database, plan: PlanRow, last: number, nowMs: number): PlanRow {
   rows.putPlan(db, { ...plan, generation: last + 1, publishedAtMs: nowMs });
-  // With the ties that belong to its settings.
+  // Read the row back to get the ties stored with its settings.
   const successor = rows.planRow(db, plan.app) as PlanRow;
   const room = readRoom(db);
   settleSlots(db, room, successor, room.place(successor).slots);
@@ -906,9 +933,9 @@ function putSuccessor(db: Database, plan: PlanRow, last: number, nowMs: number):
 }
 
 /**
- * Gives every app what it is short of and takes what no longer has a node, a budget or room. Apps
- * below their `min` come first. Slots that are kept keep their permission; during a deployment without a pause all
- * are kept that there were when it began, as others may not serve yet.
+ * Recomputes placement: adds missing slots, and removes slots that no longer have an agent, budget
+ * or capacity. Apps below their `min` go first. Kept slots keep their permission. During a
+ * blue/green deployment, all existing slots are kept, because new ones may not be serving yet.
  */
 function placeAnew(db: Database): void {
   const room = readRoom(db);
@@ -949,7 +976,7 @@ const NOTHING: Nutrients = { cpuMilli: 0, memoryMb: 0 };
 
 type Room = ReturnType<typeof readRoom>;
 
-/** What every node has and every app takes of it, read once and kept up to date while placing. */
+/** Reads each agent's capacity and usage once, and keeps them up to date during placement. */
 function readRoom(db: Database) {
   const nodes = rows.nodeRows(db);
   const names = new Set(nodes.map(({ node }) => node));
@@ -981,16 +1008,16 @@ function readRoom(db: Database) {
   return {
     plans,
     slotsOf,
-    /** Slots that there may still be, over all apps. */
+    /** The number of slots still available across all apps. */
     slotsFree: () => SLOTS_MAX - total,
     setSlots: (app: string, next: readonly Slot[]) => {
       account(app, -1);
       slots.set(app, [...next]);
       account(app, 1);
     },
-    /** Its node lives and is not drained. */
+    /** True if the slot's agent is alive and not drained. */
     mayStay: (plan: PlanRow, { node }: Slot) => names.has(node) && access.isOpen(plan, node),
-    /** Where the instances of that plan go; `isNew` where they are all replaced. */
+    /** Places the plan's instances. `isNew` means that all of them are being replaced. */
     place: (plan: PlanRow, isNew = false): Placement => {
       account(plan.app, -1);
       const withUse = nodes.map((node) => {
@@ -1013,14 +1040,17 @@ function readRoom(db: Database) {
       });
       return access.whileLeaving(plan, placement, current);
     },
-    /** It has fewer than `min` slots on living nodes. */
+    /** True if the app has fewer than `min` slots on live agents. */
     isShort: (plan: PlanRow) =>
       plan.intent === 'run' &&
       slotsOf(plan.app).filter(({ node }) => names.has(node)).length < plan.min,
   };
 }
 
-/** Which nodes an app may use: those with its data, or else those that are not drained. */
+/**
+ * Determines which agents an app may use: those on the server with its data, or else any that are
+ * not drained.
+ */
 function readAccess(db: Database, nodes: readonly NodeRecord[]) {
   const machineOf = new Map(nodes.map(({ node, machine }) => [node, machine]));
   const drained = new Set(rows.drainedMachines(db));
@@ -1033,7 +1063,7 @@ function readAccess(db: Database, nodes: readonly NodeRecord[]) {
       if (home === undefined) return !drained.has(machine);
       return home.next === null && home.machine === machine;
     },
-    /** `placement`, as far as it may be so before the instances on drained machines have gone. */
+    /** Adjusts `placement` for instances that are still leaving drained servers. */
     whileLeaving: (plan: PlanRow, placement: Placement, current: readonly Slot[]): Placement => {
       if (drained.size === 0 || homes.has(dataNameOf(plan)) || plan.intent === 'stop')
         return placement;
@@ -1045,7 +1075,7 @@ function readAccess(db: Database, nodes: readonly NodeRecord[]) {
   };
 }
 
-/** What a drained machine runs stays until all others serve. */
+/** Keeps instances on a drained server until all their replacements are serving. */
 function leaveLate(
   placement: Placement,
   leaving: readonly Slot[],
@@ -1057,14 +1087,20 @@ function leaveLate(
   return isReplaced ? placement : { ...placement, slots: [...placement.slots, ...leaving] };
 }
 
-/** Two must not run at once: while one ends on a drained machine, none begins elsewhere. */
+/**
+ * Starts no instance elsewhere while one is stopping on a drained server, because the two must not
+ * overlap.
+ */
 function leaveEarly(placement: Placement, current: readonly Slot[], isLeaving: boolean): Placement {
   const isCurrent = ({ node, ordinal }: Slot): boolean =>
     current.some((one) => one.node === node && one.ordinal === ordinal);
   return isLeaving ? { ...placement, slots: placement.slots.filter(isCurrent) } : placement;
 }
 
-/** An instance on a silent machine may still run, and counts; the others go where there is room. */
+/**
+ * An instance on an unreachable server may still be running, so it counts toward the total. The
+ * rest are placed normally.
+ */
 function placeBeside(held: readonly Slot[], input: PlacementInput): Placement {
   if (held.length === 0) return place(input);
   const { plan, budget } = input;

@@ -1,7 +1,7 @@
 import type { EtcdClient, EtcdRecord } from '../../system/etcd/etcd-client.ts';
 import type { Replica } from './replica.ts';
 
-/** Puts in one transaction; a member that was not started by a mesh allows 128 operations. */
+/** Writes per transaction. An external etcd allows 128 operations by default. */
 const BATCH = 100;
 
 export interface ForeignChangesParts {
@@ -12,14 +12,14 @@ export interface ForeignChangesParts {
 }
 
 /**
- * What somebody who is no machine of the mesh has written into etcd, or deleted there. Each decision writes the fence
- * in its transaction, so what is newer than the fence was not decided.
+ * Detects and undoes writes and deletions made in etcd from outside the mesh. Every decision writes
+ * the fence in its transaction, so anything newer than the fence is foreign.
  */
 export class ForeignChanges {
   readonly #parts: ForeignChangesParts;
   readonly #from: string;
   readonly #reported = new Set<string>();
-  /** Something that was decided may be missing in etcd. */
+  /** True if decided state may be missing from etcd. */
   #isIncomplete = false;
 
   constructor(parts: ForeignChangesParts) {
@@ -36,7 +36,10 @@ export class ForeignChanges {
     }
   }
 
-  /** `fence` is 0 where somebody has changed that; then everything counts as decided. */
+  /**
+   * Separates decided rows from foreign ones. If the fence itself was tampered with, `fence` is 0
+   * and all rows count as decided.
+   */
   decidedIn(found: readonly EtcdRecord[]) {
     const fence = found.find(({ key }) => key === `${this.#from}fence`)?.revision ?? 0;
     const rows = new Map<string, string>();
@@ -51,12 +54,12 @@ export class ForeignChanges {
     return { fence, rows, undecided };
   }
 
-  /** Writes again what the machines have decided; `replica` is what that was when `fence` was written. */
+  /** Restores the decided state. `replica` holds that state as of revision `fence`. */
   async undo(fence: number, replica: Replica): Promise<void> {
     if (!this.#isIncomplete) return;
     const { etcd, machine } = this.#parts;
     const found = this.decidedIn((await etcd.read(this.#from)).records);
-    // Others have decided something since, which comes first.
+    // Another server has made a newer decision, which must be applied first.
     if (found.fence > 0 && found.fence !== fence) return;
     const wanted = replica.wanted();
     const changes = [

@@ -1,21 +1,24 @@
-/** How long a machine may be away after its lease has ended: it may have been restarted. */
+/** The grace period after a server's lease expires, which allows for a restart. */
 const LOST_AFTER_MS = 5_000;
-/** Who has just come, or come back, has not seen who was there before; others may come back a little later. */
+/**
+ * After connecting or reconnecting, a server waits this long before declaring others lost, because
+ * they may reconnect later.
+ */
 const NEWCOMER_MS = 15_000;
 
-/** A machine that is alive, and what it says of itself. */
+/** A live server and the information it publishes about itself. */
 export interface Neighbour {
   readonly machine: string;
   readonly about: string;
 }
 
-/** Whether a key below the prefix can say that a machine came or went. */
+/** True if a change to this key can mean that a server joined or left. */
 export const isAboutMachines = (key: string): boolean =>
   !/^(reported\/|wanted\/(?!nodes\/))/.test(key);
 
-/** What is known of the machines of a mesh, by the monotonic clock of this one. */
+/** Tracks the servers of a mesh, using this server's monotonic clock. */
 export class Neighbours {
-  /** Keys and values that are no plans and no reports: `here/beta`, `leader`. */
+  /** The keys that are neither plans nor reports, such as `here/beta` and `leader`. */
   readonly records = new Map<string, string>();
   readonly #machine: string;
   readonly #missingSinceMs = new Map<string, number>();
@@ -36,7 +39,7 @@ export class Neighbours {
     return this.#followsSinceMs !== undefined && this.records.get('leader') === this.#machine;
   }
 
-  /** After `records` have changed; `known` are the machines that have nodes. */
+  /** Call after `records` has changed. `known` lists the servers that have agents. */
   update(known: readonly string[]): void {
     const nowMs = performance.now();
     this.#followsSinceMs ??= nowMs;
@@ -48,17 +51,19 @@ export class Neighbours {
       if (!known.includes(machine)) this.#missingSinceMs.delete(machine);
   }
 
-  /** Nothing is known of the others any more: who was away may have been here all the time. */
+  /** Forgets which servers were missing, because they may have been up the whole time. */
   loseContact(): void {
     this.#missingSinceMs.clear();
     this.#followsSinceMs = undefined;
   }
 
-  /** Those whose nodes are to be replaced; none unless this machine leads. */
+  /**
+   * Returns the servers whose agents should be replaced. Empty unless this server is the leader.
+   */
   lost(): readonly string[] {
     const nowMs = performance.now();
     if (!this.isLeading || nowMs - (this.#followsSinceMs ?? nowMs) < NEWCOMER_MS) return [];
-    // When most are gone at once it is the network, not they.
+    // If most servers disappear at once, assume a network failure.
     if (this.#missingSinceMs.size > this.alive.length) return [];
     return [...this.#missingSinceMs]
       .filter(([, sinceMs]) => nowMs - sinceMs > LOST_AFTER_MS)

@@ -1,4 +1,6 @@
-/** The nodes that a mesh had while it ran on one machine, for its first start among others. */
+/**
+ * Converts the agents of a single-server mesh when it first starts as part of a multi-server mesh.
+ */
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { ONLY_MACHINE } from '../../../machines/workload/plan.ts';
 import { Database } from './database.ts';
@@ -22,7 +24,7 @@ const nodesOf = (db: Database): string[] =>
     .map(({ node }) => node)
     .toSorted((a, b) => a.localeCompare(b, 'en', { numeric: true }));
 
-/** What is known in that file of a mesh on one machine. */
+/** Reads the agents and apps from a single-server database. */
 export const lonelyState = (
   path: string,
   clock: Clock,
@@ -33,7 +35,7 @@ export const lonelyState = (
   }));
 
 /**
- * Gives its nodes the names that they have among other machines, in one transaction. Their instances go on,
+ * Renames the agents to their multi-server names in one transaction. Their instances keep running
  * and are adopted under the new names. Idempotent.
  */
 export function renameNodes(

@@ -1,4 +1,4 @@
-/** What the fabric knows, as rows. Every function runs within its caller's transaction. */
+/** Row access for the control plane. Each function runs in its caller's transaction. */
 import { BY_RENEWAL } from '../../../machines/workload/certificate-rules.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord, InstanceRole } from '../../../machines/workload/instance-record.ts';
@@ -32,17 +32,17 @@ import {
 
 // Budgets, plans and deployments.
 
-/** A plan, and the highest restart count that was given out for its app. */
+/** A plan, with the highest restart count issued for its app. */
 export interface PlanRow extends Plan {
   readonly restartsIssued: number;
 }
 
-/** A deployment, and what is needed to publish its plan again. */
+/** A deployment, with the fields needed to republish its plan. */
 export interface DeploymentRow extends Omit<Deployment, 'origin' | 'changes'> {
   readonly origin: Origin | null;
   readonly changes: readonly Change[] | null;
   readonly nutrients: Nutrients;
-  /** Those that the app gets when it succeeds; null: it keeps what it has. */
+  /** The hosts that the app gets if the deployment succeeds. Null keeps the current hosts. */
   readonly hosts: readonly HostClaim[] | null;
 }
 
@@ -53,7 +53,7 @@ function nested<Row extends { readonly nutrients: Nutrients }>(row: Flat<Row>): 
   return { ...rest, nutrients: { cpuMilli, memoryMb } } as unknown as Row;
 }
 
-/** The ties of an app are kept with its settings: a deployment that is reverted takes both back. */
+/** An app's ties are stored with its settings, so that a reverted deployment rolls back both. */
 const PLANS = `SELECT *, (SELECT configuration -> 'ties' FROM configurations
   WHERE app = plans.app AND restart = plans.restart AND instr(configuration, '"ties":')) AS ties FROM plans`;
 
@@ -71,7 +71,7 @@ export function planRows(db: Database): PlanRow[] {
   return db.all<Flat<PlanRow>>(`${PLANS} ORDER BY app`).map(planIn);
 }
 
-/** Without what is ours alone. */
+/** Strips internal fields. */
 export function asPlan(row: PlanRow): Plan {
   const { restartsIssued: _issued, ...plan } = row;
   return plan;
@@ -139,8 +139,9 @@ export function putDeployment(db: Database, deployment: DeploymentRow): void {
 }
 
 /**
- * The newest succeeded one stays, however old: it is what a failing deployment goes back to. Restarts for a certificate
- * go first, or they would push out all versions that a rollback can name.
+ * Trims the history. The latest successful deployment is always kept, because a failed deployment
+ * rolls back to it. Restarts for certificate renewal are deleted first, or they would push out
+ * every version available for rollback.
  */
 function forgetOldest(db: Database, app: string): void {
   db.run(
@@ -177,7 +178,7 @@ function storedSettings(db: Database, app: string, restart: number): StoredSetti
   return row && (JSON.parse(row.configuration) as StoredSettings);
 }
 
-/** Forgets those that nothing can go back to. */
+/** Stores settings, and deletes those that no plan, instance or deployment refers to. */
 export function putConfiguration(
   db: Database,
   app: string,
@@ -193,7 +194,7 @@ export function putConfiguration(
   );
 }
 
-/** Everything that is known of the app, but for its instances. */
+/** Deletes all of an app's records except its instances. */
 export function forgetApp(db: Database, app: string): void {
   for (const table of [
     'plans',
@@ -227,7 +228,7 @@ export function putNode(db: Database, node: NodeRecord): void {
   db.put('nodes', node);
 }
 
-/** Nothing is known of its instances: they may still run. */
+/** Marks an agent as lost. Its instances may still be running. */
 export function loseNode(db: Database, { node, machine }: NodeRecord): void {
   db.run('INSERT OR REPLACE INTO lostNodes (node, machine) VALUES (:node, :machine)', {
     node,
@@ -240,19 +241,22 @@ export function lostNodes(db: Database): string[] {
   return db.all<{ node: string }>('SELECT node FROM lostNodes').map(({ node }) => node);
 }
 
-/** It is back, or gone for good. */
+/** Clears the lost mark of an agent that has returned or is permanently gone. */
 export function findNode(db: Database, node: string): void {
   db.run('DELETE FROM lostNodes WHERE node = :node', { node });
 }
 
-/** Its agent will not report again, so what it said of its slots and instances goes with it. */
+/** Deletes an agent with its slot reports and endpoints, because it will not report again. */
 export function forgetNode(db: Database, node: string): number {
   db.run('DELETE FROM slotReports WHERE node = :node', { node });
   db.run('DELETE FROM endpoints WHERE node = :node', { node });
   return db.run('DELETE FROM nodes WHERE node = :node', { node });
 }
 
-/** An agent that was killed while a slot drained cannot say any more that it stopped. */
+/**
+ * Deletes stale reports. An agent killed while a slot was draining can no longer report that the
+ * slot stopped.
+ */
 export function forgetGhosts(db: Database, node: string): void {
   db.run(
     `DELETE FROM slotReports AS report WHERE node = :node
@@ -280,7 +284,7 @@ export function addSlots(db: Database, slots: readonly Slot[], permission: Permi
   for (const slot of slots) db.put('slots', { ...slot, permission });
 }
 
-/** A report stays until its agent says that the slot has stopped. */
+/** A slot's report is kept until its agent reports that the slot has stopped. */
 export function removeSlots(db: Database, slots: readonly Slot[]): void {
   for (const slot of slots) {
     const key = { ...slot };
@@ -303,7 +307,7 @@ export function reportsOf(db: Database, app: string): SlotReport[] {
     .map((row) => decoded(row, 'reason'));
 }
 
-/** `newest` is the generation of the app's plan; a report cannot be of a later one. */
+/** `newest` is the generation of the app's plan. Reports for a later generation are ignored. */
 export function putReport(db: Database, report: SlotReport, newest: number): void {
   const key = { app: report.app, node: report.node, ordinal: report.ordinal };
   const last = db.get<{ generation: number }>(
@@ -317,7 +321,7 @@ export function putReport(db: Database, report: SlotReport, newest: number): voi
   else if (hasSlot || nodeRow(db, report.node)) db.put('slotReports', report);
 }
 
-// Machines that are drained, and where apps keep their data.
+// Drained servers and the location of app data.
 
 export const drainedMachines = (db: Database): string[] =>
   db.all<{ machine: string }>('SELECT machine FROM drained').map(({ machine }) => machine);
@@ -351,7 +355,7 @@ export function putDataHome(db: Database, { origin, ...home }: DataHome): void {
   );
 }
 
-/** It is gone, with the data that was on it. */
+/** Forgets a removed server and marks the data stored on it as lost. */
 export function forgetMachine(db: Database, machine: string): void {
   db.run('DELETE FROM lostNodes WHERE machine = :machine', { machine });
   db.run('DELETE FROM drained WHERE machine = :machine', { machine });
@@ -362,7 +366,7 @@ export function forgetMachine(db: Database, machine: string): void {
   db.run('UPDATE homes SET next = NULL WHERE next = :machine', { machine });
 }
 
-/** Whether there are instances that could leave a drained machine now or a moment later. */
+/** True if any instances could leave a drained server now or soon. */
 export function isDraining(db: Database): boolean {
   if (drainedMachines(db).length === 0) return false;
   const sql = `SELECT 1 AS found FROM slots JOIN nodes ON nodes.node = slots.node
@@ -415,7 +419,7 @@ export function endpointsOf(db: Database, app: string): Endpoint[] {
   return db.all('SELECT * FROM endpoints WHERE app = :app ORDER BY node, instance', { app });
 }
 
-/** MESH_ERR_FABRIC_UNKNOWN_INSTANCE where the instance is not recorded. */
+/** Throws MESH_ERR_FABRIC_UNKNOWN_INSTANCE if the instance is not recorded. */
 export function putEndpoint(db: Database, endpoint: Endpoint): void {
   const { instance, app } = endpoint;
   if (!db.get('SELECT 1 AS found FROM instances WHERE instance = :instance', { instance }))
@@ -432,7 +436,7 @@ export function removeEndpoint(db: Database, instance: string): void {
   db.run('DELETE FROM endpoints WHERE instance = :instance', { instance });
 }
 
-/** Of each kind, where they are counted and how many there may be. */
+/** For each kind of record, the SQL fragment that counts it and the limit. */
 const BOUNDS = {
   app: ['(SELECT app FROM plans UNION SELECT app FROM budgets) WHERE app', APPS_MAX],
   node: ['nodes WHERE node', NODES_MAX],
@@ -448,7 +452,7 @@ function refuseTooMany(db: Database, kind: keyof typeof BOUNDS, name: string): v
   throw fabricError('MESH_ERR_FABRIC_FULL', message);
 }
 
-/** Turns the JSON text of `field` back into what it was. */
+/** Parses the JSON text in `field`. */
 function decoded<Row extends object>(row: Row, field: keyof Row): Row {
   const text = row[field];
   return typeof text === 'string' ? { ...row, [field]: JSON.parse(text) } : row;

@@ -1,11 +1,12 @@
 /**
- * The tables of the control plane as keys with JSON values, so that several machines can hold the same.
- * What is wanted (budgets, plans, deployments, nodes, slots) is decided by the functions that a single machine
- * uses, too: they run here, and what they changed is noted and undone.
+ * Maps the control plane's tables to keys with JSON values, so that several servers can replicate
+ * them. Desired state (budgets, plans, deployments, agents, slots) is computed by the same
+ * functions as on a single server: they run locally, and their changes are recorded and rolled
+ * back.
  */
 import type { Database } from './database.ts';
 
-/** `value` is null where the row is gone. */
+/** `value` is null if the row was deleted. */
 export interface RowChange {
   readonly key: string;
   readonly value: string | null;
@@ -27,7 +28,7 @@ const KEYS = {
 } as const;
 type Table = keyof typeof KEYS;
 
-/** The slots of an app are one value: a plan for a thousand nodes changes one key. */
+/** All slots of an app are stored as one value, so a plan for a thousand agents changes one key. */
 const WANTED = [
   'budgets',
   'plans',
@@ -55,10 +56,10 @@ export class Replica {
   readonly #db: Database;
   readonly #nodes: readonly string[];
   readonly #columns = new Map<string, readonly string[]>();
-  /** Columns that a newer version of this program added: they go back with a row that is changed here. */
+  /** Columns added by a newer release. They are written back when this server changes the row. */
   readonly #unknown = new Map<string, Row>();
 
-  /** `nodes` are those of this machine. */
+  /** `nodes` lists the agents on this server. */
   constructor(db: Database, nodes: readonly string[] = []) {
     this.#db = db;
     this.#nodes = nodes;
@@ -76,7 +77,7 @@ export class Replica {
           INSERT OR IGNORE INTO changed VALUES (${keySql(table, event === 'DELETE' ? 'OLD.' : 'NEW.')}); END`);
   }
 
-  /** What `work` would do; nothing is changed. */
+  /** Returns the result and changes of `work` without committing them. */
   attempt<Result>(work: (db: Database) => Result): {
     result: Result;
     changes: readonly RowChange[];
@@ -99,7 +100,7 @@ export class Replica {
     throw new Error('A transaction that is only tried has ended.');
   }
 
-  /** Everything that is agreed on. */
+  /** Returns the whole desired state. */
   wanted(): Map<string, string> {
     const all = new Map<string, string>();
     for (const table of WANTED) this.#addRows(all, table, '', {});
@@ -113,20 +114,20 @@ export class Replica {
     return this.#db.get<{ machine: string }>(sql, { node })?.machine;
   }
 
-  /** By node. */
+  /** Maps each agent to its server. */
   machinesOfNodes(): ReadonlyMap<string, string> {
     const all = this.#db.all<{ node: string; machine: string }>('SELECT node, machine FROM nodes');
     return new Map(all.map(({ node, machine }) => [node, machine]));
   }
 
-  /** Those that have nodes. */
+  /** Returns the servers that have agents. */
   machines(): readonly string[] {
     return this.#db
       .all<{ machine: string }>('SELECT DISTINCT machine FROM nodes')
       .map(({ machine }) => machine);
   }
 
-  /** What is reported of these nodes. */
+  /** Returns the reports of these agents. */
   reported(nodes: readonly string[]): Map<string, string> {
     const all = new Map<string, string>();
     for (const node of nodes)
@@ -134,7 +135,7 @@ export class Replica {
     return all;
   }
 
-  /** What is reported of all nodes but these. */
+  /** Returns the reports of all other agents. */
   reportedElsewhere(nodes: readonly string[]): Map<string, string> {
     const all = new Map<string, string>();
     for (const table of REPORTED)
@@ -144,13 +145,13 @@ export class Replica {
     return all;
   }
 
-  /** One transaction. */
+  /** Applies the changes in one transaction. */
   apply(all: readonly RowChange[]): void {
     // A newer version may have tables that this one does not know.
     const changes = all.filter(({ key }) => isKnown(key));
     if (changes.length === 0) return;
     this.#db.writeUnsynced(() => {
-      // What goes, goes first: an index may allow one of a kind only.
+      // Delete first, so that inserts do not violate a unique index.
       for (const { key, value } of changes) if (value === null) this.#remove(key);
       for (const { key, value } of changes) if (value !== null) this.#put(key, value);
       this.#db.run(`DELETE FROM slotReports AS report WHERE state = 'stopped' AND NOT EXISTS
@@ -194,9 +195,10 @@ export class Replica {
     this.#unknown.delete(key);
     const { table, where, given } = whereOf(key);
     this.#db.run(`DELETE FROM ${table} WHERE ${where}`, given);
-    // What was reported of an app or a node goes with it.
+    // Deleting an app or an agent also deletes its reports.
     if (table !== 'plans' && table !== 'nodes') return;
-    // A node of this machine that the others took for lost restores its endpoints, but reports a slot only when it changes.
+    // Keep the slot reports of a local agent that other servers considered lost. It restores its
+    // endpoints, but only reports a slot when the slot changes.
     const isOwn = table === 'nodes' && this.#nodes.includes(String(given['node']));
     for (const reports of isOwn ? ['endpoints'] : REPORTED)
       this.#db.run(`DELETE FROM ${reports} WHERE ${where}`, given);
@@ -215,7 +217,7 @@ export class Replica {
     }
     const row = JSON.parse(value) as Row;
     const known = this.#columns.get(table) ?? [];
-    // An older version of this program knows fewer columns, a newer one more.
+    // Rows written by an older release have fewer columns, and rows from a newer one have more.
     const names = known.filter((name) => name in row);
     const { given: ours = [], more = [] } = Object.groupBy(Object.entries(row), ([name]) =>
       known.includes(name) ? 'given' : 'more',
@@ -259,7 +261,7 @@ function whereOf(key: string): { table: string; where: string; given: Row } {
   };
 }
 
-/** What makes `after` of `before`. */
+/** Returns the changes that turn `before` into `after`. */
 export const differenceOf = (
   before: ReadonlyMap<string, string>,
   after: ReadonlyMap<string, string>,
@@ -270,7 +272,7 @@ export const differenceOf = (
     .map(([key, value]) => ({ key, value })),
 ];
 
-/** Of several changes of one row the last one. */
+/** Keeps only the last change to each row. */
 export const newestOf = (changes: readonly RowChange[]): RowChange[] => [
   ...new Map(changes.map((change) => [change.key, change])).values(),
 ];
