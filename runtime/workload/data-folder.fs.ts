@@ -39,9 +39,9 @@ export function ensureDataFolder(paths: Paths): void {
   if (!existsSync(data) && isDataOutside(paths))
     throw dataError(
       'MESH_ERR_DATA_MISSING',
-      `The data of apps is missing: ${data} leads to ${readlinkSync(data)}, which is not there.`,
+      `The app data directory is missing: ${data} points to ${readlinkSync(data)}, which does not exist.`,
       {
-        hint: `Mount its disk. If it is gone for good: rm ${data}`,
+        hint: `Mount its disk. If the data is permanently lost: rm ${data}`,
       },
     );
   renewDataFolder(paths);

@@ -165,7 +165,7 @@ export class EtcdControlPlane {
      * have been applied, or may be sent twice.
      */
     const tried = new Map<string, Result>();
-    let failure: unknown = 'there has been no contact yet';
+    let failure: unknown = 'etcd has not been reached yet';
     let failures = 0;
     while (performance.now() < deadlineMs) {
       // Back off only after errors. A writer that lost a race already has the latest state, and
@@ -208,7 +208,7 @@ export class EtcdControlPlane {
         this.#replaceWanted(answer.found);
         const done = answer.found.find(({ key }) => key === last)?.value ?? '';
         if (tried.has(done)) return tried.get(done) as Result;
-        failure = 'others were always faster';
+        failure = 'other writers kept winning';
         failures = 0;
         const nowMs = performance.now();
         deadlineMs = Math.min(nowMs + DECISION_TIMEOUT_MS, beganMs + CONTENTION_TIMEOUT_MS);
@@ -493,12 +493,12 @@ const isFull = (error: unknown): boolean => error instanceof EtcdError && error.
 export function unavailable(cause: unknown, within = ''): Error {
   const said = errorMessage(cause);
   const [found, hint] = isFull(cause)
-    ? ['etcd is full', 'Make room in it: `mesh explain MESH_ERR_MACHINE_STORE` says how.']
+    ? ['etcd is full', 'Free up space in etcd: see `mesh explain MESH_ERR_MACHINE_STORE`.']
     : [
-        `No majority of the machines that keep the plans answered${within}`,
-        'mesh node ls shows which machines answer.',
+        `No quorum of etcd members responded${within}`,
+        'Run `mesh node ls` to see which servers are reachable.',
       ];
-  const message = `${found}: ${said}. What runs goes on.`;
+  const message = `${found}: ${said}. Running apps are not affected.`;
   return fabricError('MESH_ERR_FABRIC_UNAVAILABLE', message, { cause, hint });
 }
 

@@ -63,7 +63,7 @@ export const hostClaimSchema: z.ZodType<HostClaim> = z.strictObject({
     .regex(HOST, 'is not a host name such as shop.example.com or *.example.com')
     .refine(
       (host) => !/(?:^|\.)localhost$/.test(host),
-      'is below localhost, where each app has its own name already',
+      'is under localhost, where each app already has its own name',
     ),
   path: z
     .string()

@@ -36,7 +36,7 @@ export class Database extends SqliteDatabase {
       shared: { timeoutMs: BUSY_TIMEOUT_MS },
       setAside: { clock, onCorrupt },
       error: (fault, message, options) => {
-        const hint = fault === 'foreign' && { hint: 'Name another state folder.' };
+        const hint = fault === 'foreign' && { hint: 'Use a different state directory.' };
         return fabricError(CODES[fault], message, { ...options, ...hint });
       },
     });

@@ -144,7 +144,7 @@ class SqliteFabric implements Fabric {
       if (alive.length > 0)
         throw fabricError(
           'MESH_ERR_FABRIC_APP_RUNNING',
-          `Removing ${name} found ${alive.length} recorded instances of it.`,
+          `Cannot remove ${name}: it still has ${alive.length} recorded instances.`,
           { details: { instances: alive.slice(0, 10).map(({ instance }) => instance) } },
         );
       const settings = rows.configurationRow(db, name, rows.planRow(db, name)?.restart ?? 0);
@@ -204,7 +204,7 @@ class SqliteFabric implements Fabric {
   };
 
   watchAssignments: Fabric['watchAssignments'] = (node, listener) => {
-    const name = checked('Watching a node', schema.nameSchema, node);
+    const name = checked('Watching an agent', schema.nameSchema, node);
     return this.#watch('assignments', name, (db) => rows.assignmentsOfNode(db, name), listener);
   };
 
@@ -226,7 +226,7 @@ class SqliteFabric implements Fabric {
   };
 
   registerNode: Fabric['registerNode'] = async (node) => {
-    const valid = checked('Registering a node', schema.nodeSchema, node);
+    const valid = checked('Registering an agent', schema.nodeSchema, node);
     this.#leases.renew(valid.node);
     this.#report(['apps'], (db) => rows.forgetGhosts(db, valid.node));
     await this.#decideLive(PLACING, (db) => {
@@ -237,7 +237,7 @@ class SqliteFabric implements Fabric {
   };
 
   removeNode: Fabric['removeNode'] = async (node) => {
-    const name = checked('Removing a node', schema.nameSchema, node);
+    const name = checked('Removing an agent', schema.nameSchema, node);
     this.#leases.forget(name);
     await this.#decideLive(TOPICS, (db) => {
       if (rows.forgetNode(db, name) > 0) placeAnew(db);
@@ -263,7 +263,7 @@ class SqliteFabric implements Fabric {
     if (this.#read((db) => rows.nodeRow(db, name)) === undefined)
       throw fabricError(
         'MESH_ERR_FABRIC_UNKNOWN_NODE',
-        `Renewing the lease of node ${name} found that it has none.`,
+        `Cannot renew the lease of agent ${name}: it is not registered.`,
       );
     this.#leases.renew(name);
   };
@@ -287,7 +287,7 @@ class SqliteFabric implements Fabric {
   };
 
   removeMachine: Fabric['removeMachine'] = async (machine) => {
-    const name = checked('Removing a machine', schema.nameSchema, machine);
+    const name = checked('Removing a server', schema.nameSchema, machine);
     await this.#decideLive(TOPICS, (db) => {
       for (const one of rows.nodeRows(db)) if (one.machine === name) rows.forgetNode(db, one.node);
       rows.forgetMachine(db, name);
@@ -296,7 +296,7 @@ class SqliteFabric implements Fabric {
   };
 
   drainMachine: Fabric['drainMachine'] = async (machine, isDrained) => {
-    const name = checked('Draining a machine', schema.nameSchema, machine);
+    const name = checked('Draining a server', schema.nameSchema, machine);
     await this.#decideLive(TOPICS, (db) => {
       rows.putDrained(db, name, isDrained);
       placeAnew(db);
@@ -383,7 +383,10 @@ class SqliteFabric implements Fabric {
 
   #open(): Database {
     if (this.#isClosed)
-      throw fabricError('MESH_ERR_FABRIC_UNAVAILABLE', 'The control plane was used after its end.');
+      throw fabricError(
+        'MESH_ERR_FABRIC_UNAVAILABLE',
+        'The control plane was used after it was closed.',
+      );
     return this.#db;
   }
 
@@ -595,7 +598,7 @@ function publish(db: Database, request: PlanRequest, nowMs: number, link?: Chang
   if (growth > room.slotsFree())
     throw fabricError(
       'MESH_ERR_FABRIC_FULL',
-      `Publishing ${plan.app} wants ${growth} more slots; all apps may have ${room.slotsFree()}.`,
+      `Publishing ${plan.app} needs ${growth} more slots, but the mesh has only ${room.slotsFree()} left.`,
     );
   endPending(db, request.app, 'superseded', nowMs);
   const before = rows.configurationRow(db, plan.app, last?.restart ?? 0);
@@ -657,9 +660,9 @@ function settleData(db: Database, plan: PlanRow, here: string): void {
     'MESH_ERR_FABRIC_CAPACITY_EXCEEDED',
     `Publishing ${plan.app} was refused: its data is ` +
       (home.next === null
-        ? `on ${home.machine}, which is silent.`
+        ? `on ${home.machine}, which is unreachable.`
         : `being moved from ${home.machine} to ${home.next}.`),
-    { hint: 'Repeat it later; `mesh node ls` shows the machines.' },
+    { hint: 'Try again later. `mesh node ls` shows the state of each server.' },
   );
 }
 
@@ -678,7 +681,7 @@ function refuseTakenHosts(
       if (hosts.some((one) => one.host === host && one.path === path))
         throw fabricError(
           'MESH_ERR_FABRIC_HOST_TAKEN',
-          `Publishing ${app} at ${host}${path} was refused: ${other} answers there.`,
+          `Publishing ${app} at ${host}${path} was refused: ${other} already uses that host.`,
           { details: { app, host, path, other } },
         );
   }
@@ -712,7 +715,7 @@ function refusal(plan: PlanRow, { limit, slots }: Placement): Error {
       )
     : fabricError(
         'MESH_ERR_FABRIC_CAPACITY_EXCEEDED',
-        `${what}${limit?.field ?? 'capacity'} of the living nodes holds ${slots.length}.`,
+        `${what}${limit?.field ?? 'capacity'} of the live agents allows ${slots.length}.`,
         { details },
       );
 }
@@ -759,7 +762,7 @@ function stop(
 ): PlanRow {
   const last = rows.planRow(db, app);
   if (!last)
-    throw fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `Stopping ${app} found no plan of it.`);
+    throw fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `Cannot stop ${app}: it is not deployed.`);
   const together = deployedTogether(db, app);
   // Otherwise the app and its processes would restart with different versions.
   if (together.some(isPending)) reopen(db, together);

@@ -425,7 +425,7 @@ export function putEndpoint(db: Database, endpoint: Endpoint): void {
   if (!db.get('SELECT 1 AS found FROM instances WHERE instance = :instance', { instance }))
     throw fabricError(
       'MESH_ERR_FABRIC_UNKNOWN_INSTANCE',
-      `Adding an endpoint of ${app} found no record of its instance ${instance}.`,
+      `Cannot add an endpoint for ${app}: instance ${instance} is not recorded.`,
       { details: { app, instance } },
     );
   refuseTooMany(db, 'endpoint', endpoint.instance);
@@ -448,7 +448,7 @@ function refuseTooMany(db: Database, kind: keyof typeof BOUNDS, name: string): v
   const [from, max] = BOUNDS[kind];
   const sql = `SELECT COUNT(*) AS others FROM ${from} <> :name`;
   if ((db.get<{ others: number }>(sql, { name })?.others ?? 0) < max) return;
-  const message = `Keeping ${kind} ${name} was refused: there are ${max} others.`;
+  const message = `Cannot store ${kind} ${name}: the limit of ${max} is reached.`;
   throw fabricError('MESH_ERR_FABRIC_FULL', message);
 }
 

@@ -46,7 +46,7 @@ class Undone extends Error {
   readonly result: unknown;
 
   constructor(result: unknown, changes: readonly RowChange[]) {
-    super('The transaction was tried only.');
+    super('The trial transaction was rolled back.');
     this.result = result;
     this.changes = changes;
   }
@@ -97,7 +97,7 @@ export class Replica {
         return { result: error.result as Result, changes: error.changes };
       throw error;
     }
-    throw new Error('A transaction that is only tried has ended.');
+    throw new Error('A trial transaction was committed unexpectedly.');
   }
 
   /** Returns the whole desired state. */
