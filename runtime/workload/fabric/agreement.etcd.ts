@@ -1,15 +1,17 @@
 /**
- * Several machines with one control plane, in etcd. Keys below the prefix:
+ * The control plane shared by multiple servers, stored in etcd. Keys under the prefix:
  *
- *     wanted/…              budgets, plans, deployments, nodes, slots; each write compares and writes `wanted/fence`
- *     wanted/last/MACHINE   the last write of that machine, so that it knows whether an unanswered one was done
- *     reported/MACHINE/…    its endpoints and slot reports, which end with its lease
- *     here/MACHINE          it is alive, and how it is reached; ends with its lease
- *     jobs/APP              the last time of a job that a machine has taken
- *     leader                who starts rollouts and replaces lost machines; ends with its lease
+ *     wanted/…              desired state: budgets, plans, deployments, agents and slots;
+ *                           every write is a compare-and-swap on `wanted/fence`
+ *     wanted/last/MACHINE   the server's last write, to find out if an unanswered one was applied
+ *     reported/MACHINE/…    the server's endpoints and slot reports; expire with its lease
+ *     here/MACHINE          the server is alive, and how to reach it; expires with its lease
+ *     jobs/APP              the latest scheduled run of a cron job that a server has claimed
+ *     leader                the server that starts rollouts and replaces lost servers; expires
+ *                           with its lease
  *
- * The local file is a replica: everything is read from there, also while etcd cannot be reached. Leases are
- * timed by etcd, on its leader's monotonic clock; no wall clocks are compared.
+ * All reads use the local replica, so they work while etcd is unreachable. etcd times the leases
+ * on its leader's monotonic clock, so wall clocks are never compared.
  */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
