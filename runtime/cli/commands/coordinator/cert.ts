@@ -1,4 +1,4 @@
-/** The certificates that a mesh has issued: who has which, and how they are taken back. */
+/** Commands that list, revoke and rotate the certificates issued by a mesh. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { attemptAll } from '../../../../machines/kernel/attempt-all.ts';
@@ -27,12 +27,12 @@ import { table } from '../../output/table.ts';
 import { amendInForce } from './amend.ts';
 import { builtInAt, folderOf } from './target.ts';
 
-/** Of a serial number, as the list shows it and as `revoke` takes it at least. */
+/** Length of a serial number in the list, and the shortest prefix that `revoke` accepts. */
 const SERIAL_CHARS = 12;
 
 const minuteOf = (time: string): string => `${time.slice(0, 16).replace('T', ' ')} UTC`;
 
-/** Of all machines, newest first. */
+/** Returns the certificates issued on all servers, newest first. */
 async function issuedIn({ home, out }: Invocation): Promise<readonly IssuedCertificate[]> {
   const { certificates, silent } = await connectControl(home).issuedCertificates();
   if (silent.length > 0)
@@ -68,7 +68,10 @@ export const ls: Run = async (invocation) => {
   out.data(rows, () => table(['serial', 'app', 'instance', 'machine', 'until'], rows.map(cellsOf)));
 };
 
-/** By the running mesh where it owns its Coordinator, else as the owner. Resolves to when the steps are. */
+/**
+ * Replaces the root through the running mesh if its Coordinator is built in, otherwise as the
+ * manifest's owner. Resolves to the times of the rotation steps.
+ */
 async function replaceRoot(invocation: Invocation, replacement: Replacement) {
   const { options, home } = invocation;
   const isNamed = (options['folder'] ?? options['address'] ?? options['manifest']) !== undefined;
@@ -107,9 +110,12 @@ export const rotate: Run = async (invocation) => {
   );
 };
 
-/** Those that an app, an instance or a serial number names. MESH_ERR_CLI_USAGE where there is none. */
+/**
+ * Finds the valid certificates that match an app, instance or serial number. Throws
+ * MESH_ERR_CLI_USAGE if there are none.
+ */
 function named(all: readonly IssuedCertificate[], given: string): readonly IssuedCertificate[] {
-  // As OpenSSL prints it, too.
+  // Also accept OpenSSL's format, with colons.
   const serial = given.replaceAll(':', '').toLowerCase();
   const found = all.filter(
     ({ app, instance, serialNumber }) =>
@@ -117,7 +123,7 @@ function named(all: readonly IssuedCertificate[], given: string): readonly Issue
       instance === given ||
       (serial.length >= SERIAL_CHARS && serialNumber.startsWith(serial)),
   );
-  // The certificates of an instance have one key.
+  // All certificates of an instance share one key.
   const holders = new Set(found.map(({ instance }) => instance));
   const alive = all.filter((one) => holders.has(one.instance) && isUnexpired(one));
   if (alive.length > 0) return alive;
@@ -127,15 +133,17 @@ function named(all: readonly IssuedCertificate[], given: string): readonly Issue
 }
 
 /**
- * Few programs read lists of revoked certificates, and all read their roots. So the root is replaced as fast as that
- * can be done, and the holders get nothing under the new one.
+ * Few programs check revocation lists, but all of them check their trusted roots. Revocation
+ * therefore replaces the root as quickly as possible, and denies the revoked instances a
+ * certificate from the new root.
  */
 export const revoke: Run = async (invocation) => {
   const { args, home, out } = invocation;
   const control = connectControl(home);
   const certificates = named(await issuedIn(invocation), args['what'] ?? '');
   const holders = new Set(certificates.map(({ instance }) => instance));
-  // What has ended asks for nothing, and the edge has a new key with each certificate.
+  // Only running instances matter: an exited one requests nothing, and the edge uses a new key for
+  // each certificate.
   const running = (await control.ps()).filter(({ instance }) => holders.has(instance));
   const revoked = running.map(({ instance }) => instance);
   const steps = await replaceRoot(invocation, { overlapMs: OVERLAP_MS_MIN, revoked });

@@ -46,7 +46,10 @@ import {
 const TRUST_DOMAIN = 'mesh.local';
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 
-/** Makes a Coordinator's folder: its key, its configuration, and what its owners begin with. */
+/**
+ * Creates a Coordinator's folder with its key, its configuration, the owner keys and a first
+ * manifest.
+ */
 export const run: Run = async (invocation) => {
   const { options, out } = invocation;
   const folder = folderOf(invocation);
@@ -55,7 +58,7 @@ export const run: Run = async (invocation) => {
   const owner = join(invocation.home, 'coordinator');
   const config = configOf(invocation, isJoining ? historyToJoin(owner) : undefined);
   const isListening = options['listen'] !== undefined;
-  // Those on other machines have to reach it.
+  // Coordinators on other servers must be able to reach this one.
   if (config.history.store === 'etcd' && !isListening)
     config.host = etcdOfMesh(invocation.home).address;
   if (isJoining) {
@@ -117,7 +120,8 @@ function configOf(
     ...(listen !== undefined && parseAddress('listen', listen)),
     history: {
       store: (text(options['store']) as typeof joined.store | undefined) ?? joined.store,
-      // A path that is typed is relative to where it is typed, not to the Coordinator's folder.
+      // A path on the command line is relative to the working directory, not to the Coordinator's
+      // folder.
       folder: history === undefined ? joined.folder : resolve(history),
     },
   };
@@ -131,7 +135,7 @@ async function ownersOf(keys: string) {
   return { workload, seedShare };
 }
 
-/** Public keys of other Coordinators, from their files. */
+/** Reads the public keys of other Coordinators from a comma-separated list of files. */
 const otherKeys = (files: string | undefined): readonly string[] =>
   (files ?? '')
     .split(',')
@@ -149,15 +153,19 @@ function next(invocation: Invocation, folder: string, keys: readonly string[]): 
   ].join('\n');
 }
 
-/* Adds a new Coordinator to the mesh of an owner whose folder is on this machine. */
+/* Adding a Coordinator to a mesh whose owner's folder is on this server. */
 
-/** The history of the owner's own Coordinator, where he has one on this machine. */
+/**
+ * Returns the history location of the owner's Coordinator, if that Coordinator is on this server.
+ */
 function historyToJoin(owner: string): CoordinatorConfig['history'] | undefined {
   if (!existsSync(coordinatorPaths(owner).config)) return undefined;
   return historyOf(owner, readCoordinatorConfig(owner));
 }
 
-/** A Coordinator that joins a history that is not there would begin a mesh of its own. */
+/**
+ * Checks that the history exists. Otherwise the joining Coordinator would start a separate mesh.
+ */
 async function checkHistoryToJoin(
   { folder, store }: CoordinatorConfig['history'],
   home: string,
@@ -175,8 +183,9 @@ async function checkHistoryToJoin(
 }
 
 /**
- * Names the node key in the manifest in force; false where the owner's key or a running Coordinator is
- * not on this machine, so that the owner has to do it. What `setAndKeep` throws.
+ * Adds the node key to the active manifest. Returns false if the owner's key or a running
+ * Coordinator is not on this server, in which case the owner must add it. Throws the errors of
+ * `setAndKeep`.
  */
 async function admitCoordinator(owner: string, nodeKey: string, out: Output): Promise<boolean> {
   const keyPath = ownerKeyPath(coordinatorPaths(owner).keys, 'workload-owner');
@@ -187,7 +196,7 @@ async function admitCoordinator(owner: string, nodeKey: string, out: Output): Pr
   const expected = join(owner, 'manifest.json');
   const { manifests, transitionHashes } = await client.userApi.getManifests({});
   const inForce = manifests.at(-1) ?? new Uint8Array();
-  // The key is that of the mesh's owner: it is shown only to a Coordinator that his own manifest names.
+  // Use the owner's key only with a Coordinator that the owner's own manifest lists.
   await prove(client, readManifestFile(expected).manifest);
   const next = withCoordinator(readManifest(inForce), nodeKey);
   if (next === undefined) return true;

@@ -9,7 +9,7 @@ import { shortDigest } from '../../output/format.ts';
 import { writeTo, readPrepared } from './owner-files.ts';
 import { addressOf, commandFor, connectTo, folderOf } from './target.ts';
 
-/** Prints the manifest in force, byte by byte as it was set. */
+/** Prints the active manifest exactly as it was set. */
 export const show: Run = async (invocation) => {
   const { out } = invocation;
   await using client = await connectTo(await addressOf(invocation));
@@ -24,7 +24,7 @@ export const show: Run = async (invocation) => {
   );
 };
 
-/** Signs a prepared manifest. It needs neither a network nor a Coordinator. */
+/** Signs a prepared manifest. Works offline, without a Coordinator. */
 export const sign: Run = async (invocation) => {
   const { args, options, out } = invocation;
   const file = resolve(args['file'] ?? '');

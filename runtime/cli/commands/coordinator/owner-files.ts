@@ -1,12 +1,13 @@
 /**
- * What the owner of a mesh keeps of it, in a folder that `verify` and `set-manifest` write:
+ * The owner's local copy of a mesh, in a folder that `verify` and `set-manifest` write:
  *
  *     manifest-1.json …   every manifest that was set, by generation
- *     transitions         their transitions, one a line
+ *     transitions         their transition hashes, one per line
  *     latest              the latest transition, signed by the seed
  *     root-ca.pem mesh-ca.pem
  *
- * With a seed share it restores a history that was lost, and an older history is told by it.
+ * Together with a seed share, this copy can restore a lost history. It also detects a history that
+ * was rolled back.
  */
 import { X509Certificate, createHash } from 'node:crypto';
 import { existsSync, readFileSync, readdirSync, mkdirSync } from 'node:fs';
@@ -27,13 +28,14 @@ import { cliError } from '../../errors.ts';
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const manifestName = (generation: number): string => `manifest-${String(generation)}.json`;
 
-/** The whole history, however many answers it takes. */
+/** Fetches the whole history, in as many requests as needed. */
 export async function wholeHistory({ userApi }: Pick<UserApiClient, 'userApi'>) {
   let whole = await userApi.getManifests({ firstGeneration: 1n });
   while (whole.manifests.length < whole.generation) {
     const firstGeneration = BigInt(whole.manifests.length + 1);
     const next = await userApi.getManifests({ firstGeneration });
-    // Set meanwhile: what was read belongs to the same chain, of which the new end counts.
+    // A manifest may be set between requests. It extends the same chain, so the latest response
+    // describes the head.
     if (next.manifests.length === 0) break;
     const manifests = [...whole.manifests, ...next.manifests];
     const transitionHashes = [...whole.transitionHashes, ...next.transitionHashes];
@@ -42,7 +44,7 @@ export async function wholeHistory({ userApi }: Pick<UserApiClient, 'userApi'>) 
   return whole;
 }
 
-/** Writes it down; content that is there already stays. */
+/** Saves the history to the folder. Manifests that are already saved are not rewritten. */
 export async function keepMesh(folder: string, answer: GetManifestsResponse) {
   makeFolder(folder);
   const known = keptTransitions(folder);
@@ -58,13 +60,15 @@ export async function keepMesh(folder: string, answer: GetManifestsResponse) {
   return { manifests, transitions, latest, ...(await writeAuthority(folder, answer)) };
 }
 
-/** Transitions that were written down, the first one first; none where the folder has none. */
+/** Returns the saved transitions, oldest first, or an empty list. */
 export function keptTransitions(folder: string): readonly string[] {
   const path = join(folder, 'transitions');
   return existsSync(path) ? readFileSync(path, 'utf8').split('\n').filter(Boolean) : [];
 }
 
-/** What is written down, to restore a history with. MESH_ERR_CLI_INPUT for a folder that has no whole one. */
+/**
+ * Reads the saved history in order to restore it. Throws MESH_ERR_CLI_INPUT if it is incomplete.
+ */
 export function readKeptMesh(folder: string) {
   const transitions = keptTransitions(folder);
   const manifests = transitions.map((_, index) => join(folder, manifestName(index + 1)));
@@ -82,11 +86,11 @@ export function readKeptMesh(folder: string) {
   };
 }
 
-/** As many bytes of manifests as one request takes with the rest. */
+/** Maximum bytes of manifests per request, leaving room for the other fields. */
 const PART_BYTES_MAX = 2 * 1024 * 1024;
 const PART_MANIFESTS_MAX = 256;
 
-/** Gives a Coordinator its history back, some manifests at a time. */
+/** Restores a Coordinator's history, in batches of manifests. */
 export async function restoreMesh(
   { userApi }: Pick<UserApiClient, 'userApi'>,
   { latest, manifests }: ReturnType<typeof readKeptMesh>,
@@ -111,7 +115,7 @@ export async function restoreMesh(
 const keyIn = (certificate: Buffer | Uint8Array): Buffer =>
   new X509Certificate(certificate).publicKey.export({ type: 'spki', format: 'der' });
 
-/** The root's key is the one that was written down at an earlier time; the first time any is. */
+/** Checks that the root's key matches the saved one. If none is saved yet, any key is accepted. */
 export function checkRoot(
   { rootCaCert }: Pick<GetManifestsResponse, 'rootCaCert'>,
   knownPath: string,
@@ -121,13 +125,13 @@ export function checkRoot(
   throw new Error(`The root has another key than the one in ${knownPath}.`);
 }
 
-/* Seed shares in a folder: one file for each owner, never overwritten. */
+/* Seed shares: one file per owner, never overwritten. */
 
 const SUFFIX = '.share';
 const ID_CHARS = 16;
 const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex');
 
-/** Paths of the shares in a folder; none where it does not exist. */
+/** Returns the paths of the shares in a folder, or an empty list if the folder does not exist. */
 export const sharesIn = (folder: string): readonly string[] =>
   existsSync(folder)
     ? readdirSync(folder)
@@ -135,7 +139,9 @@ export const sharesIn = (folder: string): readonly string[] =>
         .map((name) => join(folder, name))
     : [];
 
-/** The share that is sealed for this key (SubjectPublicKeyInfo), if the folder has one file for it. */
+/**
+ * Returns the share encrypted for this key (SubjectPublicKeyInfo), if the folder has exactly one.
+ */
 export function shareFor(folder: string, owner: Uint8Array): string | undefined {
   const id = sha256(owner).slice(0, ID_CHARS);
   const found = sharesIn(folder).filter((path) => path.startsWith(join(folder, id)));
@@ -143,8 +149,8 @@ export function shareFor(folder: string, owner: Uint8Array): string | undefined 
 }
 
 /**
- * A Coordinator that is empty although there are shares has lost its history: a first manifest would
- * begin another mesh in its place. MESH_ERR_CLI_USAGE.
+ * If seed shares exist but the Coordinator is empty, it has lost its history, and a first manifest
+ * would start a different mesh in its place. Throws MESH_ERR_CLI_USAGE in that case.
  */
 export async function refuseSecondMesh(folder: string, client: UserApiClient): Promise<void> {
   if (sharesIn(folder).length === 0) return;
@@ -162,8 +168,9 @@ export async function refuseSecondMesh(folder: string, client: UserApiClient): P
 }
 
 /**
- * Keeps what a set answered. All shares of one mesh open to the same seed, so one that is there stays;
- * that of another mesh gets a name of its own. A share is sealed, yet nobody else needs to read it.
+ * Saves the seed shares from a SetManifest response. All shares of a mesh decrypt to the same seed,
+ * so an existing file is kept; a share of another mesh gets a different name. Shares are encrypted,
+ * but the files are still private.
  */
 export async function keepShares(
   folder: string,
@@ -187,22 +194,26 @@ function isRootOf(folder: string, rootCaCert: Uint8Array): boolean {
     checkRoot({ rootCaCert }, join(folder, 'root-ca.pem'));
     return true;
   } catch {
-    // Another root, or a file that is none: either way it does not speak for these shares.
+    // The file holds a different root or is not a certificate. Either way, it does not belong to
+    // these shares.
     return false;
   }
 }
 
-/* Files that carry a manifest to the machine with its owner's key, and the signature back. */
+/*
+ * Files for offline signing: they carry a manifest to the computer with the owner's key, and the
+ * signature back.
+ */
 
 const transition = z.string().refine((text) => text === '' || isDigest(text));
 
-/** What is to be signed, readable for who signs it. */
+/** The manifest to sign, in a form that the signer can read. */
 const preparedSchema = z.strictObject({
   kind: z.literal('ManifestToSign'),
   version: z.literal(1),
-  /** The transition that it replaces; empty for the first manifest. */
+  /** The transition to replace; empty for the first manifest. */
   previous: transition,
-  /** Its exact text. */
+  /** The manifest's exact text. */
   manifest: z.string(),
 });
 
@@ -226,17 +237,17 @@ function read<Schema extends z.ZodType>(path: string, schema: Schema, hint: stri
   }
 }
 
-/** MESH_ERR_CLI_INPUT. */
+/** Reads a prepared manifest. Throws MESH_ERR_CLI_INPUT. */
 export const readPrepared = (path: string): PreparedManifest =>
   read(path, preparedSchema, 'Make it with `mesh coordinator set-manifest FILE --prepare OUT`.');
 
-/** MESH_ERR_CLI_INPUT. */
+/** Reads a manifest signature. Throws MESH_ERR_CLI_INPUT. */
 export const readSignature = (path: string): ManifestSignature =>
   read(path, signatureSchema, 'Make it with `mesh coordinator sign FILE`.');
 
-/* Files that a command leaves behind for people: written whole, private where they must be. */
+/* Output files: written atomically, and private where necessary. */
 
-/** A folder that is made if it is missing, 0700; MESH_ERR_CLI_OUTPUT. */
+/** Creates the folder with mode 0700 if it is missing. Throws MESH_ERR_CLI_OUTPUT. */
 export function makeFolder(folder: string): void {
   try {
     mkdirSync(folder, { recursive: true, mode: 0o700 });
@@ -246,7 +257,7 @@ export function makeFolder(folder: string): void {
   }
 }
 
-/** Writes one file and resolves to its path; `mode` default 0644. MESH_ERR_CLI_OUTPUT. */
+/** Writes a file (default mode 0644) and resolves to its path. Throws MESH_ERR_CLI_OUTPUT. */
 export async function writeTo(
   folder: string,
   name: string,
@@ -262,7 +273,7 @@ export async function writeTo(
   }
 }
 
-/** Root and mesh certificate as PEM. */
+/** Writes the root and mesh CA certificates as PEM. */
 export async function writeAuthority(
   folder: string,
   { rootCaCert, meshCaCert }: { readonly rootCaCert: Uint8Array; readonly meshCaCert: Uint8Array },

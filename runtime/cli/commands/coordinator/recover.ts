@@ -13,7 +13,7 @@ import type { Output } from '../../output/output.ts';
 import { keptTransitions, readKeptMesh, restoreMesh, shareFor, sharesIn } from './owner-files.ts';
 import { addressOf, connectTo, folderOf, prove, readBytes, readManifestFile } from './target.ts';
 
-/** Brings a Coordinator back with a seed share, once it has proved to be one. */
+/** Recovers a Coordinator with a seed share, after attesting it. */
 export const run: Run = async (invocation) => {
   const { options, out } = invocation;
   const folder = folderOf(invocation);
@@ -21,14 +21,14 @@ export const run: Run = async (invocation) => {
     text(options['key']) ?? ownerKeyPath(coordinatorPaths(folder).keys, 'seed-share-owner');
   const key = readOwnerKey(keyPath, 'seed-share-owner');
   const { seed, salt } = openShare(readBytes(shareOf(invocation, folder, publicBytesOf(key))), key);
-  // A message is wiped once it was sent.
+  // Each request needs its own copy, because the buffers are zeroed after sending.
   const secrets = () => ({ seed: seed.reveal().slice(), salt: salt.reveal().slice() });
   const { manifest } = readManifestFile(text(options['manifest']) ?? join(folder, 'manifest.json'));
   await using client = await connectTo(
     await addressOf(invocation),
     createTlsIdentity(systemClock.now(), key),
   );
-  // The seed is the whole mesh: it is sent to nobody who is not known.
+  // The seed gives full control of the mesh, so attest the Coordinator before sending it.
   await prove(client, manifest);
   const kept = join(folder, 'verified');
   const said = text(options['history']);
@@ -66,13 +66,16 @@ export const run: Run = async (invocation) => {
   }
 };
 
-/** What a history ends with that was restored. */
+/** Prints the last transition of a restored history. */
 function show(out: Output, transitions: readonly string[]): void {
   const transition = transitions.at(-1) ?? '';
   out.data({ transition, generation: transitions.length }, () => transition);
 }
 
-/** The one that was named, or the one in the folder that is sealed for this key. */
+/**
+ * Returns the share given with `--share`, or else the one in the folder that is encrypted for this
+ * key.
+ */
 function shareOf({ options }: Invocation, folder: string, owner: Uint8Array): string {
   const said = text(options['share']);
   if (said !== undefined) return said;

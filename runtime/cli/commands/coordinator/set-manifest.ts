@@ -38,7 +38,10 @@ import {
   readManifestFile,
 } from './target.ts';
 
-/** Sets a manifest at a Coordinator that the manifest itself names; keeps the seed shares in files. */
+/**
+ * Sets a manifest on a Coordinator that the manifest itself lists, and saves the seed shares to
+ * files.
+ */
 export const run: Run = async (invocation) => {
   const { args, options, out } = invocation;
   const folder = folderOf(invocation);
@@ -100,7 +103,10 @@ export const run: Run = async (invocation) => {
     out.note('It names no seed share owner: the mesh ends with the last of its Coordinators.');
 };
 
-/** Where this owner has set these very bytes, and they are in force; he has his seed shares then. */
+/**
+ * Detects a repeated command: this owner already set these exact bytes, they are active, and the
+ * seed shares are saved.
+ */
 async function setBefore(client: UserApiClient, kept: string, bytes: Uint8Array) {
   const transitions = keptTransitions(kept);
   const transition = transitions.at(-1);
@@ -118,13 +124,16 @@ function givenPrevious({ options }: Invocation): string {
   throw cliError('MESH_ERR_CLI_USAGE', `--previous takes a transition in hex, not "${said}".`);
 }
 
-/** What a manifest replaces that is prepared now; empty where none is set. */
+/**
+ * Returns the latest transition, which a newly prepared manifest replaces. Empty if no manifest is
+ * set.
+ */
 async function latestOf({ userApi }: UserApiClient): Promise<string> {
   const { transitionHash } = await userApi.getStatus({});
   return Buffer.from(transitionHash).toString('hex');
 }
 
-/** A shortened transition is one of those that the Coordinator has. */
+/** Expands an abbreviated transition hash against the Coordinator's history. */
 async function previousOf(given: string, client: UserApiClient): Promise<string> {
   if (given === '' || isDigest(given)) return given;
   const { transitionHashes } = await client.userApi.getManifests({});
@@ -134,7 +143,10 @@ async function previousOf(given: string, client: UserApiClient): Promise<string>
   throw cliError('MESH_ERR_CLI_USAGE', `No transition begins with ${given}.`);
 }
 
-/** The one that was named, or that of the folder, where there is one: a first set needs none. */
+/**
+ * Returns the key given with `--key`, or else the one in the folder, if any. The first manifest
+ * needs no key.
+ */
 export function ownerKeyOf({ options }: Invocation, folder: string): string | undefined {
   const said = text(options['key']);
   if (said !== undefined) return said;
@@ -161,22 +173,25 @@ function summary(
 
 const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex');
 
-/** What is set, and where its answer is kept. */
+/** A manifest to set, and the folders in which to save the response. */
 export interface ManifestToSet {
-  /** Of the Coordinator or its owner. */
+  /** The folder of the Coordinator or its owner. */
   readonly folder: string;
   readonly shares: string;
-  /** Exact bytes. */
+  /** The manifest's exact bytes. */
   readonly manifest: Uint8Array<ArrayBuffer>;
   readonly policies: Uint8Array<ArrayBuffer>[];
-  /** The transition that is replaced, 64 hex digits; empty for the first manifest. */
+  /** The transition to replace, as 64 hex digits; empty for the first manifest. */
   readonly previous: string;
-  /** Of an owner whose key is on another machine. */
+  /** The owner's offline signature, if the owner's key is on another computer. */
   readonly signature?: ManifestSignature | undefined;
   readonly out: Output;
 }
 
-/** Sets it at a Coordinator that has proved itself. What the call throws, and MESH_ERR_CLI_OUTPUT. */
+/**
+ * Sets the manifest on a Coordinator that was already attested. Throws the RPC's errors and
+ * MESH_ERR_CLI_OUTPUT.
+ */
 export async function setAndKeep(
   client: UserApiClient,
   { folder, shares, manifest, policies, previous, signature, out }: ManifestToSet,
@@ -202,14 +217,17 @@ export async function setAndKeep(
   return { answer, authority, files };
 }
 
-/** What `verify` keeps too: with a seed share it restores the history if that is ever lost. */
+/**
+ * Saves the history as `verify` does. Together with a seed share, the copy can restore a lost
+ * history.
+ */
 async function keepHistory(kept: string, client: UserApiClient, out: Output): Promise<void> {
   try {
     const history = await wholeHistory(client);
     checkRoot(history, join(kept, 'root-ca.pem'));
     await keepMesh(kept, history);
   } catch (error) {
-    // The manifest is set all the same.
+    // Not fatal: the manifest is already set.
     out.note(`The history was not kept in ${kept}: ${String(error)} Run mesh coordinator verify.`);
   }
 }
@@ -218,8 +236,8 @@ const PENDING = '.set-manifest';
 const IDEMPOTENCY_BYTES = 32;
 
 /**
- * The same for a repetition of the same request, until it has succeeded: if the answer to a first set
- * is lost, this is what its seed shares can be fetched with.
+ * Returns the same key for every retry of a request until it succeeds. If the response to the first
+ * SetManifest is lost, this key is what retrieves its seed shares.
  */
 async function idempotencyKeyOf(
   folder: string,

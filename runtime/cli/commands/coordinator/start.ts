@@ -13,7 +13,7 @@ import type { Output } from '../../output/output.ts';
 import { onSignals, serviceExitCode } from '../../signals.ts';
 import { folderOf, parseAddress } from './target.ts';
 
-/** Longest wait before a round of asking peers, in milliseconds. */
+/** Maximum delay between attempts to recover from peers, in milliseconds. */
 const WAIT_MS_MAX = 600_000;
 
 /** Serves until SIGTERM (exit 0) or Ctrl-C (exit 130). */
@@ -42,7 +42,10 @@ export const run: Run = async (invocation) => {
   }
 };
 
-/** On the loopback: /metrics, /livez, and /readyz, which is 503 while no certificate can be issued. */
+/**
+ * Serves /metrics, /livez and /readyz on loopback. /readyz returns 503 while certificates cannot be
+ * issued.
+ */
 async function serveMetrics({ view }: Coordinator, port: number) {
   const registry = new Registry();
   for (const metric of coordinatorMetrics(view)) registry.registerMetric(metric);

@@ -4,10 +4,10 @@ import { age, duration, shortDigest } from '../../output/format.ts';
 import { table } from '../../output/table.ts';
 import type { GetStatusResponse } from '../../../coordinator/rpc/generated/user-api.ts';
 
-/** Lines that still fit on a screen with the rest. */
+/** Chosen so that the whole output fits on one screen. */
 const POLICIES_PRINTED_MAX = 32;
 
-/** Says how a Coordinator is doing, and why it is not ready. */
+/** Shows a Coordinator's state and, if it is not ready, the reason. */
 export const run: Run = async (invocation) => {
   const { out } = invocation;
   const address = await addressOf(invocation);
@@ -126,7 +126,7 @@ function peersText({ peers }: Status): readonly string[] {
   return [table(['peer', 'address', 'state'], rows)];
 }
 
-/** Whom the manifest in force gives certificates, and under which name. */
+/** Lists the identities that the active manifest issues certificates to, with their names. */
 function policiesText({ policies, policyCount }: Status): readonly string[] {
   if (policies.length === 0) return [];
   const shown = policies.slice(0, POLICIES_PRINTED_MAX);

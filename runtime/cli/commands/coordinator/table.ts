@@ -1,4 +1,4 @@
-/** The commands of a Coordinator and its owners, as data. */
+/** The commands for a Coordinator and its owners. */
 import type { CommandSpec, OptionSpec } from '../../command.ts';
 
 const COORDINATOR_FOLDER: OptionSpec = {
@@ -30,7 +30,6 @@ const AMENDING: readonly OptionSpec[] = [
   { flags: '--set', summary: 'add it to the manifest in force, too' },
 ];
 
-/** Their rows in the table of all commands. */
 export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'coordinator init',

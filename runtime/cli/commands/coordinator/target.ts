@@ -1,4 +1,4 @@
-/** Which Coordinator a command speaks to, and that it is one that the manifest names. */
+/** Finds the Coordinator that a command connects to, and checks it against the manifest. */
 import { isIP } from 'node:net';
 import { homedir } from 'node:os';
 import { join, resolve } from 'node:path';
@@ -27,7 +27,7 @@ import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
 import { checkIsOurs } from '../../safe-folder.ts';
 
-/** Where a Coordinator listens. */
+/** A Coordinator's listening address. */
 export interface Address {
   readonly host: string;
   readonly port: number;
@@ -35,7 +35,7 @@ export interface Address {
 
 type Given = Pick<Invocation, 'options' | 'home'>;
 
-/** The Coordinator's folder: `--folder`, or the one in the state folder. */
+/** Returns the Coordinator's folder: `--folder`, or the default one in the state directory. */
 export function folderOf(given: Given): string {
   const said = text(given.options['folder']);
   if (said === undefined) return join(given.home, 'coordinator');
@@ -44,7 +44,10 @@ export function folderOf(given: Given): string {
   return folder;
 }
 
-/** `mesh coordinator WORDS`, for the same state folder and Coordinator as the command that prints it. */
+/**
+ * Formats `mesh coordinator WORDS` with the same state directory and Coordinator as the current
+ * command.
+ */
 export function commandFor({ options }: Given, words: readonly string[]): string {
   const said = (name: string): string[] => {
     const value = text(options[name]);
@@ -54,7 +57,7 @@ export function commandFor({ options }: Given, words: readonly string[]): string
   return all.map(shellWord).join(' ');
 }
 
-/** HOST:PORT, where an IPv6 address stands in brackets. MESH_ERR_CLI_USAGE. */
+/** Parses HOST:PORT, with an IPv6 address in brackets. Throws MESH_ERR_CLI_USAGE. */
 export function parseAddress(option: string, said: string): Address {
   const [, inner, plain, digits = ''] = /^(?:\[([^\]]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(said) ?? [];
   const host = inner ?? plain ?? '';
@@ -64,7 +67,10 @@ export function parseAddress(option: string, said: string): Address {
   throw cliError('MESH_ERR_CLI_USAGE', `--${option} takes HOST:PORT, not "${said}".`);
 }
 
-/** Where the built-in Coordinator of the running mesh listens, unless another one is named. */
+/**
+ * Returns the address of the running mesh's built-in Coordinator, unless another Coordinator was
+ * specified.
+ */
 export async function builtInAt(given: Given): Promise<Address | undefined> {
   const { options, home } = given;
   if ((options['folder'] ?? options['address']) !== undefined) return undefined;
@@ -74,8 +80,8 @@ export async function builtInAt(given: Given): Promise<Address | undefined> {
 }
 
 /**
- * `--address`, or where the Coordinator of the folder listens now. MESH_ERR_CLI_USAGE,
- * MESH_ERR_COORDINATOR_CONFIG, MESH_ERR_TRANSPORT_CONNECT.
+ * Returns `--address`, or else the current address of the folder's Coordinator. Throws
+ * MESH_ERR_CLI_USAGE, MESH_ERR_COORDINATOR_CONFIG or MESH_ERR_TRANSPORT_CONNECT.
  */
 export async function addressOf(given: Given): Promise<Address> {
   const said = text(given.options['address']);
@@ -90,17 +96,20 @@ export async function addressOf(given: Given): Promise<Address> {
   });
 }
 
-/** Connects to it, as an owner where `identity` is given. What `connectUserApi` throws. */
+/**
+ * Connects to a Coordinator, as an owner if `identity` is given. Throws the errors of
+ * `connectUserApi`.
+ */
 export const connectTo = ({ host, port }: Address, identity?: TlsIdentity) =>
   connectUserApi({ host, port, clock: systemClock, ...(identity && { identity }) });
 
-/** Where an owner keeps what AMD and Intel publish: it is the same for every mesh. */
+/** Cache for the attestation collateral from AMD and Intel, shared by all meshes. */
 const collateralFolder = (): string =>
   join(process.env['XDG_CACHE_HOME'] ?? join(homedir(), '.cache'), 'mycelium-mesh', 'collateral');
 
 /**
- * Has the Coordinator prove that it is one by this manifest, before anything is given to it.
- * MESH_ERR_ATTEST_*, MESH_ERR_COORDINATOR_NOT_AUTHORISED.
+ * Attests the Coordinator against the manifest. Call this before sending it anything. Throws
+ * MESH_ERR_ATTEST_* or MESH_ERR_COORDINATOR_NOT_AUTHORISED.
  */
 export async function prove(
   client: UserApiClient,
@@ -113,7 +122,7 @@ export async function prove(
   return proven;
 }
 
-/** A file's bytes; MESH_ERR_CLI_INPUT for one that cannot be read. */
+/** Reads a file. Throws MESH_ERR_CLI_INPUT if it is unreadable. */
 export function readBytes(path: string): Uint8Array<ArrayBuffer> {
   try {
     return new Uint8Array(readFileSync(path));
@@ -123,7 +132,10 @@ export function readBytes(path: string): Uint8Array<ArrayBuffer> {
   }
 }
 
-/** A manifest and its exact bytes, without what only an editor has added. MESH_ERR_CLI_INPUT, MESH_ERR_COORDINATOR_MANIFEST_INVALID. */
+/**
+ * Reads a manifest and its exact bytes, minus editor artifacts such as a byte order mark. Throws
+ * MESH_ERR_CLI_INPUT or MESH_ERR_COORDINATOR_MANIFEST_INVALID.
+ */
 export function readManifestFile(path: string) {
   if (!existsSync(path))
     throw cliError('MESH_ERR_CLI_INPUT', `There is no manifest ${path}.`, {

@@ -12,7 +12,10 @@ import { paint } from '../../output/output.ts';
 import { keepMesh, keptTransitions, wholeHistory, checkRoot } from './owner-files.ts';
 import { addressOf, connectTo, folderOf, prove, readManifestFile } from './target.ts';
 
-/** Checks a Coordinator against the manifest that its owner expects, and writes down what it serves. */
+/**
+ * Checks a Coordinator against the owner's expected manifest, and saves its history and
+ * certificates.
+ */
 export const run: Run = async (invocation) => {
   const { options, out } = invocation;
   const folder = folderOf(invocation);
@@ -31,7 +34,7 @@ export const run: Run = async (invocation) => {
     await checked('root', () => checkRoot(answer, join(target, 'root-ca.pem'))),
   ];
   const ok = checks.every((check) => check.ok);
-  // What failed a check is not written down, where it could be taken for what passed it.
+  // Save nothing if a check failed, so that unverified data cannot be mistaken for verified data.
   const files = ok ? await keepMesh(target, answer) : null;
   const report = { ok, checks, files };
   if (ok || !out.json) out.data(report, ({ checks }) => checks.map(lineOf).join('\n'));
@@ -53,7 +56,7 @@ const lineOf = ({ name, ok, message, code }: MeshCheck): string =>
     : `${paint(process.stdout, 'red', 'FAIL')}  ${name}: ${message ?? ''}` +
       (code === undefined ? '' : ` (${code})`);
 
-/** One named check, and why it failed. */
+/** The result of one check, with the reason if it failed. */
 export interface MeshCheck {
   readonly name: 'evidence' | 'history' | 'manifest' | 'authority' | 'root';
   readonly ok: boolean;
@@ -64,7 +67,7 @@ export interface MeshCheck {
 const sha256 = (bytes: Uint8Array): Digest =>
   createHash('sha256').update(bytes).digest('hex') as Digest;
 
-/** Runs one check; what it throws is its finding. */
+/** Runs one check and turns an error into a failed result. */
 export async function checked(name: MeshCheck['name'], check: () => unknown): Promise<MeshCheck> {
   try {
     await check();
@@ -77,8 +80,8 @@ export async function checked(name: MeshCheck['name'], check: () => unknown): Pr
 }
 
 /**
- * Each transition is the hash of its manifest and of the one before, and the history goes on from what
- * was written down at an earlier time.
+ * Checks that each transition is the hash of its manifest and its predecessor, and that the history
+ * extends the one saved earlier.
  */
 export function checkHistory(
   { manifests, transitionHashes }: GetManifestsResponse,
@@ -100,7 +103,7 @@ export function checkHistory(
     );
 }
 
-/** The manifest in force is, byte by byte, the one that is expected. */
+/** Checks that the active manifest is identical to the expected one, byte for byte. */
 export function checkManifest({ manifests }: GetManifestsResponse, expected: Uint8Array): void {
   const found = manifests.at(-1) ?? new Uint8Array();
   if (Buffer.compare(found, expected) === 0) return;
@@ -109,7 +112,7 @@ export function checkManifest({ manifests }: GetManifestsResponse, expected: Uin
   throw new Error(`The manifest in force is ${sha256(found)}, not ${sha256(expected)}, ${place}.`);
 }
 
-/** Both certificates are of the profile, and signed by their own keys. */
+/** Checks that both CA certificates match the certificate profile and are self-signed. */
 export function checkAuthority({ rootCaCert, meshCaCert }: GetManifestsResponse): void {
   for (const [der, kind] of [
     [rootCaCert, 'root'],

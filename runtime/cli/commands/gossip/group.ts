@@ -5,7 +5,7 @@ import type { Run } from '../../command.ts';
 import { peerName } from './message-lines.ts';
 import { messageRequest } from './msg.ts';
 
-/** Makes, joins, leaves or changes a group. */
+/** Creates, joins, leaves or changes a group. */
 export const changing =
   (change: GroupRequest['change']): Run =>
   async ({ args, home, out, settings }) => {
@@ -23,7 +23,7 @@ export const list: Run = async ({ home, out, settings }) => {
   if (groups.length > 0 || out.json) out.data(groups, () => groups.map(groupLine).join('\n'));
 };
 
-/** Sends a message that only members can read to all of them. */
+/** Sends a message to all members, encrypted so that only they can read it. */
 export const send: Run = async (invocation) => {
   const { args, home, out, settings } = invocation;
   const request = { ...(await messageRequest(invocation)), group: args['group'] ?? '' };

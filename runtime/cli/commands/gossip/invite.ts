@@ -1,4 +1,7 @@
-/** `mesh peer invite` and `mesh peer join`: one line that makes two peers contacts of each other. */
+/**
+ * `mesh peer invite` and `mesh peer join`: a one-line invitation that makes two peers each other's
+ * contacts.
+ */
 import { hostname } from 'node:os';
 import { setTimeout as pause } from 'node:timers/promises';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
@@ -60,7 +63,7 @@ export const invite: Run = async (invocation) => {
   );
 };
 
-/** Where a mesh runs that has no relay of others, it becomes one. */
+/** If a mesh is running and uses no external relay, makes it the relay and returns its URLs. */
 async function ownRelay({ home, options }: Invocation): Promise<readonly string[] | undefined> {
   const at = text(options['at']);
   try {
@@ -112,7 +115,10 @@ export const join: Run = async (invocation) => {
   }
 };
 
-/** A peer sends by the first of its relays that answers, so all its contacts must have the same ones. */
+/**
+ * A peer sends through the first of its relays that responds, so all of its contacts must use the
+ * same relays.
+ */
 function refuseOther(
   { relays, meshId }: PeerInvitation,
   ownMeshId: string,

@@ -1,15 +1,18 @@
-/** Messages as lines for people. */
+/** Formats gossip messages for the terminal. */
 import { progressOf, type MessageView } from '../../../gossip/message-view.ts';
 import { duration } from '../../output/format.ts';
 import { paint } from '../../output/output.ts';
 
-/** Digits of an id that tell two peers apart for people. */
+/** Number of id digits shown; enough for a user to tell peers apart. */
 const ID_SHOWN = 8;
 
 export const peerName = (peerId: string, name: string | null): string =>
   name ?? peerId.slice(0, ID_SHOWN);
 
-/** When, which, who to whom, and what; an asterisk marks what is new, further lines are set in. */
+/**
+ * Formats the time, id, author, recipient and text. An asterisk marks an unread message, and
+ * continuation lines are indented.
+ */
 export function messageLine(message: MessageView): string {
   const { id, createdAt, author, authorName, text, isVerified, isOwn, isUnread, bytes } = message;
   const at = paint(process.stdout, 'dim', createdAt.slice(0, 19).replace('T', ' '));
@@ -22,7 +25,10 @@ export function messageLine(message: MessageView): string {
   return `${at} ${mark}  ${who}${aboutText(message)}  ${lines}${progress}`;
 }
 
-/** For whom it is where it is not public, what it answers, how late it came, and whether it stays. */
+/**
+ * Describes the recipient of a private message, the message it replies to, its delay, and whether
+ * it is kept.
+ */
 function aboutText(message: MessageView): string {
   const { kind, group, isOwn, recipient, recipientName, replyTo, replyToText } = message;
   const answered = replyToText === null ? '' : `: ${replyToText.split('\n', 1)[0] ?? ''}`;
