@@ -36,7 +36,9 @@ const minuteOf = (time: string): string => `${time.slice(0, 16).replace('T', ' '
 async function issuedIn({ home, out }: Invocation): Promise<readonly IssuedCertificate[]> {
   const { certificates, silent } = await connectControl(home).issuedCertificates();
   if (silent.length > 0)
-    out.note(`No answer from ${silent.join(', ')}: their certificates are missing.`);
+    out.note(
+      `Cannot reach ${silent.join(', ')}, so the certificates issued there are not included.`,
+    );
   return certificates;
 }
 
@@ -44,8 +46,8 @@ const isUnexpired = ({ notAfter, rootEnd }: IssuedCertificate): boolean =>
   rootEnd !== 'ended' && Date.parse(notAfter) > Date.now();
 
 function untilText({ notAfter, rootEnd = notAfter }: IssuedCertificate): string {
-  if (rootEnd === 'ended') return 'ended with its root';
-  return rootEnd < notAfter ? `${minuteOf(rootEnd)}, as its root` : minuteOf(notAfter);
+  if (rootEnd === 'ended') return 'expired with its root';
+  return rootEnd < notAfter ? `${minuteOf(rootEnd)} (root expires)` : minuteOf(notAfter);
 }
 
 export const ls: Run = async (invocation) => {
@@ -56,7 +58,11 @@ export const ls: Run = async (invocation) => {
       (app === undefined || one.app === app) && (options['all'] === true || isUnexpired(one)),
   );
   if (rows.length === 0)
-    out.note(options['all'] === true ? 'None was issued.' : 'None is valid. Earlier ones: --all');
+    out.note(
+      options['all'] === true
+        ? 'No certificates have been issued.'
+        : 'There are no valid certificates. Use --all to include expired ones.',
+    );
   if (rows.length === 0 && !out.json) return;
   const cellsOf = (one: IssuedCertificate): string[] => [
     one.serialNumber.slice(0, SERIAL_CHARS),
@@ -100,13 +106,16 @@ export const rotate: Run = async (invocation) => {
   const said = text(options['overlap']);
   const overlapMs = said === undefined ? OVERLAP_MS_DEFAULT : (durationMs(said) ?? 0);
   if (overlapMs < OVERLAP_MS_MIN || overlapMs > OVERLAP_MS_MAX)
-    throw cliError('MESH_ERR_CLI_USAGE', `--overlap takes a time from 4m to 365d, not "${said}".`);
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      `--overlap must be a duration from 4m to 365d, not "${said}".`,
+    );
   const steps = await replaceRoot(invocation, { overlapMs });
   out.data(
     steps,
     () =>
-      `A new root is trusted from now on, and issues from ${minuteOf(steps.issuesFrom)}. ` +
-      `The old one is trusted until ${minuteOf(steps.oldTrustedUntil)}.`,
+      `The new root is trusted immediately and issues certificates from ${minuteOf(steps.issuesFrom)}. ` +
+      `The old root is trusted until ${minuteOf(steps.oldTrustedUntil)}.`,
   );
 };
 
@@ -127,8 +136,8 @@ function named(all: readonly IssuedCertificate[], given: string): readonly Issue
   const holders = new Set(found.map(({ instance }) => instance));
   const alive = all.filter((one) => holders.has(one.instance) && isUnexpired(one));
   if (alive.length > 0) return alive;
-  throw cliError('MESH_ERR_CLI_USAGE', `"${given}" names no certificate that is still valid.`, {
-    hint: 'Give an app, an instance or a serial number that `mesh cert ls` shows.',
+  throw cliError('MESH_ERR_CLI_USAGE', `No valid certificate matches "${given}".`, {
+    hint: 'Specify an app, an instance or a serial number from `mesh cert ls`.',
   });
 }
 
@@ -152,11 +161,11 @@ export const revoke: Run = async (invocation) => {
   out.data(
     { serialNumbers, restarted, ...steps },
     () =>
-      `Revoked ${counted(serialNumbers.length, 'certificate')}: refused from ` +
-      `${minuteOf(steps.oldTrustedUntil)} on, when the old root ends.`,
+      `Revoked ${counted(serialNumbers.length, 'certificate')}. The revocation takes effect at ` +
+      `${minuteOf(steps.oldTrustedUntil)}, when the old root expires.`,
   );
   await attemptAll(restarted, async (app) => {
     await control.restart(app, originHere());
-    out.note(`${app} is restarted, with a new key. See: mesh status ${app}`);
+    out.note(`Restarting ${app} with a new key. Check it with: mesh status ${app}`);
   });
 };

@@ -80,9 +80,9 @@ export const run: Run = async (invocation) => {
     out.data({ ...made, manifest: null, owners: null, isNamed }, () => made.nodeKey);
     out.note(
       isNamed
-        ? `Created ${folder}, and added it to the manifest. Start it: ${commandFor(invocation, ['start'])}`
-        : `Created ${folder}. Ask the owner of the mesh to add the node key above to the manifest, to the` +
-            ` policy of Coordinators and to referenceValues. Then: ${commandFor(invocation, ['start'])}`,
+        ? `Created ${folder} and added the Coordinator to the manifest. Start it: ${commandFor(invocation, ['start'])}`
+        : `Created ${folder}. Ask the owner of the mesh to add the node key above to the manifest, in both the` +
+            ` Coordinator policy and referenceValues. Then run: ${commandFor(invocation, ['start'])}`,
     );
     return;
   }
@@ -146,7 +146,7 @@ function next(invocation: Invocation, folder: string, keys: readonly string[]): 
   const here = relative(process.cwd(), folder) || '.';
   const steps = [['start'], ['set-manifest', join(here, 'manifest.json')], ['verify']];
   return [
-    `Created a Coordinator in ${folder}. Its owners' keys are secret: keep copies elsewhere.`,
+    `Created a Coordinator in ${folder}. These owner keys are secret; keep copies of them elsewhere:`,
     ...keys.map((key) => `  ${key}`),
     'Next:',
     ...steps.map((words) => `  ${commandFor(invocation, words)}`),
@@ -172,14 +172,22 @@ async function checkHistoryToJoin(
 ): Promise<void> {
   if (store === 'etcd') {
     if ((await createEtcdHistory(etcdOfMesh(home)).latest()) !== null) return;
-    throw cliError('MESH_ERR_CLI_INPUT', 'Joining a mesh: its etcd has no history.', {
-      hint: 'Create the first Coordinator without --join, and set a manifest.',
-    });
+    throw cliError(
+      'MESH_ERR_CLI_INPUT',
+      'Cannot join the mesh: its etcd contains no manifest history.',
+      {
+        hint: 'Create the first Coordinator without --join, and set a manifest.',
+      },
+    );
   }
   if (existsSync(join(folder, 'history.sqlite'))) return;
-  throw cliError('MESH_ERR_CLI_INPUT', `Joining a mesh: ${folder} has no history.`, {
-    hint: 'Name the folder of the history with --history.',
-  });
+  throw cliError(
+    'MESH_ERR_CLI_INPUT',
+    `Cannot join the mesh: ${folder} contains no manifest history.`,
+    {
+      hint: 'Specify the history folder with --history.',
+    },
+  );
 }
 
 /**
@@ -205,6 +213,9 @@ async function admitCoordinator(owner: string, nodeKey: string, out: Output): Pr
   const shares = join(owner, 'seed-shares');
   await setAndKeep(client, { folder: owner, shares, manifest, policies: [], previous, out });
   if (Buffer.compare(readBytes(expected), inForce) === 0) writeFileSync(expected, manifest);
-  else out.note(`${expected} is not the manifest in force: see mesh coordinator manifest.`);
+  else
+    out.note(
+      `${expected} differs from the active manifest. To print the active one: mesh coordinator manifest`,
+    );
   return true;
 }

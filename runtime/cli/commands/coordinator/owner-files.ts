@@ -77,8 +77,8 @@ export function readKeptMesh(folder: string) {
   if (transitions.length === 0 || missing !== undefined)
     throw cliError(
       'MESH_ERR_CLI_INPUT',
-      `Reading the history in ${folder}: ${missing ?? 'transitions'} is missing.`,
-      { hint: 'Name the folder that `mesh coordinator verify` has written.' },
+      `Cannot read the history in ${folder}: ${missing ?? 'transitions'} is missing.`,
+      { hint: 'Specify the folder written by `mesh coordinator verify`.' },
     );
   return {
     latest: new Uint8Array(readFileSync(latest)),
@@ -122,7 +122,7 @@ export function checkRoot(
 ): void {
   if (!existsSync(knownPath)) return;
   if (keyIn(readFileSync(knownPath)).equals(keyIn(rootCaCert))) return;
-  throw new Error(`The root has another key than the one in ${knownPath}.`);
+  throw new Error(`The root's key differs from the one in ${knownPath}.`);
 }
 
 /* Seed shares: one file per owner, never overwritten. */
@@ -158,11 +158,11 @@ export async function refuseSecondMesh(folder: string, client: UserApiClient): P
   if (state !== 'empty') return;
   throw cliError(
     'MESH_ERR_CLI_USAGE',
-    `Setting a first manifest: ${folder} has the seed share of a mesh whose history is lost.`,
+    `Cannot set a first manifest: ${folder} contains the seed share of a mesh whose history is lost.`,
     {
       hint:
-        'Restore that mesh: `mesh coordinator recover --history FOLDER`. ' +
-        'To begin a new one, name another folder for its shares with --out.',
+        'Restore that mesh with `mesh coordinator recover --history FOLDER`. ' +
+        'To start a new mesh, specify another folder for its shares with --out.',
     },
   );
 }
@@ -232,18 +232,22 @@ function read<Schema extends z.ZodType>(path: string, schema: Schema, hint: stri
   try {
     return schema.parse(JSON.parse(readSavedText(path)));
   } catch (cause) {
-    const found = `Reading ${path}: it is not what this command needs.`;
+    const found = `${path} is not the kind of file that this command expects.`;
     throw cliError('MESH_ERR_CLI_INPUT', found, { cause, hint });
   }
 }
 
 /** Reads a prepared manifest. Throws MESH_ERR_CLI_INPUT. */
 export const readPrepared = (path: string): PreparedManifest =>
-  read(path, preparedSchema, 'Make it with `mesh coordinator set-manifest FILE --prepare OUT`.');
+  read(
+    path,
+    preparedSchema,
+    'Create the file with `mesh coordinator set-manifest FILE --prepare OUT`.',
+  );
 
 /** Reads a manifest signature. Throws MESH_ERR_CLI_INPUT. */
 export const readSignature = (path: string): ManifestSignature =>
-  read(path, signatureSchema, 'Make it with `mesh coordinator sign FILE`.');
+  read(path, signatureSchema, 'Create the file with `mesh coordinator sign FILE`.');
 
 /* Output files: written atomically, and private where necessary. */
 
@@ -253,7 +257,9 @@ export function makeFolder(folder: string): void {
     mkdirSync(folder, { recursive: true, mode: 0o700 });
   } catch (cause) {
     const found = errorMessage(cause);
-    throw cliError('MESH_ERR_CLI_OUTPUT', `Making the folder ${folder}: ${found}.`, { cause });
+    throw cliError('MESH_ERR_CLI_OUTPUT', `Cannot create the folder ${folder}: ${found}.`, {
+      cause,
+    });
   }
 }
 
@@ -269,7 +275,7 @@ export async function writeTo(
     await writeFileAtomic(path, content, { mode });
     return path;
   } catch (cause) {
-    throw cliError('MESH_ERR_CLI_OUTPUT', `Writing ${path} failed.`, { cause });
+    throw cliError('MESH_ERR_CLI_OUTPUT', `Cannot write ${path}.`, { cause });
   }
 }
 

@@ -56,13 +56,15 @@ export const run: Run = async (invocation) => {
     const generation = Number(answer.generation);
     out.data({ transition, generation }, () => transition);
     out.note(
-      `Recovered: generation ${String(generation)}, transition ${shortDigest(transition)}. The mesh ` +
-        'key is new: certificates that were issued before verify against the root only.',
+      `Recovered generation ${String(generation)}, transition ${shortDigest(transition)}. The mesh CA ` +
+        'has a new key, so certificates issued earlier verify only against the root.',
     );
   } catch (error) {
     if (!isRestored || codeOf(error) !== 'MESH_ERR_COORDINATOR_PEER_AVAILABLE') throw error;
     show(out, known);
-    out.note('Another Coordinator is ready: this one gets its state from there in some seconds.');
+    out.note(
+      'Another Coordinator is ready. This one will fetch its state from it within a few seconds.',
+    );
   }
 };
 
@@ -85,6 +87,6 @@ function shareOf({ options }: Invocation, folder: string, owner: Uint8Array): st
   if (only !== undefined) return only;
   throw cliError(
     'MESH_ERR_CLI_USAGE',
-    `Recovering: ${at} has ${String(found.length)} seed shares, none for this key; name one with --share.`,
+    `Cannot recover: ${at} contains ${String(found.length)} seed shares, but none for this key. Specify one with --share.`,
   );
 }

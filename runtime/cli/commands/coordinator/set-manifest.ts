@@ -74,14 +74,14 @@ export const run: Run = async (invocation) => {
     await writeTo(dirname(path), basename(path), `${JSON.stringify(toSign, null, 2)}\n`);
     out.data({ prepared: path, previous: previous || null }, () => path);
     out.note(
-      `Take it to the owner's key: mesh coordinator sign ${shellWord(basename(path))} --key FILE`,
+      `Copy this file to the computer with the owner's key, and run: mesh coordinator sign ${shellWord(basename(path))} --key FILE`,
     );
     return;
   }
   const done = previous === '' ? await setBefore(client, join(folder, 'verified'), bytes) : null;
   if (done !== null) {
     out.data({ ...done, shares: [] }, () => done.transition);
-    out.note(`It is in force already: generation ${String(done.generation)}.`);
+    out.note(`This manifest is already active as generation ${String(done.generation)}.`);
     return;
   }
   const { answer, authority, files } = await setAndKeep(client, {
@@ -98,9 +98,11 @@ export const run: Run = async (invocation) => {
   out.data(result, () => transition);
   out.note(summary(invocation, answer, files, shares));
   if (manifest.workloadOwnerKeyDigests.length === 0)
-    out.note('It names no workload owner: nobody can ever replace it.');
+    out.note('This manifest lists no workload owner, so it can never be replaced.');
   if (manifest.seedShareOwnerKeys.length === 0)
-    out.note('It names no seed share owner: the mesh ends with the last of its Coordinators.');
+    out.note(
+      'This manifest lists no seed share owner, so the mesh cannot be recovered once all of its Coordinators have stopped.',
+    );
 };
 
 /**
@@ -121,7 +123,10 @@ async function setBefore(client: UserApiClient, kept: string, bytes: Uint8Array)
 function givenPrevious({ options }: Invocation): string {
   const said = text(options['previous']) ?? '';
   if (said === '' || isDigestOrBeginning(said)) return said;
-  throw cliError('MESH_ERR_CLI_USAGE', `--previous takes a transition in hex, not "${said}".`);
+  throw cliError(
+    'MESH_ERR_CLI_USAGE',
+    `--previous must be a transition hash in hex, not "${said}".`,
+  );
 }
 
 /**
@@ -140,7 +145,7 @@ async function previousOf(given: string, client: UserApiClient): Promise<string>
   const known = transitionHashes.map((hash) => Buffer.from(hash).toString('hex'));
   const found = await wholeDigest(given, known);
   if (found !== undefined) return found;
-  throw cliError('MESH_ERR_CLI_USAGE', `No transition begins with ${given}.`);
+  throw cliError('MESH_ERR_CLI_USAGE', `No transition hash starts with ${given}.`);
 }
 
 /**
@@ -161,7 +166,7 @@ function summary(
   folder: string,
 ): string {
   const transition = Buffer.from(transitionHash).toString('hex');
-  const set = `Set: generation ${String(generation)}, transition ${shortDigest(transition)}.`;
+  const set = `Set the manifest: generation ${String(generation)}, transition ${shortDigest(transition)}.`;
   if (files.length === 0) return `${set} Certificates are in ${folder}.`;
   const lines = files.map(({ path }) => `  ${path}`);
   return [
@@ -228,7 +233,7 @@ async function keepHistory(kept: string, client: UserApiClient, out: Output): Pr
     await keepMesh(kept, history);
   } catch (error) {
     // Not fatal: the manifest is already set.
-    out.note(`The history was not kept in ${kept}: ${String(error)} Run mesh coordinator verify.`);
+    out.note(`Cannot save the history in ${kept}: ${String(error)} Run mesh coordinator verify.`);
   }
 }
 

@@ -71,8 +71,10 @@ async function serve(
   const { name, host, port } = coordinator;
   const view = await coordinator.view();
   if (out.json) out.data(view, () => '');
-  out.note(`Coordinator ${name} listens on https://${host}:${String(port)}, state in ${folder}.`);
-  if (!out.json) out.note(`Its node key: ${coordinator.nodeKey}`);
+  out.note(
+    `Coordinator ${name} is listening on https://${host}:${String(port)}, with its state in ${folder}.`,
+  );
+  if (!out.json) out.note(`Node key: ${coordinator.nodeKey}`);
   let said = '';
   const notify = async (): Promise<void> => {
     const { state, reason, generation } = await coordinator.view();
@@ -90,7 +92,7 @@ async function serve(
   if ('reason' in ended)
     throw cliError(
       'MESH_ERR_CLI_MESH_ENDED',
-      `The Coordinator in ${folder} ended unexpectedly: ${JSON.stringify(ended.reason)}.`,
+      `The Coordinator in ${folder} stopped unexpectedly: ${JSON.stringify(ended.reason)}.`,
     );
   out.note(`${ended.signal}: finishing open requests, then stopping.`);
   return serviceExitCode(ended.signal);

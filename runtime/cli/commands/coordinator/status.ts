@@ -18,7 +18,7 @@ export const run: Run = async (invocation) => {
     out.note(`Set its first manifest: ${commandFor(invocation, ['set-manifest', 'FILE'])}`);
   if (status.state === 'recovering' || status.state === 'stale')
     out.note(
-      `It asks the other Coordinators automatically. If there are none: ${commandFor(invocation, ['recover'])}`,
+      `It recovers from the other Coordinators automatically. If there are none, run: ${commandFor(invocation, ['recover'])}`,
     );
 };
 
@@ -111,7 +111,7 @@ function rootText(root: Status['roots'][number], isIssuing: boolean, nowMs: numb
   return [
     shortDigest(serialNumber),
     ...(isIssuing ? ['issues'] : []),
-    ...(fromMs > 0 ? [`issues in ${duration(fromMs)}`] : []),
+    ...(fromMs > 0 ? [`starts issuing in ${duration(fromMs)}`] : []),
     ...(trustedUntil ? [`trusted for ${duration(Date.parse(trustedUntil) - nowMs)}`] : []),
   ].join(', ');
 }

@@ -3,52 +3,53 @@ import type { CommandSpec, OptionSpec } from '../../command.ts';
 
 const COORDINATOR_FOLDER: OptionSpec = {
   flags: '--folder <dir>',
-  summary: 'folder of the Coordinator (default: coordinator in the state folder)',
+  summary: 'Coordinator folder (default: coordinator in the state directory)',
 };
 const COORDINATOR_TARGET: readonly OptionSpec[] = [
   COORDINATOR_FOLDER,
   {
     flags: '--address <host:port>',
-    summary: 'address of the Coordinator (default: the one that runs from its folder)',
+    summary: 'Coordinator address (default: the Coordinator running from --folder)',
   },
 ];
 const COORDINATOR_MANIFEST: OptionSpec = {
   flags: '--manifest <file>',
-  summary: 'manifest to verify against (default: manifest.json in its folder)',
+  summary: 'manifest to verify against (default: manifest.json in --folder)',
 };
 
 const AS_OWNER: readonly OptionSpec[] = [
   ...COORDINATOR_TARGET,
   {
     flags: '--manifest <file>',
-    summary: 'manifest to change (default: manifest.json in its folder)',
+    summary: 'manifest to change (default: manifest.json in --folder)',
   },
-  { flags: '--key <file>', summary: 'key of a workload owner (default: in its folder)' },
+  { flags: '--key <file>', summary: "workload owner's key (default: the one in --folder)" },
 ];
 const AMENDING: readonly OptionSpec[] = [
   ...AS_OWNER,
-  { flags: '--set', summary: 'add it to the manifest in force, too' },
+  { flags: '--set', summary: 'also apply the change to the active manifest' },
 ];
 
 export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'coordinator init',
-    summary: 'create a Coordinator: its key, a first manifest and owner keys',
+    summary: 'create a Coordinator with its key, a first manifest and owner keys',
     options: [
       COORDINATOR_FOLDER,
       {
         flags: '--name <name>',
-        summary: 'name, unique among Coordinators (default: derived from its key)',
+        summary: 'unique name of the Coordinator (default: derived from its key)',
       },
       { flags: '--listen <host:port>', summary: 'address to listen on (default 127.0.0.1:7443)' },
       {
         flags: '--history <dir>',
-        summary: 'folder of the history, shared by all Coordinators (default: in its folder)',
+        summary:
+          'folder of the manifest history, shared by all Coordinators (default: inside --folder)',
       },
       {
         flags: '--store <store>',
         summary:
-          'where to keep the history; etcd: that of the mesh on several machines (default sqlite)',
+          'history store; etcd uses the etcd cluster of a multi-server mesh (default sqlite)',
         choices: ['sqlite', 'etcd'],
       },
       {
@@ -61,11 +62,12 @@ export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
       },
       {
         flags: '--immutable',
-        summary: 'name no workload owner, so that nobody can ever replace the first manifest',
+        summary: 'list no workload owner, so that the first manifest can never be replaced',
       },
       {
         flags: '--join',
-        summary: 'add a Coordinator to an existing mesh, and to its manifest if its owner is here',
+        summary:
+          "add a Coordinator to an existing mesh, and to its manifest if the owner's key is on this server",
       },
     ],
     examples: ['mesh coordinator init', 'mesh coordinator init --join --folder two'],
@@ -80,11 +82,11 @@ export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
       { flags: '--listen <host:port>', summary: 'address to listen on (default: as set by init)' },
       {
         flags: '--admin-port <port>',
-        summary: 'port on the loopback for /metrics, /livez and /readyz (default: none)',
+        summary: 'loopback port for /metrics, /livez and /readyz (default: none)',
       },
       {
         flags: '--recovery-wait-ms <ms>',
-        summary: 'pause between recovery attempts (default 15000)',
+        summary: 'delay between recovery attempts (default 15000)',
       },
     ],
     examples: ['mesh coordinator start', 'mesh coordinator start --listen 0.0.0.0:7443'],
@@ -93,23 +95,26 @@ export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'coordinator set-manifest',
     summary: 'set the first manifest, or replace it as its owner',
-    args: [{ name: '<file>', summary: 'manifest, a JSON file' }],
+    args: [{ name: '<file>', summary: 'manifest file (JSON)' }],
     options: [
       ...COORDINATOR_TARGET,
       {
         flags: '--previous <transition>',
         summary: 'transition to replace (omit it for the first manifest)',
       },
-      { flags: '--key <file>', summary: 'key of a workload owner (default: in its folder)' },
-      { flags: '--prepare <file>', summary: 'set nothing: write what an owner signs elsewhere' },
-      { flags: '--signature <file>', summary: 'signature that `coordinator sign` has made' },
+      { flags: '--key <file>', summary: "workload owner's key (default: the one in --folder)" },
+      {
+        flags: '--prepare <file>',
+        summary: 'write a file for offline signing instead of setting the manifest',
+      },
+      { flags: '--signature <file>', summary: 'signature created by `coordinator sign`' },
       {
         flags: '--policies <files>',
-        summary: 'comma-separated policy documents that the manifest names',
+        summary: 'comma-separated policy documents that the manifest refers to',
       },
       {
         flags: '-o, --out <dir>',
-        summary: 'output folder for seed shares (default: seed-shares in its folder)',
+        summary: 'output folder for seed shares (default: seed-shares in --folder)',
       },
     ],
     examples: [
@@ -120,27 +125,30 @@ export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'coordinator sign',
-    summary: 'sign a prepared manifest, on a machine that needs no network',
-    args: [{ name: '<file>', summary: 'file that set-manifest --prepare has written' }],
+    summary: 'sign a prepared manifest offline',
+    args: [{ name: '<file>', summary: 'file written by set-manifest --prepare' }],
     options: [
       COORDINATOR_FOLDER,
-      { flags: '--key <file>', summary: 'key of a workload owner (default: in its folder)' },
+      { flags: '--key <file>', summary: "workload owner's key (default: the one in --folder)" },
     ],
     examples: ['mesh coordinator sign next.tosign --key owner.key'],
     load: async () => (await import('./manifest.ts')).sign,
   },
   {
     name: 'coordinator manifest',
-    summary: 'print the manifest in force',
+    summary: 'print the active manifest',
     options: COORDINATOR_TARGET,
     examples: ['mesh coordinator manifest > next.json'],
     load: async () => (await import('./manifest.ts')).show,
   },
   {
     name: 'coordinator allow',
-    summary: 'add a spore to a manifest, so that its instances get certificates',
+    summary: 'add a package to a manifest, so that its instances get certificates',
     args: [
-      { name: '<file>', summary: 'spore file, or digest of a published one; it is verified first' },
+      {
+        name: '<file>',
+        summary: 'package file, or digest of a published package; it is verified first',
+      },
     ],
     options: AMENDING,
     examples: ['mesh coordinator allow hello-1.spore --set'],
@@ -148,10 +156,16 @@ export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'coordinator add-owner',
-    summary: 'make the key of one more owner, and add it to a manifest',
+    summary: 'create a key for another owner and add it to a manifest',
     args: [
-      { name: '<kind>', summary: 'seed-share: may recover; workload: may set manifests' },
-      { name: '[folder]', summary: 'where the key is, or is made (default: keys in its folder)' },
+      {
+        name: '<kind>',
+        summary: 'seed-share (can recover the mesh) or workload (can set manifests)',
+      },
+      {
+        name: '[folder]',
+        summary: 'folder of the key, which is created if missing (default: keys in --folder)',
+      },
     ],
     options: AMENDING,
     examples: ['mesh coordinator add-owner seed-share anna --set'],
@@ -159,13 +173,13 @@ export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'coordinator verify',
-    summary: 'verify a Coordinator: evidence, history, manifest, authority, root',
+    summary: "verify a Coordinator's attestation, history, manifest, CA and root",
     options: [
       ...COORDINATOR_TARGET,
       COORDINATOR_MANIFEST,
       {
         flags: '-o, --out <dir>',
-        summary: 'output folder for manifests and certificates (default: verified in its folder)',
+        summary: 'output folder for manifests and certificates (default: verified in --folder)',
       },
     ],
     examples: ['mesh coordinator verify --address mesh.example:7443 --manifest manifest.json'],
@@ -177,16 +191,16 @@ export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
     options: [
       ...COORDINATOR_TARGET,
       COORDINATOR_MANIFEST,
-      { flags: '--share <file>', summary: 'seed share (default: the one in its folder)' },
-      { flags: '--key <file>', summary: 'key of a seed share owner (default: in its folder)' },
+      { flags: '--share <file>', summary: 'seed share (default: the one in --folder)' },
+      { flags: '--key <file>', summary: "seed share owner's key (default: the one in --folder)" },
       {
         flags: '--history <dir>',
-        summary: 'restore the history first, from a folder that verify has written',
+        summary: 'first restore the history from a folder written by `coordinator verify`',
       },
       {
         flags: '--force',
         summary:
-          'recover even if another Coordinator is ready, or the history is older than verified/',
+          'recover even if another Coordinator is ready or the history is older than the copy in verified/',
       },
     ],
     examples: [
@@ -204,15 +218,15 @@ export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'cert ls',
-    summary: 'list who was issued which certificate, and until when',
-    args: [{ name: '[app]', summary: 'only those of this app' }],
-    options: [{ flags: '--all', summary: 'also those that have ended' }],
+    summary: 'list issued certificates with their holders and expiry times',
+    args: [{ name: '[app]', summary: "list only this app's certificates" }],
+    options: [{ flags: '--all', summary: 'include expired certificates' }],
     examples: ['mesh cert ls', 'mesh cert ls shop --all'],
     load: async () => (await import('./cert.ts')).ls,
   },
   {
     name: 'cert revoke',
-    summary: 'have certificates refused within five minutes, and restart their app',
+    summary: 'revoke certificates within five minutes and restart their app',
     args: [{ name: '<what>', summary: 'an app, an instance, or a serial number' }],
     options: AS_OWNER,
     examples: ['mesh cert revoke shop', 'mesh cert revoke 5c0e91b2a7d4'],
@@ -220,9 +234,12 @@ export const COORDINATOR_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'cert rotate',
-    summary: 'replace the root of the mesh; both are trusted for a while',
+    summary: 'replace the root CA; the old and new roots are both trusted for a while',
     options: [
-      { flags: '--overlap <time>', summary: 'how long both are trusted, 4m or more (default 48h)' },
+      {
+        flags: '--overlap <time>',
+        summary: 'how long both roots are trusted, at least 4m (default 48h)',
+      },
       ...AS_OWNER,
     ],
     examples: ['mesh cert rotate', 'mesh cert rotate --overlap 1h'],

@@ -64,7 +64,7 @@ export function parseAddress(option: string, said: string): Address {
   const port = Number(digits);
   if (host !== '' && (inner === undefined || isIP(inner) === 6) && port <= 65_535 && digits !== '')
     return { host, port };
-  throw cliError('MESH_ERR_CLI_USAGE', `--${option} takes HOST:PORT, not "${said}".`);
+  throw cliError('MESH_ERR_CLI_USAGE', `--${option} must be HOST:PORT, not "${said}".`);
 }
 
 /**
@@ -92,7 +92,7 @@ export async function addressOf(given: Given): Promise<Address> {
   const running = await runningIn(folder);
   if (running !== undefined) return running;
   throw transportError('MESH_ERR_TRANSPORT_CONNECT', `No Coordinator is running in ${folder}.`, {
-    hint: `Start it with \`${commandFor(given, ['start'])}\`, or name another one with --address.`,
+    hint: `Start it with \`${commandFor(given, ['start'])}\`, or specify another one with --address.`,
   });
 }
 
@@ -128,7 +128,7 @@ export function readBytes(path: string): Uint8Array<ArrayBuffer> {
     return new Uint8Array(readFileSync(path));
   } catch (cause) {
     const found = errorMessage(cause);
-    throw cliError('MESH_ERR_CLI_INPUT', `Reading ${path}: ${found}.`, { cause });
+    throw cliError('MESH_ERR_CLI_INPUT', `Cannot read ${path}: ${found}.`, { cause });
   }
 }
 
@@ -138,8 +138,8 @@ export function readBytes(path: string): Uint8Array<ArrayBuffer> {
  */
 export function readManifestFile(path: string) {
   if (!existsSync(path))
-    throw cliError('MESH_ERR_CLI_INPUT', `There is no manifest ${path}.`, {
-      hint: 'Name the file, or make a Coordinator of your own with `mesh coordinator init`. The built-in one allows what you deploy.',
+    throw cliError('MESH_ERR_CLI_INPUT', `The manifest ${path} does not exist.`, {
+      hint: 'Specify the file, or create your own Coordinator with `mesh coordinator init`. The built-in Coordinator allows every app that you deploy.',
     });
   const saved = savedText(readBytes(path), path, { keepsLineEnds: true });
   const bytes = new TextEncoder().encode(plainJson(saved));

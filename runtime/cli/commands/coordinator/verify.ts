@@ -39,14 +39,19 @@ export const run: Run = async (invocation) => {
   const report = { ok, checks, files };
   if (ok || !out.json) out.data(report, ({ checks }) => checks.map(lineOf).join('\n'));
   if (ok) {
-    out.note(`Written to ${target}: manifests, transitions, certificates.`);
+    out.note(
+      `Verified the Coordinator. Saved its manifests, transitions and certificates to ${target}.`,
+    );
     return;
   }
   const failed = checks.filter((check) => !check.ok).map(({ name }) => name);
   throw cliError(
     'MESH_ERR_CLI_VERIFICATION_FAILED',
-    `Verifying the Coordinator failed: ${failed.join(', ')}.`,
-    { details: { report }, hint: 'Do not trust it; ask the owner of the mesh what changed.' },
+    `The Coordinator failed these checks: ${failed.join(', ')}.`,
+    {
+      details: { report },
+      hint: 'Do not trust this Coordinator. Ask the owner of the mesh what changed.',
+    },
   );
 };
 
@@ -88,19 +93,19 @@ export function checkHistory(
   kept: readonly string[] = [],
 ): void {
   if (manifests.length === 0 || manifests.length !== transitionHashes.length)
-    throw new Error('The history has not as many manifests as transitions.');
+    throw new Error('The history has different numbers of manifests and transitions.');
   const ids = transitionHashes.map((hash) => Buffer.from(hash).toString('hex') as Digest);
   for (const [index, manifest] of manifests.entries()) {
     const previous = ids[index - 1] ?? null;
     const expected = sha256(encodeTransition({ manifest: sha256(manifest), previous }));
     if (expected !== ids[index])
-      throw new Error(`Transition ${String(ids[index])} is not of its manifest and predecessor.`);
+      throw new Error(
+        `Transition ${String(ids[index])} does not match its manifest and predecessor.`,
+      );
   }
   const lost = kept.find((id, index) => ids[index] !== id);
   if (lost !== undefined)
-    throw new Error(
-      `Transition ${lost}, which was kept at an earlier time, is not in the history.`,
-    );
+    throw new Error(`Transition ${lost} was saved earlier but is missing from the history.`);
 }
 
 /** Checks that the active manifest is identical to the expected one, byte for byte. */
@@ -108,8 +113,9 @@ export function checkManifest({ manifests }: GetManifestsResponse, expected: Uin
   const found = manifests.at(-1) ?? new Uint8Array();
   if (Buffer.compare(found, expected) === 0) return;
   const at = manifests.findIndex((one) => Buffer.compare(one, expected) === 0);
-  const place = at === -1 ? 'which was never set' : `which was set before it, as number ${at + 1}`;
-  throw new Error(`The manifest in force is ${sha256(found)}, not ${sha256(expected)}, ${place}.`);
+  const place =
+    at === -1 ? 'which was never set' : `which was set earlier, as generation ${at + 1}`;
+  throw new Error(`The active manifest is ${sha256(found)}, not ${sha256(expected)}, ${place}.`);
 }
 
 /** Checks that both CA certificates match the certificate profile and are self-signed. */

@@ -19,7 +19,7 @@ export const changing =
 export const list: Run = async ({ home, out, settings }) => {
   const { meshId } = await settings();
   const { groups } = await withPeerApi(home, meshId, (api) => api.info());
-  if (groups.length === 0) out.note('There are no groups. Make one: mesh group create NAME');
+  if (groups.length === 0) out.note('There are no groups. To create one: mesh group create NAME');
   if (groups.length > 0 || out.json) out.data(groups, () => groups.map(groupLine).join('\n'));
 };
 

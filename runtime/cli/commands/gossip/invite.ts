@@ -32,7 +32,7 @@ const POLL_MS = 100;
 
 function checkedName(name: string): string {
   if (PEER_NAME.test(name)) return name.normalize('NFC');
-  throw cliError('MESH_ERR_CLI_USAGE', `A peer cannot be called "${name}".`);
+  throw cliError('MESH_ERR_CLI_USAGE', `"${name}" is not a valid peer name.`);
 }
 
 export const invite: Run = async (invocation) => {
@@ -43,8 +43,8 @@ export const invite: Run = async (invocation) => {
     Promise.all([api.info(), api.peers()]),
   );
   if (peers.some(({ name }) => name === guest))
-    throw cliError('MESH_ERR_CLI_USAGE', `There is a peer ${guest} already.`, {
-      hint: 'Choose another name, or remove that one first: mesh peer rm NAME',
+    throw cliError('MESH_ERR_CLI_USAGE', `A peer named ${guest} already exists.`, {
+      hint: 'Choose another name, or remove the existing peer first: mesh peer rm NAME',
     });
   const running = info.relays.map(({ url }) => url);
   const own = await ownRelay(invocation);
@@ -55,11 +55,11 @@ export const invite: Run = async (invocation) => {
     relays: [...relays],
   });
   out.data({ name: guest, line, relays }, () => `mesh peer join ${line}`);
-  out.note(`Send this line to ${guest} alone. It works once, within seven days.`);
+  out.note(`Send this line privately to ${guest}. It can be used once, within seven days.`);
   out.note(
     own
-      ? `This mesh is the relay, at ${own.join(', ')}: ${guest} has to reach that port. Another address: --at HOST:PORT`
-      : `${guest} has to reach the relay ${relays.join(' or ')}.`,
+      ? `This mesh acts as the relay at ${own.join(', ')}, so ${guest} must be able to reach that port. To use another address: --at HOST:PORT`
+      : `${guest} must be able to reach the relay ${relays.join(' or ')}.`,
   );
 };
 
@@ -105,10 +105,10 @@ export const join: Run = async (invocation) => {
         `${shown} has not added this peer: ${await whyNot(peer)}.`,
       );
     out.data(row, () => row.peerId);
-    out.note(`${shown} and this peer are contacts now.`);
+    out.note(`${shown} and this peer are now contacts.`);
     if (!running)
       out.note(
-        'Fetch messages by `mesh sync`, or as they come by `mesh peer start`. Read them: mesh msg ls',
+        'Fetch messages once with `mesh sync`, or continuously with `mesh peer start`. Read them with `mesh msg ls`.',
       );
   } finally {
     await peer.stop?.();
@@ -125,14 +125,18 @@ function refuseOther(
   used: readonly string[] | undefined,
 ): void {
   if (meshId !== ownMeshId)
-    throw peerError('MESH_ERR_PEER_INVITATION', `The invitation is to the mesh "${meshId}".`, {
-      hint: 'Set mesh_id in mesh.toml, or MESH_ID, to that name.',
-    });
+    throw peerError(
+      'MESH_ERR_PEER_INVITATION',
+      `The invitation is for a different mesh, "${meshId}".`,
+      {
+        hint: 'Set mesh_id in mesh.toml, or MESH_ID, to that name.',
+      },
+    );
   if (used?.some((url) => relays.includes(url.replace(/\/$/, ''))) === false)
     throw peerError(
       'MESH_ERR_PEER_INVITATION',
-      `The invitation is to the relay ${relays.join(', ')}, and this peer uses ${used.join(', ')}.`,
-      { hint: 'Join with a peer of its own: mesh --home FOLDER peer join LINE' },
+      `The invitation uses the relay ${relays.join(', ')}, but this peer uses ${used.join(', ')}.`,
+      { hint: 'Join with a separate peer: mesh --home FOLDER peer join LINE' },
     );
 }
 
@@ -148,9 +152,9 @@ async function isAnswered(peer: RunningPeer, from: string, id: string, waitS: nu
 async function whyNot(peer: RunningPeer): Promise<string> {
   const [sent] = await peer.messages({ from: 'me', kind: 'direct', limit: 1 });
   const [delivery] = sent?.deliveries ?? [];
-  if (delivery?.arrivedAt) return 'the invitation was used already';
-  const later = 'That happens by itself later, at a `mesh sync`';
+  if (delivery?.arrivedAt) return 'the invitation has already been used';
+  const later = 'The join completes automatically during a later `mesh sync`';
   return delivery?.state === 'sent'
-    ? `its peer does not run. ${later}`
-    : `the relay ${(await peer.info()).relays.map(({ url }) => url).join(', ')} does not answer. ${later}`;
+    ? `its peer is not running. ${later}`
+    : `the relay ${(await peer.info()).relays.map(({ url }) => url).join(', ')} is not responding. ${later}`;
 }
