@@ -20,7 +20,7 @@ import { onSignals } from '../../signals.ts';
 import { readStdin } from '../../stdin.ts';
 import { messageLine } from './message-lines.ts';
 
-/** Durable here when it ends; others get it when they ask. */
+/** Stores the message durably on this peer. Other peers receive it when they sync. */
 export const post: Run = async (invocation) => {
   const { home, out, settings } = invocation;
   const request = await messageRequest(invocation);
@@ -29,7 +29,7 @@ export const post: Run = async (invocation) => {
   out.data(posted, () => posted.id);
 };
 
-/** Durable here when it ends; sent when a running peer reaches the relay. */
+/** Stores the message durably on this peer. It is sent once a running peer reaches the relay. */
 export const send: Run = async (invocation) => {
   const { args, options, home, out, settings } = invocation;
   const request = await messageRequest(invocation);
@@ -41,7 +41,7 @@ export const send: Run = async (invocation) => {
   out.data(sent, () => sent.id);
 };
 
-/** Answers where the message was said: in public, to its author, or in its group. */
+/** Replies on the original message's channel: publicly, to its author, or to its group. */
 export const reply: Run = async (invocation) => {
   const { args, home, out, settings } = invocation;
   const { replyTo: _, ...request } = await messageRequest(invocation);
@@ -51,7 +51,7 @@ export const reply: Run = async (invocation) => {
   out.data(sent, () => sent.id);
 };
 
-/** Tries a message again at once that has not arrived. */
+/** Immediately retries a message that has not been delivered. */
 export const resend: Run = async ({ args, home, out, settings }) => {
   const { meshId } = await settings();
   const id = args['id'] ?? '';
@@ -63,7 +63,7 @@ export const resend: Run = async ({ args, home, out, settings }) => {
   );
 };
 
-/** Keeps a message beyond the end of its life; with `--off` no longer. */
+/** Keeps a message after it expires. `--off` reverts that. */
 export const keep: Run = async ({ args, options, home, out, settings }) => {
   const { meshId } = await settings();
   const request = { id: args['id'] ?? '', isKept: options['off'] !== true };
@@ -73,7 +73,7 @@ export const keep: Run = async ({ args, options, home, out, settings }) => {
 
 const KINDS = ['public', 'direct', 'group'] as const;
 
-/** MESH_ERR_CLI_USAGE. */
+/** Builds the message query from the options. Throws MESH_ERR_CLI_USAGE. */
 function queryOf(invocation: Invocation): MessageQuery {
   const { options } = invocation;
   const limit = count(invocation, 'lines', { min: 1, max: MESSAGES_MAX });
@@ -93,17 +93,21 @@ function queryOf(invocation: Invocation): MessageQuery {
   };
 }
 
-/** The newest messages, those after a row, or those that nobody has listed, in the order of their times. */
+/**
+ * Lists the newest messages, the messages after a row, or the unread messages, in chronological
+ * order.
+ */
 export const ls: Run = async (invocation) => {
   const { home, out, settings } = invocation;
   const query = queryOf(invocation);
   const { meshId } = await settings();
   const { rows, buried } = await withPeerApi(home, meshId, async (api) => {
     const found = await api.messages(query);
-    // What a search leaves out must stay unread, and all is read up to one row.
+    // Messages are marked as read up to a row, so a search marks nothing: the messages it skips
+    // must stay unread.
     if (isSearch(query) || !found.some((row) => row.isUnread)) return { rows: found, buried: [] };
     const [first] = await api.messages({ isUnread: true, limit: 1 });
-    // Older ones that are not in this list stay unread.
+    // Mark nothing if older unread messages are missing from this list.
     if (found.some(({ row }) => row === first?.row))
       await api.markRead(Math.max(...found.map(({ row }) => row)));
     return { rows: found, buried: await buriedKinds(api, found) };
@@ -123,7 +127,7 @@ function noneText(query: MessageQuery): string {
   return 'There are no messages. Post one: mesh msg post "hello"';
 }
 
-/** How many unread messages that are not public were left out of a list. */
+/** Counts the unread direct and group messages that are missing from a list. */
 async function buriedKinds(api: PeerApi, listed: readonly MessageView[]) {
   const rows = new Set(listed.map(({ row }) => row));
   const counts = [];
@@ -131,7 +135,7 @@ async function buriedKinds(api: PeerApi, listed: readonly MessageView[]) {
     const unread = await api
       .messages({ isUnread: true, kind, limit: MESSAGES_MAX })
       .catch((error: unknown) => {
-        // The peer that runs is of an earlier release, which cannot search.
+        // The running peer is an older release that cannot search.
         if (codeOf(error) === 'MESH_ERR_CONTROL_INVALID_REQUEST') return [];
         throw error;
       });
@@ -141,7 +145,7 @@ async function buriedKinds(api: PeerApi, listed: readonly MessageView[]) {
   return counts;
 }
 
-/** Prints the address of the feed of a running peer; it works once. */
+/** Prints a single-use link to the feed of a running peer. */
 export const feed: Run = async (invocation) => {
   const { home, out } = invocation;
   const port = count(invocation, 'port', { min: 0, max: 65_535 });
@@ -153,7 +157,10 @@ export const feed: Run = async (invocation) => {
   );
 };
 
-/** What `mesh msg post` and `send` were given. MESH_ERR_CLI_USAGE, MESH_ERR_PEER_MESSAGE. */
+/**
+ * Builds the request for `mesh msg post` and `mesh msg send`. Throws MESH_ERR_CLI_USAGE or
+ * MESH_ERR_PEER_MESSAGE.
+ */
 export async function messageRequest(invocation: Invocation): Promise<PostRequest> {
   const { args, options } = invocation;
   const ttlSeconds = count(invocation, 'ttl', { min: 1, max: TTL_SECONDS_MAX });
@@ -184,11 +191,11 @@ async function fromStdin(): Promise<string> {
 }
 
 const LINES_DEFAULT = 10;
-/** How long a peer may be away, restarting, before this ends. Milliseconds. */
+/** How long to wait for a restarting peer before giving up, in milliseconds. */
 const AWAY_MAX_MS = 30_000;
 const PAUSE_MS = 200;
 
-/** Follows the messages until Ctrl-C, from row to row, also over a restart of the peer. */
+/** Prints new messages until Ctrl-C, and resumes at the last row if the peer restarts. */
 export const tail: Run = async (invocation) => {
   const lines = count(invocation, 'lines', { min: 0, max: 1_000 }) ?? LINES_DEFAULT;
   const from = count(invocation, 'after', { min: 0, max: 999_999_999 });
@@ -202,7 +209,7 @@ export const tail: Run = async (invocation) => {
   }
 };
 
-/** The row before the newest `lines`. */
+/** Returns the row just before the newest `lines` messages. */
 async function firstRow(peer: RunningPeer, lines: number): Promise<number> {
   const [first] = await peer.messages({ limit: Math.max(1, lines) });
   if (first === undefined) return 0;

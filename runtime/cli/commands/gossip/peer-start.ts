@@ -6,7 +6,7 @@ import { count } from '../../option-values.ts';
 import { relayOf } from './sync.ts';
 import { serveUntilSignal } from '../../serve-until-signal.ts';
 
-/** Asks and answers other peers until SIGTERM (exit 0) or Ctrl-C (exit 130). */
+/** Syncs with other peers until SIGTERM (exit 0) or Ctrl-C (exit 130). */
 export const run: Run = async (invocation) => {
   const { home, out, settings } = invocation;
   const feedPort = count(invocation, 'feedPort', { min: 0, max: 65_535 });

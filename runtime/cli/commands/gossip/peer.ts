@@ -10,7 +10,7 @@ import { age, counted } from '../../output/format.ts';
 import { groupLine } from './group.ts';
 import { peerName } from './message-lines.ts';
 
-/** Prints the key that others add; makes it where there is none. */
+/** Prints this peer's public key, and generates the key if there is none. */
 export const id: Run = async ({ home, out, settings }) => {
   const { meshId } = await settings();
   const { peerId, publicKey } = await withPeerApi(home, meshId, (api) => api.info());
@@ -20,7 +20,7 @@ export const id: Run = async ({ home, out, settings }) => {
   );
 };
 
-/** A peer by its key in hex, or by the file of it. */
+/** Adds a peer by its public key, given in hex or as a file. */
 export const add: Run = async ({ args, options, home, out, settings }) => {
   const name = text(options['name']);
   if (name !== undefined && !PEER_NAME.test(name))
@@ -37,7 +37,7 @@ export const add: Run = async ({ args, options, home, out, settings }) => {
   );
 };
 
-/** In hex, of what somebody typed. MESH_ERR_PEER_KEY. */
+/** Resolves a key argument to hex. Throws MESH_ERR_PEER_KEY. */
 function keyOf(said: string): string {
   if (/^[0-9a-f]{64}$/.test(said)) return said;
   if (existsSync(said)) return Buffer.from(readPublicKey(said).publicKey).toString('hex');
@@ -95,7 +95,10 @@ export const replace: Run = async ({ args, home, out, settings }) => {
   out.note(`${name} has this key now. It cannot read what was encrypted for the lost one.`);
 };
 
-/** Mutes or blocks an author, whoever delivers his messages; null ends it. */
+/**
+ * Mutes or blocks an author, regardless of which peer delivers the messages. `null` removes the
+ * rule.
+ */
 export const ruling =
   (rule: 'muted' | 'blocked' | null): Run =>
   async ({ args, home, out, settings }) => {
@@ -107,7 +110,7 @@ export const ruling =
 
 const REFUSED_SHOWN = 10;
 
-/** What the peer holds, what waits, and what it refused since it runs. */
+/** Shows the peer's stored and pending messages, and what it has rejected since it started. */
 export const status: Run = async ({ home, out, settings }) => {
   const { meshId } = await settings();
   const found = await withPeerApi(home, meshId, async (api) => ({
@@ -147,7 +150,7 @@ const relaysText = ({ relays }: PeerInfo): readonly [string, string][] =>
         `${url}, ${state}${since === null ? '' : ` for ${age(since, Date.now())}`}`,
       ]);
 
-/** A line each, so that a code can be looked up with `mesh explain`. */
+/** One line per code, so that each can be looked up with `mesh explain`. */
 const countsText = (name: string, counts: Readonly<Record<string, number>>): [string, string][] =>
   Object.entries(counts)
     .toSorted(([, a], [, b]) => b - a)

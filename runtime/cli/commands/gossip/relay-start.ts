@@ -7,7 +7,7 @@ import type { Run } from '../../command.ts';
 import { serveUntilSignal } from '../../serve-until-signal.ts';
 import { count, text } from '../../option-values.ts';
 
-/** Keeps messages for peers until SIGTERM (exit 0) or Ctrl-C (exit 130). */
+/** Stores messages for peers until SIGTERM (exit 0) or Ctrl-C (exit 130). */
 export const run: Run = async (invocation) => {
   const { home, options, out, settings } = invocation;
   const port = count(invocation, 'port', { min: 0, max: 65_535 });
@@ -27,7 +27,7 @@ export const run: Run = async (invocation) => {
       ...(port === undefined ? {} : { port }),
       ...(host === undefined ? {} : { host }),
       ...(publicUrls === undefined ? {} : { publicUrls }),
-      // Without a name it serves any mesh.
+      // Without a mesh id, the relay serves any mesh.
       ...(sources['mesh_id'] === 'default' ? {} : { meshId }),
     });
     const url = publicUrls?.[0] ?? relay.url;

@@ -15,10 +15,13 @@ import { peerName } from './message-lines.ts';
 
 const TIMEOUT_S_DEFAULT = 600;
 const DAY_S = 86_400;
-/** Who is online answers within seconds; when nothing has changed for so long, the others are not. */
+/**
+ * Online peers respond within seconds. After this long without progress, the remaining peers are
+ * assumed to be offline.
+ */
 const SILENCE_MS = 20_000;
 
-/** Fetches what was missed, and shows how far that is; runs a peer where none runs. */
+/** Fetches missed messages and shows the progress. Starts a temporary peer if none is running. */
 export const run: Run = async (invocation) => {
   const { home, settings } = invocation;
   const timeoutS = count(invocation, 'timeout', { min: 1, max: DAY_S }) ?? TIMEOUT_S_DEFAULT;
@@ -43,7 +46,7 @@ export const run: Run = async (invocation) => {
     try {
       const step = await follow(invocation, own, signals, timeoutS);
       if (signals.signal.aborted) return signals.exitCode();
-      // Some may have come before the round began.
+      // Some messages may have arrived before the sync round began.
       const received = (await own.info()).tallies['messagesStored'] ?? 0;
       return report(invocation.out, { ...step, received });
     } finally {
@@ -54,7 +57,7 @@ export const run: Run = async (invocation) => {
   }
 };
 
-/** The last step: of all, or of what could be done in time. */
+/** Returns the last sync step: the final one, or the latest before the timeout. */
 async function follow(
   { args, out }: Invocation,
   peer: RunningPeer,
@@ -88,12 +91,15 @@ async function* stepsOf(peer: RunningPeer, ...asked: Parameters<RunningPeer['syn
     yield* peer.syncNow(...asked);
   } catch (error) {
     if (codeOf(error) !== 'MESH_ERR_CONTROL_UNKNOWN_ROUTE') throw error;
-    // The peer that runs is of an earlier release.
+    // The running peer is an older release.
     yield* peer.sync(...asked);
   }
 }
 
-/** What the line says, and how far all is: each peer counts the same, by what it still misses. */
+/**
+ * Returns the progress text and the completed fraction. Every peer has equal weight, and its share
+ * depends on the messages still missing.
+ */
 function stepText({ peers, received }: SyncStep): [string, number] {
   const ended = peers.filter(({ state }) => state === 'ended').length;
   const missing = peers.reduce((sum, one) => sum + one.missing, 0);
@@ -105,7 +111,10 @@ function stepText({ peers, received }: SyncStep): [string, number] {
   return [text, share];
 }
 
-/** An error only if the relay, or everybody who was asked, did not answer: somebody is always away. */
+/**
+ * Fails only if the relay or every queried peer did not respond. It is normal for some peers to be
+ * offline.
+ */
 function report(out: Invocation['out'], step: SyncStep): ExitCode {
   const { peers, received, relay } = step;
   const lines = peers.map(peerLine);
@@ -144,7 +153,10 @@ function outcomeText(outcome: string | null, nextAt: string | null): string {
   }
 }
 
-/** The relays that are configured, or those of an invitation. MESH_ERR_PEER_RELAY where there are none. */
+/**
+ * Returns the configured relays, or else those saved from an invitation. Throws MESH_ERR_PEER_RELAY
+ * if there are none.
+ */
 export function relayOf(home: string, { relay }: Settings): readonly string[] {
   if (relay.length > 0) return relay.map((url) => url.replace(/\/$/, ''));
   const kept = keptRelay(peerPaths(home));

@@ -1,4 +1,4 @@
-/** The commands of peers, relays and messages, as data; part of the table of all commands. */
+/** The commands for peers, relays and messages. */
 import type { CommandSpec, OptionSpec } from '../../command.ts';
 
 const MESH_ID: OptionSpec = {
@@ -10,7 +10,7 @@ const RELAY: OptionSpec = {
   summary: 'relay for messages, http://HOST:PORT, or several, comma-separated (MESH_RELAY)',
 };
 
-/** For the commands that run a node. */
+/** Gossip options of the commands that start a mesh. */
 export const NODE_PEER: readonly OptionSpec[] = [
   RELAY,
   MESH_ID,

@@ -4,7 +4,9 @@ import { findHome } from '../../config.ts';
 import { cliError } from '../../errors.ts';
 import { Output } from '../../output/output.ts';
 
-/** Prints a script that the shell reads. It asks `complete` below, so that it never grows old. */
+/**
+ * Prints a shell completion script. The script calls `mesh complete`, so it never goes out of date.
+ */
 export const run: Run = async ({ args, out }) => {
   const shell = args['shell'] ?? '';
   const script = Object.hasOwn(SCRIPTS, shell) ? SCRIPTS[shell] : undefined;
@@ -17,7 +19,10 @@ export const run: Run = async ({ args, out }) => {
   return Promise.resolve();
 };
 
-/** Where nothing is found, each completes files. An empty MESH_HOST keeps a key press from waiting for SSH. */
+/**
+ * Each script falls back to file names. MESH_HOST is cleared so that a key press never waits for
+ * SSH.
+ */
 const SCRIPTS: Readonly<Record<string, string>> = {
   bash: `_mesh() {
   local word
@@ -50,13 +55,16 @@ end
 complete -c mesh -f -a '(__mesh_complete)'`,
 };
 
-/** A mesh that does not answer by then completes nothing. */
+/** If the mesh does not respond within this time, nothing is completed. */
 const ANSWER_MS = 3_000;
 
-/** Prints what the last word can become, a line each, with a tab before what it means. */
+/**
+ * Prints the completions of the last word, one per line, each followed by a tab and its
+ * description.
+ */
 export const complete: Run = async (invocation) => {
   const { out } = invocation;
-  // What another machine has is not asked for: SSH takes too long for a key press.
+  // Do not query a remote server: SSH is too slow for a key press.
   const isThere = invocation.operands[0] === '--host' && invocation.operands.length > 2;
   const operands = invocation.operands.slice(isThere ? 2 : 0);
   const current = operands.at(-1) ?? '';
@@ -95,12 +103,12 @@ async function candidates(
   if (arg === undefined || (given.length > at && !arg.name.includes('...'))) return [];
   if (invocation === undefined) return [];
   const { operands, options, settings } = invocation;
-  // The getter of `home` may ask for a password.
+  // Avoid the `home` getter, which may prompt for a password.
   const home = await findHome({ ...options, ...values });
   return valuesOf(spec, arg, given[0], { operands, options, settings, home });
 }
 
-/** The words that are no options, the values of options, and the option whose value comes next. */
+/** Splits the words into positional words, option values, and the option whose value comes next. */
 function wordsOf(before: readonly string[]) {
   const words: string[] = [];
   const values: Record<string, string> = {};
@@ -115,13 +123,13 @@ function wordsOf(before: readonly string[]) {
   return { words, values, isValue };
 }
 
-/** The command with the longest name that these words begin with. */
+/** Finds the command with the longest name that is a prefix of these words. */
 const commandOf = (words: readonly string[]): CommandSpec | undefined =>
   COMMANDS.filter(({ name }) => `${words.join(' ')} `.startsWith(`${name} `)).toSorted(
     (one, other) => other.name.length - one.name.length,
   )[0];
 
-/** First words of commands, or the second ones of a group. */
+/** Lists the top-level commands, or the subcommands of a group. */
 function nextWords(words: readonly string[]): readonly Candidate[] {
   const start = words.map((word) => `${word} `).join('');
   return inOrder(COMMANDS)
@@ -132,7 +140,10 @@ function nextWords(words: readonly string[]): readonly Candidate[] {
     });
 }
 
-/** What the list command says that the description of an argument names, such as "name from `mesh node ls`". */
+/**
+ * Completes an argument by running the list command that its description mentions, as in "name from
+ * `mesh node ls`".
+ */
 async function valuesOf(
   { name }: CommandSpec,
   arg: { readonly name: string; readonly summary: string },
@@ -153,7 +164,8 @@ async function valuesOf(
     const command = await list.load();
     await command({ ...invocation, out, args: key === 'app' ? {} : { app: app ?? '' } });
   } catch {
-    // Where no mesh runs there is nothing to choose from, and the line is being typed.
+    // No mesh is running, so there are no candidates. An error message would disturb the line being
+    // typed.
   }
   if (!Array.isArray(rows)) return [];
   return rows.flatMap((row: Readonly<Record<string, unknown>>) => {

@@ -9,7 +9,7 @@ const MARKS: Readonly<Record<Finding['verdict'], readonly ['green' | 'yellow' | 
   failed: ['red', 'FAIL'],
 };
 
-/** Says what was found, and what to do about it; fails if anything keeps a mesh from working. */
+/** Prints each finding with advice. Fails if anything would prevent a mesh from running. */
 export const run: Run = async (invocation) => {
   const { out } = invocation;
   const findings = await checkAll(await invocation.settings());

@@ -4,7 +4,7 @@ import { nearest } from '../../../../machines/kernel/did-you-mean.ts';
 import { cliError } from '../../errors.ts';
 import { insteadOf } from '../../other-words.ts';
 
-/** Prints what `mesh COMMAND --help` does, or what `mesh` alone does. */
+/** Prints the same text as `mesh COMMAND --help`, or the overview if no command is given. */
 export const run: Run = async ({ args, out }) => {
   if (args['command'] === undefined) {
     const { overview } = await import('../../overview.ts');

@@ -1,4 +1,4 @@
-/** The commands for help and diagnosis. */
+/** The help and diagnostic commands. */
 import type { CommandSpec } from '../../command.ts';
 import { SERVING } from '../../serving-options.ts';
 

@@ -95,7 +95,7 @@ async function withFile(
 ): Promise<void> {
   if (!existsSync(path))
     throw cliError('MESH_ERR_CLI_INPUT', `Opening the journal ${path}: there is no such file.`);
-  // Opening a file that is no database would rename it as damaged.
+  // `openJournal` would treat a file that is not a database as corrupt, and rename it.
   if (!(await text(createReadStream(path, { end: 5 })).catch(() => '')).startsWith('SQLite'))
     throw cliError(
       'MESH_ERR_CLI_INPUT',

@@ -15,7 +15,7 @@ import { onSignals, serviceExitCode } from '../../signals.ts';
 
 const PORTS = { min: 0, max: 65_535 };
 
-/** Prints the address of the inspector of a running mesh; it works once. */
+/** Prints a single-use link to the dashboard of a running mesh. */
 export const show: Run = async (invocation) => {
   const { home, options, out } = invocation;
   const port = count(invocation, 'port', PORTS);
@@ -23,7 +23,7 @@ export const show: Run = async (invocation) => {
     ...(port === undefined ? {} : { port }),
     allowSend: options['allowSend'] === true,
     ...(options['stately'] === true ? { stately: true } : {}),
-    // The page shows all machines; scripts also get an address of each.
+    // The dashboard shows all servers. Scripts additionally get a link for each server.
     machines: out.json,
   });
   out.data(await noteMissing(invocation, asked), ({ url, statelyUrl }) =>
@@ -34,7 +34,7 @@ export const show: Run = async (invocation) => {
   );
 };
 
-/** Whom a login is for: somebody without a shell has none but his own. */
+/** Returns the user to log in. Users without shell access can only log in as themselves. */
 function loginOf({ args }: Invocation): PageLinkRequest {
   const me = currentPerson();
   const person = args['name'] ?? me?.name;
@@ -45,7 +45,7 @@ function loginOf({ args }: Invocation): PageLinkRequest {
   return person === undefined ? { operator: userInfo().username } : { person };
 }
 
-/** Prints a link that logs in to the page at a host of its own. */
+/** Prints a login link for a dashboard that is served on its own domain. */
 export const link: Run = async (invocation) => {
   const { home, out } = invocation;
   const request = loginOf(invocation);
@@ -57,7 +57,7 @@ export const link: Run = async (invocation) => {
   if (made.problem !== null) out.note(`The page cannot be opened yet. ${made.problem}`);
 };
 
-/** Ends what logs somebody in to that page. */
+/** Revokes a user's dashboard sessions and passkeys. */
 export const logOut: Run = async (invocation) => {
   const { home, out } = invocation;
   const request = loginOf(invocation);
@@ -66,7 +66,7 @@ export const logOut: Run = async (invocation) => {
   out.data({ ended }, () => `${ended} logins and passkeys of ${whose} have ended.`);
 };
 
-/** Shows a recording in a browser, until Ctrl-C; no mesh takes part. */
+/** Serves a recording to the browser until Ctrl-C. No running mesh is needed. */
 export const openRecording: Run = async (invocation) => {
   const { args, out } = invocation;
   const port = count(invocation, 'port', PORTS);
@@ -96,10 +96,10 @@ async function textOf(path: string): Promise<string> {
   }
 }
 
-/** A week: a recording is full long before. */
+/** One week. A recording reaches its size limit long before that. */
 const FOR_MS_MAX = 7 * 24 * 60 * 60 * 1_000;
 
-/** Writes down what happens in a running mesh, until Ctrl-C, or for as long as was asked. */
+/** Records the events of a running mesh until Ctrl-C or for the requested time. */
 export const record: Run = async (invocation) => {
   const { home, options, out } = invocation;
   const forMs = milliseconds(invocation, 'for', FOR_MS_MAX);
@@ -108,7 +108,7 @@ export const record: Run = async (invocation) => {
   const lines = connectControl(home).record(forMs === undefined ? {} : { forMs });
   const signals = onSignals();
   const reading = lines[Symbol.asyncIterator]();
-  // The header is asked for first, so that a mesh that does not run leaves no file.
+  // Read the header first, so that no file is created if the mesh is not running.
   const first = await reading.next();
   const file = await create(path);
   try {
@@ -122,7 +122,9 @@ export const record: Run = async (invocation) => {
   }
 };
 
-/** Never one that is there: its mode would stay as it is, and others might read it. */
+/**
+ * Never overwrites: an existing file would keep its mode, and other users might be able to read it.
+ */
 async function create(path: string): Promise<FileHandle> {
   try {
     return await open(path, 'wx', 0o600);
@@ -131,7 +133,10 @@ async function create(path: string): Promise<FileHandle> {
   }
 }
 
-/** Writes each line as it comes; the number of lines. After a signal the end is written here. */
+/**
+ * Writes each line as it arrives and returns the line count. After a signal, writes the end marker
+ * itself.
+ */
 async function write(
   file: FileHandle,
   first: IteratorResult<string>,
@@ -145,7 +150,7 @@ async function write(
   for (let next: IteratorResult<string> | undefined = first; ; count++) {
     if (next === undefined) {
       await file.write(`${JSON.stringify({ type: 'end', why: 'asked', atMs: Date.now() })}\n`);
-      // The connection is dropped, not awaited: it is its own end of the stream.
+      // Close the connection without waiting; that ends the stream.
       void reading.return?.();
       return count + 1;
     }

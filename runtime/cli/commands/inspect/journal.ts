@@ -29,12 +29,12 @@ function stateOf({ record }: QuarantinedRecord): string {
     const { snapshot } = JSON.parse(record) as { snapshot: { value?: unknown; status?: string } };
     return snapshot.value === undefined ? String(snapshot.status) : stateText(snapshot.value);
   } catch {
-    // It may have been set aside for its damage.
+    // The record may have been quarantined because it is corrupt.
     return '?';
   }
 }
 
-/** Puts the saved state of an actor back, for a program that can continue from it now. */
+/** Restores an actor's quarantined snapshot, once the program is able to resume from it. */
 export const restore: Run = async ({ args, out }) => {
   const { file = '', path = '' } = args;
   const isRestored = withJournal(file, (journal) => restoreState(journal, path, Date.now()));
@@ -50,7 +50,10 @@ export const restore: Run = async ({ args, out }) => {
   out.note('The actor continues from it at its next start. The state that it had is set aside.');
 };
 
-/** Calls `use` with the journal in that file, which must exist and be used by no other program. */
+/**
+ * Calls `use` with the journal in the file, which must exist and must not be in use by another
+ * program.
+ */
 function withJournal<Result>(path: string, use: (journal: Journal) => Result): Result {
   if (!existsSync(path))
     throw cliError('MESH_ERR_CLI_INPUT', `Opening the journal ${path}: there is no such file.`);

@@ -5,10 +5,10 @@ import { plainJson, readSavedText } from '../../../system/saved-text.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 
-/** Bytes of a file with an event; the mesh takes no more either. */
+/** Maximum size of an event file; the runtime has the same limit. */
 const EVENT_BYTES_MAX = 64 * 1024;
 
-/** Sends an event to an actor of the running mesh, if it was started to allow that. */
+/** Sends an event to an actor. The mesh must have been started with `--allow-send`. */
 export const run: Run = async ({ args, home, out }) => {
   const path = args['path'] ?? '';
   const event = eventOf(await textOf(args['event'] ?? ''));
@@ -16,7 +16,7 @@ export const run: Run = async ({ args, home, out }) => {
   out.data({ path, event: event.type }, () => `${event.type} was sent to ${path}`);
 };
 
-/** The JSON itself, or what the file of that name holds. */
+/** Returns the argument if it is JSON, or else the contents of the file that it names. */
 async function textOf(given: string): Promise<string> {
   if (given.trimStart().startsWith('{')) return given;
   try {

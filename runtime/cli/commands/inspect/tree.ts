@@ -5,7 +5,7 @@ import { noteSilent } from '../../output/all-machines.ts';
 import { age, counted } from '../../output/format.ts';
 import { paint } from '../../output/output.ts';
 
-/** Draws the supervision tree, of several machines one below the other. */
+/** Prints the supervision tree of each server. */
 export const run: Run = async ({ home, out }) => {
   const { answers, silent } = await connectControl(home).trees();
   noteSilent(out, silent);
@@ -19,7 +19,9 @@ export const run: Run = async ({ home, out }) => {
     );
 };
 
-/** One line a node: its name, its state, its restarts, how long it has been so, its last run and error. */
+/**
+ * Prints one line per node: its name, state, restarts, time in that state, last run and last error.
+ */
 export function drawTree(node: TreeNode, nowMs: number, first = '', rest = ''): string[] {
   const restarts = node.restarts === 0 ? '' : `, ${counted(node.restarts, 'restart')}`;
   const facts = `${stateOf(node)}${restarts}, ${age(node.sinceMs, nowMs)}${runOf(node, nowMs)}${errorOf(node, nowMs)}`;
@@ -40,7 +42,7 @@ const stateOf = ({ state, status }: TreeNode): string =>
 const runOf = ({ lastRunAtMs }: TreeNode, nowMs: number): string =>
   typeof lastRunAtMs === 'number' ? `, last run ${age(lastRunAtMs, nowMs)} ago` : '';
 
-/** With its code, for `mesh explain`. */
+/** Includes the error code, for `mesh explain`. */
 function errorOf({ lastError }: TreeNode, nowMs: number): string {
   if (lastError === undefined) return '';
   const code = 'code' in lastError ? ` (${lastError.code})` : '';

@@ -17,7 +17,7 @@ import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
 import { table } from '../../output/table.ts';
 
-/** Lists the machines of this package. */
+/** Lists the state machines that are built into this package. */
 export const ls: Run = async ({ out }) => {
   const rows = await Promise.all(
     Object.entries(MACHINES).map(async ([name, { summary, load }]) => {
@@ -52,7 +52,7 @@ const FORMATS: Readonly<Record<Format, (chart: Chart) => Promise<string>>> = {
   },
 };
 
-/** Draws a state chart; no browser takes part. */
+/** Draws a statechart without a browser. */
 export const graph: Run = async (invocation) => {
   const { args, options, out } = invocation;
   const machine = await findMachine(args['machine'] ?? '');
@@ -70,7 +70,7 @@ export const graph: Run = async (invocation) => {
   out.data({ machine: machine.id, format, path }, () => path);
 };
 
-/** A machine of the user gets the records that `mesh machine check` needs. */
+/** For a user's machine, adds the sample records that `mesh machine check` needs. */
 async function withRecords(
   machine: AnyStateMachine,
   { args, options }: Invocation,
@@ -86,14 +86,14 @@ async function modelIn(options: Invocation['options']) {
   return name === undefined ? undefined : modelOf(name);
 }
 
-/** As asked, or as the file is called; JSON where only data may be printed. */
+/** Uses `--format`, or else the file extension. With `--json`, stdout is always JSON. */
 function formatOf({ options, out }: Invocation, path: string | undefined): Format {
   const asked = text(options['format']) as Format | undefined;
   if (path === undefined) return out.json ? 'json' : (asked ?? 'mermaid');
   return asked ?? ENDINGS[extname(path)] ?? 'mermaid';
 }
 
-/** Reports what a new release of a machine does to the actors that the old one has stored. */
+/** Reports how a new release of a machine affects the actors stored by the old release. */
 export const check: Run = async ({ args, options, out }) => {
   const { checkRelease } = await import('../../../charts/releases/check-release.ts');
   const { readChart } = await import('../../../charts/releases/read-chart.ts');

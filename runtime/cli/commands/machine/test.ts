@@ -11,7 +11,7 @@ import { homePaths } from '../../../system/home.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { count, text } from '../../option-values.ts';
 
-/** Walks a machine through everything that it can do; its effects do not run. */
+/** Explores a machine's whole state graph without running its effects. */
 export const run: Run = async (invocation) => {
   const { args, options, out } = invocation;
   const min = count(invocation, 'min', { min: 0, max: 100 }) ?? 0;
@@ -39,7 +39,7 @@ export const run: Run = async (invocation) => {
   );
 };
 
-/** MESH_ERR_CHART_COVERAGE_LOW. */
+/** Throws MESH_ERR_CHART_COVERAGE_LOW if coverage is below `min` percent. */
 function checkMin(
   min: number,
   covered: number,
@@ -70,7 +70,7 @@ function summary(
   return lines.join('\n');
 }
 
-/** As lcov. MESH_ERR_CHART_COVERAGE. */
+/** Formats the coverage as lcov. Throws MESH_ERR_CHART_COVERAGE. */
 async function tracefileOf(
   name: string,
   machine: AnyStateMachine,
@@ -85,7 +85,10 @@ async function tracefileOf(
   return lcovOf(chartOf(machine), coverage, path, await readFile(path, 'utf8'));
 }
 
-/** Where it was asked for: in that file, or beside the others of the state folder. */
+/**
+ * Returns the requested coverage file, or a default one in the state directory. Undefined without
+ * `--coverage`.
+ */
 function coverageFile({ options, home }: Invocation, machine: string): string | undefined {
   const asked = options['coverage'];
   if (asked === undefined) return undefined;
