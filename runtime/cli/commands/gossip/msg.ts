@@ -58,8 +58,8 @@ export const resend: Run = async ({ args, home, out, settings }) => {
   const sent = await withPeerApi(home, meshId, (api) => api.resend(id));
   out.data(sent, () =>
     sent.deliveries === 0
-      ? 'Nothing of this message is left to send.'
-      : `Sending it again to ${counted(sent.deliveries, 'recipient')}.`,
+      ? 'This message has no pending deliveries.'
+      : `Resending the message to ${counted(sent.deliveries, 'recipient')}.`,
   );
 };
 
@@ -81,7 +81,7 @@ function queryOf(invocation: Invocation): MessageQuery {
   const [search, from, group] = ['search', 'from', 'group'].map((name) => text(options[name]));
   const kind = KINDS.find((one) => one === options['kind']);
   if (options['kind'] !== undefined && kind === undefined)
-    throw cliError('MESH_ERR_CLI_USAGE', '--kind is public, direct or group.');
+    throw cliError('MESH_ERR_CLI_USAGE', '--kind must be public, direct or group.');
   return {
     ...(limit !== undefined && { limit }),
     ...(after !== undefined && { after }),
@@ -117,12 +117,12 @@ export const ls: Run = async (invocation) => {
   if (rows.length > 0 || out.json) out.data(sorted, (all) => all.map(messageLine).join('\n'));
   for (const { kind, length } of buried)
     out.note(
-      `Not listed: ${counted(length, `unread ${kind} message`)}. See: mesh msg ls --unread --kind ${kind}`,
+      `Not shown: ${counted(length, `unread ${kind} message`)}. To list them: mesh msg ls --unread --kind ${kind}`,
     );
 };
 
 function noneText(query: MessageQuery): string {
-  if (isSearch(query)) return 'There are no such messages.';
+  if (isSearch(query)) return 'No messages match.';
   if (query.isUnread) return 'There are no unread messages.';
   return 'There are no messages. Post one: mesh msg post "hello"';
 }
@@ -153,7 +153,7 @@ export const feed: Run = async (invocation) => {
   const invitation = await peer.feed(port === undefined ? {} : { port });
   out.data(invitation, () => invitation.url);
   out.note(
-    'Open this link in a browser on this machine. It works once; run the command again for another.',
+    'Open this link in a browser on this computer. It works once; run the command again for a new link.',
   );
 };
 
@@ -166,10 +166,16 @@ export async function messageRequest(invocation: Invocation): Promise<PostReques
   const ttlSeconds = count(invocation, 'ttl', { min: 1, max: TTL_SECONDS_MAX });
   const replyTo = text(options['replyTo']);
   if (replyTo !== undefined && !/^[0-9a-f]{6,64}$/.test(replyTo))
-    throw cliError('MESH_ERR_CLI_USAGE', '--reply-to takes an id, or its first 6 digits or more.');
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      '--reply-to must be a message id, or at least its first 6 digits.',
+    );
   const keep = text(options['keep']);
   if (keep !== undefined && keep !== 'forever')
-    throw cliError('MESH_ERR_CLI_USAGE', `--keep takes "forever"; use --ttl for a shorter life.`);
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      `--keep only accepts "forever". Use --ttl for a shorter lifetime.`,
+    );
   const said = args['text'] ?? '';
   return {
     text: said === '-' ? await fromStdin() : said.replaceAll('\r\n', '\n'),
@@ -184,7 +190,7 @@ async function fromStdin(): Promise<string> {
   try {
     return savedText(bytes, 'stdin', { isValue: true });
   } catch (cause) {
-    throw peerError('MESH_ERR_PEER_MESSAGE', 'Posting what stdin gives: it is not UTF-8.', {
+    throw peerError('MESH_ERR_PEER_MESSAGE', 'Cannot post the message: stdin is not valid UTF-8.', {
       cause,
     });
   }
@@ -233,7 +239,7 @@ async function follow(
       if (!isGone(error) && !signals.signal.aborted) throw error;
     }
     if (signals.signal.aborted) break;
-    out.note('The peer has stopped; waiting until it runs again.');
+    out.note('The peer has stopped. Waiting for it to start again.');
     peer = await untilBack(home, signals.signal);
     if (peer === undefined) break;
   }

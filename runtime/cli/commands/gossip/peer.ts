@@ -16,7 +16,7 @@ export const id: Run = async ({ home, out, settings }) => {
   const { peerId, publicKey } = await withPeerApi(home, meshId, (api) => api.info());
   out.data({ peerId, publicKey, meshId }, () => publicKey);
   out.note(
-    `This is peer ${peerId} of the mesh ${meshId}. On another machine: mesh peer add ${publicKey}`,
+    `This is peer ${peerId} of the mesh ${meshId}. To add it on another computer: mesh peer add ${publicKey}`,
   );
 };
 
@@ -24,7 +24,7 @@ export const id: Run = async ({ home, out, settings }) => {
 export const add: Run = async ({ args, options, home, out, settings }) => {
   const name = text(options['name']);
   if (name !== undefined && !PEER_NAME.test(name))
-    throw cliError('MESH_ERR_CLI_USAGE', `--name cannot be "${name}".`);
+    throw cliError('MESH_ERR_CLI_USAGE', `--name "${name}" is not a valid peer name.`);
   const { meshId } = await settings();
   const publicKey = keyOf(args['key'] ?? '');
   const row = await withPeerApi(home, meshId, (api) =>
@@ -33,7 +33,7 @@ export const add: Run = async ({ args, options, home, out, settings }) => {
   out.data(row, () => row.peerId);
   out.note(`Added ${peerName(row.peerId, row.name)}. Fetch its messages now: mesh sync`);
   out.note(
-    'Its posts come at once only when both have added each other: `mesh peer add` there as well, with the key of `mesh peer id` here.',
+    'For immediate delivery, both peers must add each other. Run `mesh peer add` on the other peer too, with the key that `mesh peer id` prints here.',
   );
 };
 
@@ -76,14 +76,16 @@ export const rm: Run = async ({ args, home, out, settings }) => {
   const { meshId } = await settings();
   const row = await withPeerApi(home, meshId, (api) => api.removePeer(args['peer'] ?? ''));
   out.data(row, () => row.peerId);
-  out.note('Stopped syncing with it. Its messages stay.');
+  out.note('Stopped syncing with the peer. Its messages are kept.');
 };
 
 export const rotate: Run = async ({ home, out, settings }) => {
   const { meshId } = await settings();
   const changed = await withPeerApi(home, meshId, (api) => api.rotateKey());
   out.data(changed, () => changed.publicKey);
-  out.note('Peers that know the former key accept this one as soon as they hear of it.');
+  out.note(
+    'Replaced the key. Peers that know the old key accept the new one as soon as they learn of it.',
+  );
 };
 
 export const replace: Run = async ({ args, home, out, settings }) => {
@@ -92,7 +94,9 @@ export const replace: Run = async ({ args, home, out, settings }) => {
   const row = await withPeerApi(home, meshId, (api) => api.replacePeer(request));
   out.data(row, () => row.peerId);
   const name = peerName(row.peerId, row.name);
-  out.note(`${name} has this key now. It cannot read what was encrypted for the lost one.`);
+  out.note(
+    `Replaced the key of ${name}. It cannot read messages that were encrypted for the lost key.`,
+  );
 };
 
 /**

@@ -18,7 +18,7 @@ export const run: Run = async (invocation) => {
     .map((url) => url.trim().replace(/\/+$/, ''));
   const wrong = publicUrls?.find((url) => !/^https?:\/\//.test(url) || !URL.canParse(url));
   if (wrong !== undefined)
-    throw cliError('MESH_ERR_CLI_USAGE', `--public-url: "${wrong}" is no http or https URL.`);
+    throw cliError('MESH_ERR_CLI_USAGE', `--public-url: "${wrong}" is not an http or https URL.`);
   const logger = createLogger({ level: log });
   return serveUntilSignal(async () => {
     const relay = await startRelay({
@@ -32,9 +32,11 @@ export const run: Run = async (invocation) => {
     });
     const url = publicUrls?.[0] ?? relay.url;
     out.data({ url, pid: process.pid, home }, () => url);
-    out.note(`The relay listens. Peers use it with --relay ${url}. Press Ctrl-C to stop it.`);
+    out.note(`The relay is listening. Peers connect with --relay ${url}. Press Ctrl-C to stop it.`);
     if (host === undefined && publicUrls === undefined)
-      out.note('Only this machine reaches it. For others as well: --host 0.0.0.0');
+      out.note(
+        'The relay is reachable only from this computer. To accept remote peers: --host 0.0.0.0',
+      );
     return relay;
   });
 };

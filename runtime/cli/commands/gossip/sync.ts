@@ -107,7 +107,7 @@ function stepText({ peers, received }: SyncStep): [string, number] {
     one.state === 'ended' ? 1 : (0.9 * one.stored) / Math.max(1, one.stored + one.missing),
   );
   const share = shares.reduce((sum, one) => sum + one, 0) / Math.max(1, peers.length);
-  const text = `${ended} of ${counted(peers.length, 'peer')}, ${received} received, ${missing} to come`;
+  const text = `${ended} of ${counted(peers.length, 'peer')}, ${received} received, ${missing} remaining`;
   return [text, share];
 }
 
@@ -124,8 +124,8 @@ function report(out: Invocation['out'], step: SyncStep): ExitCode {
     throw peerError(
       'MESH_ERR_PEER_SYNC',
       relay === 'reachable'
-        ? `Nobody answered: ${lines.join('; ')}.`
-        : 'Syncing: the relay does not answer.',
+        ? `No peer responded: ${lines.join('; ')}.`
+        : 'Cannot sync: the relay is not responding.',
       { details: { ...step } },
     );
   if (peers.length === 0) out.note('There are no peers. Add one: mesh peer add KEY --name NAME');
@@ -143,13 +143,13 @@ function outcomeText(outcome: string | null, nextAt: string | null): string {
     case 'done':
       return 'up to date';
     case 'interval':
-      return `asked recently, will be asked again in ${duration(Date.parse(nextAt ?? '') - Date.now())}`;
+      return `queried recently; next query in ${duration(Date.parse(nextAt ?? '') - Date.now())}`;
     case 'refused':
-      return 'the relay refused the question';
+      return 'the relay rejected the request';
     case 'misbehaved':
-      return 'its answer broke the protocol';
+      return 'its response violated the protocol';
     default:
-      return 'has not answered yet; its answer is fetched when it comes';
+      return 'no response yet; it will be fetched when it arrives';
   }
 }
 
@@ -161,5 +161,5 @@ export function relayOf(home: string, { relay }: Settings): readonly string[] {
   if (relay.length > 0) return relay.map((url) => url.replace(/\/$/, ''));
   const kept = keptRelay(peerPaths(home));
   if (kept !== undefined) return kept.urls;
-  throw peerError('MESH_ERR_PEER_RELAY', 'Reaching other peers: no relay is configured.');
+  throw peerError('MESH_ERR_PEER_RELAY', 'Cannot reach other peers: no relay is configured.');
 }

@@ -7,27 +7,30 @@ const MESH_ID: OptionSpec = {
 };
 const RELAY: OptionSpec = {
   flags: '--relay <url>',
-  summary: 'relay for messages, http://HOST:PORT, or several, comma-separated (MESH_RELAY)',
+  summary: 'gossip relay as http://HOST:PORT, or a comma-separated list (MESH_RELAY)',
 };
 
 /** Gossip options of the commands that start a mesh. */
 export const NODE_PEER: readonly OptionSpec[] = [
   RELAY,
   MESH_ID,
-  { flags: '--announce', summary: 'post news as public messages, also where nobody was invited' },
+  {
+    flags: '--announce',
+    summary: 'post announcements as public messages, even if no peer was invited',
+  },
 ];
 
-const PEER = { name: '<peer>', summary: 'name or id of a peer (an id may be shortened)' };
+const PEER = { name: '<peer>', summary: 'name or id of a peer (the id may be abbreviated)' };
 const KEY = { name: '<key>', summary: 'public key of the peer in hex, or a file NAME.pub' };
 const AUTHOR = {
   name: '<peer>',
-  summary: 'name or id of a peer or of any author (an id may be shortened)',
+  summary: 'name or id of a peer or any other author (the id may be abbreviated)',
 };
 const TEXT = { name: '<text>', summary: 'text of the message, at most 64 KiB; - reads stdin' };
 const WRITING: readonly OptionSpec[] = [
   { flags: '--ttl <seconds>', summary: 'lifetime of the message (default and maximum 604800)' },
-  { flags: '--reply-to <id>', summary: 'id of the message to reply to (may be shortened)' },
-  { flags: '--keep <time>', summary: 'forever: keep it here after the end of its lifetime' },
+  { flags: '--reply-to <id>', summary: 'id of the message to reply to (may be abbreviated)' },
+  { flags: '--keep <time>', summary: '"forever" keeps the message on this peer after it expires' },
   MESH_ID,
 ];
 const READING: readonly OptionSpec[] = [
@@ -35,7 +38,7 @@ const READING: readonly OptionSpec[] = [
   MESH_ID,
 ];
 
-const MESSAGE = { name: '<id>', summary: 'id of a message (may be shortened)' };
+const MESSAGE = { name: '<id>', summary: 'message id (may be abbreviated)' };
 const GROUP = { name: '<group>', summary: 'name of a group' };
 
 export const GOSSIP_GROUPS: Readonly<Record<string, string>> = {
@@ -71,7 +74,7 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
       MESH_ID,
       {
         flags: '--feed-port <port>',
-        summary: 'serve the page of messages on this port (0: any free port)',
+        summary: 'serve the message feed on this port (0: any free port)',
       },
     ],
     examples: ['mesh peer start --relay http://127.0.0.1:7070 --feed-port 0'],
@@ -85,19 +88,19 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'peer status',
-    summary: 'show stored, waiting and refused messages of this peer',
+    summary: "show this peer's stored, pending and rejected messages",
     options: [MESH_ID],
     load: async () => (await import('./peer.ts')).status,
   },
   {
     name: 'peer invite',
-    summary: 'print a line by which somebody gets the news and messages of this peer',
-    args: [{ name: '<name>', summary: 'what to call the guest here' }],
+    summary: "print an invitation to receive this peer's announcements and messages",
+    args: [{ name: '<name>', summary: 'local name for the invited peer' }],
     options: [
       {
         flags: '--at <address>',
         summary:
-          'HOST or HOST:PORT at which guests reach the relay of this mesh (default: its first address, port 7070)',
+          "HOST or HOST:PORT at which invited peers reach this mesh's relay (default: its first address, port 7070)",
       },
       RELAY,
       MESH_ID,
@@ -107,13 +110,16 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'peer join',
-    summary: 'accept an invitation: both peers add each other',
-    args: [{ name: '<line>', summary: 'what `mesh peer invite` printed; - reads stdin' }],
+    summary: 'accept an invitation, so that both peers add each other',
+    args: [{ name: '<line>', summary: 'invitation printed by `mesh peer invite`; - reads stdin' }],
     options: [
-      { flags: '--name <name>', summary: 'name for the one who invites (default: its machine)' },
+      {
+        flags: '--name <name>',
+        summary: 'local name for the inviting peer (default: its host name)',
+      },
       {
         flags: '--timeout <seconds>',
-        summary: 'wait at most this long for its answer (default 30)',
+        summary: 'maximum time to wait for a response (default 30)',
       },
       MESH_ID,
     ],
@@ -141,7 +147,7 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'peer replace',
-    summary: 'accept a new key of a peer that has lost its former one',
+    summary: 'accept a new key for a peer that lost its old one',
     args: [PEER, KEY],
     options: [MESH_ID],
     examples: ['mesh peer replace bob "$(ssh bob mesh peer id)"'],
@@ -149,28 +155,28 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'peer rm',
-    summary: 'stop syncing with a peer; its messages stay',
+    summary: 'stop syncing with a peer; its messages are kept',
     args: [PEER],
     options: [MESH_ID],
     load: async () => (await import('./peer.ts')).rm,
   },
   {
     name: 'peer mute',
-    summary: 'hide the messages of an author, whoever delivers them',
+    summary: "hide an author's messages, whichever peer delivers them",
     args: [AUTHOR],
     options: [MESH_ID],
     load: async () => (await import('./peer.ts')).ruling('muted'),
   },
   {
     name: 'peer block',
-    summary: 'delete the messages of an author and accept no more, whoever delivers them',
+    summary: "delete an author's messages and reject new ones, whichever peer delivers them",
     args: [AUTHOR],
     options: [MESH_ID],
     load: async () => (await import('./peer.ts')).ruling('blocked'),
   },
   {
     name: 'peer unblock',
-    summary: 'show and accept the messages of a muted or blocked author again',
+    summary: 'unmute or unblock an author',
     args: [AUTHOR],
     options: [MESH_ID],
     load: async () => (await import('./peer.ts')).ruling(null),
@@ -200,15 +206,15 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'group rotate',
-    summary: 'give all members a new key, or all but one',
-    args: [GROUP, { ...AUTHOR, name: '[peer]', summary: 'member who does not get the new key' }],
+    summary: 'replace the group key, optionally excluding one member',
+    args: [GROUP, { ...AUTHOR, name: '[peer]', summary: 'member to exclude from the new key' }],
     options: [MESH_ID],
     examples: ['mesh group rotate ops', 'mesh group rotate ops mallory'],
     load: async () => (await import('./group.ts')).changing('rotate'),
   },
   {
     name: 'group leave',
-    summary: 'delete the key of a group, and tell its members',
+    summary: 'leave a group: delete its key and notify the members',
     args: [GROUP],
     options: [MESH_ID],
     load: async () => (await import('./group.ts')).changing('leave'),
@@ -221,7 +227,7 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'group send',
-    summary: 'send an encrypted message to all members of a group; prints its id',
+    summary: 'send an encrypted message to a group and print its id',
     args: [GROUP, TEXT],
     options: WRITING,
     examples: ['mesh group send ops "the code is 4711"'],
@@ -229,7 +235,7 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'msg reply',
-    summary: 'reply where the message was posted: in public, to its author or in its group',
+    summary: 'reply to a message on its original channel: public, direct or group',
     args: [MESSAGE, TEXT],
     options: WRITING.filter(({ flags }) => !flags.startsWith('--reply-to')),
     examples: ['mesh msg reply 9f86d081 "it is closed again"'],
@@ -237,14 +243,14 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'msg keep',
-    summary: 'keep a message after the end of its lifetime',
+    summary: 'keep a message after it expires',
     args: [MESSAGE],
-    options: [{ flags: '--off', summary: 'let it expire again' }, MESH_ID],
+    options: [{ flags: '--off', summary: 'let the message expire again' }, MESH_ID],
     load: async () => (await import('./msg.ts')).keep,
   },
   {
     name: 'msg post',
-    summary: 'post a public message; prints its id',
+    summary: 'post a public message and print its id',
     args: [TEXT],
     options: WRITING,
     examples: ['mesh msg post "the door is open"', 'uptime | mesh msg post - --ttl 3600'],
@@ -252,18 +258,21 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'msg send',
-    summary: 'send an encrypted message to one peer; prints its id',
+    summary: 'send an encrypted message to one peer and print its id',
     args: [AUTHOR, TEXT],
     options: [
       ...WRITING,
-      { flags: '--group <name>', summary: 'encrypt it with the key of a group instead' },
+      {
+        flags: '--group <name>',
+        summary: 'encrypt the message with the key of this group instead',
+      },
     ],
     examples: ['mesh msg send bob "the code is 4711"'],
     load: async () => (await import('./msg.ts')).send,
   },
   {
     name: 'msg resend',
-    summary: 'send a message again now that has not arrived',
+    summary: 'retry an undelivered message now',
     args: [MESSAGE],
     options: [MESH_ID],
     examples: ['mesh msg resend 9f86d081'],
@@ -274,14 +283,14 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
     summary: 'list the latest messages',
     options: [
       { flags: '-n, --lines <count>', summary: 'number of messages (default 50)' },
-      { flags: '--unread', summary: 'only messages that were not listed before' },
+      { flags: '--unread', summary: 'only messages that have not been listed yet' },
       {
         flags: '--search <words>',
-        summary: 'only messages with all these words, in any letter case',
+        summary: 'only messages that contain all of these words (case-insensitive)',
       },
-      { flags: '--from <peer>', summary: 'only messages of this author, or `me`' },
+      { flags: '--from <peer>', summary: 'only messages from this author, or `me`' },
       { flags: '--kind <kind>', summary: 'only public, direct or group messages' },
-      { flags: '--group <name>', summary: 'only messages of this group' },
+      { flags: '--group <name>', summary: 'only messages in this group' },
       ...READING,
     ],
     examples: ['mesh msg ls --unread --kind direct', 'mesh msg ls --from bob --search "door code"'],
@@ -316,7 +325,7 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
     options: [
       RELAY,
       MESH_ID,
-      { flags: '--timeout <seconds>', summary: 'wait at most this long (default 600)' },
+      { flags: '--timeout <seconds>', summary: 'maximum time to wait (default 600)' },
     ],
     examples: ['mesh sync', 'mesh sync bob --timeout 60'],
     load: async () => (await import('./sync.ts')).run,

@@ -13,7 +13,7 @@ export const run: Run = async ({ args, out }) => {
   if (script === undefined)
     throw cliError(
       'MESH_ERR_CLI_USAGE',
-      `There is no completion for "${shell}"; choose one of ${Object.keys(SCRIPTS).join(', ')}.`,
+      `Completion is not available for "${shell}". Choose one of ${Object.keys(SCRIPTS).join(', ')}.`,
     );
   out.data({ shell, script }, () => script);
   return Promise.resolve();

@@ -19,7 +19,7 @@ export const run: Run = async ({ args, out }) => {
     const near = nearest(code, [...ERROR_CATALOG.keys()]);
     throw cliError(
       'MESH_ERR_CLI_UNKNOWN_CODE',
-      `No error has the code ${code}.${near === undefined ? '' : ` Did you mean ${near}?`}`,
+      `Unknown error code ${code}.${near === undefined ? '' : ` Did you mean ${near}?`}`,
     );
   }
   const { hint, explain } = row;
@@ -27,12 +27,12 @@ export const run: Run = async ({ args, out }) => {
   const exitCode = exitCodeOf({ code });
   out.data({ code, hint, explain, retryable: isRetryable, exitCode }, () =>
     [
-      code === asked ? code : `${asked ?? ''} is called ${code} now.`,
+      code === asked ? code : `${asked ?? ''} has been renamed to ${code}.`,
       '',
       wrap(explain),
       '',
       wrap(`What to do: ${hint}`),
-      wrap(isRetryable ? 'Trying again may help.' : 'Trying again does not help by itself.'),
+      wrap(isRetryable ? 'Retrying may help.' : 'Retrying alone will not help.'),
       `Exit code: ${String(exitCode)}`,
     ].join('\n'),
   );

@@ -27,7 +27,7 @@ export const HELP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'doctor',
-    summary: 'check whether a mesh can run on this machine',
+    summary: 'check whether a mesh can run on this server',
     options: SERVING.slice(0, 2),
     load: async () => (await import('./doctor.ts')).run,
   },
@@ -44,7 +44,7 @@ export const HELP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'complete',
-    summary: 'print what the last of these words can become, as the completion script asks',
+    summary: 'print the completions of the last word (used by the completion script)',
     args: [{ name: '[words...]', summary: 'words after `mesh`' }],
     isHidden: true,
     load: async () => (await import('./completion.ts')).complete,

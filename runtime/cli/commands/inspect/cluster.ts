@@ -40,15 +40,21 @@ export const restore: Run = (invocation) =>
     const { path = '' } = args;
     const result = await once(`Restoring ${path}`, () => store.restore(path));
     if (result === 'not_found')
-      throw cliError('MESH_ERR_CLI_INPUT', `Restoring ${path}: no state of it was set aside.`, {
-        hint: 'List what there is with `mesh cluster ls`.',
-      });
+      throw cliError(
+        'MESH_ERR_CLI_INPUT',
+        `Cannot restore ${path}: it has no quarantined snapshot.`,
+        {
+          hint: 'List the quarantined snapshots with `mesh cluster ls`.',
+        },
+      );
     if (result === 'owned')
-      throw cliError('MESH_ERR_CLI_INPUT', `Restoring ${path}: a running process owns it.`, {
-        hint: 'Stop the processes that own actors first. Mail waits meanwhile.',
+      throw cliError('MESH_ERR_CLI_INPUT', `Cannot restore ${path}: a running process owns it.`, {
+        hint: 'Stop the processes that host actors first. Messages are queued in the meantime.',
       });
     out.data({ path }, () => path);
-    out.note('The actor continues from it at the next start. The state that it had is set aside.');
+    out.note(
+      'The actor resumes from the restored snapshot at the next start. Its previous snapshot is now quarantined.',
+    );
   });
 
 export const importFile: Run = async (invocation) => {
@@ -57,7 +63,7 @@ export const importFile: Run = async (invocation) => {
   const target = postgresOf(invocation);
   await withFile(file, async (store, journal) => {
     if ((await store.overview()).supervisors.length === 0)
-      throw cliError('MESH_ERR_CLI_INPUT', `Importing ${file}: it has no keyed actors.`, {
+      throw cliError('MESH_ERR_CLI_INPUT', `Cannot import ${file}: it contains no keyed actors.`, {
         hint: 'Add `keyed` to the spec, and start the program once with this file.',
       });
     const actors = await importActors(databaseOf(journal) as Database, target);
@@ -67,7 +73,7 @@ export const importFile: Run = async (invocation) => {
 
 function placeOf({ args }: Invocation): string {
   const place = args['journal'] ?? process.env['DATABASE_URL'];
-  if (!place) throw cliError('MESH_ERR_CLI_USAGE', 'Name the journal, or set DATABASE_URL.');
+  if (!place) throw cliError('MESH_ERR_CLI_USAGE', 'Specify the journal, or set DATABASE_URL.');
   return place;
 }
 
@@ -94,12 +100,15 @@ async function withFile(
   use: (store: ClusterStore, journal: Journal) => Promise<void>,
 ): Promise<void> {
   if (!existsSync(path))
-    throw cliError('MESH_ERR_CLI_INPUT', `Opening the journal ${path}: there is no such file.`);
+    throw cliError(
+      'MESH_ERR_CLI_INPUT',
+      `Cannot open the journal ${path}: the file does not exist.`,
+    );
   // `openJournal` would treat a file that is not a database as corrupt, and rename it.
   if (!(await text(createReadStream(path, { end: 5 })).catch(() => '')).startsWith('SQLite'))
     throw cliError(
       'MESH_ERR_CLI_INPUT',
-      `Opening the journal ${path}: it cannot be read as SQLite.`,
+      `Cannot open the journal ${path}: it is not a SQLite database.`,
     );
   const journal = openJournal({
     path,
@@ -138,13 +147,13 @@ function overviewText(overview: ClusterOverview): string {
       ['supervisor', 'actors', 'slots', 'without owner'],
       supervisors.map(({ path, actors, slots, unowned }) => [path, actors, slots, unowned]),
     ),
-    `Waiting mail: ${mail.waiting}. Dead letters: ${deadLetters.count}. Held actors: ${held.count}.`,
+    `Queued messages: ${mail.waiting}. Dead letters: ${deadLetters.count}. Suspended actors: ${held.count}.`,
     section(
-      ['held actor', 'age', 'reason'],
+      ['suspended actor', 'age', 'reason'],
       held.newest.map(({ path, ageMs, reason }) => [path, duration(ageMs), reason]),
     ),
     section(
-      ['oldest mail for', 'event', 'age'],
+      ['oldest message for', 'event', 'age'],
       mail.oldest.map(({ path, event, ageMs }) => [path, event.type, duration(ageMs)]),
     ),
     section(
@@ -152,7 +161,7 @@ function overviewText(overview: ClusterOverview): string {
       deadLetters.newest.map((one) => [one.path, one.event.type, duration(one.ageMs), one.reason]),
     ),
     section(
-      ['state set aside of', 'age', 'because of'],
+      ['quarantined snapshot', 'age', 'reason'],
       quarantined.map(({ path, ageMs, code }) => [path, duration(ageMs), code]),
     ),
   ]

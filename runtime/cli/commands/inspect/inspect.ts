@@ -30,7 +30,7 @@ export const show: Run = async (invocation) => {
     statelyUrl === undefined ? url : `${url}\n${statelyUrl}`,
   );
   out.note(
-    'Open this link in a browser on this machine. It works once; run the command again for another.',
+    'Open this link in a browser on this computer. It works once; run the command again for a new link.',
   );
 };
 
@@ -39,8 +39,8 @@ function loginOf({ args }: Invocation): PageLinkRequest {
   const me = currentPerson();
   const person = args['name'] ?? me?.name;
   if (me !== undefined && person !== me.name)
-    throw cliError('MESH_ERR_CLI_USAGE', `${me.name} may have a link for himself only.`, {
-      hint: 'Leave out the name.',
+    throw cliError('MESH_ERR_CLI_USAGE', `${me.name} may not manage the logins of other users.`, {
+      hint: 'Omit the name.',
     });
   return person === undefined ? { operator: userInfo().username } : { person };
 }
@@ -52,9 +52,11 @@ export const link: Run = async (invocation) => {
   const made = await connectControl(home).pageLink(request);
   out.data(made, () => made.url);
   const minutes = Math.round((Date.parse(made.validUntil) - Date.now()) / 60_000);
-  const rights = request.person === undefined ? ', with all rights' : '';
-  out.note(`It logs in ${request.person ?? 'you'} once, within ${minutes} minutes${rights}.`);
-  if (made.problem !== null) out.note(`The page cannot be opened yet. ${made.problem}`);
+  const rights = request.person === undefined ? ', with full access' : '';
+  out.note(
+    `This link logs ${request.person ?? 'you'} in once, within ${minutes} minutes${rights}.`,
+  );
+  if (made.problem !== null) out.note(`The dashboard is not reachable yet. ${made.problem}`);
 };
 
 /** Revokes a user's dashboard sessions and passkeys. */
@@ -63,7 +65,7 @@ export const logOut: Run = async (invocation) => {
   const request = loginOf(invocation);
   const { ended } = await connectControl(home).pageLogOut(request);
   const whose = request.person ?? request.operator ?? '';
-  out.data({ ended }, () => `${ended} logins and passkeys of ${whose} have ended.`);
+  out.data({ ended }, () => `Revoked ${ended} logins and passkeys of ${whose}.`);
 };
 
 /** Serves a recording to the browser until Ctrl-C. No running mesh is needed. */
@@ -76,7 +78,7 @@ export const openRecording: Run = async (invocation) => {
   try {
     const url = replay.invite();
     out.data({ url, port: replay.port }, () => url);
-    out.note('Open this link in a browser on this machine. It works once. Press Ctrl-C to stop.');
+    out.note('Open this link in a browser on this computer. It works once. Press Ctrl-C to stop.');
     return serviceExitCode(await signals.first);
   } finally {
     signals.release();
@@ -87,10 +89,10 @@ export const openRecording: Run = async (invocation) => {
 async function textOf(path: string): Promise<string> {
   try {
     const { size } = await stat(path);
-    if (size > RECORDING_BYTES_MAX * 2) throw new Error(`it has ${size} bytes`);
+    if (size > RECORDING_BYTES_MAX * 2) throw new Error(`the file is too large (${size} bytes)`);
     return await readFile(path, 'utf8');
   } catch (cause) {
-    throw inspectError('MESH_ERR_INSPECT_RECORDING', `Reading the recording ${path} failed.`, {
+    throw inspectError('MESH_ERR_INSPECT_RECORDING', `Cannot read the recording ${path}.`, {
       cause,
     });
   }
@@ -115,7 +117,7 @@ export const record: Run = async (invocation) => {
     if (forMs === undefined) out.note(`Recording to ${path}. Press Ctrl-C to stop.`);
     const count = await write(file, first, reading, signals.signal);
     out.data({ path, lines: count }, () => path);
-    out.note(`Look at it with \`mesh inspect open ${shellWord(path)}\`.`);
+    out.note(`Saved the recording. View it with \`mesh inspect open ${shellWord(path)}\`.`);
   } finally {
     signals.release();
     await file.close();
@@ -129,7 +131,7 @@ async function create(path: string): Promise<FileHandle> {
   try {
     return await open(path, 'wx', 0o600);
   } catch (cause) {
-    throw cliError('MESH_ERR_CLI_OUTPUT', `The recording ${path} could not be created.`, { cause });
+    throw cliError('MESH_ERR_CLI_OUTPUT', `Cannot create the recording ${path}.`, { cause });
   }
 }
 

@@ -14,11 +14,11 @@ import { table } from '../../output/table.ts';
 
 export const ls: Run = async ({ args, out }) => {
   const rows = withJournal(args['file'] ?? '', (journal) => journal.quarantined());
-  if (rows.length === 0) out.note('No saved state was set aside.');
+  if (rows.length === 0) out.note('There are no quarantined snapshots.');
   if (rows.length === 0 && !out.json) return;
   out.data(rows, (rows) =>
     table(
-      ['actor', 'state', 'set aside', 'because of'],
+      ['actor', 'state', 'quarantined', 'reason'],
       rows.map((row) => [row.path, stateOf(row), `${age(row.atMs, Date.now())} ago`, row.code]),
     ),
   );
@@ -41,13 +41,15 @@ export const restore: Run = async ({ args, out }) => {
   if (!isRestored)
     throw cliError(
       'MESH_ERR_CLI_INPUT',
-      `Restoring ${path}: ${file} has set nothing of it aside.`,
+      `Cannot restore ${path}: ${file} has no quarantined snapshot of it.`,
       {
-        hint: 'List what there is with `mesh journal ls FILE`.',
+        hint: 'List the quarantined snapshots with `mesh journal ls FILE`.',
       },
     );
   out.data({ path }, () => path);
-  out.note('The actor continues from it at its next start. The state that it had is set aside.');
+  out.note(
+    'The actor resumes from the restored snapshot at its next start. Its previous snapshot is now quarantined.',
+  );
 };
 
 /**
@@ -56,7 +58,10 @@ export const restore: Run = async ({ args, out }) => {
  */
 function withJournal<Result>(path: string, use: (journal: Journal) => Result): Result {
   if (!existsSync(path))
-    throw cliError('MESH_ERR_CLI_INPUT', `Opening the journal ${path}: there is no such file.`);
+    throw cliError(
+      'MESH_ERR_CLI_INPUT',
+      `Cannot open the journal ${path}: the file does not exist.`,
+    );
   const journal = openJournal({ path, clock: systemClock });
   try {
     return use(journal);

@@ -21,10 +21,10 @@ async function textOf(given: string): Promise<string> {
   if (given.trimStart().startsWith('{')) return given;
   try {
     const { size } = await stat(given);
-    if (size > EVENT_BYTES_MAX) throw new Error(`it has ${size} bytes`);
+    if (size > EVENT_BYTES_MAX) throw new Error(`the file is too large (${size} bytes)`);
     return plainJson(readSavedText(given));
   } catch (cause) {
-    throw cliError('MESH_ERR_CLI_USAGE', `Reading the event ${given} failed.`, { cause });
+    throw cliError('MESH_ERR_CLI_USAGE', `Cannot read the event file ${given}.`, { cause });
   }
 }
 
@@ -37,5 +37,5 @@ function eventOf(text: string): SendRequest['event'] {
   }
   const { type } = (value ?? {}) as { type?: unknown };
   if (typeof type === 'string') return value as SendRequest['event'];
-  throw cliError('MESH_ERR_CLI_USAGE', 'The event has no type, as in {"type":"open"}.');
+  throw cliError('MESH_ERR_CLI_USAGE', 'The event needs a type, as in {"type":"open"}.');
 }

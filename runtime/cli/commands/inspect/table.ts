@@ -3,9 +3,12 @@ import type { CommandSpec, OptionSpec } from '../../command.ts';
 
 const CLUSTER_JOURNAL = {
   name: '[journal]',
-  summary: 'postgres://…, or the file of a stopped tree (default: DATABASE_URL)',
+  summary: 'postgres://… URL, or the SQLite file of a stopped tree (default: DATABASE_URL)',
 };
-const SCHEMA: OptionSpec = { flags: '--schema <name>', summary: 'in PostgreSQL (default mesh)' };
+const SCHEMA: OptionSpec = {
+  flags: '--schema <name>',
+  summary: 'PostgreSQL schema (default mesh)',
+};
 
 export const INSPECT_COMMANDS: readonly CommandSpec[] = [
   {
@@ -15,10 +18,13 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'inspect',
-    summary: 'open the inspector: actors and their state charts in a browser',
+    summary: 'open the dashboard and the actor inspector in a browser',
     options: [
       { flags: '--port <port>', summary: 'port on 127.0.0.1 (default: any free port)' },
-      { flags: '--allow-send', summary: 'allow the page to send events; every event is logged' },
+      {
+        flags: '--allow-send',
+        summary: 'allow sending events from the inspector; every event is logged',
+      },
       { flags: '--stately', summary: 'also open a socket for clients of @statelyai/inspect' },
     ],
     examples: ['mesh inspect', 'mesh inspect --port 9091 --allow-send'],
@@ -41,7 +47,7 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
     name: 'inspect open',
     isService: true,
     summary: 'show a recording in a browser; no running mesh needed',
-    args: [{ name: '<file>', summary: 'recording made by `mesh inspect record`' }],
+    args: [{ name: '<file>', summary: 'recording created by `mesh inspect record`' }],
     options: [{ flags: '--port <port>', summary: 'port on 127.0.0.1 (default: any free port)' }],
     examples: ['mesh inspect open night.jsonl'],
     load: async () => (await import('./inspect.ts')).openRecording,
@@ -61,27 +67,30 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'journal ls',
-    summary: 'list the saved states of actors that were set aside',
-    args: [{ name: '<file>', summary: 'the journal of a tree that is not running' }],
+    summary: 'list quarantined actor snapshots',
+    args: [{ name: '<file>', summary: 'journal file of a stopped tree' }],
     examples: ['mesh journal ls shop.sqlite', 'mesh journal ls shop.sqlite --json'],
     load: async () => (await import('./journal.ts')).ls,
   },
   {
     name: 'journal restore',
-    summary: 'let an actor continue from the state that was set aside',
+    summary: "restore an actor's quarantined snapshot",
     args: [
-      { name: '<file>', summary: 'the journal of a tree that is not running' },
-      { name: '<path>', summary: 'of the actor, as in `mesh journal ls`' },
+      { name: '<file>', summary: 'journal file of a stopped tree' },
+      { name: '<path>', summary: 'path of the actor, as in `mesh journal ls`' },
     ],
     examples: ['mesh journal restore shop.sqlite shop/order-17'],
     load: async () => (await import('./journal.ts')).restore,
   },
   {
     name: 'cluster ls',
-    summary: 'list processes, slots, waiting mail and dead letters',
+    summary: 'list processes, slots, queued messages and dead letters',
     args: [CLUSTER_JOURNAL],
     options: [
-      { flags: '--find <key>', summary: 'list actors whose key or path starts so' },
+      {
+        flags: '--find <key>',
+        summary: 'list the actors whose key or path starts with this prefix',
+      },
       SCHEMA,
     ],
     examples: ['mesh cluster ls', 'mesh cluster ls postgres://shop@db/shop --find 42'],
@@ -91,7 +100,7 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
     name: 'cluster import',
     summary: 'copy keyed actors from a SQLite file into PostgreSQL',
     args: [
-      { name: '<file>', summary: 'the journal of a stopped tree' },
+      { name: '<file>', summary: 'journal file of a stopped tree' },
       { name: '[journal]', summary: 'postgres://… (default: DATABASE_URL)' },
     ],
     options: [SCHEMA],
@@ -100,8 +109,11 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'cluster restore',
-    summary: 'let a keyed actor continue from the state that was set aside',
-    args: [{ name: '<path>', summary: 'of the actor, as in `mesh cluster ls`' }, CLUSTER_JOURNAL],
+    summary: "restore a keyed actor's quarantined snapshot",
+    args: [
+      { name: '<path>', summary: 'path of the actor, as in `mesh cluster ls`' },
+      CLUSTER_JOURNAL,
+    ],
     options: [SCHEMA],
     examples: ['mesh cluster restore shop/order/42'],
     load: async () => (await import('./cluster.ts')).restore,

@@ -28,7 +28,7 @@ export const ls: Run = async ({ out }) => {
   );
   out.data(rows, (rows) =>
     table(
-      ['name', 'states', 'transitions', 'what it decides'],
+      ['name', 'states', 'transitions', 'purpose'],
       rows.map((row) => [row.name, row.states, row.transitions, row.summary]),
     ),
   );
@@ -65,7 +65,7 @@ export const graph: Run = async (invocation) => {
     return;
   }
   await writeFile(path, picture).catch((cause: unknown) => {
-    throw cliError('MESH_ERR_CLI_OUTPUT', `Writing the chart to ${path} failed.`, { cause });
+    throw cliError('MESH_ERR_CLI_OUTPUT', `Cannot write the statechart to ${path}.`, { cause });
   });
   out.data({ machine: machine.id, format, path }, () => path);
 };
@@ -118,10 +118,9 @@ export const check: Run = async ({ args, options, out }) => {
   const details = { states: lost, findings, needsNewVersion };
   if (!chart.saved)
     out.note(
-      `${file} has no records, so only the names of its states were checked. Write it again with \`mesh machine graph\`.`,
+      `${file} has no sample records, so only its state names were checked. Regenerate it with \`mesh machine graph\`.`,
     );
-  if (journal !== undefined)
-    out.note(`Stored actors of ${machine.id} that were checked: ${stored}.`);
+  if (journal !== undefined) out.note(`Stored actors of ${machine.id} checked: ${stored}.`);
   if (lost.length > 0)
     throw chartError(
       'MESH_ERR_CHART_STRANDED',
@@ -130,11 +129,11 @@ export const check: Run = async ({ args, options, out }) => {
     );
   if (needsNewVersion)
     out.note(
-      'Raise the version of the machine. Otherwise a process of the old release would undo these changes.',
+      "Increase the machine's version. Otherwise a process of the old release would undo these changes.",
     );
   else if (findings.length === 0 && chart.saved && migrate === undefined)
     out.note(
-      'No timer or invocation changes. Keep the version, unless the context has changed its meaning.',
+      'No timers or invocations change. Keep the version unless the meaning of the context has changed.',
     );
   if (!isOk)
     throw chartError(
@@ -168,7 +167,7 @@ const listOf = (findings: readonly Finding[]): string =>
 
 const read = (path: string): Promise<string> =>
   readFile(path, 'utf8').catch((cause: unknown) => {
-    throw chartError('MESH_ERR_CHART_OLD', `Reading the chart ${path} failed.`, { cause });
+    throw chartError('MESH_ERR_CHART_OLD', `Cannot read the statechart ${path}.`, { cause });
   });
 
 async function migrationOf(name: string): Promise<Migrate> {
@@ -177,6 +176,6 @@ async function migrationOf(name: string): Promise<Migrate> {
   if (typeof found === 'function') return found as Migrate;
   throw chartError(
     'MESH_ERR_CHART_MODULE',
-    `Looking for a migration in ${name}: there is no ${wanted}.`,
+    `Cannot find the migration in ${name}: it exports no function named ${wanted}.`,
   );
 }

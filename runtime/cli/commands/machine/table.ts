@@ -9,23 +9,23 @@ const RESUME_VERSION: OptionSpec = {
 export const MACHINE_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'machine ls',
-    summary: 'list the state machines of this package',
+    summary: 'list the built-in state machines',
     load: async () => (await import('./charts.ts')).ls,
   },
   {
     name: 'machine graph',
-    summary: 'draw the chart of a state machine; no running mesh needed',
+    summary: 'draw a statechart; no running mesh needed',
     args: [{ name: '<machine>', summary: 'name from `mesh machine ls`, or MODULE#EXPORT' }],
     options: [
       {
         flags: '--format <format>',
-        summary: 'output format (default: by the file extension, else mermaid)',
+        summary: 'output format (default: based on the file extension, otherwise mermaid)',
         choices: ['svg', 'mermaid', 'json'],
       },
       { flags: '-o, --out <file>', summary: 'output file (default stdout)' },
       {
         flags: '--model <module>',
-        summary: 'test model as MODULE#EXPORT, for the records that JSON lists under `saved`',
+        summary: 'test model as MODULE#EXPORT, used for the sample records under `saved` in JSON',
       },
       RESUME_VERSION,
     ],
@@ -37,25 +37,25 @@ export const MACHINE_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'machine check',
-    summary: 'check that saved actors can continue with a new release of their machine',
+    summary: 'check that saved actors can resume with a new release of their machine',
     args: [
       {
         name: '<old>',
-        summary: 'chart of the old release, from `mesh machine graph --format json`',
+        summary: 'statechart of the old release, from `mesh machine graph --format json`',
       },
       { name: '<new>', summary: 'the new machine, as MODULE#EXPORT' },
     ],
     options: [
       {
         flags: '--migrate <module>',
-        summary: 'function for older snapshots, as MODULE#EXPORT (default export name: migrate)',
+        summary: 'migration for older snapshots, as MODULE#EXPORT (default export name: migrate)',
       },
       {
         flags: '--journal <journal>',
         summary:
-          'also check the actors stored in this SQLite file or postgres://… database; it is only read',
+          'also check the actors stored in this SQLite file or postgres://… database (read-only)',
       },
-      { flags: '--schema <name>', summary: 'schema in PostgreSQL (default mesh)' },
+      { flags: '--schema <name>', summary: 'PostgreSQL schema (default mesh)' },
       { flags: '--path <path>', summary: 'check only the stored actors at or below this path' },
       {
         flags: '--accept <findings>',
@@ -78,7 +78,7 @@ export const MACHINE_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'machine test',
-    summary: 'test all transitions of a state machine; no running mesh needed',
+    summary: 'run model-based tests on a state machine; no running mesh needed',
     args: [{ name: '<machine>', summary: 'name from `mesh machine ls`, or MODULE#EXPORT' }],
     options: [
       {
@@ -88,9 +88,9 @@ export const MACHINE_COMMANDS: readonly CommandSpec[] = [
       {
         flags: '--coverage [file]',
         summary:
-          'save which transitions were taken (default: in the state folder); as lcov if it ends with .info',
+          'save transition coverage (default: in the state directory); a .info file is written as lcov',
       },
-      { flags: '--min <percent>', summary: 'fail when fewer of the transitions are taken' },
+      { flags: '--min <percent>', summary: 'fail if transition coverage is below this percentage' },
     ],
     examples: [
       'mesh machine test ./door.machine.ts',

@@ -49,7 +49,7 @@ function checkMin(
   if (covered * 100 >= min * total) return;
   throw chartError(
     'MESH_ERR_CHART_COVERAGE_LOW',
-    `The test took ${covered} of ${total} transitions of ${machine}; at least ${min} % are wanted. ` +
+    `The test covered ${covered} of ${total} transitions of ${machine}, but at least ${min} % are required. ` +
       `Not taken: ${uncovered.join(', ')}`,
     { details: { covered, total, min } },
   );
@@ -63,7 +63,7 @@ function summary(
   const { length } = coverage.transitions;
   const lines = [
     `${machine}: ${states} states, ${steps} steps, ${covered} of ${length} transitions taken`,
-    ...(isComplete ? [] : ['  stopped    it has more states, but nothing new was found in them']),
+    ...(isComplete ? [] : ['  stopped    more states exist, but exploring them found nothing new']),
     ...uncovered.map((name) => `  not taken  ${name}`),
     ...(file === undefined ? [] : [`  coverage   ${file}`]),
   ];
@@ -79,7 +79,7 @@ async function tracefileOf(
   if (!looksLikePath(name))
     throw chartError(
       'MESH_ERR_CHART_COVERAGE',
-      `Writing the coverage of ${name} as lcov failed: it needs the path of a module.`,
+      `Cannot write the coverage of ${name} as lcov: that requires the path of a module.`,
     );
   const path = resolve(name.split('#')[0] ?? '');
   return lcovOf(chartOf(machine), coverage, path, await readFile(path, 'utf8'));
