@@ -194,7 +194,7 @@ describe('edgePaths', () => {
     }).createMachine({ id: 'counting', context: { count: 0 }, on: { tick: { actions: 'count' } } });
     const endless = { input: undefined, samples: [{ type: 'tick' }], statesMax: 50 } as const;
     expect(() => edgePaths(counting, endless)).toThrow(
-      'counting has over 50 states: give a coarser serialize.',
+      'counting has over 50 states. Use a coarser serialize function.',
     );
     const parity = ({ count }: { count: number }): number => count % 2;
     expect(edgePaths(counting, { ...endless, serialize: parity })).toHaveLength(2);
