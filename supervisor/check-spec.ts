@@ -1,4 +1,4 @@
-/** Refuses a spec that cannot be meant, before anything is started. */
+/** Validates supervisor and child specs before anything is started. */
 import {
   hasKeyed,
   isSupervisorSpec,
@@ -19,12 +19,12 @@ const AUTO_SHUTDOWNS = ['never', 'any_significant', 'all_significant'];
 const MAILBOXES = ['keep', 'drop', 'dead_letter'];
 const OVERFLOWS = ['drop_newest', 'drop_oldest', 'refuse'];
 const WHILE_STARTING = ['deliver', 'stash'];
-/** Supervisors above one another; deeper trees are taken for a mistake. */
+/** The maximum nesting depth of supervisors. A deeper tree is assumed to be a mistake. */
 const LEVELS_MAX = 100;
-/** Longest id: it must stay readable in a path. */
+/** The maximum ID length, which keeps paths readable. */
 const ID_CHARS_MAX = 200;
 
-/** Checks a supervisor and everything under it; throws `MESH_ERR_SUPERVISOR_SPEC_INVALID`. */
+/** Validates a supervisor and all its descendants. Throws `MESH_ERR_SUPERVISOR_SPEC_INVALID`. */
 export function checkSupervisorSpec(
   spec: SupervisorSpec,
   parent = '',
@@ -71,7 +71,7 @@ function checkChildren(
   }
 }
 
-/** Checks one child of the supervisor at `parent`; throws `MESH_ERR_SUPERVISOR_SPEC_INVALID`. */
+/** Validates one child of the supervisor at `parent`. Throws `MESH_ERR_SUPERVISOR_SPEC_INVALID`. */
 export function checkChildSpec(
   spec: AnyChildSpec,
   parent: string,
@@ -91,7 +91,10 @@ export function checkChildSpec(
     );
 }
 
-/** Keyed supervisors get their store when a tree starts; throws `MESH_ERR_SUPERVISOR_SPEC_INVALID`. */
+/**
+ * Rejects keyed supervisors, which can only get their store when a tree starts. Throws
+ * `MESH_ERR_SUPERVISOR_SPEC_INVALID`.
+ */
 export function checkNotKeyed(spec: AnyChildSpec, path: string): void {
   if (hasKeyed(spec))
     throw invalid(path, 'keyed', 'keyed', 'left out, except in the spec given to `startTree`');
@@ -204,7 +207,7 @@ function checkLifecycle(path: string, spec: AnyChildSpec): void {
     throw invalid(path, 'significant', true, 'false where restart is permanent');
 }
 
-/** Checks the id of a child of the supervisor at `parent`, and returns its path. */
+/** Validates the ID of a child of the supervisor at `parent`, and returns the child's path. */
 export function checkId(id: unknown, parent: string): string {
   const at = parent === '' ? 'the root' : `a child of ${parent}`;
   if (typeof id !== 'string' || id === '') throw invalid(at, 'id', id, 'a non-empty string');
@@ -219,7 +222,7 @@ function oneOf(path: string, field: string, found: unknown, allowed: readonly st
   throw invalid(path, field, found, `one of ${allowed.join(', ')}`);
 }
 
-/** A whole number, or no limit. */
+/** Accepts an integer or `Infinity`. */
 function checkCount(path: string, field: string, found: number | undefined, min: number): void {
   checkNumber(path, field, found, min, `a whole number ≥ ${min}`);
   if (found !== undefined && found !== Infinity && !Number.isInteger(found))
@@ -239,7 +242,7 @@ function checkNumber(
 }
 
 /**
- * Checks where the child at `path` is to run. Throws `MESH_ERR_SUPERVISOR_THREAD_LOGIC_INLINE`,
+ * Validates the placement of the child at `path`. Throws `MESH_ERR_SUPERVISOR_THREAD_LOGIC_INLINE`,
  * `MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE` or `MESH_ERR_SUPERVISOR_SPEC_INVALID`.
  */
 export function checkPlacement(

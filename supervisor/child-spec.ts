@@ -1,202 +1,254 @@
-/** What a supervisor is told about its children; the words and the defaults are OTP's. */
+/** The types of child specs and supervisor specs. The terms and defaults follow Erlang/OTP. */
 import type { AnyActorLogic, InputFrom, Snapshot, SnapshotFrom } from 'xstate';
 import type { ResumeOptions } from './durable/resume-options.ts';
 
-/** When a child that ended by itself is started again. */
+/**
+ * When to restart a child that exits: always (`permanent`), only after a crash (`transient`), or
+ * never (`temporary`).
+ */
 export type RestartType = 'permanent' | 'transient' | 'temporary';
-/** Which siblings a restart takes along. */
+/**
+ * Which children restart when one fails: only that child (`one_for_one`), all of them
+ * (`one_for_all`), or that child and those started after it (`rest_for_one`). `simple_one_for_one`
+ * is `one_for_one` for children created from one template.
+ */
 export type Strategy = 'one_for_one' | 'one_for_all' | 'rest_for_one' | 'simple_one_for_one';
-/** Whether the end of significant children ends their supervisor. */
+/** Whether a supervisor shuts down when any or all of its significant children have exited. */
 export type AutoShutdown = 'never' | 'any_significant' | 'all_significant';
-/** Milliseconds to stop in, or not at all, or without limit. */
+/**
+ * How long a child may take to stop: a timeout in milliseconds, `brutal_kill` to kill it
+ * immediately, or `infinity` for no limit.
+ */
 export type Shutdown = number | 'brutal_kill' | 'infinity';
-/** What becomes of mail that waits when its child restarts; the event that crashed it is always lost. */
+/**
+ * What happens to queued events when a child restarts. The event that crashed the child is always
+ * lost.
+ */
 export type MailboxOnRestart = 'keep' | 'drop' | 'dead_letter';
 
-/** What gives way when a mailbox is full. */
+/** What happens when a mailbox is full. */
 export type Overflow =
-  /** The letter that comes is dropped, and counted. */
+  /** Drops and counts the incoming event. */
   | 'drop_newest'
-  /** The letter that has waited longest is dropped, and counted. */
+  /** Drops and counts the oldest queued event. */
   | 'drop_oldest'
-  /** The letter that comes is refused: counted, and a dead letter. */
+  /** Rejects and counts the incoming event, which becomes a dead letter. */
   | 'refuse';
 
 /**
- * How much mail of others a child takes. What it sends to itself, what its own children send and what
- * its supervisor tells it has room always.
+ * Limits the events that other actors can queue for a child. Events from the child itself, from its
+ * own children and from its supervisor are always accepted.
  */
 export interface BoundedMailbox {
-  /** Letters that may wait; default no bound while it runs, and 1000 while it restarts. */
+  /**
+   * The maximum number of queued events. Default: unlimited while the child runs, and 1000 while it
+   * restarts.
+   */
   readonly capacity?: number;
-  /** Default `refuse`. */
+  /** What happens when the mailbox is full. Default: `refuse`. */
   readonly overflow?: Overflow;
-  /** Default `keep`. */
+  /** What happens to queued events on a restart. Default: `keep`. */
   readonly onRestart?: MailboxOnRestart;
-  /** `stash` lets mail wait until the child is `ready`. Default `deliver`. */
+  /** `stash` queues events until the child is `ready`. Default: `deliver`. */
   readonly whileStarting?: 'deliver' | 'stash';
 }
 
-/** How long to wait before the next restart of a child that keeps failing. */
+/** Exponential backoff between the restarts of a child that keeps failing. */
 export interface Backoff {
-  /** Wait before the first restart, in milliseconds. */
+  /** The delay before the first restart, in milliseconds. */
   readonly minMs: number;
-  /** Longest wait, in milliseconds. */
+  /** The maximum delay, in milliseconds. */
   readonly maxMs: number;
-  /** Each further failure multiplies the wait by this. */
+  /** Each further failure multiplies the delay by this factor. */
   readonly factor: number;
-  /** Part of the wait, 0 to 1, that randomness may take away, so that a fleet does not march in step. */
+  /**
+   * The largest fraction of the delay (0 to 1) that is randomly subtracted, so that children do not
+   * restart in lockstep.
+   */
   readonly jitter: number;
-  /** A child that ran this long begins again with `minMs`. */
+  /** The delay resets to `minMs` once the child has run for this many milliseconds. */
   readonly resetAfterMs: number;
 }
 
-/** Where a child runs: in the thread of its tree, or in one of its own. */
+/**
+ * Selects whether a child runs in the tree's thread (`local`) or in its own worker thread
+ * (`thread`).
+ */
 export type Placement = 'local' | 'thread';
 
-/** Which incarnation an input is for. */
+/** The argument of an `input` function. It identifies the incarnation that is starting. */
 export interface InputScope {
   readonly path: string;
-  /** 1 for the first start, one more for each further. */
+  /** Starts at 1 and increases with each start of the child. */
   readonly incarnation: number;
 }
 
-/** A worker: any XState actor and how it is kept. */
+/** Describes a worker: an XState actor and how to supervise it. */
 export interface ChildSpec {
-  /** Unique in its supervisor; becomes the last segment of the child's path. */
+  /**
+   * The child's ID, which must be unique within its supervisor. It becomes the last segment of the
+   * child's path.
+   */
   readonly id: string;
-  /** Any XState actor logic: machine, promise, callback, observable, transition. */
+  /** Any XState actor logic: a machine, promise, callback, observable or transition function. */
   readonly logic: AnyActorLogic;
-  /** Input of the logic; a function is called at every start. */
+  /** The actor's input. A function is called on every start to produce the input. */
   readonly input?: unknown;
   /**
-   * As the option of `createActor`: what `getPersistedSnapshot` gave, to start from, also after a crash.
-   * With `resume` only while the journal has nothing newer.
+   * A result of `getPersistedSnapshot` to start from, as in `createActor`. It also applies after a
+   * crash. With `resume`, it applies only until the journal has a newer snapshot.
    */
   readonly snapshot?: Snapshot<unknown>;
   /**
-   * As the option of `createActor`: the name by which the machine, and what it spawns or invokes, find
-   * it with `system.get`. Other children find it by its path.
+   * The name that the machine and the actors it spawns or invokes can pass to `system.get`, as in
+   * `createActor`. Other children use the child's path.
    */
   readonly systemId?: string;
   /**
-   * Default `transient`: a worker that fails is started again, and one that has finished is not: a
-   * promise that resolved, a machine in its final state. `permanent` is for work that must never end.
+   * When to restart the worker. Default: `transient`, which restarts a worker that fails but not
+   * one that finishes (a resolved promise, or a machine in its final state). Use `permanent` for
+   * work that must never stop.
    */
   readonly restart?: RestartType;
   /**
-   * Default 5000. A machine that names `mesh.stop` in `on` is sent that event and has this long to
-   * reach a final state. Any other logic is stopped at once.
+   * The shutdown timeout. Default: 5000 ms. A machine that handles `mesh.stop` in `on` is sent that
+   * event and has this long to reach a final state. Any other logic is stopped immediately.
    */
   readonly shutdown?: Shutdown;
   readonly type?: 'worker';
-  /** Its end may end its supervisor, see `autoShutdown`; not with `permanent`. Default false. */
+  /**
+   * Whether this child's exit can shut down its supervisor (see `autoShutdown`). Not allowed with
+   * `restart: 'permanent'`. Default: false.
+   */
   readonly significant?: boolean;
-  /** The child is up when this holds of its snapshot. Default: as soon as it has started. */
+  /**
+   * Returns true once the child is ready. Default: the child is ready as soon as it has started.
+   */
   ready?(this: void, snapshot: Snapshot<unknown>): boolean;
-  /** How long it may take to become ready, in milliseconds; default 30 000. */
+  /** How long the child may take to become ready, in milliseconds. Default: 30,000. */
   readonly startTimeoutMs?: number;
-  /** Default: restart at once, as OTP does. */
+  /** The delay between restarts. Default: restart immediately, as OTP does. */
   readonly backoff?: Backoff;
   /**
-   * `snapshot` continues from the journal, where the tree has one, and keeps every transition; the
-   * options say otherwise. Default `fresh`. Over a crash, mail to durable actors arrives once, an action
-   * runs at most once, and an invoked promise or an action under `mesh.resume` runs again.
+   * `snapshot` makes the child durable if the tree has a journal: it saves every transition and
+   * resumes from the saved state. Pass an options object for finer control. Default: `fresh`.
+   * Across a crash, events sent to durable actors arrive exactly once, actions run at most once,
+   * and invoked promises and actions under `mesh.resume` run again.
    */
   readonly resume?: 'fresh' | 'snapshot' | ResumeOptions;
-  /** A word says what becomes of waiting mail at a restart; default `keep`, without a bound. */
+  /**
+   * Mailbox limits, or just the policy for queued events on a restart. Default: `keep`, with no
+   * limit.
+   */
   readonly mailbox?: MailboxOnRestart | BoundedMailbox;
   /**
-   * `thread` runs it in a worker thread of its own; then `logic` is `threadLogic(…)`. Default `local`.
+   * `thread` runs the child in its own worker thread, and requires `logic` to be `threadLogic(…)`.
+   * Default: `local`.
    */
   readonly placement?: Placement;
 }
 
-/** A supervisor: how it restarts its children, and which they are. */
+/** Describes a supervisor: its children and how it restarts them. */
 export interface SupervisorSpec {
   readonly id: string;
   readonly type: 'supervisor';
-  /** Default `one_for_one`. */
+  /** The restart strategy. Default: `one_for_one`. */
   readonly strategy?: Strategy;
-  /** Restarts allowed within `periodMs`; default 1. A durable child counts its own, and is set aside alone. */
+  /**
+   * The number of restarts allowed within `periodMs` before the supervisor gives up. Default: 1. A
+   * durable child has its own count, and exceeding it suspends only that child.
+   */
   readonly intensity?: number;
-  /** Default 5000. */
+  /** The window for `intensity`, in milliseconds. Default: 5000. */
   readonly periodMs?: number;
-  /** Default `never`. */
+  /** Whether the supervisor shuts down when its significant children exit. Default: `never`. */
   readonly autoShutdown?: AutoShutdown;
-  /** In start order. With `simple_one_for_one`: exactly one, the template of those added later. */
+  /**
+   * The children, in start order. With `simple_one_for_one`, exactly one: the template for children
+   * added later.
+   */
   readonly children?: readonly AnyChildSpec[];
   /**
-   * Specs that are not started. A journal holds no code, so a durable child that `startChild` added comes
-   * back in the next run from the template with its logic. `simple_one_for_one` needs none.
+   * Child specs that are not started. The journal stores no code, so a durable child added with
+   * `startChild` is restored in the next run from the template that has the same logic. Not needed
+   * with `simple_one_for_one`.
    */
   readonly templates?: readonly AnyChildSpec[];
-  /** Children it may have at once; default no limit. */
+  /** The maximum number of children at one time. Default: no limit. */
   readonly maxChildren?: number;
   /**
-   * With `simple_one_for_one` and a durable template: a child starts when it gets mail, sleeps in the journal when it
-   * is idle, and runs in one of the processes that share the journal. `maxChildren` then bounds those that are awake
-   * in a process, by default to 10 000.
+   * Makes the children keyed actors. Requires `simple_one_for_one` and a durable template. A child
+   * starts when it receives an event, sleeps in the journal when it is idle, and runs in one of the
+   * processes that share the journal. `maxChildren` then limits the awake children per process
+   * (default: 10,000).
    */
   readonly keyed?: KeyedOptions;
-  /** Default `permanent`. */
+  /** When the parent restarts this supervisor. Default: `permanent`. */
   readonly restart?: RestartType;
-  /** Default `infinity`. */
+  /** How long this supervisor may take to stop. Default: `infinity`. */
   readonly shutdown?: Shutdown;
   readonly significant?: boolean;
 }
 
 export interface KeyedOptions {
-  /** Time without mail after which a child leaves memory; default 60 000. */
+  /**
+   * The idle time after which a child is unloaded from memory, in milliseconds. Default: 60,000.
+   */
   readonly sleepAfterMs?: number;
-  /** How long a child that has finished is kept; afterwards its key is new again. Default 30 days. */
+  /**
+   * How long a finished child is retained, in milliseconds. After that, its key starts a new actor.
+   * Default: 30 days.
+   */
   readonly keepFinishedMs?: number;
 }
 
 export type AnyChildSpec = ChildSpec | SupervisorSpec;
 
-/** For `simple_one_for_one`: what differs from the template. Without an id it gets a number. */
+/**
+ * The values that override the template of a `simple_one_for_one` supervisor. A child without an ID
+ * gets a numbered one.
+ */
 export interface TemplateChild {
   readonly id?: string;
   readonly input?: unknown;
 }
 
-/** As OTP. */
+/** The same default as in OTP. */
 export const INTENSITY_DEFAULT = 1;
-/** As OTP. */
+/** The same default as in OTP. */
 export const PERIOD_MS_DEFAULT = 5000;
-/** As OTP, for workers; supervisors get `infinity`. */
+/** OTP's default for workers. Supervisors default to `infinity`. */
 export const SHUTDOWN_MS_DEFAULT = 5000;
-/** OTP waits for ever for a child's start; nothing here does. */
+/** OTP waits forever for a child to start, but here every wait has a deadline. */
 export const START_TIMEOUT_MS_DEFAULT = 30_000;
 
 export const isSupervisorSpec = (spec: AnyChildSpec): spec is SupervisorSpec =>
   spec.type === 'supervisor';
 
-/** Whether it is, or has below it, a keyed supervisor. The spec must have been checked. */
+/** Whether a validated spec is, or contains, a keyed supervisor. */
 export const hasKeyed = (spec: AnyChildSpec): boolean =>
   isSupervisorSpec(spec) && (spec.keyed !== undefined || (spec.children ?? []).some(hasKeyed));
 
-/** The restart type, with its default. */
+/** Returns the restart type, applying the default. */
 export const restartOf = (spec: AnyChildSpec): RestartType =>
   spec.restart ?? (isSupervisorSpec(spec) ? 'permanent' : 'transient');
 
 const SNAPSHOT: ResumeOptions = { from: 'snapshot' };
 
-/** The options of a durable child, undefined for one that starts fresh. */
+/** Returns a durable child's resume options, or undefined for a child that starts fresh. */
 export function resumeOf(spec: ChildSpec): ResumeOptions | undefined {
   const { resume } = spec;
   if (resume === undefined || resume === 'fresh') return undefined;
   return resume === 'snapshot' ? SNAPSHOT : resume;
 }
 
-/** Input for the logic: needed where the logic needs one. */
+/** The `input` field of a child spec, which is required if the logic requires input. */
 export type ChildInput<Logic extends AnyActorLogic> =
   undefined extends InputFrom<Logic>
     ? { readonly input?: InputFrom<Logic> | ((scope: InputScope) => InputFrom<Logic>) }
     : { readonly input: InputFrom<Logic> | ((scope: InputScope) => InputFrom<Logic>) };
 
-/** A child spec whose `input` and `ready` are checked against the logic. */
+/** A child spec whose `input` and `ready` are type-checked against the logic. */
 export type ChildSpecFor<Id extends string, Logic extends AnyActorLogic> = Omit<
   ChildSpec,
   'id' | 'logic' | 'input' | 'ready'
@@ -207,14 +259,14 @@ export type ChildSpecFor<Id extends string, Logic extends AnyActorLogic> = Omit<
     ready?(this: void, snapshot: SnapshotFrom<Logic>): boolean;
   };
 
-/** A child spec that knows its id and its logic. */
+/** A child spec that carries its ID and logic in its type. */
 export interface TypedChildSpec<Id extends string, Logic extends AnyActorLogic> extends ChildSpec {
   readonly id: Id;
   readonly logic: Logic;
 }
 
 /**
- * A child spec, with types inferred from its logic.
+ * Creates a child spec with types inferred from its logic.
  *
  * @example
  * childSpec({ id: 'door', logic: doorMachine, ready: (snapshot) => snapshot.matches('closed') })

@@ -1,6 +1,6 @@
 /**
- * One child of a supervisor over all its incarnations, in the order of its life: launched, ready, asked
- * to stop, killed, ended. What follows an end is decided in `supervisor.ts`.
+ * The lifecycle of one supervised child across all its incarnations, in order: launch, ready, stop,
+ * kill, exit. `supervisor.ts` decides what happens after an exit.
  */
 import type { AnyActorRef, EventObject, Snapshot, Subscription } from 'xstate';
 import type { TimerId } from '../machines/kernel/clock.ts';
@@ -30,28 +30,28 @@ import type { Supervisor } from './supervisor.ts';
 import { hasRunningPromise } from './xstate/xstate-durable.ts';
 import { beforeCrash, stopCommandOf } from './xstate/xstate-shape.ts';
 
-/** Where a child is in its life. */
+/** A child's lifecycle state. */
 export type ChildStatus =
   /** Created, not yet ready. */
   | 'starting'
   | 'running'
   /** Asked to stop. */
   | 'stopping'
-  /** To be started again: its back-off runs, or its turn in a group has not come. */
+  /** Waiting to restart, either for its backoff or for its turn in a group restart. */
   | 'restarting'
-  /** Not running, and not going to; the spec is kept. */
+  /** Not running, with no restart planned. The spec is kept. */
   | 'stopped';
 
-/** Answer of an operation on one child, when it is settled. */
+/** The final outcome of an operation on one child. */
 export type ChildOutcome =
   | { readonly type: 'ready' }
   | { readonly type: 'failed'; readonly cause: unknown }
   | { readonly type: 'ended' };
 
-/** Incarnations count on when a supervisor restarts, so a path never has one number twice. */
+/** Incarnation numbers continue across supervisor restarts, so a path never reuses a number. */
 export type PastChildren = Map<string, PastChild>;
 
-/** Where a static child had come to when its supervisor ended. */
+/** A static child's incarnation counts at the time its supervisor exited. */
 interface PastChild {
   readonly incarnation: number;
   readonly past: PastChildren | undefined;
@@ -60,60 +60,73 @@ interface PastChild {
 const READY = { type: 'ready' } as const;
 const FRESH: Origin = {};
 
-/** Bodies of reports. As closures they would be made for each child that starts. */
+/** Report bodies, defined here to avoid allocating closures for each child that starts. */
 const nothing = () => ({});
 const restartsOf = ({ restarts }: Child) => ({ restarts });
 
-/** What its supervisor knows of it; its incarnations come and go, this stays until it is removed. */
+/**
+ * A supervisor's record of one child. It outlives the child's incarnations and lasts until the
+ * child is removed.
+ */
 export class Child implements CellOwner {
   readonly id: string;
   readonly supervisor: Supervisor;
-  /** Changed through `become` only, which counts. */
+  /** Change this only through `become`, which updates the supervisor's counts. */
   spec: AnyChildSpec;
-  /** Place in the start order. */
+  /** The child's position in the start order. */
   readonly order: number;
   status: ChildStatus = 'stopped';
   /** The current incarnation of a worker. */
   cell: Cell | undefined = undefined;
-  /** Its last snapshot, if it ended normally and was not started again. */
+  /** The last snapshot, if the child exited normally and was not restarted. */
   finished: Snapshot<unknown> | undefined = undefined;
-  /** Its last snapshot after any other end, with the error, until it runs again. */
+  /**
+   * The last snapshot after any other exit, including the error. Cleared when the child runs again.
+   */
   aborted: Snapshot<unknown> | undefined = undefined;
-  /** What it showed before it crashed, until it runs again. */
+  /** The last snapshot before a crash. Cleared when the child runs again. */
   crashed: Snapshot<unknown> | undefined = undefined;
-  /** What passes its mail on, if the current incarnation is in a thread. */
+  /** The proxy that forwards events, if the current incarnation runs in a thread. */
   placed: ThreadActor | undefined = undefined;
   /** The current incarnation of a supervisor. */
   nested: Supervisor | undefined = undefined;
   incarnation: number;
   restarts = 0;
-  /** For the back-off: failures in a row, and when it became ready after the last one, monotonic. */
+  /**
+   * Backoff state: the consecutive failures, and the monotonic time at which the child became ready
+   * after the last one.
+   */
   failures: { count: number; readyAtMs: number } | undefined = undefined;
-  /** When its status was last set, wall-clock. */
+  /** The wall-clock time of the last status change. */
   sinceMs = 0;
-  /** Ended by itself, and the supervisor has not yet decided about it. */
+  /** The reason for an exit that the supervisor has not handled yet. */
   undecided: ExitReason | undefined = undefined;
-  /** The one deadline it can have: of its start, with the look-out for readiness, of its stop or of its back-off. */
+  /**
+   * The child's only timer: its start timeout (with the readiness subscription), stop timeout or
+   * backoff.
+   */
   #wait: { readonly timer: TimerId; readonly readiness: Subscription | undefined } | undefined =
     undefined;
-  /** Mail for the next incarnation. */
+  /** Events queued for the next incarnation. */
   held: Fifo<EventObject> | undefined = undefined;
-  /** Bounds and counts its mail, if its spec says so. */
+  /** Limits and counts the child's events, if its spec configures a mailbox. */
   readonly mailbox: Mailbox | undefined;
-  /** Operations that wait for the outcome of a start or a stop. */
+  /** Operations waiting for the outcome of a start or stop. */
   waiters: ((outcome: ChildOutcome) => void)[] | undefined = undefined;
-  /** Its last start was a restart, not an operation or the start of its supervisor. */
+  /**
+   * Whether the last start was a restart, as opposed to an operation or the supervisor's own start.
+   */
   isRestart = false;
-  /** What keeps its state, if it is durable. */
+  /** Persists the child's state, if it is durable. */
   durable: DurableActor | undefined = undefined;
-  /** What the roster knows of it, if it is durable or has a durable child. */
+  /** The child's roster entry, if it is durable or has a durable child. */
   member: Member | undefined = undefined;
-  /** By `startChild`, in this run or an earlier one. */
+  /** Whether `startChild` added the child, in this run or an earlier one. */
   isAdded = false;
-  /** Out of the table, for good. */
+  /** Whether the child has been permanently removed from its supervisor. */
   isGone = false;
 
-  /** Of a supervisor: how far its children's incarnations had counted when it last ended. */
+  /** For a supervisor, its children's incarnation counts when it last exited. */
   past: PastChildren | undefined;
 
   constructor(
@@ -162,7 +175,7 @@ export class Child implements CellOwner {
     return this.cell ? (this.actor?.getSnapshot() as Snapshot<unknown>) : this.finished;
   }
 
-  /** Sets its status, and keeps the counts of its supervisor right. */
+  /** Sets the status and updates the supervisor's counts. */
   enter(status: ChildStatus, sinceMs = this.supervisor.scope.clock.now()): void {
     this.#count(-1);
     this.status = status;
@@ -183,7 +196,10 @@ export class Child implements CellOwner {
     if (this.spec.significant) counts.significant += by;
   }
 
-  /** Starts the next incarnation. It is `running` on return if it had nothing to wait for. */
+  /**
+   * Starts the next incarnation. The child is `running` on return unless it has to wait for
+   * readiness.
+   */
   launch(): void {
     const { supervisor, spec } = this;
     const { inspection, ledger } = supervisor.scope;
@@ -208,7 +224,7 @@ export class Child implements CellOwner {
     else this.markReady(this.sinceMs);
   }
 
-  /** Makes the actor: of the logic itself, or of what passes its mail on to a thread. */
+  /** Creates the actor, either from the logic itself or as a proxy for a thread. */
   spawn(spec: ChildSpec, origin: Origin): Cell {
     const { scope, port } = this.supervisor;
     const { logic, systemId, input } = spec;
@@ -225,7 +241,7 @@ export class Child implements CellOwner {
     });
   }
 
-  /** What the spec gives a fresh start. */
+  /** Returns the input for a fresh start. */
   inputOf({ input }: ChildSpec): unknown {
     if (typeof input !== 'function') return input;
     const { path, incarnation } = this;
@@ -254,7 +270,7 @@ export class Child implements CellOwner {
       next: (snapshot: Snapshot<unknown>) => {
         if (this.status === 'starting' && isReady(snapshot)) queue.post({ run });
       },
-      // Its error comes as the end of the cell; without this XState would throw it globally.
+      // The error arrives as the cell's exit. Without this handler, XState would throw it globally.
       error: () => {},
     });
     this.arm(
@@ -285,32 +301,33 @@ export class Child implements CellOwner {
     sendToChild(this, event, source);
   }
 
-  /** Sends a command of the supervisor. */
+  /** Sends a command from the supervisor. */
   command(cell: Cell, command: EventObject): void {
     if (this.#maySend(command)) cell.post(undefined, command);
   }
 
-  /** `stop` and `resume` are a machine's own events, unless the tree has `legacyStopAndResume`. */
+  /** `stop` and `resume` are ordinary user events, unless the tree sets `legacyStopAndResume`. */
   #maySend(command: EventObject): boolean {
     const isLegacy = command === OLD_STOP_COMMAND || command === OLD_RESUME_COMMAND;
     return !isLegacy || this.supervisor.scope.legacyStopAndResume;
   }
 
-  /** Asks it to stop, in the way and the time that its spec gives. */
+  /** Asks the child to stop, according to the `shutdown` field of its spec. */
   stop(): void {
     if (!this.isAlive || this.status === 'stopping') return;
     const { supervisor, cell, nested, spec, shutdown } = this;
     this.#disarm();
     this.enter('stopping');
-    // It ended a moment ago, and its end is on its way through the queue.
+    // The child has just exited, and the notification is still in the queue.
     if (cell?.exit) return;
     const command =
       isSupervisorSpec(spec) || this.placed ? STOP_COMMAND : stopCommandOf(spec.logic);
-    // A keyed actor continues elsewhere, so it gets no command. Its owner ends it once its promises have settled.
+    // A keyed actor continues elsewhere, so it gets no command. Its owner stops it once its
+    // promises have settled.
     const { keyed } = supervisor.spec;
     if (shutdown === 'brutal_kill') this.kill();
     else if (cell && !(keyed ? hasRunningPromise(cell) : command && this.#maySend(command))) {
-      // Nothing of it waits for the end, so it ends at once.
+      // The child has no shutdown work, so stop it immediately.
       this.durable?.leave();
       const cause = supervisor.scope.host.stop(cell);
       supervisor.childEnded(
@@ -325,9 +342,9 @@ export class Child implements CellOwner {
   }
 
   /**
-   * Ends the child now. A thread is ended, whatever it is doing. In its own thread JavaScript cannot
-   * interrupt running code: the child's mail is dropped, its timers are cancelled, its signal aborted,
-   * its name freed, and what it calls back later is ignored.
+   * Kills the child immediately. A worker thread is terminated, whatever it is doing. In the tree's
+   * own thread, JavaScript cannot interrupt running code, so the child's events are dropped, its
+   * timers cancelled, its signal aborted and its name released. Its later callbacks are ignored.
    */
   kill(): void {
     if (this.nested) this.nested.abandon();
@@ -342,7 +359,10 @@ export class Child implements CellOwner {
     if (error !== undefined) scope.stray(this.path, this.incarnation, error);
   }
 
-  /** Lets a durable actor go on with its new logic, from its state, deadlines and mail; false for others. */
+  /**
+   * Switches a durable actor to its new logic, keeping its state, deadlines and queued events.
+   * Returns false for other actors.
+   */
   reload(): boolean {
     const { cell, durable } = this;
     if (this.status !== 'running' || !cell || cell.exit || !durable || this.placed) return false;
@@ -355,8 +375,8 @@ export class Child implements CellOwner {
   }
 
   /**
-   * Its actor threw or finished. XState sends that to the actor's parent; `xstate-adapter.ts` takes it
-   * there, and calls this from the run queue.
+   * Handles an actor that threw or finished. XState reports that to the actor's parent, where
+   * `xstate-adapter.ts` intercepts it and calls this method from the run queue.
    */
   cellEnded(cell: Cell, reason: ExitReason): void {
     if (this.cell !== cell) return;
@@ -365,7 +385,8 @@ export class Child implements CellOwner {
       supervisor.childEnded(this, reason);
       return;
     }
-    // A durable actor has finished when that is on disk. If the commit fails, it has crashed.
+    // A durable actor is finished only once that is on disk. If the commit fails, the exit is a
+    // crash.
     const run = (): number => {
       const cause = durable.failure;
       if (this.cell === cell)
@@ -375,7 +396,7 @@ export class Child implements CellOwner {
     supervisor.scope.ledger?.afterCommit(() => supervisor.scope.queue.post({ run }));
   }
 
-  /** Takes leave of an incarnation that has ended. */
+  /** Cleans up after an incarnation that has exited. */
   detach(reason: ExitReason): void {
     const { asks, watchers, inspection } = this.supervisor.scope;
     this.#disarm();
@@ -395,7 +416,7 @@ export class Child implements CellOwner {
     watchers.emit({ type: 'down', path, incarnation, reason: exitReasonJson(path, reason) });
   }
 
-  /** It is not running, and is not to be started. */
+  /** Marks the child as stopped and cancels any pending restart. */
   cancelRestart(): void {
     this.#disarm();
     this.undecided = undefined;
@@ -409,7 +430,7 @@ export class Child implements CellOwner {
     for (const waiter of waiters) waiter(outcome);
   }
 
-  /** Sets its one deadline; `act` runs from the run queue. */
+  /** Sets the child's only timer. `act` runs from the run queue. */
   arm(delayMs: number, act: () => void, readiness?: Subscription): void {
     const { clock, queue } = this.supervisor.scope;
     const run = (): number => {
@@ -424,7 +445,7 @@ export class Child implements CellOwner {
     this.#wait = wait;
   }
 
-  /** Ends whatever it was waiting for. */
+  /** Cancels the timer and the readiness subscription. */
   #disarm(): void {
     const wait = this.#wait;
     if (!wait) return;
@@ -434,7 +455,10 @@ export class Child implements CellOwner {
   }
 }
 
-/** An actor that could not be made has no snapshot, and the mirror of a thread does not know of its end. */
+/**
+ * Builds the final snapshot. An actor that failed to be created has none, and a thread's proxy does
+ * not know that the thread exited.
+ */
 function lastSnapshot(last: Snapshot<unknown> | undefined, reason: ExitReason): Snapshot<unknown> {
   if (reason.type === 'error' && last?.status !== 'error')
     return { ...last, status: 'error', output: undefined, error: reason.cause };
@@ -442,7 +466,10 @@ function lastSnapshot(last: Snapshot<unknown> | undefined, reason: ExitReason): 
   return { ...last, status: 'stopped', output: undefined, error: undefined };
 }
 
-/** XState writes the children of an actor into the snapshot that it starts from. */
+/**
+ * Copies a snapshot, because XState mutates the snapshot that an actor starts from by adding its
+ * children.
+ */
 function copyOf(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(copyOf);
   if (typeof value !== 'object' || value === null) return value;

@@ -1,11 +1,13 @@
 /**
- * One supervisor: its children, and what it decides when one of them ends (OTP `supervisor`).
+ * One supervisor: its children, and the decisions it makes when one of them exits (OTP's
+ * `supervisor`).
  *
- * A restart reads from top to bottom: `childEnded` notes the end, `#decide` looks at the restart type,
- * `#restart` at back-off and strategy, `#admit` at the intensity, and `Child.launch` starts the child.
+ * The code for a restart reads from top to bottom: `childEnded` records the exit, `#decide` applies
+ * the restart type, `#restart` the backoff and strategy, `#admit` the intensity limit, and
+ * `Child.launch` starts the child.
  *
- * It is an object and not a machine, so that 100,000 children cost no more each than ten do;
- * `supervisor.machine.ts` draws the states that it goes through.
+ * It is a class instead of a state machine so that the cost per child is the same for 100,000
+ * children as for ten. `supervisor.machine.ts` has its statechart.
  */
 import type { AnyActorRef, EventObject } from 'xstate';
 import type { Clock, TimerId } from '../machines/kernel/clock.ts';
@@ -48,7 +50,7 @@ import type { Refs } from './xstate/tree-actor.ts';
 import type { ActorHost } from './xstate/xstate-adapter.ts';
 import { ParentPort } from './xstate/xstate-shape.ts';
 
-/** What all supervisors of one tree share. */
+/** The services shared by all supervisors in a tree. */
 export interface TreeScope {
   readonly clock: Clock;
   readonly random: Random;
@@ -64,18 +66,20 @@ export interface TreeScope {
   readonly threads: Threads | undefined;
   readonly logger: Logger | undefined;
   readonly legacyStopAndResume: boolean;
-  /** Sends to whoever has the path; `source` is the sender, if it is an actor of this tree. */
+  /** Sends an event to a path. `source` is the sender, if that is an actor in this tree. */
   mail(path: string, event: EventObject, source: AnyActorRef | undefined): boolean;
-  /** Counts mail that reached nobody. */
+  /** Records a dead letter. */
   letter(path: string, event: EventObject, reason: DeadLetterReason): void;
-  /** Reports an error that ends nobody. */
+  /** Reports an error that does not crash any actor. */
   stray(path: string, incarnation: number, error: unknown): void;
 }
 
-/** `restarting` is only said while a group restarts; the chart is `supervisor.machine.ts`. */
+/**
+ * `restarting` applies only during a group restart. See `supervisor.machine.ts` for the statechart.
+ */
 export type SupervisorStatus = 'starting' | 'running' | 'restarting' | 'stopping' | 'stopped';
 
-/** What a supervisor shows of itself, in the shape of an XState snapshot. */
+/** A supervisor's state, in the shape of an XState snapshot. */
 export interface SupervisorSnapshot {
   readonly status: 'active' | 'stopped';
   readonly output: undefined;
@@ -89,58 +93,64 @@ export interface SupervisorSnapshot {
   };
 }
 
-/** Whoever started a supervisor: the one above it, or the tree. */
+/** The parent supervisor, or the tree for the root. */
 interface SupervisorOwner {
-  /** What it is to the supervisor above; the root has none. */
+  /** The supervisor's record in its parent. The root has none. */
   readonly child?: Child;
-  /** All its static children are ready. */
+  /** Called when all static children are ready. */
   ready(): void;
-  /** It has ended and nothing of it is left. */
+  /** Called when the supervisor and all its children have exited. */
   ended(reason: ExitReason): void;
 }
 
-/** Answer where there is no such child, or no supervisor any more. */
+/** The result of an operation whose child or supervisor does not exist. */
 export const NOT_FOUND = { ok: false, reason: 'not_found' } as const;
 
-/** An operation that waits for its turn. */
+/** A queued operation. */
 interface Request {
   whenFree: () => void;
-  /** The supervisor ends first. */
+  /** Called instead if the supervisor exits first. */
   readonly whenGone: (answer: typeof NOT_FOUND) => void;
 }
 
-/** Children that are started or stopped in order. Each is looked at once, so the cost is linear. */
+/** Children being started or stopped in order. Each is visited once, so the cost is linear. */
 interface Sequence {
   readonly action: 'start' | 'stop';
   readonly children: readonly Child[];
   readonly done: () => void;
   begun: number;
   finished: number;
-  /** It advances right now, or waits in the run queue to do so. */
+  /** Whether the sequence is advancing now, or is queued to advance. */
   isBusy: boolean;
 }
 
-/** Steps of a sequence before other work has its turn. */
+/** The number of steps a sequence takes before it yields to other work. */
 const SEQUENCE_BATCH = 64;
-/** Time until an actor whose state could not be written is tried again. */
+/** The delay before restarting an actor whose state could not be written. */
 const JOURNAL_PAUSE_MS = 1000;
-/** For a static child that was set aside. No code of the user is likely to call `restartChild` for it. */
+/**
+ * The retry backoff for a suspended static child, for which user code is unlikely to call
+ * `restartChild`.
+ */
 const RETRY: Backoff = { minMs: 1000, maxMs: 60_000, factor: 2, jitter: 0.2, resetAfterMs: 60_000 };
-/** How often such a child was tried again in a row, and when last, on the monotonic clock. */
+/** The consecutive retries of each suspended child, and the monotonic time of the last one. */
 const retries = new WeakMap<Child, { readonly count: number; readonly atMs: number }>();
 
-/** See the head of this file. Its methods are called by the parts of this folder only. */
+/** Internal to this folder. See the comment at the top of the file. */
 export class Supervisor {
-  /** A keyed supervisor gets one with a ledger of its own. */
+  /** A keyed supervisor gets a scope with its own ledger. */
   scope: TreeScope;
   spec: SupervisorSpec;
   readonly path: string;
   readonly incarnation: number;
-  /** What its children have for a parent. */
+  /** The parent ref that the children see. */
   readonly port: ParentPort;
-  /** Its children by id, in start order. */
+  /** The children by ID, in start order. */
   readonly table = new Map<string, Child>();
-  /** Children that are alive; that are supervisors; that are significant and run or will run again. */
+  /**
+   * The numbers of live children, of supervisors, and of significant children that are running or
+   * will restart.
+   */
   readonly counts = { active: 0, supervisors: 0, significant: 0 };
   status: SupervisorStatus = 'stopped';
   sinceMs = 0;
@@ -149,12 +159,14 @@ export class Supervisor {
   #order = 0;
   #numbered = 0;
   #window: RestartWindow;
-  /** The start, stop or group restart under way; decisions and operations wait until it is through. */
+  /**
+   * The start, stop or group restart in progress. Decisions and operations wait until it completes.
+   */
   #sequence: Sequence | undefined;
   #undecided = new Fifo<Child>();
   readonly #requests = new Fifo<Request>();
   #isServing = false;
-  /** The child for which a group restarts, and the back-off of that group. */
+  /** The child that triggered the group restart, and the group's backoff timer. */
   #groupFrom: Child | undefined;
   #groupTimer: TimerId;
 
@@ -220,7 +232,7 @@ export class Supervisor {
     const specs = this.isSimple ? [] : (this.spec.children ?? []);
     const children = specs.map((spec) => this.add(spec));
     const recalled = this.scope.ledger?.roster?.recall(this) ?? [];
-    // One that had finished shows its result again.
+    // Restore the result of each child that finished in an earlier run.
     if (this.scope.ledger)
       for (const child of this.table.values()) if (child.member?.note?.status) hasFinished(child);
     this.#inOrder('start', children.concat(recalled), () => {
@@ -230,7 +242,7 @@ export class Supervisor {
     });
   }
 
-  /** Goes on with other flags; restarts that were counted still count. */
+  /** Applies new flags. Restarts that were already counted still count. */
   become(spec: SupervisorSpec): void {
     this.spec = spec;
     this.#fillVacancies();
@@ -244,10 +256,10 @@ export class Supervisor {
     this.sinceMs = this.scope.clock.now();
   }
 
-  /** An incarnation has ended, in whatever way. */
+  /** Handles the exit of an incarnation, for any reason. */
   childEnded(child: Child, found: ExitReason): void {
     const was = child.status;
-    // A final state after the command to stop is the end that was asked for.
+    // Reaching a final state after the stop command is a normal shutdown.
     const reason: ExitReason =
       was === 'stopping' && found.type === 'normal' ? { type: 'shutdown' } : found;
     child.detach(reason);
@@ -275,7 +287,8 @@ export class Supervisor {
     const cause =
       reason.type === 'error' ? reason.cause : (causeOf(reason) ?? endedBeforeReady(path, reason));
     reports.keepError(path, cause);
-    // `cluster/owner.ts` holds a keyed child. One that is not remembered is left to whoever started it.
+    // `cluster/owner.ts` suspends keyed children. A child that is not remembered is left to the
+    // code that started it.
     if (
       isHeld(reason) &&
       !this.isEnding &&
@@ -293,7 +306,7 @@ export class Supervisor {
       discardHeld(child);
       child.settle({ type: 'failed', cause });
     } else if (child.member?.isUnclaimed && this.status !== 'restarting') {
-      // One that came back must not keep its supervisor from starting.
+      // A restored child must not prevent its supervisor from starting.
       child.enter('restarting');
       if (child.restart === 'temporary') this.#setAside(child, cause, 'it did not start again');
       else this.#decideLater(child, { type: 'error', cause });
@@ -325,7 +338,10 @@ export class Supervisor {
     if (!this.#sequence) this.#becomeFree();
   }
 
-  /** Nothing is under way: decides about children that have ended, then serves operations, each in order. */
+  /**
+   * Runs when no sequence is in progress. Handles exited children first and then queued operations,
+   * each in order.
+   */
   #becomeFree(): void {
     this.#sequence = undefined;
     while (!this.#sequence && !this.isEnding && this.#hasWork) {
@@ -346,7 +362,8 @@ export class Supervisor {
     const reason = child.undecided;
     if (!reason || child.isGone) return;
     child.undecided = undefined;
-    // `cluster/owner.ts` starts a keyed child again, and its crashes do not count.
+    // `cluster/owner.ts` restarts keyed children, and their crashes do not count towards the
+    // intensity.
     if (needsRestart(child, reason) && !this.spec.keyed) {
       this.#restart(child, reason);
       return;
@@ -367,10 +384,11 @@ export class Supervisor {
     );
   }
 
-  /** The child is down and is to come back, after its back-off if it has one. */
+  /** Restarts a child, after its backoff if it has one. */
   #restart(child: Child, reason: ExitReason): void {
     const { durable } = child;
-    // An order that began anew would reserve and charge a second time, and a new release must not reset anybody.
+    // A fresh start would repeat side effects, such as charging for an order twice. A new release
+    // must never reset an actor either.
     if (durable?.isAboutToStartFresh && ((child.isAdded && isAlone(child)) || durable.isOnTrial)) {
       this.#setAside(child, causeOf(reason), 'it crashes each time that it resumes');
       return;
@@ -404,7 +422,10 @@ export class Supervisor {
     child.launch();
   }
 
-  /** Counts a restart, unless the journal was to blame. At one too many the supervisor gives up, or sets a durable child aside. */
+  /**
+   * Counts a restart, unless the journal caused it. Over the limit, the supervisor gives up or
+   * suspends the durable child.
+   */
   #admit(child: Child, reason: ExitReason): boolean {
     const { intensity, periodMs, scope } = this;
     const own = isAlone(child) ? child.member : undefined;
@@ -419,7 +440,10 @@ export class Supervisor {
     return false;
   }
 
-  /** It keeps its state and its mail, and does not run until `restartChild`, a retry, or the next start of this supervisor. */
+  /**
+   * Suspends a child. It keeps its state and messages, and does not run until `restartChild`, a
+   * retry, or this supervisor's next start.
+   */
   #setAside(child: Child, cause: unknown, found: string): void {
     const { path, member, isAdded, durable } = child;
     const retryAfterMs = isAdded ? undefined : this.#retryDelayMs(child);
@@ -436,7 +460,7 @@ export class Supervisor {
     if (member) member.setAside = error;
     child.cancelRestart();
     discardHeld(child);
-    // Otherwise a few retries, or starts of the program, would make it start from scratch.
+    // Otherwise a few retries or program restarts would make the child start from scratch.
     if (isAdded || durable?.options.failuresMax === undefined)
       this.scope.ledger?.forgetFailures(path);
     if (retryAfterMs !== undefined) child.arm(retryAfterMs, () => this.#retry(child));
@@ -453,7 +477,7 @@ export class Supervisor {
     return delayMs;
   }
 
-  /** Its earlier restarts still count, so another crash soon sets it aside again. */
+  /** Earlier restarts still count, so another crash soon afterwards suspends the child again. */
   #retry(child: Child): void {
     if (this.#sequence) child.arm(RETRY.minMs, () => this.#retry(child));
     else if (child.status === 'stopped') {
@@ -464,11 +488,12 @@ export class Supervisor {
   }
 
   /**
-   * `one_for_all` and `rest_for_one`: stops the siblings in reverse order, waits for the back-off, and
-   * starts all in order. That counts as one restart. One group restarts at a time.
+   * Implements `one_for_all` and `rest_for_one`: stops the siblings in reverse order, waits for the
+   * backoff, and starts them all in order. This counts as one restart. Only one group restarts at a
+   * time.
    */
   #restartGroup(child: Child, reason: ExitReason, delayMs: number): void {
-    // A group that waits for its back-off takes the child along when the wait is over.
+    // A group that is waiting for its backoff will restart this child too.
     if (this.#groupTimer !== undefined && this.#isInGroup(child)) return;
     this.#dissolveGroup();
     if (delayMs <= 0 && !this.#admit(child, reason)) return;
@@ -517,14 +542,17 @@ export class Supervisor {
     return this.strategy === 'one_for_all' || order >= this.#groupFrom.order;
   }
 
-  /** Its members stay as they are. */
+  /** Cancels the group restart without changing its members. */
   #dissolveGroup(): void {
     this.#groupFrom = undefined;
     if (this.#groupTimer !== undefined) this.scope.clock.clearTimeout(this.#groupTimer);
     this.#groupTimer = undefined;
   }
 
-  /** Stops the children in reverse order, each within its time, and then ends with `reason`. */
+  /**
+   * Stops the children in reverse order, each within its shutdown timeout, and then exits with
+   * `reason`.
+   */
   shutdown(reason: ExitReason): void {
     if (this.isEnding) return;
     this.#inOrder('stop', this.#quit(), () => {
@@ -539,7 +567,7 @@ export class Supervisor {
     });
   }
 
-  /** Ends at once with all children: nobody is asked, nothing is waited for. */
+  /** Kills all children and exits immediately, without a graceful shutdown. */
   abandon(): void {
     if (this.status === 'stopped') return;
     for (const child of this.#quit()) {
@@ -550,7 +578,7 @@ export class Supervisor {
     this.#clear();
   }
 
-  /** Gives up all that was under way or waited; returns the children that are alive, the last first. */
+  /** Cancels all running and queued work. Returns the live children in reverse order. */
   #quit(): Child[] {
     this.#enter('stopping');
     this.#sequence = undefined;
@@ -568,24 +596,29 @@ export class Supervisor {
     this.#sequence = undefined;
     this.#enter('stopped');
     for (const child of this.table.values()) this.#forget(child);
-    // At once: a Map that shrinks entry by entry is copied again and again.
+    // Clear in one call, because a Map that shrinks entry by entry is copied repeatedly.
     this.table.clear();
   }
 
-  /** Starts or stops children, each after the one before is through; those of a pool all at once. */
+  /**
+   * Starts or stops children one after another. The children of a pool are handled concurrently.
+   */
   #inOrder(action: Sequence['action'], children: readonly Child[], done: () => void): void {
     this.#sequence = { action, children, done, begun: 0, finished: 0, isBusy: false };
     this.advance();
   }
 
-  /** Takes the sequence as far as it can go; called after each change of a child. Returns its steps. */
+  /**
+   * Advances the sequence as far as possible and returns the number of steps. Called whenever a
+   * child changes.
+   */
   advance(): number {
     const sequence = this.#sequence;
     if (!sequence || sequence.isBusy) return 0;
     sequence.isBusy = true;
     const { queue } = this.scope;
     let steps = 0;
-    // A step may replace the sequence, which then does nothing more.
+    // A step may replace the sequence, which stops the old one.
     while (this.#sequence === sequence && this.#step(sequence)) {
       if (++steps < SEQUENCE_BATCH && !queue.isLate) continue;
       const run = (): number => {
@@ -601,7 +634,7 @@ export class Supervisor {
     return steps + 1;
   }
 
-  /** One child further; false when the sequence has to wait or is through. */
+  /** Advances by one child. Returns false if the sequence must wait or is complete. */
   #step(sequence: Sequence): boolean {
     const { action, children, begun, finished } = sequence;
     const next = this.isSimple || begun === finished ? children[begun] : undefined;
@@ -618,7 +651,10 @@ export class Supervisor {
     return true;
   }
 
-  /** Nobody counts on a worker that came back, and it may wait for a child that starts after it. */
+  /**
+   * Does not wait for a restored worker: no sibling depends on it, and it may be waiting for a
+   * later child.
+   */
   #awaitsStart(child: Child): boolean {
     return child.status === 'starting' && !(child.isAdded && isAlone(child));
   }
@@ -629,7 +665,7 @@ export class Supervisor {
       child.launch();
       return;
     }
-    // A durable child that finished in an earlier run has ended like any other.
+    // Treat a durable child that finished in an earlier run like any other normal exit.
     child.enter('stopped');
     this.#decideLater(child, { type: 'normal' });
   }
@@ -641,7 +677,7 @@ export class Supervisor {
       const request: Request = { whenFree, whenGone };
       this.#requests.push(request);
       this.#serveLater();
-      // A request that has to wait still runs in its caller's asynchronous context.
+      // A queued request still runs in its caller's asynchronous context.
       const scope = this.#requests.isEmpty ? undefined : this.scope.queue.capture();
       if (scope) request.whenFree = () => scope.runInAsyncScope(whenFree);
     }
@@ -653,14 +689,16 @@ export class Supervisor {
     this.scope.queue.runOrPost(this);
   }
 
-  /** Its turn in the run queue. */
+  /** Called by the run queue. */
   run(): number {
     this.#isServing = false;
     if (!this.#sequence) this.#becomeFree();
     return 1;
   }
 
-  /** A worker's spec may be the template of many, whose ids are their own. */
+  /**
+   * `id` can differ from `spec.id`, because one worker spec may be the template for many children.
+   */
   add(spec: AnyChildSpec, id = spec.id): Child {
     const past = this.#past.size > 0 ? this.#past.get(id) : undefined;
     const own = isSupervisorSpec(spec) && spec.id !== id ? { ...spec, id } : spec;
@@ -670,7 +708,7 @@ export class Supervisor {
     return child;
   }
 
-  /** An id for a child of `simple_one_for_one` that was given none; never the same twice. */
+  /** Generates a never-used ID for a `simple_one_for_one` child. */
   nextTemplateId(templateId: string): string {
     let id: string;
     do {
@@ -680,7 +718,7 @@ export class Supervisor {
     return id;
   }
 
-  /** The next incarnation of a child that is a supervisor. */
+  /** Creates the next incarnation of a child supervisor. */
   nest(child: Child, spec: SupervisorSpec): Supervisor {
     const owner: SupervisorOwner = {
       child,
@@ -694,7 +732,9 @@ export class Supervisor {
     return nested;
   }
 
-  /** The child is down and stays so. Its spec is kept, unless it is temporary or of a pool. */
+  /**
+   * Leaves a child stopped. Its spec is kept, unless the child is temporary or belongs to a pool.
+   */
   retire(child: Child): void {
     child.cancelRestart();
     if (child.restart === 'temporary' || this.isSimple) this.remove(child);
@@ -704,18 +744,18 @@ export class Supervisor {
     }
   }
 
-  /** Forgets a child that is not running; what the journal has of it goes too, or is kept. */
+  /** Removes a stopped child. Its journal entry is deleted too, unless `isKept` is set. */
   remove(child: Child, isKept = false): void {
     if (child.isGone) return;
     this.#forget(child);
     this.table.delete(child.id);
-    // A child that goes with its supervisor may come back with it.
+    // A child that stops with its supervisor may be restored with it.
     if ((child.durable ?? child.member) && !this.isEnding)
       this.scope.ledger?.removed(child, isKept);
     this.#fillVacancies();
   }
 
-  /** Starts durable children that came back while `maxChildren` left no room for them. */
+  /** Starts restored durable children that `maxChildren` had no room for. */
   #fillVacancies(): void {
     if (this.isEnding) return;
     for (const child of this.scope.ledger?.roster?.admit(this) ?? []) {
@@ -731,7 +771,7 @@ export class Supervisor {
     child.isGone = true;
     this.scope.refs.removed(child);
     if (child.isSupervisor) this.counts.supervisors--;
-    // The root never starts again.
+    // The root never restarts.
     if (this.isSimple || (this.isEnding && !this.asChild)) return;
     // Only static children are remembered, so that dynamic ones leave nothing behind.
     if (order < (this.spec.children?.length ?? 0) || this.#past.has(id))
@@ -739,30 +779,33 @@ export class Supervisor {
   }
 }
 
-/** Whether a child that ended by itself is started again. */
+/** Whether a child that exited on its own should be restarted. */
 export function isRestarted(restart: RestartType, reason: ExitReason): boolean {
   if (restart === 'permanent') return true;
   return restart === 'transient' && isAbnormal(reason);
 }
 
-/** A full disk must not cost a temporary durable child its state. */
+/** A temporary durable child must not lose its state because the disk is full. */
 const needsRestart = (child: Child, reason: ExitReason): boolean =>
   isRestarted(child.restart, reason) || (isJournalDown(reason) && isAlone(child));
 
-/** A durable child counts its own restarts, unless its siblings or its supervisor depend on it. */
+/**
+ * Whether a child has its own restart count. A durable child does, unless its siblings or
+ * supervisor depend on it.
+ */
 const isAlone = ({ member, spec, supervisor }: Child): boolean =>
   member !== undefined && isRemembered(spec) && !supervisor.isGroup && !spec.significant;
 
-/** The wait before restart number `attempt` in a row, counted from 0. */
+/** Returns the delay before consecutive restart number `attempt`, counted from 0. */
 export function backoffDelayMs(backoff: Backoff, attempt: number, random: Random): number {
   const full = Math.min(backoff.maxMs, backoff.minMs * backoff.factor ** attempt);
   return full * (1 - backoff.jitter * random.fraction());
 }
 
 /**
- * Counts restarts in a sliding window, as OTP's `supervisor:add_restart/1` does, in a ring of
- * `intensity` times: constant cost, however many children share it. OTP counts whole seconds; this
- * counts milliseconds, which is stricter by less than a second.
+ * Counts restarts in a sliding window, like OTP's `supervisor:add_restart/1`. It uses a ring buffer
+ * of `intensity` timestamps, so the cost is constant for any number of children. OTP counts whole
+ * seconds and this counts milliseconds, a difference of less than a second.
  */
 export class RestartWindow {
   readonly #intensity: number;
@@ -775,7 +818,7 @@ export class RestartWindow {
     this.#periodMs = periodMs;
   }
 
-  /** A window of another size that remembers what this one does. */
+  /** Returns a window of a different size with the same restart history. */
   resized(intensity: number, periodMs: number): RestartWindow {
     const window = new RestartWindow(intensity, periodMs);
     const times = [...this.#times.slice(this.#next), ...this.#times.slice(0, this.#next)];
@@ -783,7 +826,7 @@ export class RestartWindow {
     return window;
   }
 
-  /** Counts a restart at `nowMs`; false when it is one more than `intensity` within the period. */
+  /** Counts a restart at `nowMs`. Returns false if it exceeds `intensity` within the period. */
   admit(nowMs: number): boolean {
     if (this.#intensity === Infinity) return true;
     if (this.#times.length < this.#intensity) {

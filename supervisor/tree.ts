@@ -28,8 +28,8 @@ import { Refs } from './xstate/tree-actor.ts';
 import { ActorHost } from './xstate/xstate-adapter.ts';
 
 /**
- * Makes a tree; nothing runs before `start`. Throws `MESH_ERR_SUPERVISOR_SPEC_INVALID` for a spec
- * that cannot be meant.
+ * Creates a supervision tree. Nothing runs until you call `start`. Throws
+ * `MESH_ERR_SUPERVISOR_SPEC_INVALID` for an invalid spec.
  */
 export function createTree(spec: SupervisorSpec, options: TreeOptions): Tree {
   checkSupervisorSpec(spec);
@@ -38,15 +38,15 @@ export function createTree(spec: SupervisorSpec, options: TreeOptions): Tree {
 }
 
 /**
- * The path of a child that was added at run time, for a tree that knows the others by their spec.
- * Whether it exists, and what it takes, is found out at run time only.
+ * Lets a typed tree accept the path of a child that was added at run time. The path and its events
+ * are not type-checked.
  *
  * @example
  * tree.send(dynamicPath(`house/guests/${name}`), { type: 'greet' });
  */
 export const dynamicPath = (path: string): DynamicPath => path as DynamicPath;
 
-/** `cluster/keyed-tree.ts` extends it. */
+/** The implementation of `Tree`. `cluster/keyed-tree.ts` extends it. */
 export class RootedTree implements Tree {
   readonly path: string;
   readonly deadLetters = new DeadLetters();
@@ -241,9 +241,9 @@ export class RootedTree implements Tree {
       incarnation: 1,
       reason: exitReasonJson(this.path, reason),
     });
-    // Whoever awaits start() must not hang; when start has succeeded this is without effect.
+    // A caller awaiting start() must not hang. This has no effect if the start succeeded.
     this.#started.reject(startError(this.path, reason));
-    // Nobody has to await start() only to keep a failed start from ending the process.
+    // A failed start that nobody awaits must not crash the process as an unhandled rejection.
     this.#started.promise.catch(() => {});
     this.#end.resolve(reason);
   }
@@ -397,7 +397,7 @@ export class RootedTree implements Tree {
     return found instanceof Supervisor ? found : found?.nested;
   }
 
-  /** Walks the path; ids hold no slash. */
+  /** Walks the path segment by segment. IDs never contain a slash. */
   #find(path: string): Child | Supervisor | undefined {
     if (path === this.path) return this.#root;
     if (path[this.path.length] !== '/' || !path.startsWith(this.path)) return undefined;

@@ -21,7 +21,7 @@ import type { DownEvent, WatchEvent } from './watchers.ts';
 import type { SupervisorReport } from './reports.ts';
 import type { ExitReason } from './exit-reason.ts';
 
-/** One supervisor of a tree, by the path it was asked for; it follows restarts. */
+/** A handle to the supervisor at a path. It stays valid across restarts. */
 export interface SupervisorHandle {
   readonly path: string;
   startChild(spec: AnyChildSpec | TemplateChild): Promise<StartChildResult>;
@@ -34,63 +34,77 @@ export interface SupervisorHandle {
   countChildren(): ChildCounts;
 }
 
-/** A supervision tree, seen from outside: every child is named by its path. */
+/** A supervision tree. Every child is addressed by its path. */
 export interface Tree {
-  /** The root's id. */
+  /** The root supervisor's ID. */
   readonly path: string;
-  /** Resolves when every static child is ready; rejects with the coded cause. Call it once or more. */
+  /**
+   * Starts the tree and resolves when every static child is ready. Rejects with a coded error if
+   * the start fails. Safe to call more than once.
+   */
   start(): Promise<void>;
-  /** Stops children in reverse order, each within its time; resolves when all is gone. */
+  /**
+   * Stops the children in reverse order, each within its shutdown timeout. Resolves when all have
+   * exited.
+   */
   stop(): Promise<void>;
-  /** Resolves when the root has ended: stopped, failed to start, or given up. Never rejects. */
+  /**
+   * Resolves when the root exits because it was stopped, failed to start or gave up. Never rejects.
+   */
   readonly ended: Promise<ExitReason>;
   /**
-   * False when the event became a dead letter or was dropped; a path that names nobody is no error.
-   * Throws `MESH_ERR_SUPERVISOR_EVENT_INVALID`.
+   * Sends an event to the child at `path`. Returns false if the event was dropped or became a dead
+   * letter. An unknown path does not throw. Throws `MESH_ERR_SUPERVISOR_EVENT_INVALID` for a
+   * malformed event.
    */
   send(path: string, event: EventObject): boolean;
   /**
-   * Sends the event with an address in `replyTo`, and resolves with the event that is sent there: by
-   * the action `reply`, or by `system.get(replyTo)`. Rejects with `MESH_ERR_SUPERVISOR_ASK_UNREACHABLE`
-   * when no actor gets it, `…_ASK_UNANSWERED` when that actor ends first, `…_ASK_TIMED_OUT`,
-   * `…_ASK_INVALID` or `…_EVENT_INVALID`.
+   * Sends a request and resolves with the reply. The event carries a reply address in `replyTo`,
+   * which the actor answers with the `reply` action or through `system.get(replyTo)`. Rejects with
+   * `MESH_ERR_SUPERVISOR_ASK_UNREACHABLE` if no actor receives the event, `…_ASK_UNANSWERED` if the
+   * actor exits before it replies, `…_ASK_TIMED_OUT`, `…_ASK_INVALID` or `…_EVENT_INVALID`.
    */
   ask(path: string, event: EventObject, options?: AskOptions): Promise<EventObject>;
   /**
-   * Sends an event to a child with `resume: 'snapshot'`, and resolves when its effect on that child
-   * is on disk. With an id it is applied once, however often it is sent, also over restarts of the
-   * program; `isDuplicate` tells. The newest 4096 ids of a child are kept, until seven days after it was
-   * removed. Rejects with `MESH_ERR_JOURNAL_EVENT_REFUSED` (not applied), with
-   * `MESH_ERR_JOURNAL_EVENT_TIMED_OUT` or `MESH_ERR_JOURNAL_UNAVAILABLE` (send it again), or with what
-   * the child crashed of.
+   * Sends an event to a child with `resume: 'snapshot'`, and resolves once the resulting state is
+   * on disk. An event with an ID is applied only once, even across program restarts, and
+   * `isDuplicate` reports a repeat. Each child's newest 4096 IDs are kept until seven days after
+   * the child is removed. Rejects with `MESH_ERR_JOURNAL_EVENT_REFUSED` (not applied), with
+   * `MESH_ERR_JOURNAL_EVENT_TIMED_OUT` or `MESH_ERR_JOURNAL_UNAVAILABLE` (send it again), or with
+   * the error that crashed the child.
    */
   sendDurably(path: string, event: EventObject, options?: SendDurably): Promise<DurableReceipt>;
   /**
-   * A child as an `Actor` of XState's own type, for `subscribe`, `on`, `select`, `waitFor` and whatever
-   * takes a ref. It follows restarts: the next incarnation shows by its first snapshot, and observers
-   * are told `complete` or `error` only when the child is not started again. The ref of a child that has
-   * ended gives its last snapshot, and its output or error.
+   * Returns a child as an XState `Actor`, for use with `subscribe`, `on`, `select`, `waitFor` and
+   * anything else that takes a ref. The ref survives restarts: observers receive the new
+   * incarnation's first snapshot, and get `complete` or `error` only if the child will not be
+   * restarted. After the child exits, the ref keeps its last snapshot and its output or error.
    */
   actor(path: string): AnyActor;
   /**
-   * Calls the listener with each event of that type that the child emits, in every incarnation; `*` is
-   * any type. Returns how to stop listening. Unlike `actor(path).on(…)` it also hears a later child of that path.
+   * Calls the listener for each event of this type that any incarnation of the child emits. `*`
+   * matches all types. Returns an unsubscribe function. Unlike `actor(path).on(…)`, it also covers
+   * a later child with the same path.
    */
   on(path: string, type: string, listener: (emitted: EventObject) => void): () => void;
-  /** Calls the listener with each new snapshot of the child. Short for `actor(path).subscribe(…)`. */
+  /**
+   * Calls the listener with each new snapshot of the child. Shorthand for
+   * `actor(path).subscribe(…)`.
+   */
   subscribe(path: string, listener: (snapshot: Snapshot<unknown>) => void): () => void;
   /**
-   * The present snapshot of whoever has this path; of a child that has finished its last, with its
-   * output; of a supervisor, a small one. Undefined for a path that nobody has, and until the thread of
-   * an actor has told its first.
+   * Returns the current snapshot at `path`. For a finished child this is the last snapshot, with
+   * its output. For a supervisor it is a summary. Returns undefined for an unknown path, or for an
+   * actor in a thread that has not sent its first snapshot yet.
    */
   snapshotOf(path: string): Snapshot<unknown> | undefined;
   /**
-   * The last commit of a keyed actor, wherever it is, without waking it; undefined if it has none. Mail that still waits
-   * is not in it. Rejects with `MESH_ERR_CLUSTER_UNAVAILABLE`. For any other path it is `snapshotOf`.
+   * Reads the last committed snapshot of a keyed actor in any process, without waking the actor.
+   * Queued events are not reflected. Resolves to undefined if nothing was committed, and rejects
+   * with `MESH_ERR_CLUSTER_UNAVAILABLE`. For any other path it behaves like `snapshotOf`.
    */
   read(path: string): Promise<Snapshot<unknown> | undefined>;
-  /** Only of a tree with keyed actors. */
+  /** Present only if the tree has keyed actors. */
   readonly cluster?: Cluster;
   supervisor(path: string): SupervisorHandle | undefined;
   startChild(supervisorPath: string, spec: AnyChildSpec | TemplateChild): Promise<StartChildResult>;
@@ -98,33 +112,38 @@ export interface Tree {
   restartChild(supervisorPath: string, id: string): Promise<RestartChildResult>;
   deleteChild(supervisorPath: string, id: string): Promise<DeleteChildResult>;
   /**
-   * Kills an actor, or a supervisor with everything below it, as OTP's `exit(Pid, kill)` does. Its supervisor treats
-   * that as a crash. Resolves to false if the path is the root or names no living child.
+   * Kills an actor, or a supervisor and all its descendants, like OTP's `exit(Pid, kill)`. The
+   * parent supervisor treats this as a crash. Resolves to false if the path is the root or is not a
+   * live child.
    */
   kill(path: string): Promise<boolean>;
-  /** Changes flags of a running supervisor. Rejects with `MESH_ERR_SUPERVISOR_SPEC_INVALID`. */
+  /** Changes the flags of a running supervisor. Rejects with `MESH_ERR_SUPERVISOR_SPEC_INVALID`. */
   changeFlags(supervisorPath: string, flags: ChangedFlags): Promise<ChangeResult>;
   /**
-   * Changes the spec of a child; a durable one goes on with a new logic at once. Rejects with
+   * Changes a child's spec. A durable child switches to new logic immediately. Rejects with
    * `MESH_ERR_SUPERVISOR_SPEC_INVALID`.
    */
   changeChild(supervisorPath: string, id: string, fields: ChangedChild): Promise<ChangeResult>;
-  /** In start order; empty when there is no such supervisor. */
+  /** Lists the children in start order. Returns an empty list if there is no such supervisor. */
   whichChildren(supervisorPath: string): ChildInfo[];
   countChildren(supervisorPath: string): ChildCounts;
-  /** Tells when the path goes and comes back; the listener is not told how it is now. */
+  /**
+   * Calls the listener whenever the actor at `path` goes down or comes up. The current status is
+   * not reported. Returns an unsubscribe function.
+   */
   watch(path: string, listener: (event: WatchEvent) => void): () => void;
   /**
-   * Tells once that the incarnation which has this path now is gone, and why; `noproc` if there is
-   * none (OTP `monitor`). Returns how to give up, after which nothing is told.
+   * Calls the listener once, with the exit reason, when the current incarnation at `path` exits
+   * (OTP's `monitor`). The reason is `noproc` if nothing is running there. Returns a function that
+   * cancels the monitor.
    */
   monitor(path: string, listener: (event: DownEvent) => void): () => void;
   onReport(listener: (report: SupervisorReport) => void): () => void;
   /**
-   * Tells the observer what is there, then each start, stop, event, transition, timer and lost letter,
-   * until the function that it returns is called. The observer runs in a turn of its own; if it is too
-   * slow, it is told how much it missed; if it throws, it is removed and that is reported, once. Costs
-   * one comparison while nobody looks.
+   * Sends the observer the current tree, and then every start, stop, event, transition, timer and
+   * dead letter. Returns an unsubscribe function. The observer runs asynchronously. If it falls
+   * behind, it is told how much it missed. If it throws, it is removed and the error is reported
+   * once. Without observers, inspection costs one comparison.
    */
   inspect(observer: (seen: TreeInspection) => void, options?: InspectOptions): () => void;
   readonly deadLetters: DeadLettersView;

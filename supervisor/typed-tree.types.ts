@@ -1,6 +1,6 @@
 /**
- * A tree whose paths, events, inputs and snapshots are those of the spec that it was made from. Where
- * a spec is not written down but computed, ids are only strings, and so are the paths below them.
+ * Infers a tree's paths, events, inputs and snapshots from its spec. If a spec is computed instead
+ * of written as a literal, its IDs and the paths below them are plain strings.
  */
 import type {
   Actor,
@@ -26,13 +26,13 @@ import type { StartChildResult } from './operations.ts';
 import type { WatchEvent } from './watchers.ts';
 import type { SupervisorHandle, Tree } from './tree.types.ts';
 
-/** A path and what stands there. */
+/** A path and the spec at that path. */
 interface Place<Path extends string, Spec> {
   readonly path: Path;
   readonly spec: Spec;
 }
 
-/** `Spec` at `Path`, and everything below it, as a union. */
+/** The union of `Spec` at `Path` and all its descendants. */
 type PlacesOf<Spec, Path extends string> = Place<Path, Spec> | PlacesBelow<Spec, Path>;
 
 type PlacesBelow<Spec, Path extends string> = Spec extends {
@@ -54,10 +54,12 @@ type ChildPlaces<Child, Path extends string> = Child extends {
 
 type Places<Root extends SupervisorSpec> = PlacesOf<Root, Root['id']>;
 
-/** Every path of the static tree; below a template any id, typed as the template. */
+/**
+ * Every path in the static tree. Below a template, any ID is allowed and has the template's type.
+ */
 export type PathOf<Root extends SupervisorSpec> = Places<Root>['path'];
 
-/** What stands at a path. */
+/** The spec at a path. */
 type SpecAt<Root extends SupervisorSpec, Path extends string> =
   Places<Root> extends infer Found
     ? Found extends Place<infer At, infer Spec>
@@ -70,7 +72,7 @@ type SpecAt<Root extends SupervisorSpec, Path extends string> =
 type LogicAt<Root extends SupervisorSpec, Path extends string> =
   SpecAt<Root, Path> extends { readonly logic: infer Logic extends AnyActorLogic } ? Logic : never;
 
-/** Paths at which there is a supervisor. */
+/** The paths of all supervisors. */
 export type SupervisorPathOf<Root extends SupervisorSpec> =
   Places<Root> extends infer Found
     ? Found extends Place<infer At, { readonly type: 'supervisor' }>
@@ -78,18 +80,18 @@ export type SupervisorPathOf<Root extends SupervisorSpec> =
       : never
     : never;
 
-/** Paths that take events. */
+/** The paths of all workers, which can receive events. */
 export type WorkerPathOf<Root extends SupervisorSpec> = Exclude<
   PathOf<Root>,
   SupervisorPathOf<Root>
 >;
 
-/** The events that the child at a path takes. */
+/** The events that the child at a path accepts. */
 export type EventAt<Root extends SupervisorSpec, Path extends string> = EventFromLogic<
   LogicAt<Root, Path>
 >;
 
-/** The snapshots that the child at a path shows. */
+/** The snapshot type of the child at a path. */
 export type SnapshotAt<Root extends SupervisorSpec, Path extends string> = SnapshotFrom<
   LogicAt<Root, Path>
 >;
@@ -107,7 +109,7 @@ type EmittedAt<Root extends SupervisorSpec, Path extends string> = Path extends 
     ? Emitted
     : never;
 
-/** What may be started below the supervisor at a path. */
+/** The children that can be started under the supervisor at a path. */
 type NewChildAt<Root extends SupervisorSpec, Path extends string> =
   SpecAt<Root, Path> extends {
     readonly strategy: 'simple_one_for_one';
@@ -118,7 +120,7 @@ type NewChildAt<Root extends SupervisorSpec, Path extends string> =
 
 type AnySnapshot = ReturnType<Tree['snapshotOf']>;
 
-/** A `Tree` that knows its spec. Paths that only exist at run time go through `dynamicPath`. */
+/** A `Tree` typed by its spec. Use `dynamicPath` for paths that exist only at run time. */
 export interface TypedTree<Root extends SupervisorSpec> extends Omit<
   Tree,
   | 'send'
@@ -187,26 +189,26 @@ export interface TypedTree<Root extends SupervisorSpec> extends Omit<
   watch(path: PathOf<Root> | DynamicPath, listener: (event: WatchEvent) => void): () => void;
 }
 
-/** The tree of a spec: typed as far as the spec is written down. */
+/** The tree type for a spec: a `TypedTree` for a literal spec, and otherwise a plain `Tree`. */
 export type TreeOf<Root extends SupervisorSpec> = string extends Root['id']
   ? Tree
   : TypedTree<Root>;
 
-/** A literal that was inferred as constant may be given where it could be changed. */
+/** Makes a type deeply readonly, so that it accepts a literal inferred as `const`. */
 type Constant<T> = T extends (...args: never) => unknown
   ? T
   : T extends object
     ? { readonly [Key in keyof T]: Constant<T[Key]> }
     : T;
 
-/** What may be given as the input of a logic. */
+/** The values accepted as input for a logic. */
 type InputOf<Logic extends AnyActorLogic> =
   | Constant<InputFrom<Logic>>
   | ((scope: InputScope) => InputFrom<Logic>);
 
 type IsAny<T> = 0 extends 1 & T ? true : false;
 
-/** What is wrong with the input of one child; `never` if nothing is, or if it cannot be known. */
+/** An error message for a child's input, or `never` if the input is valid or cannot be checked. */
 type InputFault<Child, Path extends string> = Child extends {
   readonly logic: infer Logic extends AnyActorLogic;
 }
@@ -223,18 +225,21 @@ type InputFault<Child, Path extends string> = Child extends {
         : `${Path} needs an input`
   : never;
 
-/** Whether a path stands for many, such as `house/pool/${string}`. */
+/** Whether a path is a pattern, such as `house/pool/${string}`. */
 type IsPattern<Path extends string> =
   // oxlint-disable-next-line typescript/no-generated-empty-object-type -- no key is required
   Pick<InputScope, never> extends Record<Path, true> ? true : false;
 
-/** A misspelt field: the compiler takes it for a part of the type that it infers. */
+/**
+ * An error message for a misspelled field, which the compiler would otherwise accept as part of the
+ * inferred type.
+ */
 type FieldFault<Spec, Path extends string> = `${Path} has no field ${Exclude<
   Extract<keyof Spec, string>,
   keyof ChildSpec | keyof SupervisorSpec
 >}`;
 
-/** A child of a template may get its input when it is started. */
+/** A child created from a template may get its input when it is started. */
 type PlaceFault<Found> =
   Found extends Place<infer Path, infer Spec>
     ? FieldFault<Spec, Path> | (IsPattern<Path> extends true ? never : InputFault<Spec, Path>)
@@ -242,12 +247,15 @@ type PlaceFault<Found> =
 
 type Faults<Spec extends SupervisorSpec> = PlaceFault<Places<Spec>>;
 
-/** Nothing more than the spec, unless an input or a field is wrong: then what cannot be given. */
+/**
+ * `unknown` for a valid spec. If an input or field is wrong, an unsatisfiable type that describes
+ * the problem.
+ */
 export type CheckedSpec<Spec extends SupervisorSpec> = [Faults<Spec>] extends [never]
   ? unknown
   : { readonly 'wrong spec': Faults<Spec> };
 
 declare const dynamic: unique symbol;
 
-/** A path that no spec wrote down. */
+/** A path that is not part of the static spec. See `dynamicPath`. */
 export type DynamicPath = string & { readonly [dynamic]: true };

@@ -1,27 +1,27 @@
-/** `watch` and `monitor`: who is told when the actor of a path goes or comes back. */
+/** Implements `watch` and `monitor`, which notify listeners when an actor goes down or comes up. */
 import type { ExitReasonJson } from './exit-reason.ts';
 import { Listeners } from './reports.ts';
 import type { RunQueue } from './delivery/run-queue.ts';
 import type { Logger } from './ports.ts';
 
-/** A path went, or came back. */
+/** The actor at a path went down or came up. */
 export interface WatchEvent {
   readonly type: 'up' | 'down';
   readonly path: string;
   readonly incarnation: number;
-  /** Why it went; only with `down`. */
+  /** The exit reason. Present only for `down`. */
   readonly reason?: ExitReasonJson;
 }
 
-/** The incarnation that was monitored is gone. */
+/** The monitored incarnation has exited. */
 export interface DownEvent {
   readonly path: string;
-  /** 0 where there was none. */
+  /** The incarnation number, or 0 if nothing was running at the path. */
   readonly incarnation: number;
   readonly reason: ExitReasonJson | { readonly type: 'noproc' };
 }
 
-/** Who wants to know about which path. */
+/** The listeners for each watched path. */
 export class Watchers {
   readonly #byPath = new Map<string, Listeners<WatchEvent>>();
   readonly #logger: Logger | undefined;
@@ -30,7 +30,6 @@ export class Watchers {
     this.#logger = logger;
   }
 
-  /** Nobody watches anything. */
   get isEmpty(): boolean {
     return this.#byPath.size === 0;
   }
@@ -49,7 +48,10 @@ export class Watchers {
     };
   }
 
-  /** Tells once; of a path without an incarnation as soon as `queue` comes to it. */
+  /**
+   * Calls the listener once. If nothing is running at the path, the call is posted to `queue` right
+   * away.
+   */
   monitor(
     path: string,
     isAlive: boolean,

@@ -1,12 +1,15 @@
 import type { Supervision } from '../../actors/workload/ports/supervision.ts';
 import type { Tree } from '../../supervisor/index.ts';
 
-/** The port on a tree that is made later: actors are made before the tree that they are in. */
+/**
+ * A late-bound reference to a tree. It is needed because actors are created before the tree that
+ * contains them.
+ */
 export interface TreeReference {
   readonly supervision: Supervision;
-  /** Throws until `fill` was called. */
+  /** Throws until `fill` has been called. */
   readonly tree: () => Tree;
-  /** To be called once, before the tree starts. */
+  /** Call this once, before the tree starts. */
   fill(tree: Tree): void;
 }
 

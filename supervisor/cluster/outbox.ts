@@ -1,4 +1,7 @@
-/** What a process sends from outside of a keyed actor. One batch is under way at a time, which keeps the order. */
+/**
+ * Queues the messages that a process sends from outside a keyed actor. Only one batch is in flight
+ * at a time, which preserves their order.
+ */
 import type { EventObject } from 'xstate';
 import type { TimerId } from '../../machines/kernel/clock.ts';
 import { CodedError } from '../../machines/kernel/coded-error.ts';
@@ -10,19 +13,22 @@ import { Loop, type ClusterScope } from './loop.ts';
 import { BATCH_CHARS_MAX, BATCH_MAX, type Posted } from './store.ts';
 
 export const LETTER_CHARS_MAX = 1024 * 1024;
-/** With its path it must fit into an index of the database. */
+/** The ID and the path together must fit in a database index. */
 const ID_CHARS_MAX = 256;
 const OUTBOX_MAX = 100_000;
 const OUTBOX_CHARS_MAX = 128 * 1024 * 1024;
-/** Deadlines are looked at together, so that many letters need one timer. */
+/** Deadlines are checked in batches, so that all messages share one timer. */
 const SWEEP_MS = 100;
-/** How old the count of waiting letters may be; what others send meanwhile can exceed a mailbox. */
+/**
+ * The maximum age of the backlog count. Messages that other processes send in the meantime can
+ * overfill a mailbox.
+ */
 const BACKLOG_MS = 1000;
 
 export interface Outgoing extends Posted {
-  /** Letters that may wait for its actor. */
+  /** The maximum number of messages that may be queued for the recipient. */
   readonly capacity: number;
-  /** On the monotonic clock. Past it nobody waits, but the letter keeps its place. */
+  /** A monotonic time. After it the sender stops waiting, but the message stays queued. */
   deadlineMs: number;
   resolve(receipt: DurableReceipt): void;
   reject(error: CodedError): void;
@@ -31,11 +37,11 @@ export interface Outgoing extends Posted {
 export class Outbox {
   readonly #scope: ClusterScope;
   readonly #loop: Loop;
-  /** With the batch that is under way. */
+  /** The queued messages, including the batch in flight. */
   readonly #letters: Outgoing[] = [];
   #chars = 0;
   #batch = 0;
-  /** Waiting letters by actor: as last counted, plus those sent since. */
+  /** The queued messages per actor: the last count from the store, plus those sent since. */
   #backlog = new Map<string, number>();
   #countedMs = -Infinity;
   #sweep: TimerId;
@@ -46,7 +52,7 @@ export class Outbox {
     this.#loop = new Loop(scope, () => this.#turn());
   }
 
-  /** False if it was rejected at once. */
+  /** Returns false if the message was rejected immediately. */
   add(letter: Outgoing): boolean {
     if (this.#letters.length >= OUTBOX_MAX || this.#chars >= OUTBOX_CHARS_MAX) {
       const found = `${this.#letters.length} events wait to be stored`;
@@ -100,7 +106,7 @@ export class Outbox {
     return batch;
   }
 
-  /** Rejects the letters whose mailbox is full, but only after a fresh count. */
+  /** Rejects messages whose mailbox is full, but only after refreshing the count. */
   async #admit(batch: readonly Outgoing[]): Promise<Outgoing[]> {
     const { store, clock } = this.#scope;
     const hasRoom = ({ path, capacity }: Outgoing): boolean => {
@@ -141,7 +147,7 @@ export class Outbox {
   }
 }
 
-/** Separates the letters whose id already occurs earlier in the batch for the same actor. */
+/** Separates out messages that repeat an earlier ID for the same actor in this batch. */
 function splitRepeated(batch: readonly Outgoing[]): [unique: Outgoing[], repeated: Outgoing[]] {
   const unique: Outgoing[] = [];
   const repeated: Outgoing[] = [];
@@ -154,7 +160,7 @@ function splitRepeated(batch: readonly Outgoing[]): [unique: Outgoing[], repeate
   return [unique, repeated];
 }
 
-/** An event as it is stored. Throws `MESH_ERR_CLUSTER_LETTER_INVALID`. */
+/** Serializes an event for storage. Throws `MESH_ERR_CLUSTER_LETTER_INVALID`. */
 export function eventText(
   path: string,
   event: EventObject,
@@ -172,7 +178,10 @@ export function eventText(
   return text;
 }
 
-/** An id as it is stored: JSON, which has no control characters. Throws as `eventText`. */
+/**
+ * Serializes an ID as JSON, which has no control characters. Throws
+ * `MESH_ERR_CLUSTER_LETTER_INVALID`.
+ */
 export function idText(path: string, id: unknown): string | undefined {
   if (id === undefined) return undefined;
   if (typeof id === 'string' && id.length <= ID_CHARS_MAX) return JSON.stringify(id);

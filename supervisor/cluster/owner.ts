@@ -1,7 +1,9 @@
 /**
- * The actors of one process, from its join until it leaves or loses its lease. A turn takes and gives slots, reads
- * mail, wakes its actors, delivers it, waits for the commit, and puts idle actors to sleep. Turns never overlap, so an
- * actor is loaded only when all that it did before is committed, and a letter is read again only if it was not applied.
+ * Runs the keyed actors of one process, from when it joins until it leaves or loses its lease. Each
+ * turn acquires and releases slots, reads messages, wakes their recipients, delivers the messages,
+ * waits for the commit and puts idle actors to sleep. Turns never overlap, so an actor is loaded
+ * only after all its earlier work is committed, and a message is read again only if it was not
+ * applied.
  */
 import type { AnyActor, EventObject } from 'xstate';
 import { codeOf, type CodedError, type ErrorJson } from '../../machines/kernel/coded-error.ts';
@@ -38,30 +40,36 @@ import {
 } from './store.ts';
 import { Survey } from './survey.ts';
 
-/** For a child whose spec has none; its first restart is at once. */
+/** The backoff for a child whose spec has none. The first restart is immediate. */
 const BACKOFF: Backoff = { minMs: 50, maxMs: 30_000, factor: 2, jitter: 0.2, resetAfterMs: 60_000 };
-/** Failed starts of an actor that never had a state, after which its mail is given up: about a minute. */
+/**
+ * An actor that has never saved a state has its messages dead-lettered after this many failed
+ * starts (about a minute).
+ */
 const STARTS_MAX = 11;
-/** Crashes in a row over the result of a successful call, after which the actor is held. */
+/**
+ * An actor is suspended after this many consecutive crashes while handling the result of a
+ * successful call.
+ */
 const RESULT_FAILURES_MAX = 3;
-/** Time until the next look at an actor that could not sleep. */
+/** The delay before rechecking an actor that could not sleep. */
 const BUSY_MS = 1000;
 const RECORD_CHARS_WARNED = 64 * 1024;
 const REASON_CHARS_MAX = 1000;
 const FINISHED = 'The actor has finished.';
 
-/** What an owner needs of its tree. */
+/** The parts of the tree that an owner uses. */
 export interface OwnerHost {
   readonly tree: TreeScope;
-  /** Undefined unless it runs and is to have actors. */
+  /** Returns undefined unless the supervisor is running and should have actors. */
   supervisorOf(kind: Kind): Supervisor | undefined;
   createLedger(journal: Journal, onOverdue: (path: string) => void): Ledger;
-  /** Undefined for a path whose mail is not stored. */
+  /** Returns undefined for a path whose messages are not stored. */
   slotAt(path: string): number | undefined;
   committed(changes: Changes): void;
 }
 
-/** When a letter was stored, by the wall clock of this process. */
+/** Returns the time at which a message was stored, on this process's wall clock. */
 type StoredMs = (letter: StoredLetter) => number;
 
 /** The actors of one kind in this process. */
@@ -69,7 +77,7 @@ interface Pool {
   readonly kind: Kind;
   readonly survey: Survey;
   supervisor: Supervisor | undefined;
-  /** The one that got mail longest ago comes first. */
+  /** Ordered by last message, least recent first. */
   readonly actors: Set<Loaded>;
 }
 
@@ -78,21 +86,23 @@ interface Loaded {
   readonly path: string;
   readonly pool: Pool;
   readonly slot: number;
-  /** The newest, committed or not; undefined if it never had one. */
+  /** The newest record, committed or not. Undefined if the actor has never had one. */
   record: string | null | undefined;
   rev: number;
   outlook: Outlook;
   child: Child | undefined;
-  /** These two on the monotonic clock. */
+  /** `startedMs` and `sleepAtMs` are monotonic times. */
   startedMs: number;
   sleepAtMs: number;
-  /** In a row. */
+  /** Consecutive failures. */
   failures: number;
   resultFailures: number;
   failure: string;
-  /** It finished as it started: beginning anew would not let it take a letter either. */
+  /** The actor finished during its start, so a fresh start could not handle a message either. */
   endsAtOnce: boolean;
-  /** So many of its letters are delivered one per turn, to find the one whose result cannot be written. */
+  /**
+   * This many messages are delivered one per turn, to find the one whose result cannot be written.
+   */
   suspects: number;
 }
 
@@ -107,21 +117,30 @@ export class Owner {
   readonly #ledger: Ledger;
   readonly #pools: ReadonlyMap<Kind | undefined, Pool>;
   readonly #actors = new Map<string, Loaded>();
-  /** Actors that have crashed, with the end of their back-off. Their mail stays in the store. */
+  /** Crashed actors, and when their backoff expires. Their messages stay in the store. */
   readonly #backingOff = new Map<Loaded, number>();
-  /** Actors that were held in this turn, and are still in memory. */
+  /** Actors that were suspended in this turn and are still in memory. */
   readonly #held = new Set<Loaded>();
-  /** Actors with a timer that is due. It fires once the mail that was stored before its due time has been delivered. */
+  /**
+   * Actors with a due timer. The timer fires once all messages stored before its due time have been
+   * delivered.
+   */
   readonly #overdue = new Set<Loaded>();
-  /** Actors that have to leave this process and wait for a promise, with the end of their grace time. They get no mail. */
+  /**
+   * Actors that must leave this process but are waiting for a promise, and when their grace period
+   * expires. They receive no messages.
+   */
   readonly #leaving = new Map<Loaded, number>();
-  /** The version of each slot that it owns. */
+  /** The version of each owned slot. */
   readonly #owned = new Map<number, string>();
   readonly #reportedMs = new Map<string, number>();
   #mask = new Uint8Array();
   #moves = 0;
   #isBalanced = true;
-  /** No sleeping actor is due before this wall-clock time. Only the owner changes them, so it need not poll. */
+  /**
+   * No sleeping actor is due before this wall-clock time. Only the owner changes their timers, so
+   * it need not poll.
+   */
   #dueMs = Infinity;
   #isCrowded = false;
   #isStopped = false;
@@ -162,7 +181,7 @@ export class Owner {
     return this.#commits.lastMs;
   }
 
-  /** There may be mail. */
+  /** Signals that there may be new messages. */
   wake(): void {
     this.#loop.wake();
   }
@@ -172,13 +191,13 @@ export class Owner {
     this.#loop.wake();
   }
 
-  /** Resolves when all that its actors have done is committed. */
+  /** Resolves when all work by this owner's actors is committed. */
   settled(): Promise<void> {
     this.#ledger.flush();
     return this.#commits.settled;
   }
 
-  /** What is not committed has never happened: none of its effects is let out. */
+  /** Stops immediately. Uncommitted work is discarded, and none of its effects run. */
   stop(): void {
     this.#isStopped = true;
     this.#loop.stop();
@@ -234,14 +253,17 @@ export class Owner {
     return Math.min(pollMs, nextMs - clock.monotonicNow(), dueMs - clock.now());
   }
 
-  /** Looks up only the letters that compete with a timer, and the last one. Any other is older than its actor's timers. */
+  /**
+   * Looks up only the last message and those that compete with a timer. All others are treated as
+   * older than their actor's timers.
+   */
   async #storedTimes(letters: readonly StoredLetter[]): Promise<StoredMs> {
     if (this.#overdue.size === 0 || letters.length === 0) return () => -Infinity;
     const { store, clock } = this.#scope;
     const paths = new Set(this.#overdue.values().map(({ path }) => path));
     const needed = letters.filter((letter) => paths.has(letter.path) || letter === letters.at(-1));
     const times = await this.#loop.retry('Reading mail', async () => {
-      // Ages do not depend on how far the clock of the database is off.
+      // Ages are unaffected by skew in the database's clock.
       const nowMs = clock.now();
       const ages = await store.ages(needed.map(({ seq }) => seq));
       return new Map(ages.map(({ seq, ageMs }) => [seq, nowMs - ageMs]));
@@ -249,11 +271,14 @@ export class Owner {
     return ({ seq }) => times.get(seq) ?? -Infinity;
   }
 
-  /** Fires the timers that no undelivered letter can precede. `readMs` is when the letters were read. */
+  /**
+   * Fires the timers that no undelivered message can precede. `readMs` is when the messages were
+   * read.
+   */
   #fireTimers(letters: readonly StoredLetter[], storedMs: StoredMs, readMs: number): void {
     if (this.#overdue.size === 0) return;
     const chars = letters.reduce((sum, { event }) => sum + event.length, 0);
-    // A store may count bytes, of which a character takes up to three.
+    // A store may count bytes, and one character takes up to three.
     const hasMore = letters.length === MAIL_MAX || 3 * chars >= BATCH_CHARS_MAX;
     const unreadMs = hasMore ? storedMs(letters.at(-1) as StoredLetter) : readMs;
     const firstMs = new Map(letters.toReversed().map((letter) => [letter.path, storedMs(letter)]));
@@ -264,7 +289,10 @@ export class Owner {
     }
   }
 
-  /** Puts actors to sleep that have to leave this process, each once its promises or its grace time are over. */
+  /**
+   * Puts actors that must leave this process to sleep, each once its promises settle or its grace
+   * period expires.
+   */
   async #dismiss(actors: readonly Loaded[]): Promise<void> {
     const nowMs = this.#scope.clock.monotonicNow();
     for (const actor of actors)
@@ -275,11 +303,11 @@ export class Owner {
       if (untilMs <= nowMs || !cell || !hasRunningPromise(cell)) ready.push(actor);
     }
     await this.#sleep(ready);
-    // Their slots can be given away now.
+    // Their slots can now be released.
     if (ready.length > 0) this.#isBalanced = false;
   }
 
-  /** Follows the supervisor over its restarts. */
+  /** Attaches the pool to the current incarnation of its supervisor. */
   async #attach(pool: Pool): Promise<void> {
     const supervisor = this.#host.supervisorOf(pool.kind);
     if (supervisor === pool.supervisor) return;
@@ -288,18 +316,21 @@ export class Owner {
     pool.supervisor = supervisor;
     this.#dueMs = 0;
     if (!supervisor || this.#isStopped) return;
-    // Questions outlive the incarnations of a keyed actor, so its children get a table of them that stays empty.
+    // Requests outlive a keyed actor's incarnations, so the children get a separate request table
+    // that stays empty.
     const asks = new Asks(supervisor.path, this.#scope.clock);
     supervisor.scope = { ...this.#host.tree, ledger: this.#ledger, asks };
   }
 
-  /** Gives away the slots that belong elsewhere, and takes those of its own that are free. */
+  /**
+   * Releases slots that belong to other processes, and acquires free slots that belong to this one.
+   */
   async #balance(): Promise<void> {
     const { store } = this.#scope;
     this.#isBalanced = true;
     const layout = await this.#loop.retry('Reading slots', () => store.layout());
     const { take, give: unwanted } = this.#adopt(layout);
-    // Whoever takes a slot must find the last state of its actors.
+    // The next owner of a slot must see the latest state of its actors.
     await this.#dismiss([...this.#actors.values()].filter(({ slot }) => !this.#owned.has(slot)));
     const busy = new Set(this.#leaving.keys().map(({ slot }) => slot));
     const give = unwanted.filter((slot) => !busy.has(slot));
@@ -340,7 +371,7 @@ export class Owner {
     return { take, give };
   }
 
-  /** Leaves out the mail that cannot be delivered now, which would stand in the way of all other mail. */
+  /** Excludes messages that cannot be delivered now, so that they do not block all others. */
   #selection(): Selection {
     const slots = this.#mask.slice();
     const also: string[] = [];
@@ -356,7 +387,7 @@ export class Owner {
       this.#remind(kind, awakeFull, '');
       for (const actor of actors) if (!waiting.has(actor)) also.push(actor.path);
     }
-    // Timers of a kind that was left out are still due.
+    // The timers of an excluded kind are still due.
     if (wasCrowded) this.#dueMs = 0;
     return { slots, also, except: Array.from(waiting, ({ path }) => path) };
   }
@@ -374,7 +405,9 @@ export class Owner {
     return paths;
   }
 
-  /** A row that was restored or taken over from a pool is due at once, whatever its record says. */
+  /**
+   * A row that was restored or taken over from a pool is due immediately, regardless of its record.
+   */
   #correctWakeTime(path: string): void {
     const actor = this.#actors.get(path);
     if (
@@ -385,7 +418,10 @@ export class Owner {
       this.#write({ path, record: actor.record, ids: [] });
   }
 
-  /** As many as there is room for; the mail of the others is read again. Returns those that are held. */
+  /**
+   * Wakes as many actors as there is room for. Messages for the rest are read again later. Returns
+   * the suspended paths.
+   */
   async #wakeAll(wanted: ReadonlySet<string>): Promise<Set<string>> {
     const { store, kinds, clock } = this.#scope;
     const held = new Set<string>();
@@ -427,7 +463,7 @@ export class Owner {
       pool,
       slot: slotOf(pool.kind, path),
       record: row?.record,
-      // Above that of an earlier actor with this key, which clean-up has deleted.
+      // Start above the revision of any earlier actor with this key that cleanup has deleted.
       rev: row?.rev ?? Math.floor(this.#scope.clock.now()) * 1000,
       outlook: outlookOf(pool.kind, row?.record),
       child: undefined,
@@ -469,7 +505,10 @@ export class Owner {
     else this.#hold(actor, child, resultCrashes(actor.path, cause?.message ?? '').toJSON());
   }
 
-  /** The hold is stored, so that neither the actor nor its mail takes a place that a healthy actor needs. */
+  /**
+   * Suspends an actor. The suspension is stored, so that neither the actor nor its messages take
+   * capacity from healthy actors.
+   */
   #hold(actor: Loaded, child: Child, cause: ErrorJson): void {
     const { path, slot } = actor;
     const { code = cause.code, reason = cause.message } = cause.details as {
@@ -496,10 +535,10 @@ export class Owner {
     this.#loop.wake();
   }
 
-  /** Resolves when each letter is committed, is a dead letter, or is left for the next turn. */
+  /** Resolves when each message is committed, dead-lettered or left for the next turn. */
   async #deliver(letters: readonly StoredLetter[], storedMs: StoredMs): Promise<void> {
     const failed = new Map<Loaded, [StoredLetter, unknown][]>();
-    /** Actors whose further letters are left for the next turn. */
+    /** Actors whose remaining messages are left for the next turn. */
     const postponed = new Set<Loaded>();
     const all = Promise.withResolvers<void>();
     let open = 1;
@@ -542,7 +581,7 @@ export class Owner {
     for (const [actor, [first, ...others]] of failed) {
       if (others.length > 0) actor.suspects = others.length + 1;
       else if (first) this.#bury(first[0], (first[1] as Error).message);
-      // A letter was to blame, so the mail behind it need not wait.
+      // One message caused the crash, so the following messages need not wait for the backoff.
       actor.failures = Math.min(actor.failures, 1);
       if (this.#backingOff.has(actor)) this.#backingOff.set(actor, 0);
     }
@@ -563,7 +602,7 @@ export class Owner {
       changes.letters.push({ slot: ANSWER_SLOT, path: address, event: refusal });
   }
 
-  /** Resolves when the supervisors have done what is in their queue. */
+  /** Resolves when the supervisors have processed their queue. */
   #supervised(): Promise<void> {
     return new Promise((resolve) => this.#host.tree.queue.post({ run: () => (resolve(), 1) }));
   }
@@ -605,7 +644,10 @@ export class Owner {
     }
   }
 
-  /** At once, and without `mesh.stop`: it continues later, or elsewhere. */
+  /**
+   * Stops an actor immediately and without `mesh.stop`, because it will continue later or
+   * elsewhere.
+   */
   #end({ child, path }: Loaded): void {
     if (!child?.cell) return;
     const { host, queue, stray } = this.#host.tree;
@@ -619,7 +661,7 @@ export class Owner {
     });
   }
 
-  /** What the ledger of the keyed supervisors writes to. The id of an event is the `seq` of its letter. */
+  /** The journal for the keyed supervisors' ledger. An event's ID is the `seq` of its message. */
   #journal(): Journal {
     return {
       load: (path) => {
@@ -634,7 +676,7 @@ export class Owner {
       carries: (path) => this.#host.slotAt(path) !== undefined,
       quarantine: (path, code) => {
         const actor = this.#actors.get(path) as Loaded;
-        // Its start fails instead, and its mail waits for a process that can read it.
+        // Fail the start instead, so that the messages wait for a process that can read the record.
         if (code === 'MESH_ERR_JOURNAL_SNAPSHOT_NEWER') throw versionOlder(actor.pool.kind, '');
         const record = actor.record ?? '';
         this.#commits.next(record.length).quarantined.push({ path, record, code });
@@ -664,7 +706,7 @@ export class Owner {
     if (!changes.actors.has(path)) actor.rev++;
     changes.actors.set(path, { path, slot, record, rev: actor.rev, wakeAtMs, expiresAtMs });
     for (const id of ids) changes.consumed.push(Number(id));
-    // A letter that is consumed never comes again.
+    // A consumed message is never redelivered.
     for (const id of ids) actor.child?.durable?.ids.delete(id);
     for (const { path: to, event } of letters)
       if (event.length <= LETTER_CHARS_MAX)
@@ -680,7 +722,7 @@ export class Owner {
     if (this.#owned.has(slot)) this.#owned.set(slot, version);
   }
 
-  /** Reports a trouble of a kind, but not each time. */
+  /** Reports a problem with a kind, at most once per `REMIND_MS`. */
   #remind(kind: Kind, trouble: (kind: Kind, detail: string) => CodedError, detail: string): void {
     const key = `${trouble.name} ${kind.path}`;
     const nowMs = this.#scope.clock.monotonicNow();
@@ -693,13 +735,13 @@ export class Owner {
 const storedReason = (text: string): string =>
   text.slice(0, REASON_CHARS_MAX).replaceAll(/[\p{Cc}\p{Cs}]/gu, ' ');
 
-/** The due time of its first timer that waits to be fired; Infinity if none does. */
+/** Returns the due time of the actor's first overdue timer, or Infinity if there is none. */
 const overdueSince = ({ child }: Loaded): number => child?.durable?.overdue[0]?.dueAtMs ?? Infinity;
 
 const earliestOf = (times: ReadonlyMap<Loaded, number>): number =>
   times.values().reduce((a, b) => Math.min(a, b), Infinity);
 
-/** Why it takes no more mail; undefined if it does. */
+/** Returns the reason why the actor accepts no more messages, or undefined if it still does. */
 function endOf({
   pool,
   outlook,
@@ -714,14 +756,14 @@ function endOf({
   return isOver || endsAtOnce ? FINISHED : undefined;
 }
 
-/** Undefined for a row that is damaged. */
+/** Returns undefined for a corrupt row. */
 export function eventOf({ event }: StoredLetter, { host }: TreeScope): EventObject | undefined {
   try {
     const system = host.system as AnyActor['system'];
     const found = fromEventJson(event, (path) => system.get(path)) as EventObject;
     return typeof found.type === 'string' ? found : undefined;
   } catch {
-    // The caller makes a dead letter of it.
+    // The caller turns the message into a dead letter.
     return undefined;
   }
 }

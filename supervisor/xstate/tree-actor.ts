@@ -1,4 +1,4 @@
-/** A child of a tree as an `Actor` of XState's own type, over all its incarnations. */
+/** Presents a tree's child as an XState `Actor` that spans all of its incarnations. */
 import {
   Actor,
   type AnyActor,
@@ -17,7 +17,7 @@ import type { Supervisor } from '../supervisor.ts';
 import type { Tree } from '../tree.types.ts';
 import { PathRef } from './xstate-shape.ts';
 
-/** What refs ask of their tree. */
+/** The parts of the tree that refs use. */
 interface RefsPort {
   readonly tree: Tree;
   root(): Supervisor;
@@ -26,13 +26,18 @@ interface RefsPort {
   bind: AsyncAttribution['bind'];
 }
 
-/** Results of removed children that are kept however old they are, for refs that are made later. */
+/**
+ * This many results of removed children are kept regardless of age, for refs that are created
+ * later.
+ */
 export const RESULTS_MIN = 100;
-/** Results that are kept while they are younger than `RESULT_MS`; an output may be large. */
+/** The limit for results younger than `RESULT_MS`. It is needed because outputs can be large. */
 export const RESULTS_MAX = 10_000;
 export const RESULT_MS = 10_000;
 
-/** What all refs of one path share: the last snapshot of the child that was removed from it. */
+/**
+ * State shared by all refs for one path: the last snapshot of the child that was removed from it.
+ */
 interface Place {
   last: Snapshot<unknown> | undefined;
 }
@@ -43,7 +48,7 @@ interface Result {
   readonly atMs: number;
 }
 
-/** Of a child that has never been there. */
+/** The snapshot for a child that never existed. */
 const ABSENT: Snapshot<unknown> = { status: 'stopped', output: undefined, error: undefined };
 
 const observable = (Symbol as { observable?: symbol }).observable ?? '@@observable';
@@ -52,13 +57,16 @@ type Next = (snapshot: Snapshot<unknown>) => void;
 type OnError = (error: unknown) => void;
 type Hearer = (emitted: EventObject) => void;
 
-/** Makes the refs of one tree, and keeps what they need when a child is gone. */
+/** Creates a tree's refs, and keeps the data they need after a child is removed. */
 export class Refs {
   readonly port: RefsPort;
-  /** Who listened to a removed child: what a durable one emits in its last step comes after its end. */
+  /**
+   * The listeners of removed children. Events that a durable child emits in its last step arrive
+   * after its exit.
+   */
   readonly lastHearers = new WeakMap<object, Hearer[]>();
   readonly #hearers = new Map<string, Set<Hearer>>();
-  /** A place lives as long as a ref of its path. */
+  /** An entry lives as long as any ref for its path. */
   readonly #places = new Map<string, WeakRef<Place>>();
   readonly #collected = new FinalizationRegistry<string>((path) => {
     if (!this.#places.get(path)?.deref()) this.#places.delete(path);
@@ -71,7 +79,7 @@ export class Refs {
     this.port = port;
   }
 
-  /** The child need not be there. */
+  /** The child does not have to exist. */
   create(path: string): AnyActor {
     let place = this.#places.get(path)?.deref();
     if (!place) {
@@ -82,7 +90,7 @@ export class Refs {
     return new TreeActor(path, place, this) as unknown as AnyActor;
   }
 
-  /** Its supervisor forgets the child. */
+  /** Called when a supervisor removes a child. */
   removed(child: Child): void {
     const last = child.finished ?? child.aborted;
     const hasResult = last && (last === child.finished || last.status === 'error');
@@ -109,7 +117,7 @@ export class Refs {
     this.#oldest = oldest;
   }
 
-  /** Nothing runs at the path, and no supervisor is going to start anything there. */
+  /** Whether nothing is running at the path and no supervisor will start anything there. */
   isOver(path: string): boolean {
     const { port } = this;
     if (port.hasEnded()) return true;
@@ -121,7 +129,7 @@ export class Refs {
     return supervisor.status !== 'starting' && !supervisor.isEnding;
   }
 
-  /** What a listener throws, now or later, is not the actor's error. */
+  /** Wraps a listener so that its errors, synchronous or not, are not attributed to the actor. */
   asFromHere<Args extends unknown[]>(listener: (...args: Args) => void): (...args: Args) => void {
     return this.port.bind((...args: Args) => {
       try {
@@ -134,7 +142,7 @@ export class Refs {
     });
   }
 
-  /** Passes on the events of one type; `*` is any. */
+  /** Filters events by type. `*` matches all types. */
   hearer(type: string, listener: Hearer): Hearer {
     const notify = this.asFromHere(listener);
     return (event) => {
@@ -142,7 +150,7 @@ export class Refs {
     };
   }
 
-  /** Returns how to stop listening. */
+  /** Returns an unsubscribe function. */
   listen(path: string, hearer: Hearer): () => void {
     const hearers = this.#hearers.get(path) ?? new Set();
     this.#hearers.set(path, hearers.add(hearer));
@@ -164,7 +172,7 @@ class TreeActor extends PathRef {
   readonly #port: RefsPort;
   readonly #place: Place;
   #last = ABSENT;
-  /** Who has subscribed and heard nothing yet, until `start` is called. */
+  /** Subscribers that have not received a snapshot yet. Tracked until `start` is called. */
   #early: Set<Next> | undefined = new Set();
   readonly ref = this;
 
@@ -204,7 +212,10 @@ class TreeActor extends PathRef {
     return this.#actor?.options;
   }
 
-  /** Its supervisor has done that; who was there before is told the first snapshot, as by XState. */
+  /**
+   * The supervisor has already started the actor. As in XState, earlier subscribers receive the
+   * first snapshot.
+   */
   start(): this {
     const early = this.#early;
     this.#early = undefined;
@@ -212,33 +223,36 @@ class TreeActor extends PathRef {
     return this;
   }
 
-  /** As `terminateChild`: its supervisor stops it, and does not start it again. */
+  /** Behaves like `terminateChild`: the supervisor stops the child and does not restart it. */
   stop(): this {
     const { tree } = this.#port;
     const above = parentOf(this.id);
     if (above === '') void tree.stop();
     else void tree.terminateChild(above, this.id.slice(above.length + 1));
     const { queue } = this.#port.root().scope;
-    // An actor that stops itself from an action handles no further mail.
+    // An actor that stops itself from an action handles no further events.
     queue.yieldTurn();
     queue.flush();
     return this;
   }
 
-  /** Returns when the event is handled, as with XState. */
+  /** Returns after the event has been handled, as in XState. */
   override send(event: EventObject): void {
     this.#port.tree.send(this.id, event);
     this.#port.root().scope.queue.flush();
   }
 
-  /** The one before the crash while the child is being started again; its last when it is not. */
+  /**
+   * During a restart, returns the snapshot from before the crash. After a final exit, returns the
+   * last snapshot.
+   */
   getSnapshot(): Snapshot<unknown> {
     const { tree, childAt } = this.#port;
     return (this.#last =
       tree.snapshotOf(this.id) ?? this.#final ?? childAt(this.id)?.crashed ?? this.#last);
   }
 
-  /** The last snapshot of a child that has ended and is not started again. */
+  /** The last snapshot of a child that has exited and will not be restarted. */
   get #final(): Snapshot<unknown> | undefined {
     const child = this.#port.childAt(this.id);
     const last = child ? (child.finished ?? child.aborted ?? this.#last) : this.#place.last;
@@ -249,7 +263,10 @@ class TreeActor extends PathRef {
     return this.#actor?.getPersistedSnapshot() ?? this.getSnapshot();
   }
 
-  /** Told also what the actor emits while it starts. It ends when the child is removed. */
+  /**
+   * Also receives events emitted while the actor starts. The subscription lasts until the child is
+   * removed.
+   */
   on(type: string, handler: Hearer): Subscription {
     const refs = this.#refs;
     let isWanted = true;
@@ -258,7 +275,7 @@ class TreeActor extends PathRef {
     });
     const unlisten = refs.listen(this.id, hearer);
     const unwatch = this.#watch(undefined, (child) => {
-      // `restartChild` may start it again.
+      // `restartChild` may still restart the child.
       if (this.#port.childAt(this.id)) return;
       unlisten();
       unwatch();
@@ -274,8 +291,8 @@ class TreeActor extends PathRef {
   }
 
   /**
-   * A start and a restart show as the first snapshot of the incarnation. `complete` and `error` tell of an
-   * end after which the child is not started again.
+   * Each start or restart delivers the new incarnation's first snapshot. `complete` and `error` are
+   * called only if the child will not be restarted.
    */
   subscribe(to: Observer<Snapshot<unknown>> | Next, error?: OnError, complete?: () => void) {
     const observer = typeof to === 'function' ? { next: to, error, complete } : to;
@@ -286,13 +303,13 @@ class TreeActor extends PathRef {
     };
     let followed: AnyActorRef | undefined;
     let subscription: Subscription | undefined;
-    /** Whether there is an incarnation that was not followed yet. */
+    /** Subscribes to the current incarnation. Returns false if there is no new one. */
     const follow = (): boolean => {
       const actor = this.#actor;
       if (!actor || actor === followed) return false;
       followed = actor;
       subscription?.unsubscribe();
-      // What an incarnation dies of is its supervisor's; without a listener XState would throw it.
+      // The supervisor handles an incarnation's error. Without a listener, XState would throw it.
       subscription = actor.subscribe({ next, error: () => {} });
       return true;
     };
@@ -326,12 +343,15 @@ class TreeActor extends PathRef {
     return Actor.prototype.toJSON.call(this as never);
   }
 
-  /** Under XState's own key. */
+  /** Uses the same key as XState. */
   [observable](): this {
     return this;
   }
 
-  /** Tells of each incarnation, and of an end after which none follows. Returns how to stop. */
+  /**
+   * Calls `onUp` for each incarnation and `onEnd` after the final exit. Returns an unsubscribe
+   * function.
+   */
   #watch(onUp: (() => void) | undefined, onEnd: (child: Child | undefined) => void): () => void {
     const port = this.#port;
     const { queue, watchers } = port.root().scope;
@@ -341,18 +361,20 @@ class TreeActor extends PathRef {
       if (unwatch.length > 0 && (this.#final || port.hasEnded())) onEnd(child);
       return 1;
     };
-    // A child also ends with each supervisor above it, and may be missing when that is back.
+    // A child also exits with any of its ancestors, and may be missing after that ancestor
+    // restarts.
     for (let path = this.id; path !== ''; path = parentOf(path))
       unwatch.push(
         watchers.add(path, ({ type }) => {
           child = port.childAt(this.id) ?? child;
           if (type === 'up' && path === this.id) onUp?.();
           else if (port.hasEnded()) run();
-          // By then the supervisor has decided.
+          // By then the supervisor has decided whether to restart it.
           else queue.post({ run });
         }),
       );
-    // A `startChild` right after this call goes first: the caller then means the new child, not the old result.
+    // Let a `startChild` right after this call run first, because the caller then wants the new
+    // child, not the old result.
     if (this.#final) queue.post({ run: () => (queue.post({ run }), 1) });
     return () => {
       for (const stop of unwatch.splice(0)) stop();

@@ -1,4 +1,4 @@
-/** What passes between a tree and the thread of one of its actors; all of it is cloned. */
+/** The messages between a tree and an actor's worker thread. All of them are structured-cloned. */
 import type { EventObject } from 'xstate';
 import { CodedError, type ErrorJson } from '../../../machines/kernel/coded-error.ts';
 import type {
@@ -9,35 +9,38 @@ import type {
 } from '../../../supervisor/index.ts';
 import type { Chart } from '../../charts/chart.ts';
 
-/** What the inspector is shown beside a snapshot; the chart comes once. */
+/** Extra data for the inspector, sent with a snapshot. The statechart is sent only once. */
 export interface ShownByThread {
   readonly [field: string]: unknown;
   readonly chart?: Chart;
-  /** Ids of the chart's transitions since the last snapshot that was told. */
+  /** The IDs of the transitions taken since the last snapshot was sent. */
   readonly taken: readonly string[];
-  /** Type of the last event among those that led here. */
+  /** The type of the last event that led to this snapshot. */
   readonly event: string;
 }
 
-/** Given to the thread when it is made. */
+/** The data passed to a new thread. */
 export interface ThreadData {
   readonly order: ThreadOrder;
-  /** Two counters that the thread writes and that outlive it, see `BEATS` and `BEGUN`. */
+  /** Two shared counters that the thread writes and that outlive it. See `BEATS` and `BEGUN`. */
   readonly counters: Int32Array;
-  /** Time between two beats, in milliseconds; 0 for none. */
+  /** The heartbeat interval in milliseconds, or 0 to disable heartbeats. */
   readonly beatMs: number;
 }
 
-/** Place of the counter that goes up while the thread comes back to its event loop. */
+/**
+ * The index of the heartbeat counter, which increases as long as the thread's event loop is
+ * responsive.
+ */
 export const BEATS = 0;
-/** Place of the counter of letters that the actor has begun to handle. */
+/** The index of the counter of events that the actor has started to handle. */
 export const BEGUN = 1;
 
 export type ToThread =
   | { readonly type: 'mail'; readonly events: readonly EventObject[] }
   | { readonly type: 'stop' };
 
-/** A `ThreadFact` with its errors in a form that crosses. */
+/** A `ThreadFact` whose errors are serialized for transfer between threads. */
 export type WireFact =
   | { readonly type: 'thread.seen'; readonly snapshot: ThreadSnapshot }
   | {
@@ -57,7 +60,10 @@ type WireReason =
   | { readonly type: 'killed' }
   | { readonly type: 'error'; readonly cause: WireError };
 
-/** A coded error as JSON; of any other the parts that people look at; else text. */
+/**
+ * A serialized error: JSON for a coded error, name, message and stack for any other `Error`, and
+ * text for the rest.
+ */
 type WireError =
   | { readonly coded: ErrorJson; readonly stack: string | undefined }
   | { readonly name: string; readonly message: string; readonly stack: string | undefined }
