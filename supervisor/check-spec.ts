@@ -52,7 +52,7 @@ export function checkSupervisorSpec(
   const templates: unknown = spec.templates ?? [];
   if (!Array.isArray(templates)) throw invalid(path, 'templates', templates, 'an array');
   if (isSimple && templates.length > 0)
-    throw invalid(path, 'templates', templates.length, 'none with simple_one_for_one');
+    throw invalid(path, 'templates', templates.length, 'empty with simple_one_for_one');
   checkChildren(path, spec, children.concat(templates), [...above, spec]);
 }
 
@@ -67,7 +67,7 @@ function checkChildren(
     checkChildSpec(child, path, spec.autoShutdown ?? 'never', above);
     const { size } = ids;
     if (ids.add(child.id).size === size)
-      throw invalid(path, 'children', child.id, 'a list in which each id occurs once');
+      throw invalid(path, 'children', child.id, 'a list of children with unique ids');
   }
 }
 
@@ -87,7 +87,7 @@ export function checkChildSpec(
       `${parent}/${spec.id}`,
       'significant',
       true,
-      "false where the supervisor's autoShutdown is 'never'",
+      "false if the supervisor's autoShutdown is 'never'",
     );
 }
 
@@ -97,7 +97,7 @@ export function checkChildSpec(
  */
 export function checkNotKeyed(spec: AnyChildSpec, path: string): void {
   if (hasKeyed(spec))
-    throw invalid(path, 'keyed', 'keyed', 'left out, except in the spec given to `startTree`');
+    throw invalid(path, 'keyed', 'keyed', 'omitted, except in the spec passed to `startTree`');
 }
 
 function checkWorker(spec: ChildSpec, path: string): void {
@@ -109,7 +109,7 @@ function checkWorker(spec: ChildSpec, path: string): void {
     'getInitialSnapshot' in logic;
   if (!isLogic) throw invalid(path, 'logic', logic, 'XState actor logic');
   oneOf(path, 'type', spec.type, ['worker']);
-  if ('keyed' in spec) throw invalid(path, 'keyed', 'a worker', 'on its supervisor');
+  if ('keyed' in spec) throw invalid(path, 'keyed', 'a worker', 'set on its supervisor');
   const systemId: unknown = spec.systemId;
   if (systemId !== undefined && (typeof systemId !== 'string' || systemId === ''))
     throw invalid(path, 'systemId', systemId, 'a non-empty string');
@@ -146,7 +146,7 @@ function checkResume(path: string, { resume, placement, logic }: ChildSpec): voi
   if (resume === 'snapshot') return;
   const found: unknown = resume;
   const isOptions = typeof found === 'object' && found !== null && resume.from === 'snapshot';
-  if (!isOptions) throw invalid(path, 'resume', found, 'fresh, snapshot, or its options');
+  if (!isOptions) throw invalid(path, 'resume', found, 'fresh, snapshot, or an options object');
   const { durability, version, migrate, beginAnew, failuresMax, remember } = resume;
   if (remember !== undefined && typeof remember !== 'boolean')
     throw invalid(path, 'resume.remember', remember, 'true or false');
@@ -157,7 +157,7 @@ function checkResume(path: string, { resume, placement, logic }: ChildSpec): voi
   if (migrate !== undefined && typeof migrate !== 'function')
     throw invalid(path, 'resume.migrate', migrate, 'a function');
   if (migrate !== undefined && version === undefined && !('version' in logic && logic.version))
-    throw invalid(path, 'resume.version', version, 'a string, so that `migrate` has a use');
+    throw invalid(path, 'resume.version', version, 'a string if `migrate` is set');
   if (beginAnew !== undefined && typeof beginAnew !== 'function')
     throw invalid(path, 'resume.beginAnew', beginAnew, 'a function');
   if (failuresMax !== undefined && !(Number.isInteger(failuresMax) && failuresMax > 0))
@@ -176,7 +176,7 @@ function checkDurability(
       path,
       'resume.durability',
       durability,
-      'everyMs and everyEvents for a child in a thread, whose effects cannot be held',
+      'everyMs and everyEvents for a child in a thread, whose effects cannot be deferred',
     );
   }
   const { everyMs, everyEvents } = durability as { everyMs: unknown; everyEvents: unknown };
@@ -204,7 +204,7 @@ function checkLifecycle(path: string, spec: AnyChildSpec): void {
     checkNumber(path, 'shutdown', shutdown, 0, "milliseconds ≥ 0, 'brutal_kill' or 'infinity'");
   else oneOf(path, 'shutdown', shutdown, ['brutal_kill', 'infinity']);
   if (spec.significant && restartOf(spec) === 'permanent')
-    throw invalid(path, 'significant', true, 'false where restart is permanent');
+    throw invalid(path, 'significant', true, 'false if restart is permanent');
 }
 
 /** Validates the ID of a child of the supervisor at `parent`, and returns the child's path. */
@@ -257,9 +257,9 @@ export function checkPlacement(
     return;
   }
   if (!isInThread)
-    throw invalid(path, 'placement', placement, "'thread' where logic is threadLogic(…)");
+    throw invalid(path, 'placement', placement, "'thread' if logic is threadLogic(…)");
   if (systemId !== undefined)
-    throw invalid(path, 'systemId', systemId, 'none where the child has a thread of its own');
+    throw invalid(path, 'systemId', systemId, 'omitted for a child that runs in a thread');
   checkPlace(path, logic.thread);
   if (typeof input !== 'function') assertClonable('The input for', path, input);
 }
@@ -279,6 +279,6 @@ function checkPlace(path: string, place: ThreadPlace): void {
 const inlineLogic = (path: string): Error =>
   supervisorError(
     'MESH_ERR_SUPERVISOR_THREAD_LOGIC_INLINE',
-    `The spec of ${path} was refused: it places in a thread logic that is given as an object.`,
+    `Invalid spec for ${path}: placement is 'thread', but the logic is an inline object.`,
     { details: { path } },
   );

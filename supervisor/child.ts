@@ -480,6 +480,6 @@ function copyOf(value: unknown): unknown {
 const startTimedOut = (path: string, startTimeoutMs: number): Error =>
   supervisorError(
     'MESH_ERR_SUPERVISOR_START_TIMED_OUT',
-    `${path} was started and not ready after ${startTimeoutMs} ms.`,
+    `${path} did not become ready within ${startTimeoutMs} ms.`,
     { details: { path, startTimeoutMs } },
   );

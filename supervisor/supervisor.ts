@@ -295,7 +295,7 @@ export class Supervisor {
       !this.spec.keyed &&
       (!child.isAdded || child.member?.note)
     ) {
-      this.#setAside(child, cause, 'its stored state does not fit its machine');
+      this.#setAside(child, cause, 'its saved state is incompatible with its machine');
       child.settle({ type: 'failed', cause });
       return;
     }
@@ -308,7 +308,7 @@ export class Supervisor {
     } else if (child.member?.isUnclaimed && this.status !== 'restarting') {
       // A restored child must not prevent its supervisor from starting.
       child.enter('restarting');
-      if (child.restart === 'temporary') this.#setAside(child, cause, 'it did not start again');
+      if (child.restart === 'temporary') this.#setAside(child, cause, 'it failed to restart');
       else this.#decideLater(child, { type: 'error', cause });
     } else if (this.status === 'starting') {
       child.enter('stopped');
@@ -390,7 +390,7 @@ export class Supervisor {
     // A fresh start would repeat side effects, such as charging for an order twice. A new release
     // must never reset an actor either.
     if (durable?.isAboutToStartFresh && ((child.isAdded && isAlone(child)) || durable.isOnTrial)) {
-      this.#setAside(child, causeOf(reason), 'it crashes each time that it resumes');
+      this.#setAside(child, causeOf(reason), 'it crashes every time it resumes');
       return;
     }
     child.enter('restarting');
@@ -449,7 +449,7 @@ export class Supervisor {
     const retryAfterMs = isAdded ? undefined : this.#retryDelayMs(child);
     const error = supervisorError(
       'MESH_ERR_SUPERVISOR_CHILD_SET_ASIDE',
-      `${path} was set aside: ${found}.`,
+      `${path} was suspended: ${found}.`,
       {
         cause,
         details: { path, retryAfterMs },
@@ -849,9 +849,11 @@ function intensityReached(child: Child, reason: ExitReason): Error {
   const isFinished = reason.type === 'normal';
   return supervisorError(
     'MESH_ERR_SUPERVISOR_INTENSITY_REACHED',
-    `Supervisor ${path} gave up: ${child.path} ${tooManyRestarts(child.supervisor)}.${isFinished ? ' It had finished, and its restart is permanent.' : ''}`,
+    `Supervisor ${path} gave up: ${child.path} ${tooManyRestarts(child.supervisor)}.${isFinished ? ' The child finished normally, but its restart type is permanent.' : ''}`,
     {
-      ...(isFinished ? { hint: 'Leave out `restart: permanent` where work is meant to end.' } : {}),
+      ...(isFinished
+        ? { hint: 'Remove `restart: permanent` from a child that is meant to finish.' }
+        : {}),
       cause: causeOf(reason),
       details: { path, child: child.path, intensity },
     },
@@ -861,7 +863,7 @@ function intensityReached(child: Child, reason: ExitReason): Error {
 const endedBeforeReady = (path: string, { type }: ExitReason): Error =>
   supervisorError(
     'MESH_ERR_SUPERVISOR_ENDED_BEFORE_READY',
-    `${path} ended with ${type} before it was ready.`,
+    `${path} exited with reason ${type} before it was ready.`,
     { details: { path, reason: type } },
   );
 

@@ -185,7 +185,7 @@ export class RootedTree implements Tree {
   }
 
   start(): Promise<void> {
-    if (this.#hasEnded) return Promise.reject(startAborted(this.path, 'has ended already'));
+    if (this.#hasEnded) return Promise.reject(startAborted(this.path, 'has already stopped'));
     if (!this.#isStarted) {
       this.#isStarted = true;
       const { host, queue } = this.#scope;
@@ -426,11 +426,15 @@ const observerFailed = (path: string, cause: unknown): Error =>
 function startError(path: string, reason: ExitReason): unknown {
   if (reason.type === 'error') return reason.cause;
   const cause = reason.type === 'shutdown' ? reason.cause : undefined;
-  return startAborted(path, `ended with ${reason.type} before all its children were ready`, cause);
+  return startAborted(
+    path,
+    `exited with reason ${reason.type} before all its children were ready`,
+    cause,
+  );
 }
 
 const startAborted = (path: string, found: string, cause?: unknown): Error =>
-  supervisorError('MESH_ERR_SUPERVISOR_START_ABORTED', `Starting ${path}, which ${found}.`, {
+  supervisorError('MESH_ERR_SUPERVISOR_START_ABORTED', `Cannot start ${path}: it ${found}.`, {
     cause,
     details: { path },
   });

@@ -16,7 +16,7 @@ export interface TreeReference {
 export function createTreeReference(): TreeReference {
   let made: Tree | undefined;
   const tree = (): Tree => {
-    if (made === undefined) throw new Error('The tree is used before it exists.');
+    if (made === undefined) throw new Error('The tree was used before it was created.');
     return made;
   };
   return {

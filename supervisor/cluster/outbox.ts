@@ -55,7 +55,7 @@ export class Outbox {
   /** Returns false if the message was rejected immediately. */
   add(letter: Outgoing): boolean {
     if (this.#letters.length >= OUTBOX_MAX || this.#chars >= OUTBOX_CHARS_MAX) {
-      const found = `${this.#letters.length} events wait to be stored`;
+      const found = `${this.#letters.length} events are waiting to be stored`;
       letter.reject(refused('MESH_ERR_CLUSTER_OUTBOX_FULL', letter.path, found));
       return false;
     }
@@ -87,7 +87,7 @@ export class Outbox {
     const [unique, repeated] = splitRepeated(admitted);
     const number = ++this.#batch;
     const known = new Set(
-      await this.#loop.retry('Storing mail', () => store.post(inbox, number, unique)),
+      await this.#loop.retry('Storing messages', () => store.post(inbox, number, unique)),
     );
     for (const { event } of this.#letters.splice(0, batch.length)) this.#chars -= event.length;
     unique.forEach((letter, at) => letter.resolve({ isDuplicate: known.has(at) }));
@@ -116,12 +116,12 @@ export class Outbox {
     };
     if (clock.monotonicNow() - this.#countedMs < BACKLOG_MS && batch.every(hasRoom))
       return [...batch];
-    const counted = await this.#loop.retry('Storing mail', () => store.backlog());
+    const counted = await this.#loop.retry('Storing messages', () => store.backlog());
     this.#backlog = new Map(counted.map(({ path, waiting }) => [path, waiting]));
     this.#countedMs = clock.monotonicNow();
     return batch.filter((letter) => {
       if (hasRoom(letter)) return true;
-      const found = `${letter.capacity} letters wait for it`;
+      const found = `${letter.capacity} events are already waiting for it`;
       letter.reject(refused('MESH_ERR_CLUSTER_MAILBOX_FULL', letter.path, found));
       return false;
     });
@@ -172,7 +172,7 @@ export function eventText(
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     const { at, found } = error.details as { at: string; found: string };
-    throw refused('MESH_ERR_CLUSTER_LETTER_INVALID', path, `${at || 'it'} is ${found}`);
+    throw refused('MESH_ERR_CLUSTER_LETTER_INVALID', path, `${at || 'the event'} is ${found}`);
   }
   if (text.length > LETTER_CHARS_MAX) throw letterTooLarge(path, text);
   return text;
@@ -193,7 +193,7 @@ export const letterTooLarge = (path: string, { length }: string): CodedError =>
   refused(
     'MESH_ERR_CLUSTER_LETTER_INVALID',
     path,
-    `it takes ${length} characters, and the limit is ${LETTER_CHARS_MAX}`,
+    `it is ${length} characters long, and the limit is ${LETTER_CHARS_MAX}`,
   );
 
 const refused = (code: Parameters<typeof clusterError>[0], path: string, found: string) =>

@@ -227,7 +227,7 @@ export class Owner {
     const due = this.#dueMs <= clock.now() ? await this.#due(selection) : [];
     for (const path of due) wanted.add(path);
     let readMs = 0;
-    const letters = await this.#loop.retry('Reading mail', () => {
+    const letters = await this.#loop.retry('Reading messages', () => {
       readMs = clock.now();
       return store.mail(selection);
     });
@@ -262,7 +262,7 @@ export class Owner {
     const { store, clock } = this.#scope;
     const paths = new Set(this.#overdue.values().map(({ path }) => path));
     const needed = letters.filter((letter) => paths.has(letter.path) || letter === letters.at(-1));
-    const times = await this.#loop.retry('Reading mail', async () => {
+    const times = await this.#loop.retry('Reading messages', async () => {
       // Ages are unaffected by skew in the database's clock.
       const nowMs = clock.now();
       const ages = await store.ages(needed.map(({ seq }) => seq));
@@ -567,7 +567,7 @@ export class Owner {
       };
       const event = eventOf(letter, this.#host.tree);
       if (!event) {
-        this.#bury(letter, 'It is not an event.');
+        this.#bury(letter, 'The stored message is not a valid event.');
         continue;
       }
       open++;
@@ -771,15 +771,15 @@ export function eventOf({ event }: StoredLetter, { host }: TreeScope): EventObje
 const versionOlder = ({ path, tag }: Kind, found: string): CodedError =>
   clusterError(
     'MESH_ERR_CLUSTER_VERSION_OLDER',
-    `Mail for actors of ${path} waits: ${found ? `version ${found}` : 'a newer program'} has ` +
-      `written them, and this process has version ${tag.version ?? 'none'}.`,
+    `Messages for actors of ${path} are waiting: ${found ? `version ${found}` : 'a newer program'} has ` +
+      `written their state, but this process has version ${tag.version ?? 'none'}.`,
     { details: { path } },
   );
 
 const resultCrashes = (path: string, failure: string): CodedError =>
   clusterError(
     'MESH_ERR_CLUSTER_RESULT_CRASHES',
-    `${path} is held, because it keeps crashing while it handles the result of a successful call: ${failure}`,
+    `${path} is suspended because it keeps crashing while it handles the result of a successful call: ${failure}`,
     { details: { path } },
   );
 
@@ -793,6 +793,6 @@ const awakeFull = ({ path, awakeMax }: Kind): CodedError =>
 const recordLarge = (_: Kind, path: string): CodedError =>
   clusterError(
     'MESH_ERR_CLUSTER_RECORD_LARGE',
-    `The record of ${path} takes more than ${RECORD_CHARS_WARNED} characters.`,
+    `The record of ${path} is larger than ${RECORD_CHARS_WARNED} characters.`,
     { details: { path } },
   );
