@@ -1,4 +1,4 @@
-/** What keeps a deployment from losing data without a word. */
+/** Checks that prevent a deployment from silently losing data. */
 import { existsSync } from 'node:fs';
 import { lstat, mkdir, readdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -17,25 +17,31 @@ import type { MeshParts } from '../compose.ts';
 import { ANSWER_MS } from '../servers/broadcast.ts';
 import { askMachine } from './transfer.ts';
 
-/** Each deployment looks, so it looks where programs put a database: near the top, and not among their packages. */
+/**
+ * The scan runs on every deployment, so it covers only the likely places for a database: near the
+ * top, and outside dependency directories.
+ */
 const ENTRIES_MAX = 5_000;
 const PACKAGES = /^(?:node_modules|\.?venv|vendor|__pycache__|\.next|\.cache)$/;
 const DATABASE = /\.(?:db3?|sqlite3?)$/;
 const RESCUES_KEPT = 10;
 const BUSY_MS = 200;
 
-/** Undefined where the package is gone or damaged. */
+/** Returns a package's manifest, or undefined if the package is missing or damaged. */
 export const manifestOf = (
   { repo }: MeshParts,
   digest: Digest,
 ): Promise<SporeManifest | undefined> =>
   repo.manifest(digest).catch((error: unknown) => {
-    // A package that is gone or damaged must not stand in the way of the next one.
+    // A missing or damaged package must not block the next deployment.
     if (codeOf(error)?.startsWith('MESH_ERR_REPO_')) return undefined;
     throw error;
   });
 
-/** MESH_ERR_DATA_MISSING where that version would start without the data that the app has had. */
+/**
+ * Throws MESH_ERR_DATA_MISSING if this version would start without the data that the app had
+ * before.
+ */
 export async function refuseWithoutData(
   mesh: MeshParts,
   app: string,
@@ -79,7 +85,10 @@ export async function refuseWithoutData(
   );
 }
 
-/** Why an app cannot run where its data is; undefined where it can, or keeps none. */
+/**
+ * Explains why an app cannot run on the server with its volume. Undefined if it can, or if it has
+ * no volume.
+ */
 export async function whyDataIsAway(
   { fabric, machines, machine: here }: MeshParts,
   app: string,
@@ -95,7 +104,10 @@ export async function whyDataIsAway(
   return next === null ? undefined : `Its data is being moved from ${machine} to ${next}.`;
 }
 
-/** Before instances are replaced: saves the SQLite databases that they wrote outside of their data, and says so. */
+/**
+ * Before instances are replaced, saves any SQLite databases that they wrote outside their volume,
+ * and returns warnings about them.
+ */
 export async function rescueDatabases(
   mesh: MeshParts,
   app: string,
@@ -141,7 +153,10 @@ export async function rescueHere(mesh: MeshParts, app: string): Promise<string[]
   return warnings;
 }
 
-/** Those that differ from what was packed. Links, such as those of `keep`, are not followed. */
+/**
+ * Finds the databases that differ from the packaged ones. Symbolic links, such as those made for
+ * `keep`, are not followed.
+ */
 async function writtenDatabases(own: string, packed: string): Promise<string[]> {
   const found = [];
   const folders = existsSync(own) ? [''] : [];

@@ -1,6 +1,7 @@
 /**
- * Brings the data of an app to this machine. Where it lies is a row of the fabric, which changes once all of it is
- * here and on disk: whatever is killed before, the data stays where it was, and the next start goes on.
+ * Moves app volumes to this server. A row in the fabric records each volume's location, and is
+ * updated only once all data is here and synced to disk. If a process is killed before that, the
+ * data stays where it was and the move resumes at the next start.
  */
 import { rename, rm } from 'node:fs/promises';
 import type { ServerResponse } from 'node:http';
@@ -18,7 +19,7 @@ import { machineError } from '../servers/errors.ts';
 import type { MachineRoute } from '../servers/machine-server.ts';
 import type { Servers } from '../servers/servers.ts';
 
-/** Then the data stays where it is, and the app goes on there. */
+/** A move that keeps failing for this long is cancelled, and the app resumes on its old server. */
 const FAILING_MS_MAX = 60_000;
 
 type Parts = Pick<MeshParts, 'fabric' | 'jobRuns' | 'machine' | 'machines' | 'paths' | 'ports'>;
@@ -26,7 +27,7 @@ type Parts = Pick<MeshParts, 'fabric' | 'jobRuns' | 'machine' | 'machines' | 'pa
 export class DataMoves {
   readonly #mesh: Parts;
   readonly #machines: Servers;
-  /** Since when a move fails, and how it failed last, by app. */
+  /** For each app whose move is failing: when the failures began, and the last error. */
   readonly #failures = new Map<string, { readonly sinceMs: number; readonly text?: string }>();
 
   constructor(mesh: Parts, machines: Servers) {
@@ -34,7 +35,7 @@ export class DataMoves {
     this.#machines = machines;
   }
 
-  /** Answers the server that data moves to. */
+  /** Serves requests from the destination server of a move. */
   readonly route: MachineRoute = ({ method, machine = '', url, response }) => {
     const app = url.pathname.split('/')[2] ?? '';
     return method === 'POST' ? this.#forget(machine, app) : this.#send(machine, app, response);
@@ -71,7 +72,7 @@ export class DataMoves {
     await rm(next, { recursive: true, force: true });
     try {
       await fetchFolder(this.#mesh, { machine: from, path: `/data/${app}` }, next, signal);
-      // All of it, before anybody is told that it is here.
+      // Flush everything to disk before recording the new location.
       const { execa } = await import('execa');
       await execa('sync', ['-f', next]);
       await rm(data, { recursive: true, force: true });
@@ -89,7 +90,7 @@ export class DataMoves {
       );
   }
 
-  /** Sends the data of an app that is moved to the machine that asks. */
+  /** Sends an app's volume to the calling server, which must be the destination of its move. */
   async #send(machine: string, app: string, response: ServerResponse): Promise<undefined> {
     const { fabric, jobRuns, paths } = this.#mesh;
     const home = await this.#homeOf(app);
@@ -105,7 +106,7 @@ export class DataMoves {
     return undefined;
   }
 
-  /** Removes what another machine has now. */
+  /** Deletes the local copy of a volume that has moved to the calling server. */
   async #forget(machine: string, app: string): Promise<object> {
     const home = await this.#homeOf(app);
     if (home?.machine !== machine || home.next !== null)

@@ -1,4 +1,7 @@
-/** Joins what a running mesh does with data: its operations, and what it answers to other machines. */
+/**
+ * Wires up volumes and backups for a running mesh: the control operations and the routes for other
+ * servers.
+ */
 import type { MeshParts } from '../compose.ts';
 import type { MachineRoute } from '../servers/machine-server.ts';
 import { AppData } from './app-data.ts';
@@ -12,7 +15,7 @@ export interface MeshData {
   readonly control: DataControl;
   readonly routes: Readonly<Record<string, MachineRoute>>;
   readonly backups: Backups;
-  /** Only with several servers. */
+  /** Defined only in a multi-server mesh. */
   readonly moves: DataMoves | undefined;
   open(): Promise<void>;
 }

@@ -1,11 +1,16 @@
-/** A repository of restic (0.14 or newer), which encrypts backups and stores each piece once. https://restic.readthedocs.io */
+/**
+ * A wrapper around restic (0.14 or newer), which encrypts and deduplicates backups.
+ * https://restic.readthedocs.io
+ */
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { dataError } from '../../workload/data/errors.ts';
 import { TRANSFER_TIMEOUT_MS } from './data-control.ts';
 
-/** restic tries a target that is away for many minutes. */
+/** Without a timeout, restic retries an unreachable target for many minutes. */
 const ANSWER_TIMEOUT_MS = 90_000;
-/** Of the process; the target and the passphrase are never taken from there. */
+/**
+ * The variables inherited from this process. The target and the passphrase are never among them.
+ */
 const INHERITED = /^(?:PATH|HOME|TMPDIR|SSH_AUTH_SOCK|SSL_CERT_(?:FILE|DIR)|(?:HTTPS?|NO)_PROXY)$/i;
 const GIVEN = /^(?:RESTIC_PASSWORD|(?:AWS|B2|AZURE|GOOGLE|OS|RESTIC_REST)_\w+)$/;
 const TAG = 'mycelium-mesh';
@@ -16,19 +21,19 @@ const UNREADABLE = /Load\(<(?:data|index).*retrying.*(?:EOF|no such file)/;
 
 export interface Backup {
   readonly id: string;
-  /** RFC 3339. */
+  /** When the backup was made (RFC 3339). */
   readonly at: string;
   /** See `meshIdOf`. */
   readonly mesh: string;
   readonly release: string;
-  /** Of the backup, and of the plans in it. */
+  /** The format versions of the backup and of the fabric database in it. */
   readonly format: number;
   readonly fabric: number;
-  /** Set if the data or the package of an app is missing from it. */
+  /** Set if an app's data or package is missing from the backup. */
   readonly isPartial?: true;
 }
 
-/** Without a password that is part of it. */
+/** Formats a target for display, without any embedded password. */
 export const targetText = (target: string): string => target.replace(/(\/\/[^/:@]*):[^/]*@/, '$1@');
 
 /** All methods reject with MESH_ERR_BACKUP_TARGET. */
@@ -37,7 +42,7 @@ export class Restic {
   readonly #env: Readonly<Record<string, string | undefined>>;
   readonly #signal: AbortSignal | undefined;
 
-  /** MESH_ERR_BACKUP_REFUSED where a variable is missing or unknown. */
+  /** Throws MESH_ERR_BACKUP_REFUSED if a variable is missing or unknown. */
   constructor(target: string, variables: Readonly<Record<string, string>>, signal?: AbortSignal) {
     this.target = targetText(target);
     const keys = target.startsWith('s3:') ? ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY'] : [];
@@ -55,7 +60,9 @@ export class Restic {
     this.#signal = signal;
   }
 
-  /** Newest first. `mayCreate`: makes the repository where there is none. */
+  /**
+   * Lists the backups, newest first. With `mayCreate`, initializes the repository if there is none.
+   */
   async list(mayCreate = false): Promise<readonly Backup[]> {
     const quick = { timeout: ANSWER_TIMEOUT_MS };
     const args = ['snapshots', '--json', '--no-lock', `--tag=${TAG}`, `--tag=${PARTIAL_TAG}`];
@@ -66,7 +73,7 @@ export class Restic {
         return { stdout: '[]', stderr: '' };
       },
     );
-    // restic goes on without it, and an older backup would pass for the newest.
+    // restic skips a damaged snapshot, which would make an older backup look like the newest.
     const damaged = /^.*(?:could not|failed to) load snapshot.*$|^Ignoring .*$/m.exec(stderr);
     if (damaged)
       throw dataError(
@@ -98,13 +105,16 @@ export class Restic {
       .toSorted((a, b) => b.at.localeCompare(a.at));
   }
 
-  /** Resolves once the target has every piece that its backups name. */
+  /**
+   * Saves a directory as a backup. Resolves after checking that the target holds every blob its
+   * backups refer to.
+   */
   async save(folder: string, { isPartial, ...about }: Omit<Backup, 'id' | 'at'>) {
     const tags = [
       isPartial ? PARTIAL_TAG : TAG,
       ...Object.entries(about).map((pair) => pair.join('=')),
     ].join(',');
-    // Only locks of processes that have ended.
+    // Removes only the stale locks of processes that have exited.
     await this.#run('Opening', ['unlock']);
     const { stdout } = await this.#run(
       'Writing to',
@@ -136,7 +146,7 @@ export class Restic {
     ]);
   }
 
-  /** All of it, or these paths. Each file is read again and compared. */
+  /** Restores the whole backup, or only the given paths, and verifies each file. */
   async restore(id: string, folder: string, only: readonly string[] = []): Promise<void> {
     const args = ['restore', id, '--no-lock', '--verify', `--target=${folder}`];
     await this.#run(`Reading the backup ${id} of`, [
@@ -151,19 +161,19 @@ export class Restic {
     options: { cwd?: string; timeout?: number } = {},
   ) {
     const { execa } = await import('execa');
-    // A cache would hide what the target has lost.
+    // A cache would hide data that the target has lost.
     const running = execa('restic', ['--no-cache', ...args], {
       env: this.#env,
       extendEnv: false,
       stdin: 'ignore',
       reject: false,
       timeout: TRANSFER_TIMEOUT_MS,
-      // It then removes its lock.
+      // On SIGINT, restic removes its lock before exiting.
       killSignal: 'SIGINT',
       ...(this.#signal && { cancelSignal: this.#signal }),
       ...options,
     });
-    // restic would try for a minute to read a file of a folder that is cut or gone.
+    // For a local target, restic would spend a minute retrying a truncated or missing file.
     running.stderr.on('data', (text: Buffer) => {
       if (this.target.startsWith('/') && UNREADABLE.test(text.toString())) running.kill();
     });

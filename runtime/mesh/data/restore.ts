@@ -38,7 +38,7 @@ export interface RestoredMesh {
   readonly apps: readonly string[];
   /** Whether a mesh was running in the state directory. It has then been restarted with the restored state. */
   readonly isRunning: boolean;
-  /** Apps that did not come up in that mesh. */
+  /** The apps that failed to start in that mesh. */
   readonly failing: readonly string[];
   /** The backup schedule of the original mesh. It is turned off in the restored one. */
   readonly schedule: string | null;
@@ -126,7 +126,10 @@ export const restoreMesh = (
     return installBackup(source, folder, upgrade);
   });
 
-/** Gives `work` an empty folder beside the data, and keeps other restores out until it has settled. */
+/**
+ * Runs `work` with an empty staging directory next to the volumes, and locks out other restores
+ * until it settles.
+ */
 async function withStaging<Result>(
   { home, access, signal }: RestoreSource,
   work: (folder: string, restic: Restic) => Promise<Result>,
@@ -156,7 +159,8 @@ async function installBackup(
     throw dataError('MESH_ERR_BACKUP_REFUSED', `The backup ${id} is not complete.`);
   const { apps } = lonelyState(saved.fabric, systemClock);
   const sealed = await createSecrets(saved.secrets).seal(JSON.stringify(access));
-  // The backups of a restore that is only a trial would pass for those of the original.
+  // Disable the schedule, or the backups of a trial restore would be mistaken for those of the
+  // original mesh.
   await writeBackupSettings(saved.home, {
     ...settings,
     target: targetText(access.target),
@@ -174,7 +178,10 @@ async function installBackup(
   return { apps, isRunning, failing, schedule: settings.schedule };
 }
 
-/** A new runtime finishes the restore before it opens anything. Resolves to the apps that do not come up. */
+/**
+ * Starts a new runtime, which finishes the restore before it opens anything. Resolves to the apps
+ * that fail to start.
+ */
 async function restartMesh(paths: HomePaths, upgrade: UpgradeRequest): Promise<readonly string[]> {
   const control = connectControl(paths.home);
   const { pid } = await control.upgrade(upgrade).catch(async (cause: unknown) => {
@@ -187,7 +194,7 @@ async function restartMesh(paths: HomePaths, upgrade: UpgradeRequest): Promise<r
   const deadlineMs = systemClock.monotonicNow() + START_TIMEOUT_MS;
   for (; ; await pause(systemClock, POLL_MS)) {
     const isLate = systemClock.monotonicNow() > deadlineMs;
-    // Nobody answers between the two runtimes.
+    // The socket does not respond while one runtime hands over to the next.
     const [info] = await Promise.allSettled([control.info()]);
     if (info.status === 'fulfilled' && info.value.pid === pid) {
       const failing = (await control.apps()).filter(({ state }) =>

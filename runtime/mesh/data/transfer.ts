@@ -1,4 +1,4 @@
-/** Folders and long calls between the machines of a mesh. */
+/** Directory transfers and long-running calls between the servers of a mesh. */
 import { createHash, type Hash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
@@ -15,7 +15,10 @@ import type { MachineRoute } from '../servers/machine-server.ts';
 
 const CHECKSUM = 'x-sha256';
 const ANSWER_TIMEOUT_MS = 10_000;
-/** A machine without power closes no connection. One that still works says so by a space. */
+/**
+ * A server that loses power does not close its connections, so a live one sends a space as a
+ * keep-alive.
+ */
 const SILENCE_MS_MAX = 60_000;
 const SPACE_MS = 5_000;
 
@@ -36,7 +39,7 @@ async function open(
   return answer.setTimeout(SILENCE_MS_MAX, () => answer.destroy(silent));
 }
 
-/** Node says only "aborted" of an answer that ends too early. */
+/** Replaces Node's bare "aborted" error for a truncated response with a useful one. */
 const brokenOff =
   (machine: string) =>
   (cause: unknown): never => {
@@ -47,7 +50,10 @@ const brokenOff =
     });
   };
 
-/** Calls a route made by `answering`, and rejects with the error that it had there. */
+/**
+ * Calls a route created by `answering`. Rejects with the error that the route threw on the other
+ * server.
+ */
 export async function askMachine<Answer>(
   mesh: Parts,
   machine: string,
@@ -63,7 +69,7 @@ export async function askMachine<Answer>(
   throw CodedError.fromJSON({ ...error, message: `On ${machine}: ${error.message}` });
 }
 
-/** A route for work of any length. `signal` says that the caller has left. */
+/** Creates a route for work of any duration. `signal` aborts when the caller disconnects. */
 export const answering =
   (work: (body: never, caller: string, signal: AbortSignal) => unknown): MachineRoute =>
   async ({ body, machine = '', response }) => {
@@ -81,7 +87,10 @@ export const answering =
     }
   };
 
-/** One that is not there is sent as an empty one. */
+/**
+ * Streams a directory as a tar archive with a checksum trailer. A missing directory is sent as an
+ * empty one.
+ */
 export async function sendFolder(folder: string, response: ServerResponse): Promise<void> {
   const { execa } = await import('execa');
   const hash = createHash('sha256');
@@ -93,7 +102,7 @@ export async function sendFolder(folder: string, response: ServerResponse): Prom
   response.end();
 }
 
-/** What `sendFolder` answers at `path` of that machine. */
+/** Downloads the directory that `sendFolder` serves at `path` on another server. */
 export async function fetchFolder(
   mesh: Parts,
   { machine, path }: { readonly machine: string; readonly path: string },
@@ -104,7 +113,8 @@ export async function fetchFolder(
   await mkdir(folder, { mode: 0o700 });
   const answer = await open(mesh, machine, path, { signal });
   const hash = createHash('sha256');
-  // By itself tar ends with the archive, and its closed input cuts off the answer before the checksum has come.
+  // Without --ignore-zeros, tar exits at the end of the archive, which closes the response before
+  // the checksum arrives.
   const tar = execa('tar', ['-xp', '--ignore-zeros', '-C', folder, '--no-same-owner'], {
     cancelSignal: signal,
     stdout: 'ignore',

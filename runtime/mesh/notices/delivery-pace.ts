@@ -1,15 +1,15 @@
-/** When a receiver may be sent the next message: after failures, and after many messages. Pure functions. */
+/** Pure functions for the backoff and rate limit of each alert channel. */
 
-/** What is known of the deliveries to one receiver; kept on disk. */
+/** The delivery state of one channel. It is stored on disk. */
 export interface RetryState {
-  /** Tries in a row that have failed. */
+  /** The number of consecutive failed attempts. */
   readonly failures: number;
-  /** Why the last one failed; null: it did not. */
+  /** Why the last attempt failed, or null if it succeeded. */
   readonly problem: string | null;
-  /** Since when that goes on. */
+  /** When the current run of failures began. */
   readonly failingSinceMs: number | null;
   readonly nextMs: number;
-  /** When the last messages were delivered. */
+  /** The delivery times of the most recent messages. */
   readonly sentMs: readonly number[];
 }
 
@@ -21,31 +21,30 @@ export const NEW_PACE: RetryState = {
   sentMs: [],
 };
 
-/** How a message could not be delivered. */
 export interface DeliveryFailure {
   readonly problem: string;
-  /** The receiver does not want it, so that another try will hardly help. */
+  /** True if the channel rejected the message, so a retry is unlikely to help. */
   readonly isRefused: boolean;
-  /** The receiver has asked for this pause. */
+  /** The delay that the channel asked for. */
   readonly retryAfterMs?: number | undefined;
 }
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 
-/** Tries after a failure that may pass; then each hour. */
+/** The retry delays after a transient failure. The last one repeats. */
 const RETRY_MS = [10_000, 30_000, MINUTE_MS, 5 * MINUTE_MS, 15 * MINUTE_MS, HOUR_MS] as const;
 /**
- * Between tries after a refusal. Slack, Discord and ntfy refuse what was removed or forbidden, and lock out those who
- * go on; a receiver of one's own may have been away.
+ * The retry delays after a rejection. Slack, Discord and ntfy reject removed or forbidden webhooks
+ * and block clients that keep trying, but a self-hosted endpoint may only have been down.
  */
 const REFUSED_MS = [15 * MINUTE_MS, HOUR_MS, 6 * HOUR_MS] as const;
-/** Nobody asks for longer in earnest. */
+/** A longer Retry-After is assumed to be a mistake. */
 const RETRY_AFTER_MS_MAX = 6 * HOUR_MS;
 
-/** Messages within an hour that follow each other at once. */
+/** How many messages per hour are sent without delay. */
 export const MESSAGES_AN_HOUR = 10;
-/** Further ones come in this distance, and say together what has happened meanwhile. */
+/** Beyond that limit, alerts are batched into one message at this interval. */
 export const SUMMARY_MS = 10 * MINUTE_MS;
 
 const last = <Item>(list: readonly Item[], at: number): Item | undefined =>
@@ -57,7 +56,10 @@ export const delivered = ({ sentMs }: RetryState, nowMs: number): RetryState => 
   return { ...NEW_PACE, sentMs: recent.slice(-MESSAGES_AN_HOUR), nextMs };
 };
 
-/** `fraction`: a random one, so that several senders do not come back together. */
+/**
+ * Records a failed attempt. `fraction` is a random number for jitter, so that several senders do
+ * not retry together.
+ */
 export function undelivered(
   pace: RetryState,
   { problem, isRefused, retryAfterMs = 0 }: DeliveryFailure,
@@ -75,6 +77,6 @@ export function undelivered(
   };
 }
 
-/** Also where the wall clock was set back since. */
+/** Whether the next attempt is due. Also true if the wall clock was set far back. */
 export const mayTry = ({ nextMs }: RetryState, nowMs: number): boolean =>
   nowMs >= nextMs || nextMs - nowMs > 2 * RETRY_AFTER_MS_MAX;

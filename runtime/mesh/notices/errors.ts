@@ -1,6 +1,6 @@
 import { errorsOf, type ErrorTable } from '../../../machines/kernel/coded-error.ts';
 
-/** What goes wrong when people are told of failures. */
+/** Errors of alerts and alert channels. */
 export const NOTICE_ERRORS = {
   MESH_ERR_NOTICE_INVALID: {
     hint: 'See `mesh help notify add`.',

@@ -1,4 +1,4 @@
-/** Messages by mail, over the SMTP server that the user gave. */
+/** Sends alerts by email through the configured SMTP server. */
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { plainText } from '../../../machines/kernel/terminal-text.ts';
 import type { DeliveryFailure } from './delivery-pace.ts';
@@ -6,11 +6,13 @@ import type { Message } from './message.ts';
 import { isLoopback, type MailTarget } from './receivers.ts';
 import { connectionProblem } from './webhook.ts';
 
-/** For each step; a server may look up who connects before it greets. */
+/**
+ * The timeout for each SMTP step. A server may do a reverse lookup before it sends its greeting.
+ */
 const STEP_TIMEOUT_MS = 10_000;
-/** For all of them. */
+/** The timeout for the whole delivery. */
 const MAIL_TIMEOUT_MS = 25_000;
-/** Undefined: the server has taken it. Never rejects. */
+/** Resolves to undefined if the server accepted the message, or to the failure. Never rejects. */
 export async function sendMail(
   target: MailTarget,
   message: Message,
@@ -23,9 +25,9 @@ export async function sendMail(
     host,
     port,
     secure: isTls,
-    // A password is never sent in the clear over a network.
+    // Never send a password over the network in plain text.
     requireTLS: user !== undefined && !isLocal,
-    // Local relays have certificates that nobody has signed.
+    // Local relays usually have self-signed certificates.
     tls: { rejectUnauthorized: !isLocal },
     ...(user !== undefined && { auth: { user, pass: password ?? '' } }),
     connectionTimeout: STEP_TIMEOUT_MS,
@@ -49,7 +51,7 @@ export async function sendMail(
       to,
       subject: `[${machine}] ${title}`,
       text: `${lines.join('\n\n')}\n`,
-      // Nobody's absence note is to answer (RFC 3834 §5).
+      // Suppresses out-of-office replies (RFC 3834 §5).
       headers: { 'Auto-Submitted': 'auto-generated' },
     });
     await Promise.race([sent, ended.promise]);
@@ -74,7 +76,7 @@ function failureOf(error: unknown, { host, port, user, to }: MailTarget): Delive
   const where = `${host}:${port}`;
   const said =
     response === '' ? '' : ` (${plainText(response.slice(0, 150)).replaceAll('\n', ' ')})`;
-  // 4yz may pass, 5yz will not (RFC 5321 §4.2.1).
+  // 4yz replies are transient and 5yz replies are permanent (RFC 5321 §4.2.1).
   const isRefused = responseCode !== undefined && responseCode >= 500;
   if (code === 'EAUTH')
     return { problem: `${where} refuses the user ${user} or the password${said}`, isRefused: true };
@@ -85,7 +87,7 @@ function failureOf(error: unknown, { host, port, user, to }: MailTarget): Delive
       problem: `${where} offers no TLS, without which no password is sent`,
       isRefused: true,
     };
-  // The library gives a code of its own, and has that of the system in its text.
+  // nodemailer sets its own error code, and mentions the system's only in the message.
   if (String(error).includes('wrong version number'))
     return { problem: connectionProblem({ code: 'EPROTO' }, where), isRefused: false };
   const [found = code] = /\b(?:E[A-Z]{4,}|[A-Z]+(?:_[A-Z]+){2,})\b/.exec(String(error)) ?? [];

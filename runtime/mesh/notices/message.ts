@@ -1,45 +1,48 @@
-/** What people read: a few short lines that are useful on a phone, and the same as data. */
+/**
+ * Formats alert messages: a few short lines that are readable on a phone, and the same content as
+ * structured data.
+ */
 import { plainText } from '../../../machines/kernel/terminal-text.ts';
 import type { News, TroubleKind } from './trouble-ledger.ts';
 
-/** One trouble, as receivers of plain JSON get it. */
+/** One incident, as sent to plain JSON webhooks. */
 interface NoticeItem {
-  /** The same for its beginning and its end. */
+  /** The same ID is used when the incident starts and when it is resolved. */
   readonly id: string;
   readonly kind: TroubleKind;
   readonly state: 'failing' | 'ended';
   readonly app: string | null;
   readonly text: string;
-  /** What to type next; null for an end. */
+  /** The suggested next command, or null if the incident is resolved. */
   readonly command: string | null;
-  /** RFC 3339. */
+  /** When the incident began (RFC 3339). */
   readonly since: string;
   readonly ended: string | null;
 }
 
 export interface Message {
-  /** The machine that tells. */
+  /** The server that sends the message. */
   readonly machine: string;
-  /** Fits into one line of a phone. */
+  /** Short enough for one line on a phone. */
   readonly title: string;
   readonly lines: readonly string[];
-  /** Whether nothing in it needs anybody. */
+  /** True if nothing in the message needs attention. */
   readonly isGood: boolean;
-  /** Whether somebody only tries whether it arrives. */
+  /** True for a test message. */
   readonly isTest: boolean;
   readonly items: readonly NoticeItem[];
 }
 
-/** Longer ones are cut: who wants to know more has a command. */
+/** Longer lines are truncated. The suggested command shows the details. */
 const LINE_CHARS_MAX = 400;
 const TITLE_CHARS_MAX = 80;
-/** News that is older says so. */
+/** An alert older than this includes its start time. */
 const LATE_MS = 120_000;
 
 const cut = (text: string, max: number): string =>
   text.length <= max ? text : `${text.slice(0, max - 1).trimEnd()}…`;
 
-/** One line without controls, whoever wrote it. */
+/** Reduces untrusted text to one line without control characters. */
 export const oneLine = (text: string, max = LINE_CHARS_MAX): string =>
   cut(plainText(text.replace(/\s+/g, ' ').trim()), max);
 
@@ -50,7 +53,10 @@ const UNITS: readonly (readonly [string, number])[] = [
   ['second', 1_000],
 ];
 
-/** `3 hours`, `1 minute`: the largest unit of which there are two, or the smallest. */
+/**
+ * Formats a duration, such as `3 hours`, in the largest unit that fits at least twice, or else in
+ * seconds.
+ */
 export function span(ms: number): string {
   const [unit, unitMs] = UNITS.find(([, one]) => ms >= 2 * one) ?? ['second', 1_000];
   const count = Math.max(1, Math.round(ms / unitMs));
@@ -58,12 +64,15 @@ export function span(ms: number): string {
 }
 
 const timeOf = (ms: number): string => new Date(ms).toISOString();
-/** `2026-01-02 14:03 UTC`. */
+/** Formats a time as `2026-01-02 14:03 UTC`. */
 const clockTime = (ms: number): string => `${timeOf(ms).slice(0, 16).replace('T', ' ')} UTC`;
 
 const sentence = (text: string): string => (/[.!?…]$/.test(text) ? text : `${text}.`);
 
-/** Ends of sentences stay at the end of the line, commands are never cut. */
+/**
+ * Formats one alert. Long text is truncated, but the closing punctuation and the command are always
+ * kept.
+ */
 function lineOf({ episode, what }: News, nowMs: number): string {
   const { text, command, sinceMs, endedMs, end } = episode;
   if (what === 'ended')
@@ -96,13 +105,13 @@ const itemOf = ({ episode, what }: News): NoticeItem => {
   };
 };
 
-/** What stands before the reason. */
+/** The title is the text before the colon that introduces the reason. */
 const titleOf = ({ episode, what }: News): string => {
   const text = what === 'begun' ? episode.text : (episode.end ?? episode.text);
   return (text.split(': ')[0] ?? text).replace(/\.$/, '');
 };
 
-/** All news in one message; what still fails comes first. `news` has one at least. */
+/** Combines alerts into one message, with open incidents first. `news` must not be empty. */
 export function messageOf(news: readonly News[], machine: string, nowMs: number): Message {
   const sorted = [...news.filter((one) => !isGood(one)), ...news.filter(isGood)];
   const [first] = sorted;
@@ -118,7 +127,9 @@ export function messageOf(news: readonly News[], machine: string, nowMs: number)
   };
 }
 
-/** The first message to a receiver, and that of `mesh notify test`. `where`: what is looked at. */
+/**
+ * The message sent to a new channel and by `mesh notify test`. `where` names the monitored servers.
+ */
 export function testMessage(
   news: readonly News[],
   machine: string,
@@ -137,7 +148,10 @@ export function testMessage(
   };
 }
 
-/** As many lines as a receiver takes, and how many were left out. `sizeOf` counts as the receiver does. */
+/**
+ * Joins as many lines as fit in the channel's size limit, and notes how many were omitted. `sizeOf`
+ * measures text as the channel does.
+ */
 export function linesWithin(
   lines: readonly string[],
   max: number,

@@ -1,4 +1,4 @@
-/** What can be asked of the notices of a running mesh. */
+/** The control API for alerts. */
 import type * as zod from 'zod';
 import { isName } from '../../../machines/kernel/ids.ts';
 import type { OperationsOf } from '../../system/socket/operation.ts';
@@ -10,56 +10,59 @@ import {
 } from './receivers.ts';
 import { TROUBLE_KINDS, type TroubleKind } from './trouble-ledger.ts';
 
-/** Somebody who is told, without what is secret. */
+/** An alert channel, without its secrets. */
 export interface ReceiverView {
   readonly name: string;
   readonly kind: ReceiverKind;
-  /** Its host, and the end of its address. */
+  /** The host and the last characters of the address. */
   readonly address: string;
-  /** Null: of all. */
+  /** The apps that the channel covers, or null for all. */
   readonly apps: readonly string[] | null;
   readonly only: readonly TroubleKind[] | null;
-  /** Why the last message could not be delivered; null: it was, or there was none. */
+  /** Why the last delivery failed, or null if it succeeded or none was attempted. */
   readonly problem: string | null;
-  /** RFC 3339, as are the next two. */
+  /** When deliveries began to fail. All three times are RFC 3339. */
   readonly failingSince: string | null;
   readonly nextTryAt: string | null;
   readonly lastSentAt: string | null;
-  /** What it is still to be told. */
+  /** The number of alerts waiting to be sent. */
   readonly waiting: number;
 }
 
-/** Something that is wrong now. */
+/** An open incident. */
 export interface TroubleView {
   readonly kind: TroubleKind;
   readonly app: string | null;
-  /** Null where it concerns all machines, or there is only one. */
+  /** The affected server. Null if the incident is mesh-wide or there is only one server. */
   readonly machine: string | null;
   readonly text: string;
-  /** What to type next. */
+  /** The suggested next command. */
   readonly command: string;
-  /** RFC 3339. */
+  /** When the incident began (RFC 3339). */
   readonly since: string;
 }
 
 export interface NoticesView {
   readonly receivers: readonly ReceiverView[];
-  /** Longest first. */
+  /** The open incidents, oldest first. */
   readonly troubles: readonly TroubleView[];
 }
 
 export interface NoticeControl {
-  /** Who is told of failures, and what fails now. */
+  /** Lists the alert channels and the open incidents. */
   notices(): Promise<NoticesView>;
-  /** Sends a first message, then adds it. MESH_ERR_NOTICE_INVALID, MESH_ERR_NOTICE_UNDELIVERED. */
+  /**
+   * Sends a test message, then adds the channel. Rejects with MESH_ERR_NOTICE_INVALID or
+   * MESH_ERR_NOTICE_UNDELIVERED.
+   */
   addReceiver(request: AddReceiverRequest): Promise<ReceiverView>;
-  /** MESH_ERR_NOTICE_UNKNOWN. */
+  /** Removes a channel. Rejects with MESH_ERR_NOTICE_UNKNOWN. */
   removeReceiver(name: string): Promise<void>;
-  /** Sends a message now. MESH_ERR_NOTICE_UNKNOWN, MESH_ERR_NOTICE_UNDELIVERED. */
+  /** Sends a test message. Rejects with MESH_ERR_NOTICE_UNKNOWN or MESH_ERR_NOTICE_UNDELIVERED. */
   testReceiver(name: string): Promise<void>;
 }
 
-/** A message may take as long as a mail server does. */
+/** Long enough for a slow SMTP server. */
 const TIMEOUT_MS = 40_000;
 const TEXT_CHARS_MAX = 1_000;
 

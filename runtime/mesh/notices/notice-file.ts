@@ -1,4 +1,7 @@
-/** What the notices remember: who is told, what is wrong, and who knows it. One file, written whole. */
+/**
+ * The persistent alert state: channels, incidents and what each channel has been sent. It is one
+ * file, written atomically.
+ */
 import { existsSync, readFileSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -8,13 +11,12 @@ import type { RetryState } from './delivery-pace.ts';
 import { RECEIVER_KINDS, type Receiver } from './receivers.ts';
 import { TROUBLE_KINDS, type Incident } from './trouble-ledger.ts';
 
-/** Version 1. */
 const FORMAT = 1;
 
 export interface NoticeState {
   readonly receivers: readonly Receiver[];
   readonly episodes: readonly Incident[];
-  /** By the name of the receiver. */
+  /** The delivery state by channel name. */
   readonly paces: Readonly<Record<string, RetryState>>;
 }
 
@@ -22,7 +24,7 @@ export const NOTHING_NOTED: NoticeState = { receivers: [], episodes: [], paces: 
 
 const time = z.number().nullable();
 
-/** Unknown fields are left out. */
+/** Unknown fields are dropped. */
 const receiverSchema = z.object({
   name: z.string(),
   kind: z.enum(RECEIVER_KINDS),
@@ -71,7 +73,10 @@ const fileSchema = z.object({
 export const noticesPath = ({ home }: Pick<HomePaths, 'home'>): string =>
   join(home, 'notices.json');
 
-/** A file that cannot be read is set aside: who is told is lost then, and `warn` says so. */
+/**
+ * Reads the alert state. An unreadable file is quarantined, which loses the channels; `warn`
+ * reports that.
+ */
 export function readNotices(
   paths: Pick<HomePaths, 'home'>,
   warn: (about: string, error: unknown) => void,

@@ -1,4 +1,7 @@
-/** Tells people what fails in a mesh, and when it is over: each once, whatever becomes of this process. */
+/**
+ * Sends an alert when an incident starts and another when it is resolved. The state is on disk, so
+ * a restart neither loses nor repeats alerts.
+ */
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { hostname } from 'node:os';
@@ -46,12 +49,18 @@ import {
 } from './trouble-ledger.ts';
 import { connectionProblem, postWebhook } from './webhook.ts';
 
-/** One cause has several effects: what is found within this goes as one message. */
+/**
+ * One cause often has several effects, so incidents found within this window are sent as one
+ * message.
+ */
 const GATHER_MS = 4_000;
 const MAIL_HINT = 'See --smtp, --smtp-user and --from in `mesh help notify add`.';
-/** For a connection to a receiver. */
+/** The timeout for connecting to a channel. */
 const REACH_MS = 10_000;
-/** For messages that are under way when the mesh ends; those that are cut off are sent again. */
+/**
+ * How long shutdown waits for messages in flight. Interrupted ones are sent again after the
+ * restart.
+ */
 const STOP_MS = 2_000;
 
 const OTHER_KEY: DeliveryFailure = {
@@ -71,25 +80,25 @@ export class Notices implements NoticeControl {
   readonly #machine: string;
   readonly #observer: Observer;
   readonly #shared: SharedReceivers;
-  /** What all machines see is told by this one, by another, or by none that is known. */
+  /** The server that sends mesh-wide alerts, or null if that is unknown. */
   #sender: string | null = null;
   #there: readonly string[] = [];
-  /** Receivers that can be reached again, by a machine that was cut off. */
+  /** The channels that a connection probe has just reached; see `#send`. */
   readonly #reached = new Set<string>();
   readonly #ending = new AbortController();
-  /** By the name of the receiver: one message at a time, so that they come in order. */
+  /** The delivery in flight for each channel. Sending one message at a time keeps them in order. */
   readonly #sending = new Map<string, Promise<void>>();
   #state: NoticeState;
-  /** The one on disk. */
+  /** The state as last written to disk. */
   #kept: NoticeState;
   #isDiskFailing = false;
   readonly #write = serialize();
-  /** One change of the receivers at a time. */
+  /** Serializes changes to the channel list. */
   readonly #change = serialize();
   #warned = '';
   readonly #elsewhere: () => ReadonlyMap<string, NoticesView>;
 
-  /** `elsewhere`: what the other machines have said last. */
+  /** `elsewhere` returns the latest alert state reported by each other server. */
   constructor(parts: MeshParts, elsewhere: () => ReadonlyMap<string, NoticesView>) {
     this.#parts = parts;
     this.#elsewhere = elsewhere;
@@ -108,7 +117,7 @@ export class Notices implements NoticeControl {
     this.#ending.abort();
     await Promise.all(this.#sending.values());
     await this.#keep();
-    // Its addresses were sealed with the key of the others.
+    // The addresses were encrypted with the key of the mesh that this server has left.
     if (machines?.hasLeft === true) await rm(noticesPath(paths), { force: true });
   }
 
@@ -127,14 +136,17 @@ export class Notices implements NoticeControl {
     await this.#keep();
   }
 
-  /** The next look may fail for the same reason. */
+  /** Skips a repeated warning, because the next poll may fail for the same reason. */
   #warnOnce(about: string, error: unknown): void {
     if (this.#warned === String(error)) return;
     this.#warned = String(error);
     this.#parts.ports.warn(about, error);
   }
 
-  /** Others may have changed who is told; a mesh that ran on one machine brings its own. */
+  /**
+   * Applies channel changes made on other servers. A mesh that grew from a single server first
+   * publishes its local list.
+   */
   async #followReceivers(): Promise<void> {
     const { machine } = this.#parts;
     const { receivers: own, episodes } = this.#state;
@@ -144,13 +156,13 @@ export class Notices implements NoticeControl {
         await this.#shared.change(own, (before) => before);
       return;
     }
-    // The very objects, as a message may be under way to them.
+    // Keep the existing objects, because deliveries in flight compare them by identity.
     const next = known.map((one) => own.find(({ sealed }) => sealed === one.sealed) ?? one);
     if (next.length === own.length && next.every((one, at) => one === own[at])) return;
     const isNew = ({ name }: Receiver): boolean => !own.some((one) => one.name === name);
     const gone = own.filter(({ sealed }) => !next.some((one) => one.sealed === sealed));
     const without = gone.reduce((all, { name }) => withoutReceiver(all, name), episodes);
-    // Whoever added it has told it what failed then.
+    // The server that added the channel already sent it the incidents that were open then.
     const told = next.filter(isNew).reduce((all, { name }) => {
       const open = all.filter((one) => one.isShared && one.endedMs === null);
       const news = open.map((episode) => ({ episode, what: 'begun' }) as const);
@@ -190,7 +202,7 @@ export class Notices implements NoticeControl {
       const others = all.filter(
         ({ episode }) => ![machine, null].includes(this.#tellerOf(episode)),
       );
-      // Should that machine go, this one knows what it has told.
+      // Track what the sending server has delivered, so that this one can take over if it fails.
       if (others.length > 0)
         this.#setEpisodes(
           noteTold(this.#state.episodes, others, [name], this.#sender ?? undefined),
@@ -198,7 +210,7 @@ export class Notices implements NoticeControl {
       if (this.#sending.has(name)) continue;
       if (news.length === 0) this.#reached.delete(name);
       const pace = paces[name] ?? NEW_PACE;
-      // Another machine has told it meanwhile: nothing is undelivered.
+      // Another server has delivered the alerts in the meantime, so clear the failure.
       if (news.length === 0 && pace.problem !== null)
         this.#setPace(name, { ...NEW_PACE, sentMs: pace.sentMs });
       if (!mayTry(pace, nowMs)) continue;
@@ -211,26 +223,32 @@ export class Notices implements NoticeControl {
     }
   }
 
-  /** Null: it is not known now. Who was silent may have become the teller, and knows nothing of that. */
+  /**
+   * The server that should send an incident's alerts, or null if unknown. A server's recovery is
+   * announced by whichever server reported the outage, because the recovered one may now be the
+   * leader and know nothing about it.
+   */
   #tellerOf({ isShared, kind, endedMs, by }: Incident): string | null {
     if (!isShared) return this.#parts.machine;
     const isEnd = kind === 'machine' && endedMs !== null;
     return isEnd && by !== undefined && this.#there.includes(by) ? by : this.#sender;
   }
 
-  /** Never rejects. */
+  /** Delivers alerts to one channel and records the result. Never rejects. */
   async #send(receiver: Receiver, news: readonly News[]): Promise<void> {
     const { clock, random, warn } = this.#parts.ports;
     const { name, address } = receiver;
-    // This machine may be the one that is cut off. So news of machines goes only after a look that began when the
-    // receiver could be reached: that look finds the others again, and nothing is to be told.
+    // This server may be the one that is cut off. So alerts about servers are sent only after a
+    // poll that began while the channel was reachable. If the fault was local, that poll sees the
+    // other servers again and nothing is sent.
     const wasReached = this.#reached.delete(name);
     const isEarly = !wasReached && news.some(({ episode }) => episode.kind === 'machine');
     const failure = await (isEarly
       ? this.#reach(receiver)
       : this.#deliver(receiver, messageOf(news, this.#machine, clock.now())));
     if (isEarly && failure === undefined) return void this.#reached.add(name);
-    // It was removed meanwhile, or the mesh ends.
+    // Ignore the result if the channel was removed in the meantime, or if shutdown interrupted the
+    // delivery.
     if (!this.#state.receivers.includes(receiver)) return;
     if (failure !== undefined && this.#ending.signal.aborted) return;
     const before = this.#state.paces[name] ?? NEW_PACE;
@@ -246,13 +264,13 @@ export class Notices implements NoticeControl {
     await this.#keep();
   }
 
-  /** Connects, and sends nothing. */
+  /** Probes a channel by connecting without sending anything. */
   async #reach({ sealed }: Receiver): Promise<DeliveryFailure | undefined> {
     const target = this.#open(sealed);
     if (target === undefined) return OTHER_KEY;
     const place = placeOf(target);
     const late = AbortSignal.timeout(REACH_MS);
-    // `once` has the first error.
+    // `once` reports the first error. This listener ignores later ones.
     const socket = connect(place).on('error', () => undefined);
     try {
       await once(socket, 'connect', { signal: AbortSignal.any([late, this.#ending.signal]) });
@@ -265,12 +283,12 @@ export class Notices implements NoticeControl {
     }
   }
 
-  /** Undefined where the key has gone. */
+  /** Decrypts a channel's address. Returns undefined if the key is lost. */
   #open(sealed: string): Target | undefined {
     try {
       return JSON.parse(this.#parts.secrets.open(sealed)) as Target;
     } catch {
-      // Only another address helps, as the failure says.
+      // The caller reports OTHER_KEY, which asks the user to add the channel again.
       return undefined;
     }
   }
@@ -284,7 +302,10 @@ export class Notices implements NoticeControl {
     return target === undefined ? OTHER_KEY : deliver(target, message, this.#ending.signal);
   }
 
-  /** Writes what has changed; where that fails, people are told all the same, and the next change tries again. */
+  /**
+   * Saves the state if it has changed. If the write fails, alerts are still sent and the next call
+   * retries it.
+   */
   #keep(): Promise<void> {
     const write = async (): Promise<void> => {
       const state = this.#state;
@@ -301,7 +322,7 @@ export class Notices implements NoticeControl {
     return this.#write(write);
   }
 
-  /** Of all machines, as far as they have answered lately. */
+  /** The alert state of the whole mesh, including the servers that have responded recently. */
   readonly notices = async (): Promise<NoticesView> => {
     const { machines, machine } = this.#parts;
     const own = this.own();
@@ -332,7 +353,7 @@ export class Notices implements NoticeControl {
     };
   };
 
-  /** Of this machine, and what all see. */
+  /** This server's alert state, including mesh-wide incidents. */
   own(): NoticesView {
     const nowMs = this.#parts.clock.now();
     const { receivers, episodes } = this.#state;
@@ -408,7 +429,7 @@ export class Notices implements NoticeControl {
       const news = isUntested ? [] : await this.#try(receiver);
       const before = this.#state.receivers;
       const receivers = await this.#shared.change(before, (all) => {
-        // Somebody may have taken the name on another machine.
+        // The name may have been taken on another server in the meantime.
         nameFor(
           { name },
           target,
@@ -448,17 +469,20 @@ export class Notices implements NoticeControl {
     const { clock } = this.#parts;
     const receiver = this.#find(name);
     const news = await this.#try(receiver);
-    // Whatever was wrong is mended, and who tries often is not told later for that.
+    // A successful test clears the backoff, and repeated tests must not delay real alerts.
     const pace = delivered(this.#state.paces[name] ?? NEW_PACE, clock.now());
     this.#setPace(name, { ...pace, nextMs: clock.now() });
     this.#setEpisodes(noteTold(this.#state.episodes, news, [name], this.#parts.machine));
     await this.#keep();
   };
 
-  /** Who was told that it was done must find it so after a restart. */
+  /**
+   * Saves a channel change, or undoes it and throws. A change that was reported as done must
+   * survive a restart.
+   */
   async #keepOr(what: string, before: readonly Receiver[]): Promise<void> {
     await this.#keep();
-    // Other machines have the list, too.
+    // In a multi-server mesh, the list is also stored in etcd.
     if (this.#kept.receivers === this.#state.receivers || this.#parts.machines !== undefined)
       return;
     this.#state = { ...this.#state, receivers: before };
@@ -473,7 +497,7 @@ export class Notices implements NoticeControl {
     throw noticeError('MESH_ERR_NOTICE_UNKNOWN', `Nobody named ${name} is told of failures.`);
   }
 
-  /** Sends what fails now; resolves to what the receiver has heard of by that. */
+  /** Sends a test message that lists the open incidents, and resolves to the alerts it included. */
   async #try(receiver: Receiver): Promise<readonly News[]> {
     const nowMs = this.#parts.clock.now();
     const open = this.#state.episodes.filter((one) => isThere(one, nowMs));
@@ -494,12 +518,12 @@ export class Notices implements NoticeControl {
   }
 }
 
-/** Whether a message would arrive twice. */
+/** Whether two targets have the same destination, so that messages would arrive twice. */
 const isSamePlace = (one: Target | undefined, other: Target): boolean =>
   one !== undefined &&
   ('url' in one ? 'url' in other && one.url === other.url : 'to' in other && one.to === other.to);
 
-/** A sender that fails is told to the others. */
+/** Turns a failing channel into an incident, which is reported through the other channels. */
 function troubleOf({ name, address }: Receiver, pace: RetryState | undefined): Problem | undefined {
   if (pace === undefined || pace.problem === null) return undefined;
   return {

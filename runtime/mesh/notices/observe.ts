@@ -1,4 +1,4 @@
-/** What is wrong in a mesh, read from the state that it has. */
+/** Detects problems by inspecting the current state of the mesh. */
 import { readdirSync, statSync, type StatsFs } from 'node:fs';
 import { realpath, stat, statfs } from 'node:fs/promises';
 import { dirname } from 'node:path';
@@ -30,42 +30,45 @@ import { oneLine, span } from './message.ts';
 import type { Contact } from './shared-receivers.ts';
 import type { Observation, Problem } from './trouble-ledger.ts';
 
-/** A failed deployment that nobody has mended for so long is how it was meant to be. */
+/** A failed deployment that has gone unfixed for this long is no longer reported. */
 const DEPLOYMENT_AGE_MS = 7 * 86_400_000;
-/** One that succeeded is news for so long. */
+/** How long a successful deployment is reported. */
 const DEPLOYED_AGE_MS = 60_000;
-/** A certificate that nobody renews by itself: this is time to do it by hand. */
+/** Alert this long before a certificate expires, which leaves time to renew it manually. */
 const CERTIFICATE_LEFT_MS = 14 * 86_400_000;
-/** Of one with a short life: a part of it, as others renew theirs at a third or before. */
+/**
+ * For a short-lived certificate, alert at this fraction of its lifetime instead. ACME clients renew
+ * with a third or more left.
+ */
 const CERTIFICATE_LEFT = 0.2;
-/** An app of which no instance runs, for whatever reason, is often back by itself. */
+/** The grace period for an app with no running instance, which often recovers by itself. */
 const DOWN_MS = 60_000;
-/** States of a slot whose instance is on its way. */
+/** The slot states in which an instance is starting or serving. */
 const STARTED = ['launching', 'candidate_ready', 'serving'] as const;
-/** Crashes that are counted together. */
+/** The window in which crashes are counted. */
 const CRASHES_MS = 10 * 60_000;
 const LOG_LINES = 20;
-/** So many apps are looked at in one turn, so that no request waits. */
+/** Yield to the event loop after this many apps, so that requests are not delayed. */
 const APPS_A_TURN = 50;
 
 const GIB = 1024 ** 3;
 /**
- * A disk fills when it has less than both: 10 % of a small one are hours, and of a large one weeks. It has room again
- * with half as much more than that, so that nothing is told twice.
+ * A disk is low when its free space is below both limits: 10 % lasts hours on a small disk but
+ * weeks on a large one. It recovers at 1.5 times the limit, so that the alert does not flap.
  */
 const DISK_LOW = { share: 0.1, bytes: 5 * GIB } as const;
 const DISK_FULL = { share: 0.02, bytes: GIB / 4 } as const;
 const DISK_AGAIN = 1.5;
 const DISK_TIMEOUT_MS = 2_000;
 
-/** What one source has found. */
+/** The results of the checks. */
 interface Found {
   readonly troubles: Problem[];
   readonly unsure: Set<string>;
   readonly ends: Map<string, string | null>;
 }
 
-/** What is known of an app between two looks, so that its history is read once for each deployment. */
+/** Cached between polls, so that an app's history is read only once per deployment. */
 interface KnownApp {
   readonly generation: number;
   readonly newest: Deployment | undefined;
@@ -75,13 +78,16 @@ export class Observer {
   readonly #parts: MeshParts;
   readonly #apps = new Map<string, KnownApp>();
   #plans: readonly Plan[] = [];
-  /** The files of the history folder, and the last run of each job, as of the folder's `stamp`. */
+  /**
+   * The files in the history directory and the last run of each job, cached until the directory's
+   * `stamp` changes.
+   */
   #jobs = { stamp: '', files: new Set<string>(), runs: new Map<string, JobRun | undefined>() };
-  /** By the id of a run. */
+  /** Cached failure texts, by run ID. */
   readonly #jobTexts = new Map<string, string>();
-  /** What was said last of a source that cannot be read. */
+  /** The last warning logged for each failing check. */
   readonly #warned = new Map<string, string>();
-  /** Folders whose room was asked for, without an answer so far. */
+  /** Directories whose free space query has not returned yet. */
   readonly #asked = new Set<string>();
   readonly #unwatch: () => void;
 
@@ -94,7 +100,7 @@ export class Observer {
     this.#unwatch();
   }
 
-  /** `open`: keys of the troubles that are there. */
+  /** Runs all checks. `open` holds the keys of the open incidents. */
   async look(
     open: ReadonlySet<string>,
     contact: Contact,
@@ -157,7 +163,7 @@ export class Observer {
     const newest = isCurrent ? known.newest : (await fabric.history(app))[0];
     this.#apps.set(app, { generation, newest });
     await this.#lookAtDeployment(found, plan, newest);
-    // A deployment that is under way says itself how it ends.
+    // A deployment in progress reports its own outcome.
     if (newest?.outcome === 'pending') found.unsure.add(`crash ${app}`).add(`down ${app}`);
     else await this.#lookAtSlots(found, plan, await fabric.slotReports(app), open);
   }
@@ -221,7 +227,7 @@ export class Observer {
     for (const key of [crash, down])
       if (isStopped) ends.set(key, `${app} was stopped`);
       else if (isServing) ends.set(key, `${app} serves again`);
-      // Between two starts it is neither failing nor serving.
+      // Between two starts, an app is neither failing nor healthy.
       else unsure.add(key);
     if (isStopped || isServing) return;
     if (looping === undefined) {
@@ -240,7 +246,7 @@ export class Observer {
       });
       return;
     }
-    // It is the same trouble, with more to say.
+    // The crash incident replaces the "down" incident, with more detail.
     unsure.delete(down);
     ends.set(down, null);
     const { clock, instanceEvents } = this.#parts;
@@ -263,7 +269,10 @@ export class Observer {
     });
   }
 
-  /** Without the secrets of the app, which a program may have written into its log. */
+  /**
+   * Formats a failure reason with the app's secrets redacted, because the program may have logged
+   * them.
+   */
   async #reasonOf(
     app: string,
     reason: Pick<Reason, 'message' | 'logTail'>,
@@ -275,12 +284,12 @@ export class Observer {
       const values = Object.values(sealed).map((one) => secrets.open(one));
       return reasonText(reason, values, often);
     } catch {
-      // Their key is gone: what the program wrote may have any of them.
+      // Without the key, secrets cannot be redacted, so omit the program's output.
       return reasonText({ message: reason.message }, [], often);
     }
   }
 
-  /** Covers the jobs of this server. Histories are read again only if their folder has changed. */
+  /** Checks the jobs on this server. Histories are reread only if their directory has changed. */
   async #lookAtJobs(found: Found): Promise<void> {
     const { paths, tree } = this.#parts;
     const folder = statSync(paths.jobs, { throwIfNoEntry: false });
@@ -386,12 +395,14 @@ export class Observer {
     const { problem, validUntil, nextTryAt } = https.certificateOf(host);
     const why = problem === null ? '' : `: ${problem}`;
     const command = app === null ? 'mesh doctor' : `mesh status ${app}`;
-    // Machines order together, and fail together: it is told once where the one that tells sees it, too.
+    // Servers share certificate requests and so fail together. If the sending server sees the same
+    // failure, alert only once.
     const alike = https.orders?.alikeAt(host) ?? [];
     const isShared = alike.some((other) => teller === other || teller === this.#parts.machine);
     const about = { key, kind: 'certificate', app, command, isShared } as const;
     if (validUntil === null) {
-      // Without another try nobody has asked for one: such a host may be served without TLS.
+      // No scheduled retry means that no certificate was requested. Such a host may be served
+      // without TLS.
       if (nextTryAt === null) unsure.add(key);
       else troubles.push({ ...about, text: `There is no certificate for ${host}${why}` });
       return;
@@ -403,7 +414,7 @@ export class Observer {
       return void ends.set(key, `${host} has a certificate until ${validUntil.slice(0, 10)}`);
     troubles.push({
       ...about,
-      // Near its end it is told again.
+      // Alert again when the expiry is near.
       occurrence: isSoon ? 'soon' : 'renewal',
       text: `The certificate of ${host} ${endText(leftMs)} and was not renewed${why}`,
     });
@@ -414,14 +425,14 @@ export class Observer {
     const seen = new Set<string>();
     for (const folder of [home, data, instances, logs]) {
       const found = await this.#roomAt(folder);
-      // Nobody knows on which file system it is.
+      // The directory's file system is unknown, so leave all disk incidents unchanged.
       if (found === 'late') unsure.add('disk');
       if (found === undefined || found === 'late' || seen.has(found.path)) continue;
       const { path, room } = found;
       seen.add(path);
       const key = `disk ${path}`;
       const { blocks, bfree, bavail, bsize, files, ffree } = room;
-      // What only root may use is no room for most apps.
+      // Blocks reserved for root are not available to most apps.
       const totalBytes = (blocks - bfree + bavail) * bsize;
       const freeBytes = bavail * bsize;
       const isBelow = (
@@ -429,12 +440,12 @@ export class Observer {
         times: number,
       ): boolean =>
         freeBytes < Math.min(totalBytes * share, bytes) * times ||
-        // Some file systems have no number of files.
+        // Some file systems report no inode count.
         (files > 0 && ffree < files * share * times);
       const [full, again] = [`${key} full`, `The disk at ${path} has room again`];
       const isFull = isBelow(DISK_FULL, open.has(full) ? DISK_AGAIN : 1);
       const isLow = isBelow(DISK_LOW, open.has(key) || open.has(full) ? DISK_AGAIN : 1);
-      // One of them tells the end.
+      // Only one of the two incidents announces the recovery.
       ends.set(full, isLow || open.has(key) ? null : again);
       if (isFull) unsure.add(key);
       else ends.set(key, again);
@@ -454,7 +465,10 @@ export class Observer {
     }
   }
 
-  /** A file system in the network may not answer: it is asked again only after it has. */
+  /**
+   * Queries free space with a timeout. A network file system may hang, so it is not queried again
+   * until the last query returns.
+   */
   async #roomAt(folder: string): Promise<Room | undefined | 'late'> {
     if (this.#asked.has(folder)) return 'late';
     this.#asked.add(folder);
@@ -502,12 +516,12 @@ export class Observer {
 }
 
 interface Room {
-  /** The topmost folder of the file system, which is what people know it by. */
+  /** The mount point, by which users know the file system. */
   readonly path: string;
   readonly room: StatsFs;
 }
 
-/** Undefined where there is no such folder. */
+/** Returns the mount point and free space of a directory, or undefined if it does not exist. */
 async function roomAt(folder: string): Promise<Room | undefined> {
   try {
     const { dev } = await stat(folder);
@@ -520,7 +534,7 @@ async function roomAt(folder: string): Promise<Room | undefined> {
   }
 }
 
-/** ` By alice: 3f2a1bc Mend the cart.` */
+/** Formats an origin, for example ` By alice: 3f2a1bc Fix the cart.` */
 function originText(origin: Origin | undefined): string {
   const [by, commit] = [byText(origin), commitText(origin)];
   if (by === undefined && commit === undefined) return '';
@@ -535,17 +549,20 @@ const bytesText = (bytes: number): string =>
   bytes >= GIB ? `${(bytes / GIB).toFixed(1)} GiB` : `${Math.round(bytes / 1024 ** 2)} MiB`;
 
 const REASON_CHARS_MAX = 150;
-/** Shorter values, such as `1` or `true`, are in many words. */
+/** Shorter values, such as `1`, are not redacted because they occur in ordinary text. */
 const SECRET_CHARS_MIN = 4;
 
-/** How most runtimes and frameworks begin the line that says what is wrong. */
+/** Matches the start of an error line in most runtimes and frameworks. */
 const ERROR =
   /^(?:uncaught |unhandled |caused by: )?(?:[\w$.]*(?:error|exception)\b|panic\b|fatal\b|thread '.*' panicked|segmentation fault)/i;
-/** Lines around it that say nothing to who has not the program before him. */
+/** Matches stack frames and other lines that are useless without the source code. */
 const NOISE =
   /^(?:at |File "|\^+$|[{}\])]+;?$|Node\.js v|Traceback |goroutine |exit status |note: run with)/;
 
-/** The line of a log that says most of a failure; null where there is none. `secrets` are left out of it. */
+/**
+ * Picks the log line that best explains a failure, with `secrets` redacted. Returns null if there
+ * is none.
+ */
 export function telltaleLine(
   logTail: readonly string[] = [],
   secrets: readonly string[] = [],
@@ -562,7 +579,10 @@ export function telltaleLine(
   return oneLine(withoutPasswords(open), REASON_CHARS_MAX);
 }
 
-/** Why a program ended, in a line that may leave the machine: `its process exited with code 1 (Error: no database)`. */
+/**
+ * Explains why a program exited, in one line that is safe to send off the server: `its process
+ * exited with code 1 (Error: no database)`.
+ */
 export function reasonText(
   { message, logTail }: Pick<Reason, 'message' | 'logTail'>,
   secrets: readonly string[],

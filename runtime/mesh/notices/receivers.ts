@@ -1,4 +1,4 @@
-/** Who is told: what users type, what is kept of it, and what may be shown. */
+/** Alert channels: how they are parsed from user input, stored and displayed. */
 import { hostname } from 'node:os';
 import { isIP } from 'node:net';
 import { isName } from '../../../machines/kernel/ids.ts';
@@ -8,7 +8,7 @@ import type { Interest, TroubleKind } from './trouble-ledger.ts';
 export const RECEIVER_KINDS = ['slack', 'discord', 'ntfy', 'json', 'mail'] as const;
 export type ReceiverKind = (typeof RECEIVER_KINDS)[number];
 
-/** Where messages go; its parts are secrets. */
+/** The destination of a channel. Its fields are secret. */
 export type Target = WebhookTarget | MailTarget;
 
 export interface WebhookTarget {
@@ -22,52 +22,61 @@ export interface MailTarget {
   readonly from: string;
   readonly host: string;
   readonly port: number;
-  /** From the first byte on; else it begins with STARTTLS where the server has that. */
+  /** True for implicit TLS. Otherwise STARTTLS is used if the server offers it. */
   readonly isTls: boolean;
   readonly user?: string;
   readonly password?: string;
 }
 
-/** A receiver as it is kept. */
+/** An alert channel as it is stored. */
 export interface Receiver extends Interest {
   readonly kind: ReceiverKind;
-  /** Enough to tell it from others: its host, and the end of its address. */
+  /** The host and the last characters of the address: enough to tell channels apart. */
   readonly address: string;
-  /** The target as JSON, sealed with the key for secrets of the state folder. */
+  /** The target as JSON, encrypted with the state directory's secrets key. */
   readonly sealed: string;
 }
 
-/** What a mail server needs to be told. */
+/** The SMTP settings of an email channel. */
 interface SmtpRequest {
-  /** `HOST` or `HOST:PORT`, with `smtps://` in front for TLS from the first byte. Default: this machine, at port 25. */
+  /**
+   * `HOST` or `HOST:PORT`, prefixed with `smtps://` for implicit TLS. Default: localhost on port
+   * 25.
+   */
   readonly server?: string;
   readonly user?: string;
   readonly password?: string;
-  /** Default: `user` where that is an address, else `mesh@` and the name of this machine. */
+  /**
+   * The sender. Default: `user` if that is an email address, otherwise `mesh@` followed by this
+   * server's hostname.
+   */
   readonly from?: string;
 }
 
 export interface AddReceiverRequest {
-  /** Of a webhook, or a mail address. */
+  /** A webhook URL or an email address. */
   readonly address: string;
-  /** Default: its kind, with a number where that is taken. */
+  /** Default: the channel's kind, with a number appended if that name is taken. */
   readonly name?: string;
-  /** Default: seen from the address. */
+  /** Default: inferred from the address. */
   readonly kind?: ReceiverKind;
   readonly smtp?: SmtpRequest;
   readonly apps?: readonly string[];
   readonly only?: readonly TroubleKind[];
-  /** Adds it without a first message. Default false. */
+  /** Adds the channel without sending a test message. Default: false. */
   readonly isUntested?: boolean;
 }
 
-/** More is a mistake, and each costs a connection at the worst moment. */
+/**
+ * More channels are assumed to be a mistake. Each costs a connection just when the server is in
+ * trouble.
+ */
 export const RECEIVERS_MAX = 50;
 export const ADDRESS_CHARS_MAX = 2_000;
 
 const MAIL = /^[^\s@<>",;:()[\]\\]+@[^\s@<>",;:()[\]\\]+$/;
 const SERVER = /^(?:(smtps?:)\/\/)?(?:\[([\da-f:.]+)\]|([\w.-]+))(?::(\d{1,5}))?\/?$/i;
-/** TLS from the first byte (RFC 8314 §3.3). */
+/** The port for implicit TLS (RFC 8314 §3.3). */
 const TLS_PORT = 465;
 const SLACK_HOST = /^hooks\.slack(?:-gov)?\.com$/;
 const DISCORD_HOST = /^(?:[\w-]+\.)?discord(?:app)?\.com$/;
@@ -75,7 +84,10 @@ const DISCORD_HOST = /^(?:[\w-]+\.)?discord(?:app)?\.com$/;
 const invalid = (message: string, hint?: string): Error =>
   noticeError('MESH_ERR_NOTICE_INVALID', message, hint === undefined ? {} : { hint });
 
-/** MESH_ERR_NOTICE_INVALID says what is wrong with it; its text is never in a message. */
+/**
+ * Parses a channel's address. Throws MESH_ERR_NOTICE_INVALID, whose message never includes the
+ * secret address.
+ */
 export function targetOf({ address, kind, smtp }: AddReceiverRequest): Target {
   const given = address.trim();
   if (given === '')
@@ -136,11 +148,10 @@ function mailTarget(to: string, smtp: SmtpRequest = {}): MailTarget {
   };
 }
 
-/** Whether nothing leaves this machine. */
 export const isLoopback = (host: string): boolean =>
   host === 'localhost' || host === '::1' || (isIP(host) === 4 && host.startsWith('127.'));
 
-/** Where it listens. */
+/** The host and port to connect to. */
 export function placeOf(target: Target): { readonly host: string; readonly port: number } {
   if (target.kind === 'mail') return target;
   const { protocol, hostname: host, port } = new URL(target.url);
@@ -148,7 +159,10 @@ export function placeOf(target: Target): { readonly host: string; readonly port:
   return { host: host.replace(/^\[|\]$/g, ''), port: port === '' ? standard : Number(port) };
 }
 
-/** At most a fourth of what is secret, and four characters. */
+/**
+ * Formats an address for display. It reveals at most four characters of the secret part, and at
+ * most a quarter of it.
+ */
 export function shownAddress(target: Target): string {
   if (target.kind === 'mail') return `${target.to} by ${target.host}:${target.port}`;
   const { host, pathname, search } = new URL(target.url);
@@ -157,7 +171,7 @@ export function shownAddress(target: Target): string {
   return secret === '' ? host : `${host}/…${shown === 0 ? '' : secret.slice(-shown)}`;
 }
 
-/** A name that is free. MESH_ERR_NOTICE_INVALID. */
+/** Validates the requested channel name, or picks an unused one. Throws MESH_ERR_NOTICE_INVALID. */
 export function nameFor(
   { name }: Pick<AddReceiverRequest, 'name'>,
   { kind }: Target,

@@ -1,6 +1,7 @@
 /**
- * Where there are several machines: which of them tells what all see, and who is told. The list of receivers is a key in
- * etcd (`notices`), of which each machine keeps a copy; addresses are sealed with the key that all of them have.
+ * Alerts in a multi-server mesh: chooses the server that sends mesh-wide alerts, and shares the
+ * channel list. The list is stored in the etcd key `notices`, and each server keeps a copy.
+ * Addresses are encrypted with the key that all servers share.
  */
 import { readFileSync } from 'node:fs';
 import { z } from 'zod';
@@ -11,38 +12,47 @@ import { receiversSchema } from './notice-file.ts';
 import type { Receiver } from './receivers.ts';
 
 const KEY = 'notices';
-/** `version` counts the changes: what this machine has just written comes back to it a moment later. */
+/**
+ * `version` counts changes, so that a stale list is ignored until this server's own write comes
+ * back through the watch.
+ */
 const sharedSchema = z.object({ version: z.number(), receivers: receiversSchema });
-/** Others change the list as well, but hardly often. */
+/** Attempts at a conflicting write. Concurrent changes to the list are rare. */
 const TRIES = 5;
 const ANSWER_MS = 2_000;
-/** So long nobody tells what all see: contact is often back in seconds, and two would tell the same. */
+/**
+ * After quorum is lost, no server sends mesh-wide alerts for this long. Contact often returns
+ * within seconds, and two servers could otherwise send the same alert.
+ */
 const AWAY_MS = 30_000;
 
-/** What this machine knows of the others. */
+/** This server's view of the other servers. */
 export interface Contact {
-  /** Whether a majority of those that keep the plans answers. */
+  /** Whether etcd has a quorum. */
   readonly hasMajority: boolean;
   readonly silent: readonly string[];
-  /** This machine, and those that answer it. */
+  /** This server and the servers that it can reach. */
   readonly there: readonly string[];
-  /** The machine that tells what all see; null: not known now. */
+  /** The server that sends mesh-wide alerts, or null if that is currently unknown. */
   readonly teller: string | null;
 }
 
 export class SharedReceivers {
   readonly #parts: MeshParts;
-  /** Since when there is no majority, and the same machines answer. */
+  /** Since when quorum has been lost with the same set of reachable servers. */
   #awaySinceMs: number | undefined;
   #there = '';
-  /** Of the newest list that is known. */
+  /** The version of the newest known list. */
   #version = 0;
 
   constructor(parts: MeshParts) {
     this.#parts = parts;
   }
 
-  /** The leader tells, and without a majority the first of those that answer. */
+  /**
+   * The leader sends mesh-wide alerts. Without a quorum, the first reachable server by name sends
+   * them.
+   */
   async contact(): Promise<Contact> {
     const { machines, machine, clock } = this.#parts;
     if (machines === undefined)
@@ -62,7 +72,7 @@ export class SharedReceivers {
       ...others.filter((_, at) => answers[at] === true).map(({ name }) => name),
     ].toSorted();
     const [first = machine] = there;
-    // Where one of them is back, the majority is about to be.
+    // Restart the wait when the reachable set changes, because quorum may be about to return.
     if (this.#awaySinceMs === undefined || this.#there !== there.join())
       this.#awaySinceMs = clock.monotonicNow();
     this.#there = there.join();
@@ -75,12 +85,15 @@ export class SharedReceivers {
     try {
       return (await this.#parts.machines?.links.json<boolean>(machine, '/alive', call)) === true;
     } catch {
-      // That is the answer.
+      // Any failure means that the server is unreachable.
       return false;
     }
   }
 
-  /** The list of all machines: `own` where it is not known now, undefined where there is none yet. */
+  /**
+   * The shared channel list. Returns `own` if the list is currently unknown, and undefined if none
+   * has been stored yet.
+   */
   known(own: readonly Receiver[]): readonly Receiver[] | undefined {
     const { agreement } = this.#parts.machines ?? {};
     if (agreement === undefined || agreement.isAway) return own;
@@ -92,7 +105,10 @@ export class SharedReceivers {
     return receivers;
   }
 
-  /** Applies `work` to the list of all machines, or to `own` where there is none yet. MESH_ERR_FABRIC_UNAVAILABLE. */
+  /**
+   * Applies `work` to the shared list, or to `own` if none has been stored yet. Rejects with
+   * MESH_ERR_FABRIC_UNAVAILABLE.
+   */
   async change(
     own: readonly Receiver[],
     work: (before: readonly Receiver[]) => readonly Receiver[],

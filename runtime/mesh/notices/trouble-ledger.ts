@@ -1,10 +1,11 @@
 /**
- * What is wrong, since when, and who has been told of it: pure functions from one state to the next, which
- * is kept on disk. Whoever is to be told gets the difference between what has happened and what he knows, so nothing is
- * repeated after a restart, and nothing is lost while a message cannot be delivered.
+ * Pure state transitions for the incident ledger, which records each incident and which channels
+ * know about it. The ledger is stored on disk. A channel is sent the difference between what has
+ * happened and what it knows, so nothing is repeated after a restart and nothing is lost while
+ * delivery is failing.
  */
 
-/** What people can choose to be told of. */
+/** The alert kinds that a channel can subscribe to. */
 export const TROUBLE_KINDS = [
   'crash',
   'deployment',
@@ -14,69 +15,80 @@ export const TROUBLE_KINDS = [
   'machine',
   'notice',
   'backup',
-  // No trouble, and told only to who names it.
+  // Not a failure. Sent only to channels that subscribe to it explicitly.
   'deployed',
 ] as const;
 export type TroubleKind = (typeof TROUBLE_KINDS)[number];
 
-/** Something that is wrong now. */
+/** A problem found by a check. */
 export interface Problem {
-  /** The same for as long as it goes on, also after a restart of the runtime. */
+  /** Stable for as long as the problem lasts, even across runtime restarts. */
   readonly key: string;
   readonly kind: TroubleKind;
   readonly app: string | null;
-  /** Another one says that it has happened anew, such as by another deployment, and is told again. */
+  /**
+   * A changed value marks a new occurrence, such as another failed deployment, and triggers a new
+   * alert.
+   */
   readonly occurrence?: string;
-  /** One sentence with the reason. */
+  /** One sentence that includes the reason. */
   readonly text: string;
-  /** What to type next. */
+  /** The suggested next command. */
   readonly command: string;
-  /** Whether all machines of the mesh see it, so that one of them has to tell. */
+  /** True if every server sees the problem, so that only one of them should send the alert. */
   readonly isShared: boolean;
-  /** How long it has to go on before it is told. Default: that of its kind. */
+  /**
+   * How long the problem must last before an alert is sent. Default: the grace period of its kind.
+   */
   readonly graceMs?: number;
 }
 
-/** What was found at one look. */
+/** The results of one poll. */
 export interface Observation {
   readonly troubles: readonly Problem[];
-  /** Keys, and kinds, of which nothing can be said now: they stay as they were. */
+  /** Keys and kinds whose status is currently unknown. Their incidents stay unchanged. */
   readonly unsure: ReadonlySet<string>;
-  /** What to say of a trouble that is over, by key; null: nothing. Default: that it is over, and what it was. */
+  /**
+   * The recovery message for each key, or null to send none. Default: "Resolved:" followed by the
+   * problem's text.
+   */
   readonly ends: ReadonlyMap<string, string | null>;
 }
 
-/** What a receiver knows of an episode. */
+/** What a channel has been told about an incident. */
 type Told = 'begun' | 'ended';
 
-/** A trouble from its beginning to its end. */
+/** A problem tracked from its start to its resolution. */
 export interface Incident extends Problem {
   readonly id: string;
   readonly sinceMs: number;
-  /** When it was seen to be gone; it may come back. Null: it is there. */
+  /**
+   * When the problem was first seen to be gone, though it may still return. Null while it is
+   * present.
+   */
   readonly goneMs: number | null;
-  /** Null: it goes on. */
+  /** Null while the incident is open. */
   readonly endedMs: number | null;
-  /** What is said at its end; null: nothing. */
+  /** The recovery message, or null to send none. */
   readonly end: string | null;
-  /** By the name of the receiver. */
+  /** What has been sent, by channel name. */
   readonly told: Readonly<Record<string, Told>>;
-  /** The machine that has told its beginning, where all see it. */
+  /** For a mesh-wide incident, the server that sent the first alert. */
   readonly by?: string;
 }
 
-/** Who is told, and of what. */
+/** A channel's subscription. */
 export interface Interest {
   readonly name: string;
-  /** Only of these apps, and of what concerns no app. Default: all. */
+  /** Limits alerts to these apps and to incidents that concern no app. Default: all apps. */
   readonly apps?: readonly string[];
-  /** Default: all but `deployed`. */
+  /** The subscribed kinds. Default: all except `deployed`. */
   readonly only?: readonly TroubleKind[];
-  /** What was over before is no news. */
+  /** When the channel was added. Incidents resolved before then are not sent. */
   readonly addedMs: number;
 }
 
-/** An episode of which a receiver does not know that it has begun, or ended, or both. */
+/** A pending alert: the start of an incident, its resolution, or both. */
 export interface News {
   readonly episode: Incident;
   readonly what: 'begun' | 'ended' | 'both';
@@ -84,23 +96,27 @@ export interface News {
 
 const SECOND_MS = 1_000;
 
-/** How long a trouble is there before it is told: some go away by themselves. */
+/** How long a problem must last before an alert is sent, because some resolve by themselves. */
 const GRACE_MS: Readonly<Record<TroubleKind, number>> = {
   deployed: 0,
   backup: 0,
   crash: 0,
   deployment: 0,
   job: 0,
-  // The first order of a host may fail for what an earlier runtime left unfinished.
+  // A host's first certificate request may fail because of work that a previous runtime left
+  // unfinished.
   certificate: 60 * SECOND_MS,
   disk: 0,
-  // Machines are restarted.
+  // Allows for a reboot.
   machine: 30 * SECOND_MS,
-  // The network of all of them may be away for a moment.
+  // A brief network outage affects all channels at once.
   notice: 600 * SECOND_MS,
 };
 
-/** How long it has to stay away before its end is told: until then it is the same trouble. */
+/**
+ * How long a problem must stay away before it counts as resolved. If it returns sooner, it is the
+ * same incident.
+ */
 const CALM_MS: Readonly<Record<TroubleKind, number>> = {
   deployed: 0,
   backup: 0,
@@ -113,10 +129,12 @@ const CALM_MS: Readonly<Record<TroubleKind, number>> = {
   notice: 0,
 };
 
-/** More at once are one trouble with another cause; the first ones are told. */
+/**
+ * More simultaneous incidents almost certainly share one cause, so only the first ones are tracked.
+ */
 export const EPISODES_MAX = 500;
 
-/** Takes in what was found; the same array where nothing has changed. */
+/** Applies an observation to the ledger. Returns the same array if nothing changed. */
 export function noteTroubles(
   episodes: readonly Incident[],
   { troubles, unsure, ends }: Observation,
@@ -158,14 +176,17 @@ export function noteTroubles(
 const isDue = ({ kind, sinceMs, endedMs, graceMs }: Incident, nowMs: number): boolean =>
   (endedMs ?? nowMs) - sinceMs >= (graceMs ?? GRACE_MS[kind]);
 
-/** Whether it is there now, and has been for long enough to be told. */
+/** Whether the incident is currently active and past its grace period. */
 export const isThere = (episode: Incident, nowMs: number): boolean =>
   episode.kind !== 'deployed' &&
   episode.endedMs === null &&
   episode.goneMs === null &&
   isDue(episode, nowMs);
 
-/** Whether a receiver wants to be told of it. Nobody is told by himself that he cannot be told. */
+/**
+ * Whether a channel subscribes to a problem. A channel is never alerted about its own delivery
+ * failures.
+ */
 const concerns = (
   { apps, only, name }: Interest,
   { app, kind, key }: Pick<Problem, 'app' | 'kind' | 'key'>,
@@ -174,10 +195,10 @@ const concerns = (
   (only?.includes(kind) ?? kind !== 'deployed') &&
   key !== noticeKey(name);
 
-/** The trouble that a receiver cannot be told. */
+/** The incident key for a channel's delivery failures. */
 export const noticeKey = (receiver: string): string => `notice ${receiver}`;
 
-/** What a receiver does not know yet, in the order in which it has begun. */
+/** The pending alerts for a channel, in the order in which the incidents began. */
 export const newsFor = (
   interest: Interest,
   episodes: readonly Incident[],
@@ -190,10 +211,11 @@ export const newsFor = (
     if (episode.kind === 'deployed' && episode.sinceMs < interest.addedMs) return [];
     const known = told[interest.name];
     if (known === undefined) {
-      // It may be over: the next looks tell.
+      // The incident may be over. Wait for the next polls to decide.
       if (endedMs === null && goneMs !== null) return [];
       if (endedMs === null || end === null) return [{ episode, what: 'begun' }];
-      // What was late has arrived since; and who was silent for a moment, or only for a machine that was cut off, is no news.
+      // Skip these once resolved: delayed alerts have since arrived, and a server may have been
+      // unreachable only briefly or only from a server that was cut off.
       if (episode.kind === 'notice' || episode.kind === 'machine') return [];
       return [{ episode, what: 'both' }];
     }
@@ -202,7 +224,7 @@ export const newsFor = (
       : [];
   });
 
-/** The receivers know it now, from the machine `by`. */
+/** Records that the server `by` has sent these alerts to the named channels. */
 export function noteTold(
   episodes: readonly Incident[],
   news: readonly News[],
@@ -222,7 +244,10 @@ export function noteTold(
   });
 }
 
-/** Without what has ended and is no news to any of them; the same array where there is none. */
+/**
+ * Drops resolved incidents that have no pending alerts. Returns the same array if there are none to
+ * drop.
+ */
 export function withoutKnown(
   episodes: readonly Incident[],
   interests: readonly Interest[],
@@ -234,7 +259,7 @@ export function withoutKnown(
   return episodes.every(isKept) ? episodes : episodes.filter(isKept);
 }
 
-/** Forgets what one has been told who is gone: another one may take his name. */
+/** Forgets what a removed channel was sent, because a new channel may reuse its name. */
 export const withoutReceiver = (episodes: readonly Incident[], name: string): readonly Incident[] =>
   episodes.map((episode) => {
     const { [name]: _, ...told } = episode.told;

@@ -1,10 +1,10 @@
 /**
- * Messages to webhooks, each as its receiver documents them:
+ * Posts alerts to webhooks, in the format that each service documents:
  *
  *     slack    {"text"}, with &, < and > as entities; 429 with Retry-After; 4xx with a word such as `no_service`
- *     discord  {"content"} of at most 2,000 characters; 429 with `retry_after` in seconds; a 404 is for good
+ *     discord  {"content"} of at most 2,000 characters; 429 with `retry_after` in seconds; a 404 is permanent
  *     ntfy     {"topic","title","message"} to the root of the server, at most 4,096 bytes; 429
- *     json     all that is known, for programs
+ *     json     all fields, for programs
  */
 import { request as httpRequest, type IncomingMessage, type RequestOptions } from 'node:http';
 import { request as httpsRequest } from 'node:https';
@@ -15,23 +15,23 @@ import type { DeliveryFailure } from './delivery-pace.ts';
 import { linesWithin, type Message } from './message.ts';
 import type { WebhookTarget } from './receivers.ts';
 
-/** Receivers answer within a second or so. */
+/** Webhooks normally respond within about a second. */
 const WEBHOOK_TIMEOUT_MS = 10_000;
 const ANSWER_BYTES_MAX = 16 * 1024;
 
 const SLACK_CHARS_MAX = 4_000;
 const DISCORD_CHARS_MAX = 2_000;
 const NTFY_BYTES_MAX = 4_000;
-/** Message flag of Discord: no previews of links. */
+/** The Discord message flag that disables link previews. */
 const SUPPRESS_EMBEDS = 4;
 
 const inSlack = (text: string): string =>
   text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;');
-/** No markup, and no mention of anybody. */
+/** Escapes markup and mentions. */
 const inDiscord = (text: string): string => text.replace(/[\\*_~`|<>#@[\]]/g, String.raw`\$&`);
 const bytesOf = (text: string): number => Buffer.byteLength(text);
 
-/** Chats get the name of the machine in front: many people have several. */
+/** Prefixes chat messages with the server name, because many users run several servers. */
 const headed = ({ machine, lines }: Message): readonly string[] => [
   `[${machine}] ${lines[0] ?? ''}`,
   ...lines.slice(1),
@@ -42,7 +42,7 @@ interface Post {
   readonly body: unknown;
 }
 
-/** What is sent where; to no other host than that of the address. */
+/** Builds the request. The URL always has the same host as the configured address. */
 export function postOf({ kind, url }: WebhookTarget, message: Message): Post {
   const lines = headed(message);
   switch (kind) {
@@ -76,7 +76,7 @@ export function postOf({ kind, url }: WebhookTarget, message: Message): Post {
   }
 }
 
-/** Undefined: it was delivered. Never rejects. */
+/** Resolves to undefined if the message was delivered, or to the failure. Never rejects. */
 export async function postWebhook(
   target: WebhookTarget,
   message: Message,
@@ -124,7 +124,7 @@ function post(url: URL, text: string, signal: AbortSignal): Promise<IncomingMess
   });
 }
 
-/** Its beginning: the rest is of no use. */
+/** Reads only the start of the response body. */
 async function textOf(response: IncomingMessage): Promise<string> {
   const chunks: Buffer[] = [];
   let bytes = 0;
@@ -170,12 +170,12 @@ function answerIn(text: string): Answer {
   try {
     return (JSON.parse(text) as Answer | null) ?? {};
   } catch {
-    // Slack answers with a bare word, and proxies with a page.
+    // Slack responds with a bare word, and proxies with an HTML page.
     return {};
   }
 }
 
-/** What the receiver says of it in a few words; an answer can repeat the address, which is secret. */
+/** Extracts a short error text from a response, unless it repeats part of the secret URL. */
 function wordsIn(text: string, { url }: WebhookTarget): string {
   const { message, error } = answerIn(text);
   const found = [message, error, text].find((one) => typeof one === 'string') as string;
@@ -185,7 +185,10 @@ function wordsIn(text: string, { url }: WebhookTarget): string {
   return isShort && !secrets.some((secret) => words.includes(secret)) ? plainText(words) : '';
 }
 
-/** Seconds or a date (RFC 9110 §10.2.3); Discord is more exact in the body. */
+/**
+ * Parses Retry-After as seconds or a date (RFC 9110 §10.2.3). Discord gives a more precise value in
+ * the body.
+ */
 function pauseIn(header: string | undefined, text: string): number | undefined {
   const { retry_after: seconds } = answerIn(text);
   if (typeof seconds === 'number' && seconds > 0) return seconds * 1_000;
@@ -211,9 +214,9 @@ const REASONS: Readonly<Record<string, string>> = {
   ERR_TLS_CERT_ALTNAME_INVALID: 'its certificate is for another host',
 };
 
-/** In words, and without the address. */
+/** Describes a connection error in words, without the secret address. */
 export function connectionProblem(error: unknown, host: string): string {
-  // Where a name has several addresses, each has failed.
+  // An AggregateError means that every address of the host failed.
   const [first = error] = error instanceof AggregateError ? (error.errors as unknown[]) : [error];
   const code = codeOf(first) ?? codeOf(error) ?? '';
   const reason =
