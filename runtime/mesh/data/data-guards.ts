@@ -52,9 +52,9 @@ export async function refuseWithoutData(
   if (named !== dataName)
     throw dataError(
       'MESH_ERR_DATA_MISSING',
-      `${app} names the data ${dataName}, and the data of that app is called ${named}.`,
+      `${app} sets dataName to ${dataName}, but the volume of that app is named ${named}.`,
       {
-        hint: `Say "dataName": "${named}" in mesh.json.`,
+        hint: `Set "dataName": "${named}" in mesh.json.`,
       },
     );
   const homes = await fabric.dataHomes();
@@ -63,23 +63,23 @@ export async function refuseWithoutData(
   const isKeeping = !plan || (before && manifestFor(app, before, plan.ties).data) === true;
   const had = isKeeping ? homes.find((one) => one.app === dataNameOf(plan ?? { app })) : undefined;
   const home = homes.find((one) => one.app === dataName);
-  if (home?.machine === REMOVED_MACHINE) throw missingData(dataName, 'its machine was removed');
+  if (home?.machine === REMOVED_MACHINE) throw missingData(dataName, 'its server was removed');
   if (data === true && home?.machine === machine) checkData(paths, dataName);
   if (had === undefined || data === false || (data === true && had === home)) return;
   if (data === true)
     throw dataError(
       'MESH_ERR_DATA_MISSING',
-      `${app} keeps the data ${had.app}, and this version would start with the data ${dataName}.`,
+      `${app} uses the volume ${had.app}, but this version would start with the volume ${dataName}.`,
       {
-        hint: `Say "dataName": "${had.app}" in mesh.json. To change it: mesh data export ${app}, mesh rm ${app}${had.app === app ? ' --data' : ''}, and deploy it again.`,
+        hint: `Set "dataName": "${had.app}" in mesh.json. To switch volumes: mesh data export ${app}, mesh rm ${app}${had.app === app ? ' --data' : ''}, then deploy again.`,
         details: { app },
       },
     );
   throw dataError(
     'MESH_ERR_DATA_MISSING',
-    `${app} keeps data, and this version would start without it: its mesh.json lacks "data": true.`,
+    `${app} has a persistent volume, but this version would start without it: its mesh.json lacks "data": true.`,
     {
-      hint: 'Add "data": true to mesh.json. If it needs the data no more, say "data": false; the folder stays.',
+      hint: 'Add "data": true to mesh.json. If the app no longer needs the data, set "data": false; the volume is not deleted.',
       details: { app },
     },
   );
@@ -97,10 +97,10 @@ export async function whyDataIsAway(
   if (home === undefined) return undefined;
   const { machine, next } = home;
   if (machine === REMOVED_MACHINE)
-    return `Its data was on a machine that was removed. ${missingDataHint(app)}`;
+    return `Its data was on a server that was removed. ${missingDataHint(app)}`;
   const hasNodes = (await fabric.nodes()).some((node) => node.machine === machine);
   if (machine !== here && (!hasNodes || machines?.isSilent(machine) === true))
-    return `Its data is on ${machine}, which is silent. Start that machine; if it is gone for good: mesh node rm ${machine}, then mesh restore --app ${app}.`;
+    return `Its data is on ${machine}, which is unreachable. Start that server. If it is permanently gone, run: mesh node rm ${machine}, then mesh restore --app ${app}.`;
   return next === null ? undefined : `Its data is being moved from ${machine} to ${next}.`;
 }
 
@@ -126,7 +126,7 @@ export async function rescueDatabases(
       });
       return said.map((one) => `On ${machine}: ${one}`);
     } catch (error) {
-      ports.warn(`looking for databases beside the program of ${app}`, error);
+      ports.warn(`checking ${app} for databases outside its volume`, error);
       return [];
     }
   });
@@ -142,12 +142,12 @@ export async function rescueHere(mesh: MeshParts, app: string): Promise<string[]
     const found = role === 'active' ? await writtenDatabases(own, join(folder, APP_FOLDER)) : [];
     if (found.length === 0 || (await manifestOf(mesh, digest))?.data === false) continue;
     const saved = await rescue(mesh, { app, instance }, own, found).then(
-      (file) => `A copy is in ${file}; \`mesh data import\` takes it.`,
-      (error: unknown) => `No copy could be made: ${(error as Error).message}.`,
+      (file) => `A copy was saved to ${file}; restore it with \`mesh data import\`.`,
+      (error: unknown) => `Saving a copy failed: ${(error as Error).message}.`,
     );
     warnings.push(
-      `${app} wrote ${found.join(', ')} beside its program, which goes with the instance. ${saved} ` +
-        `To keep it, say in mesh.json: "data": true, "keep": ${JSON.stringify(found)}`,
+      `${app} wrote ${found.join(', ')} to its program directory, which is deleted with the instance. ${saved} ` +
+        `To persist it, set in mesh.json: "data": true, "keep": ${JSON.stringify(found)}`,
     );
   }
   return warnings;

@@ -97,7 +97,10 @@ export class DataMoves {
     const users = await usersOf(fabric, app);
     const running = (await fabric.instances()).filter((one) => users.includes(one.app));
     if (home?.machine !== this.#mesh.machine || home.next !== machine || running.length > 0)
-      throw machineError('MESH_ERR_MACHINE_DATA', `The data of ${app} is not to go to ${machine}.`);
+      throw machineError(
+        'MESH_ERR_MACHINE_DATA',
+        `The data of ${app} is not ready to be moved to ${machine}.`,
+      );
     // A move stops every process that uses the data, and no run starts until the move is over.
     if ((await Promise.all(users.map((user) => jobRuns.end(user)))).includes(false))
       throw machineError('MESH_ERR_MACHINE_DATA', `A job still uses the data of ${app}.`);
@@ -110,7 +113,7 @@ export class DataMoves {
   async #forget(machine: string, app: string): Promise<object> {
     const home = await this.#homeOf(app);
     if (home?.machine !== machine || home.next !== null)
-      throw machineError('MESH_ERR_MACHINE_DATA', `${machine} does not keep the data of ${app}.`);
+      throw machineError('MESH_ERR_MACHINE_DATA', `${machine} does not store the data of ${app}.`);
     await removeData(this.#mesh.paths, app);
     return {};
   }

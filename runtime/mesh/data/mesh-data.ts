@@ -42,6 +42,6 @@ export function meshData(mesh: MeshParts): MeshData {
       ...(moves && { data: moves.route }),
     },
     open: () =>
-      data.open().catch((error: unknown) => mesh.ports.warn('looking at the data of apps', error)),
+      data.open().catch((error: unknown) => mesh.ports.warn('checking app volumes', error)),
   };
 }

@@ -52,8 +52,8 @@ export class Restic {
     if (missing.length > 0 || unknown !== undefined)
       throw dataError(
         'MESH_ERR_BACKUP_REFUSED',
-        `${this.target} ${unknown === undefined ? `needs ${missing.join(' and ')}` : `does not take ${unknown}`}.`,
-        { hint: `Give these lines on stdin: ${needed.map((name) => `${name}=…`).join(', ')}.` },
+        `${this.target} ${unknown === undefined ? `needs ${missing.join(' and ')}` : `does not accept ${unknown}`}.`,
+        { hint: `Pass these lines on stdin: ${needed.map((name) => `${name}=…`).join(', ')}.` },
       );
     const inherited = Object.entries(process.env).filter(([name]) => INHERITED.test(name));
     this.#env = { ...Object.fromEntries(inherited), ...variables, RESTIC_REPOSITORY: target };
@@ -80,7 +80,7 @@ export class Restic {
         'MESH_ERR_BACKUP_TARGET',
         `A backup in ${this.target} is damaged: ${damaged[0]}.`,
         {
-          hint: 'Remove its file from the folder `snapshots` of the target to use the others.',
+          hint: "Remove its file from the target's `snapshots` directory to use the other backups.",
         },
       );
     const found = JSON.parse(stdout) as { short_id: string; time: string; tags: string[] }[] | null;
@@ -149,7 +149,7 @@ export class Restic {
   /** Restores the whole backup, or only the given paths, and verifies each file. */
   async restore(id: string, folder: string, only: readonly string[] = []): Promise<void> {
     const args = ['restore', id, '--no-lock', '--verify', `--target=${folder}`];
-    await this.#run(`Reading the backup ${id} of`, [
+    await this.#run(`Reading the backup ${id} from`, [
       ...args,
       ...only.map((path) => `--include=${path}`),
     ]);
@@ -180,13 +180,9 @@ export class Restic {
     const { failed, cause, timedOut, isCanceled, stdout, stderr } = await running;
     if (!failed && !running.nodeChildProcess.killed) return { stdout, stderr };
     if (codeOf(cause) === 'ENOENT')
-      throw dataError(
-        'MESH_ERR_BACKUP_TARGET',
-        'Backups need the program restic, which is not installed.',
-        {
-          hint: 'Install it: apt-get install restic',
-        },
-      );
+      throw dataError('MESH_ERR_BACKUP_TARGET', 'Backups require restic, which is not installed.', {
+        hint: 'Install it: apt-get install restic',
+      });
     const lines =
       stderr
         .split(/\nIs there a repository|\ngithub\.com/)[0]
@@ -199,7 +195,7 @@ export class Restic {
           .replace(/^Fatal: /, '')
           .trim(),
       );
-    if (timedOut) said.unshift('it does not answer');
+    if (timedOut) said.unshift('the target did not respond');
     const why = isCanceled ? 'it was interrupted' : said.join('; ');
     const hint = HINTS.find(([pattern]) => pattern.test(stderr))?.[1];
     throw dataError(
@@ -211,14 +207,14 @@ export class Restic {
 }
 
 const HINTS: readonly (readonly [said: RegExp, hint: string])[] = [
-  [/wrong password/, 'Give the passphrase with which the first backup was made there.'],
-  [/no space left/, 'Make room on that disk, and repeat it.'],
+  [/wrong password/, 'Use the passphrase of the first backup made to this target.'],
+  [/no space left/, 'Free up space on that disk and try again.'],
   [
     /Host key|Permission denied \(/,
-    'Let the user of the mesh log in there by `ssh` without a question.',
+    'Make sure that the system user of the mesh can `ssh` to the target without a prompt.',
   ],
   [
     /contains errors|There were \d+ errors|ciphertext|Load\(<(?:data|index)/,
-    'The target is damaged. Restore an earlier backup of `mesh backup ls` by --id; make new ones in another place.',
+    'The target is damaged. Restore an earlier backup with --id (see `mesh backup ls`), and use another target for new backups.',
   ],
 ];

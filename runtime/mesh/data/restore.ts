@@ -66,7 +66,7 @@ export async function findBackup(
   if (found.format <= FORMATS.format && found.fabric <= FORMATS.fabric) return found;
   throw refused(
     `The backup ${found.id} was made by a newer release, ${found.release}.`,
-    'Install that release or a later one, and repeat it.',
+    'Install that release or a later one, and try again.',
   );
 }
 
@@ -82,12 +82,12 @@ export async function assertEmpty(paths: HomePaths): Promise<void> {
   if (apps.size > 0)
     throw refused(
       `The mesh in ${paths.home} is not empty: it has ${[...apps].join(', ')}.`,
-      'Bring back the data of one app by --app APP, or restore all into another state folder (--home).',
+      "Restore a single app's data with --app APP, or restore everything into another state directory (--home).",
     );
   if (existsSync(paths.machine))
     throw refused(
-      `${paths.home} belongs to a mesh of several machines.`,
-      'Restore into an empty state folder, start it by `mesh up --address ADDRESS`, and let the others join.',
+      `${paths.home} belongs to a multi-server mesh.`,
+      'Restore into an empty state directory, start it with `mesh up --address ADDRESS`, and then join the other servers.',
     );
 }
 
@@ -100,16 +100,16 @@ export async function withAppData<Result>(
   const { id, mesh } = source.backup;
   if (mesh !== meshIdOf(homePaths(source.home)))
     throw refused(
-      `The backup ${id} is of another mesh.`,
-      'Restore it into an empty state folder (--home), and take the data from there by `mesh data export`.',
+      `The backup ${id} belongs to another mesh.`,
+      'Restore it into an empty state directory (--home), and export the data from there with `mesh data export`.',
     );
   return withStaging(source, (folder, restic) =>
     replace(async (to, name) => {
       await restic.restore(id, folder, [`/data/${name}`]);
       if (!existsSync(join(folder, 'data', name)))
         throw refused(
-          `The backup ${id} has no data of ${app}.`,
-          'Choose another one of `mesh backup ls` by --id.',
+          `The backup ${id} contains no data for ${app}.`,
+          'Choose another backup with --id (see `mesh backup ls`).',
         );
       await rename(join(folder, 'data', name), to);
     }),
@@ -136,7 +136,8 @@ async function withStaging<Result>(
 ): Promise<Result> {
   const paths = homePaths(home);
   const lock = tryLock(join(home, 'restore.lock'));
-  if (lock === undefined) throw refused('Another restore is under way.', 'Wait for its end.');
+  if (lock === undefined)
+    throw refused('Another restore is in progress.', 'Wait for it to finish.');
   const folder = stagingIn(paths);
   try {
     renewDataFolder(paths);
@@ -156,7 +157,7 @@ async function installBackup(
   const [paths, saved] = [homePaths(home), homePaths(join(folder, 'state'))];
   const settings = readBackupSettings(saved.home);
   if (settings === undefined || !existsSync(saved.fabric) || !existsSync(join(folder, 'data')))
-    throw dataError('MESH_ERR_BACKUP_REFUSED', `The backup ${id} is not complete.`);
+    throw dataError('MESH_ERR_BACKUP_REFUSED', `The backup ${id} is incomplete.`);
   const { apps } = lonelyState(saved.fabric, systemClock);
   const sealed = await createSecrets(saved.secrets).seal(JSON.stringify(access));
   // Disable the schedule, or the backups of a trial restore would be mistaken for those of the
@@ -187,8 +188,8 @@ async function restartMesh(paths: HomePaths, upgrade: UpgradeRequest): Promise<r
   const { pid } = await control.upgrade(upgrade).catch(async (cause: unknown) => {
     await rename(restoredIn(paths), stagingIn(paths));
     throw refused(
-      `The mesh that runs here cannot start anew: ${errorMessage(cause)}`,
-      'Stop it, and repeat the restore.',
+      `The running mesh could not be restarted: ${errorMessage(cause)}`,
+      'Stop the mesh and run the restore again.',
     );
   });
   const deadlineMs = systemClock.monotonicNow() + START_TIMEOUT_MS;
@@ -206,7 +207,7 @@ async function restartMesh(paths: HomePaths, upgrade: UpgradeRequest): Promise<r
         'MESH_ERR_CLI_TIMED_OUT',
         'The mesh did not start after the restore.',
         {
-          hint: 'Read its log, then start it: mesh up',
+          hint: 'Check its log, then start it with: mesh up',
         },
       );
   }

@@ -30,7 +30,7 @@ async function open(
   path: string,
   call: MachineCall,
 ): Promise<IncomingMessage> {
-  const silent = machineError('MESH_ERR_MACHINE_SILENT', `${machine} does not answer.`);
+  const silent = machineError('MESH_ERR_MACHINE_SILENT', `${machine} is unreachable.`);
   if (machines === undefined) throw silent;
   const answer = await machines.links.call(machine, path, {
     timeoutMs: ANSWER_TIMEOUT_MS,
@@ -44,10 +44,14 @@ const brokenOff =
   (machine: string) =>
   (cause: unknown): never => {
     if (codeOf(cause) !== 'ECONNRESET') throw cause;
-    throw machineError('MESH_ERR_MACHINE_SILENT', `The answer of ${machine} broke off.`, {
-      cause,
-      hint: `Repeat it. The log of the mesh on ${machine} may say why.`,
-    });
+    throw machineError(
+      'MESH_ERR_MACHINE_SILENT',
+      `The connection to ${machine} was closed before the response was complete.`,
+      {
+        cause,
+        hint: `Try again. The mesh log on ${machine} may show the cause.`,
+      },
+    );
   };
 
 /**
@@ -123,7 +127,7 @@ export async function fetchFolder(
   await Promise.all([received, tar]);
   if (hash.digest('hex') !== answer.trailers[CHECKSUM])
     throw machineError('MESH_ERR_MACHINE_DATA', `The data from ${machine} arrived incomplete.`, {
-      hint: 'Repeat it.',
+      hint: 'Try again.',
     });
 }
 

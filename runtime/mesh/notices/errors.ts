@@ -5,23 +5,22 @@ export const NOTICE_ERRORS = {
   MESH_ERR_NOTICE_INVALID: {
     hint: 'See `mesh help notify add`.',
     explain:
-      'Where notices are to go could not be used: it is neither the address of a webhook (https://…) nor a mail ' +
-      'address, its kind is not known, its name is taken, or it is to be told of something that does not exist. ' +
-      'Nothing was added.',
+      'The alert channel is invalid: the address is neither a webhook URL (https://…) nor an email address, the kind ' +
+      'is unknown, the name is taken, or a filter refers to something that does not exist. Nothing was added.',
   },
   MESH_ERR_NOTICE_UNDELIVERED: {
     retryable: true,
-    hint: 'Correct what the message names, then try again.',
+    hint: 'Fix the problem named in the message, then try again.',
     explain:
-      'A message to a receiver of notices could not be delivered: the server was not found or did not answer, its ' +
-      'certificate is not trusted, or it refused the message, the address or the password. `mesh notify add` sends ' +
-      'a first message and adds nothing where that fails; --untested leaves it out.',
+      'A message to an alert channel could not be delivered: the server was not found or did not respond, its ' +
+      'certificate is not trusted, or it rejected the message, the address or the password. `mesh notify add` sends ' +
+      'a test message and does not add the channel if that fails; --untested skips the test.',
   },
   MESH_ERR_NOTICE_UNKNOWN: {
-    hint: 'List them with `mesh notify ls`.',
+    hint: 'List the alert channels with `mesh notify ls`.',
     explain:
-      'Nobody of that name is told of failures. He may have been removed, also on another machine of the mesh. Names ' +
-      'are given by `mesh notify add`, by default after the kind of the receiver.',
+      'There is no alert channel with that name. It may have been removed, possibly from another server of the mesh. ' +
+      '`mesh notify add` assigns the names; by default a channel is named after its kind.',
   },
 } as const satisfies ErrorTable;
 

@@ -41,7 +41,7 @@ export async function sendMail(
   const ended = Promise.withResolvers<never>();
   const end = (): void => {
     transport.close();
-    ended.reject(Object.assign(new Error('no answer in time'), { code: 'ETIMEDOUT' }));
+    ended.reject(Object.assign(new Error('timed out'), { code: 'ETIMEDOUT' }));
   };
   late.addEventListener('abort', end);
   try {
@@ -79,12 +79,17 @@ function failureOf(error: unknown, { host, port, user, to }: MailTarget): Delive
   // 4yz replies are transient and 5yz replies are permanent (RFC 5321 §4.2.1).
   const isRefused = responseCode !== undefined && responseCode >= 500;
   if (code === 'EAUTH')
-    return { problem: `${where} refuses the user ${user} or the password${said}`, isRefused: true };
-  if (code === 'EENVELOPE') return { problem: `${where} refuses mail to ${to}${said}`, isRefused };
-  if (responseCode !== undefined) return { problem: `${where} refuses the mail${said}`, isRefused };
+    return {
+      problem: `${where} rejected the user ${user} or the password${said}`,
+      isRefused: true,
+    };
+  if (code === 'EENVELOPE')
+    return { problem: `${where} rejected email to ${to}${said}`, isRefused };
+  if (responseCode !== undefined)
+    return { problem: `${where} rejected the email${said}`, isRefused };
   if (code === 'ETLS' || code === 'EREQUIRETLS')
     return {
-      problem: `${where} offers no TLS, without which no password is sent`,
+      problem: `${where} does not offer TLS, which is required to send a password`,
       isRefused: true,
     };
   // nodemailer sets its own error code, and mentions the system's only in the message.

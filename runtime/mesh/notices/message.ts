@@ -82,7 +82,7 @@ function lineOf({ episode, what }: News, nowMs: number): string {
   const begun = sentence(oneLine(text));
   if (episode.kind === 'deployed') return begun;
   if (what === 'both')
-    return `${begun} That was at ${clockTime(sinceMs)}, for ${span((endedMs ?? nowMs) - sinceMs)}. ${sentence(oneLine(end ?? ''))}`;
+    return `${begun} This began at ${clockTime(sinceMs)} and lasted ${span((endedMs ?? nowMs) - sinceMs)}. ${sentence(oneLine(end ?? ''))}`;
   const since = nowMs - sinceMs > LATE_MS ? ` Since ${clockTime(sinceMs)}.` : '';
   return `${begun}${since} See: ${command}`;
 }
@@ -136,12 +136,15 @@ export function testMessage(
   nowMs: number,
   where = machine,
 ): Message {
-  const here = `You will be told here when something fails on ${where}, and when it is over.`;
+  const here = `This channel will receive an alert when something fails on ${where}, and when it recovers.`;
   const { lines, items } = messageOf(news, machine, nowMs);
   return {
     machine,
-    title: 'Notices arrive',
-    lines: [news.length === 0 ? `${here} Nothing fails now.` : `${here} Now:`, ...lines],
+    title: 'Test alert',
+    lines: [
+      news.length === 0 ? `${here} There are no open incidents.` : `${here} Open incidents:`,
+      ...lines,
+    ],
     isGood: true,
     isTest: true,
     items,
@@ -166,5 +169,5 @@ export function linesWithin(
     ].join('\n');
     if (sizeOf(text) <= max) return text;
   }
-  return `${lines.length} notices. See: mesh notify ls`;
+  return `${lines.length} alerts. See: mesh notify ls`;
 }

@@ -90,7 +90,7 @@ export const NOTICE_OPERATIONS = {
           })
           .optional(),
         apps: z
-          .array(z.string().refine(isName, 'is no name of an app'))
+          .array(z.string().refine(isName, 'is not a valid app name'))
           .min(1)
           .max(1_000)
           .optional(),

@@ -89,7 +89,10 @@ export function readNotices(
   } catch (error) {
     const aside = `${path}.unreadable`;
     renameSync(path, aside);
-    warn(`${path} cannot be read and is now ${aside}; nobody is told of failures`, error);
+    warn(
+      `${path} is unreadable and was moved to ${aside}; no alerts are sent until channels are added again`,
+      error,
+    );
     return NOTHING_NOTED;
   }
 }

@@ -64,7 +64,7 @@ const REACH_MS = 10_000;
 const STOP_MS = 2_000;
 
 const OTHER_KEY: DeliveryFailure = {
-  problem: 'its address was sealed with another key: remove it, and add it again',
+  problem: 'its address was encrypted with a different key; remove the channel and add it again',
   isRefused: true,
 };
 
@@ -127,7 +127,9 @@ export class Notices implements NoticeControl {
     this.#sender = contact.teller;
     this.#there = contact.there;
     // The channels that are already known must still get their alerts.
-    await this.#followReceivers().catch((error: unknown) => this.#warnOnce('who is told', error));
+    await this.#followReceivers().catch((error: unknown) =>
+      this.#warnOnce('reading the alert channels', error),
+    );
     const open = this.#state.episodes.filter(({ endedMs }) => endedMs === null);
     const keys = new Set(open.map(({ key }) => key));
     const withDeployed = this.#state.receivers.some(({ only }) => only?.includes('deployed'));
@@ -176,7 +178,7 @@ export class Notices implements NoticeControl {
     const { receivers, paces } = this.#state;
     const failing = receivers.flatMap((one) => troubleOf(one, paces[one.name]) ?? []);
     const arriving = receivers.map(
-      ({ name }) => [noticeKey(name), `Notices to ${name} arrive again`] as const,
+      ({ name }) => [noticeKey(name), `Alerts to ${name} are being delivered again`] as const,
     );
     const all = {
       troubles: [...troubles, ...failing].map((one) => ({ ...one, text: oneLine(one.text) })),
@@ -253,12 +255,13 @@ export class Notices implements NoticeControl {
     if (failure !== undefined && this.#ending.signal.aborted) return;
     const before = this.#state.paces[name] ?? NEW_PACE;
     if (failure === undefined) {
-      if (before.problem !== null) warn(`notices to ${name} (${address})`, 'They arrive again.');
+      if (before.problem !== null)
+        warn(`alerts to ${name} (${address})`, 'Delivery has recovered.');
       this.#setPace(name, delivered(before, clock.now()));
       this.#setEpisodes(noteTold(this.#state.episodes, news, [name], this.#parts.machine));
     } else {
       if (before.problem !== failure.problem)
-        warn(`notices to ${name} (${address})`, failure.problem);
+        warn(`alerts to ${name} (${address})`, failure.problem);
       this.#setPace(name, undelivered(before, failure, clock.now(), random.fraction()));
     }
     await this.#keep();
@@ -315,7 +318,7 @@ export class Notices implements NoticeControl {
         this.#kept = state;
         this.#isDiskFailing = false;
       } catch (error) {
-        if (!this.#isDiskFailing) this.#parts.ports.warn('keeping who was told of what', error);
+        if (!this.#isDiskFailing) this.#parts.ports.warn('saving the alert state', error);
         this.#isDiskFailing = true;
       }
     };
@@ -330,7 +333,7 @@ export class Notices implements NoticeControl {
     const problemOf = (name: string): Pick<ReceiverView, 'problem' | 'failingSince'> | undefined =>
       others.flatMap(([other, { receivers }]) => {
         const found = receivers.find((one) => one.name === name && one.problem !== null);
-        return found ? [{ ...found, problem: `${other} says: ${found.problem}` }] : [];
+        return found ? [{ ...found, problem: `${other} reports: ${found.problem}` }] : [];
       })[0];
     const of = (name: string, { troubles }: NoticesView): readonly TroubleView[] =>
       troubles
@@ -405,8 +408,8 @@ export class Notices implements NoticeControl {
       const known = await fabric.apps();
       const unknown = apps?.find((app) => !known.includes(app));
       if (unknown !== undefined)
-        throw noticeError('MESH_ERR_NOTICE_INVALID', `There is no app ${unknown}.`, {
-          hint: 'Deploy it first. `mesh status` lists all.',
+        throw noticeError('MESH_ERR_NOTICE_INVALID', `There is no app named ${unknown}.`, {
+          hint: 'Deploy it first. `mesh status` lists all apps.',
         });
       const same = this.#state.receivers.find(
         (one) =>
@@ -414,9 +417,13 @@ export class Notices implements NoticeControl {
           isDeepStrictEqual([one.apps, one.only], [apps, only]),
       );
       if (same !== undefined)
-        throw noticeError('MESH_ERR_NOTICE_INVALID', `${same.name} has that address already.`, {
-          hint: `Try it with \`mesh notify test ${same.name}\`, or remove it first: mesh notify rm ${same.name}`,
-        });
+        throw noticeError(
+          'MESH_ERR_NOTICE_INVALID',
+          `The alert channel ${same.name} already has that address.`,
+          {
+            hint: `Test it with \`mesh notify test ${same.name}\`, or remove it first: mesh notify rm ${same.name}`,
+          },
+        );
       const receiver: Receiver = {
         name,
         kind: target.kind,
@@ -486,15 +493,15 @@ export class Notices implements NoticeControl {
     if (this.#kept.receivers === this.#state.receivers || this.#parts.machines !== undefined)
       return;
     this.#state = { ...this.#state, receivers: before };
-    throw noticeError('MESH_ERR_NOTICE_INVALID', `${what}: the state folder cannot be written.`, {
-      hint: 'Look at the log of the mesh, and at the disk: df -h',
+    throw noticeError('MESH_ERR_NOTICE_INVALID', `${what}: the state directory is not writable.`, {
+      hint: 'Check the mesh log and the free disk space: df -h',
     });
   }
 
   #find(name: string): Receiver {
     const found = this.#state.receivers.find((one) => one.name === name);
     if (found) return found;
-    throw noticeError('MESH_ERR_NOTICE_UNKNOWN', `Nobody named ${name} is told of failures.`);
+    throw noticeError('MESH_ERR_NOTICE_UNKNOWN', `There is no alert channel named ${name}.`);
   }
 
   /** Sends a test message that lists the open incidents, and resolves to the alerts it included. */
@@ -503,7 +510,7 @@ export class Notices implements NoticeControl {
     const open = this.#state.episodes.filter((one) => isThere(one, nowMs));
     const untold = open.map((episode) => ({ ...episode, told: {} }));
     const news = newsFor(receiver, untold, nowMs);
-    const where = this.#parts.machines && 'any machine of the mesh';
+    const where = this.#parts.machines && 'any server of the mesh';
     const message = testMessage(news, this.#machine, nowMs, where);
     const failure = await this.#deliver(receiver, message);
     if (failure === undefined) return news;
@@ -530,7 +537,7 @@ function troubleOf({ name, address }: Receiver, pace: RetryState | undefined): P
     key: noticeKey(name),
     kind: 'notice',
     app: null,
-    text: `Notices to ${name} (${address}) are not delivered: ${pace.problem}`,
+    text: `Alerts to ${name} (${address}) are not being delivered: ${pace.problem}`,
     command: 'mesh notify ls',
     isShared: false,
   };

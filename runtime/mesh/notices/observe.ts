@@ -131,7 +131,7 @@ export class Observer {
       this.#warned.delete(name);
     } catch (error) {
       if (this.#warned.get(name) !== String(error))
-        this.#parts.ports.warn(`looking for troubles (${name})`, error);
+        this.#parts.ports.warn(`checking for incidents (${name})`, error);
       this.#warned.set(name, String(error));
       markUnsure();
     }
@@ -201,7 +201,8 @@ export class Observer {
       return;
     }
     const why = reason === null ? '' : `: ${await this.#reasonOf(app, reason)}`;
-    const rest = outcome === 'reverted' ? 'The version before goes on.' : `${app} does not run.`;
+    const rest =
+      outcome === 'reverted' ? 'The previous version is still running.' : `${app} is not running.`;
     troubles.push({
       key,
       kind: 'deployment',
@@ -226,7 +227,7 @@ export class Observer {
     const isServing = states.size === 1 && states.has('serving');
     for (const key of [crash, down])
       if (isStopped) ends.set(key, `${app} was stopped`);
-      else if (isServing) ends.set(key, `${app} serves again`);
+      else if (isServing) ends.set(key, `${app} is healthy again`);
       // Between two starts, an app is neither failing nor healthy.
       else unsure.add(key);
     if (isStopped || isServing) return;
@@ -239,7 +240,7 @@ export class Observer {
         key: down,
         kind: 'crash',
         app,
-        text: `${app} does not run${why === null ? '' : `: ${why}`}`,
+        text: `${app} is not running${why === null ? '' : `: ${why}`}`,
         command: `mesh status ${app}`,
         isShared: true,
         graceMs: DOWN_MS,
@@ -257,13 +258,13 @@ export class Observer {
     const often =
       first && last && crashes.length > 1
         ? `, ${crashes.length} times in ${span(last.atMs - first.atMs)}`
-        : ' again and again';
-    const reason = last?.reason ?? looping.reason ?? { message: 'The process ended.' };
+        : ' repeatedly';
+    const reason = last?.reason ?? looping.reason ?? { message: 'The process exited.' };
     troubles.push({
       key: crash,
       kind: 'crash',
       app,
-      text: `${app} fails: ${await this.#reasonOf(app, reason, often)}`,
+      text: `${app} keeps crashing: ${await this.#reasonOf(app, reason, often)}`,
       command: `mesh logs ${app}`,
       isShared: true,
     });
@@ -328,7 +329,7 @@ export class Observer {
     const key = `job ${app}`;
     if (run.endedAt === null) return void unsure.add(key);
     const message = failureOf(run);
-    if (message === null) return void ends.set(key, `${app} ran without an error`);
+    if (message === null) return void ends.set(key, `${app} ran successfully`);
     let text = this.#jobTexts.get(run.instance);
     if (text === undefined) {
       const logTail = await ports.logs.tail(app, run.instance, LOG_LINES);
@@ -362,7 +363,7 @@ export class Observer {
         ...trouble,
         key: 'machine-certificate',
         app: null,
-        text: `The certificate of the machine ${machine} ${endText(leftMs)} and was not renewed: others refuse it then`,
+        text: `The certificate of the server ${machine} ${endText(leftMs)} and was not renewed: other servers reject an expired certificate`,
         command: 'mesh node ls',
       });
     const rows = await certificateRows(this.#parts);
@@ -373,7 +374,10 @@ export class Observer {
       const owner = app ?? 'the edge';
       const key = `mesh-certificate ${owner}`;
       if (troubles.some((one) => one.key === key)) continue;
-      const until = notAfter === null ? 'There is none.' : `The last one ends at ${notAfter}.`;
+      const until =
+        notAfter === null
+          ? 'No certificate has been issued.'
+          : `The current one expires at ${notAfter}.`;
       troubles.push({
         ...trouble,
         key,
@@ -411,7 +415,7 @@ export class Observer {
     const lifeMs = https.certificates.lifeOf(host) ?? Infinity;
     const isSoon = leftMs < Math.min(CERTIFICATE_LEFT_MS, lifeMs * CERTIFICATE_LEFT);
     if (problem === null && !isSoon)
-      return void ends.set(key, `${host} has a certificate until ${validUntil.slice(0, 10)}`);
+      return void ends.set(key, `${host} has a certificate valid until ${validUntil.slice(0, 10)}`);
     troubles.push({
       ...about,
       // Alert again when the expiry is near.
@@ -442,7 +446,7 @@ export class Observer {
         freeBytes < Math.min(totalBytes * share, bytes) * times ||
         // Some file systems report no inode count.
         (files > 0 && ffree < files * share * times);
-      const [full, again] = [`${key} full`, `The disk at ${path} has room again`];
+      const [full, again] = [`${key} full`, `The disk at ${path} has free space again`];
       const isFull = isBelow(DISK_FULL, open.has(full) ? DISK_AGAIN : 1);
       const isLow = isBelow(DISK_LOW, open.has(key) || open.has(full) ? DISK_AGAIN : 1);
       // Only one of the two incidents announces the recovery.
@@ -452,13 +456,13 @@ export class Observer {
       if (!isLow) continue;
       const isOfFiles = files > 0 && ffree / files < freeBytes / totalBytes;
       const left = isOfFiles
-        ? `${ffree} more files fit on it`
-        : `${bytesText(freeBytes)} of ${bytesText(totalBytes)} are left`;
+        ? `${ffree} inodes are free`
+        : `${bytesText(freeBytes)} of ${bytesText(totalBytes)} free`;
       troubles.push({
         key: isFull ? full : key,
         kind: 'disk',
         app: null,
-        text: `The disk at ${path} ${isFull ? 'is full' : 'fills'}: ${left}`,
+        text: `The disk at ${path} ${isFull ? 'is full' : 'is almost full'}: ${left}`,
         command: `df -h ${shellWord(path)}`,
         isShared: false,
       });
@@ -483,7 +487,7 @@ export class Observer {
 
   #lookAtBackup({ troubles, ends }: Found): void {
     const settings = readBackupSettings(this.#parts.paths.home);
-    if (!settings?.failure) return void ends.set('backup', 'A backup has succeeded again');
+    if (!settings?.failure) return void ends.set('backup', 'Backups are succeeding again');
     const text = `The backup failed: ${settings.failure.message} ${lastGoodText(settings)}`;
     troubles.push({
       key: 'backup',
@@ -499,18 +503,22 @@ export class Observer {
     const { machines, machine: here } = this.#parts;
     if (machines === undefined) return;
     const about = { kind: 'machine', app: null, command: 'mesh node ls', isShared: true } as const;
-    ends.set('majority', 'A majority of the machines that keep the plans answers again');
+    ends.set('majority', 'The etcd quorum is restored');
     if (!hasMajority)
       troubles.push({
         ...about,
         key: 'majority',
-        text: 'Nothing can be deployed: no majority of the machines that keep the plans answers. What runs goes on',
+        text: 'Deployments are blocked: etcd has lost its quorum. Running apps are not affected',
       });
     for (const { name } of machines.view()) {
       const key = `machine ${name}`;
-      ends.set(key, `${name} answers again`);
+      ends.set(key, `${name} is reachable again`);
       if (name !== here && silent.includes(name))
-        troubles.push({ ...about, key, text: `${name} is silent: it does not answer ${here}` });
+        troubles.push({
+          ...about,
+          key,
+          text: `${name} is unreachable: it does not respond to ${here}`,
+        });
     }
   }
 }
@@ -539,11 +547,12 @@ function originText(origin: Origin | undefined): string {
   const [by, commit] = [byText(origin), commitText(origin)];
   if (by === undefined && commit === undefined) return '';
   return by === undefined
-    ? ` It was ${commit}.`
+    ? ` Commit: ${commit}.`
     : ` By ${by}${commit === undefined ? '' : `: ${commit}`}.`;
 }
 
-const endText = (leftMs: number): string => (leftMs > 0 ? `ends in ${span(leftMs)}` : 'has ended');
+const endText = (leftMs: number): string =>
+  leftMs > 0 ? `expires in ${span(leftMs)}` : 'has expired';
 
 const bytesText = (bytes: number): string =>
   bytes >= GIB ? `${(bytes / GIB).toFixed(1)} GiB` : `${Math.round(bytes / 1024 ** 2)} MiB`;

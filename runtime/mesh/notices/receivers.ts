@@ -91,24 +91,22 @@ const invalid = (message: string, hint?: string): Error =>
 export function targetOf({ address, kind, smtp }: AddReceiverRequest): Target {
   const given = address.trim();
   if (given === '')
-    throw invalid('No address was given.', 'Give that of a webhook, or a mail address.');
+    throw invalid('No address was given.', 'Specify a webhook URL or an email address.');
   if (kind === 'mail' || (kind === undefined && MAIL.test(given))) return mailTarget(given, smtp);
-  if (smtp !== undefined) throw invalid('Only a mail address has settings for SMTP.');
+  if (smtp !== undefined) throw invalid('SMTP settings apply only to an email address.');
   const url = URL.canParse(given) ? new URL(given) : undefined;
   if (url === undefined || !/^https?:$/.test(url.protocol))
-    throw invalid(
-      'The address is neither that of a webhook, which begins with https://, nor a mail address.',
-    );
+    throw invalid('The address is neither a webhook URL (https://…) nor an email address.');
   const seen = kind ?? webhookKind(url);
   if (seen === 'ntfy' && !/^\/[-\w]{1,64}\/?$/.test(url.pathname))
-    throw invalid('The address of ntfy ends with a topic, such as https://ntfy.sh/TOPIC.');
+    throw invalid('An ntfy URL must end with a topic, such as https://ntfy.sh/TOPIC.');
   if (seen === 'discord' && DISCORD_HOST.test(url.hostname) && !url.pathname.startsWith('/api/'))
     throw invalid(
-      'That is a page of Discord and no webhook.',
-      'In Discord, open the settings of the channel, Integrations, Webhooks, and copy the address there.',
+      'That URL is a Discord page, not a webhook.',
+      'In Discord, open the channel settings, choose Integrations and then Webhooks, and copy the webhook URL.',
     );
   if (SLACK_HOST.test(url.hostname) && url.pathname.length < 10)
-    throw invalid('That is no whole address of a webhook of Slack.');
+    throw invalid('The Slack webhook URL is incomplete.');
   url.hash = '';
   return { kind: seen, url: url.href };
 }
@@ -120,23 +118,23 @@ function webhookKind({ hostname: host, pathname }: URL): WebhookTarget['kind'] {
 }
 
 function mailTarget(to: string, smtp: SmtpRequest = {}): MailTarget {
-  if (!MAIL.test(to)) throw invalid('That is no mail address.');
+  if (!MAIL.test(to)) throw invalid('That is not a valid email address.');
   const { server = 'localhost', user, password, from } = smtp;
   const [, scheme, bracketed, plain = '', given] = SERVER.exec(server) ?? [];
   const host = bracketed ?? plain;
   const isSecure = scheme?.toLowerCase() === 'smtps:';
   const port = Number(given ?? (isSecure ? TLS_PORT : isLoopback(host) ? 25 : 587));
   if (host === '' || port < 1 || port > 65_535)
-    throw invalid('A mail server is given as HOST or HOST:PORT, or as smtps://HOST:PORT.');
+    throw invalid('The SMTP server must be HOST, HOST:PORT or smtps://HOST:PORT.');
   if (user !== undefined && !password)
     throw invalid(
-      `No password for ${user} was given.`,
-      'Give it by stdin, or in a file with --password-file.',
+      `No password was given for ${user}.`,
+      'Pass it on stdin, or in a file with --password-file.',
     );
-  if (user === undefined && password) throw invalid('A password needs a user: --smtp-user.');
+  if (user === undefined && password) throw invalid('A password requires a user. Set --smtp-user.');
   const sender = from ?? (user !== undefined && MAIL.test(user) ? user : `mesh@${hostname()}`);
   if (!MAIL.test(sender))
-    throw invalid('The sender is no mail address.', 'Give another one with --from.');
+    throw invalid('The sender is not a valid email address.', 'Set the sender with --from.');
   return {
     kind: 'mail',
     to,
@@ -164,7 +162,7 @@ export function placeOf(target: Target): { readonly host: string; readonly port:
  * most a quarter of it.
  */
 export function shownAddress(target: Target): string {
-  if (target.kind === 'mail') return `${target.to} by ${target.host}:${target.port}`;
+  if (target.kind === 'mail') return `${target.to} via ${target.host}:${target.port}`;
   const { host, pathname, search } = new URL(target.url);
   const secret = pathname.slice(1) + search;
   const shown = Math.min(4, Math.floor(secret.length / 4));
@@ -177,14 +175,17 @@ export function nameFor(
   { kind }: Target,
   taken: readonly string[],
 ): string {
-  if (taken.length >= RECEIVERS_MAX) throw invalid(`There are ${RECEIVERS_MAX} receivers already.`);
+  if (taken.length >= RECEIVERS_MAX)
+    throw invalid(`The limit of ${RECEIVERS_MAX} alert channels has been reached.`);
   if (name !== undefined) {
     if (!isName(name))
-      throw invalid('A name has lower-case letters, digits and inner hyphens, at most 63.');
+      throw invalid(
+        'A name must consist of at most 63 lower-case letters, digits and inner hyphens.',
+      );
     if (taken.includes(name))
       throw invalid(
-        `There is a receiver ${name} already.`,
-        `Remove it before: mesh notify rm ${name}`,
+        `An alert channel named ${name} already exists.`,
+        `Remove it first: mesh notify rm ${name}`,
       );
     return name;
   }

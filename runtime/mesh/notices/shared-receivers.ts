@@ -122,7 +122,7 @@ export class SharedReceivers {
       key: readFileSync(paths.secrets),
     });
     const key = `/mesh/${settings.mesh}/${KEY}`;
-    let failure: unknown = 'others were always faster';
+    let failure: unknown = 'every attempt conflicted with another write';
     for (let tries = 0; tries < TRIES; tries++)
       try {
         const record = (await etcd.read(key)).records.find((one) => one.key === key);
@@ -145,8 +145,8 @@ export class SharedReceivers {
       }
     throw fabricError(
       'MESH_ERR_FABRIC_UNAVAILABLE',
-      `No majority of the machines that keep the plans answered: ${String(failure)}. Nothing was changed.`,
-      { hint: 'mesh node ls shows which machines answer.' },
+      `Could not write to a quorum of etcd members: ${String(failure)}. Nothing was changed.`,
+      { hint: 'Run `mesh node ls` to see which servers are reachable.' },
     );
   }
 }

@@ -159,7 +159,7 @@ export function noteTroubles(
     const ended = {
       ...gone,
       endedMs: sinceMs,
-      end: end === undefined ? `Over: ${episode.text}` : end,
+      end: end === undefined ? `Resolved: ${episode.text}` : end,
     };
     return isDue(ended, nowMs) ? [ended] : [];
   });

@@ -96,7 +96,7 @@ export async function postWebhook(
   } catch (error) {
     const { hostname } = new URL(url);
     const problem = timeout.aborted
-      ? `${hostname} did not answer within ${WEBHOOK_TIMEOUT_MS / 1_000} seconds`
+      ? `${hostname} did not respond within ${WEBHOOK_TIMEOUT_MS / 1_000} seconds`
       : connectionProblem(error, hostname);
     return { problem, isRefused: false };
   }
@@ -147,11 +147,11 @@ function refusal(
     const to = URL.canParse(location, target.url)
       ? new URL(location, target.url).origin
       : 'elsewhere';
-    const problem = `${hostname} sends on to ${to}: add the address that is meant there`;
+    const problem = `${hostname} redirects to ${to}; add the channel with the final URL instead`;
     return { problem, isRefused: true };
   }
   const said = wordsIn(text, target);
-  const problem = `${hostname} answered with status ${statusCode}${said === '' ? '' : ` (${said})`}`;
+  const problem = `${hostname} responded with status ${statusCode}${said === '' ? '' : ` (${said})`}`;
   const isBusy = statusCode === 429 || statusCode === 408 || statusCode === 425;
   return {
     problem,
@@ -198,19 +198,20 @@ function pauseIn(header: string | undefined, text: string): number | undefined {
 }
 
 const REASONS: Readonly<Record<string, string>> = {
-  ENOTFOUND: 'no such host is known',
-  EAI_AGAIN: 'its name could not be looked up',
-  ECONNREFUSED: 'nothing listens there',
+  ENOTFOUND: 'host not found',
+  EAI_AGAIN: 'DNS lookup failed',
+  ECONNREFUSED: 'connection refused',
   ECONNRESET: 'the connection was closed',
-  EHOSTUNREACH: 'it cannot be reached',
-  ENETUNREACH: 'it cannot be reached',
-  ETIMEDOUT: 'it does not answer',
-  EPROTO: 'no TLS is spoken there',
+  EHOSTUNREACH: 'host unreachable',
+  ENETUNREACH: 'network unreachable',
+  ETIMEDOUT: 'connection timed out',
+  EPROTO: 'the server does not speak TLS on that port',
   CERT_HAS_EXPIRED: 'its certificate has expired',
   DEPTH_ZERO_SELF_SIGNED_CERT: 'its certificate is not trusted (self-signed)',
-  SELF_SIGNED_CERT_IN_CHAIN: 'its certificate is not trusted (unknown authority)',
-  UNABLE_TO_VERIFY_LEAF_SIGNATURE: 'its certificate is not trusted (unknown authority)',
-  UNABLE_TO_GET_ISSUER_CERT_LOCALLY: 'its certificate is not trusted (unknown authority)',
+  SELF_SIGNED_CERT_IN_CHAIN: 'its certificate is not trusted (unknown certificate authority)',
+  UNABLE_TO_VERIFY_LEAF_SIGNATURE: 'its certificate is not trusted (unknown certificate authority)',
+  UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
+    'its certificate is not trusted (unknown certificate authority)',
   ERR_TLS_CERT_ALTNAME_INVALID: 'its certificate is for another host',
 };
 
