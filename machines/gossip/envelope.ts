@@ -1,14 +1,15 @@
 /**
- * The envelope, version 1: what one peer says, signed, wherever it travels.
+ * The envelope, version 1: a signed message from one peer.
  *
- *     { "body": base64, "header": { … }, "signature": base64 of 64 octets }
+ *     { "body": base64, "header": { … }, "signature": base64 of 64 bytes }
  *
- * On the wire it is RFC 8785 canonical JSON: one message has one text. Signed is the DSSE
- * pre-authentication encoding of the canonical header without `message_id`, under a payload type of
- * its own; the id is the SHA-256 of these bytes, so it covers the body (by `body_sha256`) and not the
- * signature.
+ * The wire format is RFC 8785 canonical JSON, so each message has exactly one encoding. The
+ * signature covers the DSSE pre-authentication encoding of the canonical header without
+ * `message_id`. The message ID is the SHA-256 of the same bytes, so it covers the body (through
+ * `body_sha256`) but not the signature.
  *
- * Here are the rules that need no key; hashes and signatures are in `runtime/gossip/envelope-crypto.ts`.
+ * This file has the rules that need no key. Hashing and signing are in
+ * `runtime/gossip/envelope-crypto.ts`.
  */
 import { z } from 'zod';
 import type { CodedError } from '../kernel/coded-error.ts';
@@ -26,14 +27,19 @@ import {
 
 /** The version of header that this program writes, and the only one that it reads. */
 export const ENVELOPE_VERSION = 1;
-/** DSSE payload type of the signature: one over a header is none over anything else. */
+/** The DSSE payload type, which keeps a header signature from being valid for anything else. */
 export const ENVELOPE_PAYLOAD_TYPE = 'application/vnd.mycelium-mesh.envelope.v1+json';
-/** Recipient of a public message, and of one for all members of a group. */
+/** The recipient of public messages and of messages to a whole group. */
 export const EVERYBODY = '*';
-/** Who sees it: all · one, sealed · the holders of a group key, sealed · one, as part of a protocol. */
+/**
+ * `public`: readable by all. `direct`: encrypted for one peer. `group`: encrypted with a group key.
+ * `meta`: a protocol message to one peer.
+ */
 const ENVELOPE_KINDS = ['public', 'direct', 'group', 'meta'] as const;
 
-/** Nobody but its author hands such a message on, so its recipient says that it has arrived. */
+/**
+ * Only the author delivers direct and group messages, so the recipient must confirm their arrival.
+ */
 export const wantsReceipt = ({ kind }: { readonly kind: string }): boolean =>
   kind === 'direct' || kind === 'group';
 
@@ -41,11 +47,11 @@ export const wantsReceipt = ({ kind }: { readonly kind: string }): boolean =>
 export const SHA256_HEX = /^[0-9a-f]{64}$/;
 const BASE64 = /^[A-Za-z0-9+/]*(?:[AQgw]==|[AEIMQUYcgkosw048]=)?$/;
 /**
- * Canonical base64 (RFC 4648 §3.5): no white space, whole groups, the unused bits of the last one
- * zero. Groups are counted apart: a pattern that counts them takes ten times as long.
+ * Checks for canonical base64 (RFC 4648 §3.5): no whitespace, complete groups and zero padding
+ * bits. The length is checked separately, because a regex that counts groups is ten times slower.
  */
 const isBase64 = (text: string): boolean => text.length % 4 === 0 && BASE64.test(text);
-/** Base64 of 64 octets. */
+/** Base64 of 64 bytes. */
 const SIGNATURE = /^[A-Za-z0-9+/]{85}[AQgw]==$/;
 
 const sha256 = z.string().regex(SHA256_HEX, 'is not 64 lower-case hex digits');
@@ -58,7 +64,7 @@ export const messageIdSchema = sha256;
 /** A raw Ed25519 public key, 64 lower-case hex digits. */
 export const signingKeySchema = sha256;
 
-/** What an author says of a message, and signs but for the id. */
+/** The author signs every header field except `message_id`. */
 const envelopeHeaderSchema = z
   .strictObject({
     version: z.literal(ENVELOPE_VERSION),
@@ -70,7 +76,9 @@ const envelopeHeaderSchema = z
     kind: z.enum(ENVELOPE_KINDS),
     /** Milliseconds since the epoch on the author's clock. */
     created_at: count,
-    /** Of the author's, counting up: tells two equal bodies of one millisecond apart. */
+    /**
+     * The author's counter, which distinguishes identical bodies created in the same millisecond.
+     */
     seq: count,
     ttl_seconds: z.int().min(1).max(TTL_SECONDS_MAX),
     body_sha256: sha256,
@@ -85,7 +93,7 @@ const envelopeHeaderSchema = z
     },
   );
 
-/** A message as it travels. */
+/** A message in its wire format. */
 export const envelopeSchema = z.strictObject({
   header: envelopeHeaderSchema,
   body: z.string().max(BODY_CHARS_MAX).refine(isBase64, 'is not canonical base64'),
@@ -93,20 +101,20 @@ export const envelopeSchema = z.strictObject({
 });
 
 export type EnvelopeHeader = z.output<typeof envelopeHeaderSchema>;
-/** An envelope of the right form: nothing of it is proven yet. */
+/** A well-formed envelope that has not been verified yet. */
 export type Envelope = z.output<typeof envelopeSchema>;
 export type EnvelopeKind = (typeof ENVELOPE_KINDS)[number];
-/** A header before it has an id: what is signed. */
+/** The signed part of a header. */
 export type UnsignedHeader = Omit<EnvelopeHeader, 'message_id'>;
 
-/** Octets that the base64 text stands for. */
+/** The decoded length of base64 text, in bytes. */
 const base64Bytes = (text: string): number =>
   (text.length / 4) * 3 - (text.endsWith('==') ? 2 : text.endsWith('=') ? 1 : 0);
 
 /**
- * An envelope of the right form and size from any JSON value. Throws MESH_ERR_ENVELOPE_VERSION and
- * MESH_ERR_ENVELOPE_KIND for what a newer program may know, MESH_ERR_ENVELOPE_TOO_LARGE, and
- * MESH_ERR_ENVELOPE_MALFORMED with the first fault for the rest.
+ * Validates the format and size of an envelope. Throws MESH_ERR_ENVELOPE_VERSION or
+ * MESH_ERR_ENVELOPE_KIND for messages that a newer release may support,
+ * MESH_ERR_ENVELOPE_TOO_LARGE, or MESH_ERR_ENVELOPE_MALFORMED with the first problem found.
  */
 export function checkEnvelope(value: unknown): Envelope {
   const envelope = isEnvelope(value) ? value : asEnvelope(value);
@@ -124,9 +132,9 @@ const HEADER_MEMBERS = 10;
 const KINDS: ReadonlySet<unknown> = new Set(ENVELOPE_KINDS);
 
 /**
- * The form of an envelope, looked at without making anything: a tenth of the schema's time, and a
- * delivery has hundreds. It says the same as the schema, which a differential spec holds it to; what
- * it does not take is looked at by the schema, which can say why.
+ * A fast path for the format check. It is ten times faster than the schema, which matters because a
+ * delivery has hundreds of envelopes. A differential spec keeps the two in agreement. Rejected
+ * values go to the schema for an error message.
  */
 export function isEnvelope(value: unknown): value is Envelope {
   if (!isRecord(value) || Object.keys(value).length !== ENVELOPE_MEMBERS) return false;
@@ -181,7 +189,7 @@ const isSha256 = (value: unknown): boolean => typeof value === 'string' && SHA25
 const isCount = (value: unknown): value is number =>
   Number.isSafeInteger(value) && Number(value) >= 0;
 
-/** Says why not, where the quick look found that it is none. */
+/** The slow path, which reports why `isEnvelope` rejected the value. */
 function asEnvelope(value: unknown): Envelope {
   const parsed = envelopeSchema.safeParse(value);
   if (parsed.success) return parsed.data;
@@ -218,27 +226,27 @@ function memberOf(value: unknown, key: string): unknown {
   return (value as Readonly<Record<string, unknown>>)[key];
 }
 
-/** Most octets of the encoded form, by kind. */
+/** The size limit of an encoded envelope, in bytes. */
 export const encodedBytesMax = (kind: EnvelopeHeader['kind']): number =>
   kind === 'meta' ? META_ENVELOPE_BYTES_MAX : ENVELOPE_BYTES_MAX;
 
-/** Milliseconds since the epoch at which the message has ended. */
+/** The expiry time, in milliseconds since the epoch. */
 export const expiresAt = (header: Pick<EnvelopeHeader, 'created_at' | 'ttl_seconds'>): number =>
   header.created_at + 1000 * header.ttl_seconds;
 
-/** Whether it may still be kept and passed on. */
+/** Whether the message may still be stored and forwarded. */
 export const isAlive = (
   header: Pick<EnvelopeHeader, 'created_at' | 'ttl_seconds'>,
   nowMs: number,
 ): boolean => nowMs < expiresAt(header);
 
-/** Whether it claims to be of a time that is not yet, beyond what clocks differ. */
+/** Whether the creation time is further in the future than clock skew explains. */
 export const isFromFuture = (header: Pick<EnvelopeHeader, 'created_at'>, nowMs: number): boolean =>
   header.created_at > nowMs + FUTURE_SKEW_MS;
 
 /**
- * Refuses what is of another mesh or not of this time: MESH_ERR_ENVELOPE_FOREIGN_MESH,
- * MESH_ERR_ENVELOPE_EXPIRED, MESH_ERR_ENVELOPE_FUTURE.
+ * Checks the mesh ID and the timestamps. Throws MESH_ERR_ENVELOPE_FOREIGN_MESH,
+ * MESH_ERR_ENVELOPE_EXPIRED or MESH_ERR_ENVELOPE_FUTURE.
  */
 export function refuseUntimely(header: EnvelopeHeader, meshId: string, nowMs: number): void {
   const { message_id: id, mesh_id: mesh } = header;
@@ -260,8 +268,8 @@ export function refuseUntimely(header: EnvelopeHeader, meshId: string, nowMs: nu
 }
 
 /**
- * RFC 8785 text of a header without its id. No string of a checked header needs an escape, and an
- * integer is its own shortest form, so sorting the names once, here, is all that there is to do.
+ * The RFC 8785 encoding of a header without its ID. A validated header has only integers and
+ * strings that need no escaping, so writing the keys in sorted order is enough.
  */
 export function canonicalUnsignedHeader(header: UnsignedHeader): string {
   return (
@@ -270,11 +278,11 @@ export function canonicalUnsignedHeader(header: UnsignedHeader): string {
   );
 }
 
-/** RFC 8785 text of a whole envelope: its form on the wire. */
+/** The RFC 8785 encoding of an envelope, which is its wire format. */
 export const canonicalEnvelope = (envelope: Envelope): string =>
   `${BEFORE_BODY}${envelope.body}${afterBody(envelope)}`;
 
-/** Whether `text` is that, without making another text as long as a large one. */
+/** Whether `text` is the canonical encoding of `envelope`. Avoids copying a large body. */
 export const isCanonical = (text: string, envelope: Envelope): boolean =>
   text.startsWith(BEFORE_BODY) &&
   text.startsWith(envelope.body, BEFORE_BODY.length) &&

@@ -1,7 +1,7 @@
-/** Why something that a peer said is not taken, and how a session with it can end. */
+/** Errors for rejected gossip messages and failed sync sessions. */
 import { errorsOf, type ErrorTable } from '../kernel/coded-error.ts';
 
-/** Counted by code and by who delivered it; nearly none of them ends anything but the one item. */
+/** These errors are counted per code and delivering peer. Most affect only a single message. */
 export const GOSSIP_ERRORS = {
   MESH_ERR_GOSSIP_UNSOLICITED: {
     hint: 'Nothing to do; contact the owner of that peer if it happens often.',
@@ -94,5 +94,4 @@ export const GOSSIP_ERRORS = {
 
 export type GossipErrorCode = keyof typeof GOSSIP_ERRORS;
 
-/** Makes an error of this table. */
 export const gossipError = errorsOf(GOSSIP_ERRORS);

@@ -1,26 +1,27 @@
 /**
- * The mail of a peer: lease some, handle each for itself, and acknowledge only what is durably handled. Decides
- * when to look and how long to leave a failing relay alone; what a message is worth is the binding's. What
- * is not acknowledged comes back when its lease has ended. Bound by `actors/gossip/inbox.actor.ts`.
+ * A peer's inbox loop: lease a batch of messages from the relay, handle each one, and acknowledge
+ * only those that were handled durably. Unacknowledged messages are redelivered when their lease
+ * expires. This machine decides when to poll and how long to back off; the binding validates the
+ * messages. Bound by `actors/gossip/inbox.actor.ts`.
  */
 import { assign, setup } from 'xstate';
 import { unbound, unboundWatch } from '../kernel/unbound.ts';
 import { relayBackoffMs } from './session-rules.ts';
 import { INBOX_POLL_MS, STEP_TIMEOUT_MS } from './session-limits.ts';
 
-/** What a look into the inbox came to; the messages themselves stay with the binding. */
+/** The result of polling the inbox. The binding keeps the messages themselves. */
 export type Leased =
   | { readonly type: 'leased'; readonly leases: readonly string[] }
   | { readonly type: 'unreachable'; readonly code: string };
 
 export interface InboxContext {
-  /** Of the batch under way. */
+  /** Leases of the current batch. */
   readonly leases: readonly string[];
-  /** Failures of the relay in a row. */
+  /** Consecutive relay failures. */
   readonly failures: number;
-  /** Of the last failure. */
+  /** Error code of the last failure. */
   readonly code: string | null;
-  /** The relay woke it while it was at work. */
+  /** A wake-up from the relay arrived during the current batch. */
   readonly isWoken: boolean;
 }
 
@@ -111,7 +112,7 @@ export const inboxMachine = setup({
               actions: { type: 'assignLeases', params: ({ event }) => ({ leases: event.output }) },
             },
           },
-          // What was not acknowledged comes back.
+          // The relay redelivers unacknowledged messages.
           after: { STEP_TIMEOUT_MS: '#inbox.waiting' },
         },
         acknowledging: {

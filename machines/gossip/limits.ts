@@ -1,36 +1,41 @@
-/** Every bound of an envelope and of the handshake. Sizes in bytes, times as the name says. */
+/** Limits for envelopes and the handshake. Sizes are in bytes; time units are in the names. */
 
-/** Octets of a body that is not a meta message: a long post with a small picture. */
+/** Body of a non-meta message: enough for a long post with a small picture. */
 export const BODY_BYTES_MAX = 64 * 1024;
-/** Octets of an encoded envelope that is no meta message: its body in base64, and room for a header. */
+/** Encoded non-meta envelope: the base64 body plus room for the header. */
 export const ENVELOPE_BYTES_MAX = 96 * 1024;
-/** Octets of an encoded meta message: one full delivery, which is base64 of base64. */
+/** Encoded meta envelope: one full delivery, whose bodies are base64-encoded twice. */
 export const META_ENVELOPE_BYTES_MAX = 1024 * 1024;
-/** Octets of a meta body: what fits into its envelope as base64, beside a header. */
+/** Body of a meta message: in base64, it must fit into its envelope with the header. */
 export const META_BODY_BYTES_MAX = 720 * 1024;
-/** Characters of base64 of the longest body of all. */
+/** Base64 length of the largest body. */
 export const BODY_CHARS_MAX = (META_BODY_BYTES_MAX / 3) * 4;
-/** Longest lifetime: after it a peer may forget that it has seen the message. 7 days. */
+/** Maximum message lifetime (7 days). After that, a peer may forget that it saw the message. */
 export const TTL_SECONDS_MAX = 7 * 24 * 60 * 60;
-/** No message is older than the protocol: a clock that says so was never set. */
+/** No message predates the protocol, so an earlier time means that the clock was never set. */
 export const PROTOCOL_BEGAN_MS = Date.UTC(2026, 0, 1);
-/** How far an author's clock may run ahead of ours. NTP holds seconds; a hand-set clock, minutes. */
+/**
+ * How far an author's clock may be ahead. NTP is accurate to seconds, a manually set clock to
+ * minutes.
+ */
 export const FUTURE_SKEW_MS = 5 * 60 * 1000;
 
-/** Seconds between two queries to the same peer, on a monotonic clock, also over restarts. */
+/**
+ * Minimum time between queries to the same peer. Uses a monotonic clock and holds across restarts.
+ */
 export const MESH_QUERY_INTERVAL_SECS = 600;
-/** Seconds that a query looks back when the last completed session is more recent than that. */
+/** How far a query looks back, even if the last completed session is more recent. */
 export const DEFAULT_MESH_WINDOW_SECS = 24 * 60 * 60;
-/** Ids of one `mesh_available`: 2,000 take 134 kB, which is a tenth of a second on a slow line. */
+/** IDs per `mesh_available`. 2,000 IDs are 131 KiB, or a tenth of a second on a slow link. */
 export const AVAILABLE_IDS_MAX = 2000;
-/** Ids of one `mesh_request`: more than one delivery holds even of small messages. */
+/** IDs per `mesh_request`: more than one delivery can hold, even of small messages. */
 export const REQUESTED_IDS_MAX = 1000;
-/** Octets of the encoded envelopes of one `mesh_delivery`: base64 makes them 683 kB. */
+/** Total size of the envelopes in one `mesh_delivery`; 683 KiB in base64. */
 export const DELIVERY_BYTES_MAX = 512 * 1024;
 
-/** Messages kept of one author: two a minute for a week. One who writes more is not heard beyond that. */
+/** Messages stored per author: two a minute for a week. Further messages are rejected. */
 export const AUTHOR_MESSAGES_MAX = 20_000;
-/** Envelopes kept without their author's key, of one author: a forger costs no more than this. */
+/** Envelopes quarantined per author whose key is unknown. This bounds the cost of forgeries. */
 export const QUARANTINE_PER_AUTHOR_MAX = 64;
-/** Envelopes kept without a key, of all authors. */
+/** Envelopes quarantined in total. */
 export const QUARANTINE_MAX = 4096;

@@ -1,18 +1,16 @@
 /**
- * The bodies of meta messages, version 1, as canonical JSON. Each is signed by its envelope,
- * addressed to one peer, and answered only to that envelope's sender: `peer_id` repeats the sender, and a
- * body where it does not is refused.
+ * The bodies of meta messages, version 1, as canonical JSON. Each is signed by its envelope and
+ * addressed to one peer. Responses go only to the envelope's sender, and a body whose `peer_id` is
+ * not that sender is rejected.
  *
- *     message_request → mesh_available → mesh_request → mesh_delivery, and again until `end`
+ *     message_request → mesh_available → mesh_request → mesh_delivery, repeated until `end`
  *
- * The requester asks and waits; the responder only answers, and holds nothing that it needs to answer.
- * So a lost message costs a question asked again. An unknown field is refused, as is an unknown type:
- * what both must understand is announced as a capability.
+ * The requester drives the exchange and the responder is stateless, so a lost message costs only a
+ * repeated request. Unknown fields and types are rejected; extensions are negotiated as
+ * capabilities.
  *
- * Apart from that handshake, a `receipt` tells an author that direct or group messages have arrived. Peers of earlier
- * releases refuse it, and send none.
- *
- * Version history: 1 is the first.
+ * Outside the handshake, a `receipt` tells an author that direct or group messages have arrived.
+ * Peers on earlier releases reject receipts and do not send them.
  */
 import { z } from 'zod';
 import { messageIdSchema, peerIdSchema, signingKeySchema } from './envelope.ts';
@@ -22,9 +20,9 @@ import { CAPABILITIES_MAX, CURSOR_CHARS_MAX, FRAME_BYTES_MAX } from './session-l
 /** The capability of range-based set reconciliation, protocol version 1. */
 export const NEGENTROPY = 'negentropy/1';
 
-/** 16 random octets that the requester chose, 32 lower-case hex digits. */
+/** 16 random bytes chosen by the requester, as 32 lower-case hex digits. */
 const sessionIdSchema = z.string().regex(/^[0-9a-f]{32}$/, 'is not 32 lower-case hex digits');
-/** Where the responder goes on; only it can read this. */
+/** The position from which the responder continues. Opaque to the requester. */
 const cursor = z
   .string()
   .regex(/^[\x21-\x7e]+$/, 'is not printable ASCII')
@@ -38,7 +36,10 @@ const timestamp = z.int().min(0);
 const ids = (max: number) => z.array(messageIdSchema).max(max);
 const session = { peer_id: peerIdSchema, session_id: sessionIdSchema };
 
-/** What have you since? The first and each further page, and each round of a reconciliation. */
+/**
+ * Step 1: asks for the IDs of messages since a given time. Sent for every page and reconciliation
+ * round.
+ */
 const messageRequestSchema = z.strictObject({
   type: z.literal('message_request'),
   ...session,
@@ -48,7 +49,7 @@ const messageRequestSchema = z.strictObject({
   reconcile: frame.exactOptional(),
 });
 
-/** These I have; `cursor` leads to the next page unless this is the end. */
+/** Step 2: lists available IDs. Unless `end` is set, `cursor` points to the next page. */
 const meshAvailableSchema = z.strictObject({
   type: z.literal('mesh_available'),
   ...session,
@@ -58,37 +59,37 @@ const meshAvailableSchema = z.strictObject({
   answers: cursor,
   cursor,
   end: z.boolean(),
-  /** The responder's clock when it looked. */
+  /** The responder's time when it read its store. */
   as_of: timestamp,
   reconcile: frame.exactOptional(),
 });
 
-/** These I am missing. */
+/** Step 3: requests the missing messages. */
 const meshRequestSchema = z.strictObject({
   type: z.literal('mesh_request'),
   ...session,
   message_ids: ids(REQUESTED_IDS_MAX).min(1),
-  /** A mark of the requester's; the answer has the same. */
+  /** A request marker, which the response echoes. */
   cursor,
 });
 
-/** As many of them as fit, in the order in which they were asked for. */
+/** Step 4: delivers as many of the messages as fit, in the order requested. */
 const meshDeliverySchema = z.strictObject({
   type: z.literal('mesh_delivery'),
   ...session,
-  /** Each is decoded on its own: one that is broken does not take the others along. */
+  /** Decoded one by one, so that a broken envelope does not affect the others. */
   envelopes: z.array(z.unknown()).max(REQUESTED_IDS_MAX),
   /** Keys of their authors by peer id. */
   sender_keys: z.record(peerIdSchema, signingKeySchema),
-  /** Of the request. */
+  /** Echoes the request's marker. */
   cursor,
-  /** Nothing of what was asked for is left out. */
+  /** The delivery covers the whole request. */
   end: z.boolean(),
-  /** Asked for, and not to be had any more. */
+  /** Requested IDs that are no longer available. */
   gone: ids(REQUESTED_IDS_MAX),
 });
 
-/** I have stored these messages of yours. */
+/** Confirms to an author that these messages were stored. */
 const receiptSchema = z.strictObject({
   type: z.literal('receipt'),
   peer_id: peerIdSchema,
@@ -109,7 +110,7 @@ export type MeshAvailable = z.output<typeof meshAvailableSchema>;
 export type MeshRequest = z.output<typeof meshRequestSchema>;
 export type MeshDelivery = z.output<typeof meshDeliverySchema>;
 export type MetaMessage = z.output<typeof metaMessageSchema>;
-/** The two that ask. */
+/** The two request types. */
 export type MetaQuestion = MessageRequest | MeshRequest;
-/** The two that answer. */
+/** The two response types. */
 export type MetaAnswer = MeshAvailable | MeshDelivery;

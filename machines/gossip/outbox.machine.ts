@@ -1,6 +1,7 @@
 /**
- * What a peer has to send: wake up when something is due, post it, wait. Decides when to look; back-off and dead
- * letters of each message are `verdictOf`, and durable. Bound by `actors/gossip/outbox.actor.ts`.
+ * A peer's outbox loop: wake up when a message is due, post it, and wait. `verdictOf` decides each
+ * message's backoff and dead-lettering, which are stored durably. Bound by
+ * `actors/gossip/outbox.actor.ts`.
  */
 import { assign, setup } from 'xstate';
 import { unbound, unboundWatch } from '../kernel/unbound.ts';
@@ -16,15 +17,15 @@ import {
 import { backoffMs } from './session-rules.ts';
 
 export interface OutboxContext {
-  /** Until the next message is due. */
+  /** Time until the next message is due. */
   readonly waitMs: number;
-  /** Something was added while it was at work. */
+  /** A message was added during the current batch. */
   readonly isAgain: boolean;
 }
 
 export type OutboxEvent = { type: 'mail.added' };
 
-/** How posting went, for one message. */
+/** The result of posting one message. */
 export type Attempt =
   | { readonly type: 'accepted' }
   | { readonly type: 'duplicate' }
@@ -35,11 +36,11 @@ export type Attempt =
       readonly message: string;
     };
 
-/** What the store is to note of it. */
+/** How the store should record an attempt. */
 export type Verdict =
   | {
       readonly type: 'sent';
-      /** When it is handed over again, unless a receipt has come. Absent: never. */
+      /** When to resend if no receipt has arrived. If absent, the message is not resent. */
       readonly dueAtMs?: number;
     }
   | {
@@ -51,8 +52,8 @@ export type Verdict =
   | { readonly type: 'dead'; readonly code: string; readonly reason: string };
 
 /**
- * Faults of the message itself. Every other refusal has a cause that somebody can remove while the
- * message lives: a clock, an address, a limit, an older version.
+ * Errors in the message itself. Every other rejection has a cause that can be fixed before the
+ * message expires: a clock, an address, a limit or an old version.
  */
 const FINAL: ReadonlySet<string> = new Set([
   'MESH_ERR_ENVELOPE_MALFORMED',
@@ -65,12 +66,13 @@ const FINAL: ReadonlySet<string> = new Set([
   'MESH_ERR_RELAY_RECIPIENT',
 ] satisfies (EnvelopeErrorCode | RelayErrorCode)[]);
 
-/** Whether the same message will be refused whatever anybody changes at the relay. */
+/** Whether retrying the same message can never succeed. */
 export const isFinalRefusal = (code: string): boolean => FINAL.has(code);
 
 /**
- * A message that is not refused for good is tried again until it expires. One that wants a receipt also goes again
- * after the relay has taken it: a relay may lose its disk, and one that has not knows the copy by its id.
+ * Retries a message until it expires, unless it is rejected permanently. A message that needs a
+ * receipt is resent even after the relay accepted it, because the relay may lose its disk. Relays
+ * deduplicate by ID.
  */
 export function verdictOf(
   attempt: Attempt,
@@ -87,7 +89,7 @@ export function verdictOf(
   return { type: 'retry', dueAtMs: nowMs + waitMs, code: attempt.code, reason: attempt.message };
 }
 
-/** When to look again: `null` when nothing waits. */
+/** The delay before the next poll. `dueInMs` is `null` if the outbox is empty. */
 const outboxWaitMs = (dueInMs: number | null): number =>
   dueInMs === null ? OUTBOX_POLL_MS : Math.min(OUTBOX_POLL_MS, Math.max(1, dueInMs));
 
@@ -123,7 +125,7 @@ export const outboxMachine = setup({
           actions: { type: 'assignWait', params: ({ event }) => event.output },
         },
       },
-      // A relay that hangs; posting is idempotent.
+      // The relay is hanging. Posting is idempotent, so retrying is safe.
       after: { STEP_TIMEOUT_MS: 'waiting' },
     },
     waiting: {

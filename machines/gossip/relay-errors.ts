@@ -1,6 +1,6 @@
 import { errorsOf, type ErrorTable } from '../kernel/coded-error.ts';
 
-/** What a relay refuses, and what its client says of it. The relay answers with these codes. */
+/** Errors of the relay and its client. The relay's responses use the same codes. */
 export const RELAY_ERRORS = {
   MESH_ERR_RELAY_UNAVAILABLE: {
     retryable: true,
@@ -88,5 +88,4 @@ export const RELAY_ERRORS = {
 
 export type RelayErrorCode = keyof typeof RELAY_ERRORS;
 
-/** Makes an error of this table. */
 export const relayError = errorsOf(RELAY_ERRORS);

@@ -1,9 +1,9 @@
 /**
- * The asking side of one session with one peer: ask what it has, look what is missing here, ask for that, verify
- * and store each delivery, and go on until both sides agree that nothing is missing. Decides whom an answer
- * belongs to, when to ask again and when to give up. What a message is worth, and when the next session may
- * begin, are others' to decide. It drives: whatever is lost, it asks again, so the other side keeps
- * nothing. Bound by `actors/gossip/requester.actor.ts`.
+ * The requesting side of a sync session: ask which messages the peer has, request the missing ones,
+ * verify and store each delivery, and repeat until nothing is missing. This machine matches
+ * responses to requests and decides when to retry or give up. It repeats any request that is lost,
+ * so the responder can be stateless. Message validation and session scheduling happen elsewhere.
+ * Bound by `actors/gossip/requester.actor.ts`.
  */
 import { assign, setup } from 'xstate';
 import { causeIn, crash, unbound } from '../kernel/unbound.ts';
@@ -27,61 +27,62 @@ import {
   type SessionOutcome,
 } from './session-rules.ts';
 
-/** What a session is begun with. */
 export interface RequesterInput {
-  /** Who is asked. */
+  /** The peer being queried. */
   readonly peer: string;
   readonly session: string;
   readonly startedAtMs: number;
   readonly sinceMs: number;
-  /** How long it waits before its first question, so that peers do not ask in step. */
+  /** Delay before the first request, so that peers do not all ask at the same time. */
   readonly spreadMs: number;
-  /** Begin by reconciling; a peer that cannot answers with a page. */
+  /** Start with set reconciliation. A peer that does not support it responds with a page of IDs. */
   readonly reconciles: boolean;
-  /** It had begun before. From a snapshot it goes on; without one it closes, rather than ask anew. */
+  /** The session began before a restart. It resumes from a snapshot, or closes if there is none. */
   readonly isContinued: boolean;
 }
 
-/** What a session came to, in messages. */
+/** Message counts for a session. */
 export interface SessionTally {
   readonly stored: number;
   readonly duplicates: number;
   readonly quarantined: number;
   readonly refused: number;
-  /** Announced, and not to be had any more. */
+  /** Announced, but no longer available. */
   readonly gone: number;
-  /** Announced, asked for again and again, and never delivered. */
+  /** Announced and requested repeatedly, but never delivered. */
   readonly skipped: number;
 }
 
 export interface RequesterContext extends RequesterInput {
-  /** Of the question that is asked now: a page's, or the mark of a round. */
+  /** Cursor of the current request: a page cursor or a round marker. */
   readonly cursor: string | null;
-  /** What was answered and not yet looked through. */
+  /** The response being processed. */
   readonly page: MeshAvailable | null;
-  /** Of the present page, in the order of the answer. */
+  /** IDs on the current page that are still missing, in response order. */
   readonly missing: readonly string[];
-  /** The frame of the next round; null when there is nothing to reconcile any more. */
+  /** The frame for the next round; null once reconciliation is complete. */
   readonly frame: string | null;
   readonly isReconciling: boolean;
-  /** The present question did not reach the relay, as far as is known. */
+  /** The relay has not confirmed the current request. */
   readonly isUnsent: boolean;
-  /** Times that the present question was asked. */
+  /** How many times the current request has been sent. */
   readonly attempts: number;
-  /** Pages and rounds. */
+  /** Number of pages and rounds so far. */
   readonly pages: number;
-  /** Requests for messages that came to something, or were given up. */
+  /** Number of message requests that made progress or were abandoned. */
   readonly requests: number;
   readonly delivery: MeshDelivery | null;
   readonly accepted: Accepted | null;
   readonly tally: SessionTally;
   readonly outcome: SessionOutcome;
-  /** Why it is not done. */
+  /** The error code, if the session did not complete. */
   readonly code: string | null;
 }
 
 export type RequesterEvent =
-  /** The relay answers again after it could not be used. `mayHaveLost`: also what it had taken is sent again. */
+  /**
+   * The relay is reachable again. With `mayHaveLost`, requests that it had accepted are resent too.
+   */
   | { type: 'relay.reached'; mayHaveLost?: true }
   | { type: 'available.received'; answer: MeshAvailable }
   | { type: 'delivery.received'; answer: MeshDelivery };
@@ -92,21 +93,21 @@ export interface RequesterOutput {
   readonly tally: SessionTally;
 }
 
-/** What looking through a page found. */
+/** The result of comparing a page with the local store. */
 export type Missing =
   | { readonly type: 'found'; readonly missing: readonly string[]; readonly frame: string | null }
   | { readonly type: 'malformed'; readonly code: string };
 
-/** What a delivery is worth; `settlement` is the binding's, plain JSON. */
+/** A verified delivery. `settlement` is plain JSON that only the binding interprets. */
 export interface Accepted {
   readonly settlement: object;
-  /** Ids of the asked ones about which something is known now, good or bad. */
+  /** Requested IDs that are now resolved, whether accepted or rejected. */
   readonly settled: readonly string[];
   readonly refused: number;
   readonly duplicates: number;
 }
 
-/** What storing a delivery came to. */
+/** The result of storing a delivery. */
 export interface StoredCounts {
   readonly stored: number;
   readonly duplicates: number;
@@ -114,16 +115,15 @@ export interface StoredCounts {
   readonly refused: number;
 }
 
-/** A question for the messages of one page. */
+/** Fields common to all requests. */
 type Ask = { peer: string; session: string; cursor: string | null };
-/** A question for a page, or for the answer to a frame. */
+/** A request for a page of IDs, or for the response to a reconciliation frame. */
 export type AvailableQuestion = Ask & {
   since: number;
   frame: string | null;
   reconciles: boolean;
 };
 
-/** Nothing yet. */
 export const NO_TALLY: SessionTally = {
   stored: 0,
   duplicates: 0,
@@ -142,7 +142,10 @@ const wantedNow = (missing: readonly string[]): readonly string[] =>
 
 type Progress = Pick<RequesterContext, 'missing' | 'attempts' | 'requests' | 'tally'>;
 
-/** What is still missing, and what was learned: nothing learned is one more attempt. */
+/**
+ * Removes settled IDs from `missing`. Without progress the request is retried, and skipped after
+ * the last attempt.
+ */
 export function progressOf(
   { missing, attempts, requests, tally }: Progress,
   settled: readonly string[],
@@ -166,7 +169,7 @@ const addCounts = (tally: SessionTally, counts: StoredCounts, gone: number): Ses
   gone: tally.gone + gone,
 });
 
-/** The question after the present page: a further page, or a further round. */
+/** Advances to the next page or reconciliation round. */
 export function nextQuestion({
   page,
   pages,
@@ -195,7 +198,7 @@ const posted = ({ event }: { readonly event: { readonly output: Posted } }) => (
   posted: event.output,
 });
 
-/** What follows a question that was posted, or may have been. */
+/** Transitions after posting a request: close if the relay rejected it, otherwise go to `next`. */
 const unlessRefused = <Next extends string>(next: Next) =>
   [
     {
@@ -250,7 +253,7 @@ export const requesterMachine = setup({
       context.outcome === outcome,
   },
   actions: {
-    // Unsent until the relay says otherwise.
+    // The request counts as unsent until the relay confirms it.
     countAttempt: assign({
       attempts: ({ context }) => context.attempts + 1,
       isUnsent: true,
@@ -273,7 +276,8 @@ export const requesterMachine = setup({
       delivery: answer,
       code: null,
     })),
-    // What was delivered is in the settlement: a snapshot holds it once.
+    // The settlement now holds the envelopes. Drop them here, so that a snapshot stores them only
+    // once.
     assignAccepted: assign(({ context: { delivery } }, { accepted }: { accepted: Accepted }) => ({
       accepted,
       delivery: delivery && { ...delivery, envelopes: [], sender_keys: {} },
@@ -331,7 +335,7 @@ export const requesterMachine = setup({
   initial: 'idle',
   states: {
     idle: {
-      // A session that could not be continued ends here: what it had asked is not asked twice.
+      // A session that cannot be resumed closes here, so that its requests are not repeated.
       always: { guard: 'isInterrupted', target: 'closing', actions: 'assignInterruption' },
       after: { spread: 'opening' },
     },
@@ -371,7 +375,8 @@ export const requesterMachine = setup({
         ANSWER_TIMEOUT_MS: [{ guard: 'canAskAgain', target: 'opening' }, ...UNANSWERED],
       },
     },
-    // Nobody was asked, so the session neither ends nor counts as a query: it goes on with the relay.
+    // The request never reached the relay, so it does not count as a query. The session resumes
+    // when the relay is back.
     offline: {
       exit: 'allowTwoMore',
       on: { 'relay.reached': REPEATED },
@@ -457,7 +462,7 @@ export const requesterMachine = setup({
       after: { STEP_TIMEOUT_MS: 'crashing' },
     },
     ending: {
-      // What was announced and never came is asked for again at the next interval, from the same time on.
+      // Undelivered messages are requested again at the next interval, with the same look-back.
       always: [
         { guard: 'hasSkipped', target: 'closing', actions: 'assignMisbehaviour' },
         { target: 'closing' },

@@ -1,8 +1,8 @@
 /**
- * The answering side of one session: takes a question, reads the answer from the store, sends it, and waits for the
- * next. Keeps nothing that an answer depends on, so a crash, a restart or its end costs the requester one
- * question asked again. Decides how many answers one session may have; what may be told to whom is the
- * binding's to ask. Bound by `actors/gossip/responder.actor.ts`.
+ * The responding side of a sync session: accept a request, read the response from the store, send
+ * it, and wait for the next request. Responses depend on no session state, so a crash or restart
+ * costs the requester only one retry. This machine limits the responses per session; the binding
+ * decides what a peer may see. Bound by `actors/gossip/responder.actor.ts`.
  */
 import { assign, setup } from 'xstate';
 import { unbound } from '../kernel/unbound.ts';
@@ -11,15 +11,17 @@ import { hasAnswersLeft, type Posted } from './session-rules.ts';
 import { RESPONDER_IDLE_MS, STEP_TIMEOUT_MS } from './session-limits.ts';
 
 export interface ResponderInput {
-  /** Who asks; proven. */
+  /** The verified ID of the requesting peer. */
   readonly peer: string;
   readonly session: string;
 }
 
 export interface ResponderContext extends ResponderInput {
-  /** The one that is answered now. */
+  /** The request being answered. */
   readonly question: MetaQuestion | null;
-  /** One that came meanwhile: the newest, for the requester waits for no other. */
+  /**
+   * The latest request that arrived in the meantime. The requester waits only for its latest one.
+   */
   readonly next: MetaQuestion | null;
   readonly answer: MetaAnswer | null;
   readonly answers: number;
@@ -27,10 +29,10 @@ export interface ResponderContext extends ResponderInput {
 
 export type ResponderEvent = { type: 'question.received'; question: MetaQuestion };
 
-/** Whether a question is answered; the binding counts why not. */
+/** Whether to answer a request. The binding counts the reasons for rejections. */
 export type Admission = { readonly isAdmitted: boolean };
 
-/** What the store gave for a question: nothing where the question is malformed. */
+/** The response read from the store; null if the request is malformed. */
 export type Answered = { readonly answer: MetaAnswer | null };
 
 export const responderMachine = setup({
@@ -122,7 +124,7 @@ export const responderMachine = setup({
       invoke: {
         src: 'sendAnswer',
         input: ({ context: { peer, answer } }) => ({ peer, answer }),
-        // Lost or refused: the requester asks again, or has gone.
+        // Failures are ignored, because the requester retries if it is still there.
         onDone: 'idle',
       },
       after: { STEP_TIMEOUT_MS: 'idle' },

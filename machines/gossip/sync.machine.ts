@@ -1,19 +1,19 @@
 /**
- * Whom a peer asks, and when: looks who is due, begins their sessions, waits. Decides when to look; who is due
- * follows from the store and the query interval, which the binding measures on a clock that does not jump.
+ * The sync scheduler: find the peers that are due, start their sessions, and wait. The binding
+ * works out which peers are due from the store and the query interval, using a monotonic clock.
  * Bound by `actors/gossip/sync.actor.ts`.
  */
 import { assign, setup } from 'xstate';
 import { causeIn, crash, unbound } from '../kernel/unbound.ts';
 import { STEP_TIMEOUT_MS, SYNC_TICK_MS } from './session-limits.ts';
 
-/** A session to begin, or to go on with after a restart. */
+/** A session to start, or to resume after a restart. */
 export interface SyncStart {
   readonly peer: string;
   readonly completedAtMs: number | null;
-  /** It did not answer the last time. */
+  /** The peer did not answer the last query. */
   readonly isSilent: boolean;
-  /** The one that was open when the program ended. */
+  /** The session that was open when the program exited. */
   readonly open: {
     readonly sessionId: string;
     readonly startedAtMs: number;
@@ -21,7 +21,7 @@ export interface SyncStart {
   } | null;
 }
 
-/** Who is due now, and in how many milliseconds the next one is. */
+/** The peers that are due now, and the time until the next one is due. */
 export interface SyncChoice {
   readonly starts: readonly SyncStart[];
   readonly waitMs: number;
@@ -30,9 +30,9 @@ export interface SyncChoice {
 export interface SyncContext {
   readonly starts: readonly SyncStart[];
   readonly waitMs: number;
-  /** Something happened while it was looking. */
+  /** An event arrived during the current check. */
   readonly isAgain: boolean;
-  /** Peers that were silent and were heard from since it last looked. */
+  /** Unresponsive peers that have been heard from since the last check. */
   readonly heard: readonly string[];
 }
 
@@ -40,10 +40,10 @@ export type SyncEvent =
   | { type: 'sync' }
   | { type: 'peers.changed' }
   | { type: 'session.ended'; peer: string }
-  /** Ask it now: a message came from a peer that had not answered the last query, or a person wants to know. */
+  /** Query the peer now, because it is responsive again or a user requested a sync. */
   | { type: 'peer.heard'; peer: string };
 
-/** Never longer than a tick, for clocks jump; never in a rush. */
+/** At most one tick, because clocks jump, and at least 1 ms, to avoid a busy loop. */
 const syncWaitMs = (waitMs: number): number => Math.min(SYNC_TICK_MS, Math.max(1, waitMs));
 
 export const syncMachine = setup({
@@ -106,7 +106,7 @@ export const syncMachine = setup({
       invoke: {
         src: 'startSessions',
         input: ({ context: { starts } }) => ({ starts }),
-        // Others may be due that there was no room for.
+        // More peers may be due than there was room for.
         onDone: 'choosing',
       },
       after: { STEP_TIMEOUT_MS: 'crashing' },

@@ -1,9 +1,12 @@
-/** Time as a port. Everything that waits or looks at the time does it through one of these. */
+/**
+ * The time port. All code reads the time and sets timers through a `Clock`, so that tests can
+ * control it.
+ */
 
 export type TimerId = unknown;
 
 export interface Clock {
-  /** Wall-clock time in milliseconds since the epoch; it may jump. */
+  /** Wall-clock time in milliseconds since the epoch. It may jump. */
   now(): number;
   /** Milliseconds from an arbitrary origin; it never goes backwards. Measure durations with it. */
   monotonicNow(): number;

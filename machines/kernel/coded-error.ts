@@ -1,13 +1,13 @@
 /**
- * The one error base. Errors cross workers, sockets and journals, so at a boundary they are matched
- * by `code`, never by `instanceof`.
+ * The base of all errors. Errors cross threads, sockets and journals, so match them by `code` at
+ * such boundaries, never with `instanceof`.
  */
 import { withoutPasswords } from './secrets.ts';
 
-/** JSON that an error may carry. Never a secret, never key material. */
+/** JSON data attached to an error. Must not contain secrets or key material. */
 export type ErrorDetails = { readonly [key: string]: unknown };
 
-/** An error as it crosses a boundary. */
+/** The serialised form of a `CodedError`. */
 export interface ErrorJson {
   readonly code: string;
   readonly message: string;
@@ -18,7 +18,7 @@ export interface ErrorJson {
   readonly cause?: ErrorCause;
 }
 
-/** Any error as JSON; of one without a code its message. */
+/** Any error as JSON. An error without a code keeps only its message. */
 export type ErrorCause = ErrorJson | { readonly message: string };
 
 /** One row of a domain's error table. */
@@ -27,13 +27,13 @@ export interface ErrorRow {
   readonly retryable?: true;
   /** One imperative sentence for the operator. */
   readonly hint: string;
-  /** The long form that `mesh explain CODE` prints: when it happens, and what to check. */
+  /** The text that `mesh explain CODE` prints: when the error happens and what to check. */
   readonly explain: string;
 }
 
 export type ErrorTable = { readonly [code: string]: ErrorRow };
 
-/** What a coded error may carry beside code and message. */
+/** Optional fields of a `CodedError`. */
 export interface CodedErrorOptions {
   readonly hint?: string;
   readonly cause?: unknown;
@@ -41,10 +41,13 @@ export interface CodedErrorOptions {
   readonly retryAfterMs?: number;
 }
 
-/** Deeper causes are cut, so that a chain never makes a message unbounded. */
+/** Deeper causes are dropped, to bound the size of a serialised error. */
 const CAUSE_DEPTH_MAX = 8;
 
-/** Passwords in addresses are left out of messages and causes. */
+/**
+ * An error with a stable `code` (`MESH_ERR_…`), a `hint` that suggests a fix, and a `retryable`
+ * flag. Passwords in URLs are redacted from the message and from serialised causes.
+ */
 export abstract class CodedError extends Error {
   abstract readonly retryable: boolean;
   readonly code: string;
@@ -68,7 +71,9 @@ export abstract class CodedError extends Error {
     return errorToJson(this, 0);
   }
 
-  /** Rebuilds an error that crossed a boundary; anything malformed becomes an internal error. */
+  /**
+   * Rebuilds an error from `toJSON` output. Input without a code becomes MESH_ERR_KERNEL_UNKNOWN.
+   */
   static fromJSON(json: unknown): CodedError {
     const row = (typeof json === 'object' && json !== null ? json : {}) as Partial<ErrorJson>;
     const options: CodedErrorOptions = {
@@ -90,15 +95,15 @@ export class TerminalError extends CodedError {
   readonly retryable = false;
 }
 
-/** The same call may succeed later, after `retryAfterMs` where that is known. */
+/** The same call may succeed later, after `retryAfterMs` if that is set. */
 export class RetryableError extends CodedError {
   readonly retryable = true;
 }
 
-/** What was thrown, for an event or a context: it keeps its code, hint and details. */
+/** Serialises a thrown value for an event or context, keeping its code, hint and details. */
 export const causeOf = (thrown: unknown): ErrorCause => causeToJson(thrown, 0);
 
-/** The error that `causeOf` was given, as far as JSON has it. */
+/** The inverse of `causeOf`. */
 export const errorOf = (cause: ErrorCause): Error =>
   'code' in cause ? CodedError.fromJSON(cause) : new Error(cause.message);
 
@@ -123,8 +128,8 @@ function causeToJson(cause: unknown, depth: number): ErrorCause {
 }
 
 /**
- * Binds a domain's table, so that an error takes its family and its hint from the row of its code
- * and a code without a row does not compile.
+ * Returns an error factory for a table. Each error takes its hint and retryability from the table,
+ * and an unknown code is a compile error.
  */
 export function errorsOf<Table extends ErrorTable>(table: Table) {
   return (
@@ -140,13 +145,13 @@ export function errorsOf<Table extends ErrorTable>(table: Table) {
   };
 }
 
-/** The code of anything thrown, for matching at a boundary; `undefined` when it has none. */
+/** Returns the string `code` of any thrown value, or `undefined` if it has none. */
 export function codeOf(thrown: unknown): string | undefined {
   if (typeof thrown !== 'object' || thrown === null || !('code' in thrown)) return undefined;
   return typeof thrown.code === 'string' ? thrown.code : undefined;
 }
 
-/** The one code that errors get which lost theirs. */
+/** The fallback for deserialised errors that have no code. */
 export const KERNEL_ERRORS = {
   MESH_ERR_KERNEL_UNKNOWN: {
     hint: 'Look at the cause and at the log of the mesh, and report it.',

@@ -1,18 +1,18 @@
-/** Edits up to which two words are taken for the same one mistyped. */
+/** The maximum edit distance that counts as a typo. */
 const EDITS_MAX = 2;
 
-/** The known word that was probably meant, or undefined where none is near. */
+/** Returns the closest known word, or undefined if none is close. */
 export function nearest(word: string, known: readonly string[]): string | undefined {
   const ranked = known
     .map((candidate) => ({ candidate, edits: editDistance(word, candidate) }))
     .sort((a, b) => a.edits - b.edits);
   const best = ranked[0];
-  // Of a short word, two edits leave nothing.
+  // Allow fewer edits for short words, which would otherwise match anything.
   const tolerated = Math.min(EDITS_MAX, Math.floor(word.length / 2));
   return best !== undefined && best.edits <= tolerated ? best.candidate : undefined;
 }
 
-/** Levenshtein's distance: insertions, deletions and replacements of one character. */
+/** Levenshtein distance: single-character insertions, deletions and substitutions. */
 function editDistance(from: string, to: string): number {
   let row = Array.from({ length: to.length + 1 }, (_, index) => index);
   for (const [index, letter] of from.split('').entries()) {

@@ -9,5 +9,5 @@ export const isDigest = (text: string): text is Digest => DIGEST.test(text);
 /** The name of an app, a spore or a node: one DNS label (RFC 1123 §2.1), lower case. */
 export const isName = (text: string): boolean => NAME.test(text);
 
-/** Enough of a digest to tell it from the others of one mesh. */
+/** A digest prefix that is long enough to be unique within a mesh. */
 export const shortDigest = (digest: string): string => digest.slice(0, 12);

@@ -1,17 +1,17 @@
-/** What a text stands for; `undefined` where it is no JSON, which the caller reports. */
+/** Parses JSON. Returns `undefined` for invalid input, which the caller must report. */
 export function jsonIn(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
-    // `undefined` is no JSON value, so it says this and nothing else.
+    // `undefined` is not a JSON value, so the result is unambiguous.
     return undefined;
   }
 }
 
-/** More levels than anybody's data has; what recurses through it would run out of stack far beyond. */
+/** Deeper than any real data, and far below the depth at which recursion overflows the stack. */
 const LEVELS_MAX = 250;
 
-/** Whether this, read from JSON, can be walked through, copied and written again. */
+/** Whether a parsed JSON value is shallow enough to traverse, copy and serialise recursively. */
 export function isShallow(value: unknown): boolean {
   let level: unknown[] = [value];
   for (let depth = 0; level.length > 0; depth++) {

@@ -1,4 +1,7 @@
-/** What chats, web pages and word processors put into text, and a parser only calls invalid. */
+/**
+ * Artefacts of pasting from chats, web pages and word processors, which parsers report only as
+ * invalid syntax.
+ */
 const TRACES: readonly (readonly [RegExp, string])[] = [
   [/^\s*```/, 'a code fence, which is to be removed'],
   [/[\u00A0\u202F]/, 'a no-break space in place of a space'],
@@ -6,7 +9,10 @@ const TRACES: readonly (readonly [RegExp, string])[] = [
   [/[“”„‘’]/, 'curly quotes in place of straight ones'],
 ];
 
-/** For the end of a parser's message about a line (from 1): `; the line has …`, or nothing. */
+/**
+ * Returns a suffix for a parse error on `line` (1-based), such as `; the line has …`, or an empty
+ * string.
+ */
 export function pastedIn(text: string, line: number): string {
   const written = text.split('\n', line)[line - 1] ?? '';
   const found = TRACES.find(([trace]) => trace.test(written));

@@ -1,16 +1,16 @@
-/** Durations and sizes as people type them, in flags, variables and files. */
+/** Parses human-readable durations and sizes in flags, environment variables and files. */
 
 const TIME_UNITS: readonly (readonly [RegExp, number])[] = [
   [/^(?:ms|msecs?|milliseconds?)$/i, 1],
   [/^(?:s|secs?|seconds?)$/i, 1_000],
-  // A capital M alone is a month for systemd and nginx.
+  // A bare capital M means months in systemd and nginx, so it is not accepted.
   [/^m$|^[Mm](?:ins?|INS?|inutes?|INUTES?)$/, 60_000],
   [/^(?:h|hrs?|hours?)$/i, 3_600_000],
   [/^(?:d|days?)$/i, 86_400_000],
   [/^(?:w|weeks?)$/i, 604_800_000],
 ];
 
-/** Three digits behind a point may be thousands: `1.000` is refused. */
+/** Rejects `1.000`, because the point could be a thousands separator. */
 const NUMBER = String.raw`(?![1-9]\d{0,2}\.\d{3}(?!\d))\d{1,16}(?:\.\d{1,9})?`;
 const BARE = new RegExp(`^${NUMBER}$`);
 const TIME_PART = new RegExp(String.raw`(${NUMBER})\s*([a-z]+)\s*`, 'giy');
@@ -19,7 +19,10 @@ const SIZE = new RegExp(String.raw`^(${NUMBER})\s*(?:([kmgt])i?b?|(b|bytes?))?$`
 export const DURATION_EXAMPLES = 'a time such as 30s, 1h30m or 7d';
 const SIZE_EXAMPLES = 'a size such as 512m or 2g';
 
-/** Whole milliseconds of `500ms`, `1.5h`, `1h30m` or `7 days`. A bare number counts `bareMs`. Undefined for anything else. */
+/**
+ * Parses `500ms`, `1.5h`, `1h30m` or `7 days` into whole milliseconds. A bare number is multiplied
+ * by `bareMs`. Returns undefined for invalid input.
+ */
 export function durationMs(typed: string, bareMs = 1_000): number | undefined {
   const text = typed.trim();
   if (BARE.test(text)) return Math.round(Number(text) * bareMs);
@@ -35,8 +38,8 @@ export function durationMs(typed: string, bareMs = 1_000): number | undefined {
 }
 
 /**
- * Whole bytes of `512m`, `1.5 GB` or `64KiB`. Each step is 1024, as for Docker and nginx. A bare number counts
- * `bareBytes`. Undefined for anything else.
+ * Parses `512m`, `1.5 GB` or `64KiB` into whole bytes. Prefixes are powers of 1024, as in Docker
+ * and nginx. A bare number is multiplied by `bareBytes`. Returns undefined for invalid input.
  */
 export function sizeBytes(typed: string, bareBytes = 1): number | undefined {
   const [, number, prefix, bytes] = SIZE.exec(typed.trim()) ?? [];
@@ -45,7 +48,7 @@ export function sizeBytes(typed: string, bareBytes = 1): number | undefined {
   return Math.round(Number(number) * 1024 ** ('kmgt'.indexOf(prefix.toLowerCase()) + 1));
 }
 
-/** What a setting counts, by its name as a key or as an option. */
+/** The unit of a setting, inferred from its key or option name. */
 const SETTINGS = [
   { name: /(?:[a-z]Ms|_ms)$/, read: durationMs, unit: 1 },
   { name: /^(?:timeout|ttl)$|[a-z](?:Seconds|_seconds)$/, read: durationMs, unit: 1_000 },
@@ -55,7 +58,10 @@ const SETTINGS = [
 
 const settingOf = (name: string) => SETTINGS.find((one) => one.name.test(name));
 
-/** `"2s"` of `startTimeoutMs` is 2000, `"1g"` of `memory_mb` 1024; rounded up. Anything else stays as it is. */
+/**
+ * Converts a value to the setting's unit, rounding up: `"2s"` is 2000 for `startTimeoutMs`, and
+ * `"1g"` is 1024 for `memory_mb`. Other values are returned unchanged.
+ */
 export function inUnitOf<Value>(name: string, value: Value): Value | number {
   const setting = settingOf(name);
   if (setting === undefined || typeof value !== 'string' || /^[\d.]*\.[\d.]*$/.test(value))
@@ -64,17 +70,20 @@ export function inUnitOf<Value>(name: string, value: Value): Value | number {
   return amount === undefined ? value : Math.ceil(amount / setting.unit);
 }
 
-/** For a message about the whole number of that setting: what else it takes, if anything. */
+/**
+ * A suffix for a "must be a whole number" error, naming the other format that the setting accepts,
+ * if any.
+ */
 export function orWithUnit(name: string): string {
   const read = settingOf(name)?.read;
   if (read === undefined) return '';
   return `, or ${read === durationMs ? DURATION_EXAMPLES : SIZE_EXAMPLES}`;
 }
 
-/** Keys below these are the user's own. */
+/** Keys under these are user-defined, so their values are not converted. */
 const FREE_KEYS = new Set(['env', 'headers']);
 
-/** What was read from a file of settings, with each value `inUnitOf` its key. */
+/** Applies `inUnitOf` to every value of a parsed configuration file. */
 export function withUnits(settings: unknown): unknown {
   if (typeof settings !== 'object' || settings === null) return settings;
   if (Array.isArray(settings) || settings instanceof Date) return settings;

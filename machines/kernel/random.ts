@@ -1,4 +1,4 @@
-/** Randomness as a port, so that a simulation's seed decides every choice. */
+/** The randomness port, which lets a simulation's seed determine every choice. */
 export interface Random {
   /** A number in [0, 1). Never for keys or tokens. */
   fraction(): number;

@@ -1,17 +1,17 @@
-/** What must not be read by whoever looks at a mesh: passwords in addresses, and what a process is given. */
+/** Redaction of secrets: passwords in URLs, and the arguments and environment of processes. */
 
-/** Stands where a secret was. */
+/** The placeholder for a redacted value. */
 export const SECRET = '(secret)';
 
 /** `//user:password@` (RFC 3986, section 3.2.1). */
 const PASSWORD = /(:\/\/[^\s/:@"'<>]*:)[^\s/"'<>]*@/g;
-/** `https://token@`: nobody writes a bare user name in a web address. */
+/** `https://token@`. A bare user name in an HTTP URL is assumed to be a token. */
 const TOKEN = /(https?:\/\/)[^\s/:@"'<>]+@/g;
-/** `?password=…` and `&api_key=…`, as drivers of databases and webhooks take them. */
+/** `?password=…` and `&api_key=…`, as used by database drivers and webhooks. */
 const PARAMETER =
   /([?&;][\w.-]{0,64}(?:passw(?:or)?d|pwd|secret|token|signature|api_?key|access_?key)=)[^\s&;#"'<>]+/gi;
 
-/** A text with the passwords of all addresses in it replaced. */
+/** Redacts the credentials of every URL in a text. */
 export const withoutPasswords = (text: string): string =>
   text.includes('://')
     ? text
@@ -20,11 +20,11 @@ export const withoutPasswords = (text: string): string =>
         .replace(PARAMETER, `$1${SECRET}`)
     : text;
 
-/** The path and query of a request with the values of such parameters replaced. */
+/** Redacts secret query parameters in a request target. */
 export const withoutSecretParameters = (target: string): string =>
   target.includes('=') ? target.replace(PARAMETER, `$1${SECRET}`) : target;
 
-/** Arguments, or an environment, with each value replaced: their number and names stay. */
+/** Redacts every value of an argument list or environment, keeping the length or the names. */
 export const withoutValues = <Given extends object>(given: Given): Given =>
   (Array.isArray(given)
     ? given.map(() => SECRET)

@@ -16,7 +16,7 @@ export function serialize(): Serializer {
   return Object.assign(enqueue, { idle: async () => void (await last) });
 }
 
-/** As `serialize`, with one queue for each key. A key is forgotten once its queue is empty. */
+/** Like `serialize`, with one queue per key. A key is forgotten once its queue is empty. */
 export function serializeByKey(): <Result>(
   key: string,
   task: () => Promise<Result>,

@@ -1,3 +1,3 @@
-/** As one word of a POSIX shell, for a command that a person pastes: in quotes only where it needs them. */
+/** Quotes text as one POSIX shell word, only if necessary, for commands that users paste. */
 export const shellWord = (text: string): string =>
   /^[\p{L}\p{N}_@%+=:,./-]+$/u.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;

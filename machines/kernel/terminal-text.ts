@@ -1,12 +1,12 @@
 /**
- * Text that somebody else wrote (an app, a visitor, a manifest, a peer), for a terminal. A terminal takes
- * commands in the text itself: escape sequences (ECMA-48) set its title, fill the clipboard and draw over
- * earlier lines, and bidirectional controls (Unicode Standard Annex 9) show letters in another order.
+ * Escapes untrusted text (from an app, a visitor, a manifest or a peer) for a terminal. Escape
+ * sequences (ECMA-48) can set the title, fill the clipboard and overwrite earlier lines, and
+ * bidirectional controls (Unicode Standard Annex 9) can reorder the displayed characters.
  */
 
-/** C0 but tab and newline, DEL, C1, and marks that change the direction of what follows. */
+/** C0 controls except tab and newline, DEL, C1 controls, and bidirectional controls. */
 const CONTROLS = /(?![\t\n])[\p{Control}\p{Bidi_Control}]/gu;
-/** The same, with what follows where that could set colours (ECMA-48, 8.3.117 SGR). */
+/** Like `CONTROLS`, but also matches a following colour sequence (ECMA-48, 8.3.117 SGR). */
 const COLOURS_AND_CONTROLS = /(?![\t\n])[\p{Control}\p{Bidi_Control}](?:\[[\d;:]*m)?/gu;
 const ESCAPE = '\u001B';
 const RESET = `${ESCAPE}[0m`;
@@ -14,22 +14,24 @@ const RESET = `${ESCAPE}[0m`;
 const written = (control: string): string =>
   `\\u${control.charCodeAt(0).toString(16).padStart(4, '0')}`;
 
-/** Each control but tab and newline written out as JSON does it: `\u001b`. */
+/** Escapes every control character except tab and newline in JSON style: `\u001b`. */
 export const plainText = (text: string): string => text.replace(CONTROLS, written);
 
-/** As `plainText`, but colours stay. */
+/** Like `plainText`, but keeps colours. */
 export const colouredText = (text: string): string =>
   text.replace(COLOURS_AND_CONTROLS, (found) =>
     found.startsWith(ESCAPE) && found.length > 1 ? found : written(found) + found.slice(1),
   );
 
-/** A line of a log: its colours stay, and end with it. */
+/** Escapes a log line, keeping its colours and resetting them at the end. */
 export function logLineText(line: string): string {
   const text = colouredText(line.replace(/\r+$/, ''));
   return text.includes(ESCAPE) ? `${text}${RESET}` : text;
 }
 
-/** JSON text whose controls are all escaped; `JSON.stringify` leaves those above U+007E as they are. */
+/**
+ * JSON with every control character escaped. `JSON.stringify` does not escape those above U+007E.
+ */
 export const jsonText = (value: unknown): string => plainText(JSON.stringify(value));
 
 /** A copy of a JSON value in which every string is `plainText`. */

@@ -20,7 +20,7 @@ export function unbound<Output, Input extends NonReducibleUnknown = NonReducible
   );
 }
 
-/** As `unbound`, for an effect that reports facts for as long as its state lasts. */
+/** Like `unbound`, for an effect that sends events while its state is active. */
 export function unboundWatch<Fact extends EventObject, Input extends NonReducibleUnknown>(
   name: string,
 ): CallbackActorLogic<Fact, Input> {
@@ -39,14 +39,18 @@ export function unboundAction<Params extends object>(
 }
 
 /**
- * The effect of a state that gives up: entering it ends the actor with an error, so that its
- * supervisor decides. A state, not an action: the chart shows it, and pure transitions reach it.
+ * Invoked by a state that gives up. It fails the actor, so that the supervisor decides what happens
+ * next. Using a state instead of an action makes the crash visible in the statechart and reachable
+ * by pure transitions.
  */
 export const crash: PromiseActorLogic<never, ErrorCause> = fromPromise(({ input }) =>
   Promise.reject(errorOf(input)),
 );
 
-/** The input of `crash`: the failure that an event tells, the event itself, or the state that took too long. */
+/**
+ * Builds the input of `crash` from the triggering event: its error, the state that timed out, or
+ * the event itself.
+ */
 export function causeIn({ event }: { readonly event: EventObject }): ErrorCause {
   if ('message' in event) return event as unknown as ErrorCause;
   const [, delay, state] = /^xstate\.after\.(\w+)\.(.*)$/.exec(event.type) ?? [];

@@ -1,6 +1,6 @@
 import { errorsOf } from '../kernel/coded-error.ts';
 
-/** What can go wrong with work on worker threads, whatever the work is. */
+/** Errors of the worker thread pool. */
 export const POOL_ERRORS = {
   MESH_ERR_POOL_BUSY: {
     retryable: true,
@@ -54,5 +54,4 @@ export const POOL_ERRORS = {
   },
 } as const;
 
-/** Makes an error of this table. */
 export const poolError = errorsOf(POOL_ERRORS);

@@ -1,8 +1,8 @@
 /**
- * The worker threads of a runtime as one supervised part: decides when they are fit to serve, when
- * they are in trouble, and when they are past mending, so that a supervisor replaces them.
- * The work itself passes by: queues, batches and retries belong to the pool's handle, which keeps
- * working across a restart. Bound by `actors/pool/worker-pool.actor.ts`.
+ * Supervises the runtime's worker threads as a unit. Decides when the pool is healthy, degraded, or
+ * broken enough for the supervisor to replace it. Tasks do not pass through this machine: queues,
+ * batches and retries belong to the pool's handle, which survives a restart. Bound by
+ * `actors/pool/worker-pool.actor.ts`.
  */
 import { assign, emit, setup } from 'xstate';
 import { CodedError, type ErrorJson } from '../kernel/coded-error.ts';
@@ -16,7 +16,7 @@ export interface WorkerPoolInput {
 
 export interface WorkerPoolContext {
   readonly drainTimeoutMs: number;
-  /** Workers that died since the pool was last calm. */
+  /** Workers that died since the last quiet period (`CALM_MS`). */
   readonly deaths: number;
   readonly isQueueFull: boolean;
   /** Why the pool failed; null until then. */
@@ -31,16 +31,16 @@ export type WorkerPoolFact =
   | { type: 'pool.broken'; cause: ErrorJson };
 export type WorkerPoolEvent = WorkerPoolCommand | WorkerPoolFact;
 
-/** Three deaths without a calm spell are a pattern, one is an accident. */
+/** This many worker deaths without a quiet period mark the pool as degraded. */
 export const DEATHS_DEGRADED = 3;
 
-/** More than this many deaths without a calm spell, and only a fresh set of threads can help. */
+/** After more deaths than this without a quiet period, all threads are replaced. */
 export const DEATHS_MAX = 10;
 
 /** Milliseconds without a death after which earlier ones are forgotten. */
 export const CALM_MS = 10_000;
 
-/** Milliseconds for threads to start and answer a first task; measured 40–120. */
+/** Time for the threads to start and complete a first task. Measured: 40–120 ms. */
 export const START_TIMEOUT_MS = 10_000;
 
 /** Milliseconds that a stop waits for accepted work by default. */
@@ -51,7 +51,7 @@ const isTroubled = (deaths: number, isQueueFull: boolean): boolean =>
 
 const isBeyondMending = (deaths: number): boolean => deaths > DEATHS_MAX;
 
-/** Anything thrown, as an error that can stand in a snapshot. */
+/** Converts a thrown value to an error that can be stored in a snapshot. */
 export function causeOf(thrown: unknown, attempt: string): ErrorJson {
   if (thrown instanceof CodedError) return thrown.toJSON();
   return poolError('MESH_ERR_POOL_BROKEN', attempt, { cause: thrown }).toJSON();
@@ -129,7 +129,7 @@ export const workerPoolMachine = setup({
       after: { startTimeout: { target: 'failed', actions: 'assignTimeoutCause' } },
     },
     serving: {
-      // Watching has no answer; a throw in it is a defect, and the supervisor's to handle.
+      // No onError: a throw in the watcher is a bug, which the supervisor handles.
       invoke: { src: 'watchThreads', input: undefined },
       initial: 'running',
       on: {

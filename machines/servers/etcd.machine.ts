@@ -46,7 +46,7 @@ const START_TIMEOUT_MS = 60_000;
 const UP_AFTER_MS = 2_500;
 /** After this further time, ten seconds in all, earlier failures are forgotten. */
 const STABLE_AFTER_MS = 7_500;
-/** Whoever stops etcd kills it well before this. */
+/** The code that stops etcd kills it well before this timeout. */
 const STOP_TIMEOUT_MS = 60_000;
 
 const healthOf = ({ failures, damagedExits }: EtcdContext): EtcdHealth => ({
@@ -60,7 +60,7 @@ const publishHealthy = {
   params: { isDown: false, isDamaged: false },
 } as const;
 
-/** What the states between a failure and the next start have in common. */
+/** Shared by the states between a failure and the next start. */
 const waiting = {
   entry: [
     { type: 'reportFailure', params: ({ context }: { context: EtcdContext }) => context },

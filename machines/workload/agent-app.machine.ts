@@ -1,11 +1,13 @@
 /**
- * One agent/app pair: a slot of an app on a node. Decides which instance serves, when a candidate
- * replaces it, and what follows from an end: respawn with back-off, or a report that lets the
- * rollout revert. At most one active instance exists at any time, and beside it a candidate or the one that it
- * has just replaced; those on their way out are only remembered until they are gone.
- * `mesh.stop` lets go and leaves everything running, for a successor to find; an assignment of null is
- * what ends instances. Source: the state machine per agent and app in the workload domain's flows:
- * idle, launching, ready, draining, stopped. Bound by `actors/workload/agent.actor.ts`.
+ * Manages one slot of an app on one agent. Decides which instance serves, when a candidate replaces
+ * it, and what happens when an instance exits: a restart with backoff, or a report that makes the
+ * rollout roll back. A slot has at most one active instance, plus either a candidate or the
+ * instance that was just replaced. Retiring instances are only tracked until they exit.
+ *
+ * `mesh.stop` detaches and leaves the instances running for the next runtime to adopt; a null
+ * assignment stops them.
+ * Source: the per-agent, per-app state machine in the workload flows (idle, launching, ready,
+ * draining, stopped). Bound by `actors/workload/agent.actor.ts`.
  */
 import { and, assertEvent, assign, not, or, setup } from 'xstate';
 import type { ErrorCause } from '../kernel/coded-error.ts';
@@ -28,10 +30,13 @@ export interface Goal extends Revision {
   readonly mayServe: boolean;
 }
 
-/** Where the slot stands, from which its report is made. */
+/** The slot's current phase, from which its report is derived. */
 type Phase = Exclude<SlotState, 'failed'>;
 
-/** What a slot knew before its actor or the runtime died, as far as its records do not say it. */
+/**
+ * State restored after the actor or runtime restarts, because the instance records do not contain
+ * it.
+ */
 interface Remembered extends Pick<
   AgentAppContext,
   | 'generation'
@@ -53,33 +58,33 @@ export interface AgentAppInput {
 }
 
 export interface AgentAppContext extends Omit<AgentAppInput, 'remembered'> {
-  /** The newest one that was assigned, also after it was taken back. */
+  /** The most recently assigned generation, even if the assignment was withdrawn. */
   readonly generation: number;
   readonly active: Live | null;
   readonly candidate: Live | null;
-  /** It served before the active one, and does so again if that one fails its trial. */
+  /** The previous active instance, which takes over again if the new one fails its trial. */
   readonly standby: Live | null;
-  /** How long that trial lasts. */
+  /** Duration of the trial. */
   readonly trialMs: number;
-  /** No other instance can start while the active one has its port. */
+  /** The active instance holds a fixed port, so no other instance can start while it runs. */
   readonly holdsPort: boolean;
   readonly lastServed: Live | null;
-  /** Ids of instances that were told to end and have not yet. */
+  /** IDs of instances that were told to stop and have not exited yet. */
   readonly retiring: readonly string[];
-  /** In a row; see STABLE_AFTER_MS. */
+  /** Consecutive failures; see STABLE_AFTER_MS. */
   readonly failures: number;
-  /** The last failure was the end of an instance that had served. */
+  /** The last failure was the exit of an instance that had served traffic. */
   readonly hadServed: boolean;
-  /** How long that instance had lived. */
+  /** How long the last failed instance ran. */
   readonly livedMs?: number;
   readonly jitter: number;
-  /** What was left of the back-off in which a predecessor died; null: wait for all of it. */
+  /** The remaining backoff when the previous actor died; null means the full backoff. */
   readonly waitMs: number | null;
   readonly restarts: number;
   readonly failedGeneration: number;
   readonly reason: Reason | null;
   readonly phase: Phase;
-  /** What was said last, so that a report is made exactly when there is news. */
+  /** The key of the last report, so that only changes are reported. */
   readonly reported: string;
 }
 
@@ -95,45 +100,53 @@ type Ending = Pick<
   'reason' | 'jitter' | 'livedMs'
 >;
 
-/** How an instance is to go: with its requests finished, or at once. */
+/** How to stop an instance: after its requests finish, or immediately. */
 export type StopEvent = 'drain' | 'abort';
 
-/** What follows from giving an instance the traffic. */
+/** The result of switching traffic to an instance. */
 export type Switch = Pick<AgentAppContext, 'trialMs' | 'holdsPort'>;
 
 type UnsentReport = Omit<SlotReport, 'updatedAtMs'>;
 
-/** First wait of a respawn, doubling: a single crash must not be felt. */
+/** Initial restart backoff, which doubles. It is short so that a single crash goes unnoticed. */
 const BACKOFF_MIN_MS = 50;
-/** Longest wait after a launch that never served: a broken program costs two starts a minute. */
+/**
+ * Maximum backoff if the instance never served, so that a broken program starts about twice a
+ * minute.
+ */
 const BACKOFF_MAX_MS = 30_000;
-/** Longest wait after an instance that served: it works, and whatever ends it, its users wait. */
+/** Maximum backoff if the instance had served. The program works, and its users are waiting. */
 const SERVED_BACKOFF_MAX_MS = 1_000;
-/** What the machine or the runtime lacks; it keeps a service from starting and says nothing of it. */
+/**
+ * Failures of the server or runtime. They prevent a start, but do not count as an app's crash loop.
+ */
 const OWN_TROUBLE: ReadonlySet<string> = new Set([
   'MESH_ERR_FABRIC_UNAVAILABLE',
   'MESH_ERR_PROCESS_SPAWN_FAILED',
   'MESH_ERR_SPORE_NO_SPACE',
   'MESH_ERR_FILE_NO_SPACE',
 ]);
-/** Failures in a row from which on a slot is said to be crash-looping. */
+/** A slot is crash-looping after this many consecutive failures. */
 export const CRASH_LOOP_FAILURES = 3;
 /**
- * An instance that served for this long has proved itself; its next crash counts as the first. Shorter,
- * and a service that ends every few minutes would look healthy most of the time.
+ * The failure count resets after an instance has served this long. With a shorter time, an app that
+ * crashes every few minutes would mostly look healthy.
  */
 const STABLE_AFTER_MS = 600_000;
-/** A crash loop is over when an instance has served this long, and this many times as long as the last one lived. */
+/**
+ * A crash loop is over once an instance has served for `afterMs` and for `lives` times the previous
+ * instance's lifetime.
+ */
 const RECOVERED = { afterMs: 10_000, lives: 3 } as const;
-/** Instances of one slot on their way out; a rollout a second for a whole drain stays below. */
+/** Retiring instances per slot. One rollout per second for a whole drain stays below this. */
 const RETIRING_MAX = 64;
 
 const isSameRevision = (a: Revision, b: Revision): boolean =>
   a.digest === b.digest && a.restart === b.restart;
 
 /**
- * What a slot should run. While it is told to hold, that is what it served last, so that a crash
- * during somebody else's turn is repaired with the old revision.
+ * The revision that a slot should run. While the slot is on hold, this is the revision it last
+ * served, so that a crash during another slot's turn restarts the old revision.
  */
 export function goalOf({
   desired,
@@ -146,27 +159,27 @@ export function goalOf({
   return lastServed === null ? null : { ...lastServed, mayServe: true };
 }
 
-/** The candidate of this very generation failed, and must not be tried again by this slot alone. */
+/** This generation's candidate failed, and the slot must not retry it on its own. */
 export const hasFailed = (context: AgentAppContext): boolean =>
   context.desired !== null &&
   context.desired.permission === 'launch' &&
   context.failedGeneration === context.desired.generation;
 
-/** A new instance is to be launched: there is none of the wanted revision. */
+/** Whether to launch an instance because none runs the desired revision. */
 function isLaunchDue(context: AgentAppContext): boolean {
   const goal = goalOf(context);
   if (goal === null || hasFailed(context)) return false;
   return context.active === null || !isSameRevision(context.active, goal);
 }
 
-/** A candidate is of no use any more: another revision is wanted, or none. */
+/** Whether the candidate's revision is no longer desired. */
 function isObsolete(context: AgentAppContext): boolean {
   if (context.candidate === null) return false;
   const goal = goalOf(context);
   return goal === null || !isSameRevision(context.candidate, goal);
 }
 
-/** The deployment was reverted: what stands by is wanted again. */
+/** Whether the deployment was rolled back to the standby instance's revision. */
 function isStandbyWanted(context: AgentAppContext): boolean {
   const goal = goalOf(context);
   return (
@@ -180,7 +193,7 @@ export const isCrashLooping = ({
 }: Pick<AgentAppContext, 'failures' | 'reason'>): boolean =>
   failures >= CRASH_LOOP_FAILURES && !OWN_TROUBLE.has(reason?.code ?? '');
 
-/** How long an instance has to serve until the failures before it are forgotten. */
+/** How long an instance must serve before the failure count resets. */
 export function stableAfterMs(
   context: Pick<AgentAppContext, 'failures' | 'reason' | 'hadServed' | 'livedMs'>,
 ): number {
@@ -189,7 +202,7 @@ export function stableAfterMs(
   return Math.min(STABLE_AFTER_MS, Math.max(RECOVERED.afterMs, RECOVERED.lives * livedMs));
 }
 
-/** Where a slot begins: fresh, or with what its predecessor knew. */
+/** The slot's initial state: empty, or restored from the previous actor. */
 const knownOf = ({ desired, remembered }: AgentAppInput): Remembered => {
   const known = remembered ?? NOTHING;
   return desired === null ? known : { ...known, ...newGeneration(known, desired) };
@@ -208,7 +221,7 @@ const NOTHING: Remembered = {
   reason: null,
 };
 
-/** A new generation starts with a clean slate: its predecessor's failures are not its own. */
+/** A new generation does not inherit the previous generation's failures. */
 const newGeneration = (
   { generation }: Pick<AgentAppContext, 'generation'>,
   desired: Assignment,
@@ -217,13 +230,16 @@ const newGeneration = (
     ? {}
     : { generation: desired.generation, failures: 0, reason: null, waitMs: null };
 
-/** Of a past context what is still true; `waitMs` as its back-off's deadline has it. */
+/** Extracts the state to restore from an earlier context. `waitMs` is the remaining backoff. */
 export function rememberedOf(context: AgentAppContext, waitMs: number | null): Remembered {
   const kept = Object.entries(context).filter(([field]) => field in NOTHING);
   return { ...NOTHING, ...Object.fromEntries(kept), waitMs };
 }
 
-/** Exponential, with up to 50 % jitter on top, so that slots that fell together rise apart. */
+/**
+ * Exponential backoff plus up to 50% jitter, so that slots that failed together restart at
+ * different times.
+ */
 function backoffMs({
   failures,
   jitter,
@@ -234,7 +250,6 @@ function backoffMs({
   return Math.min(maxMs, BACKOFF_MIN_MS * 2 ** doublings) * (1 + jitter / 2);
 }
 
-/** An instance as its slot remembers it. */
 const live = (record: InstanceRecord): Live => ({
   instance: record.instance,
   generation: record.generation,
@@ -243,7 +258,7 @@ const live = (record: InstanceRecord): Live => ({
   restart: record.restart,
 });
 
-/** The ids of those on their way out, bounded to RETIRING_MAX. */
+/** Adds instances to the retiring list, which is limited to RETIRING_MAX. */
 export const retire = (
   retiring: readonly string[],
   ...leaving: readonly (Live | null)[]
@@ -252,7 +267,7 @@ export const retire = (
     -RETIRING_MAX,
   );
 
-/** Of what a restarted runtime finds, the newest serving instance is kept; everything else goes. */
+/** After a runtime restart, keeps the newest active instance and retires all others. */
 function foundOf(
   found: readonly InstanceRecord[],
   lastServed: Live | null,
@@ -270,11 +285,14 @@ function foundOf(
   };
 }
 
-/** The fact is about this instance. */
+/** Whether the event concerns this instance. */
 const isOf = (one: Live | null, event: AgentAppEvent): boolean =>
   'instance' in event && one?.instance === event.instance;
 
-/** The serving instance has ended. One that was lost with the machine or its runtime is no failure of the app. */
+/**
+ * Records the active instance's exit. Losing it with the server or runtime does not count as an app
+ * failure.
+ */
 export const forgetActive = (
   { failures, restarts }: Pick<AgentAppContext, 'failures' | 'restarts'>,
   { reason, jitter, livedMs = 0 }: Ending,
@@ -289,7 +307,7 @@ export const forgetActive = (
   reason,
 });
 
-/** The candidate has ended, or was never started. */
+/** Records that the candidate exited or never started. */
 const failCandidate = (
   context: Pick<AgentAppContext, 'desired' | 'lastServed' | 'failures'>,
   { reason, jitter }: Ending,
@@ -307,14 +325,15 @@ function stateOf(context: AgentAppContext): SlotState {
   const { phase, desired, active } = context;
   if (phase === 'stopped' || phase === 'draining') return phase;
   if (hasFailed(context)) return 'failed';
-  // Also while an instance serves: the next end is seconds away.
+  // This applies even while an instance is serving, because it is likely to crash again within
+  // seconds.
   if (isCrashLooping(context)) return 'crash_looping';
   if (phase !== 'serving') return phase;
   const isDesired = desired !== null && active !== null && isSameRevision(active, desired);
   return isDesired ? 'serving' : 'pending';
 }
 
-/** What the agent says of the slot now. */
+/** The slot's current status report. */
 export const reportOf = (context: AgentAppContext): UnsentReport => ({
   ...context.slot,
   generation: context.generation,
@@ -323,19 +342,27 @@ export const reportOf = (context: AgentAppContext): UnsentReport => ({
   restarts: context.restarts,
 });
 
-/** Two contexts with the same key have nothing new to say. */
+/** A new report is sent only when this key changes. */
 function reportKeyOf(context: AgentAppContext): string {
   const { generation, state, restarts, reason } = reportOf(context);
   return `${generation} ${state} ${restarts} ${reason?.code ?? ''} ${reason?.message ?? ''}`;
 }
 
-/** An instance ends by its own deadlines; these are for one that says nothing any more. */
+/**
+ * Instances enforce their own timeouts. This is a fallback for an instance actor that stops
+ * reporting.
+ */
 const CANDIDATE_TIMEOUT_MS = 600_000;
-/** Longer than the longest drain and stop that a manifest can ask for, an hour each. */
+/** Longer than the maximum drain and stop timeouts in a manifest (one hour each). */
 export const LEAVE_TIMEOUT_MS = 7_500_000;
-/** A living process answers its health path, or its own start timeout ends it. */
+/**
+ * A fallback: an adopted process normally passes its health check or hits its own start timeout.
+ */
 const ADOPT_TIMEOUT_MS = 300_000;
-/** The fabric answers in milliseconds; beyond this it hangs, and the supervisor tries anew. */
+/**
+ * The fabric normally answers in milliseconds. After this long it is stuck, and the supervisor
+ * retries.
+ */
 const FABRIC_TIMEOUT_MS = 30_000;
 
 const SILENT: Ending = {
@@ -357,7 +384,7 @@ interface Given {
 
 const idsOf = (one: Live | null): string[] => (one === null ? [] : [one.instance]);
 
-/** Ends the serving instance after its requests. */
+/** Stops the active instance once its requests have finished. */
 const drainActive = {
   type: 'stopInstances',
   params: ({ context }: Given) => ({
@@ -366,7 +393,7 @@ const drainActive = {
   }),
 } as const;
 
-/** Ends the one that stood by. */
+/** Stops the standby instance. */
 const dismissStandby = [
   {
     type: 'stopInstances',
@@ -375,7 +402,7 @@ const dismissStandby = [
   'retireStandby',
 ] as const;
 
-/** Ends the candidate at once: nobody was sent to it. */
+/** Stops the candidate immediately, because it has received no traffic. */
 const abortCandidate = {
   type: 'stopInstances',
   params: ({ context }: Given) => ({
@@ -384,13 +411,12 @@ const abortCandidate = {
   }),
 } as const;
 
-/** Says how the slot stands. */
 const report = {
   type: 'report',
   params: ({ context }: Given) => ({ report: reportOf(context) }),
 } as const;
 
-/** One that was told to end has ended. */
+/** Removes a retiring instance that has exited. */
 const forgetRetired = {
   type: 'forgetRetired',
   params: ({ event }: { readonly event: { readonly instance: string } }) => ({
@@ -401,7 +427,7 @@ const forgetRetired = {
 const switchOf = ({ event }: { readonly event: { readonly output: Switch } }) => event.output;
 const takeSwitch = { type: 'assignSwitch', params: switchOf } as const;
 
-/** What a slot says it is in, from there on. */
+/** Sets the phase that the slot reports. */
 const phase = <Name extends Phase>(name: Name) =>
   ({ type: 'assignPhase', params: { phase: name } }) as const;
 
@@ -448,7 +474,7 @@ export const agentAppMachine = setup({
       standby: context.active,
       reason: isCrashLooping(context) ? context.reason : null,
     })),
-    // The reason stays: by it the rollout learns of the failure.
+    // Keep `reason`, which tells the rollout about the failure.
     activateStandby: assign(({ context: { standby } }) => ({
       active: standby,
       lastServed: standby,
@@ -541,14 +567,15 @@ export const agentAppMachine = setup({
       { guard: 'isOfActive', target: '.settling', actions: 'forgetActive' },
       { actions: forgetRetired },
     ],
-    // An instance's actor that crashed is a defect; its process lives on. A restart finds it again.
+    // A crashed instance actor is a bug. Its process keeps running, and is adopted after this actor
+    // restarts.
     'instance.lost': '.crashing',
     'report.failed': '.crashing',
     'mesh.stop': '.detached',
   },
   states: {
     recovering: {
-      // Without its records a slot can decide nothing: a failure is the supervisor's to repeat.
+      // No onError: a slot cannot work without its records, so the supervisor retries.
       invoke: {
         src: 'recoverSlot',
         input: ({ context: { slot } }) => ({ slot }),
@@ -576,7 +603,8 @@ export const agentAppMachine = setup({
     },
     registering: {
       always: { guard: not('isServing'), target: 'settling' },
-      // No onError: a fabric that refuses is read anew by the supervisor's restart.
+      // No onError: if the fabric rejects the switch, the supervisor restarts this actor, which
+      // rereads it.
       invoke: {
         src: 'switchTraffic',
         input: ({ context: { slot, active } }) => ({ slot, to: active, from: null }),
@@ -606,27 +634,28 @@ export const agentAppMachine = setup({
         { guard: 'isLaunchDue', target: 'launching' },
       ],
     },
-    // From a launch to the switch; the same with and without an active instance beside it.
+    // Covers launch to traffic switch, with or without an active instance.
     launching: {
       entry: phase('launching'),
       initial: 'starting',
       on: {
         'instance.ended': [
           { guard: 'isOfCandidate', target: 'settling', actions: 'failCandidate' },
-          // The candidate goes on: it is what comes next in any case.
+          // Keep the candidate, which is the next instance in any case.
           { guard: 'isOfActive', actions: 'forgetActive' },
           { actions: forgetRetired },
         ],
       },
       states: {
-        // An effect under way is never left: its outcome is awaited, then judged.
+        // Never leave this state while the effect is running. Wait for its result, then decide.
         starting: {
           invoke: {
             src: 'recordInstance',
             input: ({ context }) => ({ slot: context.slot, goal: goalOf(context) }),
             onDone: {
               target: 'probing',
-              // Started only now: what it tells finds a machine that knows it.
+              // Start the instance only now, so that its events arrive after the machine knows
+              // about it.
               actions: [
                 { type: 'assignCandidate', params: ({ event }) => ({ record: event.output }) },
                 { type: 'startInstance', params: ({ event }) => ({ record: event.output }) },
@@ -677,12 +706,14 @@ export const agentAppMachine = setup({
               },
               { target: '#agent-app.registering' },
             ],
-            // With a candidate at hand, a fabric that refuses is read anew by the supervisor's restart.
+            // If the candidate still exists, the error crashes this actor, which rereads the fabric
+            // after its restart.
             onError: { guard: not('hasCandidate'), target: '#agent-app.registering' },
           },
           on: {
             'instance.ended': [
-              // The switch may be done by now: the active one is registered anew.
+              // The switch may already have happened, so the active instance is registered again
+              // afterwards.
               { guard: 'isOfCandidate', actions: 'failCandidate' },
               { guard: 'isOfActive', actions: 'forgetActive' },
               { actions: forgetRetired },
@@ -696,7 +727,8 @@ export const agentAppMachine = setup({
         },
       },
     },
-    // A new version serves. The old instance gets no request, and is there in case the new one fails.
+    // The new version is serving. The old instance receives no requests, but stays in case the new
+    // one fails.
     onTrial: {
       entry: phase('serving'),
       always: [
@@ -733,9 +765,10 @@ export const agentAppMachine = setup({
             { guard: 'isGone', target: 'steady' },
           ],
         },
-        // It serves, and ended too often before to be called steady.
+        // The instance is serving, but has crashed too often to count as steady.
         crashLooping: { always: { guard: not('isCrashLooping'), target: 'steady' } },
-        // Only a switch adds one that has to go, and enters this state anew.
+        // No transitions: only a traffic switch adds a retiring instance, and that re-enters
+        // `ready`.
         steady: {},
       },
     },

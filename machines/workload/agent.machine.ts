@@ -1,9 +1,8 @@
 /**
- * The agent of one node. Decides when the node is part of the mesh, and keeps one agent/app pair for
- * each slot that the fabric assigns to it. `retire` ends everything that runs on the node; `mesh.stop`
- * lets go of it and leaves it running. The node itself stays known until its lease ends, so that its
- * slots are its own again when it comes back in time.
- * Bound by `actors/workload/agent.actor.ts`.
+ * The agent of one node. Joins the mesh and keeps one agent/app pair for each slot that the fabric
+ * assigns to it. `retire` stops everything on the node; `mesh.stop` detaches and leaves it running.
+ * The node stays registered until its lease expires, so it gets its slots back if it returns in
+ * time. Bound by `actors/workload/agent.actor.ts`.
  */
 import { assign, setup } from 'xstate';
 import type { ErrorCause } from '../kernel/coded-error.ts';
@@ -23,9 +22,9 @@ type AgentFact =
   | { type: 'pairs.gone' };
 export type AgentEvent = AgentCommand | AgentFact;
 
-/** A node that cannot join by then has a store that hangs. */
+/** If joining takes this long, the store is stuck. */
 const JOIN_TIMEOUT_MS = 30_000;
-/** A pair gives up on its instances before (LEAVE_TIMEOUT_MS); what has not gone by then is left behind. */
+/** Longer than a pair's own LEAVE_TIMEOUT_MS. Instances still running by then are abandoned. */
 const RETIRE_TIMEOUT_MS = 7_530_000;
 
 export const agentMachine = setup({
@@ -51,7 +50,8 @@ export const agentMachine = setup({
   on: { 'mesh.stop': '.detached' },
   states: {
     joining: {
-      // No onError: a fabric that refuses is asked again by the supervisor's restart.
+      // No onError: if the fabric rejects the join, the supervisor retries by restarting this
+      // actor.
       invoke: {
         src: 'joinMesh',
         input: ({ context: { node, cpuMilli, memoryMb } }) => ({ node, cpuMilli, memoryMb }),

@@ -1,7 +1,7 @@
 import { errorsOf, type CodedError, type ErrorTable } from '../kernel/coded-error.ts';
 import type { CertificateFailure } from './certificate-rules.ts';
 
-/** What can go wrong with the mesh certificates of instances and of the edge. */
+/** Errors for the mesh certificates of instances and the proxy. */
 export const CERTIFICATE_ERRORS = {
   MESH_ERR_CERTIFICATE_NO_COORDINATOR: {
     hint: 'Start the mesh without `coordinator = "none"`, name your own with --coordinator, or set `"identity": "optional"` in the manifest.',
@@ -89,10 +89,9 @@ export const CERTIFICATE_ERRORS = {
   },
 } as const satisfies ErrorTable;
 
-/** Makes an error of this table. */
 export const certificateError = errorsOf(CERTIFICATE_ERRORS);
 
-/** For a version that got no certificate, while the one before it has one. */
+/** The error for a new version that gets no certificate although the running version has one. */
 export function downgradeError(
   { app, digest }: { readonly app: string; readonly digest: string },
   { code, message }: CertificateFailure,

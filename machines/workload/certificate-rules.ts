@@ -1,52 +1,49 @@
-/**
- * The words and rules of a mesh certificate: whose it is, what is known of it, how long each step may
- * take, and how a failed try reads. `certificate.machine.ts` applies them.
- */
+/** Types, timeouts and retry rules for mesh certificates, used by `certificate.machine.ts`. */
 
-/** Whose certificate it is. */
+/** The holder of a certificate. */
 export type CertificateSubject =
   | {
       readonly kind: 'instance';
       readonly app: string;
       readonly node: string;
       readonly instance: string;
-      /** Of the spore. */
+      /** The spore's digest. */
       readonly digest: string;
     }
   | { readonly kind: 'edge' };
 
-/** A certificate that is there: its public facts. */
+/** Public details of an issued certificate. */
 export interface HeldCertificate {
   readonly spiffeId: string;
   /** Lower-case hex. */
   readonly serialNumber: string;
-  /** When this mesh got it; half of its life counts from here. */
+  /** When this mesh received the certificate. Renewal is timed from here. */
   readonly issuedAtMs: number;
   readonly notAfterMs: number;
-  /** Serial numbers of the roots that its holder trusts, first its own. */
+  /** Serial numbers of the roots that the holder trusts, with its own root first. */
   readonly roots?: readonly string[];
-  /** When the first of the authorities above it ends. */
+  /** The earliest expiry among the CA certificates in the chain. */
   readonly authorityNotAfterMs?: number;
-  /** Its key had another certificate before, which a process may still have in memory. */
+  /** The key had an earlier certificate, which a process may still have in memory. */
   readonly isRenewed?: boolean;
 }
 
-/** Why a try came to nothing. */
+/** Why an attempt failed. */
 export interface CertificateFailure {
   readonly code: string;
   readonly message: string;
-  /** The same try again would fail, too, unless somebody changes something. */
+  /** Retrying will fail until the configuration changes. */
   readonly isFinal: boolean;
 }
 
 export interface CertificateInput {
   readonly subject: CertificateSubject;
-  /** In [0, 1): spreads the tries of those that failed together. */
+  /** A number in [0, 1) that spreads out the retries of holders that failed together. */
   readonly jitter: number;
 }
 
 export interface CertificateContext extends CertificateInput {
-  /** The last one that there was; with a state of `missing`, one that has expired. */
+  /** The most recent certificate. In the `missing` state, it has expired. */
   readonly certificate: HeldCertificate | null;
   /** Failures since the last success. */
   readonly failures: number;
@@ -54,42 +51,45 @@ export interface CertificateContext extends CertificateInput {
   readonly renewals: number;
 }
 
-/** `renew`: now, whatever its age. */
+/** `renew` renews immediately, regardless of the certificate's age. */
 type CertificateCommand = { type: 'renew' } | { type: 'mesh.stop' };
 export type CertificateFact = { type: 'renewal.due' } | { type: 'certificate.expired' };
 export type CertificateEvent = CertificateCommand | CertificateFact;
 
 /** Reading two small files. */
 export const READ_TIMEOUT_MS = 5_000;
-/** Three addresses that do not answer within five seconds each, and one that does. */
+/** Allows for three addresses that time out after five seconds each, and one that answers. */
 export const OBTAIN_TIMEOUT_MS = 20_000;
-/** First and longest wait after a failed try, doubling in between. */
+/** Initial and maximum backoff after a failed attempt. The delay doubles each time. */
 const RETRY_MS_MIN = 250;
 export const RETRY_MS_MAX = 60_000;
-/** The wait is this fraction longer or shorter: a Coordinator that comes back is not stormed. */
+/** The backoff varies by this fraction, so that a recovering Coordinator is not flooded. */
 const RETRY_JITTER = 0.2;
-/** Until somebody has changed the manifest, and not for longer. */
+/** Retry interval after a refusal, so that a corrected manifest takes effect soon. */
 export const REFUSED_MS = 30_000;
 /** A certificate is renewed once a second at most, however short its life. */
 export const RENEWAL_MS_MIN = 1_000;
 
-/** An authority with less time left is a warning. */
+/** A CA with less validity left than this triggers a warning. */
 export const AUTHORITY_LEFT_MS = 8 * 7 * 24 * 3_600_000;
 
-/** In the history of an app, who has restarted it for a renewed certificate. That can be twice a day, and is no news. */
+/**
+ * The actor recorded in an app's history for a restart after renewal. These restarts can happen
+ * twice a day, so they are not announced.
+ */
 export const BY_RENEWAL = 'certificate renewal';
 
-/** Doubling, with jitter. */
+/** Exponential backoff with jitter. */
 export function retryMs(failures: number, jitter: number): number {
   const doubled = RETRY_MS_MIN * 2 ** Math.min(failures - 1, 30);
   return Math.round(Math.min(RETRY_MS_MAX, doubled) * (1 + RETRY_JITTER * (2 * jitter - 1)));
 }
 
-/** When a certificate has lived half of its life. */
+/** The renewal time: halfway through the certificate's lifetime. */
 export const renewAtMs = ({ issuedAtMs, notAfterMs }: HeldCertificate): number =>
   issuedAtMs + Math.max(RENEWAL_MS_MIN, Math.floor((notAfterMs - issuedAtMs) / 2));
 
-/** What a rejected try says of itself; never a stack. */
+/** Summarises a failed attempt's error, without its stack. */
 export function failureOf(error: unknown): CertificateFailure {
   const { code, message, retryable } = (error ?? {}) as Readonly<Record<string, unknown>>;
   return {
@@ -99,7 +99,6 @@ export function failureOf(error: unknown): CertificateFailure {
   };
 }
 
-/** A try that never ended. */
 export const TIMED_OUT: CertificateFailure = {
   code: 'MESH_ERR_CERTIFICATE_TIMEOUT',
   message: 'The Coordinator did not give a certificate in time.',

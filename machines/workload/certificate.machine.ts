@@ -1,9 +1,10 @@
 /**
- * The mesh certificate of one instance, or of the edge: obtained, renewed at half of its life,
- * asked for again with back-off while the Coordinator does not answer, expired if that lasts. It
- * decides when to ask; keys and files are an effect's, and whoever waits for the first certificate
- * is told. Deadlines are absolute, so that a restart and a suspended machine change nothing.
- * Source: the initializer of the mesh API's NewMeshCert flow. Bound by
+ * The lifecycle of one instance's or the proxy's mesh certificate. The certificate is obtained,
+ * renewed halfway through its lifetime, retried with backoff while the Coordinator is unavailable,
+ * and expires if the outage lasts. Effects handle the keys and files, and notify callers waiting
+ * for the first certificate. Deadlines are absolute, so restarts and system suspends do not shift
+ * them.
+ * Source: the initializer in the mesh API's NewMeshCert flow. Bound by
  * `actors/workload/certificate.actor.ts`.
  */
 import { assign, setup } from 'xstate';
@@ -30,14 +31,12 @@ interface Given {
 
 const subjectOf = ({ context: { subject } }: Given) => ({ subject });
 
-/** A try that was rejected. */
 const failError = {
   type: 'assignFailure',
   params: ({ event }: { readonly event: { readonly error: unknown } }) => ({
     failure: failureOf(event.error),
   }),
 } as const;
-/** A try that never ended. */
 const failTimeout = { type: 'assignFailure', params: { failure: TIMED_OUT } } as const;
 const tellFailed = {
   type: 'tellFailed',
@@ -193,7 +192,7 @@ export const certificateMachine = setup({
           },
           after: { OBTAIN_TIMEOUT_MS: { target: 'waiting', actions: failTimeout } },
         },
-        // Past its half life and still valid: whoever uses it notices nothing.
+        // Renewal failed, but the certificate is still valid, so its holder is unaffected.
         waiting: {
           entry: tellFailed,
           on: { renew: 'renewing' },

@@ -1,9 +1,12 @@
-/** What a deployment changes, as its history tells it: names of settings, never their values. */
+/**
+ * Describes what a deployment changes, for the history. Records the names of environment variables,
+ * never their values.
+ */
 import type { Change, Configuration, Deployment, HostClaim, Origin, Plan } from './plan.ts';
 
 const NOTHING: Configuration = { env: {}, secrets: {} };
 
-/** What was wanted before, and what is wanted now. */
+/** The previous and the new desired state. */
 export interface Difference {
   /** Undefined for the first deployment. */
   readonly last: Plan | undefined;
@@ -11,13 +14,13 @@ export interface Difference {
   readonly hosts: readonly HostClaim[] | null;
   readonly before: Configuration | undefined;
   readonly after: Configuration | undefined;
-  /** Replaced although nothing else has changed. */
+  /** The instances are replaced even if nothing else changed. */
   readonly isRestart: boolean;
-  /** Undefined where it is no rollback; `settings` are those of that generation. */
+  /** Set only for a rollback. `settings` is the configuration of the target generation. */
   readonly rollback: { readonly generation: number; readonly settings?: Configuration } | undefined;
 }
 
-/** The most telling one first; empty for the same again. */
+/** Lists the changes, most significant first. Empty if nothing changed. */
 export function changesOf(difference: Difference): Change[] {
   const { last, plan, hosts, before = NOTHING, after = NOTHING, isRestart, rollback } = difference;
   const changes: Change[] = [];
@@ -62,7 +65,10 @@ function namesChanged(
   return set.length + removed.length === 0 ? undefined : { set, removed };
 }
 
-/** Names of what is not as it was then. What was set for one run alone is left out: it went with that run. */
+/**
+ * Names of the variables that differ from the rollback target's. One-off variables are ignored,
+ * because they applied to only one deployment.
+ */
 function keptSettings(then: Configuration, now: Configuration): string[] {
   const changed = [namesChanged(then.env, now.env), namesChanged(then.secrets, now.secrets)];
   return [
@@ -70,15 +76,16 @@ function keptSettings(then: Configuration, now: Configuration): string[] {
   ];
 }
 
-/** Whether a deployment of a process belongs to that generation of its app. */
+/** Whether a process's deployment belongs to the given generation of its app. */
 export const isDeployedWith = (
   { changes }: { readonly changes?: readonly Change[] | null },
   generation: number,
 ): boolean => changes?.some((one) => one.kind === 'with' && one.generation === generation) ?? false;
 
 /**
- * Those of a history that succeeded and that nobody went back from, newest first. A rollback gives up all since its
- * target, and the version that it replaces wherever that ran before.
+ * Returns the deployments that succeeded and were not rolled back, newest first. A rollback
+ * excludes every deployment since its target, and all earlier deployments of the version that it
+ * replaced.
  */
 export function goodDeployments(history: readonly Deployment[]): Deployment[] {
   const good: Deployment[] = [];
@@ -96,13 +103,16 @@ export function goodDeployments(history: readonly Deployment[]): Deployment[] {
   return good;
 }
 
-/** `alice`, or `ci for alice`; undefined where nobody said it. */
+/** `alice`, or `ci for alice`; undefined if unknown. */
 export const byText = ({ by, onBehalfOf }: Origin = {}): string | undefined =>
   by !== undefined && onBehalfOf !== undefined && onBehalfOf !== by
     ? `${by} for ${onBehalfOf}`
     : (by ?? onBehalfOf);
 
-/** `3f2a1bc Mend the cart`, with a `+` after a commit from which files differed; undefined where none is known. */
+/**
+ * `3f2a1bc Fix the cart`, with `+` after the hash if there were uncommitted changes; undefined if
+ * the commit is unknown.
+ */
 export const commitText = ({ commit, subject, isChanged }: Origin = {}): string | undefined =>
   commit === undefined
     ? undefined

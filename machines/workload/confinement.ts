@@ -1,22 +1,25 @@
-/** Where an app finds its data. Not `/data`: many machines have a disk there, with programs or the mesh itself on it. */
+/**
+ * The mount point of an app's volume. `/data` is avoided because many servers mount a disk there,
+ * which may hold programs or the mesh itself.
+ */
 export const DATA_PATH = '/mesh-data';
 
-/** What an instance may see and use of its machine. */
+/** The parts of the server that an instance may see and use. */
 export interface Confinement {
-  /** The user, and the group of the same number, that it runs as; null: those of the runtime. */
+  /** The instance's UID, also used as its GID. Null means the runtime's user and group. */
   readonly user: number | null;
-  /** Folders whose content it does not see, but for what is named below. */
+  /** Directories hidden from the instance, except for the paths listed below. */
   readonly hidden: readonly string[];
   readonly readable: readonly string[];
-  /** All else is read-only. */
+  /** Everything else is read-only. */
   readonly writable: readonly string[];
-  /** The folder that it has as /tmp. */
+  /** The directory mounted as /tmp. */
   readonly temp: string;
-  /** The file that it has as /etc/passwd; null: that of the machine. */
+  /** The file mounted as /etc/passwd. Null keeps the server's file. */
   readonly passwd: string | null;
-  /** The file that it has as /etc/hosts. Absent: that of the machine. */
+  /** The file mounted as /etc/hosts. If absent, the server's file is used. */
   readonly hosts?: string;
-  /** The folder with its data, and where it finds it; null: it keeps none. */
+  /** The volume's directory and mount point; null if the app has no volume. */
   readonly data: {
     readonly from: string;
     readonly to: string;
@@ -24,11 +27,11 @@ export interface Confinement {
   } | null;
 }
 
-/** What one instance may take at most; absent: as much as there is. */
+/** Resource limits for one instance. An absent field means no limit. */
 export interface ResourceLimits {
   readonly memoryMb?: number;
   /** Thousandths of a core. */
   readonly cpuMilli?: number;
-  /** With their threads. */
+  /** Includes threads. */
   readonly processes?: number;
 }

@@ -1,7 +1,7 @@
 /**
- * The edge as an actor: when it listens, and that its routes follow the endpoints while it does.
- * Requests themselves never pass here: the data plane reads the routing table on its own.
- * Bound by `actors/workload/edge.actor.ts`.
+ * The lifecycle of the reverse proxy (the edge): it listens, and keeps the routes in step with the
+ * endpoints. Requests never pass through this machine; the data plane reads the routing table
+ * directly. Bound by `actors/workload/edge.actor.ts`.
  */
 import { assign, setup } from 'xstate';
 import type { ErrorCause } from '../kernel/coded-error.ts';
@@ -18,9 +18,9 @@ export type EdgeEvent =
   | ({ type: 'routes.failed' } & ErrorCause)
   | { type: 'mesh.stop' };
 
-/** Taking a port is immediate. */
+/** Binding a port is normally immediate. */
 const OPEN_TIMEOUT_MS = 10_000;
-/** Requests under way get this long when the edge itself goes. */
+/** Time allowed for in-flight requests to finish on shutdown. */
 export const CLOSE_DEADLINE_MS = 5_000;
 const CLOSE_TIMEOUT_MS = CLOSE_DEADLINE_MS + 2_000;
 
@@ -46,7 +46,7 @@ export const edgeMachine = setup({
   initial: 'opening',
   states: {
     opening: {
-      // No onError: a taken port is its supervisor's matter, and the reason of a failed start.
+      // No onError: if the port is in use, the supervisor reports that error as the start failure.
       invoke: {
         src: 'openEdge',
         input: {},
@@ -71,7 +71,7 @@ export const edgeMachine = setup({
         src: 'closeEdge',
         input: { deadlineMs: CLOSE_DEADLINE_MS },
         onDone: 'closed',
-        // Whatever is left ends with the process.
+        // Remaining connections close when the process exits.
         onError: 'closed',
       },
       after: { CLOSE_TIMEOUT_MS: 'closed' },
