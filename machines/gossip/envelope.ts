@@ -54,7 +54,7 @@ const isBase64 = (text: string): boolean => text.length % 4 === 0 && BASE64.test
 /** Base64 of 64 bytes. */
 const SIGNATURE = /^[A-Za-z0-9+/]{85}[AQgw]==$/;
 
-const sha256 = z.string().regex(SHA256_HEX, 'is not 64 lower-case hex digits');
+const sha256 = z.string().regex(SHA256_HEX, 'must be 64 lower-case hex digits');
 const count = z.int().min(0);
 
 /** SHA-256 of a raw Ed25519 public key, 64 lower-case hex digits. */
@@ -69,7 +69,7 @@ const envelopeHeaderSchema = z
   .strictObject({
     version: z.literal(ENVELOPE_VERSION),
     /** The mesh that the message belongs to: a DNS label. */
-    mesh_id: z.string().refine(isName, 'is not a DNS label in lower case'),
+    mesh_id: z.string().refine(isName, 'must be a lower-case DNS label'),
     message_id: messageIdSchema,
     sender_id: peerIdSchema,
     recipient_id: z.union([z.literal(EVERYBODY), peerIdSchema]),
@@ -88,7 +88,7 @@ const envelopeHeaderSchema = z
     ({ kind, recipient_id: recipient }) =>
       kind === 'group' || (kind === 'public') === (recipient === EVERYBODY),
     {
-      message: 'is public without being for everybody, or the reverse',
+      message: 'must be "*" for a public message, and a peer ID for a direct or meta message',
       path: ['recipient_id'],
     },
   );
@@ -97,7 +97,7 @@ const envelopeHeaderSchema = z
 export const envelopeSchema = z.strictObject({
   header: envelopeHeaderSchema,
   body: z.string().max(BODY_CHARS_MAX).refine(isBase64, 'is not canonical base64'),
-  signature: z.string().regex(SIGNATURE, 'is not canonical base64 of 64 octets'),
+  signature: z.string().regex(SIGNATURE, 'must be 64 bytes in canonical base64'),
 });
 
 export type EnvelopeHeader = z.output<typeof envelopeHeaderSchema>;
@@ -123,7 +123,7 @@ export function checkEnvelope(value: unknown): Envelope {
   if (octets <= octetsMax) return envelope;
   throw envelopeError(
     'MESH_ERR_ENVELOPE_TOO_LARGE',
-    `Reading ${envelope.header.message_id}: its body has ${octets} octets, at most ${octetsMax} may be.`,
+    `The body of message ${envelope.header.message_id} is ${octets} bytes; the limit is ${octetsMax}.`,
   );
 }
 
@@ -205,18 +205,18 @@ function faultOf(
   if (typeof version === 'number' && version !== ENVELOPE_VERSION)
     return envelopeError(
       'MESH_ERR_ENVELOPE_VERSION',
-      `Reading an envelope: its header is of version ${version}, known is ${ENVELOPE_VERSION}.`,
+      `Unsupported envelope version ${version}; expected ${ENVELOPE_VERSION}.`,
     );
   const kind = memberOf(header, 'kind');
   const isKnown = ENVELOPE_KINDS.some((known) => known === kind);
   if (typeof kind === 'string' && !isKnown)
     return envelopeError(
       'MESH_ERR_ENVELOPE_KIND',
-      `Reading an envelope: its kind is ${JSON.stringify(kind.slice(0, 40))}.`,
+      `Unknown envelope kind ${JSON.stringify(kind.slice(0, 40))}.`,
     );
   const place = found?.path.map(String).join('.') ?? '';
-  const what = (found?.message ?? 'is no envelope').slice(0, 200);
-  return envelopeError('MESH_ERR_ENVELOPE_MALFORMED', `Reading an envelope: ${place} ${what}.`, {
+  const what = (found?.message ?? 'is not an envelope').slice(0, 200);
+  return envelopeError('MESH_ERR_ENVELOPE_MALFORMED', `Invalid envelope: ${place} ${what}.`, {
     details: { place },
   });
 }
@@ -253,17 +253,17 @@ export function refuseUntimely(header: EnvelopeHeader, meshId: string, nowMs: nu
   if (mesh !== meshId)
     throw envelopeError(
       'MESH_ERR_ENVELOPE_FOREIGN_MESH',
-      `Taking ${id}: it is of the mesh ${mesh}, this is ${meshId}.`,
+      `Message ${id} belongs to the mesh ${mesh}, not to ${meshId}.`,
     );
   if (!isAlive(header, nowMs))
     throw envelopeError(
       'MESH_ERR_ENVELOPE_EXPIRED',
-      `Taking ${id}: it ended ${nowMs - expiresAt(header)} ms ago.`,
+      `Message ${id} expired ${nowMs - expiresAt(header)} ms ago.`,
     );
   if (isFromFuture(header, nowMs))
     throw envelopeError(
       'MESH_ERR_ENVELOPE_FUTURE',
-      `Taking ${id}: it says that it was made ${header.created_at - nowMs} ms from now.`,
+      `Message ${id} is dated ${header.created_at - nowMs} ms in the future.`,
     );
 }
 

@@ -6,69 +6,67 @@ export const GOSSIP_ERRORS = {
   MESH_ERR_GOSSIP_UNSOLICITED: {
     hint: 'Nothing to do; contact the owner of that peer if it happens often.',
     explain:
-      'A peer sent a message that this peer did not request, or answered a question that was ' +
-      'not asked or was given up. Only requested messages are accepted.',
+      'A peer sent a message that was not requested, or answered an unknown or abandoned request. ' +
+      'Only requested messages are accepted.',
   },
   MESH_ERR_GOSSIP_NOT_PUBLIC: {
-    hint: 'Tell the owner of that peer: it passes on messages that are not public.',
+    hint: 'Tell the owner of that peer that it is forwarding non-public messages.',
     explain:
-      'Peers pass on public messages only. This peer passed on a direct, group or meta ' +
-      'message.',
+      'Peers may forward only public messages, but this peer forwarded a direct, group or meta message.',
   },
   MESH_ERR_GOSSIP_UNKNOWN_SENDER: {
     hint: 'Add the peer with its key: `mesh peer add KEY`.',
     explain:
-      'A question or an answer came from a peer whose key is unknown, so it cannot be ' +
-      'verified.',
+      'A request or response came from a peer whose key is unknown, so it cannot be verified.',
   },
   MESH_ERR_GOSSIP_NOT_FOR_US: {
-    hint: 'Check the relay: it delivers messages of other peers.',
+    hint: 'Check the relay: it is delivering messages meant for other peers.',
     explain: 'The relay delivered a message that is addressed to another peer, or to everybody.',
   },
   MESH_ERR_GOSSIP_META: {
     hint: 'Upgrade the older of the two programs.',
     explain:
-      'The body of a meta message is none of the four that this version knows: another type, an ' +
-      'unknown or missing field, more ids than one message may carry, or invalid JSON.',
+      'The body of a meta message is invalid: it has an unknown type, an unknown or missing field, ' +
+      'too many IDs, or invalid JSON.',
   },
   MESH_ERR_GOSSIP_SENDER: {
     hint: 'Tell the owner of that peer.',
-    explain: 'A meta message names another sender than the peer that signed it.',
+    explain: 'The sender named in a meta message is not the peer that signed it.',
   },
   MESH_ERR_GOSSIP_SESSIONS: {
     retryable: true,
     hint: 'Wait for the next query interval.',
     explain:
-      'A peer has started more sessions than it needs within a query interval, or too many ' +
-      'sessions are open. Its question is not answered; it will ask again.',
+      'A peer started too many sessions in one query interval, or too many sessions are open. ' +
+      'Its request is ignored, and it will retry.',
   },
   MESH_ERR_GOSSIP_ANSWERS: {
-    hint: 'Tell the owner of that peer: it keeps asking.',
-    explain: 'One session has requested more pages and messages than a whole store can have.',
+    hint: 'Tell the owner of that peer that it is sending too many requests.',
+    explain: 'One session requested more pages and messages than a full store can hold.',
   },
   MESH_ERR_GOSSIP_SILENT: {
     retryable: true,
     hint: 'Check that the peer is running; it is asked again at the next interval.',
     explain:
-      'A peer did not answer a question that was repeated four times, one minute apart. It ' +
-      'may be off, or the relay loses messages. Everything that was received is kept.',
+      'A peer did not answer after four attempts, one minute apart. It may be offline, or the ' +
+      'relay may be losing messages. Messages that were already received are kept.',
   },
   MESH_ERR_GOSSIP_INTERRUPTED: {
     retryable: true,
     hint: 'Nothing to do: the peer is asked again at the next interval.',
-    explain: 'The program ended during a session. Everything that was received is kept.',
+    explain: 'The program exited during a session. Messages that were already received are kept.',
   },
   MESH_ERR_GOSSIP_MISBEHAVED: {
     hint: 'If it happens again, remove the peer: `mesh peer rm ID`.',
     explain:
-      'A peer answered against the protocol: a page that leads back to itself, pages without an ' +
-      'end, an empty page that is not the last, or ids that it announced and never delivered.',
+      'A peer violated the protocol. It sent a page whose cursor points to itself, too many pages, ' +
+      'an empty page that was not the last, or IDs that it never delivered.',
   },
   MESH_ERR_GOSSIP_CURSOR: {
-    hint: 'Begin the session anew.',
+    hint: 'Start a new session.',
     explain:
-      'The cursor of a question is none that this peer has given out. It names a row of the store, ' +
-      'and a store that was replaced has other rows.',
+      "The request's cursor was not issued by this peer. A cursor refers to a row in the store, " +
+      'so it becomes invalid when the store is replaced.',
   },
   MESH_ERR_GOSSIP_QUARANTINE: {
     retryable: true,
@@ -80,8 +78,8 @@ export const GOSSIP_ERRORS = {
   MESH_ERR_GOSSIP_UNWANTED: {
     hint: 'Nothing to do. `mesh peer unblock ID` accepts messages of a blocked author again.',
     explain:
-      'A message was not stored, because its author is blocked here or has too many messages ' +
-      'already. It is not requested again.',
+      'A message was not stored because its author is blocked or has reached the message limit. ' +
+      'It is not requested again.',
   },
   MESH_ERR_GOSSIP_OUTBOX_FULL: {
     retryable: true,

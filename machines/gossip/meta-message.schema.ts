@@ -21,7 +21,7 @@ import { CAPABILITIES_MAX, CURSOR_CHARS_MAX, FRAME_BYTES_MAX } from './session-l
 export const NEGENTROPY = 'negentropy/1';
 
 /** 16 random bytes chosen by the requester, as 32 lower-case hex digits. */
-const sessionIdSchema = z.string().regex(/^[0-9a-f]{32}$/, 'is not 32 lower-case hex digits');
+const sessionIdSchema = z.string().regex(/^[0-9a-f]{32}$/, 'must be 32 lower-case hex digits');
 /** The position from which the responder continues. Opaque to the requester. */
 const cursor = z
   .string()

@@ -19,44 +19,44 @@ export const RELAY_ERRORS = {
     explain: 'The relay could not listen on the port: it is in use, or not allowed for this user.',
   },
   MESH_ERR_RELAY_REQUEST: {
-    hint: 'Send what the protocol of the relay says, with a Content-Length.',
+    hint: 'Send a request that follows the relay protocol, with a Content-Length header.',
     explain:
-      'The request is none of the relay: an unknown parameter or field, a peer id of another form, ' +
-      'a body without a length, more items than one request may have.',
+      'The request has an unknown parameter or field, a malformed peer ID, a body without a ' +
+      'length, or too many items.',
   },
   MESH_ERR_RELAY_NOT_FOUND: {
     hint: 'Check the address; a relay has /envelopes and /inbox/PEER only.',
-    explain: 'The relay has no such path, or not for this method.',
+    explain: 'The relay has no route for this path and method.',
   },
   MESH_ERR_RELAY_PROOF: {
     hint: 'Start the relay with --public-url URL, the address that its peers use.',
     explain:
-      'Every request is signed by a peer: over the address of the relay, method, path, hash of the ' +
-      'body, time and a nonce. This one is not, or was signed for another relay or request, or its ' +
-      'key does not count.',
+      "A peer signs every request, covering the relay's address, the method, path, body hash, time " +
+      'and a nonce. This request is unsigned, was signed for a different relay or request, or ' +
+      'uses an invalid key.',
   },
   MESH_ERR_RELAY_CLOCK: {
     retryable: true,
-    hint: 'Correct the clock; the answer has the time of the relay.',
+    hint: "Correct the clock. The response contains the relay's time.",
     explain:
       'The request was signed with a wrong time, so it could be a replay of an old one. The ' +
       'client signs it again with the time of the relay.',
   },
   MESH_ERR_RELAY_REPLAYED: {
-    hint: 'Sign each request anew, with a fresh nonce.',
+    hint: 'Sign each request with a fresh nonce.',
     explain: 'The relay has already received a request with this nonce.',
   },
   MESH_ERR_RELAY_FORBIDDEN: {
-    hint: 'Ask for the inbox of the peer that signs.',
+    hint: "Request only the signing peer's own inbox.",
     explain: 'Only a peer itself may read, acknowledge or watch its inbox.',
   },
   MESH_ERR_RELAY_TOO_LARGE: {
-    hint: 'Send less at once.',
-    explain: 'The body of a request is longer than the relay reads.',
+    hint: 'Send a smaller request.',
+    explain: "The request body exceeds the relay's size limit.",
   },
   MESH_ERR_RELAY_RATE: {
     retryable: true,
-    hint: 'Wait as long as the answer says.',
+    hint: 'Wait for the time given in the response, then retry.',
     explain: 'This peer sends more requests or messages than the relay allows.',
   },
   MESH_ERR_RELAY_BUSY: {
@@ -66,13 +66,13 @@ export const RELAY_ERRORS = {
   },
   MESH_ERR_RELAY_SENDER: {
     hint: 'Post only messages of the peer that signs the request.',
-    explain: 'The message has another sender than the request.',
+    explain: "The message's sender is not the peer that signed the request.",
   },
   MESH_ERR_RELAY_RECIPIENT: {
-    hint: 'Name the inbox of one peer.',
+    hint: "Specify a single peer's inbox.",
     explain:
-      'A relay has an inbox for each peer, and none for everybody. A direct or group message names ' +
-      'its recipient in its header; for a public one the request names it.',
+      'A relay has one inbox per peer and no broadcast inbox. A direct or group message names its ' +
+      'recipient in its header; for a public message, the request must name the recipient.',
   },
   MESH_ERR_RELAY_INBOX_FULL: {
     retryable: true,

@@ -154,7 +154,7 @@ export function codeOf(thrown: unknown): string | undefined {
 /** The fallback for deserialised errors that have no code. */
 export const KERNEL_ERRORS = {
   MESH_ERR_KERNEL_UNKNOWN: {
-    hint: 'Look at the cause and at the log of the mesh, and report it.',
+    hint: "Check the cause and the mesh's log, and report this error.",
     explain:
       'An error from another process, a worker thread or a journal arrived without an error ' +
       'code. The other side runs another version of this program, or the data was damaged.',

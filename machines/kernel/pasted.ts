@@ -3,9 +3,9 @@
  * invalid syntax.
  */
 const TRACES: readonly (readonly [RegExp, string])[] = [
-  [/^\s*```/, 'a code fence, which is to be removed'],
+  [/^\s*```/, 'a Markdown code fence, which must be removed'],
   [/[\u00A0\u202F]/, 'a no-break space in place of a space'],
-  [/[\u200B-\u200F\u2060\uFEFF]/, 'a character that cannot be seen'],
+  [/[\u200B-\u200F\u2060\uFEFF]/, 'an invisible character'],
   [/[“”„‘’]/, 'curly quotes in place of straight ones'],
 ];
 

@@ -57,7 +57,7 @@ export function causeIn({ event }: { readonly event: EventObject }): ErrorCause 
   return {
     message:
       delay === undefined
-        ? `It got the event ${JSON.stringify(event)}.`
-        : `Nothing came in time: ${state} ended by ${delay}.`,
+        ? `Crashed after receiving the event ${JSON.stringify(event)}.`
+        : `State ${state} timed out (${delay}).`,
   };
 }

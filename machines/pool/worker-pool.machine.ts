@@ -121,7 +121,9 @@ export const workerPoolMachine = setup({
           target: 'failed',
           actions: {
             type: 'assignCause',
-            params: ({ event }) => ({ cause: causeOf(event.error, 'Starting worker threads.') }),
+            params: ({ event }) => ({
+              cause: causeOf(event.error, 'Could not start worker threads.'),
+            }),
           },
         },
       },

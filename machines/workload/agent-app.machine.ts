@@ -368,7 +368,7 @@ const FABRIC_TIMEOUT_MS = 30_000;
 const SILENT: Ending = {
   reason: {
     code: 'MESH_ERR_INSTANCE_SILENT',
-    message: 'The candidate neither became ready nor ended in ten minutes.',
+    message: 'The new instance neither became ready nor exited within ten minutes.',
   },
   jitter: 0,
 };

@@ -4,7 +4,7 @@ import type { CertificateFailure } from './certificate-rules.ts';
 /** Errors for the mesh certificates of instances and the proxy. */
 export const CERTIFICATE_ERRORS = {
   MESH_ERR_CERTIFICATE_NO_COORDINATOR: {
-    hint: 'Start the mesh without `coordinator = "none"`, name your own with --coordinator, or set `"identity": "optional"` in the manifest.',
+    hint: 'Remove `coordinator = "none"` from the configuration, specify a Coordinator with --coordinator, or set `"identity": "optional"` in the manifest.',
     explain:
       'The manifest of the spore requires a mesh certificate for each instance, but this mesh ' +
       'has no Coordinator to issue one.',
@@ -17,7 +17,7 @@ export const CERTIFICATE_ERRORS = {
       'otherwise any server could pose as the Coordinator.',
   },
   MESH_ERR_CERTIFICATE_REFUSED: {
-    hint: 'Look up the code of the Coordinator; often the manifest has no policy for the spore.',
+    hint: "Look up the Coordinator's error code in the message. Often the mesh manifest has no policy for the package.",
     explain:
       'The Coordinator refused to issue the certificate: the mesh manifest has no policy for ' +
       'this spore, does not list the key of this node, or requires hardware attestation. The ' +
@@ -26,9 +26,9 @@ export const CERTIFICATE_ERRORS = {
   MESH_ERR_CERTIFICATE_DOWNGRADE: {
     hint: 'Allow the new version with `mesh coordinator allow DIGEST --set`, and run it again.',
     explain:
-      'The version that serves has a mesh certificate, and the new one would get none: its calls ' +
-      'to other apps would fail. The old version goes on. A version that needs no certificate ' +
-      'says `"identity": "none"` in its manifest.',
+      'The running version has a mesh certificate but the new one would not, so its calls to other ' +
+      'apps would fail. The old version keeps running. If the new version needs no certificate, ' +
+      'set `"identity": "none"` in its manifest.',
   },
   MESH_ERR_CERTIFICATE_UNAVAILABLE: {
     retryable: true,
@@ -47,32 +47,32 @@ export const CERTIFICATE_ERRORS = {
   MESH_ERR_CERTIFICATE_UNSOUND: {
     hint: 'Use a Coordinator of the same version as this program.',
     explain:
-      'The certificate that the Coordinator issued does not verify: its chain does not lead ' +
-      'to the root, its profile is wrong, or it is for another key.',
+      'The certificate issued by the Coordinator is invalid: it does not chain to the root, has ' +
+      'the wrong profile, or is for a different key.',
   },
   MESH_ERR_CERTIFICATE_NAME: {
-    hint: 'Name the policy in the mesh manifest like the app, or deploy the spore under that name.',
+    hint: "Give the policy in the mesh manifest the app's name, or deploy the package under the policy's name.",
     explain:
-      'The edge expects the SPIFFE ID of the app from an instance with `serve.tls`, but the ' +
-      'Coordinator issues certificates for this spore under another name. No request could ' +
-      'reach the instance.',
+      "With `serve.tls`, the proxy expects an instance to present the app's SPIFFE ID, but the " +
+      'Coordinator issues certificates for this package under a different name. No request ' +
+      'could reach the instance.',
   },
   MESH_ERR_CERTIFICATE_OTHER_APP: {
-    hint: 'Look up the address of the app again; another one may listen there by now.',
+    hint: "Look up the app's address again; a different app may be listening there now.",
     explain:
-      'The server showed a sound certificate of the mesh, but of another app than the one that the ' +
-      'client asked for. Nothing was sent to it.',
+      'The server presented a valid mesh certificate, but for a different app than the client ' +
+      'expected. No data was sent.',
   },
   MESH_ERR_CERTIFICATE_NO_CALLER: {
-    hint: 'Call it from an app of the mesh, or through the edge.',
+    hint: 'Call the app from another app in the mesh, or through the proxy.',
     explain:
-      'The app at this address takes mutual TLS only. The mesh speaks it for callers that are its ' +
-      'apps, and found none behind this connection. Unless the mesh runs as root, it knows only ' +
-      'the processes of instances, and not those of jobs or of `mesh exec`.',
+      'The app at this address accepts only mutual TLS. The mesh adds mutual TLS to calls from its ' +
+      'own apps, but this connection did not come from one. Unless the mesh runs as root, it ' +
+      'recognises only app instances, not cron jobs or `mesh exec` commands.',
   },
   MESH_ERR_CERTIFICATE_IO: {
     retryable: true,
-    hint: 'Check the permissions and the free space of the state folder.',
+    hint: 'Check the permissions and free space of the state directory.',
     explain: 'The files of a certificate could not be written; the cause has the error.',
   },
   MESH_ERR_CERTIFICATE_TIMEOUT: {
@@ -102,7 +102,7 @@ export function downgradeError(
       : 'See `mesh coordinator status`, and try again when a Coordinator is ready.';
   return certificateError(
     'MESH_ERR_CERTIFICATE_DOWNGRADE',
-    `${app} was not replaced: it has a certificate, and the new version got none. ${message}`,
+    `${app} was not updated: the running version has a certificate, but the new version did not get one. ${message}`,
     { hint, details: { app, digest, code } },
   );
 }

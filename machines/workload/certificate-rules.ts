@@ -101,6 +101,6 @@ export function failureOf(error: unknown): CertificateFailure {
 
 export const TIMED_OUT: CertificateFailure = {
   code: 'MESH_ERR_CERTIFICATE_TIMEOUT',
-  message: 'The Coordinator did not give a certificate in time.',
+  message: 'The Coordinator did not issue a certificate in time.',
   isFinal: false,
 };

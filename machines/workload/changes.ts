@@ -120,7 +120,7 @@ export const commitText = ({ commit, subject, isChanged }: Origin = {}): string 
 
 /** `new version, MODE set, 2 to 4 instances`; undefined for deployments of earlier releases. */
 export const changesText = (changes: readonly Change[] | undefined): string | undefined =>
-  changes?.length === 0 ? 'the same again' : changes?.map(changeText).join(', ');
+  changes?.length === 0 ? 'no changes' : changes?.map(changeText).join(', ');
 
 function changeText(change: Change): string {
   switch (change.kind) {
