@@ -1,34 +1,38 @@
-/** What the edge records of requests: counters, the last failure of each app, and the access log. */
+/** The edge's request telemetry: counters, each app's last failure, and the access log. */
 import type { Clock } from '../../machines/kernel/clock.ts';
 import { withoutSecretParameters } from '../../machines/kernel/secrets.ts';
 import type { Client } from './client.ts';
 import type { EdgeErrorCode } from './errors.ts';
 import type { RequestHead } from './wire/request-head.ts';
 
-/** Upper bounds of the latency buckets in milliseconds; a last bucket takes the rest. */
+/**
+ * The upper bounds of the latency buckets in milliseconds. An extra bucket counts everything above.
+ */
 const LATENCY_BOUNDS_MS: readonly number[] = [
   0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 60_000,
 ];
 
 export interface AppCountersSnapshot {
-  /** Answered requests, also those that the edge answered itself. */
+  /** Answered requests, including those that the edge answered itself. */
   readonly requests: number;
-  /** Answered requests by the first digit of their status, `1xx` for switched protocols. */
+  /** Answered requests by status class. `1xx` counts protocol switches. */
   readonly byClass: Readonly<Record<'1xx' | '2xx' | '3xx' | '4xx' | '5xx', number>>;
   readonly inFlight: number;
-  /** Requests that ended without a whole answer: the client left, or the body broke off. */
+  /**
+   * Requests without a complete response, because the client disconnected or the body was cut off.
+   */
   readonly aborted: number;
   readonly retries: number;
-  /** How often a target of the app was taken out for failing. */
+  /** How often one of the app's targets was taken out of rotation for failing. */
   readonly ejections: number;
   /** Request payload, in bytes. */
   readonly bytesIn: number;
   /** Response payload, in bytes. */
   readonly bytesOut: number;
-  /** From the end of the request head to the end of the response. */
+  /** A histogram of the time from the end of the request head to the end of the response. */
   readonly latency: {
     readonly boundsMs: readonly number[];
-    /** One more than bounds; not cumulative. */
+    /** One count per bound, plus an overflow bucket. Not cumulative. */
     readonly counts: readonly number[];
     readonly sumMs: number;
   };
@@ -36,23 +40,23 @@ export interface AppCountersSnapshot {
 
 export interface EdgeCounters {
   readonly apps: Readonly<Record<string, AppCountersSnapshot>>;
-  /** Client connections now, and since the start. */
+  /** Open client connections, and the total accepted since startup. */
   readonly connections: number;
   readonly accepted: number;
-  /** Requests that reached no app, by code. */
+  /** Requests that reached no app, by error code. */
   readonly refusals: Readonly<Partial<Record<EdgeErrorCode, number>>>;
-  /** The last time that a client found no room; absent if none has. */
+  /** The most recent overload in which a client was refused, if any. */
   readonly lastOverload?: Overload;
 }
 
 export interface Overload {
   /** Wall-clock milliseconds. */
   readonly atMs: number;
-  /** Which bound was reached, and what raises it. */
+  /** Which limit was reached, and how to raise it. */
   readonly message: string;
 }
 
-/** Plain numbers of one app, written on the request path. */
+/** One app's counters, updated on the request path. */
 export class AppCounters {
   inFlight = 0;
   aborted = 0;
@@ -95,7 +99,7 @@ export class AppCounters {
   }
 }
 
-/** What several processes have counted of one app. */
+/** Adds up one app's counters from several processes. */
 export function sumOf(all: readonly AppCountersSnapshot[]): AppCountersSnapshot {
   const total = (pick: (one: AppCountersSnapshot) => number): number =>
     all.reduce((sum, one) => sum + pick(one), 0);
@@ -126,25 +130,25 @@ export function sumOf(all: readonly AppCountersSnapshot[]): AppCountersSnapshot 
   };
 }
 
-/** A request that got no answer, or half of one, because of an instance. */
+/** A request that got no response, or a partial one, because of an instance. */
 export interface EdgeFailure {
   readonly app: string;
-  /** The instance that was asked last. */
+  /** The instance that was tried last. */
   readonly instance: string | null;
   readonly code: EdgeErrorCode;
-  /** What was wrong, for whoever looks after the app. */
+  /** A description of the failure for the app's operator. */
   readonly message: string;
   /** Wall-clock milliseconds. */
   readonly atMs: number;
 }
 
-/** `unreported`: failures of the same app since the last call that were not reported. */
+/** `unreported` is the number of the app's failures that were suppressed since the last call. */
 export type EdgeFailureListener = (failure: EdgeFailure, unreported: number) => void;
 
-/** A broken app fails each request: its log lines are this far apart at least. */
+/** The minimum interval between reports for one app, because a broken app fails every request. */
 const REPORT_PAUSE_MS = 10_000;
 
-/** The last failure of one app, and when the next one is reported. */
+/** Stores an app's last failure and rate-limits the reports. */
 export class FailureRecord {
   last: EdgeFailure | null = null;
   #unreported = 0;
@@ -162,42 +166,45 @@ export class FailureRecord {
   }
 }
 
-/** Where the lines of the access log go. Called for each request, so it neither throws nor waits. */
+/**
+ * The destination of access log lines. It is called for every request, so it must not throw or
+ * block.
+ */
 export interface AccessLog {
-  /** `app`: null for a request that reached none. `line`: latin1, without a line end. */
+  /** `app` is null if the request reached no app. `line` is latin1 and has no line terminator. */
   write(app: string | null, line: string): void;
 }
 
-/** Why a request has no answer of its app, or half of one. */
+/** Why a request got no response from its app, or only a partial one. */
 export interface Problem {
   readonly code?: EdgeErrorCode;
   readonly message: string;
 }
 
-/** What an answer is about. */
+/** The request that a response belongs to. */
 export interface Asked {
-  /** Null: it could not be read. */
+  /** Null if the head could not be parsed. */
   readonly head: RequestHead | null;
-  /** Null: it reached no app. */
+  /** Null if the request reached no app. */
   readonly app: string | null;
-  /** The instance that was asked last. */
+  /** The instance that was tried last. */
   readonly instance: string | null;
 }
 
-/** How a request ended. */
+/** The outcome of a request. */
 interface Outcome extends Asked {
   readonly status: number;
-  /** Payload of the response. */
+  /** The size of the response payload. */
   readonly bytesOut: number;
   readonly problem: Problem | null;
 }
 
-/** Longer addresses and names of programs are cut here. */
+/** URLs and user agents are truncated to this length. */
 const VALUE_CHARS_MAX = 1_000;
-/** Longest line: three such values, each character escaped, and the rest. */
+/** The longest possible line: three fully escaped values plus the other fields. */
 export const ACCESS_LINE_CHARS_MAX = 8_000;
 
-/** One line of JSON, with fields named as in Caddy's access log. */
+/** Writes one JSON line, with the field names of Caddy's access log. */
 export function logAccess(
   { accessLog, clock }: { readonly accessLog: AccessLog | null; readonly clock: Clock },
   client: Client,
@@ -211,7 +218,7 @@ export function logAccess(
   const request = head === null ? '' : requestText(client, head);
   accessLog.write(
     app,
-    // GoAccess takes no line whose time has no fraction.
+    // GoAccess rejects a timestamp without a fraction.
     `{"level":"${status >= 500 ? 'error' : 'info'}","ts":${(clock.now() / 1000).toFixed(3)}` +
       `,"request_id":"${requestId}"${app === null ? '' : `,"app":"${app}"`}${target}` +
       `,"request":{"remote_ip":"${origin.address}"${request}}` +
@@ -234,7 +241,7 @@ function requestText({ origin, isHttp2 }: Client, head: RequestHead): string {
 const valueText = (value: string): string =>
   JSON.stringify(withoutSecretParameters(value.slice(0, VALUE_CHARS_MAX)));
 
-/** Of the fields only those two: others may hold secrets. */
+/** Logs only User-Agent and Referer, because other headers may contain secrets. */
 function headersText(lines: string): string {
   const agent = /^user-agent: (.*)$/im.exec(lines)?.[1];
   const referer = /^referer: (.*)$/im.exec(lines)?.[1];

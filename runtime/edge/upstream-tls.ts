@@ -1,29 +1,41 @@
-/** Connections to instances that speak TLS, as the edge needs them; who makes them is not its matter. */
+/**
+ * The interfaces through which the edge opens TLS connections to instances. They are implemented
+ * elsewhere.
+ */
 import { Socket, type OnReadOpts } from 'node:net';
 import { edgeError } from './errors.ts';
 import type { Target } from './routing-table.ts';
 
-/** Opens TLS connections on which both ends show mesh certificates. */
+/** Opens mutual TLS connections with mesh certificates. */
 export interface UpstreamTls {
   /**
-   * Begins to connect. `secureConnect` comes only once the other end has proved to be of the target's
-   * app; else the socket ends with an error. `undefined` while there is no valid certificate to show.
+   * Starts connecting. The socket emits `secureConnect` once the peer has proved that it belongs to
+   * the target's app, and fails otherwise. Returns `undefined` while the edge has no valid
+   * certificate.
    */
   connect(target: Target, onread?: OnReadOpts): Socket | undefined;
-  /** Whether another request may go out on it: what both ends showed is still valid. */
+  /**
+   * Whether the socket can carry another request, which requires both certificates to still be
+   * valid.
+   */
   mayKeep(socket: object): boolean;
 }
 
-/** The only byte that a machine answers in a tunnel where it cannot connect to the instance (ASCII NAK). */
+/**
+ * The single byte (ASCII NAK) that a server sends in a tunnel if it cannot connect to the instance.
+ */
 export const NOBODY_LISTENS = 0x15;
 
-/** Opens connections to instances on other machines. */
+/** Opens connections to instances on other servers. */
 export interface UpstreamTunnels {
-  /** Begins to connect; `secureConnect` comes once what is written goes to the instance. */
+  /** Starts connecting. The socket emits `secureConnect` once writes go to the instance. */
   connect(target: Target, onread: OnReadOpts): Socket;
 }
 
-/** Opens one, or a socket that ends at once: an instance that asks for TLS is never met without. */
+/**
+ * Opens a TLS connection or tunnel, or returns a socket that fails immediately. It never falls back
+ * to plain text.
+ */
 export function secureSocketTo(
   { tls, tunnels }: { readonly tls: UpstreamTls | null; readonly tunnels: UpstreamTunnels | null },
   target: Target,
@@ -40,7 +52,7 @@ export function secureSocketTo(
   );
 }
 
-/** Whether a connection failed because one of its ends could not prove itself. */
+/** Whether a connection failed because either side could not authenticate. */
 export function isIdentityFault(socket: object, error: Error): boolean {
   const { code = '' } = error as { readonly code?: string };
   if (code === 'MESH_ERR_EDGE_UPSTREAM_IDENTITY' || code.startsWith('ERR_SSL_')) return true;

@@ -1,17 +1,23 @@
-/** Requests that wait for an instance of their app, such as while its only one is replaced. */
+/**
+ * Queues requests while their app has no instance, for example while its only instance is being
+ * replaced.
+ */
 import type { Clock } from '../../machines/kernel/clock.ts';
 
-/** A request that waits. Each call finds it outside of the room. */
+/** A waiting request. It is removed from the queue before `go` or `giveUp` is called. */
 export interface Waiter {
-  /** What it keeps in memory. */
+  /** The memory that the request holds. */
   readonly bytes: number;
-  /** Monotonic milliseconds at which it began to wait. */
+  /** When the request began to wait, in monotonic milliseconds. */
   readonly sinceMs: number;
-  /** Monotonic milliseconds at which it arrived. */
+  /** When the request arrived, in monotonic milliseconds. */
   readonly arrivedMs: number;
-  /** An instance read it and closed without an answer, so it may be what ended that instance. */
+  /**
+   * Whether an instance read the request and closed without responding, so the request may have
+   * crashed it.
+   */
   readonly isSuspect: boolean;
-  /** Whether there is an instance to ask, or no reason to wait any more. */
+  /** Whether there is an instance to try, or waiting has become pointless. */
   mayGo(): boolean;
   go(): void;
   giveUp(): void;
@@ -22,14 +28,15 @@ interface WaitingBounds {
   readonly bytesMax: number;
 }
 
-/** How often an instance that refused is asked again, and deadlines are looked at. */
+/** How often deadlines are checked and an instance that refused is retried. */
 const POLL_MS = 100;
-/** How long the next suspect waits for the answer to the last one. */
+/** How long the next suspect request waits for the previous one's response. */
 const ALONE_MS = 500;
 
 /**
- * Requests leave a few at a time, and call further ones once they are connected. So an instance that has just begun
- * to listen is not flooded, and one that still refuses is asked by one request only.
+ * Releases requests a few at a time, and each one that connects releases more. An instance that has
+ * just started listening is therefore not flooded, and one that still refuses is probed by only one
+ * request.
  */
 export class WaitingRoom {
   readonly #clock: Clock;
@@ -37,12 +44,12 @@ export class WaitingRoom {
   /** Oldest first. */
   readonly #waiters: Waiter[] = [];
   #bytes = 0;
-  /** One came back since the last look: others would fare no better. */
+  /** Whether a request has entered since the last poll. If so, others would be refused too. */
   #isRefused = false;
   #isLooking = false;
   #nextSuspectMs = 0;
 
-  /** `untilMs` says until when a request may wait that began to at `sinceMs`. */
+  /** `untilMs` returns the deadline of a request that began to wait at `sinceMs`. */
   constructor(clock: Clock, untilMs: (sinceMs: number) => number) {
     this.#clock = clock;
     this.#untilMs = untilMs;
@@ -52,18 +59,18 @@ export class WaitingRoom {
     return this.#waiters.length;
   }
 
-  /** Whether it is worth waiting from now on. */
+  /** Whether a request that arrives now may wait. */
   get isOpen(): boolean {
     const nowMs = this.#clock.monotonicNow();
     return this.#untilMs(nowMs) > nowMs;
   }
 
-  /** Whether a further request of that size finds a place. */
+  /** Whether another request of this size fits in the queue. */
   hasRoom(bytes: number, { requestsMax, bytesMax }: WaitingBounds): boolean {
     return this.size < requestsMax && this.#bytes + bytes <= bytesMax;
   }
 
-  /** One that comes back gets its old place. */
+  /** Adds a request. A returning request gets its old position back. */
   enter(waiter: Waiter): void {
     const before = this.#waiters.findLastIndex(({ sinceMs }) => sinceMs <= waiter.sinceMs);
     this.#waiters.splice(before + 1, 0, waiter);
@@ -80,24 +87,27 @@ export class WaitingRoom {
     this.#bytes -= waiter.bytes;
   }
 
-  /** The app has other instances than before. */
+  /** Called when the app's instances have changed. */
   instancesChanged(): void {
     this.#isRefused = false;
     this.callNext();
   }
 
-  /** Lets the oldest request go on that is no suspect. */
+  /** Releases the oldest request that is not a suspect. */
   callNext(): void {
     if (!this.#isRefused) this.#call(this.#waiters.find((one) => !one.isSuspect && one.mayGo()));
   }
 
-  /** Two for each one that turned out harmless. */
+  /** Releases two suspects for each one that turned out to be harmless. */
   suspectAnswered(): void {
     this.#callSuspect();
     this.#callSuspect();
   }
 
-  /** The one that arrived last goes first and alone: if it ends an instance again, it takes no other suspect with it. */
+  /**
+   * Releases only the most recent suspect. If it crashes another instance, no other suspect is
+   * affected.
+   */
   #callSuspect(): void {
     let last: Waiter | undefined;
     for (const one of this.#waiters)

@@ -1,6 +1,6 @@
 /**
- * Connections without the streams that Node puts on them, which take half of the processor time of a short one. Where
- * the handles below are missing, `node:net` does the same at its own price.
+ * Sockets without Node's stream layer, which accounts for half the CPU time of a short connection.
+ * If the internal handles are unavailable, the edge falls back to the slower `node:net`.
  */
 import { Socket, isIP, type OnReadOpts, type Server } from 'node:net';
 import { Duplex } from 'node:stream';
@@ -24,59 +24,63 @@ const HIGH_WATER_BYTES = 64 * 1024;
 
 type Listener = (given: never) => void;
 
-/** Longer texts are written at once, as are bytes. */
+/** Longer strings, and all buffers, are written immediately instead of being batched. */
 const TEXT_CHARS_MAX = 16 * 1024;
-/** Connections that wait for others to be written to: for so short a time that nobody notices. */
+/** The maximum number of sockets in one write batch, which keeps the added latency negligible. */
 const TOGETHER_MAX = 16;
 
 /**
- * Written to one after the other, at the latest at the end of this turn of the event loop. To read, think and write by
- * turns costs the processor a tenth more, as each of these needs all of its cache.
+ * Sockets with batched output, which is flushed by the end of this event loop turn. Interleaving
+ * reads, processing and writes costs 10% more CPU time, because each evicts the others from the
+ * cache.
  */
 let unsent: BareSocket[] = [];
 
 function sendAll(): void {
   const sockets = unsent;
-  // A write that fails may lead to others.
+  // Swap the list first, because a failed write can queue further writes.
   unsent = [];
   for (const socket of sockets) socket.flush();
 }
 
-/** Used for each connection: to make these fields takes longer than to fill them. */
+/** Reused for every connection, because creating these fields is slower than filling them. */
 const peer: Peer = { address: undefined, family: undefined, port: undefined };
 
-/** Most writes are over at once, and leave their request as it was: for the next one. */
+/** A reusable write request. Most writes complete synchronously and leave it untouched. */
 let spare: Request | null = null;
 
-/** What the edge uses of a `net.Socket`, with the same events but for `data`: see `readBy`. */
+/**
+ * The subset of `net.Socket` that the edge uses. It emits the same events except `data`. See
+ * `readBy`.
+ */
 export class BareSocket implements ClientSocket {
   destroyed = false;
   writableNeedDrain = false;
   readonly writableHighWaterMark = HIGH_WATER_BYTES;
-  /** Whether a write that fails is no reason to read no more. */
+  /** If this returns true, a failed write does not destroy the socket, so reading can continue. */
   survivesFailedWrite: (() => boolean) | null = null;
   readonly #handle: Handle;
-  /** An `EventEmitter` would take longer than to accept the connection. */
+  /** Not an `EventEmitter`, which would cost more than accepting the connection. */
   readonly #listeners: Record<string, Listener | undefined> = {
     drain: undefined,
     end: undefined,
     error: undefined,
     close: undefined,
   };
-  /** Waits in `unsent`. */
+  /** Batched output. While it is not empty, the socket is in `unsent`. */
   #text = '';
-  /** Bytes that the kernel did not take yet. */
+  /** The number of bytes that the kernel has not accepted yet. */
   #untaken = 0;
   #callback: OnReadOpts['callback'] | null = null;
   #buffer: Uint8Array | null = null;
-  /** Null: always the same. */
+  /** Supplies the buffer for the next read. Null if the buffer is fixed. */
   #nextBuffer: (() => Uint8Array) | null = null;
   #before: Buffer | null = null;
   #isReading = false;
   #isEnding = false;
-  /** Nothing more comes. */
+  /** Whether the peer has closed its side. */
   #hasEnded = false;
-  /** Nothing more can be written. */
+  /** Whether the write side has been shut down. */
   #isShut = false;
   #closesSoon = false;
 
@@ -105,7 +109,7 @@ export class BareSocket implements ClientSocket {
     return peer.address;
   }
 
-  /** Reads as `onread` of `net.connect` does, from now on. */
+  /** Starts reading, like the `onread` option of `net.connect`. */
   readBy({ buffer, callback }: OnReadOpts): void {
     this.#callback = callback;
     if (typeof buffer === 'function') this.#nextBuffer = buffer;
@@ -116,12 +120,12 @@ export class BareSocket implements ClientSocket {
     this.resume();
   }
 
-  /** Has these bytes read before all others by whoever reads next. */
+  /** Pushes bytes back, so that the next reader receives them first. */
   unshift(bytes: Buffer): void {
     this.#before = bytes;
   }
 
-  /** Hands on what was read before, for as long as more is wanted. */
+  /** Delivers the bytes from `unshift` until the reader pauses. */
   #readAgain(): void {
     const [buffer, callback] = [this.#buffer as Buffer, this.#callback];
     while (this.#before !== null && this.#isReading && !this.destroyed) {
@@ -146,7 +150,7 @@ export class BareSocket implements ClientSocket {
     else process.nextTick(() => this.#readAgain());
   }
 
-  /** Returns the buffer of the next read if that is another one. */
+  /** Handles a read. Returns the buffer for the next read if it differs from the current one. */
   #read(): Uint8Array | undefined {
     const length = state[kReadBytesOrError] ?? 0;
     if (length === 0 || this.destroyed) return undefined;
@@ -157,7 +161,7 @@ export class BareSocket implements ClientSocket {
     const callback = this.#callback;
     const buffer = this.#buffer;
     if (callback === null || buffer === null) return undefined;
-    // Somebody else may read from now on, who wants more.
+    // Do not pause if the callback installed a new reader, which wants more data.
     if (!callback(length, buffer) && this.#callback === callback) this.pause();
     if (this.#nextBuffer === null) return undefined;
     this.#buffer = this.#nextBuffer();
@@ -191,7 +195,7 @@ export class BareSocket implements ClientSocket {
     if (unsent.push(this) === 1) setImmediate(sendAll);
   }
 
-  /** Writes what waits to be written together with other connections. */
+  /** Writes the batched output. */
   flush(): void {
     const text = this.#text;
     this.#text = '';
@@ -211,7 +215,7 @@ export class BareSocket implements ClientSocket {
     else this.#writeFailed(status);
   }
 
-  /** The kernel has not taken all of it. */
+  /** Tracks a write that the kernel did not accept in full. */
   #wait(request: Request, piece: string | Uint8Array): void {
     if (typeof piece !== 'string') request.piece = piece;
     this.#untaken += piece.length;
@@ -231,7 +235,7 @@ export class BareSocket implements ClientSocket {
     if (this.survivesFailedWrite?.() !== true) this.failed(status);
   }
 
-  /** Closes once all is written and the other end has closed, too. */
+  /** Closes once all output is written and the peer has closed its side. */
   end(): void {
     if (this.#isEnding || this.destroyed) return;
     this.flush();
@@ -246,7 +250,7 @@ export class BareSocket implements ClientSocket {
     return undefined;
   }
 
-  /** Closes once all is written, whatever the other end does. */
+  /** Closes once all output is written, without waiting for the peer. */
   destroySoon(): void {
     this.#closesSoon = true;
     if (this.#text === '') this.flush();
@@ -269,14 +273,17 @@ export class BareSocket implements ClientSocket {
     });
   }
 
-  /** So that the other end does not take it for the end of what was sent. */
+  /** Sends a TCP reset, so that the peer does not mistake the close for the end of the data. */
   resetAndDestroy(): void {
     this.flush();
     this.#handle.reset?.();
     this.destroy();
   }
 
-  /** The same connection as a socket of Node's; this one then only ends with it. */
+  /**
+   * Wraps the connection in a `net.Socket`. From then on, this object only mirrors that socket's
+   * closing.
+   */
   toSocket(): Socket {
     this.pause();
     this.flush();
@@ -285,7 +292,7 @@ export class BareSocket implements ClientSocket {
       socket.emit('data', Buffer.from(buffer.subarray(0, end)));
       return !socket.isPaused();
     };
-    // Node's types know handles of sockets that are bound, only.
+    // Node's types only allow the handles of bound sockets.
     const options = { handle: this.#handle, onread: { buffer, callback } } as object;
     const socket = new Socket(options);
     socket.on('close', () => this.emit('close'));
@@ -302,12 +309,15 @@ const both =
     second(error);
   };
 
-/** Has a server that listens hand out its connections as these. False if this version of Node cannot. */
+/**
+ * Makes a listening server emit `BareSocket` connections. Returns false if this Node version does
+ * not support that.
+ */
 export function acceptBare(server: Server): boolean {
   const listener = server as unknown as Listening;
   const { _handle: handle } = listener;
   if (missingPart || !handle?.onconnection) return false;
-  // Accepted connections inherit it.
+  // Accepted connections inherit this option.
   handle.setNoDelay?.(true);
   handle.onconnection = (status, accepted) => {
     if (accepted === undefined) {
@@ -332,8 +342,8 @@ export function acceptBare(server: Server): boolean {
 }
 
 /**
- * By a second handle of the same socket, because libuv accepts one connection for each handle in a turn of the event
- * loop. More than two are no faster.
+ * Also accepts on a duplicate handle, because libuv accepts only one connection per handle per
+ * event loop turn. More than two handles are no faster.
  */
 async function acceptTwice(
   listener: Listening,
@@ -353,7 +363,7 @@ async function acceptTwice(
   return undefined;
 }
 
-/** Null where only `net.connect` can. */
+/** Connects a `BareSocket`. Returns null if the caller must use `net.connect` instead. */
 export function connectBare(
   place: { readonly host: string; readonly port: number; readonly path?: string | undefined },
   onread: OnReadOpts,
@@ -382,8 +392,9 @@ export function connectBare(
 }
 
 /**
- * A service may answer and close without reading the whole request. A failed write would destroy the socket, and the
- * answer in it, unless `survives` says otherwise.
+ * Ignores write errors while `survives` returns true. An app may respond and close without reading
+ * the whole request, and the failed write would otherwise destroy the socket along with the unread
+ * response.
  */
 export function surviveFailedWrites(socket: object, survives: () => boolean): void {
   if (socket instanceof BareSocket) socket.survivesFailedWrite = survives;

@@ -1,6 +1,6 @@
 /**
- * A further descriptor of the same socket. Node has no call for that, but a descriptor that is sent over a Unix socket
- * arrives as another one, and a process can send it to itself.
+ * Duplicates a socket's file descriptor. Node has no dup(2), so the process sends the descriptor to
+ * itself over a Unix socket.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import type { Server } from 'node:net';
@@ -19,28 +19,31 @@ import {
 
 type Duplicate = (handle: ListeningHandle) => Promise<ListeningHandle | null>;
 
-/** Made once, as it lasts as long as the process: its accepted end has two handles, and closing both is not safe. */
+/**
+ * Created once and never closed, because the accepted end has two handles and closing both is
+ * unsafe.
+ */
 let duplicateBySelf: Promise<Duplicate | null> | undefined;
 
-/** Null where this system or version of Node cannot. */
+/** Returns null if this system or Node version cannot duplicate descriptors. */
 export async function duplicate(handle: ListeningHandle): Promise<ListeningHandle | null> {
-  // Only a thread can end before its process does.
+  // A worker thread can exit before its process, which would close those handles.
   if (!isMainThread || missingPart) return null;
   duplicateBySelf ??= connectToSelf().catch(() => {
-    // Such as on a full disk: a server works with one handle, too.
+    // This can fail on a full disk, for example. A server also works with one handle.
     return null;
   });
   return (await duplicateBySelf)?.(handle) ?? null;
 }
 
-/** Of a server that listens. Null also where it does not. */
+/** Duplicates a server's socket. Also returns null if the server is not listening. */
 export const duplicateOf = async (server: Server): Promise<ListeningHandle | null> => {
   const { _handle: handle } = server as unknown as Listening;
   return handle ? duplicate(handle) : null;
 };
 
 async function connectToSelf(): Promise<Duplicate | null> {
-  // Nobody else can connect in a folder of one's own.
+  // A private directory keeps other users from connecting.
   const folder = mkdtempSync(join(tmpdir(), 'mesh-'));
   const listener = new bindings.Pipe(SERVER);
   try {
@@ -53,7 +56,7 @@ async function connectToSelf(): Promise<Duplicate | null> {
     if (listener.bind(path) !== 0 || listener.listen(1) !== 0) return null;
     if (sender.connect(request, path) !== 0) return null;
     const end = await accepted;
-    // What a server accepts takes no descriptors.
+    // An accepted handle cannot receive descriptors, so reopen it as an IPC pipe.
     const receiver = new bindings.Pipe(IPC);
     return end && receiver.open(end.fd) === 0 ? sendThrough(sender, receiver) : null;
   } finally {
@@ -74,7 +77,7 @@ function sendThrough(sender: PipeHandle, receiver: PipeHandle): Duplicate {
   receiver.unref();
   return (handle) =>
     new Promise((resolve) => {
-      // The kernel ends a read behind each descriptor.
+      // The kernel ends a read after each descriptor, so each read matches one write.
       if (sender.writeLatin1String(new bindings.WriteWrap(), ' ', handle) === 0)
         waiting.push(resolve);
       else resolve(null);

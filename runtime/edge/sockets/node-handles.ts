@@ -1,10 +1,13 @@
-/** The handles below the sockets of `node:net`. No version of Node promises them, so this folder alone knows them. */
+/**
+ * The internal handles behind `node:net` sockets. They are not a stable Node API, so only this
+ * folder uses them.
+ */
 import { Server } from 'node:net';
 
-/** A write, a connect or a shutdown under way. */
+/** A pending write, connect or shutdown. */
 export interface Request {
   oncomplete?: (status: number) => void;
-  /** What it writes, so that it lives as long. */
+  /** The bytes being written, referenced here so that they are not garbage collected. */
   piece?: Uint8Array;
 }
 
@@ -19,13 +22,13 @@ export interface Handle {
   useUserBuffer(buffer: Uint8Array): void;
   readStart(): number;
   readStop(): number;
-  /** `sent`: whose descriptor goes with it, over a pipe of the kind `IPC`. */
+  /** `sent` is a handle whose descriptor is passed along. This requires an `IPC` pipe. */
   writeLatin1String(request: Request, text: string, sent?: ListeningHandle): number;
   writeBuffer(request: Request, bytes: Uint8Array): number;
   shutdown(request: Request): number;
   close(): void;
   connect(request: Request, place: string, port?: number): number;
-  /** The rest is of TCP only. */
+  /** The remaining methods exist only for TCP. */
   connect6(request: Request, host: string, port: number): number;
   getpeername?: (peer: Peer) => number;
   setNoDelay?: (isOn: boolean) => number;
@@ -43,7 +46,7 @@ export interface PipeHandle extends Handle, ListeningHandle {
   bind(path: string): number;
   open(fd: number): number;
   unref(): void;
-  /** Whose descriptor came with what was read last. */
+  /** The handle whose descriptor arrived with the last read. */
   pendingHandle?: ListeningHandle | null;
 }
 
@@ -54,7 +57,7 @@ interface Bindings {
   readonly TCPConnectWrap: new () => Request;
   readonly Pipe: new (kind: number) => PipeHandle;
   readonly PipeConnectWrap: new () => Request;
-  /** What the last read or write has left, at the two places that follow. */
+  /** The results of the last read and write, at the two indexes below. */
   readonly streamBaseState: Int32Array;
   readonly kReadBytesOrError: number;
   readonly kLastWriteWasAsync: number;
@@ -69,20 +72,20 @@ export interface Listening {
 function findBindings(): object {
   const { binding } = process as unknown as { binding?: (name: string) => object };
   const { noDeprecation } = process;
-  // Users can do nothing about the warning (DEP0111), and the edge works without what it warns of.
+  // Suppress the DEP0111 warning. Users cannot act on it, and the edge has a fallback.
   Reflect.set(process, 'noDeprecation', true);
   try {
     const parts = ['pipe_wrap', 'tcp_wrap', 'stream_wrap'].map((name) => binding?.(name));
     return Object.assign({}, ...parts) as object;
   } catch {
-    // `missingPart` tells of it.
+    // `missingPart` reports the failure.
     return {};
   } finally {
     Reflect.set(process, 'noDeprecation', noDeprecation);
   }
 }
 
-/** To be used only if there is no `missingPart`. */
+/** Use only if `missingPart` is undefined. */
 export const bindings = findBindings() as Bindings;
 
 const STREAM =
@@ -93,7 +96,9 @@ function firstMissing(owner: string, object: object, names: string): string | un
   return name && `${owner}.${name}`;
 }
 
-/** The first thing that this folder uses and this Node lacks. With one, the edge uses `node:net` alone. */
+/**
+ * The first internal API that this Node version lacks. If it is set, the edge uses only `node:net`.
+ */
 export const missingPart =
   firstMissing(
     'binding',
@@ -105,7 +110,7 @@ export const missingPart =
   firstMissing('Pipe', bindings.Pipe.prototype, `${STREAM} fd bind open unref`) ??
   firstMissing('Server', new Server(), '_handle _connections _emitCloseIfDrained');
 
-/** Kinds of handles. */
+/** Handle types. */
 export const CONNECTION = 0;
 export const SERVER = 1;
 export const IPC = 2;

@@ -1,4 +1,7 @@
-/** What is said to an ACME authority: orders (RFC 8555), and the question when to renew (RFC 9773). */
+/**
+ * Talks to an ACME certificate authority (CA): certificate orders (RFC 8555) and renewal
+ * information (RFC 9773).
+ */
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
@@ -11,29 +14,34 @@ import { readSavedText, trimmed } from '../../system/saved-text.ts';
 import type { Challenge } from './certificates.ts';
 
 export interface AcmeSettings {
-  /** Told when a certificate is about to end. */
+  /** The contact address for expiry notices. */
   readonly email: string;
   readonly directoryUrl: string;
-  /** For an authority that binds accounts to its customers (RFC 8555 §7.3.4). The file holds the HMAC key. */
+  /**
+   * The external account binding, if the CA requires one (RFC 8555 §7.3.4). The file contains the
+   * HMAC key.
+   */
   readonly binding?: { readonly keyId: string; readonly keyFile: string };
 }
 
 interface Wanted {
   readonly host: string;
-  /** Whether HTTP-01 goes before TLS-ALPN-01. */
+  /** Whether HTTP-01 is preferred to TLS-ALPN-01. */
   readonly byHttp: boolean;
-  /** The certificate that it renews, as `renewalOf` named it. */
+  /** The id from `renewalOf` of the certificate being renewed. */
   readonly replaces: string | undefined;
-  /** Resolves once all who may be asked have the answer. */
+  /**
+   * Publishes a challenge response. Resolves once every server that the CA might contact has it.
+   */
   readonly answer: (challenge: Challenge) => Promise<void>;
 }
 
-/** When the authority would like a certificate to be renewed. */
+/** The CA's suggested renewal window for a certificate. */
 export interface Suggestion {
   readonly id: string;
   readonly startMs: number;
   readonly endMs: number;
-  /** Until it is to be asked again; 0 if it does not say. */
+  /** How long to wait before asking again, or 0 if the CA does not say. */
   readonly retryAfterMs: number;
 }
 
@@ -44,19 +52,22 @@ interface Directory {
 
 const REQUEST_TIMEOUT_MS = 30_000;
 const ANSWER_CHARACTERS_MAX = 64 * 1024;
-/** Authorities answer within seconds; some validate from several places first. An order waits for them twice. */
+/**
+ * A CA usually answers within seconds, but some validate from several locations first. Each order
+ * polls twice.
+ */
 const ANSWER_POLLS = { backoffAttempts: 12, backoffMin: 1_000, backoffMax: 10_000 };
-/** No authority counts orders for longer than a week. */
+/** Caps `Retry-After`. No CA has a rate limit window longer than a week. */
 const BUSY_MS_MAX = 7 * 86_400_000;
 
-/** The client keeps only the text of a problem. */
+/** Matches the message, because acme-client keeps only the text of a problem document. */
 const NO_ACCOUNT = /\baccount\b.*(?:not found|does not exist)/i;
 
 export class Authority {
   readonly #settings: AcmeSettings;
   readonly #accountFile: string;
   #client: Promise<Client> | null = null;
-  /** By the host of each order that is under way. */
+  /** The certificate that each pending order replaces, by host. */
   readonly #replaces = new Map<string, string | undefined>();
 
   constructor(settings: AcmeSettings, folder: string) {
@@ -64,7 +75,7 @@ export class Authority {
     this.#accountFile = join(folder, 'account.key');
   }
 
-  /** Null: there is none yet. */
+  /** Returns the account key, or null if there is none yet. */
   accountKey(): string | null {
     try {
       return readFileSync(this.#accountFile, 'latin1');
@@ -78,10 +89,10 @@ export class Authority {
     await writeFileAtomic(this.#accountFile, key, { mode: 0o600 });
   }
 
-  /** A new key, then its certificate with the chain. */
+  /** Orders a certificate. Returns PEM: a new key, followed by the certificate and its chain. */
   async obtain(wanted: Wanted, isAgain = false): Promise<string> {
     const { directoryUrl, binding } = this.#settings;
-    // The client says nothing of use about an authority that cannot be reached.
+    // Fetch the directory first, because acme-client's error for an unreachable CA is unhelpful.
     const { meta } = (await ask<Directory>(directoryUrl)).body;
     this.#replaces.set(wanted.host, wanted.replaces);
     const wasRegistered = this.#client !== null;
@@ -90,7 +101,7 @@ export class Authority {
       client = await (this.#client ??= this.#connect());
       return await this.#order(client, wanted);
     } catch (cause) {
-      // The next order registers again: an authority may have lost its accounts.
+      // Register again with the next order, in case the CA has lost the account.
       this.#client = null;
       if (wasRegistered && !isAgain && NO_ACCOUNT.test(causeOf(cause).message))
         return await this.obtain(wanted, true);
@@ -107,7 +118,7 @@ export class Authority {
     }
   }
 
-  /** Null: the authority suggests nothing. */
+  /** Fetches the suggested renewal window, or returns null if the CA offers none. */
   async renewalOf(cert: string): Promise<Suggestion | null> {
     const { renewalInfo } = (await ask<Directory>(this.#settings.directoryUrl)).body;
     const id = renewalIdOf(new X509Certificate(cert));
@@ -145,7 +156,7 @@ export class Authority {
     return `${key.toString().trimEnd()}\n${cert.trimEnd()}\n`;
   }
 
-  /** The account is that of its key, which is kept before anybody hears of it. */
+  /** Creates the client. The key identifies the account, so it is saved before the CA sees it. */
   async #connect(): Promise<Client> {
     const { directoryUrl, binding } = this.#settings;
     const acme = await import('acme-client');
@@ -160,7 +171,7 @@ export class Authority {
     limitWaits(acme.axios);
     const client = new acme.Client({ directoryUrl, accountKey, ...bound, ...ANSWER_POLLS });
     const create = client.createOrder.bind(client);
-    // The client knows nothing of RFC 9773 §5.
+    // acme-client does not support `replaces` (RFC 9773 §5).
     client.createOrder = async (order) => {
       const replaces = this.#replaces.get(order.identifiers[0]?.value ?? '');
       if (replaces === undefined) return create(order);
@@ -168,7 +179,7 @@ export class Authority {
         return await create(Object.assign({ replaces }, order));
       } catch (error) {
         if (error instanceof BusyError) throw error;
-        // It may have been replaced already, or be of another account.
+        // The certificate may already be replaced, or belong to another account.
         return create(order);
       }
     };
@@ -180,12 +191,12 @@ function hasAccount(client: Client): boolean {
   try {
     return client.getAccountUrl() !== '';
   } catch {
-    // That is how it says no.
+    // `getAccountUrl` throws if there is no account.
     return false;
   }
 }
 
-/** Its message never has what the file holds. */
+/** Reads the HMAC key. The error never includes the file's contents. */
 function readBindingKey(file: string): string {
   const key = trimmed(readSavedText(file));
   if (/^[\w+/-]{16,}={0,2}$/.test(key)) return key;
@@ -194,15 +205,18 @@ function readBindingKey(file: string): string {
   );
 }
 
-/** The extension 2.5.29.35 begins so. */
+/** The DER of OID 2.5.29.35, which starts the authority key identifier extension. */
 const AUTHORITY_KEY_ID = Buffer.from('0603551d23', 'hex');
 
-/** The identifier of its issuer's key, and its serial number as DER has it (RFC 9773 §4.1). Null without the former. */
+/**
+ * Builds the renewal id from the issuer's key id and the DER serial number (RFC 9773 §4.1). Returns
+ * null if there is no key id.
+ */
 export function renewalIdOf({ raw, serialNumber }: X509Certificate): string | null {
   const found = raw.indexOf(AUTHORITY_KEY_ID);
   if (found === -1) return null;
   let at = found + AUTHORITY_KEY_ID.length;
-  // Into an OCTET STRING, a SEQUENCE, and its field [0].
+  // Descend into the OCTET STRING, the SEQUENCE and its field [0].
   for (const tag of [0x04, 0x30, 0x80]) {
     if (raw[at] !== tag) return null;
     const length = raw[at + 1] ?? 0;
@@ -226,7 +240,7 @@ function retryAfterIn(headers: AuthorityResponse['headers']): number {
   return Math.min(BUSY_MS_MAX, askedMs || 0);
 }
 
-/** The authority has had too many requests, and may say when to come back (RFC 8555 §6.6). */
+/** The CA is rate limiting or overloaded, and may have said when to retry (RFC 8555 §6.6). */
 export class BusyError extends Error {
   readonly retryAfterMs: number;
 
@@ -236,7 +250,10 @@ export class BusyError extends Error {
   }
 }
 
-/** Otherwise the client waits for as long as an authority asks, and nobody knows why. */
+/**
+ * Sets a timeout and disables retries. Otherwise acme-client silently waits for as long as the CA
+ * asks.
+ */
 function limitWaits({ defaults, interceptors }: typeof axios): void {
   if (defaults.timeout === REQUEST_TIMEOUT_MS) return;
   Object.assign(defaults, {
@@ -249,14 +266,14 @@ function limitWaits({ defaults, interceptors }: typeof axios): void {
   });
 }
 
-/** What anybody may ask, without an account. */
+/** Fetches JSON from an ACME endpoint that needs no account. */
 async function ask<Body>(url: string): Promise<{ body: Body } & Pick<IncomingMessage, 'headers'>> {
   const signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
   let response: IncomingMessage;
   let text = '';
   try {
     response = await new Promise((resolve, reject) => {
-      // RFC 8555 §6.1 asks for the field.
+      // RFC 8555 §6.1 requires a User-Agent.
       get(url, { signal, headers: { 'user-agent': 'mycelium-mesh' } }, resolve).on('error', reject);
     });
     for await (const chunk of response.setEncoding('utf8'))

@@ -1,4 +1,7 @@
-/** Certificates for the hosts of apps, ordered and renewed by themselves, and by one machine for all. */
+/**
+ * Obtains and renews certificates for the hosts of apps. One server places each order and shares
+ * the result.
+ */
 import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Clock } from '../../../machines/kernel/clock.ts';
@@ -9,12 +12,12 @@ import type { Certificates, Challenge } from './certificates.ts';
 import { certifiedKey, type CertifiedKey } from './certified-key.ts';
 
 interface AcmeOptions extends AcmeSettings {
-  /** Where keys and certificates are kept. */
+  /** The directory for keys and certificates. */
   readonly folder: string;
   readonly certificates: Certificates;
-  /** Hosts that apps have claimed. */
+  /** Returns the hosts that apps have claimed. */
   readonly hosts: () => readonly string[];
-  /** Whether the edge listens on port 80; else challenges come to port 443. */
+  /** Whether the edge listens on port 80. If not, challenges use port 443. */
   readonly hasPort80: boolean;
   readonly clock: Clock;
   readonly random: Random;
@@ -22,47 +25,50 @@ interface AcmeOptions extends AcmeSettings {
   readonly onTrouble: (host: string, error: unknown) => void;
 }
 
-/** What is known of the certificate of a host. */
+/** The certificate status of a host. */
 export interface HostCertificate {
   readonly host: string;
-  /** RFC 3339; null: there is none. */
+  /** The expiry time in RFC 3339, or null if there is no certificate. */
   readonly validUntil: string | null;
   /** Why the last order failed. */
   readonly problem: string | null;
   readonly nextTryAt: string | null;
 }
 
-/** How a machine stands with one host. */
+/** One server's status for one host. */
 interface HostReport {
-  /** When its certificate of this authority began; null: it has none. */
+  /** The start of validity of the server's certificate from this CA, or null if it has none. */
   readonly notBeforeMs: number | null;
   readonly isDue: boolean;
   readonly isUnderWay: boolean;
-  /** Of its own orders, in a row. */
+  /** The number of consecutive failed orders on this server. */
   readonly failures: number;
   readonly problem: string | null;
-  /** Until the next try. No time of day: clocks differ. */
+  /** The time until the next attempt. It is relative, because the servers' clocks differ. */
   readonly pauseMs: number;
 }
 
-/** What a machine tells the others. */
+/** The status that a server shares with the others. */
 export interface OrdersReport {
   readonly directoryUrl: string;
   readonly hasAccount: boolean;
   readonly hosts: Readonly<Record<string, HostReport>>;
 }
 
-/** The other machines of the mesh. */
+/** The other servers in the mesh. */
 export interface OrderPeers {
-  /** Of this machine. */
+  /** This server's name. */
   readonly name: string;
-  /** By machine, of those that answer and order. */
+  /** Returns the reports of the reachable servers that use ACME, by server name. */
   reports(): Promise<ReadonlyMap<string, OrdersReport>>;
-  /** What `kept` gives on that machine. */
+  /** Returns the result of `kept` on another server. */
   fetch(machine: string, host: string | null): Promise<string>;
-  /** Resolves when those that can be reached answer it, too: to those that listen for others and do not. */
+  /**
+   * Shares a challenge response with the reachable servers. Resolves with the public servers that
+   * cannot serve it.
+   */
   answer(challenge: Challenge): Promise<readonly string[]>;
-  /** Tells them that an order has ended. */
+  /** Notifies the other servers that an order has finished. */
   announce(): void;
 }
 
@@ -71,48 +77,53 @@ interface Order {
   problem: string | null;
   nextMs: number;
   isUnderWay: boolean;
-  /** Key and certificate that could not be written yet, such as on a full disk. */
+  /** A key and certificate that could not be saved yet, for example because the disk is full. */
   obtained: string | null;
 }
 
 interface Held extends CertifiedKey {
-  /** As it is kept. */
+  /** The contents of the stored file. */
   readonly text: string;
-  /** Whether the authority that is asked now has issued it. */
+  /** Whether the currently configured CA issued the certificate. */
   readonly isCurrent: boolean;
-  /** When it took the place of another one; 0: it is the first since the start. */
+  /** When the certificate replaced another, or 0 if it is the first since startup. */
   readonly renewedAtMs: number;
   renewMs: number;
   suggestion: Suggestion | null;
-  /** When the authority is asked for one again. */
+  /** When to next ask the CA for a renewal window. */
   askMs: number;
 }
 
 const HOUR_MS = 3_600_000;
-/** How often the hosts are looked at. */
-/** How often other machines are asked while nothing is due: one may have missed an announcement. */
+/** How often other servers are polled while nothing is due, in case an announcement was missed. */
 const COMPARE_MS = 60_000;
 const ORDERS_MAX = 4;
 /**
- * Authorities reuse what an earlier order left unfinished: a challenge that a killed runtime did not answer fails the
- * first order of the next one.
+ * The first retry comes soon. A CA reuses unfinished authorizations, so a challenge that a killed
+ * runtime left unanswered fails the next runtime's first order.
  */
 const FIRST_RETRY_MS = 10_000;
-/** Three times as long after each further failure: Let's Encrypt allows five of a host in an hour. */
+/**
+ * The backoff triples after each further failure, because Let's Encrypt allows five failures per
+ * host per hour.
+ */
 const RETRY_MS_MIN = 60_000;
 const RETRY_MS_MAX = 12 * HOUR_MS;
-/** Parts of its life after which a certificate is renewed: a random one between these, unless the authority has a wish. */
+/**
+ * A certificate is renewed at a random point between these fractions of its lifetime, unless the CA
+ * suggests a window.
+ */
 const RENEW_FROM = 0.6;
 const RENEW_UNTIL = 2 / 3;
-/** Whatever it wishes, there is time left for orders that fail. */
+/** The latest renewal point, whatever the CA suggests. It leaves time to retry failed orders. */
 const RENEW_LATEST = 0.9;
-/** Between two questions for its wish (RFC 9773 §4.3). */
+/** The interval between requests for renewal information (RFC 9773 §4.3). */
 const ASK_MS = { min: 60_000, usual: 6 * HOUR_MS, max: 24 * HOUR_MS };
 
-/** The last line of a kept certificate: the directory of the authority that issued it. */
+/** The last line of a stored certificate is the directory URL of the CA that issued it. */
 const ISSUER = /^# (.*)$/m;
 
-/** Only such names can be proved by a request to them. */
+/** Whether an HTTP-01 or TLS-ALPN-01 challenge can validate this name. */
 const canProve = (host: string): boolean =>
   host.includes('.') && !host.startsWith('*') && !/(?:^|\.)localhost$/.test(host);
 
@@ -120,23 +131,24 @@ const partOfLife = ({ notBeforeMs, notAfterMs }: CertifiedKey, share: number): n
   notBeforeMs + share * (notAfterMs - notBeforeMs);
 
 /**
- * Machines need no majority for this. Each asks the others before it orders, takes what they have, and leaves the order
- * to the one that has failed least, or else has the first name. Two that cannot reach each other order twice.
+ * Manages orders without needing a quorum. Before ordering, a server polls the others and copies
+ * any newer certificate. The server with the fewest failures places the order, with ties broken by
+ * name. Two servers that cannot reach each other both order.
  */
 export class AcmeOrders {
-  /** Null: this is the only machine. */
+  /** Null if this is the only server. */
   peers: OrderPeers | null = null;
   readonly #options: AcmeOptions;
   readonly #authority: Authority;
   readonly #orders = new Map<string, Order>();
   readonly #held = new Map<string, Held>();
-  /** What the others that order from the same authority said last, and when. */
+  /** The latest reports of the other servers that use the same CA, and when they were received. */
   #heard = { reports: new Map<string, OrdersReport>(), atMs: 0 };
-  /** Why the certificate of another machine could not be taken, by host. */
+  /** Why another server's certificate could not be copied, by host. */
   readonly #untaken = new Map<string, string>();
   #compareMs = 0;
   #isComparing = false;
-  /** Hosts that were due at the last comparison. */
+  /** The hosts that were due at the last comparison. */
   #wereDue: readonly string[] = [];
   #state: 'new' | 'started' | 'stopped' = 'new';
 
@@ -145,7 +157,7 @@ export class AcmeOrders {
     this.#authority = new Authority(options, options.folder);
   }
 
-  /** To be called once the edge listens. Idempotent. */
+  /** Call this once the edge is listening. Idempotent. */
   start(): void {
     if (this.#state !== 'new') return;
     mkdirSync(this.#options.folder, { recursive: true, mode: 0o700 });
@@ -153,7 +165,7 @@ export class AcmeOrders {
     this.poll();
   }
 
-  /** An order that is under way goes on, and its result is kept for the next start. */
+  /** A pending order keeps running, and its result is saved for the next start. */
   stop(): void {
     this.#state = 'stopped';
   }
@@ -171,7 +183,10 @@ export class AcmeOrders {
     };
   }
 
-  /** Other machines that have the same certificate for a host as this one, or none either. */
+  /**
+   * Returns the other servers that have the same certificate for a host as this server, or that
+   * also have none.
+   */
   alikeAt(host: string): readonly string[] {
     const held = this.#held.get(host);
     const ownMs = held?.isCurrent === true ? held.notBeforeMs : null;
@@ -193,12 +208,12 @@ export class AcmeOrders {
     return { directoryUrl, hasAccount, hosts: Object.fromEntries(hosts) };
   }
 
-  /** Key and certificate of a host; for null, the key of the account. */
+  /** Returns a host's key and certificate, or the account key if `host` is null. */
   kept(host: string | null): string | undefined {
     return host === null ? (this.#authority.accountKey() ?? undefined) : this.#held.get(host)?.text;
   }
 
-  /** An order of another machine has ended. */
+  /** Called when another server has finished an order. */
   announced(): void {
     this.#compareMs = 0;
     if (this.peers && this.#state === 'started' && !this.#isComparing)
@@ -209,7 +224,7 @@ export class AcmeOrders {
     return this.#state === 'stopped' ? [] : this.#options.hosts().filter(canProve);
   }
 
-  /** Starts the orders and renewals that are due. To be called about once a second. */
+  /** Starts the orders and renewals that are due. Call this about once a second. */
   poll(): void {
     if (this.#state !== 'started') return;
     const nowMs = this.#options.clock.now();
@@ -217,7 +232,7 @@ export class AcmeOrders {
     for (const [host, { isUnderWay }] of this.#orders)
       if (!isUnderWay && !wanted.includes(host)) this.#orders.delete(host);
     for (const host of wanted) if (!this.#held.has(host)) this.#useKept(host, nowMs);
-    // One at a time is enough for thousands.
+    // One request per poll is enough for thousands of hosts.
     const unasked = wanted
       .map((host) => this.#held.get(host))
       .find((one) => one && one.askMs <= nowMs);
@@ -234,14 +249,14 @@ export class AcmeOrders {
     return (this.#held.get(host)?.renewMs ?? this.#options.certificates.endOf(host) ?? 0) <= nowMs;
   }
 
-  /** By machine. */
+  /** Returns the other servers' reports for a host. */
   #othersAt(host: string): readonly (HostReport & { readonly machine: string })[] {
     return [...this.#heard.reports].flatMap(([machine, { hosts }]) =>
       hosts[host] ? [{ ...hosts[host], machine }] : [],
     );
   }
 
-  /** The failed order of any machine after which all wait longest. */
+  /** Returns the failed order, on any server, whose backoff expires last. */
   #lastTry(host: string): Pick<Order, 'problem' | 'nextMs'> {
     let last: Pick<Order, 'problem' | 'nextMs'> = this.#orders.get(host) ?? newOrder();
     for (const { problem, pauseMs, machine, notBeforeMs } of this.#othersAt(host)) {
@@ -267,7 +282,8 @@ export class AcmeOrders {
         ([, one]) => one.directoryUrl === directoryUrl,
       );
       this.#heard = { reports: new Map(same), atMs };
-      // A binding may be good for one account only, and only the same account renews without limits.
+      // Share one account. A binding may be valid for only one, and only renewals by the same
+      // account are exempt from rate limits.
       const [owner] = same.find(([, { hasAccount }]) => hasAccount) ?? [];
       if (owner !== undefined && !this.#isOrdering() && this.#authority.accountKey() === null)
         await this.#authority.keepAccountKey(await peers.fetch(owner, null));
@@ -279,14 +295,15 @@ export class AcmeOrders {
     for (const host of this.#wanted()) {
       const from = this.#newerAt(host);
       if (from !== undefined) await this.#take(host, () => peers.fetch(from, host));
-      // Not at first sight: the others may hear of the host a moment later.
+      // Wait for a second comparison, because the other servers may learn of the host slightly
+      // later.
       else if (wereDue.includes(host) && this.#isOwnTurn(host, peers.name))
         this.#orderUnlessBusy(host);
     }
     this.#isComparing = false;
   }
 
-  /** The machine with the newest certificate, if that is newer than the one here. */
+  /** Returns the server with the newest certificate, if that is newer than the local one. */
   #newerAt(host: string): string | undefined {
     const held = this.#held.get(host);
     const ownMs = held?.isCurrent === true ? held.notBeforeMs : 0;
@@ -301,7 +318,8 @@ export class AcmeOrders {
       other.failures === failures ? other.machine < name : other.failures < failures;
     const ownMs = this.#held.get(host)?.notBeforeMs ?? 0;
     const rivals = this.#othersAt(host).filter(
-      // One that has yet to take the certificate of this machine will not order.
+      // A server that has not yet copied this server's certificate will copy it instead of
+      // ordering.
       (one) => one.isDue && (this.#held.get(host)?.isCurrent !== true || one.notBeforeMs === ownMs),
     );
     if (!this.#isDue(host, this.#options.clock.now())) return false;
@@ -328,16 +346,17 @@ export class AcmeOrders {
     try {
       this.#use(host, readFileSync(this.#pathOf(host), 'latin1'), nowMs);
     } catch {
-      // None yet, one that has ended, or one that cannot be read: another one is ordered, which says what is wrong.
+      // The certificate is missing, expired or unreadable. A new one is ordered, and that order
+      // reports any problem.
     }
   }
 
-  /** `text`: the key, then the certificate with its chain. */
+  /** `text` is the key, followed by the certificate and its chain. */
   #use(host: string, text: string, nowMs: number): void {
     const { certificates, random, directoryUrl } = this.#options;
     const certified = certifiedKey(text, text, { where: `of ${host}`, nowMs });
     const [, issuer = directoryUrl] = ISSUER.exec(text) ?? [];
-    // Such as that of a trial: it is shown until there is another one.
+    // A certificate from another CA, such as a staging CA, is served only until it is replaced.
     const isCurrent = issuer === directoryUrl;
     const share = RENEW_FROM + (RENEW_UNTIL - RENEW_FROM) * random.fraction();
     const renewMs = isCurrent ? partOfLife(certified, share) : nowMs;
@@ -348,7 +367,10 @@ export class AcmeOrders {
     this.#held.set(host, { ...certified, ...times, text, isCurrent, suggestion: null });
   }
 
-  /** An authority may want it sooner, such as before it revokes it (RFC 9773 §4.2). */
+  /**
+   * Asks the CA for a renewal window. The CA may want an early renewal, for example before a
+   * revocation (RFC 9773 §4.2).
+   */
   async #askForSuggestion(held: Held): Promise<void> {
     const { clock, random } = this.#options;
     held.askMs = clock.now() + ASK_MS.usual;
@@ -361,16 +383,19 @@ export class AcmeOrders {
       if (startMs === held.suggestion?.startMs && endMs === held.suggestion.endMs) return;
       held.suggestion = suggestion;
       const pickedMs = startMs + (endMs - startMs) * random.fraction();
-      // An authority that wants each new one renewed at once is not asked without end.
+      // Avoid a renewal loop if the CA wants every new certificate renewed immediately.
       const earliestMs = held.renewedAtMs + HOUR_MS;
       held.renewMs = Math.min(Math.max(earliestMs, pickedMs), partOfLife(held, RENEW_LATEST));
     } catch {
-      // The time that was chosen before holds; an authority that is away shows at the next order.
+      // Keep the previous renewal time. An unreachable CA is reported by the next order.
       held.askMs = clock.now() + HOUR_MS;
     }
   }
 
-  /** A failure is no failed order: it makes nobody wait, and the next comparison tries again. */
+  /**
+   * Copies a certificate from another server. A failure causes no backoff, and the next comparison
+   * retries.
+   */
   async #take(host: string, fetch: () => Promise<string>): Promise<void> {
     try {
       await this.#keep(host, await fetch());
@@ -382,7 +407,7 @@ export class AcmeOrders {
     }
   }
 
-  /** It is shown also where it cannot be written. */
+  /** Saves a certificate and serves it, even if saving fails. */
   async #keep(host: string, text: string): Promise<void> {
     try {
       await writeFileAtomic(this.#pathOf(host), text, { mode: 0o600 });
@@ -421,7 +446,8 @@ export class AcmeOrders {
     try {
       const text = await this.#authority.obtain({
         host,
-        // A firewall may let only one of them through.
+        // Alternate the challenge type after a failure, because a firewall may allow only one of
+        // the ports.
         byHttp: hasPort80 === (failures % 2 === 0),
         replaces: this.#held.get(host)?.suggestion?.id,
         answer: async (challenge) => {
@@ -446,6 +472,6 @@ const newOrder = (): Order => ({
   obtained: null,
 });
 
-/** The authority's own words, without the address of the account. */
+/** Returns the first line of the CA's message, which omits the account URL. */
 const reasonOf = (error: unknown): string =>
   error instanceof Error ? (error.message.split('\n')[0] ?? '') : String(error);

@@ -1,4 +1,6 @@
-/** Certificates that an operator keeps in files, such as those of certbot or a company's own authority. */
+/**
+ * Loads certificates from files that an operator manages, for example with certbot or a company CA.
+ */
 import { statSync } from 'node:fs';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { causeOf } from '../../../machines/kernel/coded-error.ts';
@@ -8,7 +10,7 @@ import { edgeError } from '../errors.ts';
 import type { Certificates } from './certificates.ts';
 import { certifiedKey, type CertifiedKey, type Usage } from './certified-key.ts';
 
-/** PEM files: the certificate with its chain, and its key. */
+/** The paths of two PEM files: the certificate with its chain, and the key. */
 export interface CertificateFile {
   readonly cert: string;
   readonly key: string;
@@ -18,21 +20,24 @@ interface CertificateFilesOptions {
   readonly files: readonly CertificateFile[];
   readonly certificates: Certificates;
   readonly clock: Clock;
-  /** Called when a file cannot be used, or is out of its time. What was read before is still shown. */
+  /**
+   * Called when a file is unusable or outside its validity period. The previous certificate stays
+   * in use.
+   */
   readonly onError: (error: unknown) => void;
 }
 
 export interface CertificateFiles {
-  /** Why files are not used as they are now. */
+  /** Returns the reasons why any current files are not in use. */
   problems(): readonly string[];
-  /** Reads the files that have changed. */
+  /** Reloads the files that have changed. */
   reload(this: void): void;
 }
 
 /**
- * Reads the files. One that cannot be used keeps no other from being shown.
- * One that is out of its time is shown unless there is a former one: an app that clients are warned of is better than
- * none, and the clock may be wrong until the network is there.
+ * Loads the files. An unusable file does not affect the others. A certificate outside its validity
+ * period is still served if there is no previous one: a browser warning is better than an outage,
+ * and the clock may be wrong until the network is up.
  */
 export function useCertificateFiles(options: CertificateFilesOptions): CertificateFiles {
   const { files, certificates, clock, onError } = options;
@@ -41,7 +46,7 @@ export function useCertificateFiles(options: CertificateFilesOptions): Certifica
   const problems = new Map<CertificateFile, string>();
   const reload = (): void => {
     for (const file of files) {
-      // First, as the file may change while it is read.
+      // Take the stamp first, because the file may change while it is read.
       const stamp = stampOf(file);
       if (stamp === seen.get(file)) continue;
       seen.set(file, stamp);
@@ -51,7 +56,7 @@ export function useCertificateFiles(options: CertificateFilesOptions): Certifica
         shown.add(file);
         problems.delete(file);
       } catch (error) {
-        // Certificate and key are replaced one after the other: the next look may find both.
+        // The certificate and key are replaced one at a time, so the next reload may succeed.
         problems.set(file, causeOf(error).message);
         onError(error);
       }
@@ -61,7 +66,10 @@ export function useCertificateFiles(options: CertificateFilesOptions): Certifica
   return { problems: () => [...problems.values()], reload };
 }
 
-/** For who can still correct them. `isRestart`: their time does not count. MESH_ERR_EDGE_CERTIFICATE. */
+/**
+ * Validates the files up front, while the user can still fix them. `isRestart` skips the validity
+ * period check. Throws MESH_ERR_EDGE_CERTIFICATE.
+ */
 export function checkCertificateFiles(files: readonly CertificateFile[] = [], isRestart = false) {
   const usage = isRestart ? { onOutOfTime: () => undefined } : {};
   for (const file of files) load(file, { ...usage, nowMs: systemClock.now() });
@@ -79,7 +87,9 @@ function read(path: string): string {
   }
 }
 
-/** Another one after each change, also of its rights, and where a link leads elsewhere. */
+/**
+ * Returns a value that changes whenever a file's contents, permissions or symlink target change.
+ */
 const stampOf = ({ cert, key }: CertificateFile): string =>
   [cert, key]
     .map((path) => {
@@ -87,7 +97,7 @@ const stampOf = ({ cert, key }: CertificateFile): string =>
         const { ino, ctimeMs, size } = statSync(path);
         return `${ino} ${ctimeMs} ${size}`;
       } catch {
-        // Reading it says why.
+        // Reading the file reports the error.
         return '';
       }
     })

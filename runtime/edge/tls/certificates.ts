@@ -1,4 +1,4 @@
-/** Which certificate is shown to whom, and how hosts prove to an ACME server that they are here. */
+/** Selects the certificate for each host, and holds the responses to ACME challenges. */
 import { randomBytes } from 'node:crypto';
 import { Socket } from 'node:net';
 import { DEFAULT_CIPHERS, TLSSocket, createSecureContext, type SecureContext } from 'node:tls';
@@ -6,19 +6,19 @@ import type { CertifiedKey } from './certified-key.ts';
 
 const TICKET_KEYS_BYTES = 48;
 
-/** What clients may choose (RFC 7301), the best first. */
+/** The ALPN protocols (RFC 7301), in order of preference. */
 export const PROTOCOLS = ['h2', 'http/1.1'];
-/** By which an ACME server asks for the answer to its challenge (RFC 8737 §3). */
+/** The ALPN protocol of TLS-ALPN-01 challenges (RFC 8737 §3). */
 export const ACME_PROTOCOL = 'acme-tls/1';
 
-/** What an authority is answered; null: no more. */
+/** A response to an ACME challenge. A null value removes the response. */
 export type Challenge =
   /** The answer to an HTTP-01 challenge. */
   | { readonly token: string; readonly answer: string | null }
   /** The certificate that answers a TLS-ALPN-01 challenge. */
   | { readonly host: string; readonly proof: Pick<CertifiedKey, 'cert' | 'key'> | null };
 
-/** What each process that does handshakes has to know; null: it is no more. */
+/** A change that every TLS-terminating process must apply. A null value removes the entry. */
 export type CertificateChange =
   | { readonly source: string; readonly certified: CertifiedKey | null }
   | Challenge;
@@ -28,9 +28,9 @@ interface Held extends CertifiedKey {
 }
 
 /**
- * How every handshake of the edge is done. Node's own choice of groups prefers P-384, for which most clients
- * must begin anew: a round trip more for each connection. AES-128 is what browsers ask for first; its SHA-256 is
- * computed by the processor itself.
+ * The TLS options of every handshake. Node prefers P-384 by default, which costs most clients an
+ * extra round trip. AES-128 is the first choice of browsers, and its SHA-256 is
+ * hardware-accelerated.
  */
 export const HANDSHAKE = {
   minVersion: 'TLSv1.2',
@@ -38,14 +38,14 @@ export const HANDSHAKE = {
   ecdhCurve: 'X25519MLKEM768:X25519:P-256:P-384:P-521',
 } as const;
 
-/** A context that is shown to clients of one host, and agrees with them on one of the protocols. */
+/** Creates a TLS context for one certificate that can negotiate the given ALPN protocols. */
 function contextOf(
   { cert, key }: Pick<CertifiedKey, 'cert' | 'key'>,
   protocols: string[],
 ): SecureContext {
   const context = createSecureContext({ ...HANDSHAKE, cert, key });
-  // Node makes a context able to agree on a protocol with its first socket. Without that a client whose
-  // handshake takes two rounds would be offered none.
+  // Node enables ALPN on a context only when its first socket is created. Without this dummy
+  // socket, a client whose handshake takes two round trips would be offered no protocol.
   new TLSSocket(new Socket(), {
     isServer: true,
     secureContext: context,
@@ -62,23 +62,23 @@ function put<Value>(map: Map<string, Value>, key: string, value: Value | null): 
 const parentOf = (name: string): string => `*.${name.slice(name.indexOf('.') + 1)}`;
 
 export class Certificates {
-  /** By where they come from: a file, or the host that one was ordered for. */
+  /** Certificates by source: a file, or the host that the certificate was ordered for. */
   readonly #held = new Map<string, Held>();
   #byName: ReadonlyMap<string, Held> = new Map();
-  /** Answers to HTTP-01 challenges by their token (RFC 8555 §8.3). */
+  /** Responses to HTTP-01 challenges, by token (RFC 8555 §8.3). */
   readonly httpAnswers = new Map<string, string>();
   /** Certificates that answer TLS-ALPN-01 challenges, by host (RFC 8737 §3). */
   readonly alpnAnswers = new Map<string, SecureContext>();
-  /** Processes with the same keys resume the TLS sessions of each other. */
+  /** Processes that share these keys can resume each other's TLS sessions. */
   readonly ticketKeys: Buffer;
-  /** Told of each change. */
+  /** Called after each change. */
   onChange: ((change: CertificateChange) => void) | null = null;
 
   constructor(ticketKeys: Buffer = randomBytes(TICKET_KEYS_BYTES)) {
     this.ticketKeys = ticketKeys;
   }
 
-  /** Replaces the one from the same source; connections that are open keep theirs. */
+  /** Replaces the certificate from the same source. Open connections are not affected. */
   use(source: string, certified: CertifiedKey): void {
     this.apply({ source, certified });
   }
@@ -101,7 +101,10 @@ export class Certificates {
     this.onChange?.(change);
   }
 
-  /** For a process that knows of none yet; challenges are answered by the others meanwhile. */
+  /**
+   * Returns all certificates, to initialize a new process. Pending challenges are left to the other
+   * processes.
+   */
   all(): readonly CertificateChange[] {
     return [...this.#held].map(([source, { cert, key, names, notBeforeMs, notAfterMs }]) => ({
       source,
@@ -109,17 +112,17 @@ export class Certificates {
     }));
   }
 
-  /** Whether clients of that host can be served by TLS. */
+  /** Whether there is a certificate for the host. */
   covers(host: string): boolean {
     return this.#find(host) !== undefined;
   }
 
-  /** When the certificate of that host ends, in milliseconds since the epoch. */
+  /** Returns when the host's certificate expires, in milliseconds since the epoch. */
   endOf(host: string): number | undefined {
     return this.#find(host)?.notAfterMs;
   }
 
-  /** For how long it is valid in all, in milliseconds. */
+  /** Returns the total lifetime of the host's certificate, in milliseconds. */
   lifeOf(host: string): number | undefined {
     const held = this.#find(host);
     return held && held.notAfterMs - held.notBeforeMs;
@@ -133,7 +136,7 @@ export class Certificates {
     return this.#held.size;
   }
 
-  /** For clients that name no host. */
+  /** The default certificate, for clients that send no SNI. */
   get first(): CertifiedKey | undefined {
     return this.#held.values().next().value;
   }
@@ -142,7 +145,9 @@ export class Certificates {
     return this.#byName.get(host) ?? this.#byName.get(parentOf(host));
   }
 
-  /** Of several for one name the one that is valid longest is shown. */
+  /**
+   * Rebuilds the index. If several certificates cover a name, the one that expires last is used.
+   */
   #changed(): void {
     const byName = new Map<string, Held>();
     for (const held of this.#held.values())

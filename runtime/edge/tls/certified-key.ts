@@ -1,4 +1,4 @@
-/** A certificate with its chain and its key, checked before anybody is shown it. */
+/** Validates a certificate, its chain and its key before they are served. */
 import { X509Certificate, createPrivateKey, type KeyObject } from 'node:crypto';
 import { createSecureContext, getCACertificates } from 'node:tls';
 import { causeOf } from '../../../machines/kernel/coded-error.ts';
@@ -8,28 +8,36 @@ export interface CertifiedKey {
   /** PEM: the certificate, then its chain. */
   readonly cert: string;
   readonly key: string;
-  /** Host names and addresses that it is for, in lower case; `*.example.com` for all one label below. */
+  /**
+   * The host names and addresses that the certificate covers, in lower case. `*.example.com`
+   * matches one label.
+   */
   readonly names: readonly string[];
   readonly notBeforeMs: number;
   readonly notAfterMs: number;
 }
 
-/** RFC 7468; without its end where that is missing. */
+/** Matches a PEM block (RFC 7468), even if its END line is missing. */
 const BLOCK = /-----BEGIN ([A-Z\d ]+)-----([^]*?)(?:-----END \1-----|(?=-----BEGIN )|$)/g;
-/** What editors, mail and JSON put between the letters. */
+/** Characters that editors, email and JSON insert into base64. */
 const BETWEEN = /\\[rn]|[\s\u200B-\u200F\u2060]/g;
 
 type Refuse = (found: string, cause?: unknown) => Error;
 
 export interface Usage {
-  /** What to call it in an error. */
+  /** How errors refer to the certificate. */
   readonly where: string;
   readonly nowMs: number;
-  /** Called, instead of an error, for one that has ended or not begun. */
+  /**
+   * If set, this is called instead of throwing when the certificate is expired or not yet valid.
+   */
   readonly onOutOfTime?: (error: unknown) => void;
 }
 
-/** The result holds what was checked, written anew. MESH_ERR_EDGE_CERTIFICATE says what is wrong. */
+/**
+ * Validates a certificate and key, and returns them as normalized PEM. Throws
+ * MESH_ERR_EDGE_CERTIFICATE.
+ */
 export function certifiedKey(
   cert: string,
   key: string,
@@ -90,7 +98,7 @@ function blocksIn(text: string) {
   });
 }
 
-/** What a file holds in place of what was looked for. */
+/** Describes what a file contains instead of the expected PEM block. */
 function heldBy(text: string): string {
   const labels = new Set(blocksIn(text).map(({ label }) => label));
   if (labels.size > 0) return `, but ${[...labels].join(' and ')}`;
@@ -131,8 +139,8 @@ const namesOf = ({ subjectAltName = '' }: X509Certificate): string[] =>
   );
 
 /**
- * Who has to vouch for a certificate that comes alone, unless clients know him. With others it is taken for
- * complete: a private root is on none but its clients' machines.
+ * Returns the name of the leaf's issuer if that issuer is neither in the file nor trusted. The rest
+ * of the chain is not checked, because a private root may be installed only on clients.
  */
 function missingIssuer([leaf, ...others]: readonly X509Certificate[]): string | null {
   if (leaf === undefined || leaf.checkIssued(leaf) || isKnownIssuer(leaf)) return null;
@@ -140,7 +148,7 @@ function missingIssuer([leaf, ...others]: readonly X509Certificate[]): string | 
   return /(?:^|\n)CN=(.*)/.exec(leaf.issuer)?.[1] ?? leaf.issuer.replaceAll('\n', ', ');
 }
 
-/** Authorities that this machine trusts, a private one that was installed included. */
+/** Whether a CA that this server trusts issued the certificate. Installed private CAs count too. */
 const isKnownIssuer = (certificate: X509Certificate): boolean =>
   [...getCACertificates('bundled'), ...getCACertificates('system')].some((root) => {
     const authority = new X509Certificate(root);

@@ -1,4 +1,4 @@
-/** HTTPS to clients: certificates from files, and from an ACME authority for the hosts of apps. */
+/** Sets up HTTPS for clients, with certificates from files and from an ACME CA. */
 import { join } from 'node:path';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
@@ -9,7 +9,7 @@ import { Certificates } from './certificates.ts';
 
 export interface HttpsSettings {
   readonly certificateFiles?: readonly CertificateFile[];
-  /** Orders certificates for the hosts that apps claim. Default: nobody does. */
+  /** Requests certificates for the hosts that apps claim. Default: off. */
   readonly acme?: {
     readonly email: string;
     readonly directoryUrl: string;
@@ -18,7 +18,7 @@ export interface HttpsSettings {
 }
 
 interface HttpsOptions extends HttpsSettings {
-  /** Where ordered certificates are kept, below a state folder. */
+  /** The directory for ACME certificates, inside the state directory. */
   readonly folder: string;
   /** Whether the edge listens on port 80. */
   readonly hasPort80: boolean;
@@ -29,16 +29,16 @@ interface HttpsOptions extends HttpsSettings {
 
 export interface Https {
   readonly certificates: Certificates;
-  /** Undefined: all certificates come from files. */
+  /** Undefined if all certificates come from files. */
   readonly orders: AcmeOrders | undefined;
-  /** Begins to order, once the edge listens. Idempotent. */
+  /** Starts requesting certificates. Call this once the edge is listening. Idempotent. */
   start(hosts: () => readonly string[]): void;
-  /** Reads the certificate files that have changed; undefined if there are no such files. */
+  /** Reloads the certificate files that have changed. Undefined if no files are configured. */
   readonly reloadFiles: (() => void) | undefined;
   certificateOf(host: string): HostCertificate;
 }
 
-/** A file that cannot be used is warned of. Undefined: nothing is set up for HTTPS. */
+/** Returns undefined if HTTPS is not configured. An unusable file only causes a warning. */
 export function openHttps(options: HttpsOptions): Https | undefined {
   const { certificateFiles: files = [], acme, folder, warn, ...rest } = options;
   if (files.length === 0 && acme === undefined) return undefined;

@@ -6,17 +6,20 @@ import type { CertifiedKey } from './certified-key.ts';
 const keyOf = ({ remoteAddress, remotePort }: Socket): string =>
   `${remoteAddress ?? ''} ${String(remotePort)}`;
 
-/** Does the handshakes of connections that somebody else has accepted. */
+/** Performs TLS handshakes on connections that were accepted elsewhere. */
 export class TlsServer {
   readonly #certificates: Certificates;
-  /** Chooses by the name of the host; with a single certificate there is nothing to choose, which is cheaper. */
+  /**
+   * Selects the certificate by SNI. With only one certificate, `#single` is used because it is
+   * cheaper.
+   */
   readonly #choosing: Server;
   readonly #single: Server;
   readonly #challenged: Server;
-  /** Who waits for the end of a handshake, by the other end of its connection. */
+  /** Callbacks for pending handshakes, by remote address and port. */
   readonly #waiting = new Map<string, (socket: Socket) => void>();
 
-  /** With these, sessions are resumed after another certificate came, and by other processes. */
+  /** Options that let sessions resume after a certificate change, and in other processes. */
   readonly #shared;
   #shown: CertifiedKey | undefined;
 
@@ -41,12 +44,14 @@ export class TlsServer {
       ALPNProtocols: [ACME_PROTOCOL],
       SNICallback: (name, callback) => callback(null, certificates.alpnAnswers.get(name)),
     });
-    // A client that cannot agree with this server is told so by its handshake, and closed.
+    // The handshake has already told the client why it failed, so just close the socket.
     for (const server of [this.#single, this.#choosing, this.#challenged])
       server.on('tlsClientError', (_, socket) => socket.destroy());
   }
 
-  /** `onSecure` is called at the end of a handshake; where that fails the socket closes. */
+  /**
+   * Calls `onSecure` when the handshake completes. If the handshake fails, the socket is closed.
+   */
   secure(socket: Socket, onSecure: (socket: Socket) => void): void {
     const isChallenge = this.#certificates.alpnAnswers.size > 0 && asksForAnswer(socket);
     if (isChallenge) return void this.#challenged.emit('connection', socket);
@@ -59,7 +64,7 @@ export class TlsServer {
     return undefined;
   }
 
-  /** A client that names no host is shown the server's own certificate. */
+  /** Updates the default certificate, which is served to clients that send no SNI. */
   #useDefault(): void {
     const { first } = this.#certificates;
     if (first === this.#shown || first === undefined) return;
@@ -75,7 +80,7 @@ export class TlsServer {
   }
 }
 
-/** Whether the protocol is named in the hello, which is still to be read. */
+/** Peeks at the unread ClientHello to see whether it requests the ACME protocol. */
 function asksForAnswer(socket: Socket): boolean {
   const hello = socket.read() as Buffer | null;
   if (hello === null) return false;

@@ -1,4 +1,4 @@
-/** Bodies of messages: finding their end, and gathering what is forwarded of one read. */
+/** Finds the end of message bodies, and batches the bytes of one read for forwarding. */
 import {
   CHUNK_DATA,
   CHUNK_DATA_CR,
@@ -10,43 +10,46 @@ import {
 } from './chunk-table.ts';
 import { DONE, FAILED, FIELD_START, TABLE } from './head-table.ts';
 
-/** How the end of a body is told (RFC 9112 §6.3). */
+/** How a body is delimited (RFC 9112 §6.3). */
 export type Framing = 'none' | 'length' | 'chunked' | 'untilClose';
 
-/** Takes the parts of a read that are forwarded; they are valid until the call returns. */
+/** Receives the parts of a read that are forwarded. The bytes are valid only during the call. */
 export interface SpanSink {
   span(bytes: Buffer, start: number, end: number): void;
 }
 
-/** Hex digits of a chunk size: 2^48 bytes are enough, and no recipient overflows on them. */
+/**
+ * The maximum hex digits in a chunk size. 2^48 bytes is plenty, and overflows no recipient's
+ * integers.
+ */
 const SIZE_DIGITS_MAX = 12;
-/** Bytes of all chunk extensions of one body; they are dropped, so nobody needs more. */
+/** The size limit of all chunk extensions in one body. Extensions are dropped anyway. */
 const EXTENSION_BYTES_MAX = 16 * 1024;
-/** Bytes of one trailer section; it is dropped as well. */
+/** The size limit of a trailer section, which is also dropped. */
 const TRAILER_BYTES_MAX = 16 * 1024;
 
 const CR = 13;
 const CRLF = Buffer.from('\r\n');
 
 /**
- * Finds the end of one body after another, cut into reads anywhere, and hands on what is forwarded:
- * the bytes as they came, without chunk extensions and trailers; with `payloadOnly` also without
- * the chunk framing, for clients that speak HTTP/1.0.
+ * Parses successive bodies incrementally and passes on the bytes to forward. Chunk extensions and
+ * trailers are dropped. With `payloadOnly` the chunk framing is removed too, as HTTP/1.0 clients
+ * need.
  */
 export class BodyReader {
   done = true;
-  /** Set when the chunk grammar or a bound was broken; the body is lost then. */
+  /** Set if the chunked encoding is invalid or exceeds a limit. The body is then unusable. */
   failed: string | null = null;
   /** Payload bytes so far. */
   payloadBytes = 0;
   #framing: Framing = 'none';
   #payloadOnly = false;
-  /** Bytes to come, of the body or of the chunk. */
+  /** The remaining bytes of the body or the current chunk. */
   #left = 0;
   #state = CHUNK_SIZE_FIRST;
   #digits = 0;
   #extensionBytes = 0;
-  /** A state of the head table while the trailer section is read, else -1. */
+  /** The head table's state while trailers are being read, or -1. */
   #trailer = -1;
   #trailerBytes = 0;
 
@@ -68,7 +71,7 @@ export class BodyReader {
     this.#trailerBytes = 0;
   }
 
-  /** Reads from `start` and returns the offset after the last byte that belongs to the body. */
+  /** Reads from `start` and returns the offset after the last byte of the body. */
   feed(bytes: Buffer, start: number, end: number, sink: SpanSink): number {
     if (this.done || this.failed !== null || start >= end) return start;
     if (this.#framing === 'chunked') return this.#feedChunked(bytes, start, end, sink);
@@ -81,7 +84,9 @@ export class BodyReader {
   }
 
   #feedChunked(bytes: Buffer, start: number, end: number, sink: SpanSink): number {
-    /** Where the run of framed bytes that is not yet handed on began; -1 inside an extension. */
+    /**
+     * The start of the framed bytes that have not been passed on yet, or -1 inside an extension.
+     */
     let run = this.#isDropping() ? -1 : start;
     let at = start;
     while (at < end && !this.done && this.failed === null) {
@@ -117,7 +122,7 @@ export class BodyReader {
     return at;
   }
 
-  /** Whether the byte at hand belongs to a chunk extension or to a trailer field. */
+  /** Whether the current byte is part of a chunk extension or a trailer. */
   #isDropping(): boolean {
     return this.#trailerBytes > 0 || this.#state >= CHUNK_EXTENSION;
   }
@@ -126,7 +131,7 @@ export class BodyReader {
     if (!this.#payloadOnly && end > start) sink.span(bytes, start, end);
   }
 
-  /** One byte of a chunk's size line, or of the line end behind its data. */
+  /** Processes one byte of a chunk size line, or of the CR LF after chunk data. */
   #step(byte: number): void {
     const next = CHUNK_TABLE[(this.#state << 8) | byte] as number;
     if (next === 0) {
@@ -145,7 +150,10 @@ export class BodyReader {
     this.#state = next;
   }
 
-  /** The empty line of a section without fields is forwarded; with fields all of it is dropped. */
+  /**
+   * Reads the trailer section. An empty section is forwarded as it is, and one with fields is
+   * dropped entirely.
+   */
   #feedTrailer(bytes: Buffer, start: number, end: number): number {
     if (this.#trailer === FIELD_START && this.#trailerBytes === 0 && bytes[start] !== CR) {
       this.#trailerBytes = 1;
@@ -167,34 +175,34 @@ export class BodyReader {
   }
 }
 
-/** What it takes to send something at the speed of the other end, as `net.Socket` has it. */
+/** The part of `net.Socket` that is needed to write with backpressure. */
 export interface Sending {
   readonly writableHighWaterMark: number;
   readonly writableLength: number;
   readonly writableNeedDrain: boolean;
-  /** `false` if it wants no more before its `drain`. */
+  /** Returns `false` if the caller should wait for `drain`. */
   write(piece: string, encoding: 'latin1'): boolean;
   write(piece: Uint8Array): boolean;
 }
 
 /**
- * Above this a copy into one Buffer is cheaper than a latin1 string: Node writes shorter strings
- * from its stack, without an allocation.
+ * Above this size, copying into one Buffer is cheaper than a latin1 string. Node writes shorter
+ * strings from the stack without allocating.
  */
 const STRING_BYTES_MAX = 16 * 1024;
 const NONE: never[] = [];
 
 /**
- * Gathers what one read gives to forward and writes it with one system call. Its spans are valid
- * only until the read's callback returns, so whoever fills it flushes it before that.
+ * Collects the output of one read and writes it with one system call. The spans are valid only
+ * during the read callback, so the caller must flush before it returns.
  */
 export class WriteBatch implements SpanSink {
   #text = '';
-  /** Empty as long as all fits into `#text`. */
+  /** Empty while everything fits in `#text`. */
   #spans: { bytes: Buffer; start: number; end: number }[] = NONE;
   #bytes = 0;
 
-  /** Puts a head, or another latin1 text, in front of spans that follow. */
+  /** Adds a head, or other latin1 text, ahead of the spans. */
   text(text: string): void {
     this.#text += text;
   }
@@ -212,7 +220,7 @@ export class WriteBatch implements SpanSink {
     this.#bytes += end - start;
   }
 
-  /** Copies all of it to another sink, and empties the batch. */
+  /** Copies the contents to another sink and empties the batch. */
   moveTo(sink: SpanSink): void {
     const text = Buffer.from(this.#text, 'latin1');
     sink.span(text, 0, text.length);
@@ -226,7 +234,7 @@ export class WriteBatch implements SpanSink {
     this.#bytes = 0;
   }
 
-  /** All of it, behind `head`, as one piece that outlives the read; empties the batch. */
+  /** Returns `head` and the contents as one piece that outlives the read, and empties the batch. */
   take(head = ''): string | Buffer {
     if (head !== '') this.#text = head + this.#text;
     const piece = this.#spans === NONE ? this.#text : this.#copy();
@@ -235,13 +243,13 @@ export class WriteBatch implements SpanSink {
   }
 
   /**
-   * Writes all of it; `false` if the socket wants no more before its `drain`. With `isKept` long
-   * spans are written from where they are, and after `true` no write is under way from there.
+   * Writes the contents. Returns `false` if the caller should wait for `drain`. With `isKept`, a
+   * long span is written without copying, and `true` means that its buffer is free again.
    */
   flush(socket: Sending, isKept = false): boolean {
     if (this.#bytes === 0 && this.#text === '') return !socket.writableNeedDrain;
     const [span] = this.#spans;
-    // Only a write of this length is sure to be followed by a `drain`.
+    // Only a write of at least this length is guaranteed to be followed by `drain`.
     if (isKept && span && this.#text === '' && this.#bytes >= socket.writableHighWaterMark) {
       if (this.#spans.length === 1) {
         this.clear();

@@ -1,16 +1,16 @@
 /**
- * The grammar of chunk size lines and of the line ends behind chunk data (RFC 9112 §7.1) as one
- * transition table; 0 is a violation. White space in an extension ("bad" in the RFC) is refused.
+ * A transition table for chunk size lines and the CR LF after chunk data (RFC 9112 §7.1). State 0
+ * means a syntax error. Whitespace in an extension (BWS in the RFC) is rejected.
  */
 
 export const CHUNK_SIZE_FIRST = 1;
 export const CHUNK_SIZE = 2;
-/** The LF of the size line; what follows is data, or the trailer section after the last chunk. */
+/** Expects the LF of the size line. Data follows, or the trailer section after the last chunk. */
 const CHUNK_LINE_END = 3;
 export const CHUNK_DATA = 4;
 export const CHUNK_DATA_CR = 5;
 const CHUNK_DATA_LF = 6;
-/** From here on the states inside an extension. */
+/** This state and all higher ones are inside an extension. */
 export const CHUNK_EXTENSION = 7;
 const NAME_FIRST = 7;
 const NAME = 8;
@@ -39,7 +39,7 @@ const bytesWhere = (test: RegExp): number[] =>
   );
 const HEX = bytesWhere(/[\da-fA-F]/);
 const TOKEN = bytesWhere(/[\w!#$%&'*+\-.^`|~]/);
-/** Horizontal tab, space, visible and obs-text: what a quoted string may hold. */
+/** The bytes allowed in a quoted string: tab, space, visible characters and obs-text. */
 const QUOTABLE = bytesWhere(/[\t\x20-\x7e\x80-\xff]/);
 
 steps(CHUNK_SIZE_FIRST, HEX, CHUNK_SIZE);
@@ -62,5 +62,5 @@ steps(CHUNK_LINE_END, [LF], CHUNK_DATA);
 steps(CHUNK_DATA_CR, [CR], CHUNK_DATA_LF);
 steps(CHUNK_DATA_LF, [LF], CHUNK_SIZE_FIRST);
 
-/** The value of a byte that is a hex digit. */
+/** Converts an ASCII hex digit to its value. */
 export const hexValue = (byte: number): number => (byte <= 0x39 ? byte - 0x30 : (byte | 0x20) - 87);

@@ -1,7 +1,7 @@
 /**
- * The grammar of message heads (RFC 9112 §2–5) as one transition table, for requests, responses and
- * trailers. One look-up a byte, so a head may be cut anywhere. States below `MARKED` go on silently,
- * those from `MARKED` on leave a mark at their byte, those from `FAILED` on say what was wrong.
+ * One transition table for request heads, response heads and trailers (RFC 9112 §2–5). Parsing
+ * takes one lookup per byte, so input may be split anywhere. States from `MARKED` upwards record
+ * the byte's offset, and states from `FAILED` upwards identify an error.
  */
 
 export const REQUEST_START = 0;
@@ -9,7 +9,7 @@ const EMPTY_LINE_CR = 1;
 const METHOD = 2;
 const TARGET = 3;
 const LINE_CR = 4;
-/** The start of a field section; trailers begin here. */
+/** The start of a header line. Trailers begin in this state. */
 export const FIELD_START = 5;
 const NAME = 6;
 const VALUE = 7;
@@ -18,7 +18,7 @@ const VERSION = 9; // one state for each of the eight bytes of HTTP/1.1, then on
 const VERSION_CR = 17;
 export const RESPONSE_START = 18; // the same eight, then a space, three digits and the reason
 const STATUS_SPACE = 26;
-const STATUS_DIGIT = 27; // three of them
+const STATUS_DIGIT = 27; // three states
 const STATUS_END = 30;
 const REASON = 31;
 
@@ -27,7 +27,7 @@ const METHOD_FIRST = 32;
 const METHOD_END = 33;
 const TARGET_END = 34;
 const STATUS_LINE_CR = 35;
-/** The first byte of a field name: fields are counted here. */
+/** The first byte of a header name. Headers are counted here. */
 export const NAME_FIRST = 36;
 const COLON = 37;
 const VALUE_CR = 38;
@@ -45,7 +45,7 @@ const FOLDED = 55;
 const BAD_VALUE = 56;
 const BAD_STATUS_LINE = 57;
 
-/** What each failing state found, by state. */
+/** The error description for each failure state. */
 export const FOUND: Readonly<Record<number, string>> = {
   [BAD_METHOD]: 'a method that is not upper-case letters followed by one space',
   [BAD_TARGET]: 'a request target with a forbidden character',
@@ -82,7 +82,10 @@ function row(state: number, otherwise: number, ...steps: [readonly number[], num
   for (const [bytes, next] of steps) for (const byte of bytes) TABLE[(state << 8) | byte] = next;
 }
 
-/** Rows for `HTTP/1.0` or `HTTP/1.1` from `first`; the last leads to `first + 8`. */
+/**
+ * Adds the rows for `HTTP/1.0` and `HTTP/1.1`, starting at state `first` and finishing in `first +
+ * 8`.
+ */
 function versionRows(first: number, otherwise: number): void {
   bytesOf('HTTP/').forEach((byte, index) => {
     row(first + index, otherwise, [[byte], first + index + 1]);
@@ -109,11 +112,11 @@ function requestLineRows(): void {
 function statusLineRows(): void {
   versionRows(RESPONSE_START, BAD_STATUS_LINE);
   row(STATUS_SPACE, BAD_STATUS_LINE, [[SP], STATUS_DIGIT]);
-  // Codes from 600 on are nobody's, and clients take them for a 5xx (RFC 9110 §15).
+  // Codes from 600 upwards are unassigned but accepted. Clients treat them as 5xx (RFC 9110 §15).
   row(STATUS_DIGIT, BAD_STATUS_LINE, [bytesOf('123456789'), STATUS_DIGIT + 1]);
   row(STATUS_DIGIT + 1, BAD_STATUS_LINE, [DIGITS, STATUS_DIGIT + 2]);
   row(STATUS_DIGIT + 2, BAD_STATUS_LINE, [DIGITS, STATUS_END]);
-  // A missing space before an empty reason is common and harmless: the line is written anew.
+  // A missing space before an empty reason is common, and harmless because the line is rewritten.
   row(STATUS_END, BAD_STATUS_LINE, [[SP], REASON], [[CR], STATUS_LINE_CR]);
   row(REASON, BAD_STATUS_LINE, [FIELD_TEXT, REASON], [[CR], STATUS_LINE_CR]);
   row(STATUS_LINE_CR, BAD_LINE_END, [[LF], FIELD_START]);
@@ -133,7 +136,7 @@ requestLineRows();
 statusLineRows();
 fieldRows();
 
-/** Whether the head was still in its first line in this state. */
+/** Whether a state belongs to the first line of a head. */
 export const isInFirstLine = (state: number): boolean =>
   state < FIELD_START ||
   (state >= VERSION && state < MARKED) ||

@@ -1,25 +1,30 @@
-/** What a proxy says of its client before the first byte of HTTP (haproxy.org, "The PROXY protocol"). */
+/**
+ * Parses the PROXY header in which a load balancer reports its client's address (haproxy.org, "The
+ * PROXY protocol").
+ */
 import { SocketAddress, isIP } from 'node:net';
 
 const SIGNATURE = Buffer.from('\r\n\r\n\0\r\nQUIT\n', 'latin1');
 const TEXT_START = Buffer.from('PROXY ', 'latin1');
-/** Of version 1, with its line end. */
+/** The maximum length of a version 1 header, including CR LF. */
 const TEXT_BYTES_MAX = 107;
-/** Of version 2: addresses, and what else a proxy tells of the connection. */
+/** The maximum length of the addresses and extensions in a version 2 header. */
 const REST_BYTES_MAX = 4_096;
 const FIXED_BYTES = 16;
 
 interface ProxyHeader {
-  /** Null: the proxy speaks for itself, such as in a health check. */
+  /** Null if the connection is the proxy's own, such as a health check. */
   readonly address: string | null;
-  /** Bytes that belong to it. */
+  /** The length of the header in bytes. */
   readonly length: number;
 }
 
 const startsAs = (bytes: Buffer, start: Buffer): boolean =>
   bytes.subarray(0, start.length).equals(start.subarray(0, bytes.length));
 
-/** Version 1 or 2; 'more' if it is not whole yet, 'none' if it is neither. */
+/**
+ * Parses version 1 or 2. Returns 'more' if the header is incomplete and 'none' if it is invalid.
+ */
 export function readProxyHeader(bytes: Buffer): ProxyHeader | 'more' | 'none' {
   if (startsAs(bytes, SIGNATURE)) return readBinary(bytes);
   return startsAs(bytes, TEXT_START) ? readText(bytes) : 'none';
@@ -49,7 +54,7 @@ function readBinary(bytes: Buffer): ProxyHeader | 'more' | 'none' {
   const source = bytes.subarray(FIXED_BYTES, FIXED_BYTES + size);
   if (size === 4) return { address: source.join('.'), length };
   const groups = Array.from({ length: 8 }, (_, at) => source.readUInt16BE(at * 2).toString(16));
-  // As everywhere else: `2001:db8::7` (RFC 5952).
+  // Normalize to the canonical form, such as `2001:db8::7` (RFC 5952).
   const { address } = new SocketAddress({ address: groups.join(':'), family: 'ipv6' });
   return { address, length };
 }

@@ -1,11 +1,11 @@
 const CLOSE_OPCODE = 8;
 
 /**
- * Follows the frames of one direction of a WebSocket (RFC 6455 §5.2) just closely enough to know
- * where one ends, so that a close frame can be put between two.
+ * Tracks frame boundaries in one direction of a WebSocket (RFC 6455 §5.2), so that a close frame
+ * can be inserted between two frames.
  */
 export class FrameFollower {
-  /** Header bytes still to come before the length is known, and then payload bytes. */
+  /** The remaining bytes of the current frame's payload and header. */
   #payloadLeft = 0;
   #headerLeft = 2;
   #lengthBytesLeft = 0;
@@ -18,7 +18,10 @@ export class FrameFollower {
     return this.#headerLeft === 2 && this.#payloadLeft === 0;
   }
 
-  /** Reads on; with `untilBoundary` it stops behind the first frame end. Returns where it stopped. */
+  /**
+   * Consumes bytes and returns the offset at which it stopped. With `untilBoundary`, it stops at
+   * the end of the first frame.
+   */
   feed(bytes: Buffer, start: number, end: number, untilBoundary: boolean): number {
     let at = start;
     while (at < end) {
@@ -54,7 +57,7 @@ export class FrameFollower {
   }
 }
 
-/** Close, status 1001 "going away" (RFC 6455 §7.4.1), as a server sends it. */
+/** A server's close frame with status 1001, "going away" (RFC 6455 §7.4.1). */
 export const CLOSE_FROM_SERVER = Buffer.from([0x88, 0x02, 0x03, 0xe9]);
-/** The same as a client sends it: masked, as it must be, with a mask of zeros. */
+/** The same frame from a client, which must be masked. The mask is all zeros. */
 export const CLOSE_FROM_CLIENT = Buffer.from([0x88, 0x82, 0, 0, 0, 0, 0x03, 0xe9]);
