@@ -47,7 +47,7 @@ export function secureSocketTo(
   return new Socket().destroy(
     edgeError(
       'MESH_ERR_EDGE_UPSTREAM_IDENTITY',
-      `Connecting to ${target.instance}: the edge has no valid mesh certificate to show.`,
+      `Cannot connect to ${target.instance}: the edge has no valid mesh certificate.`,
     ),
   );
 }

@@ -258,7 +258,7 @@ export class BareSocket implements ClientSocket {
 
   failed(status: number): void {
     const code = getSystemErrorName(status);
-    this.destroy(Object.assign(new Error(`A connection failed: ${code}.`), { code }));
+    this.destroy(Object.assign(new Error(`The connection failed with ${code}.`), { code }));
   }
 
   destroy(error?: Error): void {

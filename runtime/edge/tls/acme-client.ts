@@ -110,9 +110,9 @@ export class Authority {
         throw cause;
       const advice =
         binding === undefined
-          ? 'The authority serves its customers only: set `acme_eab_kid` and `acme_eab_key_file`'
-          : 'The authority made no account: check `acme_eab_kid` and `acme_eab_key_file`';
-      throw new Error(`${advice}. It says: ${causeOf(cause).message}`, { cause });
+          ? 'The CA requires an external account binding: set `acme_eab_kid` and `acme_eab_key_file`'
+          : 'The CA did not create an account: check `acme_eab_kid` and `acme_eab_key_file`';
+      throw new Error(`${advice}. The CA responded: ${causeOf(cause).message}`, { cause });
     } finally {
       this.#replaces.delete(wanted.host);
     }
@@ -127,7 +127,7 @@ export class Authority {
     const { body, headers } = await ask<{ suggestedWindow?: { start: string; end: string } }>(url);
     const startMs = Date.parse(body.suggestedWindow?.start ?? '');
     const endMs = Date.parse(body.suggestedWindow?.end ?? '');
-    if (!(startMs < endMs)) throw new Error(`${url} suggests no time`);
+    if (!(startMs < endMs)) throw new Error(`${url} returned no valid renewal window`);
     return { id, startMs, endMs, retryAfterMs: retryAfterIn(headers) };
   }
 
@@ -146,7 +146,7 @@ export class Authority {
         const { token, type }: { readonly token: string; readonly type: string } = challenge;
         if (type === 'http-01') return answer({ token, answer: text });
         if (type !== 'tls-alpn-01')
-          throw new Error(`The authority offers only the challenge ${type}.`);
+          throw new Error(`The CA offers only the unsupported challenge type ${type}.`);
         const [proofKey, proof] = await crypto.createAlpnCertificate(authorization, text);
         return answer({ host, proof: { key: String(proofKey), cert: String(proof) } });
       },
@@ -200,9 +200,7 @@ function hasAccount(client: Client): boolean {
 function readBindingKey(file: string): string {
   const key = trimmed(readSavedText(file));
   if (/^[\w+/-]{16,}={0,2}$/.test(key)) return key;
-  throw new Error(
-    `${file} has to hold the HMAC key alone, in base64url as the authority shows it.`,
-  );
+  throw new Error(`${file} must contain only the HMAC key, in base64url as provided by the CA.`);
 }
 
 /** The DER of OID 2.5.29.35, which starts the authority key identifier extension. */
@@ -245,7 +243,7 @@ export class BusyError extends Error {
   readonly retryAfterMs: number;
 
   constructor({ status, data, headers }: AuthorityResponse) {
-    super(data?.detail ?? `The authority answered with status ${status}.`);
+    super(data?.detail ?? `The CA returned status ${status}.`);
     this.retryAfterMs = retryAfterIn(headers);
   }
 }
@@ -280,15 +278,14 @@ async function ask<Body>(url: string): Promise<{ body: Body } & Pick<IncomingMes
       if ((text += chunk).length > ANSWER_CHARACTERS_MAX) break;
   } catch (cause) {
     const found = signal.aborted
-      ? 'does not answer'
+      ? 'did not respond'
       : `cannot be reached: ${causeOf(cause).message}`;
     throw new Error(`${url} ${found}`, { cause });
   }
-  if (response.statusCode !== 200)
-    throw new Error(`${url} answered with status ${response.statusCode}`);
+  if (response.statusCode !== 200) throw new Error(`${url} returned status ${response.statusCode}`);
   try {
     return { body: { ...(JSON.parse(text) as Body) }, headers: response.headers };
   } catch (cause) {
-    throw new Error(`${url} does not answer as an ACME authority does`, { cause });
+    throw new Error(`${url} did not return a valid ACME response`, { cause });
   }
 }

@@ -174,7 +174,7 @@ export class AcmeOrders {
     const endMs = this.#options.certificates.endOf(host);
     const { problem: failed, nextMs } = this.#lastTry(host);
     const problem = failed ?? (endMs === undefined ? this.#untaken.get(host) : null) ?? null;
-    const wildcard = 'a wildcard needs a certificate from files: see `[[certificates]]`';
+    const wildcard = 'a wildcard host needs a certificate file: see `[[certificates]]`';
     return {
       host,
       validUntil: endMs === undefined ? null : new Date(endMs).toISOString(),
@@ -288,7 +288,7 @@ export class AcmeOrders {
       if (owner !== undefined && !this.#isOrdering() && this.#authority.accountKey() === null)
         await this.#authority.keepAccountKey(await peers.fetch(owner, null));
     } catch (error) {
-      onTrouble('the account of all machines', error);
+      onTrouble('the shared ACME account', error);
     }
     const wereDue = this.#wereDue;
     this.#wereDue = this.#wanted().filter((host) => this.#isDue(host, clock.now()));
@@ -354,7 +354,7 @@ export class AcmeOrders {
   /** `text` is the key, followed by the certificate and its chain. */
   #use(host: string, text: string, nowMs: number): void {
     const { certificates, random, directoryUrl } = this.#options;
-    const certified = certifiedKey(text, text, { where: `of ${host}`, nowMs });
+    const certified = certifiedKey(text, text, { where: `for ${host}`, nowMs });
     const [, issuer = directoryUrl] = ISSUER.exec(text) ?? [];
     // A certificate from another CA, such as a staging CA, is served only until it is replaced.
     const isCurrent = issuer === directoryUrl;
@@ -458,7 +458,7 @@ export class AcmeOrders {
       return `${text}# ${directoryUrl}\n`;
     } catch (cause) {
       if (deaf.length === 0 || cause instanceof BusyError) throw cause;
-      const advice = `If the name leads to ${deaf.join(' or ')}, start the mesh there with --email, too`;
+      const advice = `If the domain points to ${deaf.join(' or ')}, start the mesh there with --email, too`;
       throw new Error(`${reasonOf(cause).replace(/\.$/, '')}. ${advice}`, { cause });
     }
   }

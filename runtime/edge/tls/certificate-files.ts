@@ -82,7 +82,7 @@ function read(path: string): string {
   try {
     return readSavedText(path, { isLenient: true });
   } catch (cause) {
-    const message = `Reading ${path} failed: ${causeOf(cause).message}.`;
+    const message = `Cannot read ${path}: ${causeOf(cause).message}.`;
     throw edgeError('MESH_ERR_EDGE_CERTIFICATE', message, { cause });
   }
 }

@@ -44,15 +44,17 @@ export function certifiedKey(
   { where, nowMs, onOutOfTime }: Usage,
 ): CertifiedKey {
   const refused: Refuse = (found, cause) =>
-    edgeError('MESH_ERR_EDGE_CERTIFICATE', `Using the certificate ${where}: ${found}.`, { cause });
+    edgeError('MESH_ERR_EDGE_CERTIFICATE', `Cannot use the certificate ${where}: ${found}.`, {
+      cause,
+    });
   const chain = readChain(cert, refused);
   const [leaf] = chain;
-  if (leaf === undefined) throw refused(`the file holds no certificate in PEM form${heldBy(cert)}`);
+  if (leaf === undefined) throw refused(`the file contains no PEM certificate${heldBy(cert)}`);
   const privateKey = readKey(key, refused);
   if (!leaf.checkPrivateKey(privateKey))
     throw refused(
       chain.some((one) => one.checkPrivateKey(privateKey))
-        ? 'the file begins with its chain. Put the certificate itself first'
+        ? 'the file starts with the chain. Put the server certificate first'
         : 'it does not match its key',
     );
   const notAfterMs = Date.parse(leaf.validTo);
@@ -60,8 +62,8 @@ export function certifiedKey(
   if (notAfterMs <= nowMs || notBeforeMs > nowMs) {
     const error = refused(
       notAfterMs <= nowMs
-        ? `it ended on ${dayOf(notAfterMs)}`
-        : `it begins on ${dayOf(notBeforeMs)}`,
+        ? `it expired on ${dayOf(notAfterMs)}`
+        : `it is not valid until ${dayOf(notBeforeMs)}`,
     );
     if (onOutOfTime === undefined) throw error;
     onOutOfTime(error);
@@ -69,11 +71,11 @@ export function certifiedKey(
   const missing = missingIssuer(chain);
   if (missing !== null)
     throw refused(
-      `its chain is incomplete, so browsers would refuse it. Add the certificate of its issuer ` +
-        `"${missing}" to the file; authorities call the complete one fullchain.pem`,
+      `its chain is incomplete, so browsers would reject it. Add the certificate of the issuer ` +
+        `"${missing}" to the file. The complete file is usually called fullchain.pem`,
     );
   const names = namesOf(leaf);
-  if (names.length === 0) throw refused('it names no host');
+  if (names.length === 0) throw refused('it lists no host names');
   const checked = {
     cert: chain.join(''),
     key: String(privateKey.export({ type: 'pkcs8', format: 'pem' })),
@@ -81,7 +83,7 @@ export function certifiedKey(
   try {
     createSecureContext(checked);
   } catch (cause) {
-    throw refused(`TLS cannot use it (${causeOf(cause).message})`, cause);
+    throw refused(`the TLS library rejected it (${causeOf(cause).message})`, cause);
   }
   return { ...checked, names, notBeforeMs, notAfterMs };
 }
@@ -101,11 +103,11 @@ function blocksIn(text: string) {
 /** Describes what a file contains instead of the expected PEM block. */
 function heldBy(text: string): string {
   const labels = new Set(blocksIn(text).map(({ label }) => label));
-  if (labels.size > 0) return `, but ${[...labels].join(' and ')}`;
+  if (labels.size > 0) return ` (found ${[...labels].join(' and ')})`;
   // ASN.1 begins with a sequence, and has short lengths and tags all over.
   // oxlint-disable-next-line no-control-regex -- That is how it is told from text.
   const isBinary = text.startsWith('0') && /[\0-\u0006]/.test(text);
-  return isBinary ? ', but is binary (DER or PKCS #12): openssl converts it' : '';
+  return isBinary ? ' (the file is binary DER or PKCS #12; convert it with openssl)' : '';
 }
 
 function readChain(cert: string, refused: Refuse): X509Certificate[] {
@@ -114,20 +116,22 @@ function readChain(cert: string, refused: Refuse): X509Certificate[] {
     try {
       return new X509Certificate(pem);
     } catch (cause) {
-      throw refused(`the file holds a damaged certificate (${at + 1} of ${blocks.length})`, cause);
+      throw refused(`certificate ${at + 1} of ${blocks.length} in the file is damaged`, cause);
     }
   });
 }
 
 function readKey(key: string, refused: Refuse): KeyObject {
   const block = blocksIn(key).find(({ label }) => label.endsWith('PRIVATE KEY'));
-  if (block === undefined) throw refused(`its key is not a private key in PEM form${heldBy(key)}`);
+  if (block === undefined) throw refused(`the key file contains no PEM private key${heldBy(key)}`);
   if (block.hasPassword)
-    throw refused('its key has a password. `openssl pkey -in KEY` prints it without');
+    throw refused(
+      'the key is protected by a password. To print it without one, run `openssl pkey -in KEY`',
+    );
   try {
     return createPrivateKey(block.pem);
   } catch (cause) {
-    throw refused(`its key is a ${block.label} that is damaged, or of no use for TLS`, cause);
+    throw refused(`the key (${block.label}) is damaged or not usable for TLS`, cause);
   }
 }
 

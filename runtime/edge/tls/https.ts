@@ -47,7 +47,7 @@ export function openHttps(options: HttpsOptions): Https | undefined {
     files,
     certificates,
     clock: rest.clock,
-    onError: (error) => warn('a certificate from a file', error),
+    onError: (error) => warn('a certificate file', error),
   });
   let hosts: () => readonly string[] = () => [];
   const orders =
@@ -58,7 +58,7 @@ export function openHttps(options: HttpsOptions): Https | undefined {
       certificates,
       folder: join(folder, 'acme'),
       hosts: () => hosts(),
-      onTrouble: (host, error) => warn(`ordering a certificate for ${host}`, error),
+      onTrouble: (host, error) => warn(`requesting a certificate for ${host}`, error),
     });
   return {
     certificates,
@@ -72,9 +72,9 @@ export function openHttps(options: HttpsOptions): Https | undefined {
       if (orders) return orders.certificateOf(host);
       const endMs = certificates.endOf(host);
       const validUntil = endMs === undefined ? null : new Date(endMs).toISOString();
-      const missing = ['no file of `[[certificates]]` is for this host', ...fromFiles.problems()];
+      const missing = ['no file in `[[certificates]]` covers this host', ...fromFiles.problems()];
       const hasEnded = endMs !== undefined && endMs <= rest.clock.now();
-      const ended = hasEnded ? 'the certificate in its file has ended' : null;
+      const ended = hasEnded ? 'the certificate in the file has expired' : null;
       const problem = endMs === undefined ? missing.join('. ').replace(/\.$/, '') : ended;
       return { host, validUntil, problem, nextTryAt: null };
     },

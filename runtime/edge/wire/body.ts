@@ -135,14 +135,15 @@ export class BodyReader {
   #step(byte: number): void {
     const next = CHUNK_TABLE[(this.#state << 8) | byte] as number;
     if (next === 0) {
-      this.failed = 'a chunk size line, extension or line end that RFC 9112 does not allow';
+      this.failed = 'an invalid chunk size, extension or line ending';
       return;
     }
     if (next === CHUNK_SIZE) {
       this.#left = this.#left * 16 + hexValue(byte);
       if (++this.#digits > SIZE_DIGITS_MAX) this.failed = 'a chunk size with too many digits';
     } else if (next >= CHUNK_EXTENSION) {
-      if (++this.#extensionBytes > EXTENSION_BYTES_MAX) this.failed = 'too long chunk extensions';
+      if (++this.#extensionBytes > EXTENSION_BYTES_MAX)
+        this.failed = 'chunk extensions that are too long';
     } else if (next === CHUNK_DATA) {
       this.#digits = 0;
       if (this.#left === 0) this.#trailer = FIELD_START;
@@ -164,7 +165,7 @@ export class BodyReader {
       this.#trailer = TABLE[(this.#trailer << 8) | (bytes[at++] as number)] as number;
       if (this.#trailer >= FAILED) this.failed = 'a malformed trailer';
       else if (this.#trailerBytes > 0 && ++this.#trailerBytes > TRAILER_BYTES_MAX)
-        this.failed = 'too long trailers';
+        this.failed = 'trailers that are too long';
       if (this.failed !== null) return at;
       if (this.#trailer === DONE) {
         this.done = true;

@@ -47,16 +47,16 @@ const BAD_STATUS_LINE = 57;
 
 /** The error description for each failure state. */
 export const FOUND: Readonly<Record<number, string>> = {
-  [BAD_METHOD]: 'a method that is not upper-case letters followed by one space',
+  [BAD_METHOD]: 'an invalid method (expected upper-case letters and one space)',
   [BAD_TARGET]: 'a request target with a forbidden character',
   [FRAGMENT]: 'a fragment in the request target',
   [BAD_VERSION]: 'a request line that does not end in an HTTP version',
   [OTHER_VERSION]: 'a version other than HTTP/1.0 and HTTP/1.1',
   [BAD_LINE_END]: 'a CR without LF or an LF without CR',
-  [BAD_NAME]: 'a field name that is no token right before its colon',
-  [FOLDED]: 'white space at the start of a field line',
-  [BAD_VALUE]: 'a control character in a field value',
-  [BAD_STATUS_LINE]: 'a status line that is none',
+  [BAD_NAME]: 'an invalid header name, or whitespace before the colon',
+  [FOLDED]: 'whitespace at the start of a header line',
+  [BAD_VALUE]: 'a control character in a header value',
+  [BAD_STATUS_LINE]: 'an invalid status line',
 };
 
 const CR = 13;
