@@ -104,8 +104,8 @@ function blocksIn(text: string) {
 function heldBy(text: string): string {
   const labels = new Set(blocksIn(text).map(({ label }) => label));
   if (labels.size > 0) return ` (found ${[...labels].join(' and ')})`;
-  // ASN.1 begins with a sequence, and has short lengths and tags all over.
-  // oxlint-disable-next-line no-control-regex -- That is how it is told from text.
+  // DER starts with a SEQUENCE tag and contains many low bytes as tags and lengths.
+  // oxlint-disable-next-line no-control-regex -- Control bytes distinguish DER from text.
   const isBinary = text.startsWith('0') && /[\0-\u0006]/.test(text);
   return isBinary ? ' (the file is binary DER or PKCS #12; convert it with openssl)' : '';
 }
