@@ -1,6 +1,7 @@
 /**
- * The features that work in the background of a mesh, and the children of the tree that drive them. A feature keeps its
- * logic and answers the control socket. Its child decides when it runs, and restarts after a failure.
+ * The background features of a mesh, and the supervised children that drive them. A feature holds
+ * the logic and serves the control API. Its child schedules the work and is restarted after a
+ * failure.
  */
 import { periodic, type PeriodicTask } from '../../actors/background/periodic.actor.ts';
 import { BACKGROUND_ID } from '../../actors/workload/paths.ts';
@@ -23,9 +24,12 @@ export interface Features {
   readonly reloader: CertificateReloader;
 }
 
-/** Far more than the children can reach with their backoff: a failing backup must never restart the mesh. */
+/**
+ * Far more restarts than the children can reach with their backoff, because a failing backup must
+ * never restart the mesh.
+ */
 const INTENSITY = 1_000;
-/** For copying the data of apps, which has no useful upper limit. */
+/** Copying app data has no useful upper time limit. */
 const COPY_TIMEOUT_MS = 7 * 86_400_000;
 
 const supervisor = (id: string, children: readonly AnyChildSpec[]): SupervisorSpec => ({
@@ -45,7 +49,8 @@ export function openFeatures(parts: MeshParts, stack: AsyncDisposableStack): Fea
   const jobs = new Jobs(parts);
   const reloader = open(new CertificateReloader(parts));
   stack.defer(() => parts.https?.orders?.stop());
-  // The server that was asked for a deployment removes unpacked files itself.
+  // The server that handles a deployment prunes its own unpacked files. The other servers do it
+  // here.
   open(parts.packages).watch(parts.machines && ((app) => pruneVersions(parts, app)));
   const measurements = open(new Measurements(parts));
   const notices = open(new Notices(parts, measurements.noticesElsewhere));
@@ -53,7 +58,7 @@ export function openFeatures(parts: MeshParts, stack: AsyncDisposableStack): Fea
   return { data, jobs, measurements, notices, reloader };
 }
 
-/** `mesh/background`. A feature that is not configured has no child. */
+/** The subtree `mesh/background`. A feature that is not configured has no child. */
 export function backgroundSpec(
   { clock, machines, https, identities, packages }: MeshParts,
   { data: { backups, moves }, jobs, measurements, notices, reloader }: Features,

@@ -1,4 +1,7 @@
-/** Puts a mesh together: adapters behind ports, machines bound to them, all in one tree. */
+/**
+ * The composition root of a mesh: creates the adapters, binds the state machines to them, and
+ * builds the supervision tree.
+ */
 import type { WorkerPool } from '../../actors/pool/ports.ts';
 import { workerPoolSpec } from '../../actors/pool/worker-pool.actor.ts';
 import { agentChildSpec, createAgentLogic } from '../../actors/workload/agent.actor.ts';
@@ -76,63 +79,71 @@ import { watchTreeHealth } from './telemetry/tree-health.ts';
 import { meshTree } from './tree.ts';
 
 export interface MeshOptions {
-  /** The state folder; made if it is missing. */
+  /** The state directory. It is created if it does not exist. */
   readonly home: string;
-  /** Agents to run, named `node-1` and so on. Default 3, or 1 on each of several machines. */
+  /**
+   * The number of agents, named `node-1` and so on. Default: 3, or 1 per server in a multi-server
+   * mesh.
+   */
   readonly nodes?: number;
-  /** Makes this machine one of several. Default: it stays what it is. */
+  /** Makes this server part of a multi-server mesh. Default: its membership is unchanged. */
   readonly machine?: MachineOptions;
-  /** Port of the edge on 127.0.0.1; 0 takes any free one. Default 8080. */
+  /** The edge's port on 127.0.0.1, or 0 for any free port. Default: 8080. */
   readonly port?: number;
   /**
-   * Host names that its pages and metrics are served for, beside `localhost` and IP addresses:
-   * `mesh.example`, or `.example` with all names below it. Default none.
+   * Host names on which the dashboard and metrics are served, in addition to `localhost` and IP
+   * addresses. Use `mesh.example` for one name or `.example` for all subdomains. Default: none.
    */
   readonly allowedHosts?: readonly string[];
-  /** What the edge allows, and whom it believes. */
+  /** The settings of the edge (the reverse proxy), such as limits and trusted proxies. */
   readonly edge?: EdgeSettings;
-  /** What becomes of instances when this process dies without stopping them. Default `keep`. */
+  /** What happens to instances if this process dies without stopping them. Default: `keep`. */
   readonly onRuntimeDeath?: 'keep' | 'kill';
-  /** Apps that may run as root where their manifest asks for it. Default none. */
+  /** Apps that may run as root if their manifest asks for it. Default: none. */
   readonly rootApps?: readonly string[];
-  /** What each node may give to instances; 0 = no limit. Default no limit. */
+  /**
+   * The resources that each agent may allocate to instances; 0 means no limit. Default: no limit.
+   */
   readonly nodeCapacity?: { readonly cpuMilli: number; readonly memoryMb: number };
-  /** Where mesh certificates come from. Default: nowhere, and no instance has one. */
+  /** The external Coordinator that issues mesh certificates. Default: none. */
   readonly coordinator?: CoordinatorLink;
-  /** A Coordinator that runs as part of this mesh, and is asked where `coordinator` names none. */
+  /** Runs a Coordinator inside this mesh. It is used unless `coordinator` is set. */
   readonly ownCoordinator?: OwnCoordinatorOptions;
-  /** Where neither is given: runs one that allows what is deployed, as `mesh up` does. Default false. */
+  /**
+   * If neither of the above is set, runs a Coordinator that certifies whatever is deployed, as
+   * `mesh up` does. Default: false.
+   */
   readonly builtInCoordinator?: boolean;
-  /** Takes part in public messages. Default: it does not. */
+  /** Runs a gossip peer. Default: none. */
   readonly peer?: MeshPeerOptions;
-  /** Whether `mesh send` may send events to actors; each one is written to the log. Default false. */
+  /** Allows `mesh send` to send events to actors. Each event is logged. Default: false. */
   readonly allowSend?: boolean;
-  /** Where lines for the operator go. Default: nowhere. */
+  /** Receives log entries for the operator. Default: they are discarded. */
   readonly logger?: Logger;
   /**
-   * Resolves once an earlier runtime has sent its last request to the instances that this one has adopted. Default:
-   * there is none.
+   * Resolves once the previous runtime has sent its last request to the instances that this one
+   * adopted. Default: there is no previous runtime.
    */
   readonly predecessorDrained?: Promise<void>;
   readonly clock?: Clock;
   readonly random?: Random;
 }
 
-/** Everything that a running mesh consists of. */
+/** The components of a running mesh. */
 export interface MeshParts {
   readonly paths: HomePaths;
-  /** This machine, as its nodes name it. */
+  /** This server's name in the fabric. */
   readonly machine: string;
-  /** The others; undefined for a mesh on one machine. */
+  /** The other servers. Undefined for a single-server mesh. */
   readonly machines: Servers | undefined;
   readonly nodes: readonly string[];
   readonly clock: Clock;
-  /** Not available until `buildTree` was called. */
+  /** Available only after `buildTree` has been called. */
   readonly tree: Tree;
-  /** The tree, with the health of its parts. */
+  /** Describes the supervision tree, including the health of each child. */
   describe(): TreeNode;
   readonly fabric: Fabric;
-  /** Of the actors that remember more than the fabric holds; closed after the tree has ended. */
+  /** Stores actor state that the fabric does not hold. It is closed after the tree has stopped. */
   readonly journal: Journal;
   readonly repo: Repo;
   readonly packages: Packages;
@@ -145,19 +156,19 @@ export interface MeshParts {
   readonly services: Services;
   readonly instanceEvents: InstanceEvents;
   readonly routes: RoutingTable;
-  /** Undefined where requests are not logged. */
+  /** Undefined if access logging is off. */
   readonly accessLog: AccessFiles | undefined;
-  /** Undefined where nothing is set up for HTTPS. */
+  /** Undefined if HTTPS is not configured. */
   readonly https: Https | undefined;
-  /** The Coordinator of this mesh, where it has one of its own. */
+  /** The mesh's own Coordinator, if it runs one. */
   readonly coordinator: MeshCoordinator | undefined;
-  /** Undefined without any Coordinator. */
+  /** Undefined if there is no Coordinator. */
   readonly identities: MeshIdentities | undefined;
-  /** Where a team opens the page of the mesh; undefined for nowhere. */
+  /** The host name of the team dashboard, if it is enabled. */
   readonly pageHost: string | undefined;
-  /** Undefined until it listens. */
+  /** Undefined until the edge is listening. */
   readonly edge: () => Edge | undefined;
-  /** Lets the edge go on without the fabric. */
+  /** Lets the edge keep serving after the fabric is closed. */
   readonly detachEdge: () => Promise<LastEdge>;
 }
 
@@ -169,7 +180,9 @@ const noticeOf =
   (about, error) =>
     logger?.({ level: 'warn', message: `${about}: ${String(error)}`, details: error });
 
-/** Adapters first: they need no actor. Throws their coded errors; nothing runs yet. */
+/**
+ * Creates the adapters, which need no actors. Throws their coded errors before anything is running.
+ */
 async function createPorts(
   options: MeshOptions,
   paths: HomePaths,
@@ -270,8 +283,9 @@ async function createPorts(
 }
 
 /**
- * MESH_ERR_INSPECT_HOST_TAKEN where an app has the host of the page. Where there are several machines another one may have
- * given it away: then the page has it here, as a mesh has to start.
+ * Throws MESH_ERR_INSPECT_HOST_TAKEN if an app uses the dashboard's host. In a multi-server mesh,
+ * another server may have assigned that host, so this only warns and the dashboard takes precedence
+ * here: the mesh must still start.
  */
 function checkPageHost(options: MeshOptions, fabric: Fabric, machines: Servers | undefined): void {
   const host = options.edge?.pageHost;
@@ -288,14 +302,14 @@ function checkPageHost(options: MeshOptions, fabric: Fabric, machines: Servers |
   );
 }
 
-/** A mesh without a Coordinator loads nothing of what it takes to have one. */
+/** Imports the certificate code lazily, so that a mesh without a Coordinator never loads it. */
 async function identitiesOf(given: MeshIdentitiesOptions): Promise<MeshIdentities | undefined> {
   if ((given.link ?? given.own ?? given.builtIn) === undefined) return undefined;
   const { composeCertificates } = await import('../coordinator/client/compose-certificates.ts');
   return composeCertificates(given);
 }
 
-/** A Coordinator of its own, likewise. */
+/** Creates the mesh's own Coordinator, also with a lazy import. */
 async function ownCoordinatorOf(
   { ownCoordinator, clock, random, logger }: MeshOptions,
   supervision: Supervision,
@@ -316,7 +330,9 @@ async function ownCoordinatorOf(
 const nodeNames = (count: number): string[] =>
   Array.from({ length: count }, (_, index) => `node-${index + 1}`);
 
-/** A machine that was removed while it was away ends what it ran. */
+/**
+ * A server that was removed while it was offline gets no agents, so its old instances are stopped.
+ */
 function nodesOf(machines: Servers | undefined, { nodes }: MeshOptions): readonly string[] {
   if (machines === undefined) return nodeNames(nodes ?? NODES_DEFAULT);
   return machines.isRemoved ? [] : machines.identity.settings.nodes;
@@ -329,19 +345,24 @@ const journalOf = (paths: HomePaths, { clock, warn }: WorkloadPorts): Journal =>
     onCorrupt: (error) => warn('the journal of actors', error),
   });
 
-/** What a mesh has opened, to be closed in reverse order. */
+/** The resources that a mesh has opened. They are closed in reverse order. */
 export class MeshResources extends AsyncDisposableStack {
-  /** Why they are closed: the start failed, or this method of `Mesh` was called. */
+  /** Why the resources are being closed: a failed start, or the `Mesh` method that was called. */
   reason: 'failed' | 'stop' | 'detach' | 'handOver' = 'failed';
 }
 
 export interface ComposedMesh {
   readonly parts: MeshParts;
-  /** Creates `parts.tree`. This is a second step, because the background work is made from the parts. */
+  /**
+   * Creates `parts.tree`. This is a separate step because the background features are built from
+   * the parts.
+   */
   buildTree(this: void, background: SupervisorSpec): Tree;
 }
 
-/** Composes a mesh, and registers all that it opens on `stack`. Nothing runs before `tree.start()`. */
+/**
+ * Composes a mesh and registers everything it opens on `stack`. Nothing runs before `tree.start()`.
+ */
 export async function composeMesh(
   options: MeshOptions,
   stack: MeshResources,
@@ -365,7 +386,7 @@ export async function composeMesh(
     stack,
   );
   const { repo, routes, services } = kept;
-  // Before the edge listens: nobody is to hear that there is no such host.
+  // Publish before the edge listens, so that no request is told that the host is unknown.
   if (options.edge?.pageHost !== undefined) publishPage(routes, options.edge.pageHost);
   const { fabric, clock, random } = ports;
   await machines?.contact();

@@ -1,4 +1,7 @@
-/** Inspecting a running mesh: its inspectors, its team page, recordings, and sending events to its actors. */
+/**
+ * Inspection of a running mesh: inspectors, the team dashboard, recordings, and sending events to
+ * actors.
+ */
 import { inspectError } from '../inspector/errors.ts';
 import { Inspectors, type SendRequest } from '../inspector/inspectors.ts';
 import { recordTree } from '../inspector/recording/record-tree.ts';
@@ -12,7 +15,7 @@ import { openTeamPage, type TeamPage } from './team-page/team-page.ts';
 
 export type InspectionControl = Pick<MeshControl, 'inspect' | 'record' | 'send'> & PageControl;
 
-/** `source` answers for the pages beside the tree. Registers the clean-up on `stack`. */
+/** `source` provides the dashboard's data. Registers the clean-up on `stack`. */
 export function openInspection(
   parts: MeshParts,
   { allowSend = false, allowedHosts = [], logger }: MeshOptions,
@@ -22,7 +25,7 @@ export function openInspection(
   const title = parts.machines && { title: `mesh on ${parts.machine}` };
   const onAudit = (path: string, text: string): void =>
     logger?.({ level: 'warn', message: `audit: ${path}: ${text}` });
-  // The tree does not exist yet, because the team page is one of its children.
+  // The tree does not exist yet, because the team dashboard is one of its children.
   let opened: Inspectors | undefined;
   const inspectors = (): Inspectors => (opened ??= new Inspectors(parts.tree, sources));
   stack.defer(() => opened?.close());

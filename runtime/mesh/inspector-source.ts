@@ -1,4 +1,4 @@
-/** What a mesh tells its inspector: all of it is asked for when somebody opens a page. */
+/** The dashboard's data source. Everything is fetched on demand. */
 import { gossipOf } from '../inspector/views/gossip-source.ts';
 import type { AppManifest, MeshSource } from '../inspector/views/mesh-source.types.ts';
 import type { JobLine, Members, TroubleLine } from '../inspector/ui/views.types.ts';
@@ -13,14 +13,14 @@ import { meshLogs } from './server-api/machine-logs.ts';
 import type { NoticesView } from './notices/notice-control.ts';
 import type { Measurements } from './usage/measurements.ts';
 
-/** Of the log of each instance that is there when somebody begins to look. */
+/** How many existing log lines per instance are shown when a log is opened. */
 const OLD_LINES_MAX = 200;
-/** Runs of a job that are shown. */
+/** How many runs of a job are shown. */
 const RUNS_MAX = 14;
-/** Manifests that are remembered: they never change. */
+/** The size of the manifest cache. Manifests never change. */
 const MANIFESTS_MAX = 1_000;
 
-/** `mesh` answers for the pages beside the tree; it is asked when somebody opens one. */
+/** `mesh` is called lazily, when a user opens a dashboard view. */
 export function inspectorSource(
   parts: MeshParts,
   measurements: Measurements,
@@ -91,10 +91,10 @@ async function membersOf({ machine, machines, fabric }: MeshParts): Promise<Memb
   };
 }
 
-/** The states of apps are on the page anyway. */
+/** The dashboard already shows these incidents as app states. */
 const SHOWN_BY_APPS: ReadonlySet<string> = new Set(['crash', 'deployment']);
 
-/** What fails now, and who is not told of it. */
+/** Lists the open incidents and the failing alert channels. */
 function troublesIn({ troubles, receivers }: NoticesView): TroubleLine[] {
   const untold = receivers
     .filter(({ problem }) => problem !== null)
@@ -116,7 +116,7 @@ async function manifestOf({ repo }: MeshParts, digest: Digest): Promise<AppManif
     const { type = 'web', schedule, runtime } = await repo.manifest(digest);
     const isSite = [runtime.command, ...runtime.args].includes(SITE_PLACEHOLDER);
     const kind = schedule === undefined ? (isSite ? 'files' : type) : 'job';
-    // Where a package is unpacked is nothing that somebody set.
+    // Hide variables that hold the unpack location, because no user set them.
     const env = Object.entries(runtime.env).filter(
       ([, value]) => !value.includes(FOLDER_PLACEHOLDER),
     );
@@ -127,7 +127,7 @@ async function manifestOf({ repo }: MeshParts, digest: Digest): Promise<AppManif
   }
 }
 
-/** Those that were begun, oldest first. */
+/** The most recent runs that were not skipped, oldest first. */
 const runLines = (runs: readonly JobRun[]): JobLine['runs'] =>
   runs
     .filter(({ startedAt, failure }) => startedAt !== null || failure !== null)

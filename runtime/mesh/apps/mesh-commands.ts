@@ -1,4 +1,4 @@
-/** What a running mesh can be told to do. Everything is a plan; agents bring it about. */
+/** The commands that change apps. Each publishes a plan, which the agents then carry out. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
@@ -43,18 +43,21 @@ import { pruneVersions } from './orphans.ts';
 import { refusePageHost } from '../team-page/page-host.ts';
 import { packageOfProcess, processesFor, processesOf, tiesFor, twinOf } from './processes.ts';
 
-/** Most instances leave within seconds; one with a longer drain is waited for by asking again. */
+/**
+ * Most instances exit within seconds. If draining takes longer than this, the user has to repeat
+ * the command.
+ */
 const REMOVE_TIMEOUT_MS = 330_000;
 const REMOVE_POLL_MS = 20;
-/** Within this another machine hears what was decided. */
+/** How long another server may take to see a change in the fabric. */
 const NEWS_TIMEOUT_MS = 800;
 
-/** Two deployments within this may be lines of one script. */
+/** Two deployments this close together may come from the same script. */
 const SAME_SCRIPT_MS = 900_000;
 
 const NO_LIMITS: Omit<Budget, 'app'> = { maxInstances: 0, cpuMilli: 0, memoryMb: 0 };
 
-/** These operations of the control socket arrive here. */
+/** The control operations implemented in this file. */
 export const appCommands = (mesh: MeshParts) =>
   ({
     run: (...request) => runApp(mesh, ...request),
@@ -77,8 +80,8 @@ type Wanted = Omit<PlanRequest, 'version' | 'nutrients'>;
 type Counts = RunRequest['processes'] | null;
 
 /**
- * Publishes what a stored spore needs; its manifest says version and nutrients. `counts`: of its processes, by name; null
- * leaves those alone.
+ * Publishes a plan for a stored spore, taking the version and resource limits from its manifest.
+ * `counts` sets the instance count of each process type; null leaves the processes untouched.
  */
 const publish = (mesh: MeshParts, request: Wanted, counts?: Counts): Promise<Plan> =>
   mesh.packages.whileStarting(request.digest, () => publishKept(mesh, request, counts));
@@ -138,7 +141,10 @@ const missingSettings = (app: string, names: readonly string[]): Error =>
     details: { app, missing: names },
   });
 
-/** What was set for one run goes with the next one. */
+/**
+ * Builds the configuration for a deployment. Variables set for a single run are dropped at the next
+ * one.
+ */
 async function configurationOf(
   { fabric }: MeshParts,
   { app, env, variables }: RunRequest,
@@ -149,7 +155,7 @@ async function configurationOf(
   return { configuration: { ...kept, env: variables ?? kept.env, ...(env && { once: env }) } };
 }
 
-/** Variables and secrets; see `Fabric.configure`. */
+/** Changes environment variables and secrets; see `Fabric.configure`. */
 async function configureApp(
   mesh: MeshParts,
   { app, env = {}, secrets: given = {}, asFiles, remove = [], origin }: ConfigureRequest,
@@ -217,7 +223,7 @@ async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
   const { app: _, ...before } = (await mesh.fabric.budget(app)) ?? { app, ...NO_LIMITS };
   const budget = { ...before, ...request.budget };
   const last = await mesh.fabric.plan(app);
-  // Two that write the same files, or want the same port, are in each other's way.
+  // Two instances cannot run side by side if they write the same files or bind the same port.
   const isFixed = port !== undefined || Object.values(ports).some((one) => one !== 'auto');
   const isSingleton = data || type === 'tcp' || isFixed;
   const strategy =
@@ -232,7 +238,7 @@ async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
       'MESH_ERR_FABRIC_INVALID',
       `Running ${app}: its schedule "${schedule}" ${fault}.`,
     );
-  // A job has no instance that is kept running.
+  // A job has no long-running instances.
   const range = schedule === undefined ? rangeOf(request, last) : { min: 0, max: 0 };
   const configuration = await configurationOf(mesh, request);
   const origin = request.origin && { origin: request.origin };
@@ -241,7 +247,8 @@ async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
   const wanted = { ...what, ...hosts, ...configuration, ...origin };
   const plan = await publish(mesh, wanted, request.processes);
   if (twin === undefined) return plan;
-  // A script that starts each line by itself has just made that process, without wanting it.
+  // A script that deploys each Procfile line separately has just created that process
+  // unintentionally.
   const isUnwanted =
     twin.generation === 1 &&
     plan.publishedAtMs - twin.publishedAtMs < SAME_SCRIPT_MS &&
@@ -253,7 +260,10 @@ async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
   return { ...plan, warnings: [...(plan.warnings ?? []), replaced] };
 }
 
-/** Who runs a program with some data can read and change it. */
+/**
+ * Rejects the use of a volume that the user has no access to, because the deployed program could
+ * read and change it.
+ */
 function refuseOthersData(
   { app, onlyData }: { readonly app: string; readonly onlyData?: readonly string[] },
   { dataName }: SporeManifest,
@@ -269,8 +279,8 @@ function refuseOthersData(
 }
 
 /**
- * A new version keeps the number of instances of the last one, unless it is given another. One that was
- * scaled to nothing begins again with one.
+ * The instance range of a new version. It defaults to that of the previous version, or to one
+ * instance if the app was scaled to zero.
  */
 export function rangeOf(
   { min, max }: Pick<RunRequest, 'min' | 'max'>,
@@ -281,7 +291,9 @@ export function rangeOf(
   return { min: least, max: max ?? Math.max(least, known.max) };
 }
 
-/** MESH_ERR_FABRIC_OLDER where the last success of that app was packed from something newer. */
+/**
+ * Throws MESH_ERR_FABRIC_OLDER if the app's last successful deployment is newer than this package.
+ */
 async function refuseOlder(
   { fabric, repo }: MeshParts,
   app: string,
@@ -294,7 +306,7 @@ async function refuseOlder(
   if (order > 0) return;
   if (order === 0) {
     const before = await repo.manifest(last.digest).catch((error: unknown) => {
-      // Its spore was removed: there is nothing to compare with.
+      // The previous spore was removed, so there is nothing to compare with.
       if (codeOf(error) === 'MESH_ERR_REPO_UNKNOWN') return undefined;
       throw error;
     });
@@ -329,11 +341,14 @@ async function restartApp(mesh: MeshParts, app: string, origin?: Origin): Promis
 
 const NO_SETTINGS: Configuration = { env: {}, secrets: {} };
 
-/** Of instances with that restart count. */
+/** The variables and secrets of instances with the given restart count. */
 const settingsAt = async ({ fabric }: MeshParts, app: string, restart: number) =>
   (await fabric.configuration(app, restart)) ?? NO_SETTINGS;
 
-/** The one asked for, or the newest good one with another digest, or where that is said other settings. */
+/**
+ * Finds the requested generation, or else the newest successful one with a different digest (or,
+ * with `withSettings`, different settings).
+ */
 async function rollbackTarget(
   mesh: MeshParts,
   plan: Plan,
@@ -392,7 +407,10 @@ async function rollbackApp(
   });
 }
 
-/** Stops, waits until nothing of it runs, and forgets it with its logs; also with its data where that is said. */
+/**
+ * Stops an app, waits for its processes to exit, and removes it and its logs. `withData` also
+ * deletes its volume.
+ */
 export async function removeApp(
   mesh: MeshParts,
   app: string,
@@ -433,7 +451,7 @@ const stillRunning = (app: string): Error =>
     { details: { app } },
   );
 
-/** Data is deleted by its own name, and not under apps that stay. */
+/** A volume can be deleted only under its own name, and only if no remaining app uses it. */
 async function refuseSharedData(
   { fabric }: MeshParts,
   app: string,
@@ -449,7 +467,10 @@ async function refuseSharedData(
   );
 }
 
-/** As another machine asks for it, which may have heard of the removal a moment earlier. */
+/**
+ * Cleans up a removed app at the request of another server, which may have seen the removal
+ * slightly before this one.
+ */
 export async function forgetRemoved(
   mesh: MeshParts,
   app: string,
@@ -468,7 +489,7 @@ export async function forgetRemoved(
   await forgetApp(mesh, app, withData);
 }
 
-/** What this machine keeps of an app that was removed. */
+/** Deletes what this server stores for a removed app. */
 async function forgetApp(mesh: MeshParts, app: string, withData: boolean): Promise<void> {
   const { ports, accessLog, services, paths } = mesh;
   await mesh.jobRuns.forget(app);
@@ -479,7 +500,10 @@ async function forgetApp(mesh: MeshParts, app: string, withData: boolean): Promi
   await pruneVersions(mesh, app);
 }
 
-/** Current, then each change, until that deployment has ended; intermediate states may be missed. */
+/**
+ * Yields the current progress and then each change, until the deployment finishes. Intermediate
+ * states may be skipped.
+ */
 async function* followDeployment(
   mesh: MeshParts,
   app: string,
@@ -507,7 +531,10 @@ async function* followDeployment(
   }
 }
 
-/** With the instances of the processes that are deployed with it. It has succeeded when all have. */
+/**
+ * A deployment's progress, including the processes deployed with it. It succeeds only when all of
+ * them have.
+ */
 async function progressWith(
   mesh: MeshParts,
   app: string,
@@ -515,7 +542,7 @@ async function progressWith(
   processes: readonly string[],
 ): Promise<DeploymentProgress | null> {
   const view = viewOf(mesh, app);
-  // All of one moment.
+  // Read all views synchronously, so that they are consistent.
   const others = processes.flatMap((process) => {
     const seen: (AppView | null)[] = [];
     mesh.fabric.watchApp(process, (one) => seen.push(one))();

@@ -1,4 +1,4 @@
-/** What a running mesh says of itself: rows and states, read from the fabric and the tree. */
+/** Builds the status views of a running mesh from the fabric and the supervision tree. */
 import { instancePath } from '../../../actors/workload/paths.ts';
 import type { AppView } from '../../../actors/workload/ports/fabric.ts';
 import { CodedError, codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
@@ -24,7 +24,7 @@ import { broadcast } from '../servers/broadcast.ts';
 export const unknownApp = (app: string) =>
   fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `There is no app ${app}.`, { details: { app } });
 
-/** The innermost state of an instance's machine: `running.up.healthy` is `healthy`. */
+/** The innermost state of an instance's state machine: `running.up.healthy` becomes `healthy`. */
 function instanceState({ tree }: MeshParts, { node, instance }: InstanceRecord): string {
   const snapshot = tree.snapshotOf(instancePath(node, instance));
   if (snapshot === undefined || !('value' in snapshot)) return 'unattended';
@@ -33,11 +33,14 @@ function instanceState({ tree }: MeshParts, { node, instance }: InstanceRecord):
 
 interface RowFilter {
   readonly app?: string;
-  /** Whether active job runs are listed too. Default false. */
+  /** Also lists active job runs. Default: false. */
   readonly withJobs?: boolean;
 }
 
-/** Of all machines; those that do not answer in time are left out, and `silentMachines` names them. */
+/**
+ * Lists the instances of all servers. Servers that do not respond in time are omitted;
+ * `silentMachines` lists them.
+ */
 export async function instanceRows(
   mesh: MeshParts,
   filter: RowFilter = {},
@@ -81,7 +84,10 @@ export async function ownInstanceRows(
   return [...(await Promise.all(rows)), ...runs].toSorted((a, b) => rank(a).localeCompare(rank(b)));
 }
 
-/** Where it listens; its port if its manifest cannot be read any more. */
+/**
+ * The port or socket that an instance listens on. Falls back to the port if the manifest is
+ * unreadable.
+ */
 async function addressOf(
   { ports: { files } }: MeshParts,
   { digest, instance, port }: InstanceRecord,
@@ -90,11 +96,11 @@ async function addressOf(
   return socket === undefined ? { port } : { port: null, socket };
 }
 
-/** What served for seconds each time is not healthy because it serves just now. */
+/** A crash-looping instance is not reported as healthy just because it is up at the moment. */
 const stateOf = (state: string, { role }: InstanceRecord, report?: SlotReport): string =>
   role !== 'retired' && report?.state === 'crash_looping' ? 'crash looping' : state;
 
-/** In short: the whole of it is in the list of certificates. */
+/** A summary of the instance's certificate. The certificate list has the details. */
 function identityOf(mesh: MeshParts, record: InstanceRecord): InstanceView['identity'] {
   const seen = certificateOf(mesh, record);
   if (seen === null) return null;
@@ -110,7 +116,7 @@ interface Verdict {
   readonly why: string | null;
 }
 
-/** One word for an app, and one sentence where the word does not say why. */
+/** An app's state, with a sentence of explanation if the state alone does not give the reason. */
 function verdictOf({ plan, deployments, assignments, reports }: AppView): Verdict {
   const [newest] = deployments;
   const why = newest?.reason?.message ?? null;
@@ -137,7 +143,9 @@ function verdictOf({ plan, deployments, assignments, reports }: AppView): Verdic
   return { state: 'running', why: null };
 }
 
-/** The present view of one app; MESH_ERR_FABRIC_UNKNOWN_APP, MESH_ERR_FABRIC_UNAVAILABLE. */
+/**
+ * The current view of one app. Throws MESH_ERR_FABRIC_UNKNOWN_APP or MESH_ERR_FABRIC_UNAVAILABLE.
+ */
 export function viewOf({ fabric }: MeshParts, app: string): AppView {
   let seen: AppView | null | undefined;
   fabric.watchApp(app, (view) => (seen = view))();
@@ -157,7 +165,10 @@ async function signerOf({ repo }: MeshParts, digest: Digest): Promise<string | n
   }
 }
 
-/** A job that waits for its time is not stopped. */
+/**
+ * Refines `verdictOf`: a job waiting for its next run is scheduled, not stopped, and an app without
+ * its data is degraded.
+ */
 async function stateOfApp(mesh: MeshParts, view: AppView): Promise<Verdict> {
   const verdict = verdictOf(view);
   const { plan } = view;
@@ -176,7 +187,7 @@ const failedWith = (error: unknown): Verdict => ({
   why: [errorMessage(error), ...(error instanceof CodedError ? [error.hint] : [])].join(' '),
 });
 
-/** A job is `failed` from a run that fails until one succeeds. */
+/** Marks a job as `failed` from a failed run until the next successful one. */
 export async function withLastRun(
   status: AppStatus,
   jobOf: (app: string) => Promise<JobView>,
@@ -196,7 +207,7 @@ export async function withLastRun(
   }
 }
 
-/** Of all apps; the other machines are asked once. */
+/** The status of all apps, querying the other servers only once. */
 export async function appStatuses(mesh: MeshParts): Promise<readonly AppStatus[]> {
   const [apps, rows] = await Promise.all([mesh.fabric.apps(), instanceRows(mesh)]);
   const byApp = Map.groupBy(rows, ({ app }) => app);
@@ -210,7 +221,7 @@ export async function appStatuses(mesh: MeshParts): Promise<readonly AppStatus[]
   return (await Promise.all(statuses)).flat();
 }
 
-/** What a silent machine has reported is the past. */
+/** Whether the agent's server is reachable. Reports from an unreachable server are stale. */
 export function isHeard({ machines }: MeshParts, { node }: { readonly node: string }): boolean {
   const machine = machines?.machineOf(node);
   return machine === undefined || machines?.isSilent(machine) !== true;
@@ -242,7 +253,7 @@ export async function appStatus(
 const certificatesOf = (https: Https, { hosts = [] }: Plan): readonly HostCertificate[] =>
   [...new Set(hosts.map(({ host }) => host))].map((host) => https.certificateOf(host));
 
-/** How far the deployment of that generation is; null where it is not known (any more). */
+/** The progress of a generation's deployment, or null if it is not in the history. */
 export async function progressOf(
   mesh: MeshParts,
   view: AppView,

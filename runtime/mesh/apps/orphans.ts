@@ -1,4 +1,4 @@
-/** What an earlier runtime left behind, and nobody in this mesh would look after. */
+/** Cleans up the processes and files that a previous runtime left behind. */
 import { existsSync } from 'node:fs';
 import { endProcess } from '../../../actors/workload/app-process.ts';
 import { homeIdOf } from '../../system/home.ts';
@@ -6,7 +6,7 @@ import { formerPlace, takePlace } from '../../system/home-place.ts';
 import type { Version } from '../../workload/spore/spore-files.fs.ts';
 import type { MeshParts } from '../compose.ts';
 
-/** Ends processes of this state folder, in order, but for those whose tokens are `known`. */
+/** Gracefully stops this state directory's processes, except those whose tokens are in `known`. */
 export async function endStrays(
   ports: MeshParts['ports'],
   known: ReadonlySet<string>,
@@ -15,12 +15,12 @@ export async function endStrays(
   await Promise.all(strays.map((stray) => endProcess(ports, stray)));
 }
 
-/** Versions of an app whose unpacked files are kept, so that going back to one is quick. */
+/** How many versions of an app stay unpacked, so that a rollback is fast. */
 const VERSIONS_KEPT = 10;
 
 /**
- * Removes the unpacked files of versions that no plan and none of the last deployments names: those of one app, or of
- * all.
+ * Removes the unpacked files of versions that neither a plan nor a recent deployment refers to, for
+ * one app or for all.
  */
 export async function pruneVersions(
   { files, fabric }: Pick<MeshParts, 'files' | 'fabric'>,
@@ -37,8 +37,9 @@ export async function pruneVersions(
 }
 
 /**
- * A copy of a state folder does not take the processes of its original, and one that was moved starts its own where
- * it is now: their folders are named after the state folder.
+ * Handles a state directory that was copied or moved. A copy must not adopt the original's
+ * processes. After a move, the old processes are stopped and new ones start, because instance
+ * directories depend on the state directory's path.
  */
 async function leaveFormerPlace({
   paths,
@@ -59,16 +60,17 @@ async function leaveFormerPlace({
 }
 
 /**
- * Ends processes without a record, forgets and ends instances of this machine's nodes that it has no more,
- * and removes folders without a record. Instances with a record are the agents' to adopt; nodes of other
- * machines are theirs.
+ * Stops processes and removes directories that have no instance record, and drops the instances of
+ * agents that this server no longer runs. The agents adopt the remaining instances. Agents of other
+ * servers are left alone.
  */
 export async function removeOrphans(
   parts: Pick<MeshParts, 'ports' | 'files' | 'fabric' | 'nodes' | 'machine' | 'machines' | 'paths'>,
 ): Promise<void> {
   const { ports, files, fabric, nodes } = parts;
   await leaveFormerPlace(parts);
-  // Those of a machine that was removed, the others have removed, and it cannot decide with them.
+  // A removed server cannot write to the fabric, and the other servers have already removed its
+  // agents.
   if (parts.machines?.isRemoved !== true)
     for (const { node, machine } of await fabric.nodes())
       if (machine === parts.machine && !nodes.includes(node)) await fabric.removeNode(node);

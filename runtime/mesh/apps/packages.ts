@@ -1,6 +1,7 @@
 /**
- * Removes the packages of this machine that nothing uses. One is in use while a plan, a deployment in the history of an
- * app or an instance names it, or while it is being started. Each machine decides for its own repo.
+ * Garbage-collects this server's packages. A package is in use while a plan, a deployment in an
+ * app's history or an instance refers to it, or while it is being deployed. Each server collects
+ * its own repo.
  */
 import { setImmediate as turn } from 'node:timers/promises';
 import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
@@ -10,9 +11,11 @@ import { serialize } from '../../../machines/kernel/serialize.ts';
 import type { Plan } from '../../../machines/workload/plan.ts';
 import { RepoFolder } from '../../workload/spore/repo-folder.fs.ts';
 
-/** Who has published a package, or removed an app and not its data, may still want to run it. */
+/**
+ * A user who published a package, or removed an app but kept its data, may still want to run it.
+ */
 const UNUSED_KEPT_MS = 30 * 86_400_000;
-/** Histories that are read before others have their turn. */
+/** Yield to the event loop after reading this many histories. */
 const APPS_A_TURN = 10;
 
 export interface PackagesParts {
@@ -23,23 +26,23 @@ export interface PackagesParts {
 
 interface Named {
   readonly plan: Plan;
-  /** Version by digest, newest first. */
+  /** The version of each digest, newest first. */
   readonly versions: ReadonlyMap<string, string>;
 }
 
 export class Packages {
-  /** Rises whenever a plan has changed. */
+  /** Incremented whenever a plan changes. */
   changes = 0;
   readonly #parts: PackagesParts;
   readonly #repo: RepoFolder;
-  /** By app. A history is read again only when its plan has changed. */
+  /** The packages that each app refers to. A history is reread only when its plan changes. */
   readonly #named = new Map<string, Named>();
-  /** Digests that a history has named, and names no more. */
+  /** Digests that have dropped out of a history. */
   readonly #dropped = new Set<string>();
-  /** The last digest of each app that was removed. */
+  /** The last digest of each removed app. */
   readonly #last = new Map<string, string>();
   readonly #starting: string[] = [];
-  /** Undefined while they are not known: then nothing is removed. */
+  /** Undefined while the plans are unknown, in which case nothing is removed. */
   #plans: readonly Plan[] | undefined;
   readonly #queue = serialize();
   #isLookDue = false;
@@ -51,7 +54,7 @@ export class Packages {
     this.#repo = new RepoFolder(parts.folder);
   }
 
-  /** `onChange` is told of each app that was deployed again or removed. */
+  /** Starts watching plans. `onChange` is called for each app that was redeployed or removed. */
   watch(onChange = this.#onChange): void {
     this.#onChange = onChange;
     this.#unwatch = this.#parts.fabric.watchPlans((plans) => {
@@ -69,7 +72,7 @@ export class Packages {
     await this.#queue.idle();
   }
 
-  /** Keeps a package until `work` has published a plan with it, or has failed. */
+  /** Protects a package from removal until `work` has published a plan with it or failed. */
   async whileStarting<Result>(digest: string, work: () => Promise<Result>): Promise<Result> {
     this.#starting.push(digest);
     try {
@@ -81,7 +84,9 @@ export class Packages {
     }
   }
 
-  /** Resolves when the packages of a removed app are gone; its last one goes with its data. */
+  /**
+   * Removes the packages of a removed app. Its last package is removed only together with its data.
+   */
   forget(app: string, withData: boolean): Promise<void> {
     return this.#inTurn(async () => {
       await this.#readHistories();
@@ -91,7 +96,10 @@ export class Packages {
     });
   }
 
-  /** Also removes those that were never deployed, or were left by an earlier run of the mesh, once they are old. */
+  /**
+   * A full collection. Also removes old packages that were never deployed or were left by a
+   * previous runtime.
+   */
   sweep(): Promise<void> {
     return this.#queue(async () => {
       await this.#removeDropped();
@@ -103,7 +111,7 @@ export class Packages {
     });
   }
 
-  /** Of each app. */
+  /** The known versions of each app. */
   async versions(): Promise<readonly Named[]> {
     await this.#queue.idle();
     return [...this.#named.values()];
@@ -115,7 +123,10 @@ export class Packages {
     });
   }
 
-  /** Until no plan has changed meanwhile; resolves to the count of changes that it has seen. */
+  /**
+   * Reads histories until no plan changes during a pass. Resolves to the value of `changes` that it
+   * saw.
+   */
   async #readHistories(): Promise<number> {
     let seen: number;
     do {
@@ -169,13 +180,13 @@ export class Packages {
       }
   }
 
-  /** False where it is to be looked at again. */
+  /** Removes a package if it is unused. Resolves to false if it must be checked again later. */
   async #remove(digest: string, minAgeMs: number): Promise<boolean> {
     if (this.#plans === undefined || this.#repo.stays(digest, minAgeMs)) return false;
     const seen = await this.#readHistories();
     if (this.#isNamed(digest)) return true;
     const records = await this.#parts.fabric.instances();
-    // Nothing is awaited between this look and the removal.
+    // There must be no `await` between this check and the removal.
     if (this.#plans === undefined || seen !== this.changes) return false;
     if (this.#starting.includes(digest) || records.some((one) => one.digest === digest))
       return false;

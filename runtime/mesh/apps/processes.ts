@@ -1,6 +1,7 @@
 /**
- * The other lines of a Procfile run as the apps APP-NAME, from the package of APP. This decides which of them a
- * deployment has, and with how many instances; the fabric deploys and reverts them together.
+ * The additional process types of a Procfile run as apps named APP-NAME, from APP's package. This
+ * module decides which processes a deployment includes and their instance counts. The fabric
+ * deploys and rolls them back together.
  */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -16,9 +17,9 @@ import { APP_FOLDER, unpackedIn, unpackedName } from '../../workload/spore/unpac
 import type { MeshParts } from '../compose.ts';
 import { manifestOf } from '../data/data-guards.ts';
 
-/** Lines that wait for a person at a terminal. */
+/** Interactive process types, which are not started automatically. */
 const BY_HAND = /^(?:console|shell|rake)$/;
-/** Lines of which two must not run at once, not even during a deployment. */
+/** Process types that must never run twice at once, even during a deployment. */
 const CLOCKS = /(?:^|-)(?:clock|beat|celerybeat|cron|scheduler)$/;
 
 const invalid = (message: string, hint: string): Error =>
@@ -38,7 +39,9 @@ const manifestOfOther = ({ repo }: MeshParts, { digest }: Plan) =>
 export const processesOf = async (mesh: MeshParts, app: string): Promise<readonly Plan[]> =>
   (await plansOf(mesh)).filter(({ ties }) => ties?.partOf === app);
 
-/** The process that a package of `--process` runs, where it has the files of `whole`. */
+/**
+ * The name of the process in `whole` that a `--process` package runs, if both have the same files.
+ */
 const processIn = (whole: SporeManifest | undefined, one: SporeManifest | undefined) =>
   one?.type === 'worker' && whole?.integrity.binary_sha256 === one.integrity.binary_sha256
     ? Object.entries(whole.processes ?? {}).find(
@@ -47,7 +50,10 @@ const processIn = (whole: SporeManifest | undefined, one: SporeManifest | undefi
       )?.[0]
     : undefined;
 
-/** The package of its app, where `app` is a process and is to run what that package has for it. */
+/**
+ * If `app` is a process and `digest` runs that same process, returns the digest of the parent app's
+ * package.
+ */
 export async function packageOfProcess(
   mesh: MeshParts,
   app: string,
@@ -61,7 +67,10 @@ export async function packageOfProcess(
   return name !== undefined && processApp(whole.app, name) === app ? whole.digest : undefined;
 }
 
-/** Of the next version of an app. A process that gets a package of its own is an app from then on, and keeps its data. */
+/**
+ * The ties of an app's next version. A process that gets its own package becomes an independent app
+ * and keeps its volume.
+ */
 export async function tiesFor(
   mesh: MeshParts,
   { app, digest }: Pick<Plan, 'app' | 'digest'>,
@@ -84,7 +93,10 @@ export async function tiesFor(
   return { dataName: last.ties.dataName, keep: before?.keep ?? [] };
 }
 
-/** What is deployed with an app, and what its user should know of that. `counts`: by the name of a process. */
+/**
+ * The processes to deploy with an app, and warnings for the user. `counts` holds instance counts by
+ * process name.
+ */
 export async function processesFor(
   mesh: MeshParts,
   app: string,
@@ -104,7 +116,7 @@ export async function processesFor(
     if (!isName(process))
       throw invalid(`Running ${app}: ${process} is too long for a name.`, 'Rename the process.');
     const last = await mesh.fabric.plan(process);
-    // Settings may be there before their app.
+    // Variables can be set for an app before it is first deployed.
     const isOther = last ? last.ties?.partOf !== app : await mesh.fabric.configuration(process);
     if (isOther) {
       warnings.push(
@@ -125,7 +137,7 @@ export async function processesFor(
   return { processes, warnings };
 }
 
-/** Why a process that is new begins without an instance; undefined where it gets one. */
+/** Explains why a new process starts with zero instances. Undefined if it gets one. */
 async function whyIdle(
   mesh: MeshParts,
   app: string,
@@ -139,14 +151,17 @@ async function whyIdle(
   const good = (await mesh.fabric.history(app)).find(({ outcome }) => outcome === 'succeeded');
   if (good === undefined || (await manifestOf(mesh, good.digest))?.processes) return undefined;
   const folder = join(unpackedIn(mesh.paths.instances), unpackedName(good.digest, app), APP_FOLDER);
-  // Where the files are on another machine, it may have been so.
+  // If the files are on another server, assume that the process was already in the Procfile.
   const wasThere =
     !existsSync(folder) ||
     [...(readProcfile(folder)?.processes.keys() ?? [])].some((line) => processName(line) === name);
   return wasThere ? `${app} has run without it so far` : undefined;
 }
 
-/** The process that runs the same line of the same files as a package of `--process`; of several, the one deployed last. */
+/**
+ * Finds the process that runs the same command from the same files as a `--process` package. The
+ * most recently deployed one wins.
+ */
 export async function twinOf(mesh: MeshParts, manifest: SporeManifest): Promise<Plan | undefined> {
   if (manifest.type !== 'worker') return undefined;
   const plans = (await plansOf(mesh)).toSorted((a, b) => b.publishedAtMs - a.publishedAtMs);

@@ -1,18 +1,20 @@
-/** Ends the instances of all nodes in order before a mesh stops. */
+/** Gracefully stops the instances of all agents before the mesh shuts down. */
 import { AGENT_ID, agentPath, nodePath } from '../../../actors/workload/paths.ts';
 import { withTimeout, type TimerId } from '../../../machines/kernel/clock.ts';
 import type { MeshParts } from '../compose.ts';
 
 type Parts = Pick<MeshParts, 'nodes' | 'tree' | 'clock'>;
 
-/** Instances, pairs and agents have deadlines of their own. This one covers a defect in them. */
+/** A safety net against bugs. Instances, pairs and agents have their own deadlines. */
 const RETIRE_TIMEOUT_MS = 7_560_000;
-/** Twice an agent's longest backoff. An agent that stays down for longer cannot end its instances. */
+/**
+ * Twice an agent's longest backoff. An agent that stays down for longer cannot stop its instances.
+ */
 export const AGENT_DOWN_MS_MAX = 10_000;
 
 /**
- * Resolves when every agent has retired or stays down, or when the tree has ended. The caller ends the processes that
- * are left.
+ * Resolves when every agent has retired or stays down, or when the tree has stopped. The caller
+ * stops any remaining processes.
  */
 export async function retireAgents({ nodes, tree, clock }: Parts): Promise<void> {
   const busy = new Set(nodes);

@@ -1,4 +1,4 @@
-/** What a mesh decides and does about the certificates of its apps, beyond those of one instance. */
+/** Mesh-wide certificate operations, as opposed to those of a single instance. */
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
 import { certificateError, downgradeError } from '../../../machines/workload/certificate-errors.ts';
@@ -42,8 +42,9 @@ interface Version {
 }
 
 /**
- * MESH_ERR_CERTIFICATE_DOWNGRADE where what serves has a certificate and what is to replace it would get none. It is
- * asked before anything is done: a release command cannot be undone, and `stop_first` ends the old version first.
+ * Throws MESH_ERR_CERTIFICATE_DOWNGRADE if the serving version has a certificate and its
+ * replacement would not get one. This is checked up front, because a release command cannot be
+ * undone and `stop_first` stops the old version first.
  */
 export async function refuseDowngrade(mesh: MeshParts, next: Version): Promise<void> {
   const { app, digest } = next;

@@ -1,25 +1,29 @@
-/** What can be asked of a mesh about the certificates that it has issued. */
+/** The control API for the certificates that a mesh has issued. */
 import type { Replacement, Root } from '../../../machines/coordinator/roots.ts';
 import type { IssuedCertificate } from '../../coordinator/client/issued.fs.ts';
 import type { Operation } from '../../system/socket/operation.ts';
 
 export interface CertificateControl {
-  /** The last few thousand of each machine, newest first. */
+  /** Lists the last few thousand certificates issued on each server, newest first. */
   issuedCertificates(): Promise<{
     readonly certificates: readonly IssuedCertificate[];
-    /** Machines that did not answer. */
+    /** The servers that did not respond. */
     readonly silent: readonly string[];
   }>;
   /**
-   * Of the built-in Coordinator, or that of `mesh dev`; resolves to its roots, oldest first.
-   * MESH_ERR_CERTIFICATE_NO_COORDINATOR where the mesh asks another one, or none.
+   * Rotates the root certificate of the built-in or `mesh dev` Coordinator, and resolves to its
+   * roots, oldest first. Rejects with MESH_ERR_CERTIFICATE_NO_COORDINATOR if the mesh uses an
+   * external Coordinator or none.
    */
   replaceRoot(replacement: Replacement): Promise<readonly Root[]>;
 }
 
 const TIMEOUT_MS = 30_000;
 
-/** Each half is longer than a certificate lives, so that who misses a step has renewed anyway. */
+/**
+ * Each half of the overlap is longer than a certificate's lifetime, so even a client that misses a
+ * step has renewed by the next one.
+ */
 export const OVERLAP_MS_DEFAULT = 48 * 3_600_000;
 export const OVERLAP_MS_MAX = 365 * 24 * 3_600_000;
 

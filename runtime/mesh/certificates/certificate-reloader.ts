@@ -1,6 +1,7 @@
 /**
- * A renewed certificate is only a file until its process reads it. This tells the process, as `onRenewal` of its
- * manifest says, looks at what a TLS server then shows, and restarts an app that goes on with the old one.
+ * Makes processes pick up renewed certificates. It notifies each process as its manifest's
+ * `onRenewal` specifies, checks which certificate a TLS server then presents, and restarts an app
+ * that keeps serving the old one.
  */
 import { runOnce } from '../../../actors/workload/app-process.ts';
 import { EDGE_CERTIFICATE, certificatePath, instancePath } from '../../../actors/workload/paths.ts';
@@ -18,19 +19,22 @@ import { heldBy } from './certificate-view.ts';
 import type { MeshParts } from '../compose.ts';
 
 const ROUND_MS = 2_000;
-/** While a certificate is being renewed. */
+/** The poll interval while a certificate is being renewed. */
 const RENEWING_MS = 100;
-/** For a program that watches its files, or was told, to serve the new certificate. */
+/**
+ * How long a program has to start serving the new certificate, whether it watches its files or was
+ * notified.
+ */
 const UPTAKE_MS = 20_000;
 const COMMAND_TIMEOUT_MS = 30_000;
-/** After a restart that has not replaced the instance. */
+/** The delay before another restart, if the previous one did not replace the instance. */
 const RESTART_AGAIN_MS = 10 * 60_000;
 
-/** A renewal that an instance was told of. */
+/** A renewal that an instance has been notified of. */
 interface Renewal {
   readonly serialNumber: string;
   readonly speaksTls: boolean;
-  /** From when on the app is restarted; never for one that is to be left alone. */
+  /** When to restart the app. Infinity if it must not be restarted. */
   restartAtMs: number;
   isTaken: boolean;
 }
@@ -38,11 +42,11 @@ interface Renewal {
 export class CertificateReloader {
   readonly #parts: MeshParts;
   readonly #renewals = new Map<string, Renewal>();
-  /** Instances that are being seen to; a slow command holds up no other. */
+  /** Work in progress by instance, so that one slow command does not delay other instances. */
   readonly #busy = new Map<string, Promise<void>>();
   readonly #over = new AbortController();
   #pauseMs = ROUND_MS;
-  /** One at a time: the instances of an app are renewed together, and need one restart. */
+  /** Serialized because an app's instances renew together and need only one restart. */
   readonly #restartInTurn = serialize();
 
   constructor(parts: MeshParts) {
@@ -54,7 +58,7 @@ export class CertificateReloader {
     await Promise.all(this.#busy.values());
   }
 
-  /** Handles the certificates that were renewed. Resolves to the time until the next call. */
+  /** Handles renewed certificates. Resolves to the delay until the next call. */
   async poll(identities: MeshIdentities): Promise<number> {
     const { fabric, ports } = this.#parts;
     this.#pauseMs = ROUND_MS;
@@ -67,7 +71,7 @@ export class CertificateReloader {
       const { instance, role } = record;
       const held = this.#heldAt(certificatePath(record.node, instance));
       if (held?.isRenewed !== true || role !== 'active' || this.#busy.has(instance)) continue;
-      // One that is starting would be ended by a signal.
+      // A signal would kill an instance that is still starting.
       if (!this.#isUp(record)) continue;
       const known = this.#renewals.get(instance);
       if (known?.serialNumber === held.serialNumber && known.isTaken) continue;
@@ -79,7 +83,10 @@ export class CertificateReloader {
     return this.#pauseMs;
   }
 
-  /** Has it renewed where that is due: its own timer misses a clock that was set, or a sleep, for up to a minute. */
+  /**
+   * Returns the held certificate and triggers a renewal if one is due. The actor's own timer can
+   * lag by up to a minute after a clock change or a suspend.
+   */
   #heldAt(path: string): HeldCertificate | undefined {
     const { clock, tree } = this.#parts;
     const { held, step } = heldBy(this.#parts, path) ?? {};
@@ -109,7 +116,7 @@ export class CertificateReloader {
       renewal.isTaken = true;
       return;
     }
-    // A server that does not answer is a matter of its health.
+    // An unresponsive server is left to the health check.
     if (renewal.speaksTls && shown === undefined) return;
     if (shown !== undefined) served.set(instance, shown);
     const nowMs = clock.now();
@@ -120,7 +127,7 @@ export class CertificateReloader {
   async #notify(record: InstanceRecord, { serialNumber }: HeldCertificate): Promise<Renewal> {
     const { repo, clock, ports } = this.#parts;
     const renewal = { serialNumber, speaksTls: false, restartAtMs: Infinity, isTaken: true };
-    // Where its spore cannot be read that is said once.
+    // Record the renewal first, so that an unreadable spore is reported only once.
     this.#renewals.set(record.instance, renewal);
     const { onRenewal, serve } = await repo.manifest(record.digest);
     const isTold = await this.#act(record, onRenewal).then(
@@ -140,7 +147,8 @@ export class CertificateReloader {
   async #act(record: InstanceRecord, onRenewal: SporeManifest['onRenewal']): Promise<void> {
     if (typeof onRenewal !== 'object') return;
     if ('signal' in onRenewal) {
-      // To the program alone, as `systemctl reload` does: its workers would take it for their end.
+      // Signal only the main process, as `systemctl reload` does. The signal would terminate its
+      // workers.
       if (record.process && confirm(record.process))
         process.kill(record.process.pid, onRenewal.signal);
       return;
@@ -156,7 +164,10 @@ export class CertificateReloader {
     throw new Error(`${command.join(' ')} ${how}: ${said}`);
   }
 
-  /** As `mesh restart`, without the release command. False while another deployment is under way or was just asked for. */
+  /**
+   * Like `mesh restart`, but without the release command. Resolves to false if another deployment
+   * is in progress or was just requested.
+   */
   #restart({ app, digest, restart }: InstanceRecord): Promise<boolean> {
     const { fabric, ports } = this.#parts;
     return this.#restartInTurn(async () => {

@@ -1,4 +1,4 @@
-/** What a running mesh says of its certificates: public facts, read from their actors. */
+/** Builds the public view of a mesh's certificates from the snapshots of their actors. */
 import { EDGE_CERTIFICATE, certificatePath } from '../../../actors/workload/paths.ts';
 import {
   AUTHORITY_LEFT_MS,
@@ -21,7 +21,7 @@ interface Seen {
 
 const EDGE_OWNER: Owner = { app: null, node: null, instance: null };
 
-/** How the machine's state reads; `failures` tells a try that is repeated from a first one. */
+/** Maps the state machine's state to a certificate state. */
 export function certificateState({ value, context }: Seen): CertificateState {
   if (typeof value === 'string') return 'obtaining';
   if (value.held !== undefined) return value.held === 'fresh' ? 'valid' : 'renewing';
@@ -53,13 +53,16 @@ function viewOf({ tree, identities }: Viewed, path: string, owner: Owner): Certi
   };
 }
 
-/** That of one instance; null where it has none and is not to have one. */
+/** The certificate of one instance, or null if the instance does not use one. */
 export const certificateOf = (
   mesh: Viewed,
   { app, node, instance }: Pick<InstanceRecord, 'app' | 'node' | 'instance'>,
 ): CertificateView | null => viewOf(mesh, certificatePath(node, instance), { app, node, instance });
 
-/** What the actor at that path has in its files, and the step of its renewal; undefined where that is nothing valid. */
+/**
+ * The certificate held by the actor at `path`, and its renewal step. Undefined if the actor holds
+ * no valid certificate.
+ */
 export function heldBy(
   { tree }: Viewed,
   path: string,
@@ -70,7 +73,10 @@ export function heldBy(
   return held && step !== undefined ? { held, step } : undefined;
 }
 
-/** The edge's first, then those of instances by app; none in a mesh without a Coordinator. */
+/**
+ * Lists the edge's certificate, then those of instances by app. Empty if the mesh has no
+ * Coordinator.
+ */
 export async function certificateRows(
   mesh: Viewed & Pick<MeshParts, 'fabric'>,
 ): Promise<readonly CertificateView[]> {
@@ -81,7 +87,10 @@ export async function certificateRows(
   return [edge, ...views.toSorted((a, b) => rank(a).localeCompare(rank(b)))];
 }
 
-/** What is going to fail although every renewal succeeds: one for the authority, and one for each app. */
+/**
+ * Warns of expiries that renewal alone does not fix: at most one warning for the CA and one for
+ * each app.
+ */
 export function certificateWarnings(rows: readonly CertificateView[], nowMs: number) {
   const warnings = new Map<string, { app: string | null; text: string; command: string }>();
   for (const { app, authorityNotAfter: end, served, renewAt, notAfter } of rows) {
@@ -91,7 +100,7 @@ export function certificateWarnings(rows: readonly CertificateView[], nowMs: num
         text: `The authority that signs the certificates of apps ends on ${end.slice(0, 10)}`,
         command: 'mesh cert rotate',
       });
-    // Half way from its renewal to its end: the restart has failed, or the manifest forbids it.
+    // Halfway between renewal and expiry, so the restart has failed or the manifest forbids it.
     const quarterMs = (Date.parse(notAfter ?? '') - Date.parse(renewAt ?? '')) / 2;
     if (served !== undefined && Date.parse(served.notAfter) - nowMs < quarterMs)
       warnings.set(`served-certificate ${app}`, {

@@ -1,4 +1,4 @@
-/** The edge of a mesh: its data plane, its actor, its certificates and its access log. */
+/** Composes the edge (the reverse proxy): its data plane, actor, certificates and access log. */
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
 import { createEdgeLogic } from '../../../actors/workload/edge.actor.ts';
@@ -30,30 +30,33 @@ import type { Servers } from '../servers/servers.ts';
 import { instanceIn, type Services } from '../services/services.ts';
 
 export interface EdgeSettings extends HttpsSettings {
-  /** Default: those of `DEFAULT_LIMITS`; 0 as `bodyBytesMax` is no limit. */
+  /** Default: `DEFAULT_LIMITS`. A `bodyBytesMax` of 0 means no limit. */
   readonly limits?: Partial<Pick<EdgeLimits, keyof AppLimits | 'connectionsMax'>>;
   /**
-   * Addresses and ranges (`10.0.0.0/8`) of proxies in front: they are believed when they say who asks.
-   * Default: this machine.
+   * Addresses and ranges (`10.0.0.0/8`) of upstream proxies that are trusted to report the client
+   * address. Default: loopback.
    */
   readonly trustedProxies?: readonly string[];
-  /** Whether these begin each connection by a PROXY header. Default false. */
+  /** Whether trusted proxies start each connection with a PROXY protocol header. Default: false. */
   readonly proxyProtocol?: boolean;
-  /** Whether requests are logged in the state folder. Default true. */
+  /** Writes access logs to the state directory. Default: true. */
   readonly accessLog?: boolean;
-  /** Addresses for others than this machine; only claimed and allowed hosts are served there. */
+  /** Public addresses to listen on. Only claimed and allowed hosts are served there. */
   readonly listen?: readonly ListenAddress[];
-  /** Sockets that listen already, as a service manager gives them; see `ListenAddress`. */
+  /** Already listening sockets passed in by a service manager; see `ListenAddress`. */
   readonly sockets?: readonly ListenAddress[];
-  /** Processes that serve clients, this one included. Default 1. */
+  /** The number of processes that serve clients, including this one. Default: 1. */
   readonly processes?: number;
-  /** How long browsers that came by HTTPS shall come by nothing else. Default 0: they are not told to. */
+  /** The HSTS max-age for HTTPS responses. Default: 0, which sends no HSTS header. */
   readonly hstsSeconds?: number;
-  /** Where a team opens the page of the mesh, by HTTPS and with logins, such as `mesh.example.com`. Default: nowhere. */
+  /**
+   * The host name of the team dashboard, which requires HTTPS and a login, such as
+   * `mesh.example.com`. Default: disabled.
+   */
   readonly pageHost?: string;
 }
 
-/** What the edge needs of the mesh around it. */
+/** The edge's dependencies. */
 export interface EdgeParts {
   readonly ports: WorkloadPorts;
   readonly routes: RoutingTable;
@@ -66,10 +69,13 @@ export interface EdgeParts {
   readonly https: Https | undefined;
 }
 
-/** What requests wait beyond one start: for the old instance to end, or for its start after a version that failed. */
+/**
+ * Extra time that requests wait on top of one start: for the old instance to exit, or to restart
+ * after a failed deployment.
+ */
 const AROUND_START_MS = 30_000;
 
-/** What a manifest says to the edge; without one that can be read, nothing. */
+/** Reads an app's edge settings from its manifest. Returns none if the manifest is unreadable. */
 const settingsOf =
   ({ repo, ports }: Pick<EdgeParts, 'repo' | 'ports'>) =>
   async (digest: string): Promise<EdgeAppSettings> => {
@@ -82,7 +88,7 @@ const settingsOf =
       return {
         limits: unlimited(limits),
         waitMs: isWeb ? (waitMs ?? health.startTimeoutMs + AROUND_START_MS) : 0,
-        // A gRPC call may be a conversation.
+        // A gRPC call may be a bidirectional stream.
         streamsRequests: requests === 'stream' || (requests === undefined && isHttp2),
         ...(requestsPerSecond !== undefined && { requestsPerSecond }),
         ...(sessions && { sessions }),
@@ -106,7 +112,7 @@ function accessLogOf({ settings, paths, ports }: EdgeParts): AccessFiles | undef
   return new AccessFiles({ folder: paths.access, clock, onError });
 }
 
-/** Of what is limited for the whole edge; all else holds for one request. */
+/** Divides the edge-wide limits among the processes. The other limits apply per request. */
 function shareOf(limits: Partial<EdgeLimits>, processes: number): Partial<EdgeLimits> {
   const { connectionsMax, spoolMemoryBytesMax, spoolDiskBytesMax } = {
     ...DEFAULT_LIMITS,
@@ -188,7 +194,7 @@ function openEdge(parts: EdgeParts, { port, accessLog, processOf }: OpenedWith):
   });
 }
 
-/** The edge serves for as long as the mesh runs: requests go on while its actor restarts. */
+/** The edge serves for as long as the mesh runs, so requests continue while its actor restarts. */
 export function composeEdge(parts: EdgeParts, port: number, stack: AsyncDisposableStack) {
   const { ports, routes, machines, https } = parts;
   const accessLog = accessLogOf(parts);
@@ -204,7 +210,7 @@ export function composeEdge(parts: EdgeParts, port: number, stack: AsyncDisposab
   }
   let last: LastEdge | undefined;
   const processOf: EdgeRuntime['processOf'] = async (app, name) => {
-    // A further port of an instance has names of its own.
+    // Each additional port of an instance has its own target name.
     const instance = instanceIn(name);
     const records = last?.instances() ?? (await fabric.instances(instance === name ? { app } : {}));
     return records.find((record) => record.instance === instance)?.process ?? undefined;
@@ -238,7 +244,7 @@ export function composeEdge(parts: EdgeParts, port: number, stack: AsyncDisposab
   return { edgeLogic, edge: () => edge, accessLog, detachEdge };
 }
 
-/** Undefined where nothing is set up for HTTPS. */
+/** Returns undefined if HTTPS is not configured. */
 export function httpsOf(
   options: {
     readonly edge?: EdgeSettings;

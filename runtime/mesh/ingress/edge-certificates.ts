@@ -1,4 +1,7 @@
-/** What the machines of a mesh say to each other about HTTPS: one orders, and all answer and show the certificate. */
+/**
+ * Shares HTTPS certificates between servers: one requests a certificate, and all answer its
+ * challenges and serve it.
+ */
 import { pause, type Clock, type TimerId } from '../../../machines/kernel/clock.ts';
 import type { OrderPeers, OrdersReport } from '../../edge/tls/acme.ts';
 import type { Certificates, Challenge } from '../../edge/tls/certificates.ts';
@@ -10,9 +13,9 @@ import type { Servers } from '../servers/servers.ts';
 export interface SharingParts {
   readonly machines: Pick<Servers, 'identity' | 'links' | 'route' | 'view'>;
   readonly https: Pick<Https, 'certificates' | 'orders'> | undefined;
-  /** Whether its edge listens for others, so that an authority may come here. */
+  /** Whether the edge listens publicly, so that the CA's validation requests may arrive here. */
   readonly isPublic: boolean;
-  /** With the key that all machines have. */
+  /** Encrypts with the key that all servers share. */
   readonly secrets: Secrets;
   readonly clock: Clock;
 }
@@ -23,7 +26,7 @@ type Question =
   | { readonly kind: 'answer'; readonly challenge: Challenge };
 
 interface Sharing extends SharingParts {
-  /** Timers that withdraw the answers to challenges, by token or host. */
+  /** Timers that withdraw challenge responses, by token or host. */
   readonly ends: Map<string, TimerId>;
   /** Aborted when the mesh closes. */
   readonly signal: AbortSignal;
@@ -31,10 +34,15 @@ interface Sharing extends SharingParts {
 
 const ROUTE = 'https';
 const ANSWER_MS = 5_000;
-/** For a machine that is alive, and slow or behind: without its report it may order at the same time. */
+/**
+ * How long to wait for a live but slow server. Without its report, both servers might request the
+ * same certificate.
+ */
 const PATIENCE_MS = 30_000;
 const AGAIN_MS = 1_000;
-/** Longer than an order takes: the machine that made it may never say that it is over. */
+/**
+ * Longer than a certificate request takes. The requesting server may never withdraw its challenge.
+ */
 const CHALLENGE_MS = 600_000;
 
 /** Disposing of the result cancels all timers, which would otherwise keep the process alive. */
@@ -90,7 +98,10 @@ function peersOf({ machines, https, secrets, clock, signal }: Sharing): OrderPee
       timeoutMs: ANSWER_MS,
       signal: AbortSignal.timeout(ANSWER_MS),
     });
-  /** Also those that etcd has not heard of: it may be the one that is away. Who fails is left out. */
+  /**
+   * Queries all other servers, even those that etcd reports as down, because etcd itself may be
+   * unavailable. Servers that fail are omitted.
+   */
   const askAll = async <Answer>(question: Question): Promise<[string, Answer][]> => {
     const others = machines.view().filter(({ isHere }) => !isHere);
     const answers = await Promise.allSettled(
@@ -98,7 +109,7 @@ function peersOf({ machines, https, secrets, clock, signal }: Sharing): OrderPee
     );
     return answers.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
   };
-  /** Whether each machine that is alive has said how it stands with the hosts that are due here. */
+  /** Whether every live server has reported on each host that is due for a certificate here. */
   const isComplete = (reports: ReadonlyMap<string, OrdersReport | null>): boolean => {
     const due = Object.entries(https?.orders?.report().hosts ?? {}).filter(([, one]) => one.isDue);
     const knows = (name: string, host: string): boolean =>

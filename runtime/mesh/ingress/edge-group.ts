@@ -1,4 +1,4 @@
-/** An edge of several processes, which accept from the same sockets and have the same routes. */
+/** A multi-process edge. All processes accept from the same sockets and have the same routes. */
 import { fork, type ChildProcess } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { pause, type Clock, type TimerId } from '../../../machines/kernel/clock.ts';
@@ -22,15 +22,15 @@ import type { EdgeProcess, EdgeProcessOptions, EdgeRuntime } from './edge-proces
 import type { MachineLinks } from '../servers/machine-links.ts';
 
 export interface EdgeGroupOptions {
-  /** Of this process, which is the first of them. */
+  /** The edge in this process, which is the first of the group. */
   readonly edge: Edge;
-  /** How many there are besides. */
+  /** The number of additional processes. */
   readonly others: number;
-  /** Of each of those. */
+  /** The settings for each additional process. */
   readonly settings: () => Promise<Omit<EdgeProcessOptions, 'port' | 'sockets'>>;
   readonly routes: RoutingTable;
   readonly certificates: Certificates | undefined;
-  /** To other machines; undefined: there are none. */
+  /** The links to other servers, if there are any. */
   readonly links: Pick<MachineLinks, 'silent' | 'onSilence'> | undefined;
   readonly accessLog: AccessLog | undefined;
   readonly onFailure: EdgeFailureListener;
@@ -47,13 +47,16 @@ interface Member {
   isListening: boolean;
 }
 
-/** A function, as a program that was bundled has no URL of its own. */
+/** Evaluated lazily, because a bundled program has no module URL. */
 const program = (): string => fileURLToPath(new URL('./edge-process.ts', import.meta.url));
-/** Behind stdin, stdout, stderr and the channel. */
+/** The first descriptor after stdin, stdout, stderr and the IPC channel. */
 const SOCKETS_FD = 4;
-/** A process that does not answer for so long may send requests to instances that are gone: it is ended. */
+/**
+ * A process that is unresponsive for this long is killed, because it may be routing to instances
+ * that no longer exist.
+ */
 const ANSWER_MS = 10_000;
-/** To start, on a busy machine. */
+/** The start timeout, allowing for a busy server. */
 const START_MS = 60_000;
 const BACKOFF: Backoff = {
   minMs: 1_000,
@@ -69,7 +72,7 @@ const NOTHING: EdgeCounters = { apps: {}, connections: 0, accepted: 0, refusals:
 class EdgeGroup implements Edge {
   readonly #options: EdgeGroupOptions;
   readonly #members = new Set<Member>();
-  /** Of processes that have ended. */
+  /** The accumulated counters of processes that have exited. */
   #past = NOTHING;
   #timer: TimerId = undefined;
   #isStarted = false;
@@ -133,7 +136,7 @@ class EdgeGroup implements Edge {
     this.#notify((calls) => calls.closeWebSockets());
   }
 
-  /** Those of other processes are as of the last second. */
+  /** The counters of the other processes are up to a second old. */
   counters(): EdgeCounters {
     const others = [...this.#members].map(({ counters }) => counters ?? NOTHING);
     return together(this.#apps(), [this.#options.edge.counters(), this.#past, ...others]);
@@ -141,7 +144,7 @@ class EdgeGroup implements Edge {
 
   readonly #apps = (): string[] => [...this.#options.routes.routes()].map(({ app }) => app);
 
-  /** Keeps one further process running. Each has its own backoff, like the child of a supervisor. */
+  /** Keeps one additional process running. Each has its own backoff, like a supervised child. */
   async #keepRunning(): Promise<void> {
     const { clock, random, warn } = this.#options;
     const { signal } = this.#closing;
@@ -170,7 +173,7 @@ class EdgeGroup implements Edge {
     const calls = callsOver<EdgeProcess, EdgeRuntime>(child, this.#runtimeFor(child));
     const member: Member = { child, calls, counters: null, isListening: false };
     this.#members.add(member);
-    // After `error`, either `exit` follows or there was no process.
+    // After `error`, either `exit` follows or the process never started.
     const exited = new Promise((resolve) => child.on('error', resolve).once('exit', resolve)).then(
       () => this.#forget(member),
     );
@@ -237,7 +240,7 @@ class EdgeGroup implements Edge {
     return Promise.all([...this.#members].map((one) => this.#askOne(one, call, patienceMs)));
   }
 
-  /** Undefined from one that ends before it answers, or has to. */
+  /** Resolves to undefined if the process exits, or is killed, before it responds. */
   async #askOne<Answer>(
     { child, calls, isListening }: Member,
     call: (calls: Remote<EdgeProcess>) => Promise<Answer>,
@@ -267,7 +270,7 @@ class EdgeGroup implements Edge {
   }
 }
 
-/** Begins to share the edge as soon as it listens. */
+/** Creates an edge that starts its additional processes as soon as it listens. */
 export const createEdgeGroup = (options: EdgeGroupOptions): Edge => new EdgeGroup(options);
 
 const cancelledOf = (ended: readonly ({ readonly cancelled: number } | undefined)[]): number =>

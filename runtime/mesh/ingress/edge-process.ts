@@ -1,4 +1,7 @@
-/** One more process of the edge: `edge-group.ts` starts it, and tells it all that it has to know. */
+/**
+ * The entry point of an additional edge process. `edge-group.ts` starts it and sends it all the
+ * state it needs.
+ */
 import type { TimerId } from '../../../machines/kernel/clock.ts';
 import type { ProcessIdentity } from '../../../machines/workload/instance-record.ts';
 import type { AccessLog, EdgeCounters, EdgeFailure } from '../../edge/telemetry.ts';
@@ -16,36 +19,36 @@ type Copied = 'hstsSeconds' | 'limits' | 'pagesFolder' | 'port' | 'proxyProtocol
 export interface EdgeProcessOptions extends Pick<EdgeOptions, Copied | 'sockets'> {
   readonly allowedHosts: readonly string[];
   readonly trustedProxies: readonly string[];
-  /** Null: it speaks no TLS. */
+  /** Null if the edge does not serve TLS. */
   readonly ticketKeys: Buffer | null;
   readonly hasAccessLog: boolean;
-  /** Null: all instances run on this machine, and without TLS. */
+  /** Null if all instances are local and none uses TLS. */
   readonly relay: Relay | null;
 }
 
-/** What the runtime asks of it. */
+/** The calls from the runtime to an edge process. */
 export interface EdgeProcess extends RouteFollower, Pick<Edge, 'close' | 'leave'> {
-  /** To be called first. */
+  /** Must be called first. */
   open(options: EdgeProcessOptions): void;
   certificateChanged(change: CertificateChange): void;
-  /** Resolves when it accepts connections. */
+  /** Resolves when the process accepts connections. */
   listen(): Promise<unknown>;
-  /** Whether a machine does not answer; its instances are asked last. */
+  /** Marks a server as unreachable, so that its instances are tried last. */
   setSilent(machine: string, isSilent: boolean): void;
   closeWebSockets(): void;
   counters(): EdgeCounters;
 }
 
-/** What it asks of the runtime. */
+/** The calls from an edge process to the runtime. */
 export interface EdgeRuntime extends Pick<RouteFollower, 'spent'> {
-  /** `lines` have line ends between them. */
+  /** `lines` is separated by newlines. */
   log(app: string | null, lines: string): void;
   failed(failure: EdgeFailure): void;
   warn(message: string): void;
   processOf(app: string, instance: string): Promise<ProcessIdentity | undefined>;
 }
 
-/** How long lines of the access log wait for others. */
+/** How long access log lines are batched. */
 const LOG_MS = 100;
 
 let edge: Edge;
@@ -114,5 +117,6 @@ const own: EdgeProcess = {
 
 const runtime = callsOver<EdgeRuntime, EdgeProcess>(process, own);
 process.once('disconnect', () => process.exit());
-// A terminal sends these to all processes, and the runtime says when to end.
+// A terminal sends these signals to the whole process group, but the runtime decides when this
+// process exits.
 for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(name, () => undefined);

@@ -1,6 +1,6 @@
 /**
- * Connections that only the runtime can make, for the other processes of the edge: it alone has the keys with which
- * the edge shows itself to instances that speak TLS, and to other machines.
+ * Relays upstream TLS connections for the additional edge processes. Only the runtime holds the
+ * keys that authenticate the edge to TLS instances and to other servers.
  */
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -14,7 +14,10 @@ import {
   type UpstreamTunnels,
 } from '../../edge/upstream-tls.ts';
 
-/** Where the runtime takes them, and what it wants to hear first: each user of this machine could connect. */
+/**
+ * The relay's port, and the token that a client must send first because any local user could
+ * connect.
+ */
 export interface Relay {
   readonly port: number;
   readonly token: string;
@@ -28,13 +31,13 @@ interface Asked {
 const ASKED_BYTES_MAX = 16 * 1024;
 const READ_BYTES = 64 * 1024;
 const TOKEN_BYTES = 32;
-/** One byte that says how the connection went. */
+/** The first byte of the reply reports whether the upstream connection was authenticated. */
 const OPENED = '+';
 const UNPROVED = '-';
 
 type Connections = Parameters<typeof secureSocketTo>[0];
 
-/** Runs as long as this process. */
+/** Starts the relay, which runs until this process exits. */
 export async function openRelay(
   connections: Connections,
   targetOf: (instance: string) => Target | undefined,
@@ -78,7 +81,7 @@ function join(socket: Socket, target: Target, connections: Connections): void {
   socket.on('drain', () => upstream.resume()).on('close', () => upstream.destroy());
 }
 
-/** The same, as another process has them. */
+/** The client side of the relay, used by an additional edge process. */
 export function relayedBy({ port, token }: Relay): { tls: UpstreamTls; tunnels: UpstreamTunnels } {
   const connectTo = (target: Target, { buffer, callback }: OnReadOpts): Socket => {
     let isOpened = false;
@@ -104,6 +107,6 @@ export function relayedBy({ port, token }: Relay): { tls: UpstreamTls; tunnels: 
     socket.write(`${JSON.stringify({ token, instance: target.instance })}\n`);
     return socket;
   };
-  // Only the runtime knows for how long a certificate is good.
+  // Connections are not reused, because only the runtime knows when a certificate expires.
   return { tls: { connect: connectTo, mayKeep: () => false }, tunnels: { connect: connectTo } };
 }

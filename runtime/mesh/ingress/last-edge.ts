@@ -1,4 +1,4 @@
-/** The edge of a runtime that has ended, until it has answered its last request. */
+/** Keeps the edge of a replaced runtime working until it has answered its last request. */
 import { targetsOf } from '../../../actors/workload/edge.actor.ts';
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
 import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
@@ -15,15 +15,18 @@ interface LastEdgeParts {
   readonly paths: Pick<HomePaths, 'fabric'>;
 }
 
-/** By which a runtime tells other machines that it accepts no more tunnels. */
+/** The route by which a runtime tells other servers that it accepts no more tunnels. */
 export const LEAVING = 'leaving';
 
-/** Gives no further request to the tunnels that there are to that machine. Those under way go on. */
+/**
+ * Stops sending new requests over the existing tunnels to a server. Requests in flight continue.
+ */
 export function renewTunnels(routes: RoutingTable, machine: string): void {
   for (const route of routes.routes()) {
     const targets = route.targets.map(({ target }) => target);
     if (!targets.some((one) => one.machine === machine)) continue;
-    // A target at another port is a new one in each process of the edge, and a tunnel needs no port.
+    // Changing the port makes every edge process treat the target as new. A tunnel does not use the
+    // port.
     const moved = targets.map((one) =>
       one.machine === machine ? { ...one, port: one.port + 1 } : one,
     );
@@ -32,7 +35,7 @@ export function renewTunnels(routes: RoutingTable, machine: string): void {
   }
 }
 
-/** `edge`, with these in place of its own. */
+/** Returns `edge` with some members overridden. */
 export const edgeWith = (edge: Edge, own: Partial<Edge>): Edge =>
   new Proxy(edge, {
     get: (_, name: string) => {
@@ -41,13 +44,16 @@ export const edgeWith = (edge: Edge, own: Partial<Edge>): Edge =>
     },
   });
 
-/** Reads which instances the next runtime has started: requests may wait here for one of them. */
+/**
+ * Tracks the instances that the next runtime starts, because requests may be waiting here for one
+ * of them.
+ */
 export class LastEdge {
   readonly #parts: LastEdgeParts;
   #records: readonly InstanceRecord[];
   #fabric: Fabric | undefined;
 
-  /** `records` are those of the moment at which its runtime ends. */
+  /** `records` are the instances at the moment this runtime stopped. */
   constructor(parts: LastEdgeParts, records: readonly InstanceRecord[]) {
     this.#parts = parts;
     this.#records = records;
@@ -57,7 +63,10 @@ export class LastEdge {
     return this.#records;
   }
 
-  /** Once the runtime has closed the fabric. Follows until the edge that it returns is closed. */
+  /**
+   * Call this after the runtime has closed the fabric. It follows route changes until the returned
+   * edge is closed.
+   */
   follow(edge: Edge): Edge {
     const { paths, ports } = this.#parts;
     try {
@@ -66,7 +75,7 @@ export class LastEdge {
       this.#fabric = fabric;
       fabric.watchEndpoints((endpoints) => void this.#publish(fabric, endpoints).catch(this.#warn));
     } catch (error) {
-      // It goes on with the routes that it has.
+      // Keep serving with the existing routes.
       this.#warn(error);
     }
     return edgeWith(edge, {
@@ -81,7 +90,7 @@ export class LastEdge {
     const { routes } = this.#parts;
     const [records, nodes] = await Promise.all([fabric.instances(), fabric.nodes()]);
     this.#records = records;
-    // Each machine has the records of its own instances only.
+    // Each server has records only for its own instances.
     const machineOf = ({ node, instance }: Endpoint): string | undefined =>
       records.some((one) => one.instance === instance)
         ? undefined

@@ -1,4 +1,7 @@
-/** A program that stands for a command on another machine: it has its streams, and its exit code. */
+/**
+ * A local proxy for a command that runs on another server. It relays the command's streams and exit
+ * code.
+ */
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { constants } from 'node:os';

@@ -1,4 +1,7 @@
-/** The last runs of a job on this server, stored as `jobs/APP.json`, and what they say about the job. */
+/**
+ * The recent runs of a job on this server, stored as `jobs/APP.json`, and helpers that interpret
+ * them.
+ */
 import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { JOBS } from '../../../actors/workload/paths.ts';
@@ -40,7 +43,7 @@ export async function writeHistory(
   await writeFileAtomic(historyPath(folder, app), text, { mode: 0o600 });
 }
 
-/** Whether a user or a shutdown ended the run. Such a run says nothing about the health of the job. */
+/** Whether a user or a shutdown stopped the run. Such a run says nothing about the job's health. */
 export const wasInterrupted = ({ isInterrupted, failure, exitCode, signal }: JobRun): boolean =>
   isInterrupted === true ||
   (failure === null &&

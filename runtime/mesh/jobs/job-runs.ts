@@ -1,6 +1,7 @@
 /**
- * The job runs on this server. A run is a process of its app: it ends when the app is stopped or removed, when it reaches
- * its time limit, or when the mesh shuts down. Like an instance, it keeps running when an actor crashes.
+ * The job runs on this server. A run belongs to its app: it is stopped when the app is stopped or
+ * removed, when it reaches its time limit, or when the mesh shuts down. Like an instance, it keeps
+ * running when an actor crashes.
  */
 import { rm } from 'node:fs/promises';
 import { runOnce, type OneOff } from '../../../actors/workload/app-process.ts';
@@ -23,11 +24,11 @@ export interface RunRequest extends Pick<JobRun, 'instance' | 'due' | 'missed'> 
   readonly command: OneOff;
   /** Default: no limit. */
   readonly timeoutMs?: number | undefined;
-  /** Ends the run. */
+  /** Aborting stops the run. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** A run is active from before its admission until its end is recorded. */
+/** A run is active from before its admission until its exit is recorded. */
 interface ActiveRun extends RunRequest {
   readonly since: string;
   readonly stop: AbortController;
@@ -82,10 +83,11 @@ export class JobRuns {
   }
 
   /**
-   * Resolves once the start is on disk. Resolves to undefined if nothing starts: the scheduled time was already handled,
-   * the app or the mesh is stopping, or `admit` returned false, which is recorded as a skipped time. `admit` learns
-   * whether the app has another active run here. While it decides, this run already counts as active, so of two runs
-   * that race, at least one sees the other.
+   * Starts a run, and resolves once the start is recorded on disk. Resolves to undefined if nothing
+   * starts: the scheduled time was already handled, the app or the mesh is stopping, or `admit`
+   * returned false, which is recorded as a skipped run. `admit` is told whether the app has another
+   * active run here. This run already counts as active while `admit` decides, so if two runs race,
+   * at least one sees the other.
    */
   async start(
     request: RunRequest,
@@ -109,7 +111,10 @@ export class JobRuns {
     return { ended: this.#execute(run, started, stack.move()) };
   }
 
-  /** Ends the active runs of one app, or of all apps. Resolves to false if one of them is still there after 15 seconds. */
+  /**
+   * Stops the active runs of one app, or of all apps. Resolves to false if one is still active
+   * after 15 seconds.
+   */
   async end(app?: string): Promise<boolean> {
     const runs = this.#activeOf(app);
     for (const { stop } of runs) stop.abort();
@@ -117,7 +122,7 @@ export class JobRuns {
     return (await withTimeout(this.#ports.clock, END_TIMEOUT_MS, released)) !== undefined;
   }
 
-  /** Ends the runs of a removed app and deletes its history. */
+  /** Stops the runs of a removed app and deletes its history. */
   async forget(app: string): Promise<void> {
     if (!(await this.end(app)))
       throw fabricError('MESH_ERR_FABRIC_APP_RUNNING', `A run of ${app} has not ended yet.`);
@@ -141,7 +146,10 @@ export class JobRuns {
     });
   }
 
-  /** Ends all runs. A run that outlasts this is ended as a stray process, and recorded as lost by the next start. */
+  /**
+   * Stops all runs. A run that outlives this call is killed as a stray process, and recorded as
+   * lost at the next start.
+   */
   async close(): Promise<void> {
     this.#state = 'closing';
     await this.end();
@@ -166,7 +174,7 @@ export class JobRuns {
     if (request.signal?.aborted) abort();
     request.signal?.addEventListener('abort', abort);
     stack.defer(() => request.signal?.removeEventListener('abort', abort));
-    // Every server sees the plan, so a `stop` on any server ends the run.
+    // Every server sees the plan, so a `stop` on any server stops the run.
     stack.defer(
       this.#ports.fabric.watchApp(request.command.app, (view) => {
         if (view?.plan.intent !== 'run') abort();

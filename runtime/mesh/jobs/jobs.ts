@@ -25,13 +25,13 @@ import { MachineJobs, dataElsewhere } from './machine-jobs.ts';
 
 /** No app name starts with `@`. */
 const WATCHER_ID = '@watcher';
-/** More than 1,000 failing jobs can reach with their backoff. */
+/** More restarts than 1,000 failing jobs can reach with their backoff. */
 const INTENSITY = 10_000;
 /** Clocks get adjusted and servers sleep, so the schedule is checked at least this often. */
 const POLL_MS_MAX = 30_000;
-/** A scheduled time that is older than this is skipped. */
+/** A run that is later than this is skipped. */
 const LATE_MS_MAX = 60_000;
-/** Limits the count of missed times. A job that runs every minute reaches it in a week. */
+/** Limits the count of missed runs. A job that runs every minute reaches it in a week. */
 const MISSED_MAX = 10_080;
 /** A package may have to come from another server. The watcher does not wait for that. */
 const MANIFEST_TIMEOUT_MS = 2_000;
@@ -78,7 +78,10 @@ export class Jobs {
     return { id: JOBS_ID, type: 'supervisor', intensity: INTENSITY, children: [watcher] };
   }
 
-  /** Includes the runs of all servers that answer. Rejects with MESH_ERR_FABRIC_INVALID if the app is not a job. */
+  /**
+   * Includes the runs on all servers that respond. Rejects with MESH_ERR_FABRIC_INVALID if the app
+   * is not a job.
+   */
   async view(app: string): Promise<JobView> {
     const { clock, jobRuns, machine } = this.#mesh;
     const { schedule } = await this.#requireJob(app);
@@ -94,7 +97,10 @@ export class Jobs {
     return { ...view, runs: runs.slice(0, RUNS_KEPT) };
   }
 
-  /** Runs the job now, on the server that has its data. Yields the name of the run first, and its end last. */
+  /**
+   * Runs the job now, on the server that stores its data. Yields the run's name first and its exit
+   * status last.
+   */
   async *run(app: string, signal?: AbortSignal): AsyncGenerator<ExecStep> {
     await this.#requireJob(app);
     const machine = this.#others && (await dataElsewhere(this.#mesh, app));
@@ -125,14 +131,14 @@ export class Jobs {
 
   #childSpec({ app, publishedAtMs }: Plan): ChildSpec {
     const { clock, fabric, jobRuns, machines } = this.#mesh;
-    // Only saves work: the history and the claims are what prevents a second run.
+    // Only an optimization: the history and the claims are what prevent a duplicate run.
     let handledMs = publishedAtMs;
     return periodic(clock, {
       id: app,
       everyMs: POLL_MS_MAX,
       watch: (trigger) =>
         fabric.watchApp(app, (view) => {
-          // Times that pass while the app is stopped are not missed.
+          // Scheduled times that pass while the app is stopped do not count as missed.
           if (view === null || !mayBeJob(view.plan)) handledMs = clock.now();
           trigger();
         }),
@@ -170,7 +176,8 @@ export class Jobs {
       const runsWithoutQuorum = manifest.withoutMajority === 'run';
       const time = { app, instance: request.instance, dueMs, untilMs, runsWithoutQuorum };
       const claim = await this.#others.claim(time, signal);
-      // Nobody else can take a claimed time, so it runs even if this child has crashed in the meantime.
+      // No other server can take a claimed time, so run it even if this child has crashed in the
+      // meantime.
       if (claim === undefined) return;
       const sinceMs = claim.before && Math.max(claim.before.dueMs, plan.publishedAtMs);
       if (sinceMs !== undefined) missed = timesOf(schedule, sinceMs, dueMs - 1).count;
@@ -211,7 +218,10 @@ export class Jobs {
     yield { instance, exitCode: ended.exitCode, signal: ended.signal };
   }
 
-  /** Applies `overlap`. A server that does not answer counts as having no active run. */
+  /**
+   * Enforces the manifest's `overlap` setting. An unreachable server counts as having no active
+   * run.
+   */
   async #allowsRun({ plan, manifest }: Job, isOverlappingHere: boolean): Promise<boolean> {
     if (manifest.overlap === true) return true;
     if (isOverlappingHere) return false;
