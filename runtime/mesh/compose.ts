@@ -207,7 +207,7 @@ async function createPorts(
       machine: machines.identity.settings.name,
       agreement: machines.agreement,
     }),
-    onListenerError: (error) => warn('a listener of the fabric', error),
+    onListenerError: (error) => warn('a fabric listener', error),
   });
   stack.defer(() => fabric.close());
   checkPageHost(options, fabric, machines);
@@ -293,12 +293,12 @@ function checkPageHost(options: MeshOptions, fabric: Fabric, machines: Servers |
   if (host === undefined || app === undefined) return;
   const taken = inspectError(
     'MESH_ERR_INSPECT_HOST_TAKEN',
-    `The page cannot be at ${host}: the app ${app} answers there.`,
+    `Cannot serve the dashboard at ${host}: the app ${app} uses that host.`,
   );
   if (machines === undefined) throw taken;
   noticeOf(options)(
-    `the page at ${host}`,
-    `It has that host on this machine, and ${app} does not.`,
+    `the dashboard at ${host}`,
+    `On this server, the dashboard takes that host instead of ${app}.`,
   );
 }
 
@@ -342,7 +342,7 @@ const journalOf = (paths: HomePaths, { clock, warn }: WorkloadPorts): Journal =>
   openJournal({
     path: paths.journal,
     clock,
-    onCorrupt: (error) => warn('the journal of actors', error),
+    onCorrupt: (error) => warn('the actor journal', error),
   });
 
 /** The resources that a mesh has opened. They are closed in reverse order. */

@@ -51,7 +51,7 @@ export function openInspection(
     send: async (request) => {
       if (await sendElsewhere(parts, request)) return;
       if (!allowSend && !inspectors().isSending) throw readOnly(request);
-      onAudit(request.path, `${request.event.type} is sent from the command line`);
+      onAudit(request.path, `${request.event.type} was sent from the command line`);
       await inspectors().send(request);
     },
   };
@@ -61,5 +61,5 @@ export function openInspection(
 const readOnly = ({ path, event }: SendRequest) =>
   inspectError(
     'MESH_ERR_INSPECT_READ_ONLY',
-    `Sending ${event.type} to ${path} was refused: this mesh may be looked at, and not touched.`,
+    `Cannot send ${event.type} to ${path}: this mesh is read-only.`,
   );

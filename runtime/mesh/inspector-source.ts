@@ -100,7 +100,7 @@ function troublesIn({ troubles, receivers }: NoticesView): TroubleLine[] {
     .filter(({ problem }) => problem !== null)
     .map(({ name, address, problem }) => ({
       app: null,
-      text: `Notices to ${name} (${address}) are not delivered: ${problem}`,
+      text: `Alerts to ${name} (${address}) are not being delivered: ${problem}`,
       command: `mesh notify test ${name}`,
     }));
   const others = troubles

@@ -136,8 +136,8 @@ export function refuseMissing(
 }
 
 const missingSettings = (app: string, names: readonly string[]): Error =>
-  fabricError('MESH_ERR_FABRIC_NEEDS', `Running ${app}: it needs ${names.join(', ')}.`, {
-    hint: `Set it: mesh env set ${app} ${names[0]}=VALUE, or mesh secret set ${app} ${names[0]}.`,
+  fabricError('MESH_ERR_FABRIC_NEEDS', `Cannot deploy ${app}: it requires ${names.join(', ')}.`, {
+    hint: `Run: mesh env set ${app} ${names[0]}=VALUE, or mesh secret set ${app} ${names[0]}.`,
     details: { app, missing: names },
   });
 
@@ -186,7 +186,7 @@ async function settingsOf(
   if (generation !== undefined && then === undefined)
     throw fabricError(
       'MESH_ERR_FABRIC_NO_ROLLBACK',
-      `The settings of ${app}: generation ${generation} is not in its history.`,
+      `Cannot read the settings of ${app}: generation ${generation} is not in its history.`,
       { details: { app, generation } },
     );
   const found = await fabric.configuration(app, then?.restart);
@@ -197,7 +197,7 @@ async function settingsOf(
 const noCoordinator = (app: string, digest: string): Error =>
   certificateError(
     'MESH_ERR_CERTIFICATE_NO_COORDINATOR',
-    `Running ${app}: the spore requires a mesh certificate, and this mesh has no Coordinator.`,
+    `Cannot deploy ${app}: it requires a mesh certificate, but this mesh has no Coordinator.`,
     { details: { app, digest } },
   );
 
@@ -207,7 +207,7 @@ async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
   if (!isName(app) || !isDigest(said))
     throw fabricError(
       'MESH_ERR_FABRIC_INVALID',
-      `Running ${app}: an app is named in lower-case letters, digits and dashes, and a digest is 64 hex digits.`,
+      `Cannot deploy ${app}: an app name must consist of lower-case letters, digits and hyphens, and a digest must be 64 hex digits.`,
       { details: { app, digest: said } },
     );
   const ofApp = request.anyName === true ? undefined : await packageOfProcess(mesh, app, said);
@@ -236,7 +236,7 @@ async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
   if (fault !== undefined)
     throw fabricError(
       'MESH_ERR_FABRIC_INVALID',
-      `Running ${app}: its schedule "${schedule}" ${fault}.`,
+      `Cannot deploy ${app}: its schedule "${schedule}" ${fault}.`,
     );
   // A job has no long-running instances.
   const range = schedule === undefined ? rangeOf(request, last) : { min: 0, max: 0 };
@@ -255,8 +255,8 @@ async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
     (request.onlyData?.includes(twin.ties?.partOf ?? '') ?? true);
   if (isUnwanted) await scaleApp(mesh, { app: twin.app, min: 0, max: 0, ...origin });
   const replaced = isUnwanted
-    ? `${twin.app} ran the same line, and is scaled to 0. To undo that: mesh scale ${twin.app} 1`
-    : `${twin.app} runs the same line. If one is enough: mesh scale ${twin.app} 0`;
+    ? `${twin.app} ran the same Procfile line and was scaled to 0. To undo that: mesh scale ${twin.app} 1`
+    : `${twin.app} runs the same Procfile line. If you need only one of them: mesh scale ${twin.app} 0`;
   return { ...plan, warnings: [...(plan.warnings ?? []), replaced] };
 }
 
@@ -271,9 +271,9 @@ function refuseOthersData(
   if (dataName === undefined || dataName === app || (onlyData?.includes(dataName) ?? true)) return;
   throw accessError(
     'MESH_ERR_ACCESS_REFUSED',
-    `Running ${app}: you may not use the data ${dataName}.`,
+    `Cannot deploy ${app}: you may not use the volume ${dataName}.`,
     {
-      hint: `Ask whoever runs this mesh to add ${dataName} to your apps.`,
+      hint: `Ask the administrator of this mesh to add ${dataName} to your apps.`,
     },
   );
 }
@@ -315,7 +315,7 @@ async function refuseOlder(
   }
   throw fabricError(
     'MESH_ERR_FABRIC_OLDER',
-    `Running ${app}: version ${version} is older than ${last.version}, which was deployed last.`,
+    `Cannot deploy ${app}: version ${version} is older than ${last.version}, which was deployed last.`,
     { details: { app, digest, version, deployed: last.version } },
   );
 }
@@ -323,7 +323,7 @@ async function refuseOlder(
 const nameMismatch = (app: string, digest: string, name: string): Error =>
   fabricError(
     'MESH_ERR_FABRIC_NAME_MISMATCH',
-    `Running ${app}: the spore ${digest} is called ${name}.`,
+    `Cannot deploy ${app}: the package ${digest} is named ${name}.`,
     { details: { app, digest, name } },
   );
 
@@ -377,21 +377,24 @@ async function rollbackApp(
   const plan = await planOf(mesh, app);
   const partOf = plan.ties?.partOf;
   const refusal = (found: string, hint?: string): Error =>
-    fabricError('MESH_ERR_FABRIC_NO_ROLLBACK', `Rolling back ${app}: ${found}.`, {
+    fabricError('MESH_ERR_FABRIC_NO_ROLLBACK', `Cannot roll back ${app}: ${found}.`, {
       details: { app, generation },
       ...(hint !== undefined && { hint }),
     });
   if (partOf !== undefined)
-    throw refusal(`it is a process of ${partOf}`, `Roll back all of them: mesh rollback ${partOf}`);
+    throw refusal(
+      `it is a process of ${partOf}`,
+      `Roll back the whole app: mesh rollback ${partOf}`,
+    );
   const target = await rollbackTarget(mesh, plan, generation, withSettings);
   if (target === undefined && generation !== undefined)
-    throw refusal(`generation ${generation} did not succeed, or is not known`);
+    throw refusal(`generation ${generation} did not succeed or does not exist`);
   if (target === undefined)
     throw refusal(
-      `no earlier deployment of another digest ${withSettings ? 'or with other settings ' : ''}succeeded, other than those that were rolled back`,
+      `no earlier deployment with a different package ${withSettings ? 'or different settings ' : ''}succeeded, apart from those already rolled back`,
       (await rollbackTarget(mesh, plan, undefined, true)) === undefined
-        ? `To go to any generation of \`mesh history ${app}\`, name it: mesh rollback ${app} GENERATION`
-        : `Take back the last change of its variables and secrets: mesh rollback ${app} --settings`,
+        ? `To return to a specific generation from \`mesh history ${app}\`, run: mesh rollback ${app} GENERATION`
+        : `To undo the last change to its variables and secrets, run: mesh rollback ${app} --settings`,
     );
   const { min, max, strategy } = plan;
   const { digest, generation: rollbackTo, restart } = target;
@@ -435,11 +438,11 @@ export async function removeApp(
   if (withData && home !== undefined) await fabric.putDataHome(home, null);
   await machines?.claims
     .forget(app)
-    .catch((error: unknown) => ports.warn(`forgetting the scheduled times of ${app}`, error));
+    .catch((error: unknown) => ports.warn(`removing the job claims of ${app}`, error));
   const path = `/forget/${app}${withData ? '?data' : ''}`;
   for (const machine of machines?.others() ?? [])
     await machines?.links.json(machine, path, { method: 'POST' }).catch((error: unknown) => {
-      ports.warn(`removing what ${machine} has of ${app}`, error);
+      ports.warn(`removing the files of ${app} on ${machine}`, error);
     });
   await forgetApp(mesh, app, withData);
 }
@@ -462,8 +465,8 @@ async function refuseSharedData(
   if (name === app && others.length === 0) return;
   throw fabricError(
     'MESH_ERR_FABRIC_APP_RUNNING',
-    `Removing ${app}: the data ${name} is ${others.length > 0 ? `also that of ${others.join(', ')}` : 'shared'}. Nothing was removed.`,
-    { hint: `Remove the apps without --data. Then delete it: mesh rm ${name} --data` },
+    `Cannot remove ${app}: the volume ${name} is ${others.length > 0 ? `also used by ${others.join(', ')}` : 'shared'}. Nothing was removed.`,
+    { hint: `Remove the apps without --data, then delete the volume: mesh rm ${name} --data` },
   );
 }
 

@@ -22,7 +22,7 @@ import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import { broadcast } from '../servers/broadcast.ts';
 
 export const unknownApp = (app: string) =>
-  fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `There is no app ${app}.`, { details: { app } });
+  fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `There is no app named ${app}.`, { details: { app } });
 
 /** The innermost state of an instance's state machine: `running.up.healthy` becomes `healthy`. */
 function instanceState({ tree }: MeshParts, { node, instance }: InstanceRecord): string {
@@ -127,18 +127,18 @@ function verdictOf({ plan, deployments, assignments, reports }: AppView): Verdic
       ? { state: 'failed', why: why ?? 'The first deployment failed.' }
       : { state: 'stopped', why: null };
   if (plan.max === 0 && reports.every(({ state }) => state === 'stopped'))
-    return { state: 'stopped', why: 'It is scaled to nothing.' };
+    return { state: 'stopped', why: 'It is scaled to zero.' };
   const looping = reports.find(({ state }) => state === 'crash_looping');
   if (looping)
     return {
       state: 'crash_looping',
-      why: `${looping.node}: ${looping.reason?.message ?? 'it ends again and again.'}`,
+      why: `${looping.node}: ${looping.reason?.message ?? 'it keeps exiting.'}`,
     };
   const serving = reports.filter(({ state }) => state === 'serving').length;
   if (serving < assignments.length || assignments.length === 0)
     return {
       state: 'degraded',
-      why: `${serving} of ${assignments.length} instances serve.`,
+      why: `${serving} of ${assignments.length} instances are healthy.`,
     };
   return { state: 'running', why: null };
 }
@@ -150,7 +150,10 @@ export function viewOf({ fabric }: MeshParts, app: string): AppView {
   let seen: AppView | null | undefined;
   fabric.watchApp(app, (view) => (seen = view))();
   if (seen === undefined)
-    throw fabricError('MESH_ERR_FABRIC_UNAVAILABLE', `What is known of ${app} cannot be read now.`);
+    throw fabricError(
+      'MESH_ERR_FABRIC_UNAVAILABLE',
+      `The state of ${app} cannot be read right now.`,
+    );
   if (seen === null) throw unknownApp(app);
   return seen;
 }
@@ -179,7 +182,7 @@ async function stateOfApp(mesh: MeshParts, view: AppView): Promise<Verdict> {
   const next = schedule && nextRunMs(schedule, mesh.clock.now());
   return next === null
     ? verdict
-    : { state: 'scheduled', why: `It runs next at ${new Date(next).toISOString()}.` };
+    : { state: 'scheduled', why: `The next run is at ${new Date(next).toISOString()}.` };
 }
 
 const failedWith = (error: unknown): Verdict => ({
@@ -198,7 +201,7 @@ export async function withLastRun(
     const last = runs.find((run) => run.endedAt !== null && !wasInterrupted(run));
     const failure = last && failureOf(last);
     if (!last || !failure) return status;
-    const why = `The run of ${last.startedAt} failed. ${failure} ${status.why}`;
+    const why = `The run at ${last.startedAt} failed. ${failure} ${status.why}`;
     return { ...status, state: 'failed', why };
   } catch (error) {
     // The job was stopped in the meantime.

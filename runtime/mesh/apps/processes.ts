@@ -85,7 +85,7 @@ export async function tiesFor(
     return last.ties;
   if (type !== 'worker')
     throw invalid(
-      `Running ${app}: that is the name of a process of ${partOf}.`,
+      `Cannot deploy ${app}: that name belongs to a process of ${partOf}.`,
       `Choose another name, or remove the process: mesh rm ${app}`,
     );
   const before = await manifestOf(mesh, last.digest);
@@ -107,20 +107,25 @@ export async function processesFor(
   const unknown = Object.keys(counts).find((name) => !names.includes(name));
   if (unknown !== undefined)
     throw invalid(
-      `Running ${app}: it has no process ${unknown}.`,
-      names.length > 0 ? `Name one of ${names.join(', ')}.` : 'Add that line to its Procfile.',
+      `Cannot deploy ${app}: it has no process named ${unknown}.`,
+      names.length > 0
+        ? `Specify one of: ${names.join(', ')}.`
+        : 'Add that process to its Procfile.',
     );
   const [processes, warnings]: [ProcessRequest[], string[]] = [[], []];
   for (const name of names) {
     const process = processApp(app, name);
     if (!isName(process))
-      throw invalid(`Running ${app}: ${process} is too long for a name.`, 'Rename the process.');
+      throw invalid(
+        `Cannot deploy ${app}: the name ${process} is too long.`,
+        'Rename the process.',
+      );
     const last = await mesh.fabric.plan(process);
     // Variables can be set for an app before it is first deployed.
     const isOther = last ? last.ties?.partOf !== app : await mesh.fabric.configuration(process);
     if (isOther) {
       warnings.push(
-        `${process} is an app of its own, so ${name} is not deployed with ${app}. For that: mesh rm ${process}, and deploy ${app} again.`,
+        `${process} is a separate app, so the process ${name} is not deployed with ${app}. To change that, run mesh rm ${process} and deploy ${app} again.`,
       );
       continue;
     }
@@ -144,10 +149,10 @@ async function whyIdle(
   manifest: SporeManifest,
   name: string,
 ): Promise<string | undefined> {
-  if (BY_HAND.test(name)) return 'such a line is run by hand';
+  if (BY_HAND.test(name)) return 'it is an interactive process';
   for (const other of await plansOf(mesh))
     if (processIn(manifest, await manifestOfOther(mesh, other)) === name)
-      return `${other.app} runs that line already`;
+      return `${other.app} already runs that process`;
   const good = (await mesh.fabric.history(app)).find(({ outcome }) => outcome === 'succeeded');
   if (good === undefined || (await manifestOf(mesh, good.digest))?.processes) return undefined;
   const folder = join(unpackedIn(mesh.paths.instances), unpackedName(good.digest, app), APP_FOLDER);

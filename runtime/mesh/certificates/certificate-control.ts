@@ -29,8 +29,8 @@ export const certificateControl = (mesh: MeshParts): CertificateControl => ({
     if (owned?.replaceRoot !== undefined) return owned.replaceRoot(replacement);
     throw certificateError(
       'MESH_ERR_CERTIFICATE_NO_COORDINATOR',
-      'Replacing the root: this mesh has no Coordinator that it owns.',
-      { hint: 'Name your Coordinator with --folder or --address.' },
+      'Cannot replace the root certificate: this mesh does not run its own Coordinator.',
+      { hint: 'Specify your Coordinator with --folder or --address.' },
     );
   },
 });

@@ -76,7 +76,7 @@ export class CertificateReloader {
       const known = this.#renewals.get(instance);
       if (known?.serialNumber === held.serialNumber && known.isTaken) continue;
       const work = this.#runIfDue(identities, record, held)
-        .catch((error: unknown) => ports.warn(`giving ${instance} its new certificate`, error))
+        .catch((error: unknown) => ports.warn(`reloading the certificate of ${instance}`, error))
         .finally(() => this.#busy.delete(instance));
       this.#busy.set(instance, work);
     }
@@ -133,7 +133,10 @@ export class CertificateReloader {
     const isTold = await this.#act(record, onRenewal).then(
       () => true,
       (error: unknown) => {
-        ports.warn(`telling ${record.instance} of its new certificate; it is restarted`, error);
+        ports.warn(
+          `notifying ${record.instance} of its new certificate; restarting it instead`,
+          error,
+        );
         return false;
       },
     );
@@ -159,8 +162,8 @@ export class CertificateReloader {
     const signal = AbortSignal.any([this.#over.signal, AbortSignal.timeout(COMMAND_TIMEOUT_MS)]);
     const { exitCode } = await runOnce(ports, { ...record, kind: 'exec', command }, name, signal);
     if (exitCode === 0 || this.#over.signal.aborted) return;
-    const [said = 'without a word'] = await ports.logs.tail(record.app, name, 1);
-    const how = exitCode === null ? 'was ended' : `exited with code ${exitCode}`;
+    const [said = 'no output'] = await ports.logs.tail(record.app, name, 1);
+    const how = exitCode === null ? 'was terminated' : `exited with code ${exitCode}`;
     throw new Error(`${command.join(' ')} ${how}: ${said}`);
   }
 

@@ -97,7 +97,7 @@ export function certificateWarnings(rows: readonly CertificateView[], nowMs: num
     if (end !== undefined && Date.parse(end) - nowMs < AUTHORITY_LEFT_MS)
       warnings.set('mesh-authority', {
         app: null,
-        text: `The authority that signs the certificates of apps ends on ${end.slice(0, 10)}`,
+        text: `The certificate authority that signs app certificates expires on ${end.slice(0, 10)}`,
         command: 'mesh cert rotate',
       });
     // Halfway between renewal and expiry, so the restart has failed or the manifest forbids it.
@@ -105,7 +105,7 @@ export function certificateWarnings(rows: readonly CertificateView[], nowMs: num
     if (served !== undefined && Date.parse(served.notAfter) - nowMs < quarterMs)
       warnings.set(`served-certificate ${app}`, {
         app,
-        text: `${app} has not taken up its renewed certificate; the one that it serves ends at ${served.notAfter}`,
+        text: `${app} has not loaded its renewed certificate; the one it serves expires at ${served.notAfter}`,
         command: `mesh restart ${app}`,
       });
   }

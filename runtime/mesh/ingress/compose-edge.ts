@@ -128,7 +128,7 @@ function shareOf(limits: Partial<EdgeLimits>, processes: number): Partial<EdgeLi
 
 const failureText = ({ message, instance }: EdgeFailure, unreported: number): string =>
   `${message} [${instance ?? 'no instance'}]` +
-  (unreported === 0 ? '' : ` and ${unreported} more since the last line about it`);
+  (unreported === 0 ? '' : ` (and ${unreported} more since the last report)`);
 
 interface OpenedWith {
   readonly port: number;

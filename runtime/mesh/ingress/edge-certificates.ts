@@ -68,7 +68,7 @@ async function replyTo(sharing: Sharing, question: Question) {
   if (question.kind === 'kept') {
     const text = https?.orders?.kept(question.host);
     if (text !== undefined) return secrets.seal(text);
-    throw machineError('MESH_ERR_MACHINE_REFUSED', 'It has no such key.');
+    throw machineError('MESH_ERR_MACHINE_REFUSED', 'This server does not have that key.');
   }
   if (question.kind === 'report') return https?.orders?.report() ?? null;
   https?.orders?.announced();

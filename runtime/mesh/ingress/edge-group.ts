@@ -150,10 +150,10 @@ class EdgeGroup implements Edge {
     const { signal } = this.#closing;
     for (let failures = 0; !signal.aborted; failures++) {
       const startedMs = clock.monotonicNow();
-      await this.#run().catch((error: unknown) => warn('starting a process of the edge', error));
+      await this.#run().catch((error: unknown) => warn('starting an edge process', error));
       if (signal.aborted) return;
       if (clock.monotonicNow() - startedMs >= BACKOFF.resetAfterMs) failures = 0;
-      warn('the edge', 'One of its processes has ended. Another one starts.');
+      warn('the edge', 'An edge process exited and is being restarted.');
       await pause(clock, backoffDelayMs(BACKOFF, failures, random), signal);
     }
   }
@@ -252,7 +252,7 @@ class EdgeGroup implements Edge {
     try {
       return await call(calls);
     } catch (error) {
-      if (child.connected) warn('a process of the edge', error);
+      if (child.connected) warn('an edge process', error);
       return undefined;
     } finally {
       clock.clearTimeout(timer);

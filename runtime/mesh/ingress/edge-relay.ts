@@ -93,7 +93,7 @@ export function relayedBy({ port, token }: Relay): { tls: UpstreamTls; tunnels: 
         socket.destroy(
           edgeError(
             'MESH_ERR_EDGE_UPSTREAM_IDENTITY',
-            `Connecting to ${target.instance}: one end could not prove itself to the other.`,
+            `Could not connect to ${target.instance}: mutual TLS authentication failed.`,
           ),
         );
       return true;

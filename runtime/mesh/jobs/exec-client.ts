@@ -21,7 +21,7 @@ async function relay(machine: string, port: number, token: string): Promise<numb
     .on('data', (chunk: Buffer) => send(chunk.toString('base64')) || stdin.pause())
     .on('end', () => send(null));
   socket.on('drain', () => stdin.resume());
-  let why = 'the connection has ended';
+  let why = 'the connection was closed';
   try {
     for await (const line of createInterface({ input: socket })) {
       const said = JSON.parse(line) as FromCommand;
@@ -37,7 +37,9 @@ async function relay(machine: string, port: number, token: string): Promise<numb
     socket.destroy();
     stdin.destroy();
   }
-  stderr.write(`error: Running the command on ${machine}, where the data is: ${why}\n`);
+  stderr.write(
+    `error: Could not run the command on ${machine}, which stores the app's data: ${why}\n`,
+  );
   return 1;
 }
 

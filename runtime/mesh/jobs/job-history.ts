@@ -52,7 +52,7 @@ export const wasInterrupted = ({ isInterrupted, failure, exitCode, signal }: Job
 /** Why a finished run failed, as a sentence. Null if it succeeded. */
 export function failureOf({ failure, exitCode, signal }: JobRun): string | null {
   if (failure !== null || exitCode === 0) return failure;
-  return `The process ${signal === null ? `exited with code ${exitCode}` : `was ended by ${signal}`}.`;
+  return `The process ${signal === null ? `exited with code ${exitCode}` : `was terminated by ${signal}`}.`;
 }
 
 /** The last failed run on this server, if `path` is the actor of a job. */

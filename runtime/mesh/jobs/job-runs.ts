@@ -125,7 +125,7 @@ export class JobRuns {
   /** Stops the runs of a removed app and deletes its history. */
   async forget(app: string): Promise<void> {
     if (!(await this.end(app)))
-      throw fabricError('MESH_ERR_FABRIC_APP_RUNNING', `A run of ${app} has not ended yet.`);
+      throw fabricError('MESH_ERR_FABRIC_APP_RUNNING', `A run of ${app} has not exited yet.`);
     await this.#inTurn(() => rm(historyPath(this.#folder, app), { force: true }));
   }
 
