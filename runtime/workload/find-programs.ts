@@ -1,4 +1,4 @@
-/** Where this machine has the programs that start an app: not all are where instances look by default. */
+/** Locates the programs that start an app, which may be outside the default PATH of instances. */
 import { existsSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { CodedError, codeOf } from '../../machines/kernel/coded-error.ts';
@@ -16,16 +16,18 @@ const PLAIN = /^[A-Za-z0-9_][\w.+-]*$/;
 const SHEBANG_BYTES = 128;
 
 /**
- * Adds folders of the user's own PATH to that of the manifest, such as those of nvm, pyenv or cargo, where only they
- * have what is started. MESH_ERR_PROCESS_PROGRAM_MISSING, and MESH_ERR_PROCESS_NOT_EXECUTABLE where each Node is older than
- * `engines` of package.json wants it.
+ * Adds folders from the user's PATH (such as those of nvm, pyenv or cargo) to the manifest's PATH
+ * if a program is found only there. Throws MESH_ERR_PROCESS_PROGRAM_MISSING, or
+ * MESH_ERR_PROCESS_NOT_EXECUTABLE if every installed Node is older than `engines` in package.json
+ * requires.
  */
 export const withPrograms = (folder: string, found: FoundStart): FoundStart =>
   withFolders(folder, found, { isOnlyMachine: true });
 
 /**
- * The same for a mesh of several machines. They are mostly set up alike, so what is found here is tried first on each.
- * A program that is missing here is no error: the app may run on another one.
+ * Like `withPrograms`, for a multi-server mesh. Servers are usually set up alike, so the local
+ * paths are tried first on each. A program missing here is not an error, because the app may run on
+ * another server.
  */
 export const withLikelyPrograms = (folder: string, found: FoundStart): FoundStart =>
   withFolders(folder, found, { isOnlyMachine: false });
@@ -42,7 +44,7 @@ function withFolders(
       return fileOf(program, start);
     } catch (error) {
       if (!/_(PROGRAM_MISSING|NOT_EXECUTABLE)$/.test(codeOf(error) ?? '')) throw error;
-      // A shell knows words of its own, so nothing is missing for sure.
+      // In a shell command the word may be a builtin, so it is not necessarily missing.
       if (isOnlyMachine && !start.isShell) throw explained(error, program, start.cwd);
       return [];
     }
@@ -61,7 +63,7 @@ function withFolders(
       throw processError('MESH_ERR_PROCESS_NOT_EXECUTABLE', `Starting ${name}: ${said}.`, {
         hint: `Install such a Node and put it on your PATH, or change "engines" in package.json.`,
       });
-    // First, as programs of packages are started by the first Node on PATH.
+    // Put it first, because package executables run with the first Node on PATH.
     if (!isFirst(file, [...added, ...known])) added.unshift(dirname(file));
   }
   const noted = notes.length === 0 ? found : { ...found, notes };
@@ -75,8 +77,8 @@ function withFolders(
 }
 
 /**
- * The PATH for an instance whose files are in `folder`, with the Node that they want in front, where the first one on
- * it is another: the package may come from a machine that has its Nodes elsewhere. Undefined where it can stay.
+ * Returns a PATH with the app's required Node first, or undefined if that Node is already first.
+ * The package may come from a computer with Node in a different location.
  */
 export function pathWithNode(folder: string, runtime: Runtime): string | undefined {
   if (runtime.args?.includes(SITE_PLACEHOLDER) === true) return undefined;
@@ -92,7 +94,7 @@ interface Start {
   readonly cwd: string;
   readonly path: string;
   readonly isShell: boolean;
-  /** Those that are named without a path. */
+  /** The programs specified without a path. */
   readonly programs: readonly string[];
   readonly words: readonly string[];
 }
@@ -120,7 +122,7 @@ function startOf(
   };
 }
 
-/** Where it would be found. */
+/** Resolves a command to a file, falling back to the user's own folders. */
 function fileOf(command: string, { instance, path, cwd }: Start): string {
   try {
     return resolveProgram({ instance, command, path, cwd });
@@ -140,7 +142,10 @@ const nodeOn = ({ path }: Start): string => nodesOn(path.split(':'))[0] ?? proce
 
 const isFirst = (node: string, folders: readonly string[]): boolean => nodesOn(folders)[0] === node;
 
-/** Whatever starts a package may start Node: pnpm gives each program a script of the shell. */
+/**
+ * Assumes that any command in a Node project may start Node, because pnpm wraps each executable in
+ * a shell script.
+ */
 const isOfNode = ({ cwd }: Start, files: readonly string[]): boolean =>
   files.some((file) => basename(file) === 'node' || isScriptOfNode(file)) ||
   (has(cwd, 'package.json') && !files.some((file) => NOT_NODE.test(basename(file))));
@@ -150,7 +155,7 @@ const NOT_NODE = /^(?:bun|deno|python[\d.]*|php|java|dotnet|ruby|bundle|rackup)$
 const isScriptOfNode = (file: string): boolean =>
   file.startsWith('/') && /^#!.*\bnode\b/.test(readStart(file, SHEBANG_BYTES).toString('latin1'));
 
-/** With what its user can do about a program that is missing. */
+/** Adds a specific hint to a "program missing" error. */
 function explained(cause: unknown, program: string, folder: string): unknown {
   if (!(cause instanceof CodedError) || !cause.code.endsWith('_MISSING')) return cause;
   if (/^python3\.\d+$/.test(program))
@@ -168,14 +173,16 @@ function explained(cause: unknown, program: string, folder: string): unknown {
     return processError('MESH_ERR_PROCESS_PROGRAM_MISSING', cause.message, {
       hint: `The script start calls it. Install it (npm install -g ${program}), or write the command that serves into a Procfile: web: PROGRAM ARGUMENTS`,
     });
-  // Its author has it for all projects, or it was left out with the tools for development.
+  // The author probably has it installed globally, or it was omitted as a development dependency.
   const install = `${nodeToolOf(folder)} add PACKAGE`;
   return processError('MESH_ERR_PROCESS_PROGRAM_MISSING', cause.message, {
     hint: `Install the package that has ${program} in the folder: ${inFolder(folder, install)}`,
   });
 }
 
-/** That of the virtual environment first: the user's may be a script that chooses one. */
+/**
+ * Lists the virtual environment's Python first, because the user's may be a version manager shim.
+ */
 function placesOfUser(folder: string): string[] {
   const homes = ['.venv', 'venv'].flatMap(
     (name) => /^home *= *(\/.*)$/m.exec(textIn(folder, `${name}/pyvenv.cfg`))?.[1] ?? [],

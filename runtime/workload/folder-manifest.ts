@@ -1,4 +1,4 @@
-/** What a folder says of itself: its `mesh.json`, and the version of its package. */
+/** Reads a folder's metadata: its `mesh.json` and its package version. */
 import { existsSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import valid from 'semver/functions/valid.js';
@@ -13,20 +13,20 @@ import { sporeError, type SporeErrorCode } from '../../machines/workload/spore-e
 import { parseStrictJson } from '../../machines/workload/strict-json.ts';
 import { plainJson, readSavedText } from '../system/saved-text.ts';
 
-/** The manifest that a folder may have; it always wins. */
+/** The optional manifest in a folder. It takes precedence over detected settings. */
 export const FOLDER_MANIFEST = 'mesh.json';
 
-/** Of what says none. */
+/** The version of a folder that declares none. */
 export const NO_VERSION = '0.0.0';
 
-/** Files that may name the version of what is in a folder, and where. */
+/** The files and fields that may hold a folder's version. */
 const VERSIONS = [
   ['package.json', 'version'],
   ['pyproject.toml', 'project.version'],
   ['pyproject.toml', 'tool.poetry.version'],
 ] as const;
 
-/** The name of an app for a folder or a file; undefined where it has none that can be one. */
+/** Derives an app name from a folder or file name. Returns undefined if the result is not valid. */
 export function appNameOf(path: string): string | undefined {
   const name = basename(path)
     .replace(/\.[^.]*$/, '')
@@ -36,7 +36,7 @@ export function appNameOf(path: string): string | undefined {
   return isName(name) ? name : undefined;
 }
 
-/** The first that is a semantic one. */
+/** Returns the first valid semantic version found. */
 export function versionOf(folder: string): string {
   for (const [name, field] of VERSIONS)
     try {
@@ -45,7 +45,7 @@ export function versionOf(folder: string): string {
       const version = field.split('.').reduce((value, key) => isFields(value) && value[key], all);
       if (typeof version === 'string' && valid(version) !== null) return valid(version) as string;
     } catch {
-      // It is not there, or damaged, which those say who need more of it than the version.
+      // The file is missing or malformed. Code that needs more than the version reports that.
     }
   return NO_VERSION;
 }
@@ -59,13 +59,16 @@ export function readManifest(folder: string): Partial<SporeManifestSource> | und
   throw sporeError('MESH_ERR_SPORE_MANIFEST', `Reading ${path}: it is no JSON object.`);
 }
 
-/** The manifest, if it is one with what the `mesh.json` of the folder says. MESH_ERR_SPORE_MANIFEST. */
+/**
+ * Validates a manifest that includes the folder's `mesh.json`, and returns it. Throws
+ * MESH_ERR_SPORE_MANIFEST.
+ */
 export function checked(folder: string, manifest: SporeManifestSource): SporeManifestSource {
   inFile(join(folder, FOLDER_MANIFEST), () => parseManifestSource(manifest, 'folder'));
   return manifest;
 }
 
-/** Lets errors name the file instead of what it should be. */
+/** Rewrites errors from `read` so that they name the file. */
 function inFile<Value>(path: string, read: () => Value): Value {
   try {
     return read();
@@ -79,7 +82,7 @@ function inFile<Value>(path: string, read: () => Value): Value {
 const isFields = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
-/** Fields of `patch` count; objects are merged. */
+/** Deep-merges objects. Fields in `patch` take precedence. */
 export function patched<Value>(value: Value, patch: unknown): Value {
   if (!isFields(value) || !isFields(patch)) return patch as Value;
   const fields = Object.entries(patch).map(([name, field]) => [name, patched(value[name], field)]);

@@ -1,4 +1,7 @@
-/** The /etc/hosts of apps: that of the machine, and NAME.localhost of each app, which glibc does not know by itself. */
+/**
+ * Writes the /etc/hosts that apps see: the server's entries, plus NAME.localhost for each app,
+ * which glibc does not resolve by itself.
+ */
 import { existsSync, mkdirSync, readFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { writeAtomically } from '../system/durable.ts';
@@ -6,17 +9,20 @@ import { canMountFor } from './data/mount.ts';
 
 export const MACHINE_HOSTS = '/etc/hosts';
 
-/** `instances`: the folder of all instances. */
+/** `instances` is the folder that contains all instances. */
 const hostsFileIn = (instances: string): string => join(instances, 'hosts');
 
-/** Of the confinement of an app that runs as that user; nothing where it can have no mounts of its own. */
+/**
+ * Returns the `hosts` sandbox option for an app running as `user`, or nothing if the app cannot
+ * have its own mounts.
+ */
 export const hostsFor = async (
   instances: string,
   user: number | null,
 ): Promise<{ hosts?: string }> =>
   (await canMountFor(user)) ? { hosts: hostsFileIn(instances) } : {};
 
-/** Once it is there, in place: apps that run have this very file mounted. */
+/** An existing file is updated in place, because running apps have it bind-mounted. */
 export async function writeHosts(instances: string, names: readonly string[]): Promise<void> {
   const path = hostsFileIn(instances);
   const isThere = existsSync(path);
@@ -27,7 +33,7 @@ export async function writeHosts(instances: string, names: readonly string[]): P
     mkdirSync(instances, { recursive: true, mode: 0o711 });
     await writeAtomically(path, async (file) => {
       await file.writeFile(bytes);
-      // Whatever the umask is: without it an app does not even find localhost.
+      // Override the umask: an app that cannot read this file cannot even resolve localhost.
       await file.chmod(0o644);
     });
   } else if (!readFileSync(path).equals(bytes)) {

@@ -2,7 +2,7 @@ import type { InstanceRecord } from '../../machines/workload/instance-record.ts'
 import type { InstanceChange } from '../../machines/workload/instance-rules.ts';
 import type { Reason } from '../../machines/workload/plan.ts';
 
-/** An instance began to serve, or ended; `reason` is null where its end was asked for. */
+/** An instance became healthy or exited. `reason` is null if it was stopped on request. */
 export interface InstanceEvent extends Pick<
   InstanceRecord,
   'app' | 'node' | 'instance' | 'version'
@@ -12,17 +12,17 @@ export interface InstanceEvent extends Pick<
   readonly reason: Reason | null;
 }
 
-/** Of each app. */
+/** The number of events kept per app. */
 const EVENTS_MAX = 200;
 const APPS_MAX = 1_000;
-/** The same of what other machines are told. */
+/** Lower limits for the events shared with other servers. */
 const SHARED_MAX = 20;
 const SHARED_APPS_MAX = 100;
 
-/** What became of instances on this machine since the mesh runs; the oldest are forgotten. */
+/** Recent instance events on this server since the mesh started. The oldest are dropped. */
 export class InstanceEvents {
   readonly #events = new Map<string, InstanceEvent[]>();
-  /** Told of each end that nobody asked for. */
+  /** Called for each unexpected exit. */
   onFailure: ((app: string) => void) | undefined;
 
   note(
@@ -36,7 +36,7 @@ export class InstanceEvents {
     events.push({ app, node, instance, version, type, atMs, reason });
     if (reason !== null) this.onFailure?.(app);
     if (events.length > EVENTS_MAX) events.shift();
-    // The app that was heard of last comes last.
+    // Move the app to the end, so that the least recently active app is evicted first.
     this.#events.delete(app);
     this.#events.set(app, events);
     for (const oldest of this.#events.keys())
@@ -47,7 +47,10 @@ export class InstanceEvents {
     this.#events.delete(app);
   }
 
-  /** For another machine: the last of each app, and what an instance wrote only of its last end. */
+  /**
+   * Returns the latest events of each app, to share with other servers. Only the last failure
+   * includes its log tail.
+   */
   newest(): readonly InstanceEvent[] {
     return [...this.#events.values()].slice(-SHARED_APPS_MAX).flatMap((events) => {
       const last = events.findLast(({ reason }) => reason !== null);

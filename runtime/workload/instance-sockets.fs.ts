@@ -1,4 +1,4 @@
-/** Unix sockets of instances that listen at a path: `{socket}` in their manifest. */
+/** Unix sockets for instances whose manifest uses `{socket}`. */
 import { createHash } from 'node:crypto';
 import { chownSync, existsSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -6,8 +6,8 @@ import { processError } from '../../machines/workload/process-errors.ts';
 import { SOCKET_PATH_BYTES_MAX } from '../system/socket/socket-path.ts';
 
 /**
- * Each in a folder of its own, which only the user of its app can enter. Its name is short, as a path that an
- * app binds can be no longer than SOCKET_PATH_BYTES_MAX.
+ * Each socket gets its own folder, accessible only to the app's user. The folder name is short
+ * because socket paths are limited to SOCKET_PATH_BYTES_MAX.
  */
 export function createInstanceSockets(instances: string) {
   const all = join(instances, '@s');
@@ -16,7 +16,10 @@ export function createInstanceSockets(instances: string) {
   const pathOf = (instance: string): string => join(all, nameOf(instance), 'http');
   return {
     pathOf,
-    /** Makes its folder; `user`: of the app, where it has one of its own. */
+    /**
+     * Creates the socket's folder and returns the socket path. `user` is the app's dedicated user,
+     * if any.
+     */
     prepare(instance: string, user: number | null): string {
       const path = pathOf(instance);
       const bytes = Buffer.byteLength(path);
@@ -34,7 +37,7 @@ export function createInstanceSockets(instances: string) {
     /** Idempotent. */
     remove: (instance: string): void =>
       rmSync(dirname(pathOf(instance)), { recursive: true, force: true }),
-    /** Removes those of all instances but these. */
+    /** Removes the sockets of all instances except those in `keep`. */
     sweep(keep: ReadonlySet<string>): void {
       const kept = new Set([...keep].map(nameOf));
       for (const name of existsSync(all) ? readdirSync(all) : [])

@@ -1,4 +1,4 @@
-/** What is shown of an app's instances and their certificates, in a terminal and on the page. */
+/** Views of an app's instances and their certificates, for the CLI and the dashboard. */
 import type { InstanceRole } from '../../machines/workload/instance-record.ts';
 
 export type AppState =
@@ -10,7 +10,7 @@ export type AppState =
   | 'scheduled'
   | 'stopped';
 
-/** A line of `mesh ps`. The field names are fixed: scripts use them. */
+/** A row of `mesh ps`. The field names are stable, because scripts use them. */
 export interface InstanceView {
   readonly app: string;
   readonly node: string;
@@ -20,46 +20,54 @@ export interface InstanceView {
   readonly role: InstanceRole;
   readonly state: string;
   readonly pid: number | null;
-  /** Null also where it listens on a Unix socket. */
+  /** Null if the instance has no port or listens on a Unix socket. */
   readonly port: number | null;
-  /** Path of that socket. */
+  /** The path of the Unix socket, if any. */
   readonly socket?: string;
   readonly digest: string;
   readonly version: string;
   readonly restarts: number;
-  /** RFC 3339, when it was launched. */
+  /** The launch time, in RFC 3339. */
   readonly since: string;
-  /** Its mesh certificate; null where it has none. */
+  /** The instance's mesh certificate, or null if it has none. */
   readonly identity: Pick<CertificateView, 'spiffeId' | 'state' | 'notAfter' | 'served'> | null;
 }
 
 /**
- * `obtaining` there is none yet; `valid`; `renewing` it is valid and past its half life; `expired`;
- * `refused` the Coordinator does not give one, for a reason that a retry does not change.
+ * The state of a mesh certificate.
+ *
+ * - `obtaining`: no certificate has been issued yet.
+ * - `valid`: the certificate is in the first half of its lifetime.
+ * - `renewing`: the certificate is valid and past half its lifetime.
+ * - `expired`: the certificate is no longer valid.
+ * - `refused`: the Coordinator refused to issue one, and retrying will not help.
  */
 export type CertificateState = 'obtaining' | 'valid' | 'renewing' | 'expired' | 'refused';
 
-/** The mesh certificate of an instance, or of the edge. Public facts only. */
+/** The mesh certificate of an instance or the edge. Contains only public information. */
 export interface CertificateView {
   /** Null for the edge. */
   readonly app: string | null;
   readonly node: string | null;
   readonly instance: string | null;
   readonly state: CertificateState;
-  /** Null while there is none, as are the others. */
+  /** This and the other certificate fields are null until a certificate is issued. */
   readonly spiffeId: string | null;
   /** Lower-case hex. */
   readonly serialNumber: string | null;
-  /** RFC 3339. */
+  /** The expiry time, in RFC 3339. */
   readonly notAfter: string | null;
-  /** RFC 3339: half of its life; when it is renewed. */
+  /** The renewal time, at half the lifetime, in RFC 3339. */
   readonly renewAt: string | null;
-  /** How often it was renewed by the actor of this moment. */
+  /** The number of renewals since the certificate actor last started. */
   readonly renewals: number;
-  /** Why the last try failed, in one sentence that begins with the code; null after a success. */
+  /**
+   * The reason that the last attempt failed, as one sentence starting with the error code. Null
+   * after a success.
+   */
   readonly failure: string | null;
-  /** What its port shows, where that is an earlier one than this. */
+  /** The certificate that the instance's port actually serves, if it is older than this one. */
   readonly served?: { readonly serialNumber: string; readonly notAfter: string };
-  /** RFC 3339: when the first of the authorities above it ends. */
+  /** The earliest expiry time among the issuing CAs, in RFC 3339. */
   readonly authorityNotAfter?: string;
 }

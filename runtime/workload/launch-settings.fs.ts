@@ -1,11 +1,14 @@
-/** How instances are watched: what their manifests say, also to a runtime that finds them alive. */
+/**
+ * Derives an instance's supervision settings from its manifest, and stores them for a runtime that
+ * later adopts the instance.
+ */
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { DEFAULT_SETTINGS, type LaunchSettings } from '../../machines/workload/instance-rules.ts';
 import { usesSocket, type SporeManifest } from '../../machines/workload/manifest.schema.ts';
 import { limitsOf } from '../../machines/workload/nutrients.schema.ts';
 
-/** A digest's settings never change, and are asked for with each switch. */
+/** The cache size. A digest's settings never change, and are needed for every traffic switch. */
 const SETTINGS_MAX = 1_024;
 
 function settingsOf(manifest: SporeManifest): LaunchSettings {
@@ -40,19 +43,22 @@ function settingsOf(manifest: SporeManifest): LaunchSettings {
     identity,
     limits: limitsOf(nutrients),
     ...serve,
-    // That of an instance is filled in for each.
+    // The socket path is filled in per instance.
     ...(usesSocket(manifest) && { socket: '' }),
   };
 }
 
-/** In the folder of an instance. A runtime that adopts it needs no more, whatever has become of its spore. */
+/**
+ * Stored in the instance's folder, so that a runtime can adopt the instance even if its spore is
+ * gone.
+ */
 const FILE = 'settings.json';
 
 async function keptIn(folder: string): Promise<LaunchSettings | undefined> {
   try {
     return JSON.parse(await readFile(join(folder, FILE), 'utf8')) as LaunchSettings;
   } catch {
-    // An earlier release did not keep them; the manifest says the same.
+    // Earlier releases did not write this file. The caller falls back to the manifest.
     return undefined;
   }
 }
@@ -63,7 +69,7 @@ export interface SettingsOptions {
   readonly manifest: (digest: string) => Promise<SporeManifest>;
 }
 
-/** The processes of an app have its package, and settings of their own. */
+/** An app's processes share its package but have their own settings. */
 const keyOf = (digest: string, instance: string): string =>
   `${digest} ${instance.slice(0, instance.lastIndexOf('-'))}`;
 
@@ -78,7 +84,7 @@ export function createLaunchSettings({ folderOf, socketOf, manifest }: SettingsO
   const withSocket = (settings: LaunchSettings, instance: string): LaunchSettings =>
     settings.socket === undefined ? settings : { ...settings, socket: socketOf(instance) };
   return {
-    /** Of an instance that is about to start, whose folder is there. */
+    /** Stores the settings of an instance that is about to start. Its folder must exist. */
     async keep(instance: string, digest: string, from: SporeManifest): Promise<LaunchSettings> {
       const settings = withSocket(remember(keyOf(digest, instance), settingsOf(from)), instance);
       const text = JSON.stringify(settings);

@@ -1,4 +1,7 @@
-/** What people and scripts are told of a mesh, its apps, their instances and certificates. */
+/**
+ * The status of a mesh, its apps, and their instances and certificates, as reported to users and
+ * scripts.
+ */
 import type {
   Budget,
   Deployment,
@@ -23,10 +26,15 @@ export type {
 export interface AppStatus {
   readonly app: string;
   readonly state: AppState;
-  /** Why it is not `running`, in one sentence; null when it is, or was stopped on request. */
+  /**
+   * One sentence explaining why the app is not `running`. Null if it is running or was stopped on
+   * request.
+   */
   readonly why: string | null;
   readonly plan: Plan;
-  /** Id of the key that signed the spore of the plan, as in the trust store; null where it cannot be read. */
+  /**
+   * The trust store ID of the key that signed the plan's spore. Null if the spore cannot be read.
+   */
   readonly signedBy: string | null;
   readonly budget: Budget | null;
   readonly slots: readonly SlotReport[];
@@ -34,15 +42,15 @@ export interface AppStatus {
   readonly instances: readonly InstanceView[];
   /** Newest first. */
   readonly deployments: readonly Deployment[];
-  /** Of the hosts that it has claimed; absent where nothing is set up for HTTPS. */
+  /** The certificates for the app's hosts. Absent if HTTPS is not configured. */
   readonly certificates?: readonly HostCertificate[];
-  /** The last instance on this machine that ended by itself since the mesh runs. */
+  /** The last unexpected instance exit on this server since the mesh started. */
   readonly lastEnd: InstanceEvent | null;
-  /** The last request that the edge could not answer because of an instance, since the edge started. */
+  /** The last request that failed because of an instance since the edge started. */
   readonly lastFailure: EdgeFailure | null;
 }
 
-/** Where the edge answers. */
+/** The addresses on which the edge listens. */
 export type MeshAddresses = Pick<MeshInfo, 'edgeUrl' | 'httpPort' | 'httpsPort'>;
 
 export interface MeshInfo {
@@ -50,16 +58,19 @@ export interface MeshInfo {
   readonly pid: number;
   readonly home: string;
   readonly edgeUrl: string;
-  /** Where others than this machine reach claimed hosts by plain HTTP; absent where they do not. */
+  /** The public HTTP port for app hosts. Absent if there is none. */
   readonly httpPort?: number;
-  /** Where clients of claimed hosts are served by HTTPS; absent where nothing is set up for it. */
+  /** The HTTPS port for app hosts. Absent if HTTPS is not configured. */
   readonly httpsPort?: number;
   readonly nodes: readonly string[];
   readonly startedAt: string;
-  /** Limits of manifests that the kernel keeps on this machine; others are not enforced, or watched. */
+  /**
+   * The resource limits that the kernel enforces on this server. Other limits are only monitored or
+   * not enforced.
+   */
   readonly limits: readonly Controller[];
-  /** Why the mesh cannot write its own log at the moment; absent while it can. */
+  /** Set while the mesh cannot write its own log. */
   readonly logFailure?: OutputFailure;
-  /** The last time that the edge had no room for a client; absent if it always had. */
+  /** The last time the edge was too overloaded to accept a client, if ever. */
   readonly lastOverload?: Overload;
 }

@@ -1,18 +1,21 @@
-/** The lines of a Procfile beside `web:`, as the `processes` of a manifest. */
+/** Converts the Procfile lines other than `web:` to a manifest's `processes`. */
 import type { SporeManifestSource } from '../../machines/workload/manifest.schema.ts';
 import { SOCKET_PLACEHOLDER } from '../../machines/workload/manifest.schema.ts';
 import { readManifest } from './folder-manifest.ts';
 import { readProcfile } from './procfile.ts';
 import { findStart, type FoundStart } from './start-command.ts';
 
-/** As part of the name of an app. */
+/** Normalizes a Procfile process name for use in an app name. */
 export const processName = (line: string): string =>
   line
     .toLowerCase()
     .replaceAll(/[^a-z0-9]+/g, '-')
     .replaceAll(/^-|-$/g, '');
 
-/** Adds them where `found` is the line `web:`. `except`: lines that run as apps of their own. */
+/**
+ * Adds the other Procfile processes if `found` is the `web:` line. `except` lists lines that run as
+ * separate apps.
+ */
 export function withProcesses(
   folder: string,
   found: FoundStart,
@@ -37,7 +40,10 @@ export function withProcesses(
   };
 }
 
-/** The processes of `found`, each changed as its first one is; nothing where it has none. */
+/**
+ * Applies `change` to each additional process of `found`. Returns an empty object if there are
+ * none.
+ */
 export function mapProcesses(
   found: FoundStart,
   change: (one: FoundStart) => SporeManifestSource,

@@ -1,4 +1,7 @@
-/** A Procfile: a line `NAME: COMMAND` for each kind of process. https://devcenter.heroku.com/articles/procfile */
+/**
+ * Reads a Procfile, which has one `NAME: COMMAND` line per process type.
+ * https://devcenter.heroku.com/articles/procfile
+ */
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { sporeError } from '../../machines/workload/spore-errors.ts';
@@ -6,20 +9,21 @@ import { readSavedText, trimmedLines } from '../system/saved-text.ts';
 
 export interface Procfile {
   readonly path: string;
-  /** Command lines by name, in the order of the file; without `release`. */
+  /** Commands by name, in file order, excluding `release`. */
   readonly processes: ReadonlyMap<string, string>;
-  /** What runs once before a new version. */
+  /** The command that runs once before each new version. */
   readonly release: string | undefined;
-  /** Numbers of the lines that are neither of these nor comments. */
+  /** The line numbers of lines that could not be parsed. */
   readonly skipped: readonly number[];
 }
 
-/** As editors of Windows and macOS may call it, too. */
+/** Includes spellings that editors on Windows and macOS may produce. */
 const NAMES = ['Procfile', 'procfile', 'ProcFile', 'PROCFILE', 'Procfile.txt'];
 
 /**
- * Undefined where the folder has none. MESH_ERR_FILE_ENCODING, and MESH_ERR_SPORE_UNREADABLE for a line that
- * may be meant as `web:` and is none.
+ * Returns undefined if the folder has no Procfile. Throws MESH_ERR_FILE_ENCODING, or
+ * MESH_ERR_SPORE_UNREADABLE if there is no `web:` line and a malformed line may have been meant as
+ * one.
  */
 export function readProcfile(folder: string): Procfile | undefined {
   const path = NAMES.map((name) => join(folder, name)).find((one) =>
@@ -34,7 +38,7 @@ export function readProcfile(folder: string): Procfile | undefined {
       processes.set(/^(?:web|release)$/i.test(name) ? name.toLowerCase() : name, command);
     else if (line !== '' && !line.startsWith('#')) skipped.push(index + 1);
   }
-  // Else a worker would be deployed in place of the site.
+  // Otherwise a worker would be deployed instead of the site.
   if (skipped.length > 0 && !processes.has('web'))
     throw sporeError(
       'MESH_ERR_SPORE_UNREADABLE',

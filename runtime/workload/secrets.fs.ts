@@ -1,4 +1,4 @@
-/** Secrets of apps, sealed by a key of the state folder (XSalsa20-Poly1305) wherever they are kept. */
+/** App secrets, always stored encrypted (XSalsa20-Poly1305) with a key from the state directory. */
 import { randomBytes } from 'node:crypto';
 import {
   chownSync,
@@ -23,18 +23,21 @@ import { appUser } from './process/app-user.ts';
 
 const { keyLength, nonceLength } = nacl.secretbox;
 
-/** In front of a sealed secret that is given as a file; no base64 begins so. */
+/** Prefixes a secret that is delivered as a file. Base64 cannot contain a colon. */
 const AS_FILE = 'file:';
 const isFile = (sealed: string): boolean => sealed.startsWith(AS_FILE);
 
 export interface Secrets {
-  /** Makes the key at the first time. `asFile`: an instance gets the path of a file with it. */
+  /**
+   * Encrypts a value, creating the key on first use. With `asFile`, instances get the path of a
+   * file that contains the value.
+   */
   seal(value: string, asFile?: boolean): Promise<string>;
-  /** Throws MESH_ERR_FABRIC_SECRET where the key is gone, or another one. */
+  /** Decrypts a value. Throws MESH_ERR_FABRIC_SECRET if the key is missing or different. */
   open(sealed: string): string;
 }
 
-/** Of the key in that file. */
+/** `path` is the key file. */
 export function createSecrets(path: string): Secrets {
   return {
     async seal(value, asFile = false) {
@@ -62,7 +65,7 @@ export function createSecrets(path: string): Secrets {
   };
 }
 
-/** A folder for each instance, which only the user of its app can enter. */
+/** Stores secret files in one folder per instance, accessible only to the app's user. */
 export function createSecretFiles(
   { secretFiles, instances }: Pick<HomePaths, 'secretFiles' | 'instances'>,
   homeId: string,
@@ -74,10 +77,10 @@ export function createSecretFiles(
   return {
     /** Idempotent. */
     remove,
-    /** Gives its path. */
+    /** Writes a secret file and returns its path. */
     write({ app, instance }: Pick<InstanceRecord, 'app' | 'instance'>, name: string, text: string) {
       mkdirSync(secretFiles, { recursive: true, mode: 0o711 });
-      // Everybody can make folders in shared memory.
+      // Any user can create folders in shared memory, so check the owner.
       if (lstatSync(secretFiles).uid !== process.getuid?.())
         throw fabricError(
           'MESH_ERR_FABRIC_SECRET',
@@ -88,14 +91,15 @@ export function createSecretFiles(
       const path = join(folder, name);
       mkdirSync(folder, { recursive: true, mode: 0o700 });
       writeFileSync(path, text, { mode: 0o400, flag: 'wx' });
-      // Apps that share data are one user, whose home is ready by now.
+      // Apps that share data run as one user, so take the owner from the home folder, which exists
+      // by now.
       const home = lstatSync(join(instances, instance, 'home'), { throwIfNoEntry: false });
       const own = appUser(homeId, app);
       const user = own === null ? null : (home?.uid ?? own);
       if (user !== null) for (const one of [path, folder]) chownSync(one, user, user);
       return path;
     },
-    /** Removes those of all instances but these. */
+    /** Removes the secret files of all instances except those in `keep`. */
     sweep(keep: ReadonlySet<string>): void {
       if (!existsSync(secretFiles)) return;
       for (const instance of readdirSync(secretFiles)) if (!keep.has(instance)) remove(instance);
@@ -104,7 +108,10 @@ export function createSecretFiles(
 }
 export type SecretFiles = ReturnType<typeof createSecretFiles>;
 
-/** Where services are, and what `mesh env`, `mesh secret` and `mesh run --env` have set; the last ones count. */
+/**
+ * Builds an instance's environment from service addresses, `mesh env`, `mesh secret` and `mesh run
+ * --env`. Later sources take precedence.
+ */
 export const createVariables = (
   fabric: Fabric,
   secrets: Secrets,

@@ -1,14 +1,17 @@
-/** Ports that stay: the one at which each app is found on this machine, and the further ports of instances. */
+/**
+ * Persistent port assignments: each app's service port on this server, and the additional ports of
+ * instances.
+ */
 import { existsSync, readFileSync, readdirSync, rmSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { PortPicker } from '../../actors/workload/ports/process.ts';
 import { writeFileAtomic } from '../system/durable.ts';
 
-/** As part of the name of a variable. */
+/** Formats a name for use in an environment variable name. */
 export const inCapitals = (name: string): string => name.toUpperCase().replaceAll('-', '_');
 
-/** A file for each name in a folder holds its port. */
+/** Stores each name's port in its own file in a folder. */
 export class KeptPorts {
   readonly #folder: string;
   readonly #picker: PortPicker;
@@ -31,7 +34,7 @@ export class KeptPorts {
     return [...this.#ports.keys()];
   }
 
-  /** One that no name has. */
+  /** Picks a free port that is not assigned to any name. */
   async free(): Promise<number> {
     for (;;) {
       const port = await this.#picker.pick();
@@ -39,7 +42,10 @@ export class KeptPorts {
     }
   }
 
-  /** Gives the name that port, or a free one. Where it cannot be written down, it holds until this process ends. */
+  /**
+   * Assigns `wanted`, or a free port, to the name. If the write fails, the assignment lasts until
+   * this process exits.
+   */
   async assign(name: string, wanted?: number): Promise<number> {
     const port = wanted ?? (await this.free());
     this.#ports.set(name, port);

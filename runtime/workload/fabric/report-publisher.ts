@@ -1,27 +1,33 @@
 import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
 import { differenceOf } from './replica.ts';
 
-/** Puts in one transaction; a member that was not started by a mesh allows 128 operations. */
+/** Writes per transaction. An external etcd allows 128 operations by default. */
 const BATCH = 100;
 
 export interface ReportPublisherParts {
   readonly etcd: EtcdClient;
-  /** Of this machine's reports, with a slash at its end. */
+  /** The key prefix of this server's reports, with a trailing slash. */
   readonly prefix: string;
-  /** Written with each report; nobody else is to hear of it. */
+  /** A key written with each report. It is outside the prefix that other servers watch. */
   readonly fence: string;
   /** The newest endpoints and slot reports, by key. */
   readonly reported: () => ReadonlyMap<string, string>;
-  /** With which they end; undefined while there is none. */
+  /** Returns the lease that the reports expire with, or undefined if there is none. */
   readonly lease: () => string | undefined;
   readonly onFailure: (error: unknown) => void;
 }
 
-/** Brings what is so on this machine to the others: always the newest, and nothing of it twice. */
+/**
+ * Publishes this server's observed state to etcd. It always sends the latest state, and only what
+ * has changed.
+ */
 export class ReportPublisher {
   readonly #parts: ReportPublisherParts;
   readonly #published = new Map<string, string>();
-  /** Revision of the last write: an earlier one without an answer must not come after it. */
+  /**
+   * The revision of the last write. It prevents an earlier, unanswered write from being applied
+   * later.
+   */
   #fence = 0;
   #isDue = false;
   #running: Promise<void> | undefined;
@@ -30,7 +36,7 @@ export class ReportPublisher {
     this.#parts = parts;
   }
 
-  /** What failed is tried at the next call. Never rejects. */
+  /** Never rejects. A failed write is retried on the next call. */
   publish(): Promise<void> {
     this.#isDue = true;
     this.#running ??= this.#run()
@@ -41,19 +47,22 @@ export class ReportPublisher {
     return this.#running;
   }
 
-  /** It is not in etcd any more; if nothing here removed it, it is written again with the next change. */
+  /**
+   * Notes that a key was deleted from etcd. If it still exists locally, it is rewritten with the
+   * next change.
+   */
   lose(key: string): void {
     this.#published.delete(key);
   }
 
-  /** The lease has ended, and everything with it. */
+  /** Call when the lease has expired, which deletes all published keys. */
   forget(): void {
     this.#published.clear();
   }
 
   async #run(): Promise<void> {
     const { reported, lease } = this.#parts;
-    // Changes of one turn go together.
+    // Batch the changes made in the same tick.
     await Promise.resolve();
     while (this.#isDue && lease() !== undefined) {
       this.#isDue = false;
@@ -81,9 +90,10 @@ export class ReportPublisher {
         else this.#published.set(key, value);
       return;
     }
-    // An earlier request was done although it got no answer, or the lease has ended: compare anew.
+    // Either an unanswered request was applied or the lease expired, so compare from scratch.
     this.#published.clear();
-    // Each is written again or deleted: it may have the lease of the runtime before, and would end with that.
+    // Rewrite or delete every key, because it may be attached to the previous runtime's lease and
+    // would expire with it.
     for (const { key } of found) this.#published.set(key.slice(prefix.length), '');
     this.#fence = (await etcd.read(fence)).records[0]?.revision ?? 0;
     this.#isDue = true;

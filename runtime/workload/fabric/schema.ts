@@ -1,21 +1,21 @@
 /**
- * The tables of the control plane. Columns are named as the fields of the records are, so that a row
- * is a record. `user_version` counts the steps that were applied; a step is never changed once it
- * was released, a new one is appended.
+ * The control plane's tables. Columns have the same names as record fields, so a row is a record.
+ * `user_version` counts the applied migrations. Never change a released migration; append a new
+ * one.
  *
- * 1: budgets, plans, deployments, nodes, slots, reports, endpoints, instances.
- * 2: the hosts of a plan, as JSON.
- * 3: the machine of a node; leases are not stored any more.
- * 4: variables of apps.
- * 5: nodes of machines that are silent, for what must not run twice.
- * 6: machines that are drained, and those on which apps keep data.
- * 7: the hosts that a deployment changes its app to.
- * 8: who wanted a deployment, and what it changed.
+ * 1. Budgets, plans, deployments, agents (`nodes`), slots, reports, endpoints and instances.
+ * 2. A plan's hosts, as JSON.
+ * 3. Each agent's server. Leases are no longer stored.
+ * 4. App environment variables.
+ * 5. Agents on unreachable servers, for apps that must not run twice.
+ * 6. Drained servers, and the servers that store app data.
+ * 7. The hosts that a deployment assigns to its app.
+ * 8. The origin and changes of a deployment.
  */
 
 import { ONLY_MACHINE } from '../../../machines/workload/plan.ts';
 
-/** Marks the file as ours: "MESH". */
+/** The SQLite application ID: "MESH" in ASCII. */
 export const APPLICATION_ID = 0x4d455348;
 
 const STEP_1 = `
@@ -101,7 +101,7 @@ const STEP_5 = `
 CREATE TABLE lostNodes (node TEXT PRIMARY KEY, machine TEXT NOT NULL) STRICT, WITHOUT ROWID;
 `;
 
-/** `next`: where the data of that app is being moved to. */
+/** `next` is the server to which the app's data is being moved. */
 const STEP_6 = `
 CREATE TABLE drained (machine TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 CREATE TABLE homes (app TEXT PRIMARY KEY, machine TEXT NOT NULL, next TEXT) STRICT, WITHOUT ROWID;
@@ -109,14 +109,17 @@ CREATE TABLE homes (app TEXT PRIMARY KEY, machine TEXT NOT NULL, next TEXT) STRI
 
 const STEP_7 = 'ALTER TABLE deployments ADD COLUMN hosts TEXT;';
 
-/** All as JSON; null for deployments of earlier versions. `homes.origin`: who has the data moved, while it is. */
+/**
+ * All columns hold JSON, and are null for deployments by earlier releases. `homes.origin` records
+ * who requested a data move in progress.
+ */
 const STEP_8 = `
 ALTER TABLE deployments ADD COLUMN origin TEXT;
 ALTER TABLE deployments ADD COLUMN changes TEXT;
 ALTER TABLE homes ADD COLUMN origin TEXT;
 `;
 
-/** One step per schema version; the last version is their number. */
+/** One migration per schema version. The current version is the length of this list. */
 export const MIGRATIONS: readonly string[] = [
   STEP_1,
   STEP_2,

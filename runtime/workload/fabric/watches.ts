@@ -1,19 +1,20 @@
 /**
- * A write of the fabric calls nobody by name. It names topics, and the work goes on with those who watch them:
+ * A write to the control plane does not call other components directly. It marks topics as changed,
+ * and their watchers continue the work:
  *
- *     plans         the deployment controller (`rollout.actor.ts`) starts a rollout for each pending deployment
- *     assignments   the agent of each node (`agent.actor.ts`) tells its slots, which start and end instances
- *     apps          the rollout reads the reports of slots and permits the next step; `mesh run` shows them
- *     endpoints     the edge (`edge.actor.ts`) gets a new routing table
- *
- * Plans are also watched by the edge (hosts), by jobs, by notices, and by the announcer of messages.
+ * - `plans`: the deployment controller (`rollout.actor.ts`) starts a rollout for each pending
+ *   deployment. The edge (for hosts), cron jobs, alerts and announcements also watch plans.
+ * - `assignments`: each agent (`agent.actor.ts`) notifies its slots, which start and stop
+ *   instances.
+ * - `apps`: the rollout reads slot reports and permits the next step, and `mesh run` shows them.
+ * - `endpoints`: the edge (`edge.actor.ts`) gets a new routing table.
  */
 import type { Unsubscribe } from '../../../actors/workload/ports/fabric.ts';
 import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import { POLL_INTERVAL_MS, WATCHES_MAX } from './limits.ts';
 
-/** What a write may have changed. */
+/** A part of the state that a write may have changed. */
 export type Topic = 'plans' | 'apps' | 'assignments' | 'endpoints';
 
 export const TOPICS: readonly Topic[] = ['plans', 'apps', 'assignments', 'endpoints'];
@@ -24,13 +25,13 @@ interface Watch {
   readonly read: () => unknown;
   readonly listener: (state: unknown) => void;
   last: string;
-  /** Of a watch of an app: no row of that app has changed since `last` was read. */
+  /** For an app watch: true if none of the app's rows has changed since `last` was read. */
   isCurrent: boolean;
 }
 
 /**
- * Turns of delivery within one commit. A listener that writes on every call would else hold the
- * event loop for ever; what is left then waits for the next look at the store.
+ * The maximum number of delivery passes per commit. Without it, a listener that writes on every
+ * call would block the event loop forever. Remaining changes wait for the next poll.
  */
 const PASSES_MAX = 100;
 
@@ -41,8 +42,8 @@ export interface WatchesOptions {
 }
 
 /**
- * Who is told when the state has changed. A listener gets a whole state of its own, and only one
- * that differs from what it was given last; a listener that writes is not called within its call.
+ * Notifies listeners of state changes. Each listener gets its own copy of the full state, and only
+ * if it differs from the previous one. A listener that writes is never called reentrantly.
  */
 export class Watches {
   readonly #options: WatchesOptions;
@@ -86,12 +87,12 @@ export class Watches {
     };
   }
 
-  /** Only apps that are noted are read again: with hundreds of them, each write would else read them all. */
+  /** Marks an app to be reread. Otherwise every write would reread hundreds of apps. */
   noteChanged(app: string): void {
     this.#changedApps.add(app);
   }
 
-  /** Tells those who watch one of `topics` and whose state is another now. */
+  /** Calls the listeners on `topics` whose state has changed. */
   refresh(topics: Iterable<Topic>): void {
     for (const topic of topics) this.#dirty.add(topic);
     if (this.#isDelivering) return;
@@ -101,7 +102,7 @@ export class Watches {
       for (let pass = 0; pass < PASSES_MAX && this.#dirty.size > 0; pass++) this.#deliver(unread);
     } finally {
       this.#isDelivering = false;
-      // What was written is written, whether or not it can be read just now: the next poll looks again.
+      // The write is committed even if it cannot be read right now, so retry at the next poll.
       for (const topic of unread) this.#dirty.add(topic);
     }
   }
@@ -118,7 +119,8 @@ export class Watches {
       if (this.#changedApps.has(watch.key)) watch.isCurrent = false;
     this.#changedApps.clear();
     const states = new Map<string, string>();
-    // A listener may end a watch, which is then not visited, or add one, which knows the state.
+    // A listener may remove a watch, which is then skipped, or add one, which already has the
+    // state.
     for (const watch of this.#watches) {
       if (!dirty.has(watch.topic) || watch.isCurrent) continue;
       const id = `${watch.topic} ${watch.key}`;
@@ -132,7 +134,7 @@ export class Watches {
     }
   }
 
-  /** Undefined, and reported, where the store cannot be read. */
+  /** If the store cannot be read, reports the error and returns undefined. */
   #read(watch: Watch, unread: Set<Topic>): string | undefined {
     if (unread.has(watch.topic)) return undefined;
     try {
@@ -156,7 +158,8 @@ export class Watches {
     try {
       this.#options.onListenerError(error);
     } catch {
-      // The reporter itself failed: there is nobody left to tell, and the others must be called.
+      // The error handler itself failed. There is nowhere to report that, and the other listeners
+      // must still run.
     }
   }
 
@@ -181,7 +184,7 @@ export class Watches {
       const isForeign = now !== this.#seen;
       if (isForeign) for (const watch of this.#watches) watch.isCurrent = false;
       if (isForeign || this.#dirty.size > 0) this.refresh(isForeign ? TOPICS : []);
-      // Only then: a refresh that failed is tried again.
+      // Updated last, so that a failed refresh is retried.
       this.#seen = now;
     } catch (error) {
       this.#report(error);

@@ -1,7 +1,7 @@
 /**
- * Access logs as files `FOLDER/APP.log`, rotated to `.1`, `.2` and `.3`. Lines are written some time after they
- * came, together; a crash loses those of that moment. Where the disk takes none, or is slower than they
- * come, they are counted and left out.
+ * Writes access logs to `FOLDER/APP.log`, rotated to `.1`, `.2` and `.3`. Lines are buffered and
+ * written in batches, so a crash loses the latest ones. If the disk is full or too slow, lines are
+ * dropped and counted.
  */
 import { mkdir, open, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -11,26 +11,26 @@ import { serialize } from '../../../machines/kernel/serialize.ts';
 import { LOG_BYTES_MAX } from './log-files.fs.ts';
 import { partsOf } from './log-rotation.ts';
 
-/** How long lines wait for others. */
+/** How long lines are buffered. */
 const FLUSH_MS = 100;
-/** Characters of all lines that wait for the disk. */
+/** The maximum number of buffered characters across all apps. */
 const WAITING_MAX = 8 * 1024 * 1024;
-/** Holds the requests that reached no app; no app can have a name with a dot. */
+/** The log for requests that matched no app. App names cannot contain a dot. */
 const NO_APP = 'no.app';
 
 export interface AccessFilesOptions {
   readonly folder: string;
   readonly clock: Clock;
-  /** Called once for failures in a row. */
+  /** Called once per run of consecutive failures. */
   readonly onError: (error: unknown) => void;
   /** Default LOG_BYTES_MAX. */
   readonly bytesMax?: number;
 }
 
-/** The lines of one app that wait. */
+/** The buffered lines of one app. */
 interface Waiting {
   text: string;
-  /** Lines that were left out before them. */
+  /** The number of lines dropped before these. */
   lost: number;
 }
 
@@ -41,14 +41,14 @@ export class AccessFiles {
   #timer: TimerId = undefined;
   readonly #inTurn = serialize();
   #hasFailed = false;
-  /** Told of the lines of an app that are written together, whether or not the disk takes them. */
+  /** Called with each batch of an app's lines, even if the write fails. */
   onLines: ((app: string, lines: string) => void) | undefined;
 
   constructor(options: AccessFilesOptions) {
     this.#options = options;
   }
 
-  /** Neither throws nor waits. */
+  /** Never throws or blocks. */
   write(app: string | null, line: string): void {
     const waiting = this.#waitingOf(app ?? NO_APP);
     if (this.#waitingLength + line.length > WAITING_MAX) waiting.lost++;
@@ -59,7 +59,7 @@ export class AccessFiles {
     this.#timer ??= this.#options.clock.setTimeout(() => void this.flush(), FLUSH_MS);
   }
 
-  /** Resolves once what was written before is in the files, or lost. */
+  /** Resolves once all earlier lines have been written or dropped. */
   flush(): Promise<void> {
     return this.#inTurn(() => this.#flush());
   }
@@ -95,7 +95,7 @@ export class AccessFiles {
       } catch (error) {
         if (!this.#hasFailed) this.#options.onError(error);
         this.#hasFailed = true;
-        // Told with the next lines that come.
+        // The loss is reported with the next batch.
         this.#waitingOf(name).lost += lost + text.split('\n').length - 1;
       }
       this.#waitingLength -= text.length;
@@ -110,7 +110,7 @@ export class AccessFiles {
     try {
       await file.appendFile(text, 'latin1');
     } catch (error) {
-      // Half a line would spoil the next one.
+      // A partial line would corrupt the next one.
       await file.truncate(size);
       throw error;
     }
@@ -124,7 +124,7 @@ const lostLine = (clock: Clock, lost: number): string =>
     : `{"level":"warn","ts":${clock.now() / 1000},"msg":"${lost} requests are missing here: ` +
       'the disk did not take them"}\n';
 
-/** The oldest part goes. */
+/** Shifts the parts, overwriting the oldest. */
 async function rotate(path: string): Promise<void> {
   const [oldest = '', ...others] = partsOf(path);
   let free = oldest;

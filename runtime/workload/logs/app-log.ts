@@ -2,11 +2,11 @@ import { stripVTControlCharacters } from 'node:util';
 import { plainText } from '../../../machines/kernel/terminal-text.ts';
 import type { LogLine } from './log-follow.ts';
 
-/** Kept of an app. */
+/** The number of lines kept per app. */
 const LINES_MAX = 1_000;
 
 export interface AppLogLine {
-  /** Counts up. */
+  /** Increases with each line. */
   readonly id: number;
   readonly atMs: number;
   readonly instance: string;
@@ -15,16 +15,14 @@ export interface AppLogLine {
 
 type Follow = (signal: AbortSignal) => AsyncIterable<{ readonly lines: readonly LogLine[] }>;
 
-/** The newest lines of all instances of an app, for as long as somebody looks. */
+/** Buffers the latest lines from all instances of an app while someone is viewing them. */
 export class AppLog {
   readonly #end = new AbortController();
   readonly #lines: AppLogLine[] = [];
   readonly #first = Promise.withResolvers<void>();
   #next = 1;
 
-  /**
-   * `follow` gives what is there, then what comes; `onError` is told when that ended for a reason that nobody asked for.
-   */
+  /** `follow` yields the existing lines and then new ones. `onError` is called if it fails. */
   constructor(follow: Follow, onError: (error: unknown) => void) {
     this.#follow(follow)
       .catch(onError)

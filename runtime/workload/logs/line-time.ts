@@ -1,16 +1,22 @@
-/** When the lines of a log were written: as they say themselves, or as they were seen. */
+/**
+ * Determines when log lines were written, from their own timestamps or from when they were
+ * observed.
+ */
 
 const TIME_KEYS = ['time', 'timestamp', '@timestamp', 'ts'];
-/** Where a time is looked for: later ones are what a line speaks of. */
+/** Only the start of a line is searched, because later timestamps are part of the message. */
 const HEAD_CHARS = 100;
-/** RFC 3339, also with a space, a comma, or without a zone. */
+/** Matches RFC 3339, also with a space, a comma or no time zone. */
 const DATE_TIME = /\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:[.,]\d{1,9})?(?:Z|[+-]\d\d:?\d\d)?/;
-/** As web servers write it: 02/Jan/2026:03:04:05 +0000. */
+/** The Common Log Format: 02/Jan/2026:03:04:05 +0000. */
 const COMMON_LOG = /(\d\d)\/([A-Z][a-z]{2})\/(\d{4})[: ](\d\d:\d\d:\d\d(?: [+-]\d{4})?)/;
-/** Numbers below it are seconds: as milliseconds they would be of 1973 and before. */
+/** Smaller numbers are seconds. As milliseconds, they would date from 1973 or earlier. */
 const SECONDS_MAX = 1e11;
 
-/** Milliseconds since 1970; undefined where the line has no time. Without a zone it is that of this machine. */
+/**
+ * Returns the line's timestamp in epoch milliseconds, or undefined if it has none. A timestamp
+ * without a zone is local time.
+ */
 export function lineTimeMs(line: string): number | undefined {
   const head = line.slice(0, HEAD_CHARS);
   const ms = line.startsWith('{') ? jsonTimeMs(line) : Number.NaN;
@@ -36,12 +42,15 @@ function jsonTimeMs(line: string): number {
   return typeof value === 'string' ? Date.parse(value) : Number.NaN;
 }
 
-/** What a line says is believed if it was read so soon after, and not of another time zone. */
+/**
+ * A line's timestamp is trusted only if it is this close to the observed time, which rules out
+ * other time zones.
+ */
 const TOLERANCE_MS = 3_000;
 
 export interface SeenLine {
   readonly line: string;
-  /** When it was there at the latest; undefined where nobody looked. */
+  /** The time by which the line existed. Undefined if the log was not being watched. */
   readonly seenMs: number | undefined;
 }
 
@@ -51,8 +60,9 @@ export interface TimedLine {
 }
 
 /**
- * When the lines of one log were written, in their order. One that does not say it, such as of a stack trace, has
- * the time of the line before, if both were seen at once. `changedMs` is when the log was last written to.
+ * Assigns non-decreasing times to the lines of one log. A line without a timestamp, as in a stack
+ * trace, inherits the previous line's time if both were observed together. `changedMs` is the log's
+ * modification time.
  */
 export function withTimes(lines: readonly SeenLine[], changedMs: number): TimedLine[] {
   const known = lines.map(({ line, seenMs }, index) => {

@@ -14,9 +14,9 @@ import { rotateLog } from './log-rotation.ts';
 import { tailLog } from './log-tail.ts';
 import { createLogMoments } from './log-times.ts';
 
-/** A log that has this size or more is rotated. */
+/** A log is rotated when it reaches this size. */
 export const LOG_BYTES_MAX = 10 * 1024 * 1024;
-/** Logs of ended instances that `prune` leaves, per app. */
+/** The number of logs of exited instances that `prune` keeps per app. */
 export const LOGS_KEPT = 20;
 
 const INSTANCE = /^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$/;
@@ -25,12 +25,12 @@ const LOG_PART = /^(.+)\.log(?:\.\d|(?:\.times)?(?:\.tmp)?)$/;
 /** Logs as files `FOLDER/APP/INSTANCE.log`, rotated to `.1`, `.2` and `.3`. */
 export interface LogFilesOnDisk extends LogFiles {
   /**
-   * First the last `lines` (default 0) of each instance that were written since `sinceMs`, in the order of their
-   * times. Then lines as they are written, also of instances that come later, until `signal` aborts; without it
-   * that is all. No line is lost by a rotation.
+   * Yields the last `lines` lines (default 0) of each instance written since `sinceMs`, in time
+   * order. If `signal` is given, it then yields new lines, including those of later instances,
+   * until the signal aborts. Rotation loses no lines.
    */
   follow(app: string, options: LogSelection): AsyncIterable<LogLine>;
-  /** The same, with all that one look finds together, which may be nothing. */
+  /** Like `follow`, but yields one batch per poll, which may be empty. */
   looks(app: string, options: LogSelection): AsyncIterableIterator<readonly LogLine[]>;
 }
 
@@ -45,14 +45,14 @@ interface LogFilesOptions {
   readonly clock: Clock;
   /** Default LOG_BYTES_MAX. */
   readonly bytesMax?: number;
-  /** Where lines are cut that are read; default LINE_CHARS_MAX. */
+  /** The length at which lines are truncated when read. Default LINE_CHARS_MAX. */
   readonly charsMax?: number;
 }
 
 /**
- * An app has at most LOGS_KEPT logs of ended instances and one of each recorded one, each of about
- * LOG_BYTES_MAX times (LOG_COPIES + 1), however fast it is written.
- * Every method rejects with MESH_ERR_LOGS_FAILED when the file system does.
+ * Keeps one log per recorded instance, plus at most LOGS_KEPT logs of exited instances per app.
+ * Each log uses about LOG_BYTES_MAX × (LOG_COPIES + 1), however fast it is written. File system
+ * errors reject with MESH_ERR_LOGS_FAILED.
  */
 export function createLogFiles(options: LogFilesOptions): LogFilesOnDisk {
   const { folder, clock, bytesMax = LOG_BYTES_MAX, charsMax } = options;
@@ -121,7 +121,7 @@ async function attempt<T>(what: string, work: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Programmer errors pass as they are. */
+/** Assertion errors and coded errors pass through unchanged. */
 function logsFailed(what: string, cause: unknown): unknown {
   if (cause instanceof assert.AssertionError || cause instanceof CodedError) return cause;
   const errno = codeOf(cause) ?? null;
@@ -145,7 +145,7 @@ async function pruneLogs(folder: string, keep: ReadonlySet<string>): Promise<voi
     for (const name of files.get(instance) ?? []) await rm(join(folder, name), { force: true });
 }
 
-/** 0 for a file that somebody else has removed meanwhile. */
+/** Returns 0 if the file has been removed in the meantime. */
 async function changedAtMs(path: string): Promise<number> {
   try {
     return (await stat(path)).mtimeMs;
@@ -160,12 +160,15 @@ function noneIfMissing(error: unknown): string[] {
   throw error;
 }
 
-/** How often the size is looked at: a call of microseconds. */
+/** How often a log's size is checked. A check takes microseconds. */
 const POLL_MS = 250;
-/** The same while a log grows by an eighth of its limit or more between two looks. */
+/** The interval used while a log grows by at least an eighth of its limit between checks. */
 const BUSY_LOOK_MS = 10;
 
-/** Keeps a log within its size until it is told to stop, and then once more. Failures in a row are told once. */
+/**
+ * Rotates a log as needed until unsubscribed, and then checks one last time. Consecutive failures
+ * are reported once.
+ */
 function limitLog(
   path: string,
   { bytesMax, clock }: { readonly bytesMax: number; readonly clock: Clock },

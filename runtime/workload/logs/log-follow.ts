@@ -1,4 +1,4 @@
-/** New lines of all logs in a folder, as they are written. */
+/** Follows all logs in a folder as they are written. */
 import { open, readdir, stat } from 'node:fs/promises';
 import type { Stats } from 'node:fs';
 import { pause, type Clock } from '../../../machines/kernel/clock.ts';
@@ -9,9 +9,12 @@ import { withTimes, type TimedLine } from './line-time.ts';
 import { readTail, type Tail } from './log-tail.ts';
 import { readMoments } from './log-times.ts';
 
-/** How often the folder is looked at. */
+/** How often the folder is polled. */
 const FOLLOW_POLL_MS = 100;
-/** Read of one log at a time, so that a chatty instance does not silence the others. */
+/**
+ * The most that is read from one log at a time, so that a chatty instance does not starve the
+ * others.
+ */
 const CHUNK_BYTES = 64 * 1024;
 const SUFFIX = '.log';
 const NO_COPY = '';
@@ -19,34 +22,34 @@ const NO_COPY = '';
 export interface LogLine {
   readonly instance: string;
   readonly line: string;
-  /** When it was written, to a quarter of a second or as the line says. */
+  /** When the line was written: its own timestamp, or the observed time to within 250 ms. */
   readonly atMs: number;
 }
 
 export interface FollowOptions {
   readonly folder: string;
   readonly clock: Clock;
-  /** Lines of each log that were there already, given first. */
+  /** The number of existing lines to yield first from each log. */
   readonly lines: number;
-  /** Of those, the ones that were written before are left out. */
+  /** Existing lines written before this time are skipped. */
   readonly sinceMs: number;
-  /** Without it, it ends with what was there. */
+  /** Without a signal, only the existing lines are yielded. */
   readonly signal: AbortSignal | undefined;
-  /** Where lines are cut; default LINE_CHARS_MAX. */
+  /** The length at which lines are truncated. Default LINE_CHARS_MAX. */
   readonly charsMax?: number | undefined;
-  /** Runs `work` while that log is not rotated. */
+  /** Runs `work` while rotation of that log is blocked. */
   readonly locked: <T>(path: string, work: () => Promise<T>) => Promise<T>;
 }
 
 interface Followed {
   readonly splitter: LineSplitter;
   offset: number;
-  /** The newest copy: another one with each rotation. */
+  /** Identifies the newest rotated copy, so it changes with each rotation. */
   copy: string;
 }
 
 /**
- * Gives what each look finds, also nothing, in the order of its times. Ends when `signal` aborts. Logs that appear
+ * Yields one time-ordered batch per poll, possibly empty, until `signal` aborts. Logs that appear
  * later are followed from their start.
  */
 export async function* followLogs(
@@ -80,7 +83,7 @@ export async function* followLogs(
   }
 }
 
-/** A log that is rotated by renaming may have no file for a while but its newest copy. */
+/** A log rotated by renaming may briefly exist only as its newest copy. */
 async function logNames(folder: string): Promise<string[]> {
   try {
     const names = (await readdir(folder)).map((name) => name.replace(/\.1$/, ''));
@@ -91,7 +94,7 @@ async function logNames(folder: string): Promise<string[]> {
   }
 }
 
-/** `lines`: how many of those that are there shall be given; null: all, as it is new. */
+/** `lines` is the number of existing lines to return, or null to read a new log from its start. */
 async function startOf(
   path: string,
   lines: number | null,
@@ -101,7 +104,8 @@ async function startOf(
   const log: Followed = { splitter: new LineSplitter(charsMax), offset: 0, copy };
   if (lines === null) return { log, lines: [] };
   const tail = await readTail(path, lines, charsMax);
-  // Who follows is given an unfinished line when it is finished; most of it may be in a copy already.
+  // A follower gets an unfinished line once it is complete. Most of it may already be in a rotated
+  // copy.
   log.offset = Math.max(0, tail.size - tail.unfinished);
   const seen = await seenWhen(path, tail);
   return { log, lines: tail.unfinished > 0 && signal !== undefined ? seen.slice(0, -1) : seen };
@@ -113,7 +117,7 @@ const seenNow = (lines: readonly string[], seenMs: number): TimedLine[] =>
     seenMs,
   );
 
-/** What was written since the last look was there when the file was changed. */
+/** Lines written since the last size check get the file's modification time. */
 async function seenWhen(path: string, { lines, ends, copied }: Tail): Promise<TimedLine[]> {
   const moments = readMoments(path, copied);
   const changedMs = (await factsOf(path))?.mtimeMs ?? 0;
@@ -134,7 +138,10 @@ async function factsOf(path: string): Promise<Stats | null> {
   }
 }
 
-/** Names a file however often it is renamed; numbers of inodes alone are used again. */
+/**
+ * Returns an identity that survives renames. The inode number alone is not enough, because it is
+ * reused.
+ */
 async function nameOf(path: string): Promise<string> {
   const facts = await factsOf(path);
   return facts === null ? NO_COPY : `${facts.ino}/${facts.birthtimeMs}`;
@@ -143,9 +150,9 @@ async function nameOf(path: string): Promise<string> {
 async function readOn(path: string, log: Followed): Promise<string[]> {
   const copy = await copyOf(path, log);
   if (copy !== null) {
-    // A copy has the offsets of the log that it was, or moved by `shift`; so reading goes on where it stopped.
+    // A copy keeps the log's offsets, moved by `shift`, so reading resumes where it stopped.
     const shift = shiftOf(await readChunk(copy.path, 0, NOTE_BYTES_MAX));
-    // What was left out of the copy cannot be read any more.
+    // Skip the bytes that were dropped from the copy.
     log.offset = Math.max(log.offset, shift);
     const chunk = await readChunk(copy.path, log.offset - shift);
     if (chunk.length > 0) return take(log, chunk);
@@ -155,13 +162,16 @@ async function readOn(path: string, log: Followed): Promise<string[]> {
   }
   if (((await factsOf(path))?.size ?? 0) < log.offset) {
     if ((await copyOf(path, log)) !== null) return readOn(path, log);
-    // Somebody else emptied it; what was in it is gone.
+    // Something else truncated the log, so its content is gone.
     log.offset = 0;
   }
   return take(log, await readChunk(path, log.offset));
 }
 
-/** The copy that the followed log became since it was last read; null when it is still the log. */
+/**
+ * Returns the copy that the followed log was rotated to since the last read, or null if it was not
+ * rotated.
+ */
 async function copyOf(
   path: string,
   log: Followed,
@@ -173,7 +183,7 @@ async function copyOf(
     if (name !== NO_COPY) next = { path: `${path}.${number}`, name };
   }
   if (log.copy === NO_COPY) return next;
-  // Rotated more often than there are copies: all that is there is read.
+  // The log was rotated more often than copies are kept, so read everything that remains.
   log.copy = NO_COPY;
   log.offset = 0;
   return next;

@@ -1,15 +1,18 @@
-/** Lines out of bytes, in bounded memory however long a line is. */
+/** Splits bytes into lines, using bounded memory however long a line is. */
 
 import { withoutPasswords } from '../../../machines/kernel/secrets.ts';
 
-/** Longer lines are cut here, in characters, unless somebody says otherwise. */
+/** The default length, in characters, at which lines are truncated. */
 export const LINE_CHARS_MAX = 1_000;
-/** Bytes that surely hold so many characters of UTF-8. */
+/** The maximum UTF-8 size of this many characters. */
 export const lineBytes = (chars: number): number => 4 * chars;
 
 const NEWLINE = 0x0a;
 
-/** Text of one line, without its end and the passwords of addresses; other bytes than UTF-8 become U+FFFD. */
+/**
+ * Decodes one line, removing its line ending and any passwords in URLs. Invalid UTF-8 becomes
+ * U+FFFD.
+ */
 export function lineText(bytes: Uint8Array, charsMax = LINE_CHARS_MAX): string {
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('utf8');
   const line = withoutPasswords(text.endsWith('\r') ? text.slice(0, -1) : text);

@@ -1,39 +1,39 @@
 /**
- * Rotation by copying: the process holds its log open for appending, so the file itself must stay.
- * `X.log` is copied to `X.log.1` and truncated; older copies move on to `.2` and `.3`. Of a log that
- * grew faster than it was looked at only the end is copied, after a line that says so.
+ * Copy-and-truncate log rotation. The app holds its log open for appending, so the file must stay
+ * in place. `X.log` is copied to `X.log.1` and truncated, and older copies move to `.2` and `.3`.
+ * If a log grew too much between checks, only its end is copied, after a line that says so.
  *
- * What the process writes between the last read and the truncation is lost: those two calls follow
- * each other in one turn, within microseconds unless the scheduler stops this thread in between. A
- * line may then be torn. A crash before the truncation leaves lines twice, never none. Without loss
- * it would take a writer that opens its log anew on request, or one that is stopped meanwhile, and
- * neither can be asked of any program. Each start writes to a log of its own, so nothing is lost there.
+ * Anything written between the last read and the truncation is lost, which can tear a line. The two
+ * calls are consecutive and microseconds apart, unless the thread is preempted. A crash before the
+ * truncation duplicates lines but loses none. Lossless rotation would require the app to reopen its
+ * log or be paused, which cannot be expected of arbitrary programs. Each start gets a new log, so
+ * restarts lose nothing.
  */
 import { ftruncateSync, readSync, renameSync, writeSync } from 'node:fs';
 import { open, rm, stat, type FileHandle } from 'node:fs/promises';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 
-/** Rotated copies that are kept. */
+/** The number of rotated copies to keep. */
 export const LOG_COPIES = 3;
 
 const CHUNK_BYTES = 256 * 1024;
-/** Where a line is looked for that can be the first of a copy. */
+/** How far to search for a line boundary at which a copy can start. */
 const LINE_WINDOW_BYTES = 64 * 1024;
 const NOTE = /^\[mesh\] (\d+) bytes were left out here: [^\n]*\n/;
-/** A note is not longer. */
+/** The maximum length of the note about dropped bytes. */
 export const NOTE_BYTES_MAX = 200;
 const NO_SPACE: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT']);
 
-/** Paths of one log, oldest first, the one that is written last. */
+/** Returns the paths of a log's parts, oldest first and the live file last. */
 export const partsOf = (path: string): string[] => [
   ...Array.from({ length: LOG_COPIES }, (_, index) => `${path}.${LOG_COPIES - index}`),
   path,
 ];
 
 /**
- * Rotates when the file has `bytesMax` or more; a copy has at most half as much again. A missing
- * file is none. Resolves to whether it was due. Where there is no space for a copy the log is emptied all the
- * same, and the error thrown.
+ * Rotates the file if it has reached `bytesMax`, and resolves to whether it did. A copy is at most
+ * 1.5 × `bytesMax`. A missing file counts as empty. If there is no space for a copy, the log is
+ * still truncated and the error is thrown.
  */
 export async function rotateLog(path: string, bytesMax: number): Promise<boolean> {
   const size = await sizeOf(path);
@@ -41,7 +41,7 @@ export async function rotateLog(path: string, bytesMax: number): Promise<boolean
   const copyPath = `${path}.tmp`;
   await using source = await open(path, 'r+');
   try {
-    // It goes in any case, and its space may be needed.
+    // The oldest copy is deleted anyway, and its space may be needed.
     await rm(`${path}.${LOG_COPIES}`, { force: true });
     await using copy = await open(copyPath, 'w', 0o600);
     const margin = bytesMax / 4;
@@ -65,13 +65,16 @@ async function sizeOf(path: string): Promise<number> {
   }
 }
 
-/** How far what a copy holds has moved to its front: 0 unless the beginning was left out. */
+/**
+ * Returns how far a copy's offsets are shifted from the log's. This is 0 unless the beginning was
+ * dropped.
+ */
 export function shiftOf(head: Buffer): number {
   const note = NOTE.exec(head.toString('latin1'));
   return note === null ? 0 : Number(note[1]) - note[0].length;
 }
 
-/** Begins the copy with a note in place of the first `bytes`, up to the end of a line. */
+/** Starts the copy with a note that replaces the first `bytes`, rounded up to the end of a line. */
 async function leaveOut(source: FileHandle, copy: FileHandle, bytes: number): Promise<number> {
   const window = Buffer.alloc(LINE_WINDOW_BYTES);
   const { bytesRead } = await source.read(window, 0, window.length, bytes);
@@ -85,13 +88,13 @@ interface Copying {
   readonly source: number;
   readonly copy: number;
   readonly shift: number;
-  /** In the source, where it goes on. */
+  /** The offset in the source at which copying continues. */
   readonly offset: number;
-  /** Not to be passed: a writer may be faster than this. */
+  /** Copying stops here, because the app may write faster than the copy proceeds. */
   readonly end: number;
 }
 
-/** Copies what was there at the start; what came meanwhile is for the last, synchronous step. */
+/** Copies the content that existed at the start. The final, synchronous step copies the rest. */
 async function copyMost(source: FileHandle, copy: FileHandle, shift: number, size: number) {
   const chunk = Buffer.alloc(CHUNK_BYTES);
   let offset = shift + (await copy.stat()).size;

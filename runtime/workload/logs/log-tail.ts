@@ -1,12 +1,12 @@
-/** The last lines of a log and of its rotated copies, read from the end. */
+/** Reads the last lines of a log and its rotated copies. */
 import { open, type FileHandle } from 'node:fs/promises';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { LINE_CHARS_MAX, lineBytes, lineText } from './log-lines.ts';
 import { partsOf } from './log-rotation.ts';
 
-/** More lines than this are not given at once. */
+/** The maximum number of lines returned at once. */
 export const TAIL_LINES_MAX = 10_000;
-/** How far back lines are looked for. */
+/** How far back to search for lines. */
 const TAIL_BYTES_MAX = 64 * 1024 * 1024;
 const WINDOW_BYTES = 64 * 1024;
 const NEWLINE = 0x0a;
@@ -18,10 +18,10 @@ interface Part {
   readonly size: number;
 }
 
-/** A log with its copies as one sequence of bytes, as long as it was when it was opened. */
+/** Presents a log and its copies as one byte sequence, with the sizes they had when opened. */
 class LogReader {
   readonly size: number;
-  /** Of the last part, which is still written. */
+  /** The size of the live file. */
   readonly liveSize: number;
   readonly #parts: readonly Part[];
   #window: Buffer = Buffer.alloc(0);
@@ -33,7 +33,7 @@ class LogReader {
     this.liveSize = parts.findLast(({ isLive }) => isLive)?.size ?? 0;
   }
 
-  /** Bytes from `from` to `to`, which are at most WINDOW_BYTES apart; shorter if they went away. */
+  /** Reads a range of at most WINDOW_BYTES. Returns fewer bytes if the log was truncated. */
   async read(from: number, to: number): Promise<Buffer> {
     const windowEnd = this.#windowAt + this.#window.length;
     if (from < this.#windowAt || to > windowEnd) await this.#load(from);
@@ -80,7 +80,10 @@ async function openIfThere(path: string): Promise<FileHandle | null> {
   }
 }
 
-/** Oldest first. An unfinished last line counts; an unknown log has none. */
+/**
+ * Returns the last lines, oldest first, including an unfinished last line. A missing log has no
+ * lines.
+ */
 export async function tailLog(
   path: string,
   lines: number,
@@ -91,24 +94,24 @@ export async function tailLog(
 
 export interface Tail {
   readonly lines: readonly string[];
-  /** Where each ends, in the log with its copies in front. */
+  /** The end offset of each line, counted from the start of the oldest copy. */
   readonly ends: readonly number[];
-  /** Of the copies, which is where the log itself begins. */
+  /** The total size of the copies, which is the offset of the live file. */
   readonly copied: number;
-  /** Size of the log itself, without its copies, when it was read. */
+  /** The size of the live file when it was read. */
   readonly size: number;
-  /** How many bytes the last line has when it is unfinished, otherwise 0. */
+  /** The length in bytes of an unfinished last line, or 0. */
   readonly unfinished: number;
 }
 
-/** As `tailLog`, with what is needed to read on from there. */
+/** Like `tailLog`, but also returns the offsets needed to continue reading. */
 export async function readTail(
   path: string,
   lines: number,
   charsMax = LINE_CHARS_MAX,
 ): Promise<Tail> {
   await using reader = await openLog(path);
-  // One at least, to see whether the last line is finished.
+  // Find at least one line, to check whether the last line is finished.
   const found = await lineStarts(reader, Math.min(Math.max(1, lines), TAIL_LINES_MAX));
   const starts = lines > 0 ? found : [];
   const texts: string[] = [];
@@ -126,7 +129,7 @@ export async function readTail(
   return { lines: texts, ends, copied, size: reader.liveSize, unfinished };
 }
 
-/** Offsets where the last `count` lines start, ascending. */
+/** Returns the start offsets of the last `count` lines, in ascending order. */
 async function lineStarts(reader: LogReader, count: number): Promise<number[]> {
   const starts: number[] = [];
   const oldest = Math.max(0, reader.size - TAIL_BYTES_MAX);

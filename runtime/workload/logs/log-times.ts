@@ -1,9 +1,9 @@
 /**
- * When a log had which length, in `X.log.times`: so lines have times whose programs write none. The mesh is not
- * between a program and its log, and looks at its length four times a second.
+ * Records a log's length over time in `X.log.times`, so that lines without timestamps can be dated.
+ * Apps write to their logs directly, so the mesh polls the length four times a second.
  *
- * Each line is `MS LENGTH`. `0 -COPIED LEFT_OUT` stands for a rotation: the log before it became a copy of
- * that many bytes, without so many of its first ones.
+ * Each line is `MS LENGTH`. The line `0 -COPIED LEFT_OUT` marks a rotation: the log became a copy
+ * of COPIED bytes, with its first LEFT_OUT bytes dropped.
  */
 import {
   appendFileSync,
@@ -20,15 +20,15 @@ import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { NOTE_BYTES_MAX, shiftOf } from './log-rotation.ts';
 
 const SUFFIX = '.times';
-/** For some 20,000 moments; the older half goes then. */
+/** Enough for about 20,000 entries. At this size, the older half is discarded. */
 const BYTES_MAX = 512 * 1024;
-/** What the looks of a log that grows quickly would add. */
+/** The minimum time between entries, because a fast-growing log is polled more often. */
 const PAUSE_MS = 200;
 
 export interface LogMoments {
-  /** What was found of the log. */
+  /** Records the log's current size and modification time. */
   note(found: Pick<Stats, 'size' | 'mtimeMs'>): void;
-  /** It has just become a copy, and is empty. */
+  /** Records that the log was just rotated and is now empty. */
   rotated(): void;
 }
 
@@ -40,7 +40,7 @@ export function createLogMoments(path: string): LogMoments {
       appendFileSync(times, `${line}\n`, { mode: 0o600 });
       if (statSync(times).size > BYTES_MAX) halve(times);
     } catch {
-      // As on a full disk: lines without a time of their own have that of a later moment.
+      // The disk may be full. Lines without a timestamp then get the time of a later entry.
     }
   };
   return {
@@ -81,8 +81,8 @@ interface Moment {
 }
 
 /**
- * Oldest first, by offsets in the log with its copies in front, where the log itself begins at `start`. None for a
- * log that was written before times were kept.
+ * Returns the entries oldest first, with offsets counted from the oldest copy. The live file begins
+ * at `start`. Returns none for a log that predates time recording.
  */
 export function readMoments(path: string, start: number): readonly Moment[] {
   let text: string;
@@ -97,7 +97,7 @@ export function readMoments(path: string, start: number): readonly Moment[] {
   for (const line of text.split('\n').toReversed()) {
     const [atMs = 0, length = 0, leftOut = 0] = line.split(' ').map(Number);
     if (length < 0) [from, shift] = [from + length, leftOut];
-    // Not of a log that somebody has emptied since.
+    // Skip entries from before the log was externally truncated.
     else if (length > shift && from + length - shift < before) {
       before = from + length - shift;
       moments.push({ offset: before, atMs });

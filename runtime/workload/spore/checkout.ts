@@ -1,4 +1,7 @@
-/** The Git repository that a folder lies in: what it ignores there, what it tracks, and what it has not fetched. */
+/**
+ * Inspects the Git repository that contains a folder: which files are ignored, tracked or not
+ * fetched.
+ */
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import { homedir } from 'node:os';
@@ -7,21 +10,27 @@ import { readSavedText } from '../../system/saved-text.ts';
 import type { ListedFile } from './file-identity.ts';
 
 const GIT_TIMEOUT_MS = 30_000;
-/** The names of some million files. */
+/** Enough for a few million file names. */
 const GIT_BYTES_MAX = 256 * 1024 * 1024;
 
 export interface Checkout {
   readonly top: string;
-  /** The folder, from `top`, with a last slash; empty where it is `top`. */
+  /** The folder's path relative to `top`, with a trailing slash. Empty for `top` itself. */
   readonly prefix: string;
   readonly ignoresCase: boolean;
-  /** Ignore files of the user and of this clone; the last one decides. */
+  /** The user's and the clone's ignore files. The last one takes precedence. */
   readonly excludes: readonly string[];
-  /** Files below the folder that Git has, and their folders. No pattern counts for these. */
+  /**
+   * Returns the tracked files under the folder, and their parent folders. Ignore patterns do not
+   * apply to these.
+   */
   readonly tracked: () => ReadonlySet<string>;
 }
 
-/** Undefined outside of a repository. Without the program `git`, only the files `.gitignore` and `info/exclude` count. */
+/**
+ * Returns undefined outside a repository. If git is not installed, only `.gitignore` and
+ * `info/exclude` apply.
+ */
 export function checkoutAround(folder: string): Checkout | undefined {
   const real = realpathSync(folder);
   let top = real;
@@ -43,13 +52,15 @@ export function checkoutAround(folder: string): Checkout | undefined {
   };
 }
 
-/** Empty where Git is not installed, has no answer, or distrusts the repository of another user. */
+/**
+ * Returns an empty string if git is not installed, fails, or distrusts another user's repository.
+ */
 function git(cwd: string, ...args: string[]): string {
-  // A hook of Git is given variables that name its own repository.
+  // Inside a Git hook, the GIT_ variables would point git at the hook's repository.
   const entries = Object.entries(process.env);
   const env = Object.fromEntries(entries.filter(([name]) => !/^GIT_(?!CONFIG)/.test(name)));
   const options = { cwd, env, timeout: GIT_TIMEOUT_MS, maxBuffer: GIT_BYTES_MAX };
-  // That setting names a program, and the repository may be a stranger's.
+  // core.fsmonitor runs a program, and the repository may be untrusted.
   const { status, stdout } = spawnSync('git', ['-c', 'core.fsmonitor=', ...args], options);
   return status === 0 ? String(stdout) : '';
 }
@@ -62,7 +73,7 @@ function withFolders(names: string): ReadonlySet<string> {
   return paths;
 }
 
-/** Submodules below the folder that have no files, by their paths from it. */
+/** Returns the relative paths of submodules under the folder that have no files. */
 export function emptySubmodules(folder: string, checkout: Checkout | undefined): string[] {
   const { top = folder, prefix = '' } = checkout ?? {};
   const file = join(top, '.gitmodules');
@@ -79,7 +90,7 @@ export function emptySubmodules(folder: string, checkout: Checkout | undefined):
     });
 }
 
-/** What Git LFS leaves in place of a file: its version, a SHA-256 and a size, in three lines. */
+/** A Git LFS pointer has three lines: a version, a SHA-256 and a size. */
 const POINTER = /^version https:\/\/git-lfs\.github\.com\/spec\/v1\r?\noid sha256:/;
 const POINTER_BYTES = { min: 125, max: 145 };
 

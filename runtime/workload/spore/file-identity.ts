@@ -11,7 +11,7 @@ import { codeOf, type CodedError } from '../../../machines/kernel/coded-error.ts
 import { sporeError } from '../../../machines/workload/spore-errors.ts';
 import { MODES, isInnerTarget, type FolderMode } from './layout.ts';
 
-/** Which file, and which state of it: a replaced or rewritten file has another one. */
+/** Identifies a file and its version. It changes when the file is replaced or modified. */
 export type FileIdentity = string;
 
 export interface OpenFile {
@@ -60,7 +60,7 @@ export function readSmallFile(path: string, bytesMax: number): Buffer {
   }
 }
 
-/** Up to `bytesMax` from the start of a regular file. Throws MESH_ERR_SPORE_UNREADABLE. */
+/** Reads up to `bytesMax` from the start of a regular file. Throws MESH_ERR_SPORE_UNREADABLE. */
 export function readStart(path: string, bytesMax: number): Buffer {
   const { fd, bytes } = openRegular(path, { followLink: true });
   try {
@@ -71,7 +71,7 @@ export function readStart(path: string, bytesMax: number): Buffer {
   }
 }
 
-/** The error for `what` of `bytes` over a limit. */
+/** Builds the error for something that exceeds a size limit. */
 export function tooLarge(what: string, bytes: number, limit: number): CodedError {
   return sporeError(
     'MESH_ERR_SPORE_TOO_LARGE',
@@ -80,7 +80,7 @@ export function tooLarge(what: string, bytes: number, limit: number): CodedError
   );
 }
 
-/** Fills `bytes` from `offset` on; false where the file ends before. */
+/** Fills `bytes`, reading from `offset`. Returns false if the file is too short. */
 export function readFully(fd: number, bytes: Uint8Array, offset: number): boolean {
   for (let done = 0, read; done < bytes.length; done += read) {
     read = readSync(fd, bytes, done, bytes.length - done, offset + done);
@@ -94,17 +94,20 @@ export function writeFully(fd: number, bytes: Uint8Array): void {
   for (let done = 0; done < bytes.length;) done += writeSync(fd, bytes, done);
 }
 
-/** A file as it was listed. */
+/** A file's metadata at the time it was listed. */
 export interface ListedFile {
   /** Relative to the folder. */
   readonly path: string;
   readonly mode: FolderMode;
   readonly bytes: number;
-  /** When it was changed. */
+  /** The modification time. */
   readonly mtimeMs: number;
 }
 
-/** Reads a file into `input`, or the target of a link. */
+/**
+ * Reads a file into `input`, or returns a symlink's target. Throws if the file has changed since it
+ * was listed.
+ */
 export function contentOf(
   place: string,
   { path, mode, bytes, mtimeMs }: ListedFile,

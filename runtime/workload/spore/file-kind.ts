@@ -1,16 +1,19 @@
-/** What a file is, for somebody who gave a command the wrong one: told by its content, then by its name. */
+/**
+ * Identifies a file by its content, then by its name, to explain the mistake when a command is
+ * given the wrong file.
+ */
 import { isUtf8 } from 'node:buffer';
 import { basename, extname } from 'node:path';
 import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { APP_PREFIX, BINARY_NAME, MANIFEST_NAME, MANIFEST_OFFSET } from './layout.ts';
 
-/** Bytes from the start of a file that tell what it is: a tar archive says so at 257. */
+/** The number of leading bytes used to identify a file. The tar signature is at offset 257. */
 export const KIND_BYTES = 4096;
 
 interface FileKind {
-  /** With its article, after "is": `a script`. */
+  /** A description with its article, such as `a script`. */
   readonly what: string;
-  /** What to do with it instead; NAME stands for the name of the file. */
+  /** Advice on what to do instead. NAME is a placeholder for the file name. */
   readonly advice?: string;
 }
 
@@ -24,7 +27,7 @@ const KEYS: readonly (readonly [label: string, FileKind])[] = [
   ['CERTIFICATE', { what: 'a certificate', advice: '`mesh cert show NAME` shows it' }],
 ];
 
-/** Signatures at the start of a file (or at an offset), in latin1; the first match counts. */
+/** Signatures at the start of a file or at an offset, in latin1. The first match wins. */
 const SIGNATURES: readonly (readonly [signature: string, FileKind, offset?: number])[] = [
   ['#!', { what: 'a script', advice: PACK }],
   ['\u007FELF', { what: 'an executable', advice: PACK }],
@@ -53,7 +56,10 @@ const ZIP = 'PK\u0003\u0004';
 const FIRST_NAME = 30;
 const PACKED_SIZE = 18;
 
-/** Undefined where it looks like a spore, whole or not. `start` has up to KIND_BYTES of the file. */
+/**
+ * Returns undefined if the file looks like a spore, even a damaged one. `start` holds up to
+ * KIND_BYTES of the file.
+ */
 function kindOf(path: string, start: Buffer): FileKind | undefined {
   const text = start.toString('latin1');
   if (text === '') return { what: 'an empty file' };
@@ -69,7 +75,7 @@ function zipKind(text: string): FileKind | undefined {
   return { what: 'a zip archive', advice: UNPACK };
 }
 
-/** Whether the second entry is a spore's, as far as `text` goes. */
+/** True if the second entry's name matches a spore's, as far as `text` reaches. */
 function isContentNext(text: string): boolean {
   const manifestBytes = Buffer.from(
     text.slice(PACKED_SIZE, PACKED_SIZE + 4),
@@ -95,13 +101,13 @@ function textKind(path: string, start: Buffer, text: string): FileKind {
     : { what: 'a JSON file' };
 }
 
-/** What a file is, with its article: "a script", "a spore". */
+/** Describes a file with its article, such as "a script" or "a spore". */
 export const whatIs = (path: string, start: Buffer): string =>
   kindOf(path, start)?.what ?? 'a spore';
 
 /**
- * The sentence that names what a file is in place of a spore: "hello.mjs is a script; `mesh build` packs
- * it." Undefined where it looks like a spore, so that its own fault should be named.
+ * Explains a file that is not a spore: "hello.mjs is a script; `mesh build` packs it." Returns
+ * undefined if the file looks like a spore, so that the caller reports the original error.
  */
 export function notASpore(path: string, start: Buffer): string | undefined {
   const kind = kindOf(path, start);

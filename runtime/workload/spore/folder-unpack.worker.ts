@@ -1,10 +1,13 @@
-/** The work on unpacked folders. Apart from `spore-verify.worker.ts`, whose schemas take long to load. */
+/**
+ * Worker tasks for unpacked folders. They are separate from `spore-verify.worker.ts`, whose schemas
+ * are slow to load.
+ */
 import { join } from 'node:path';
 import { writeFailure } from '../../system/durable.ts';
 import { readPart, type FolderPart } from './reader.ts';
 import { APP_FOLDER, copyFiles, finishFolder, isUnchanged, type FileFacts } from './unpacked.fs.ts';
 
-/** `partial` is private; see `unpacked.fs.ts` for what is in it. */
+/** `partial` is a private folder. See `unpacked.fs.ts` for its contents. */
 export type FolderPayload =
   | { task: 'check'; folder: string }
   | { task: 'part'; partial: string; path: string; part: FolderPart }

@@ -1,34 +1,43 @@
-/** The patterns of an ignore file, as gitignore(5) has them. Like Git, they match bytes. */
+/**
+ * Parses and matches ignore files as specified by gitignore(5). As in Git, patterns match bytes.
+ */
 import { savedText } from '../../system/saved-text.ts';
 
 interface Pattern {
-  /** The last one that matches decides. */
+  /** The pattern's position in the file. The last match wins. */
   readonly nth: number;
   readonly isNegated: boolean;
   readonly isForFolders: boolean;
-  /** It has a slash, so it matches the whole path and not the name. */
+  /** True if the pattern contains a slash, so it matches the whole path instead of the name. */
   readonly isAnchored: boolean;
   readonly expression: RegExp;
 }
 
 const ASCII = /^[ -~]*$/;
-/** One character for each byte of its UTF-8. */
+/** Converts text to one character per UTF-8 byte. */
 const bytewise = (text: string): string =>
   ASCII.test(text) ? text : Buffer.from(text).toString('latin1');
 
 const extensionOf = (name: string): string => /\.[^.]*$/.exec(name)?.[0] ?? '';
 
 export class IgnoreRules {
-  /** By the name or the extension that all their matches have, so that a path is tried against few of them. */
+  /**
+   * Patterns indexed by the name or extension that all their matches share, so that each path is
+   * tested against only a few.
+   */
   readonly #patterns = new Map<string, Pattern[]>();
   readonly #base: string;
   readonly #ignoresCase: boolean;
 
-  /** `base`: its folder with a last slash, or nothing. MESH_ERR_FILE_ENCODING, which names `source`. */
+  /**
+   * `base` is the ignore file's folder with a trailing slash, or empty. Throws
+   * MESH_ERR_FILE_ENCODING, naming `source`.
+   */
   constructor(bytes: Buffer, source: string, base: string, ignoresCase = false) {
     this.#base = base;
     this.#ignoresCase = ignoresCase;
-    // Git takes any older encoding. The usual line for macOS names a file whose name ends with a carriage return.
+    // Git accepts legacy encodings. The common macOS `Icon` pattern ends with a carriage return, so
+    // it is removed.
     const text = savedText(bytes, source, { isLenient: !bytes.includes(0), keepsLineEnds: true });
     const lines = bytewise(text.replaceAll(/^Icon(?:\r\r|\[\r\])/gm, '')).split(/[\r\n]/);
     for (const [nth, line] of lines.entries()) if (!line.startsWith('#')) this.#add(line, nth);
@@ -52,7 +61,10 @@ export class IgnoreRules {
     patterns.push({ nth, isNegated: not === '!', isForFolders, isAnchored, expression });
   }
 
-  /** Whether the last pattern that matches this path itself ignores it; undefined where none does. */
+  /**
+   * Returns whether the last pattern matching this path (not its parents) ignores it, or undefined
+   * if none matches.
+   */
   ignores(path: string, isFolder: boolean): boolean | undefined {
     const own = bytewise(path.slice(this.#base.length));
     const name = own.slice(own.lastIndexOf('/') + 1);
@@ -71,7 +83,10 @@ export class IgnoreRules {
   }
 }
 
-/** Of several files, the outermost first: the one nearest to the path decides. */
+/**
+ * Applies several ignore files, given outermost first. The one nearest to the path takes
+ * precedence.
+ */
 export function verdictOf(
   all: readonly IgnoreRules[],
   path: string,
@@ -87,9 +102,13 @@ export function verdictOf(
 const literal = (character: string): string =>
   `\\x${character.charCodeAt(0).toString(16).padStart(2, '0')}`;
 
-/** Undefined for a pattern that matches nothing, such as one with a `[` that is not closed. */
+/**
+ * Converts a glob to a regular expression. Returns undefined if it can never match, as with an
+ * unclosed `[`.
+ */
 function sourceOf(glob: string, isAnchored: boolean): string | undefined {
-  // Git compares what stands before the first wildcard apart, so stars behind it count as at a start.
+  // Git compares the text before the first wildcard separately, so stars right after it behave as
+  // if at the start.
   const first = glob.search(/[*?[\\]/);
   let source = '';
   for (let at = 0; at < glob.length;) {
@@ -132,7 +151,7 @@ const CLASSES = new Map(
 /** A class, a range, or one character. */
 const MEMBER = /\[:([^\]]*):\]|(\\.|.)(?:-(\\.|[^\]]))?/sy;
 
-/** Of the `[…]` that `text` begins with. A `]` that comes first is a member. */
+/** Parses the `[…]` at the start of `text`. A leading `]` is a member of the set. */
 function setOf(text: string): readonly [string, number] | undefined {
   const isNegated = /^\[[!^]/.test(text);
   let members = '';

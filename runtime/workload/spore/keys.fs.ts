@@ -1,7 +1,7 @@
 /**
- * Ed25519 keys in files, in the field's own formats (RFC 8410, RFC 7468): NAME.key is PKCS #8 PEM,
- * NAME.pub is SubjectPublicKeyInfo PEM, both as `openssl genpkey -algorithm ed25519` writes them. Private keys of
- * OpenSSH are read, too.
+ * Ed25519 key files in the standard formats (RFC 8410, RFC 7468), as written by `openssl genpkey
+ * -algorithm ed25519`. NAME.key is PKCS #8 PEM, and NAME.pub is SubjectPublicKeyInfo PEM. OpenSSH
+ * private keys can also be read.
  */
 import { constants, closeSync, fstatSync, openSync, readFileSync } from 'node:fs';
 import { open, rm } from 'node:fs/promises';
@@ -24,7 +24,7 @@ export interface PublicKeyFile {
   readonly publicKey: Uint8Array;
 }
 
-/** Where a new key pair is. */
+/** A new key pair and the paths of its files. */
 export interface GeneratedKey extends PublicKeyFile {
   readonly keyPath: string;
   readonly publicKeyPath: string;
@@ -37,12 +37,13 @@ const SPKI_PREFIX = Buffer.from('302a300506032b6570032100', 'hex');
 const KEY_BYTES = 32;
 const OPENSSH_MAGIC = Buffer.from('openssh-key-v1\0');
 const NONE = Buffer.from('none');
-/** PEM of one Ed25519 key has about 120 bytes; nothing longer is read. */
+/** An Ed25519 key in PEM has about 120 bytes, so larger files are rejected. */
 const FILE_BYTES_MAX = 4096;
 
 /**
- * Makes `NAME.key` (mode 0600) and `NAME.pub` in `dir`. Never overwrites: MESH_ERR_KEY_EXISTS. Also
- * MESH_ERR_KEY_NAME for a name that is no DNS label, MESH_ERR_KEY_UNREADABLE for a failed write.
+ * Creates `NAME.key` (mode 0600) and `NAME.pub` in `dir`. Rejects with MESH_ERR_KEY_EXISTS instead
+ * of overwriting, MESH_ERR_KEY_NAME if the name is not a DNS label, and MESH_ERR_KEY_UNREADABLE if
+ * a write fails.
  */
 export async function generateKey(name: string, dir = '.'): Promise<GeneratedKey> {
   if (!isName(name))
@@ -69,7 +70,10 @@ export async function generateKey(name: string, dir = '.'): Promise<GeneratedKey
 export const readKey = (path: string): KeyFile =>
   privateKey(path, readKeyText(path, true), nameOf(path, '.key'));
 
-/** A private key that a variable holds, where a line may end with the two characters `\n`. MESH_ERR_KEY_MALFORMED. */
+/**
+ * Parses a private key from an environment variable, in which newlines may be written as `\n`.
+ * Throws MESH_ERR_KEY_MALFORMED.
+ */
 export const keyInText = (text: string, name: string): KeyFile =>
   privateKey('The key', text.replaceAll(/\r\n?|\\n/g, '\n'), name);
 
@@ -86,8 +90,9 @@ export function readPublicKey(path: string): PublicKeyFile {
 }
 
 /**
- * The seed in a private key of `ssh-keygen -t ed25519` without a passphrase, so that one key can log in and sign. Undefined for anything else.
- * What SSH signs begins with a length, and what is signed here with text, so neither can stand for the other. Source: PROTOCOL.key of OpenSSH.
+ * Extracts the seed from an unencrypted `ssh-keygen -t ed25519` key, so that one key can both log
+ * in and sign. Returns undefined for anything else. Reusing the key is safe: data signed by SSH
+ * starts with a length, and data signed here starts with text. Source: OpenSSH's PROTOCOL.key.
  */
 function opensshSeed(text: string): Uint8Array | undefined {
   const base64 = onlyBlock(text, 'OPENSSH PRIVATE KEY');
@@ -100,10 +105,10 @@ function opensshSeed(text: string): Uint8Array | undefined {
   };
   const string = (): Buffer => take(rest.length < 4 ? 0 : take(4).readUInt32BE());
   const isPlain = take(OPENSSH_MAGIC.length).equals(OPENSSH_MAGIC) && string().equals(NONE);
-  // How it was encrypted, how many keys there are, and the public one.
+  // Skip the key derivation name and options, the key count and the public key.
   for (const skip of [string, string, () => take(4), string]) skip();
   rest = string();
-  // Twice the same number, to tell whether a passphrase was right.
+  // Skip the two check integers that verify a passphrase.
   take(8);
   const isEd25519 = string().toString() === 'ssh-ed25519';
   string();
@@ -120,7 +125,10 @@ function pem(label: string, prefix: Uint8Array, key: Uint8Array): string {
   return `-----BEGIN ${label}-----\n${base64}\n-----END ${label}-----\n`;
 }
 
-/** The base64 of the one block of a text. Text around it and white space in it mean nothing (RFC 7468, sections 2 and 3). */
+/**
+ * Returns the base64 of the text's only PEM block. Surrounding text and whitespace are ignored (RFC
+ * 7468, sections 2 and 3).
+ */
 function onlyBlock(text: string, label: string): string | undefined {
   if (text.split('-----BEGIN ').length !== 2) return undefined;
   const block = new RegExp(`-----BEGIN ${label}-----([A-Za-z0-9+/=\\s]+)-----END ${label}-----`);
@@ -143,7 +151,7 @@ function decode(path: string, label: string, prefix: Buffer, text: string): Uint
   );
 }
 
-/** What a text is that seems to have the right kind of key. */
+/** Describes what is wrong with text that resembles a key. */
 function faultOf(text: string, label: string, base64: string | undefined): string | undefined {
   if (text.split('-----BEGIN ').length > 2) return 'a file with several blocks';
   if (text.includes('BEGIN ENCRYPTED')) return 'a key with a passphrase';
@@ -156,8 +164,8 @@ function faultOf(text: string, label: string, base64: string | undefined): strin
 }
 
 /**
- * The text of a key file of any kind. MESH_ERR_KEY_UNREADABLE; MESH_ERR_KEY_EXPOSED for a private one
- * that others may read or write.
+ * Reads any kind of key file. Throws MESH_ERR_KEY_UNREADABLE, or MESH_ERR_KEY_EXPOSED for a private
+ * key that other users can read or write.
  */
 export function readKeyText(path: string, isPrivate: boolean): string {
   let fd: number;
@@ -171,10 +179,11 @@ export function readKeyText(path: string, isPrivate: boolean): string {
     if ((mode & constants.S_IFMT) !== constants.S_IFREG || size > FILE_BYTES_MAX)
       throw keyError('MESH_ERR_KEY_UNREADABLE', `Reading ${path}: it is not a small regular file.`);
     const bytes = readFileSync(fd);
-    // A key is ASCII, whatever stands around it. What is no text keeps its bytes, which tell what it is.
+    // A key is ASCII, whatever text surrounds it. Binary files keep their bytes, so that their type
+    // can be identified.
     const saved = savedText(bytes, path, { isLenient: true });
     const text = saved.includes('\0') ? bytes.toString('latin1') : trimmedLines(saved).join('\n');
-    // What is no private key exposes nothing, and is refused for what it is.
+    // A file without a private key exposes nothing, and is rejected later with a more useful error.
     if (isPrivate && (mode & 0o077) !== 0 && text.includes('PRIVATE KEY')) {
       const octal = (mode & 0o777).toString(8).padStart(4, '0');
       throw keyError(
@@ -188,7 +197,10 @@ export function readKeyText(path: string, isPrivate: boolean): string {
   }
 }
 
-/** Makes a key file, and never overwrites one: MESH_ERR_KEY_EXISTS, MESH_ERR_KEY_UNREADABLE. */
+/**
+ * Creates a key file without overwriting. Rejects with MESH_ERR_KEY_EXISTS or
+ * MESH_ERR_KEY_UNREADABLE.
+ */
 export async function writeKeyText(path: string, text: string, mode: number): Promise<void> {
   try {
     const file = await open(path, 'wx', mode);

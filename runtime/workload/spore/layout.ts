@@ -18,13 +18,13 @@
 export const MANIFEST_NAME = 'manifest.json';
 export const BINARY_NAME = 'binary';
 export const APP_PREFIX = 'app/';
-/** Of an extracted one that is not verified yet; never executable. */
+/** The name of an extracted binary that is not yet verified. It is never executable. */
 export const PARTIAL_NAME = 'binary.partial';
 
 export const MODES = { file: 0o100644, program: 0o100755, link: 0o120000 } as const;
 export type FolderMode = (typeof MODES)[keyof typeof MODES];
 
-/** All that is free in the headers of a file. */
+/** The values that can vary in a file's headers. */
 export interface Entry {
   readonly name: string;
   readonly mode: FolderMode;
@@ -32,11 +32,11 @@ export interface Entry {
   readonly crc: number;
   readonly packedBytes: number;
   readonly isDeflated: boolean;
-  /** Of its local header. */
+  /** The offset of the entry's local header. */
   readonly offset: number;
 }
 
-/** Of a local header without the name. */
+/** The size of a local header, excluding the name. */
 export const LOCAL_BYTES = 30;
 /** Offset of CRC-32, compressed size and size within a local header. */
 export const LOCAL_CRC_OFFSET = 14;
@@ -55,7 +55,7 @@ export const CENTRAL = {
   bytes: 46,
 } as const;
 
-/** A central directory of the largest number of files with long names. */
+/** Enough for the maximum number of files with long names. */
 export const DIRECTORY_BYTES_MAX = 128 * 1024 * 1024;
 
 /** MS-DOS "archive" attribute, which archiver sets on files. */
@@ -72,7 +72,7 @@ type Field = readonly [name: string, bytes: 2 | 4, value: number];
 
 export interface Header {
   readonly fields: readonly Field[];
-  /** Follows the fields. */
+  /** The file name, which follows the fields. */
   readonly name: string;
 }
 
@@ -125,7 +125,7 @@ const endRecord = (entries: number, bytes: number, offset: number): Header => ({
   name: '',
 });
 
-/** A header as it lies in the file. */
+/** Serializes a header. */
 export function bytesOf({ fields, name }: Header): Buffer {
   const length = fields.reduce((sum, [, width]) => sum + width, Buffer.byteLength(name));
   const bytes = Buffer.allocUnsafe(length);
@@ -136,12 +136,17 @@ export function bytesOf({ fields, name }: Header): Buffer {
 }
 
 const END_BYTES = 22;
-/** What an end record can count; ZIP64 records before it have the number where there are more. */
+/**
+ * The largest entry count in an end record. Larger counts are stored in ZIP64 records before it.
+ */
 const COUNT_MAX = 0xfffe;
 /** Bytes of the ZIP64 records: the end record itself and its locator. */
 const ZIP64_BYTES = 56 + 20;
 
-/** All that follows the central directory. Source: PKWARE APPNOTE.TXT 6.3.10 §4.3.14 to §4.3.16. */
+/**
+ * Serializes the records that follow the central directory. Source: PKWARE APPNOTE.TXT 6.3.10
+ * §4.3.14 to §4.3.16.
+ */
 export function endBytes(entries: number, bytes: number, offset: number): Buffer {
   if (entries <= COUNT_MAX) return bytesOf(endRecord(entries, bytes, offset));
   const zip64 = Buffer.alloc(ZIP64_BYTES);
@@ -159,7 +164,10 @@ export function endBytes(entries: number, bytes: number, offset: number): Buffer
   return Buffer.concat([zip64, bytesOf(endRecord(0xffff, bytes, offset))]);
 }
 
-/** Where the directory is, as the last bytes of a file say; `endBytes` of it has to be equal. */
+/**
+ * Reads the central directory's location from the end of a file. The caller must check that
+ * `endBytes` reproduces those bytes.
+ */
 export function readEnd(end: Buffer): { entries: number; bytes: number; offset: number } {
   const at = end.length - END_BYTES;
   const entries = end.readUInt16LE(at + 10);
@@ -171,19 +179,19 @@ export function readEnd(end: Buffer): { entries: number; bytes: number; offset: 
   };
 }
 
-/** Bytes from which `readEnd` can tell. */
+/** The number of trailing bytes that `readEnd` needs. */
 export const END_READ_BYTES = ZIP64_BYTES + END_BYTES;
 
-/** What is hashed of a file, for the hash that stands for its folder; in the order of the entries. */
+/** Returns a file's line in the folder hash. Lines are hashed in entry order. */
 export const hashedLine = (
   { mode, bytes, name }: Pick<Entry, 'mode' | 'bytes' | 'name'>,
   sha256: string,
 ): string => `${mode.toString(8)} ${bytes} ${sha256} ${name.slice(APP_PREFIX.length)}\n`;
 
-/** Bytes of a path within the folder. */
+/** The maximum length of a relative path. */
 const PATH_BYTES_MAX = 1024;
 
-/** Why this cannot be the path of a file in a folder; undefined if it can. */
+/** Returns the reason that a relative path is invalid, or undefined if it is valid. */
 export function faultOfPath(path: string): string | undefined {
   if (path === '' || Buffer.byteLength(path) > PATH_BYTES_MAX)
     return `its path has to have 1 to ${PATH_BYTES_MAX} bytes`;

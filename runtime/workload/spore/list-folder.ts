@@ -1,4 +1,4 @@
-/** Which files of a folder are packed, and what is left out. */
+/** Decides which files in a folder are packed and which are excluded. */
 import { existsSync, lstatSync, readFileSync, readdirSync, readlinkSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { codeOf, type CodedError } from '../../../machines/kernel/coded-error.ts';
@@ -9,59 +9,68 @@ import type { ListedFile } from './file-identity.ts';
 import { IgnoreRules, verdictOf } from './ignore-rules.ts';
 import { MODES, faultOfPath, isInnerTarget } from './layout.ts';
 
-/** Up to here deflating and threads cost more than they save. */
+/** Up to this size, compression and worker threads cost more than they save. */
 export const SMALL_FOLDER = { files: 100, bytes: 256 * 1024 };
 
-/** Never packed: the history of the sources, a mesh's own state, what belongs to this machine or is secret. */
+/** Never packed: version control history, mesh state, host-specific files and secrets. */
 const NEVER = new Set(
   ['.git', '.hg', '.svn', '.mesh', '.DS_Store', 'Icon\r', '__pycache__'].concat(
     '.env',
     '.env.local',
   ),
 );
-/** What build tools keep between their runs; often large, and written to at any time. */
+/** Build tool caches, which are often large and can change at any time. */
 const CACHES = /(?:^|\/)(?:node_modules\/\.(?:cache|vite)|\.next\/cache)$/;
-/** Links of a virtual environment to the Python of this machine, which is looked for where it runs. */
+/**
+ * A virtual environment's symlinks to the local Python. Python is located again on the server that
+ * runs the app.
+ */
 const VENV_LINKS = /(?:^|\/)\.?venv\/(?:bin\/python[\d.]*|lib64)$/;
 
-// These are left out of version control and needed all the same.
+// These folders are usually ignored by Git, but the app needs them.
 const PACKAGES = new Set(['node_modules', '.venv', 'venv', 'vendor']);
 const BUILT =
   /(?:^|\/)(?:dist|build|out|\.next|\.nuxt|\.output|staticfiles|generated|public\/(?:assets|packs|vite))$/;
-/** What Django's `collectstatic` writes, whatever its folder is called. */
+/** Files that identify the output of Django's `collectstatic`, whatever the folder is called. */
 const COLLECTED = ['staticfiles.json', 'admin/css/base.css'];
-/** A pattern for one of these counts in what was built, too. */
+/** Ignore patterns for these files apply even inside build output. */
 const SECRET = /\.(?:pem|key|p12|pfx|env)$|^\.env\./;
-/** Cargo and Maven put gigabytes beside the program. */
+/** Cargo and Maven put gigabytes of intermediate files next to the program. */
 const WORKSHOP = 'target';
-/** Keeps an empty folder in Git. */
+/** Files used to keep an empty folder in Git. */
 const PLACEHOLDER = /^\.(?:gitkeep|keep|gitignore)$/;
-/** A name that only a pattern for everything matches. */
+/** A name that only a catch-all pattern matches. */
 const ANY = '\u0001\u0001\u0001\u0001\u0001';
 
 export interface ListOptions {
-  /** The only folder whose files are wanted. */
+  /** If set, only files in this subfolder are listed. */
   readonly only?: string | undefined;
-  /** Files and folders that are packed even if `.gitignore` names them, with all that lies beside them there. */
+  /**
+   * Files and folders to pack even if `.gitignore` excludes them, along with the other contents of
+   * the ignored folder.
+   */
   readonly needed?: readonly string[];
-  /** Called once when there are so many that threads will pack them. */
+  /** Called once if there are enough files to need worker threads. */
   readonly onMany?: () => void;
 }
 
-/** Paths are from the folder; those of folders that were left out end with a slash. */
+/** Paths are relative to the folder. Paths of excluded folders end with a slash. */
 export interface Listing {
   /** In the order in which they are packed. */
   readonly files: readonly ListedFile[];
   readonly byGitignore: readonly string[];
   readonly byMeshignore: readonly string[];
-  /** A spore has only files. */
+  /** Empty folders are excluded, because a spore contains only files. */
   readonly emptyFolders: readonly string[];
-  /** Git has not fetched these. */
+  /** Submodules and LFS files that Git has not fetched. */
   readonly submodules: readonly string[];
   readonly lfsPointers: readonly string[];
 }
 
-/** What Git's patterns mean in a folder: all, those for secrets, none, or that only what Git has or the app needs is taken. */
+/**
+ * How Git's ignore patterns apply in a folder: fully (`sources`), only to secrets (`built`), or not
+ * at all (`packages`). In an `ignored` folder, only tracked or needed files are packed.
+ */
 type Kind = 'sources' | 'built' | 'packages' | 'ignored';
 
 interface Place {
@@ -73,9 +82,10 @@ interface Place {
 const PLAIN: Place = { kind: 'sources', git: [], own: [] };
 
 /**
- * All files below `folder` but what `.meshignore` names, in the form of `.gitignore`; without that file, but what Git
- * ignores. MESH_ERR_SPORE_UNREADABLE for a file that cannot be packed, by its path, _TOO_LARGE for more files than a
- * spore may have, and MESH_ERR_FILE_ENCODING for an ignore file.
+ * Lists the files under `folder`, excluding those matched by `.meshignore` (in `.gitignore` syntax)
+ * or, without that file, those ignored by Git. Throws MESH_ERR_SPORE_UNREADABLE for a file that
+ * cannot be packed, MESH_ERR_SPORE_TOO_LARGE for too many files, and MESH_ERR_FILE_ENCODING for an
+ * unreadable ignore file.
  */
 export function lookAtFolder(folder: string, options: ListOptions = {}): Listing {
   const { only = '', needed = [], onMany } = options;
@@ -89,7 +99,7 @@ export function lookAtFolder(folder: string, options: ListOptions = {}): Listing
   >;
   const isWanted = (path: string): boolean => only === '' || `${path}/`.startsWith(`${only}/`);
 
-  /** Undefined: it is left out. */
+  /** Returns undefined if the path is excluded. */
   function kindOf(path: string, isFolder: boolean, { kind, git }: Place): Kind | undefined {
     if (kind === 'packages') return kind;
     const name = basename(path);
@@ -124,7 +134,7 @@ export function lookAtFolder(folder: string, options: ListOptions = {}): Listing
     for (const entry of entries) {
       const path = `${below}${entry.name}`;
       const isFolder = entry.isDirectory();
-      // A socket belongs to a process of this machine.
+      // Sockets belong to local processes and are skipped.
       if (entry.isSocket() || !(isWanted(path) || only.startsWith(`${path}/`))) continue;
       if (NEVER.has(entry.name) || VENV_LINKS.test(path) || CACHES.test(path)) continue;
       const isOut =
@@ -163,11 +173,14 @@ export function lookAtFolder(folder: string, options: ListOptions = {}): Listing
   return { ...found, files: inByteOrder(files), emptyFolders, submodules };
 }
 
-/** The files of `lookAtFolder`. */
+/** Returns only the files found by `lookAtFolder`. */
 export const listFolder = (folder: string, options?: ListOptions): readonly ListedFile[] =>
   lookAtFolder(folder, options).files;
 
-/** Git's patterns do not count for a folder of which it has nothing and ignores all, such as `dist`: whoever names it wants its files. */
+/**
+ * Git's patterns do not apply to a folder that is entirely ignored and untracked, such as `dist`: a
+ * user who specifies it wants its files.
+ */
 function placeIn({ top, prefix, ignoresCase, excludes, tracked }: Checkout): Place {
   const git = excludes.flatMap((file) => rulesIn(file, '', ignoresCase));
   let below = '';
@@ -193,7 +206,10 @@ function rulesIn(file: string, base: string, ignoresCase: boolean): IgnoreRules[
   return [new IgnoreRules(bytes, file, base, ignoresCase)];
 }
 
-/** As the bytes of their names are, which every reader can check. Texts compare the same unless they have surrogates. */
+/**
+ * Sorts by the UTF-8 bytes of the path, which any reader can verify. String comparison gives the
+ * same order unless there are surrogate pairs.
+ */
 function inByteOrder(files: readonly ListedFile[]): ListedFile[] {
   if (files.some(({ path }) => /[\u{10000}-\u{10FFFF}]/u.test(path)))
     return files.toSorted((a, b) => Buffer.compare(Buffer.from(a.path), Buffer.from(b.path)));
@@ -212,7 +228,7 @@ const notUtf8 = (place: string): CodedError =>
     },
   );
 
-/** Names what has most of it, as that may be what the app does not need. */
+/** Builds a size limit error that names the largest top-level entry, which the app may not need. */
 export function tooMuch(
   folder: string,
   what: string,
@@ -234,7 +250,7 @@ export function tooMuch(
   );
 }
 
-/** One of them; MESH_ERR_SPORE_UNREADABLE as above. */
+/** Lists a single file. Throws MESH_ERR_SPORE_UNREADABLE if it cannot be packed. */
 export function fileAt(folder: string, path: string): ListedFile {
   const place = `${folder}/${path}`;
   const stat = lstatSync(place);

@@ -1,4 +1,4 @@
-/** Packs and signs a program, or the files of a folder that belong to an app; `layout.ts` says what comes of it. */
+/** Packs and signs a program or an app's files. `layout.ts` describes the format. */
 import { hash } from 'node:crypto';
 import { closeSync } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
@@ -46,23 +46,26 @@ import {
 import { APP_FOLDER, joinFacts, type FileFacts } from './unpacked.fs.ts';
 import { finishTask } from './verify.ts';
 
-/** What one thread packs at once, in memory. */
+/** The size of a batch that one thread packs in memory. */
 const BATCH_BYTES = 2 * 1024 * 1024;
 const BATCH_FILES = 500;
-/** A larger file is packed by all threads. */
+/** Larger files are split across all threads. */
 const FILE_BYTES = 16 * 1024 * 1024;
 /** Room for the result of any task: the largest batch, with headers for the longest paths. */
 const RESULT_BYTES = FILE_BYTES + BATCH_FILES * 1_200;
 
 interface PackBase {
-  /** What a user writes, parsed. */
+  /** The parsed manifest, as written by the user. */
   readonly manifest: unknown;
   readonly key: KeyFile;
   /** Replaced if it exists. */
   readonly outPath: string;
   /** RFC 3339 in whole UTC seconds; part of the signed manifest. */
   readonly createdAt: string;
-  /** Tasks under way or waiting to be written; default two more than there are cores. Never changes the result. */
+  /**
+   * The maximum number of tasks running or waiting to be written. Default: the core count plus two.
+   * Does not affect the output.
+   */
   readonly parallel?: number;
   readonly onProgress?: (done: number, total: number) => void;
   readonly signal?: AbortSignal;
@@ -70,15 +73,15 @@ interface PackBase {
 
 export interface PackOptions extends PackBase {
   readonly binaryPath: string;
-  /** Default and at most what a zip header can say. */
+  /** The default and maximum is the largest size that a zip header can hold. */
   readonly binaryBytesMax?: number;
 }
 
 export interface FolderPackOptions extends PackBase {
   readonly folder: string;
-  /** As `listFolder` gives them. */
+  /** The files, as returned by `listFolder`. */
   readonly files: readonly ListedFile[];
-  /** A private, empty folder that receives what `unpackSpore` would make of the spore. */
+  /** An empty private folder that receives the same output as `unpackSpore`. */
   readonly unpackTo?: string;
 }
 
@@ -90,11 +93,10 @@ export interface PackedSpore {
 }
 
 /**
- * Packs and signs a binary. The spore appears at `outPath` whole or not at all. The same binary,
- * manifest, key and `createdAt` give the same bytes, with the same build of Node on the same kind of
- * processor: zlib may find other matches elsewhere, which inflate to the same. Rejects with
- * MESH_ERR_SPORE_MANIFEST, _UNREADABLE, _TOO_LARGE, _INPUT_CHANGED, _NO_SPACE, _WRITE, or an
- * error of the pool.
+ * Packs and signs a binary, and writes the spore to `outPath` atomically. The same binary,
+ * manifest, key and `createdAt` give the same bytes on the same Node build and CPU type; elsewhere,
+ * zlib may compress the same content differently. Rejects with MESH_ERR_SPORE_MANIFEST,
+ * _UNREADABLE, _TOO_LARGE, _INPUT_CHANGED, _NO_SPACE, _WRITE, or a worker pool error.
  */
 export async function packSpore(pool: WorkerPool, options: PackOptions): Promise<PackedSpore> {
   const { binaryPath: path, binaryBytesMax = BINARY_BYTES_FORMAT_MAX } = options;
@@ -105,7 +107,7 @@ export async function packSpore(pool: WorkerPool, options: PackOptions): Promise
   return packOnThreads(pool, { ...options, folder: '', files }, 'program');
 }
 
-/** As `packSpore`, of a folder. */
+/** Like `packSpore`, for a folder. */
 export async function packFolder(
   pool: WorkerPool,
   options: FolderPackOptions,
@@ -155,18 +157,18 @@ const deflateTask = taskOf<DeflatePayload, ReturnType<typeof deflateSegment>>(
   true,
 );
 
-/** Lets all threads load what packing takes while files are still being listed. */
+/** Warms up the worker threads while files are still being listed. */
 export function startThreads(pool: WorkerPool): void {
   const nothing = { task: 'files', folder: '', files: [], out: new SharedArrayBuffer(0) } as const;
   for (let nth = 0; nth < availableParallelism(); nth++)
-    // Whatever is wrong with a thread is met by the first files.
+    // Any problem with a thread will surface in the first real task.
     pool.run(filesTask, nothing).catch(() => undefined);
 }
 
-/** Waits for a task that is under way, and writes its result. */
+/** Waits for a running task and writes its result. */
 type Step = (out: FileHandle) => Promise<void>;
 
-/** Results are written in order, with some tasks ahead, so that all threads are busy meanwhile. */
+/** Writes results in order while later tasks run ahead, to keep all threads busy. */
 function packOnThreads(
   pool: WorkerPool,
   options: FolderPackOptions,
@@ -188,14 +190,14 @@ function packOnThreads(
   const free: SharedArrayBuffer[] = [];
   const headers: Buffer[] = [];
   const facts: FileFacts[] = [];
-  // Hashes and signatures have one length, so the place of the files is known before they are hashed.
+  // Hashes and signatures have a fixed length, so file offsets are known before hashing.
   let position = MANIFEST_OFFSET + signed(options, kind, '0'.repeat(64)).text.length;
   let done = 0;
   let programHash: string | undefined;
 
   function start<Payload, Result>(task: WorkerTask<Payload, Result>, payload: Payload) {
     const result = pool.run(task, payload, limits);
-    // A failure is met by the step that waits for it.
+    // A failure is handled by the step that awaits this task.
     started.push(result.catch(() => undefined));
     return result;
   }
@@ -218,7 +220,7 @@ function packOnThreads(
     };
   }
 
-  /** The header comes before the data whose size and CRC-32 it names, so it is written last. */
+  /** The header precedes the data but contains its size and CRC-32, so it is written last. */
   function* largeSteps(file: ListedFile): Generator<Step> {
     const [name, place] = isProgram
       ? [BINARY_NAME, file.path]
@@ -264,7 +266,7 @@ function packOnThreads(
       }
       for (const step of ahead) await step(out);
     } finally {
-      // Others may still write copies.
+      // Wait for tasks that may still be writing unpacked copies.
       await Promise.all(started);
     }
     const { lines, links, stamps } = joinFacts(facts);
@@ -279,14 +281,14 @@ function packOnThreads(
       pool.hashFile(temp, limits),
       unpackTo &&
         pool.run(finishTask, { task: 'finish', partial: unpackTo, links, stamps }, limits),
-      // Meanwhile, so that less is left to do for the sync that counts.
+      // Sync in parallel, to shorten the final sync.
       out.sync(),
     ]);
     return { path: outPath, digest, bytes, manifest };
   });
 }
 
-/** A file that is larger is a batch of its own. */
+/** A file larger than BATCH_BYTES gets its own batch. */
 function* batchesOf(files: readonly ListedFile[]): Generator<readonly ListedFile[]> {
   let batch: ListedFile[] = [];
   let bytes = 0;
@@ -301,7 +303,7 @@ function* batchesOf(files: readonly ListedFile[]): Generator<readonly ListedFile
   if (batch.length > 0) yield batch;
 }
 
-/** Central headers of files that lie `by` bytes further on. */
+/** Returns the central headers with their offsets increased by `by`. */
 function movedHeaders(directory: Uint8Array, by: number): Buffer {
   const headers = Buffer.from(directory);
   for (let at = 0; at < headers.length;) {

@@ -1,7 +1,8 @@
 /**
- * A package in pieces that are cut where its content says so (FastCDC's gear hash), so that those of unchanged files are the same in the
- * next one, wherever they lie in it. Pieces form groups, so that two machines first compare a few groups, and then the pieces of those
- * that differ. The rules for cutting, and the length of digests, are part of the protocol of `mesh receive`.
+ * Splits a package into content-defined pieces (FastCDC's gear hash), so that unchanged files
+ * produce the same pieces in the next version, wherever they are in it. Pieces form groups, so that
+ * two computers can compare a few groups first, and then only the pieces of groups that differ. The
+ * chunking rules and the digest length are part of the `mesh receive` protocol.
  */
 import { createHash, hash } from 'node:crypto';
 import { open, type FileHandle } from 'node:fs/promises';
@@ -17,29 +18,35 @@ import {
   readEnd,
 } from './layout.ts';
 
-/** A smaller one costs more to name than to send. */
+/** A smaller piece costs more to identify than to send. */
 const PIECE_MIN = 2 * 1024;
 export const PIECE_MAX = 64 * 1024;
-/** One piece in so many bytes after the smallest. */
+/** After the minimum size, a piece boundary occurs every 2^PIECE_BITS bytes on average. */
 const PIECE_BITS = 13;
-/** One group in so many bytes, and at most so many pieces. */
+/**
+ * A group boundary occurs every 2^GROUP_BITS bytes on average, or after GROUP_PIECES_MAX pieces.
+ */
 const GROUP_BITS = 18;
 const GROUP_PIECES_MAX = 256;
 
-/** Of SHA-256: that of the whole decides, so this has to be right by chance alone. */
+/**
+ * A truncated SHA-256. The whole package's digest is verified, so this only needs to avoid
+ * accidental collisions.
+ */
 export const PIECE_DIGEST_BYTES = 16;
 
 const READ_BYTES = 1024 * 1024;
 
-/** What is read at a place instead of what lies there. */
+/** Bytes that replace the file's content starting at `from`. */
 interface Tail {
   readonly from: number;
   readonly bytes: Buffer;
 }
 
 /**
- * A file as it is sent. The directory at the end of a package has the place of each file in it, which changes for all files behind a longer
- * one. It follows from their sizes, so it is zero here, and `restoreOffsets` writes it.
+ * A view of a file as it is sent. A package's central directory holds each file's offset, and one
+ * longer file changes all later offsets. The offsets follow from the sizes, so this view zeroes
+ * them and `restoreOffsets` rebuilds them.
  */
 export class SentFile implements AsyncDisposable {
   readonly bytes: number;
@@ -65,7 +72,7 @@ export class SentFile implements AsyncDisposable {
     }
   }
 
-  /** Whether `restoreOffsets` makes the file of what is read here. */
+  /** True if the receiver must call `restoreOffsets` to rebuild the file. */
   get hasOffsets(): boolean {
     return this.#tail !== undefined;
   }
@@ -84,7 +91,10 @@ export class SentFile implements AsyncDisposable {
   }
 }
 
-/** Writes the places of files into a package that was put together from what `SentFile` gave. False where it is none. */
+/**
+ * Rebuilds the offsets in a package assembled from a `SentFile`. Returns false if the file is not a
+ * package.
+ */
 export async function restoreOffsets(file: FileHandle, size: number): Promise<boolean> {
   const directory = await directoryOf(file, size);
   if (directory === undefined || !changeOffsets(directory, 'restore')) return false;
@@ -103,7 +113,10 @@ async function directoryOf(file: FileHandle, size: number): Promise<Tail | undef
   return { from, bytes };
 }
 
-/** In place; false, and then in no state to be used, where the directory is not as `layout.ts` says. */
+/**
+ * Changes the offsets in place. Returns false, leaving the buffer unusable, if the directory does
+ * not match `layout.ts`.
+ */
 function changeOffsets({ from, bytes }: Tail, change: 'clear' | 'restore'): boolean {
   let offset = 0;
   for (let at = 0; at < bytes.length;) {
@@ -131,18 +144,18 @@ export interface Piece {
   readonly digest: Buffer;
 }
 
-/** Some pieces in a row. Its digest is that of theirs. */
+/** A run of consecutive pieces. Its digest is the hash of their digests. */
 export interface Group extends Piece {
   readonly position: number;
   readonly pieces: readonly Piece[];
 }
 
-/** 256 random numbers of 32 bits that are the same everywhere. */
+/** 256 deterministic pseudorandom 32-bit numbers. */
 const GEAR = Uint32Array.from({ length: 256 }, (_, byte) =>
   createHash('sha256').update(`mesh receive ${byte}`).digest().readUInt32LE(),
 );
 
-/** The pieces of a file in its order. */
+/** Yields a file's groups of pieces in order. */
 export async function* groupsOf(file: SentFile): AsyncGenerator<Group> {
   let pieces: Piece[] = [];
   let start = 0;
@@ -169,7 +182,10 @@ export async function* groupsOf(file: SentFile): AsyncGenerator<Group> {
   if (pieces.length > 0) yield group();
 }
 
-/** Where the first piece ends, and whether its group does. The upper bits of the hash depend on the last 32 bytes. */
+/**
+ * Finds the end of the first piece, and whether it also ends a group. The upper bits of the hash
+ * depend on the last 32 bytes.
+ */
 function firstPiece(bytes: Buffer): { readonly length: number; readonly isLast: boolean } {
   const end = Math.min(bytes.length, PIECE_MAX);
   for (let at = PIECE_MIN, gear = 0; at < end; at++) {
@@ -183,13 +199,16 @@ function firstPiece(bytes: Buffer): { readonly length: number; readonly isLast: 
 const digestOf = (bytes: Uint8Array): Buffer =>
   hash('sha256', bytes, 'buffer').subarray(0, PIECE_DIGEST_BYTES);
 
-/** What is read of a manifest that nobody has checked. */
+/** The fields read from an unverified manifest. */
 export interface ManifestGlance {
   readonly name?: unknown;
   readonly runtime?: { readonly env?: { readonly PATH?: unknown } };
 }
 
-/** Tells of which app a package is, and where its programs were. Undefined where it is damaged. */
+/**
+ * Reads a package's app name and PATH without verifying it. Returns undefined if the package is
+ * damaged.
+ */
 export function glanceAt(path: string): ManifestGlance | undefined {
   try {
     const start = readStart(path, MANIFEST_OFFSET);
@@ -198,7 +217,7 @@ export function glanceAt(path: string): ManifestGlance | undefined {
     const manifest = readStart(path, MANIFEST_OFFSET + length).subarray(MANIFEST_OFFSET);
     return JSON.parse(manifest.toString('utf8')) as ManifestGlance;
   } catch {
-    // It is damaged, or was removed meanwhile: others have the same pieces, or they are sent.
+    // The package is damaged or was removed. Its pieces come from another package or are sent.
     return undefined;
   }
 }
