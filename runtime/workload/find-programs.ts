@@ -57,11 +57,11 @@ function withFolders(
   const notes = [...(found.notes ?? [])];
   if (isOfNode(start, files)) {
     const { file, unmet } = chooseNode(start.cwd, nodeOn(start), start.words);
-    const said = `package.json asks for Node ${unmet?.wanted}, and this machine has ${unmet?.versions}`;
-    if (unmet?.newer !== undefined) notes.push(`${said}: ${unmet.newer} is tried.`);
+    const said = `package.json requires Node ${unmet?.wanted}, but this server has ${unmet?.versions}`;
+    if (unmet?.newer !== undefined) notes.push(`${said}. Trying ${unmet.newer}.`);
     else if (unmet !== undefined)
       throw processError('MESH_ERR_PROCESS_NOT_EXECUTABLE', `Starting ${name}: ${said}.`, {
-        hint: `Install such a Node and put it on your PATH, or change "engines" in package.json.`,
+        hint: `Install a matching Node and put it on your PATH, or change "engines" in package.json.`,
       });
     // Put it first, because package executables run with the first Node on PATH.
     if (!isFirst(file, [...added, ...known])) added.unshift(dirname(file));
@@ -160,7 +160,7 @@ function explained(cause: unknown, program: string, folder: string): unknown {
   if (!(cause instanceof CodedError) || !cause.code.endsWith('_MISSING')) return cause;
   if (/^python3\.\d+$/.test(program))
     return processError('MESH_ERR_PROCESS_PROGRAM_MISSING', cause.message, {
-      hint: `The packages in the virtual environment are for it. Install it, or make the environment anew.`,
+      hint: `The virtual environment was created for that Python version. Install it, or recreate the environment.`,
     });
   if (NOT_NODE.test(program)) return cause;
   const [missing] = [...languagesOf(program), 'node' as const].flatMap(
@@ -171,12 +171,12 @@ function explained(cause: unknown, program: string, folder: string): unknown {
   if (scriptOf(about, 'start')?.split(/\s+/).includes(program) !== true) return cause;
   if (program === 'yarn' || program === 'pnpm')
     return processError('MESH_ERR_PROCESS_PROGRAM_MISSING', cause.message, {
-      hint: `The script start calls it. Install it (npm install -g ${program}), or write the command that serves into a Procfile: web: PROGRAM ARGUMENTS`,
+      hint: `The start script calls ${program}. Install it (npm install -g ${program}), or put the command that starts the server in a Procfile: web: PROGRAM ARGUMENTS`,
     });
   // The author probably has it installed globally, or it was omitted as a development dependency.
   const install = `${nodeToolOf(folder)} add PACKAGE`;
   return processError('MESH_ERR_PROCESS_PROGRAM_MISSING', cause.message, {
-    hint: `Install the package that has ${program} in the folder: ${inFolder(folder, install)}`,
+    hint: `Install the package that provides ${program} in the app folder: ${inFolder(folder, install)}`,
   });
 }
 

@@ -56,7 +56,7 @@ export function readManifest(folder: string): Partial<SporeManifestSource> | und
   const text = plainJson(readSavedText(path));
   const value = inFile(path, () => parseStrictJson(text));
   if (isFields(value)) return value;
-  throw sporeError('MESH_ERR_SPORE_MANIFEST', `Reading ${path}: it is no JSON object.`);
+  throw sporeError('MESH_ERR_SPORE_MANIFEST', `Reading ${path}: expected a JSON object.`);
 }
 
 /**

@@ -26,8 +26,7 @@ export function createInstanceSockets(instances: string) {
       if (bytes > SOCKET_PATH_BYTES_MAX)
         throw processError(
           'MESH_ERR_PROCESS_SOCKET_PATH',
-          `The path of a Unix socket has at most ${SOCKET_PATH_BYTES_MAX} bytes, and ${path} has ${bytes}. ` +
-            'Name a shorter folder by MESH_APPS_DIR, or use {port} in place of {socket}.',
+          `The socket path ${path} has ${bytes} bytes, but the limit is ${SOCKET_PATH_BYTES_MAX}. Set MESH_APPS_DIR to a shorter path, or use {port} instead of {socket}.`,
         );
       mkdirSync(all, { recursive: true, mode: 0o711 });
       mkdirSync(dirname(path), { recursive: true, mode: 0o700 });

@@ -43,7 +43,7 @@ export function readProcfile(folder: string): Procfile | undefined {
     throw sporeError(
       'MESH_ERR_SPORE_UNREADABLE',
       `Reading ${path}: it has no line "web: COMMAND", and line ${skipped[0]} is not "NAME: COMMAND".`,
-      { hint: 'Correct that line, or put # in front of it.' },
+      { hint: 'Fix that line, or comment it out with #.' },
     );
   const release = processes.get('release');
   processes.delete('release');

@@ -36,19 +36,19 @@ export const nextRunMs = (schedule: Schedule, afterMs: number): number | null =>
 export function faultOf(schedule: Schedule): string | undefined {
   const zone = zoneOf(schedule);
   if (!isTimeZone(zone))
-    return `has the unknown time zone "${zone}": write it as Europe/Berlin or America/New_York`;
+    return `has the unknown time zone "${zone}": use a name such as Europe/Berlin or America/New_York`;
   const fields = fieldsOf(schedule);
   const wrong = (found: string): string =>
-    `is not five fields of cron (minute, hour, day, month, weekday): ${found}`;
+    `is not a five-field cron expression (minute, hour, day, month, weekday): ${found}`;
   const [first = ''] = fields;
-  if (/^\w*TZ=/.test(first)) return wrong('the time zone is a setting of its own');
+  if (/^\w*TZ=/.test(first)) return wrong('the time zone is a separate setting');
   // croner treats any pattern with a colon as a single point in time.
   const isDate = /^\d{4}-\d\d-\d\d$|^\d{4}-\d\d-\d\dT/.test(first);
   if (!isDate && fields.some((field) => field.includes(':'))) return wrong('it has a colon');
   if (!isDate && !first.startsWith('@') && fields.length !== 5)
     return wrong(`it has ${first === '' ? 'none' : fields.length}`);
   try {
-    return nextRunMs(schedule, 0) === null ? 'never comes' : undefined;
+    return nextRunMs(schedule, 0) === null ? 'never matches a date' : undefined;
   } catch (error) {
     return wrong((error as Error).message.replaceAll(/^Cron\w+: |\.$/g, ''));
   }

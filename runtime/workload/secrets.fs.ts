@@ -59,7 +59,7 @@ export function createSecrets(path: string): Secrets {
       if (text) return Buffer.from(text).toString('utf8');
       throw fabricError(
         'MESH_ERR_FABRIC_SECRET',
-        `Opening a secret failed: ${path} is not the key that sealed it.`,
+        `Cannot decrypt a secret: ${path} is not the key that encrypted it.`,
       );
     },
   };
@@ -84,7 +84,7 @@ export function createSecretFiles(
       if (lstatSync(secretFiles).uid !== process.getuid?.())
         throw fabricError(
           'MESH_ERR_FABRIC_SECRET',
-          `Giving ${name} to ${instance}: ${secretFiles} belongs to somebody else.`,
+          `Cannot give ${name} to ${instance}: ${secretFiles} belongs to another user.`,
           { hint: 'Remove that folder.' },
         );
       const folder = join(secretFiles, instance);

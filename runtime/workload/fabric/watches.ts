@@ -68,7 +68,7 @@ export class Watches {
     if (this.#watches.size >= WATCHES_MAX)
       throw fabricError(
         'MESH_ERR_FABRIC_FULL',
-        `Watching ${topic} of ${key || 'all'} was refused: there are ${WATCHES_MAX} watches.`,
+        `Cannot watch ${topic} of ${key || 'all'}: the limit of ${WATCHES_MAX} watches is reached.`,
       );
     if (this.#watches.size === 0) this.#startPolling();
     const told = listener as Watch['listener'];

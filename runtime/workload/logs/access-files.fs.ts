@@ -122,7 +122,7 @@ const lostLine = (clock: Clock, lost: number): string =>
   lost === 0
     ? ''
     : `{"level":"warn","ts":${clock.now() / 1000},"msg":"${lost} requests are missing here: ` +
-      'the disk did not take them"}\n';
+      'they could not be written to disk"}\n';
 
 /** Shifts the parts, overwriting the oldest. */
 async function rotate(path: string): Promise<void> {

@@ -58,11 +58,11 @@ export function createLogFiles(options: LogFilesOptions): LogFilesOnDisk {
   const { folder, clock, bytesMax = LOG_BYTES_MAX, charsMax } = options;
   const locked = serializeByKey();
   const folderOf = (app: string): string => {
-    assert(isName(app), `"${app}" is not the name of an app.`);
+    assert(isName(app), `"${app}" is not a valid app name.`);
     return join(folder, app);
   };
   const pathOf = (app: string, instance: string): string => {
-    assert(INSTANCE.test(instance), `"${instance}" is not the name of an instance.`);
+    assert(INSTANCE.test(instance), `"${instance}" is not a valid instance name.`);
     return join(folderOf(app), `${instance}.log`);
   };
   async function* looks(
@@ -79,7 +79,7 @@ export function createLogFiles(options: LogFilesOptions): LogFilesOnDisk {
   return {
     looks,
     prepare: (app, instance) =>
-      attempt(`Making the log folder of ${app}`, async () => {
+      attempt(`Creating the log folder of ${app}`, async () => {
         const path = pathOf(app, instance);
         await mkdir(folderOf(app), { recursive: true, mode: 0o700 });
         return path;

@@ -43,8 +43,8 @@ export function openRegular(path: string, { followLink = false } = {}): OpenFile
 }
 
 function openFailure(path: string, code: string | undefined): string {
-  if (code === 'ENOENT') return `There is no file ${path}.`;
-  if (code === 'ELOOP') return `${path} is a symbolic link; name the file that it leads to.`;
+  if (code === 'ENOENT') return `The file ${path} does not exist.`;
+  if (code === 'ELOOP') return `${path} is a symbolic link; specify the file that it points to.`;
   return `Opening ${path} failed.`;
 }
 
@@ -75,7 +75,7 @@ export function readStart(path: string, bytesMax: number): Buffer {
 export function tooLarge(what: string, bytes: number, limit: number): CodedError {
   return sporeError(
     'MESH_ERR_SPORE_TOO_LARGE',
-    `Reading ${what}: it has ${bytes} bytes, ${limit} are allowed.`,
+    `Reading ${what}: it has ${bytes} bytes, but the limit is ${limit}.`,
     { details: { bytes, limit } },
   );
 }

@@ -21,7 +21,7 @@ const PACK = '`mesh build` packs it';
 const UNPACK = 'unpack it, then pack the program with `mesh build`';
 
 const KEYS: readonly (readonly [label: string, FileKind])[] = [
-  ['OPENSSH PRIVATE KEY', { what: 'a private key of ssh', advice: 'keep it secret' }],
+  ['OPENSSH PRIVATE KEY', { what: 'an SSH private key', advice: 'keep it secret' }],
   ['PRIVATE KEY', { what: 'a private key', advice: '`mesh build --key NAME` signs with it' }],
   ['PUBLIC KEY', { what: 'a public key', advice: '`mesh trust add NAME` trusts it' }],
   ['CERTIFICATE', { what: 'a certificate', advice: '`mesh cert show NAME` shows it' }],
@@ -113,6 +113,6 @@ export function notASpore(path: string, start: Buffer): string | undefined {
   const kind = kindOf(path, start);
   if (kind === undefined) return undefined;
   const name = basename(path);
-  const { what, advice = 'a spore is what `mesh build` makes' } = kind;
+  const { what, advice = '`mesh build` creates a spore' } = kind;
   return `${name} is ${what}; ${advice.replace('NAME', () => shellWord(name))}.`;
 }

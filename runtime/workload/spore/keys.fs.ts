@@ -47,7 +47,10 @@ const FILE_BYTES_MAX = 4096;
  */
 export async function generateKey(name: string, dir = '.'): Promise<GeneratedKey> {
   if (!isName(name))
-    throw sporeError('MESH_ERR_KEY_NAME', `Making a key: "${name}" is not a lower-case DNS label.`);
+    throw sporeError(
+      'MESH_ERR_KEY_NAME',
+      `Creating a key: "${name}" is not a lower-case DNS label.`,
+    );
   const { publicKey, secretKey } = nacl.sign.keyPair();
   const keyPath = join(dir, `${name}.key`);
   const publicKeyPath = join(dir, `${name}.pub`);
@@ -155,7 +158,7 @@ function decode(path: string, label: string, prefix: Buffer, text: string): Uint
 function faultOf(text: string, label: string, base64: string | undefined): string | undefined {
   if (text.split('-----BEGIN ').length > 2) return 'a file with several blocks';
   if (text.includes('BEGIN ENCRYPTED')) return 'a key with a passphrase';
-  if (/^ssh-\w+ /m.test(text)) return 'a public key of ssh';
+  if (/^ssh-\w+ /m.test(text)) return 'an SSH public key';
   if (/[–—]-*(?:BEGIN|END) /.test(text)) return 'a block whose hyphens have become dashes';
   if (!text.includes(`-----BEGIN ${label}-----`)) return undefined;
   return base64 === undefined || base64.length % 4 !== 0
@@ -212,7 +215,7 @@ export async function writeKeyText(path: string, text: string, mode: number): Pr
     }
   } catch (cause) {
     throw codeOf(cause) === 'EEXIST'
-      ? keyError('MESH_ERR_KEY_EXISTS', `Making a key: ${path} exists.`, cause)
+      ? keyError('MESH_ERR_KEY_EXISTS', `Creating a key: ${path} already exists.`, cause)
       : keyError('MESH_ERR_KEY_UNREADABLE', `Writing ${path} failed.`, cause);
   }
 }

@@ -194,11 +194,11 @@ const PATH_BYTES_MAX = 1024;
 /** Returns the reason that a relative path is invalid, or undefined if it is valid. */
 export function faultOfPath(path: string): string | undefined {
   if (path === '' || Buffer.byteLength(path) > PATH_BYTES_MAX)
-    return `its path has to have 1 to ${PATH_BYTES_MAX} bytes`;
+    return `its path must be 1 to ${PATH_BYTES_MAX} bytes long`;
   if (!path.isWellFormed() || /[\p{Control}\\]/u.test(path))
-    return 'its path has a control character, a backslash or half a character';
+    return 'its path contains a control character, a backslash or invalid Unicode';
   if (path.split('/').some((part) => part === '' || part === '.' || part === '..'))
-    return 'its path leads out of the folder';
+    return 'its path points outside the folder';
   return undefined;
 }
 

@@ -222,9 +222,9 @@ const isThere = (place: string): boolean =>
 const notUtf8 = (place: string): CodedError =>
   sporeError(
     'MESH_ERR_SPORE_UNREADABLE',
-    `Packing ${place}: its name is not UTF-8, but in an older encoding such as Latin-1.`,
+    `Packing ${place}: its name is not UTF-8. It may use a legacy encoding such as Latin-1.`,
     {
-      hint: `Rename it, or leave it out by this line in .gitignore or .meshignore: ${basename(place).replaceAll(/\uFFFD+/g, '*')}`,
+      hint: `Rename it, or exclude it with this line in .gitignore or .meshignore: ${basename(place).replaceAll(/\uFFFD+/g, '*')}`,
     },
   );
 
@@ -245,7 +245,7 @@ export function tooMuch(
     'MESH_ERR_SPORE_TOO_LARGE',
     `Packing ${folder}: it has ${what}, which is the limit.`,
     {
-      hint: `Leave out what the app does not need by lines in ${join(folder, '.meshignore')}. Most is in ${largest?.[0]}.`,
+      hint: `Exclude files that the app does not need in ${join(folder, '.meshignore')}. The largest part is ${largest?.[0]}.`,
     },
   );
 }
@@ -264,11 +264,11 @@ export function fileAt(folder: string, path: string): ListedFile {
   const target = readlinkSync(place, { encoding: 'buffer' });
   if (isInnerTarget(path, target.toString('utf8')))
     return { path, mode: MODES.link, bytes: target.length, mtimeMs: stat.mtimeMs };
-  throw unreadable(place, 'it is a link that leads out of the folder');
+  throw unreadable(place, 'it is a link that points outside the folder');
 }
 
 const unreadable = (place: string, what: string, cause?: unknown): CodedError =>
   sporeError('MESH_ERR_SPORE_UNREADABLE', `Packing ${place}: ${what}.`, {
     cause,
-    hint: 'Leave it out by a line in .meshignore, or replace it.',
+    hint: 'Exclude it in .meshignore, or replace it.',
   });
