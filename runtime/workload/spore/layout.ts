@@ -1,18 +1,19 @@
 /**
- * The layout of a spore: a zip in which every header follows from a few numbers. A reader rebuilds the headers and
- * compares, so nothing in them is left to interpretation.
+ * The spore format: a zip file whose headers are fully determined by a few numbers. A reader
+ * rebuilds each header and compares it, so nothing is open to interpretation.
  *
  *     manifest.json        stored
  *     binary               one program, deflated; or
- *     app/PATH …           the files of a folder in the order of their names, deflated or stored
- *     central directory    one header for each entry, in the same order
+ *     app/PATH …           a folder's files, sorted by name, deflated or stored
+ *     central directory    one header per entry, in the same order
  *     end record
  *
- * What is signed is the SHA-256 of the program, or that over one line for each file: `MODE BYTES SHA256 PATH\n`, with
- * the mode in octal as Git writes it (100644, 100755, 120000 for a link, whose content is its target).
+ * The signature covers the SHA-256 of the program, or of one line per file:
+ * `MODE BYTES SHA256 PATH\n`. The mode is octal, as in Git: 100644, 100755, or 120000 for a symlink,
+ * whose content is its target.
  *
- * No extra fields, comments or data descriptors; the time is 1980-01-01 00:00:00; made by Unix, version 4.5.
- * Source of the fields: PKWARE APPNOTE.TXT 6.3.10 §4.3.7, §4.3.12, §4.3.16.
+ * There are no extra fields, comments or data descriptors. The time is 1980-01-01 00:00:00, and
+ * "version made by" is Unix 4.5. Source: PKWARE APPNOTE.TXT 6.3.10 §4.3.7, §4.3.12, §4.3.16.
  */
 
 export const MANIFEST_NAME = 'manifest.json';
