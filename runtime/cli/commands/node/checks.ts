@@ -3,7 +3,7 @@ import { machineNotes } from '../../../mesh/servers/machine-notes.ts';
 import { counted } from '../../output/format.ts';
 import { asCoded } from '../../../deploy/errors.ts';
 
-/** For `mesh doctor`, of a mesh that runs: what is wrong with any of its machines. Never rejects. */
+/** The `mesh doctor` check for the servers of a running mesh. Never rejects. */
 export async function checkMachines(home: string) {
   const check = 'machines';
   try {

@@ -3,10 +3,10 @@ import type { Invocation } from '../../command.ts';
 import { text } from '../../option-values.ts';
 import { readStdin } from '../../stdin.ts';
 
-/** Room for the addresses of many machines. */
+/** Large enough for the addresses of many servers. */
 const INVITATION_BYTES_MAX = 64 * 1024;
 
-/** That of `--join`, which is on stdin for `-`. */
+/** Returns the value of `--join`, read from stdin if it is `-`. */
 export async function invitationOf(options: Invocation['options']): Promise<string | undefined> {
   const given = text(options['join']);
   return given === '-' ? savedText(await readStdin(INVITATION_BYTES_MAX), 'stdin') : given;

@@ -15,7 +15,7 @@ const roleOf = ({ isVoter, hasStore, isLeading }: MachineView): string =>
 const releaseOf = ({ version, commit }: MachineView): string =>
   commit === null ? (version ?? '-') : `${version ?? '-'} (${commit})`;
 
-/** Rows of an earlier release say nothing of it. */
+/** Older releases do not report when a server was last seen. */
 function heardOf({ isHere, heardAt, heardBy }: MachineView): string {
   if (isHere) return 'here';
   return heardAt ? `${age(heardAt, Date.now())} ago by ${heardBy}` : '-';
@@ -23,7 +23,7 @@ function heardOf({ isHere, heardAt, heardBy }: MachineView): string {
 
 const FOREIGN_SHOWN = 10;
 
-/** Lists the machines, and says how many may be lost. */
+/** Lists the servers, and warns if the mesh cannot survive the loss of one. */
 export const run: Run = async ({ home, out }) => {
   const machines = await connectControl(home).machines();
   if (machines.length === 0)

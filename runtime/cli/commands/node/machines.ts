@@ -12,7 +12,7 @@ import { createProgress } from '../../output/progress.ts';
 
 const AS_SERVICE = `On a server, where the mesh is a service, type this in place of \`mesh up\`: sudo mesh service install --config ${MACHINE_FILE}`;
 
-/** Prints the command that joins another machine. */
+/** Prints the command that joins another server to the mesh. */
 export const invite: Run = async ({ home, out }) => {
   const { invitation } = await connectControl(home).invite();
   const command = `mesh up --join ${invitation}`;
@@ -22,10 +22,10 @@ export const invite: Run = async ({ home, out }) => {
 };
 
 const POLL_MS = 250;
-/** As long as an instance may take to start elsewhere, to drain here, and to end. */
+/** Long enough for an instance to start on another server, then drain and exit here. */
 const DRAIN_TIMEOUT_MS = 600_000;
 
-/** Waits until nothing runs there but apps with data. */
+/** Waits until only apps with persistent data remain on the server. */
 export const drainMachine: Run = async ({ args, options, home, out }) => {
   const name = args['name'] ?? '';
   const control = connectControl(home);
@@ -44,7 +44,7 @@ export const drainMachine: Run = async ({ args, options, home, out }) => {
   out.note(`${name} gets no instances until you call \`mesh node drain ${name} --off\`.`);
 };
 
-/** Resolves to the apps that stay with their data. */
+/** Resolves to the apps that remain because their data is on the server. */
 async function drain(control: MeshControl, name: string, out: Output): Promise<readonly string[]> {
   await control.drainMachine(name, true);
   const deadlineMs = performance.now() + DRAIN_TIMEOUT_MS;
@@ -83,16 +83,16 @@ const NO_BACKUPS =
 
 const backupsOf = (control: MeshControl) =>
   control.backupStatus().catch((error: unknown) => {
-    // A runtime of an earlier release makes none.
+    // An older runtime has no backups.
     if (codeOf(error) !== 'MESH_ERR_CONTROL_UNKNOWN_ROUTE') throw error;
     return undefined;
   });
 
-/** What runs here runs elsewhere before this machine goes. */
+/** Moves this server's instances to other servers, then leaves the mesh. */
 export const leave: Run = async ({ home, out }) => {
   const control = connectControl(home);
   const here = (await control.machines()).find(({ isHere }) => isHere);
-  // With data of apps it is refused, and nothing has to move before.
+  // Leaving is rejected if the server stores app data, so there is no point in draining it.
   if (here?.data.length === 0) await drain(control, here.name, out);
   const backups = await backupsOf(control);
   await control.leave();
@@ -101,20 +101,20 @@ export const leave: Run = async ({ home, out }) => {
   out.note('This machine does not belong to the mesh any more, and `mesh up` ends.');
 };
 
-/** Resolves to the apps that had their data there. */
+/** Resolves to the apps whose data was stored on the server. */
 async function removeMachine(control: MeshControl, name: string, out: Output): Promise<string[]> {
   const machine = (await control.machines()).find((one) => one.name === name);
   await control.removeMachine(name);
   const apps = machine?.data.map(({ app }) => app) ?? [];
   for (const app of apps)
     out.note(`${app} had its data there, and does not run without it. ${missingDataHint(app)}`);
-  // Only the machine that makes them knows of them, and this one may have been it.
+  // Only the server that makes the backups knows about them, and it may have been the removed one.
   if ((await backupsOf(control)) === undefined)
     out.note(`No other machine that answers makes backups. ${NO_BACKUPS}`);
   return apps;
 }
 
-/** Forgets a machine that is gone, and prints the command by which another one takes its name. */
+/** Removes a lost server, and prints the command that joins a replacement under the same name. */
 export const replace: Run = async ({ args, home, out }) => {
   const name = args['name'] ?? '';
   const control = connectControl(home);
@@ -126,7 +126,7 @@ export const replace: Run = async ({ args, home, out }) => {
   out.note(AS_SERVICE);
 };
 
-/** Forgets a machine that is gone for good; its place can be taken by another one. */
+/** Removes a permanently lost server, so that another one can take its place. */
 export const rm: Run = async ({ args, home, out }) => {
   const name = args['name'] ?? '';
   const withoutData = await removeMachine(connectControl(home), name, out);
@@ -134,10 +134,10 @@ export const rm: Run = async ({ args, home, out }) => {
   out.note(`${name} does not belong to the mesh any more.`);
 };
 
-/** As long as a new runtime may take to serve. */
+/** Long enough for a new runtime to start serving. */
 const RENAME_TIMEOUT_MS = 90_000;
 
-/** Waits until it is heard under that name. */
+/** Waits until the server is seen under its new name. */
 export const rename: Run = async ({ args, home, out }) => {
   const { name = '', to = '' } = args;
   const control = connectControl(home);
@@ -145,7 +145,7 @@ export const rename: Run = async ({ args, home, out }) => {
   const deadlineMs = performance.now() + RENAME_TIMEOUT_MS;
   for (; performance.now() < deadlineMs; await pause(POLL_MS)) {
     const machines = await control.machines().catch((error: unknown) => {
-      // Between two runtimes nobody answers.
+      // The control socket does not respond while the runtime restarts.
       if (codeOf(error)?.startsWith('MESH_ERR_CONTROL_') === true) return [];
       throw error;
     });

@@ -1,4 +1,7 @@
-/** One of several machines comes back as it was by `mesh up` alone: its options are kept in its state folder. */
+/**
+ * In a multi-server mesh, each server saves its options in its state directory, so that a plain
+ * `mesh up` restarts it unchanged.
+ */
 import { existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { writeFileAtomic } from '../../../system/durable.ts';
@@ -10,12 +13,12 @@ import { SEVERAL_MACHINES } from './table.ts';
 
 type Options = Readonly<Record<string, string | true>>;
 
-/** `--edge-threads <count>` is `edge-threads`. */
+/** Extracts `edge-threads` from `--edge-threads <count>`. */
 export const flagOf = (flags: string): string => /--([\w-]+)/.exec(flags)?.[1] ?? '';
 export const keyOf = (flag: string): string =>
   flag.replace(/-(\w)/g, (_, letter: string) => letter.toUpperCase());
 
-/** Those about machines are part of what the machine is. */
+/** The multi-server options are excluded: they are stored with the server's identity. */
 const FLAGS = [
   'config',
   ...UP_OPTIONS.filter((one) => !SEVERAL_MACHINES.includes(one)).map(({ flags }) => flagOf(flags)),
@@ -23,7 +26,9 @@ const FLAGS = [
 
 const fileOf = (home: string): string => join(homePaths(home).machine, 'options.json');
 
-/** What was typed now, and of the rest what was typed before; a note names these. */
+/**
+ * Fills in options that were not given from the previous start, and prints a note that lists them.
+ */
 export function withRemembered(invocation: Invocation, home = invocation.home): Invocation {
   const file = fileOf(home);
   const isKept = existsSync(file) && invocation.options['forgetOptions'] !== true;
@@ -55,7 +60,7 @@ export function withRemembered(invocation: Invocation, home = invocation.home): 
   };
 }
 
-/** Does nothing on a mesh of one machine. */
+/** Saves the options for the next start. Does nothing in a single-server mesh. */
 export async function remember({ home, options }: Invocation): Promise<void> {
   if (!existsSync(homePaths(home).machine)) return;
   const typed = FLAGS.flatMap((flag) => {
@@ -68,7 +73,7 @@ export async function remember({ home, options }: Invocation): Promise<void> {
   await writeFileAtomic(file, text, { mode: 0o600 });
 }
 
-/** The next start may be in another folder. */
+/** Makes paths absolute, because the next start may use another working directory. */
 function withFullPaths(flag: string, value: string): string {
   if (flag === 'config') return resolve(value);
   return flag === 'certificate' ? value.replace(/[^:,]+/g, (path) => resolve(path.trim())) : value;

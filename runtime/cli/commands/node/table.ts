@@ -1,6 +1,6 @@
 import type { CommandSpec, OptionSpec } from '../../command.ts';
 
-/** What `mesh up` takes to be one of several machines. */
+/** The `mesh up` options for a multi-server mesh. */
 export const SEVERAL_MACHINES: readonly OptionSpec[] = [
   {
     flags: '--address <ip>',
@@ -33,7 +33,7 @@ export const SEVERAL_MACHINES: readonly OptionSpec[] = [
 
 const NAME = { name: '<name>', summary: 'name from `mesh node ls`' };
 
-/** The machines of a mesh. */
+/** The commands that manage the servers of a mesh. */
 export const NODE_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'invite',

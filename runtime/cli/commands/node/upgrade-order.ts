@@ -1,8 +1,8 @@
 import type { MachineView } from '../../../mesh/servers/servers.ts';
 
 /**
- * Names of machines that run another version, in the order in which to upgrade them: those that keep the plans come
- * after the others, and the one that leads comes last.
+ * Returns the servers that run another version, in upgrade order: ordinary servers first, then etcd
+ * members, and the leader last.
  */
 export function upgradeOrder(machines: readonly MachineView[], version: string): readonly string[] {
   const weight = ({ isVoter, isLeading }: MachineView): number =>

@@ -2,7 +2,7 @@ import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import type { MeshControl } from '../../../mesh/control/mesh-control.ts';
 import type { Output } from '../../output/output.ts';
 
-/** Says on stderr who should be told of failures and is not reached: nobody else would. */
+/** Warns on stderr about alert channels that fail, since they cannot report that themselves. */
 export async function noteFailingReceivers(
   control: Pick<MeshControl, 'notices'>,
   out: Pick<Output, 'note'>,
@@ -15,7 +15,7 @@ export async function noteFailingReceivers(
           `Notices to ${name} (${address}) are not delivered: ${problem}. See: mesh notify ls`,
         );
   } catch (error) {
-    // A runtime of an earlier version tells nobody.
+    // An older runtime has no alerts.
     if (codeOf(error) !== 'MESH_ERR_CONTROL_UNKNOWN_ROUTE') throw error;
   }
 }

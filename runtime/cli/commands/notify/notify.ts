@@ -15,14 +15,17 @@ import { age, duration } from '../../output/format.ts';
 import { table } from '../../output/table.ts';
 import { readHidden, readStdin } from '../../stdin.ts';
 
-/** Values that were given one by one, or with commas. */
+/** Splits an option that was repeated or given with commas. */
 const listOf = (value: OptionValue): readonly string[] | undefined =>
   text(value)
     ?.split(',')
     .map((one) => one.trim())
     .filter((one) => one !== '');
 
-/** The first line of stdin, which is a secret: it is in no list of processes, and not on the screen. */
+/**
+ * Reads a secret from the first line of stdin, which keeps it out of the process list and off the
+ * screen.
+ */
 async function lineFromStdin({ out }: Invocation, what: string): Promise<string> {
   const ask = (): void => out.note(`Type or paste ${what}, then press Enter. It is not shown.`);
   const bytes = await (process.stdin.isTTY
@@ -142,7 +145,7 @@ const stateOf = ({ problem, lastSentAt, nextTryAt }: ReceiverView, nowMs: number
 const interestOf = ({ apps, only }: ReceiverView): string =>
   [apps?.join(', '), only?.join(', ')].filter(Boolean).join('; ') || 'everything';
 
-/** What `mesh notify ls` prints. */
+/** Formats the output of `mesh notify ls`. */
 function textOf({ receivers, troubles }: NoticesView, nowMs: number): string {
   const parts: string[] = [];
   if (receivers.length > 0)

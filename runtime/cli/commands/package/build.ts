@@ -26,7 +26,7 @@ import { createByteProgress } from '../../output/progress.ts';
 import { packSource, sporeNameOf } from '../../../deploy/publish.ts';
 import { withPool } from '../../worker-pool.ts';
 
-/** RFC 3339 in whole UTC seconds, as the manifest of a spore wants it. */
+/** RFC 3339 in UTC with whole seconds, as a package manifest requires. */
 const CREATED_AT = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ$/;
 
 export const run: Run = async ({ args, options, out }) => {
@@ -71,7 +71,7 @@ interface ProgramToPack extends Pick<PackOptions, 'binaryPath' | 'key'> {
   readonly createdAt: string | undefined;
 }
 
-/** One file as `{binary}`, which its manifest says how to run. */
+/** Packs a single file, which the manifest refers to as `{binary}`. */
 async function packProgram(
   out: Output,
   pool: WorkerPool,
@@ -93,7 +93,10 @@ function creationTime(options: Invocation['options']): string | undefined {
   );
 }
 
-/** The manifest, or what the file is instead. MESH_ERR_SPORE_JSON, _MANIFEST, _UNREADABLE, _TOO_LARGE. */
+/**
+ * Reads a manifest, and reports the file's actual type if it is not one. Throws
+ * MESH_ERR_SPORE_JSON, _MANIFEST, _UNREADABLE or _TOO_LARGE.
+ */
 function manifestIn(path: string, isFolder: boolean): SporeManifestSource {
   const bytes = readSmallFile(path, MANIFEST_BYTES_MAX);
   const json = plainJson(savedText(bytes, path, { isLenient: true }));

@@ -6,7 +6,10 @@ import { findStart } from '../../../workload/start-command.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 
-/** Writes down how the program in a folder starts, to be edited and committed. */
+/**
+ * Writes a `mesh.json` that describes how to start the program in a folder, for the user to edit
+ * and commit.
+ */
 export const run: Run = async ({ args, out }) => {
   const folder = resolve(args['folder'] ?? '.');
   const path = join(folder, FOLDER_MANIFEST);
@@ -17,7 +20,7 @@ export const run: Run = async ({ args, out }) => {
       hint: 'Edit it, or remove it first.',
     });
   const found = findStart(folder, appNameOf(folder) ?? 'app');
-  // Its name is given to `mesh run`, and its version is that of package.json, also when that changes.
+  // Omit the name, which comes from `mesh run`, and the version, which should follow package.json.
   const {
     from,
     manifest: { name: _name, version: _version, ...manifest },

@@ -16,14 +16,14 @@ import { createByteProgress } from '../../output/progress.ts';
 import { publishFile } from '../../../deploy/publish.ts';
 import { withPool } from '../../worker-pool.ts';
 
-/** Makes NAME.key and NAME.pub in the working folder; never overwrites. */
+/** Creates NAME.key and NAME.pub in the working directory. Never overwrites a file. */
 export const keygen: Run = async ({ args, out }) => {
   const { name, id, keyPath, publicKeyPath } = await generateKey(args['name'] ?? '');
   out.data({ name, id, keyPath, publicKeyPath }, () => `${keyPath}\n${publicKeyPath}`);
   out.note(`Keep ${keyPath} secret. Trust its spores: mesh trust add ${shellWord(publicKeyPath)}`);
 };
 
-/** Prints the five checks, and fails with MESH_ERR_CLI_VERIFICATION_FAILED unless all hold. */
+/** Prints the five checks, and throws MESH_ERR_CLI_VERIFICATION_FAILED unless all of them pass. */
 export const verify: Run = async ({ args, options, home, out }) => {
   const file = args['file'] ?? '';
   const app = text(options['app']);
@@ -61,14 +61,17 @@ function lineOf({ name, ok, code, message }: SporeCheck): string {
   return `${paint(process.stdout, 'red', 'FAIL')}  ${name}: ${message ?? ''} (${code ?? ''})`;
 }
 
-/** A shortened one stands for a published spore: by itself it would prove too little. */
+/**
+ * An abbreviated digest is resolved against the published packages, because a prefix alone proves
+ * too little.
+ */
 async function digestOf(said: string | undefined, home: string): Promise<Digest | undefined> {
   if (said === undefined) return undefined;
   if (isDigestOrBeginning(said)) return withPool((pool) => publishedDigest({ home, pool }, said));
   throw cliError('MESH_ERR_CLI_USAGE', `--digest takes a digest in lower-case hex, not "${said}".`);
 }
 
-/** Prints the digest alone; works without a running mesh. */
+/** Prints only the digest on stdout. Works without a running mesh. */
 export const publish: Run = async ({ args, home, out }) => {
   const digest = await withPool((pool) => publishFile({ home, pool }, args['file'] ?? ''));
   out.data({ digest }, () => digest);

@@ -32,7 +32,10 @@ export const ls: Run = async ({ home, out }) => {
   );
 };
 
-/** Removes a key, and names the apps that run by it: they go on until somebody stops them. */
+/**
+ * Removes a key and lists the running apps that it signed. They keep running until someone stops
+ * them.
+ */
 export const rm: Run = async ({ args, options, home, out }) => {
   const store = createTrustStore(homePaths(home).trust);
   const name = await nameOf(args['name'] ?? '', await store.list());
@@ -56,7 +59,7 @@ export const rm: Run = async ({ args, options, home, out }) => {
     );
 };
 
-/** A name, or the id that begins so. */
+/** Resolves a key name or an abbreviated key id. */
 async function nameOf(given: string, entries: readonly TrustEntry[]): Promise<string> {
   const isName = entries.some(({ name }) => name === given);
   if (isName || !isDigestOrBeginning(given)) return given;
@@ -64,7 +67,10 @@ async function nameOf(given: string, entries: readonly TrustEntry[]): Promise<st
   return (await wholeDigest(given, ids)) ?? given;
 }
 
-/** Apps that run what one of these keys signed, and that no other entry trusts it for. */
+/**
+ * Returns the running apps that were signed by a removed key and that no remaining entry trusts it
+ * for.
+ */
 export async function appsBy(
   removed: readonly TrustEntry[],
   left: readonly TrustEntry[],

@@ -34,7 +34,7 @@ export const apply: Run = async (invocation) => {
       if (!out.json)
         for (const { app, changes } of event.apps)
           out.text(`${app}: ${changes.join(', ') || 'unchanged'}`);
-      // From here on, Ctrl-C rolls back instead of ending the process.
+      // From here on, Ctrl-C rolls back instead of exiting.
       const { second, exitCode } = (signals = onSignals(interrupted));
       void second.then(() => process.exit(exitCode()));
     };
@@ -60,6 +60,6 @@ export const convert: Run = async ({ args: { file = '' }, out }) => {
 };
 
 function print(out: Output, apps: readonly WrittenApp[]): void {
-  // TOML escapes controls itself, and values have to stay as they are.
+  // TOML already escapes control characters, and the values must not be altered.
   out.data({ apps }, () => projectText(apps));
 }

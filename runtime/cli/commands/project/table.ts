@@ -1,10 +1,10 @@
-/** The commands for projects of several apps. */
+/** The commands for multi-app projects. */
 import type { CommandSpec } from '../../command.ts';
 
 export const PROJECT_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'apply',
-    // It must not end half-way with the connection over which it was started.
+    // Keeps running if the SSH connection drops, so that a project is never left half applied.
     isService: true,
     summary: 'deploy all apps of a file in order, or leave all as they were',
     args: [{ name: '[file]', summary: 'the apps, or - for stdin (default apps.toml)' }],

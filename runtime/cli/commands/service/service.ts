@@ -36,10 +36,16 @@ import { invitationOf } from '../node/invitation.ts';
 import { flagOf, keyOf, withRemembered } from '../node/remembered-options.ts';
 import { run as upgrade } from './upgrade.ts';
 
-/** The machine keeps what these say. At a later start they would undo what has changed since. */
+/**
+ * Options for the first start only. The server stores their effect, and repeating them would undo
+ * later changes.
+ */
 const ONCE = new Set(['address', 'advertise', 'name', 'join', 'lastStore']);
 
-/** Options of `mesh up` as they were typed, so that `mesh.toml` can still change the others. */
+/**
+ * Returns only the `mesh up` options that were given, so that `mesh.toml` still controls the
+ * others.
+ */
 function typed(options: Invocation['options']): string[] {
   return UP_OPTIONS.flatMap(({ flags }) => {
     const name = flagOf(flags);
@@ -53,12 +59,13 @@ function settingsOf(invocation: Invocation, settings: Settings): ServiceSettings
   const [node = process.execPath, script = ''] = process.argv;
   const { home, projectFile, port, edge } = settings;
   const runAs = text(invocation.options['runAs']);
-  // Who prints the units starts them himself.
+  // With `--print` the user does the first start, so the units keep the first-start options.
   const lasting = Object.entries(invocation.options).filter(
     ([key]) => invocation.options['print'] === true || !ONCE.has(key),
   );
   const same = ['--home', home, ...(projectFile ? ['--config', projectFile] : [])];
-  // Who became root with sudo may own the folder: `sudo mesh` checks the same.
+  // Keep SUDO_UID: the user who ran sudo may own the state directory, and the ownership check needs
+  // to know that.
   const isOfMachine = projectFile === MACHINE_FILE;
   const kept = isOfMachine ? /^(PATH|MESH_.*)$/ : /^(PATH|SUDO_UID|MESH_.*)$/;
   const names = Object.keys(process.env).filter(
@@ -70,7 +77,7 @@ function settingsOf(invocation: Invocation, settings: Settings): ServiceSettings
   return {
     command: [node, script, 'up', ...same, ...typed(Object.fromEntries(lasting))],
     reload: [node, script, 'upgrade', ...same],
-    // The same unit wherever it is installed from.
+    // Generate the same unit regardless of the working directory.
     folder: isOfMachine ? '/' : process.cwd(),
     environment: Object.fromEntries(names.map((name) => [name, process.env[name] ?? ''])),
     listen,
@@ -79,7 +86,10 @@ function settingsOf(invocation: Invocation, settings: Settings): ServiceSettings
   };
 }
 
-/** Null where nothing was typed that is said once. An invitation is in no unit and no list of processes. */
+/**
+ * Returns the command for the first start, or null if no first-start option was given. The
+ * invitation is passed on stdin, which keeps it out of the unit and the process list.
+ */
 async function firstStart(
   { options }: Invocation,
   { command }: ServiceSettings,
@@ -90,7 +100,10 @@ async function firstStart(
   return words.length === 0 ? null : { command: [...command, ...words], input: input ?? '' };
 }
 
-/** All settings. For another user the folder may be that user's, which is nothing to warn root of. */
+/**
+ * Loads all settings. With `--run-as`, the folder may belong to that user, so root skips the
+ * ownership check.
+ */
 async function checkedSettings(invocation: Invocation): Promise<Settings> {
   const isForOther = text(invocation.options['runAs']) !== undefined;
   const before = process.env['MESH_SAFE_HOME'];
@@ -102,10 +115,10 @@ async function checkedSettings(invocation: Invocation): Promise<Settings> {
   return isForOther ? settings : { ...settings, home: invocation.home };
 }
 
-/** Has a file for each user whose services start at boot: loginctl(1). */
+/** Contains a file for each user whose services start at boot; see loginctl(1). */
 const LINGER = '/var/lib/systemd/linger';
 
-/** Writes the units, and starts them; removes them where that fails. */
+/** Writes and starts the units, and removes them again if that fails. */
 export const install: Run = async (given) => {
   const invocation = withRemembered(given, await findHome(given.options, 'service install'));
   const { out, options } = invocation;
@@ -125,7 +138,7 @@ export const install: Run = async (given) => {
   const first = await firstStart(invocation, service);
   if (await isLiving(homePaths(home).socket)) {
     const outcome = await renewUnits(folder, units, home, first);
-    // Its settings may have changed, or the program.
+    // The settings or the program may have changed.
     if (outcome === 'written') return upgrade(invocation);
     if (outcome === 'unknown')
       throw cliError('MESH_ERR_CLI_SERVICE_MANAGER', `A mesh runs in ${home} already.`, {
@@ -133,9 +146,9 @@ export const install: Run = async (given) => {
       });
   } else {
     await systemctl('--version');
-    // At a start of the service one that has ended is no error any more.
+    // Check now: once the service is starting, an expired certificate is no longer an error.
     checkCertificateFiles(settings.edge.certificateFiles);
-    // One that does not get as far as serving has the ports all the same.
+    // A service that fails before it serves still holds the ports.
     if (isServiceOf(folder, home)) await systemctl('stop', SOCKET_UNIT, SERVICE_UNIT);
     for (const address of service.listen) await tryAddress(address).catch(throwWithPort);
     mkdirSync(folder, { recursive: true });
@@ -170,7 +183,7 @@ export const uninstall: Run = async ({ out }) => {
 
 const PROPERTIES = ['Id', 'ActiveState', 'UnitFileState', 'MainPID', 'NRestarts'];
 
-/** Exits with 3 where the service does not run, as `systemctl status` does. */
+/** Exits with 3 if the service is not running, like `systemctl status`. */
 export const status: Run = async ({ out }) => {
   const shown = await systemctl('show', '-p', PROPERTIES.join(','), SOCKET_UNIT, SERVICE_UNIT);
   const units = shown

@@ -1,6 +1,9 @@
 import type { CommandSpec, OptionSpec } from '../../command.ts';
 
-/** The mesh as a service of systemd; `options` are those of `mesh up`. */
+/**
+ * The commands that upgrade the mesh and run it as a systemd service. `options` are the options of
+ * `mesh up`.
+ */
 export const serviceCommands = (options: readonly OptionSpec[]): readonly CommandSpec[] => [
   {
     name: 'upgrade',

@@ -8,11 +8,11 @@ import { cliError } from '../../errors.ts';
 import { renewService } from '../../service/systemctl.ts';
 import { upgradeOrder } from '../node/upgrade-order.ts';
 
-/** The new runtime opens databases and finds the instances again. */
+/** Time allowed for the new runtime to open its databases and adopt the instances. */
 const SERVING_MS = 90_000;
 const POLL_MS = 50;
 
-/** Replaces the running runtime by this version of the program. */
+/** Replaces the running runtime with this version of the program. */
 export const run: Run = async ({ home, out, options }) => {
   const client = connectControl(home);
   if (options['plan'] === true) {
@@ -56,7 +56,7 @@ export const run: Run = async ({ home, out, options }) => {
     );
 };
 
-/** What the mesh says once it has started again. */
+/** Waits for the mesh to restart, and returns its new info. */
 async function nextInfo(info: () => Promise<MeshInfo>, before: MeshInfo): Promise<MeshInfo> {
   const deadline = performance.now() + SERVING_MS;
   while (performance.now() < deadline) {
@@ -64,7 +64,7 @@ async function nextInfo(info: () => Promise<MeshInfo>, before: MeshInfo): Promis
       const found = await info();
       if (found.startedAt !== before.startedAt) return found;
     } catch (error) {
-      // Between the two nobody answers.
+      // The control socket does not respond during the handover.
       if (codeOf(error)?.startsWith('MESH_ERR_CONTROL_') !== true) throw error;
     }
     await new Promise((resolve) => void setTimeout(resolve, POLL_MS));

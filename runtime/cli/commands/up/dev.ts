@@ -22,7 +22,7 @@ import { shortDigest } from '../../output/format.ts';
 import { paint } from '../../output/output.ts';
 import { serve } from '../../serve.ts';
 
-/** The first run: a whole mesh here with a sample service on it, until Ctrl-C. */
+/** Runs a complete local mesh with a sample app until Ctrl-C. */
 export const run: Run = async (invocation) => {
   if (invocation.options['ephemeral'] !== true) return runIn(invocation, invocation.home);
   const home = mkdtempSync(join(tmpdir(), 'mesh-'));
@@ -40,7 +40,7 @@ async function runIn(invocation: Invocation, home: string): Promise<ExitCode> {
   const settings = await invocation.settings();
   const { nodes, onRuntimeDeath, rootApps, nodeCapacity, adminPort, allowedHosts } = settings;
   const feedPort = count(invocation, 'feedPort', { min: 0, max: 65_535 });
-  // Lines of the log belong into a log: this command is for looking on.
+  // Default to warnings only, so that log lines do not bury this command's own output.
   const logger = createLogger({
     level: settings.sources['log'] === 'default' ? 'warn' : settings.log,
   });
@@ -92,9 +92,9 @@ async function runIn(invocation: Invocation, home: string): Promise<ExitCode> {
 interface Urls {
   readonly appUrl: string;
   readonly adminUrl: string | null;
-  /** Works once. */
+  /** A single-use link. */
   readonly inspectUrl: string;
-  /** Works once. */
+  /** A single-use link. */
   readonly feedUrl: string | null;
   readonly coordinator: CoordinatorView | undefined;
 }

@@ -17,13 +17,13 @@ import { areSocketsHeld, isManaged } from '../../service/systemd.ts';
 import { invitationOf } from '../node/invitation.ts';
 import { remember, withRemembered } from '../node/remembered-options.ts';
 
-/** How many agents, and whether there are other machines. */
+/** Returns the number of agents and the multi-server options. */
 async function machineOf(options: Invocation['options'], { nodes, sources, etcd }: Settings) {
   const keys = ['address', 'advertise', 'name'];
   const [address, advertise, name] = keys.map((key) => text(options[key]));
   const invitation = await invitationOf(options);
   return {
-    // The default depends on whether there are other machines.
+    // The default depends on whether the mesh has other servers.
     ...(sources['nodes'] !== 'default' && { nodes }),
     machine: {
       ...(address !== undefined && { address }),
@@ -36,7 +36,7 @@ async function machineOf(options: Invocation['options'], { nodes, sources, etcd 
   };
 }
 
-/** MESH_ERR_CLI_USAGE for an app that could not be deployed whatever is in it. */
+/** Validates the app arguments before the mesh starts. Throws MESH_ERR_CLI_USAGE. */
 async function checkApp(invocation: Invocation): Promise<void> {
   const { args, options } = invocation;
   const { app, source } = args;
@@ -52,7 +52,7 @@ async function checkApp(invocation: Invocation): Promise<void> {
   if (!existsSync(source)) throw cliError('MESH_ERR_CLI_USAGE', `There is no file "${source}".`);
 }
 
-/** As `mesh run` in another terminal, which also says how it went. */
+/** Deploys the app by running `mesh run` as a child process, which prints its own progress. */
 function deploy({ args, options, home, out }: Invocation, signal: AbortSignal): void {
   const { app = '', source = '' } = args;
   const host = text(options['host']);
@@ -63,27 +63,28 @@ function deploy({ args, options, home, out }: Invocation, signal: AbortSignal): 
   const command = ['run', '--home', home, ...output, ...flags, ...env, '--', app, source];
   spawn(process.execPath, [...process.execArgv, process.argv[1] ?? '', ...command], {
     stdio: ['ignore', 'inherit', 'inherit'],
-    // Ctrl-C is for the mesh, which ends this. By itself it would say that the deployment continues.
+    // Keep Ctrl-C away from the child, which would report that the deployment continues. Stopping
+    // the mesh kills it.
     detached: true,
     signal,
     killSignal: 'SIGKILL',
   })
-    // It was ended with the mesh.
+    // The child was killed because the mesh stopped.
     .on('error', () => undefined)
     .on('exit', (exitCode) => {
       const at = options['home'] === undefined ? [] : ['--home', home];
-      // Values may be secrets.
+      // Hide the values, which may be secrets.
       const named = variables.map((variable) => `--env ${variable.replace(/=.*/s, '=…')}`);
       const again = ['mesh run', app, source, ...flags, ...named, ...at].join(' ');
       if (exitCode && !signal.aborted) out.note(`The mesh goes on. Try again with: ${again}`);
     });
 }
 
-/** Serves until SIGTERM (exit 0) or Ctrl-C (exit 130); then no process of it is left. */
+/** Serves until SIGTERM (exit 0) or Ctrl-C (exit 130), and leaves no process behind. */
 export const run: Run = async (invocation) => {
   const predecessor = findPredecessor();
   try {
-    // A service has all of its options in its unit.
+    // A systemd service gets all of its options from its unit.
     return await up(isManaged() ? invocation : withRemembered(invocation), predecessor);
   } catch (error) {
     predecessor?.failed(error);
@@ -97,18 +98,18 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
   const { home } = invocation;
   const { port, onRuntimeDeath, rootApps, nodeCapacity, log, adminPort, allowedHosts } = settings;
   checkListen(settings);
-  // While the other runtime still serves.
+  // Check now, while the previous runtime is still serving.
   if (predecessor !== null) checkCertificateFiles(settings.edge.certificateFiles, true);
   await checkApp(invocation);
   const logger = createLogger({ level: log });
-  // One that replaces another has its apps.
+  // During an upgrade, the previous runtime has already deployed the app.
   let isDeployed = invocation.args['app'] === undefined || predecessor !== null;
   const allowSend = options['allowSend'] === true;
   return serve({
     mesh: {
       home,
       port,
-      // One that replaces another is the machine that this was, and its stdin has been read.
+      // During an upgrade, the server keeps its identity, and stdin has already been consumed.
       ...(await machineOf(predecessor === null ? options : {}, settings)),
       onRuntimeDeath,
       rootApps,
@@ -134,7 +135,7 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
       out.note(
         `The mesh serves at ${info.edgeUrl}, with its state in ${info.home}.${isManaged() ? '' : ' Press Ctrl-C to stop it.'}`,
       );
-      // Of the others it has heard nothing yet.
+      // The other servers have not been seen yet.
       const here = (await mesh.machines()).filter(({ isHere }) => isHere);
       for (const note of machineNotes(here)) out.note(note);
       const peer = await mesh.peer?.info();
@@ -143,7 +144,7 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
           `Its peer is ${peer.peerId}, its relay ${relayInUse(peer.relays)?.url ?? 'none'}.`,
         );
       if (adminUrl !== null) out.note(`Metrics at ${adminUrl}/metrics.`);
-      // It serves once more after an upgrade that has failed.
+      // `onServing` runs again after a failed upgrade.
       if (!isDeployed) deploy(invocation, signal);
       isDeployed = true;
     },
@@ -152,7 +153,7 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
         'This machine does not belong to the mesh any more. Its instances end, then `mesh up` ends.',
       ),
     onStopping: (name) => {
-      // How far a deployment was.
+      // End the progress line of a running deployment.
       if (out.progress === 'tty') out.line('');
       out.note(
         areSocketsHeld() && onRuntimeDeath === 'keep'
