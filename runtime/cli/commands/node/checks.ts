@@ -19,7 +19,7 @@ export async function checkMachines(home: string) {
           advice: 'See `mesh node ls`.',
         },
       ];
-    const found = `${counted(machines.length, 'machine')}; all are heard, have room, and agree on the time`;
+    const found = `${counted(machines.length, 'server')}; all are reachable, have free space, and their clocks agree`;
     return [{ check, verdict: 'ok' as const, found, advice: null }];
   } catch (thrown) {
     const { message, hint } = asCoded(thrown);

@@ -8,7 +8,7 @@ import { table } from '../../output/table.ts';
 import { upgradeOrder } from './upgrade-order.ts';
 
 const roleOf = ({ isVoter, hasStore, isLeading }: MachineView): string =>
-  [isVoter ? (hasStore ? 'issues certificates' : 'keeps plans') : '', isLeading ? 'leads' : '']
+  [isVoter ? (hasStore ? 'issues certificates' : 'etcd member') : '', isLeading ? 'leads' : '']
     .filter(Boolean)
     .join(', ') || '-';
 
@@ -27,7 +27,7 @@ const FOREIGN_SHOWN = 10;
 export const run: Run = async ({ home, out }) => {
   const machines = await connectControl(home).machines();
   if (machines.length === 0)
-    out.note('The mesh runs on this machine only. To add others: mesh up --address ADDRESS.');
+    out.note('The mesh runs on this server only. To let others join: mesh up --address ADDRESS.');
   if (machines.length === 0 && !out.json) return;
   out.data(machines, (rows) =>
     table(
@@ -46,14 +46,16 @@ export const run: Run = async ({ home, out }) => {
   const older = upgradeOrder(machines, VERSION);
   if (older.length > 0)
     out.note(
-      `Not of version ${VERSION}: upgrade them one after the other, in this order: ${older.join(', ')}.`,
+      `These servers do not run version ${VERSION}. Upgrade them one at a time, in this order: ${older.join(', ')}.`,
     );
   for (const key of machines.flatMap(({ foreignKeys }) => foreignKeys).slice(0, FOREIGN_SHOWN))
-    out.note(`No machine of this mesh has written ${key} in etcd: find out who can write there.`);
+    out.note(
+      `The etcd key ${key} was not written by a server of this mesh. Check who has write access to etcd.`,
+    );
   const voters = machines.filter(({ isVoter }) => isVoter);
   if (voters.length < 3 && machines.every(({ hasStore }) => !hasStore))
     out.note(
-      `Plans are kept on ${voters.map(({ name }) => name).join(' and ') || 'no machine'} only: without ${voters.length > 1 ? 'either' : 'it'} instances go on, and ` +
-        'nothing can be deployed. With three machines, any one of them may be lost.',
+      `The cluster state is stored only on ${voters.map(({ name }) => name).join(' and ') || 'no server'}. If ${voters.length > 1 ? 'either' : 'it'} fails, instances keep running but ` +
+        'nothing can be deployed. With three servers, the mesh survives the loss of any one.',
     );
 };

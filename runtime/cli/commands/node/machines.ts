@@ -10,14 +10,14 @@ import { cliError } from '../../errors.ts';
 import type { Output } from '../../output/output.ts';
 import { createProgress } from '../../output/progress.ts';
 
-const AS_SERVICE = `On a server, where the mesh is a service, type this in place of \`mesh up\`: sudo mesh service install --config ${MACHINE_FILE}`;
+const AS_SERVICE = `To run the mesh as a service there, replace \`mesh up\` with: sudo mesh service install --config ${MACHINE_FILE}`;
 
 /** Prints the command that joins another server to the mesh. */
 export const invite: Run = async ({ home, out }) => {
   const { invitation } = await connectControl(home).invite();
   const command = `mesh up --join ${invitation}`;
   out.data({ invitation, command }, () => command);
-  out.note('Run this on the other machine. It works once, within an hour.');
+  out.note('Run this command on the new server. It works once, within an hour.');
   out.note(AS_SERVICE);
 };
 
@@ -32,16 +32,18 @@ export const drainMachine: Run = async ({ args, options, home, out }) => {
   if (options['off'] === true) {
     await control.drainMachine(name, false);
     out.data({ name, isDrained: false }, () => name);
-    out.note(`${name} gets instances again; those that run elsewhere stay there.`);
+    out.note(`${name} accepts instances again. Instances that already moved are not moved back.`);
     return;
   }
   const left = await drain(control, name, out);
   out.data({ name, isDrained: true, left }, () => name);
   if (left.length > 0)
     out.note(
-      `${left.join(', ')} stay: they keep data there. Move them: mesh data move APP MACHINE.`,
+      `Not moved, because their data is stored there: ${left.join(', ')}. To move them: mesh data move APP SERVER.`,
     );
-  out.note(`${name} gets no instances until you call \`mesh node drain ${name} --off\`.`);
+  out.note(
+    `${name} is drained and gets no instances until you run \`mesh node drain ${name} --off\`.`,
+  );
 };
 
 /** Resolves to the apps that remain because their data is on the server. */
@@ -58,11 +60,11 @@ async function drain(control: MeshControl, name: string, out: Output): Promise<r
       progress.end();
       return staying;
     }
-    progress.update(`Leaving ${name}: ${leaving.join(', ')}.`);
+    progress.update(`Moving off ${name}: ${leaving.join(', ')}.`);
     if (performance.now() > deadlineMs)
       throw cliError(
         'MESH_ERR_CLI_TIMED_OUT',
-        `${leaving.join(', ')} did not leave ${name}: other machines have no room, or they do not start there.`,
+        `Timed out moving ${leaving.join(', ')} off ${name}: the other servers have no capacity, or the apps fail to start there.`,
       );
   }
 }
@@ -79,7 +81,7 @@ async function appsOn(
 }
 
 const NO_BACKUPS =
-  'Name their target on a machine that stays: mesh backup TARGET --schedule "0 3 * * *"';
+  'Configure backups on a remaining server: mesh backup TARGET --schedule "0 3 * * *"';
 
 const backupsOf = (control: MeshControl) =>
   control.backupStatus().catch((error: unknown) => {
@@ -96,9 +98,9 @@ export const leave: Run = async ({ home, out }) => {
   if (here?.data.length === 0) await drain(control, here.name, out);
   const backups = await backupsOf(control);
   await control.leave();
-  if (backups?.machine === null) out.note(`This machine has made the backups. ${NO_BACKUPS}`);
+  if (backups?.machine === null) out.note(`This server made the backups. ${NO_BACKUPS}`);
   out.data({ name: here?.name }, () => here?.name ?? '');
-  out.note('This machine does not belong to the mesh any more, and `mesh up` ends.');
+  out.note('This server has left the mesh, and its `mesh up` is exiting.');
 };
 
 /** Resolves to the apps whose data was stored on the server. */
@@ -107,10 +109,12 @@ async function removeMachine(control: MeshControl, name: string, out: Output): P
   await control.removeMachine(name);
   const apps = machine?.data.map(({ app }) => app) ?? [];
   for (const app of apps)
-    out.note(`${app} had its data there, and does not run without it. ${missingDataHint(app)}`);
+    out.note(
+      `The data of ${app} was stored on that server, and the app cannot run without it. ${missingDataHint(app)}`,
+    );
   // Only the server that makes the backups knows about them, and it may have been the removed one.
   if ((await backupsOf(control)) === undefined)
-    out.note(`No other machine that answers makes backups. ${NO_BACKUPS}`);
+    out.note(`No reachable server makes backups. ${NO_BACKUPS}`);
   return apps;
 }
 
@@ -122,7 +126,7 @@ export const replace: Run = async ({ args, home, out }) => {
   const { invitation } = await control.invite();
   const command = `mesh up --join ${invitation} --name ${name}`;
   out.data({ invitation, command }, () => command);
-  out.note('Run this on the machine that takes its place. It works once, within an hour.');
+  out.note('Run this command on the replacement server. It works once, within an hour.');
   out.note(AS_SERVICE);
 };
 
@@ -131,7 +135,7 @@ export const rm: Run = async ({ args, home, out }) => {
   const name = args['name'] ?? '';
   const withoutData = await removeMachine(connectControl(home), name, out);
   out.data({ name, withoutData }, () => name);
-  out.note(`${name} does not belong to the mesh any more.`);
+  out.note(`Removed ${name} from the mesh.`);
 };
 
 /** Long enough for a new runtime to start serving. */
@@ -152,12 +156,12 @@ export const rename: Run = async ({ args, home, out }) => {
     if (!machines.some((one) => one.name === to && one.hasMajority)) continue;
     out.data({ name: to }, () => to);
     out.note(
-      `${name} is called ${to} now. Instances have that in MESH_NODE from their next start.`,
+      `Renamed ${name} to ${to}. Instances see the new name in MESH_NODE from their next start.`,
     );
     return;
   }
-  throw cliError('MESH_ERR_CLI_TIMED_OUT', `No machine called ${to} has been heard.`, {
-    hint: `The log of ${name} says why.`,
+  throw cliError('MESH_ERR_CLI_TIMED_OUT', `Timed out waiting for a server named ${to}.`, {
+    hint: `Check the log of ${name} for the reason.`,
   });
 };
 
@@ -168,7 +172,7 @@ const setVoter =
     await connectControl(home).setVoter(name, isVoter);
     out.data({ name, isVoter }, () => name);
     out.note(
-      `${name} ${isVoter ? 'keeps' : 'does not keep'} the plans, as soon as all have been handed over: see \`mesh node ls\`.`,
+      `${name} will ${isVoter ? 'become' : 'stop being'} an etcd member once the state has been transferred. Check with \`mesh node ls\`.`,
     );
   };
 

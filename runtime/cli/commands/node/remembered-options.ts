@@ -41,7 +41,7 @@ export function withRemembered(invocation: Invocation, home = invocation.home): 
   if (added.length === 0) return invocation;
   const words = added.map(([flag, value]) => `--${flag}${value === true ? '' : ` ${value}`}`);
   invocation.out.note(
-    `With the options of before: ${words.join(' ')} (--forget-options drops them).`,
+    `Reusing options from the previous start: ${words.join(' ')} (--forget-options discards them).`,
   );
   const options = {
     ...invocation.options,

@@ -5,29 +5,30 @@ export const SEVERAL_MACHINES: readonly OptionSpec[] = [
   {
     flags: '--address <ip>',
     summary:
-      'IP address of this machine, so that others can join, or its new one (default: one machine only)',
+      'IP address of this server, so that others can join; also changes the address (default: single server)',
   },
   {
     flags: '--advertise <ip>',
-    summary: 'IP address at which the others reach it through NAT (default: that of --address)',
+    summary: 'IP address at which other servers reach this one through NAT (default: --address)',
   },
   {
     flags: '--last-store',
-    summary: 'go on alone with the plans: the other machines that kept them are gone for good',
+    summary: 'continue as the only etcd member, after the other members are permanently lost',
   },
   {
     flags: '--join <invitation>',
-    summary: 'join the mesh that printed it with `mesh invite`; - reads stdin',
+    summary: 'join a mesh with an invitation from `mesh invite`; - reads stdin',
   },
   {
     flags: '--etcd <url>',
-    summary: 'keep plans in an etcd that is there already (MESH_ETCD; default: the mesh runs one)',
+    summary:
+      'store the cluster state in an existing etcd (MESH_ETCD; default: the mesh runs its own)',
     isList: true,
   },
-  { flags: '--name <name>', summary: 'name of this machine there (default: its host name)' },
+  { flags: '--name <name>', summary: 'name of this server in the mesh (default: its host name)' },
   {
     flags: '--forget-options',
-    summary: 'one of several machines keeps the options of its last start: drop them',
+    summary: 'discard the options that a server of a multi-server mesh saved at its last start',
   },
 ];
 
@@ -37,55 +38,55 @@ const NAME = { name: '<name>', summary: 'name from `mesh node ls`' };
 export const NODE_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'invite',
-    summary: 'print the command that joins another machine to this mesh',
+    summary: 'print the command that joins another server to this mesh',
     load: async () => (await import('./machines.ts')).invite,
   },
   {
     name: 'node ls',
-    summary: 'list the machines of the mesh',
+    summary: 'list the servers of the mesh',
     load: async () => (await import('./ls.ts')).run,
   },
   {
     name: 'node drain',
-    summary: 'move the instances of a machine to others, without a failed request',
+    summary: "move a server's instances to other servers with zero downtime",
     args: [NAME],
-    options: [{ flags: '--off', summary: 'let it have instances again' }],
+    options: [{ flags: '--off', summary: 'let the server accept instances again' }],
     examples: ['mesh node drain beta', 'mesh node drain beta --off'],
     load: async () => (await import('./machines.ts')).drainMachine,
   },
   {
     name: 'node promote',
-    summary: 'let a machine keep the plans; one or three do, or five where four are promoted',
+    summary: 'make a server an etcd member; there are one or three, or five if four are promoted',
     args: [NAME],
     load: async () => (await import('./machines.ts')).promote,
   },
   {
     name: 'node demote',
-    summary: 'let another machine keep the plans instead of this one',
+    summary: 'move the etcd membership of a server to another server',
     args: [NAME],
     load: async () => (await import('./machines.ts')).demote,
   },
   {
     name: 'node rename',
-    summary: 'give a machine another name; its apps go on',
-    args: [NAME, { name: '<to>', summary: 'its new name' }],
+    summary: 'rename a server; its apps keep running',
+    args: [NAME, { name: '<to>', summary: 'new name' }],
     examples: ['mesh node rename ip-10-0-0-2 beta'],
     load: async () => (await import('./machines.ts')).rename,
   },
   {
     name: 'node replace',
-    summary: 'remove a machine that is gone, and print the command that joins its successor',
+    summary: 'remove a lost server and print the command that joins its replacement',
     args: [NAME],
     load: async () => (await import('./machines.ts')).replace,
   },
   {
     name: 'leave',
-    summary: 'move everything to the other machines and leave their mesh',
+    summary: 'move all instances to the other servers and leave the mesh',
     load: async () => (await import('./machines.ts')).leave,
   },
   {
     name: 'node rm',
-    summary: 'remove a machine that is gone for good',
+    summary: 'remove a permanently lost server',
     args: [NAME],
     load: async () => (await import('./machines.ts')).rm,
   },

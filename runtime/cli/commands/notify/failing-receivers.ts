@@ -12,7 +12,7 @@ export async function noteFailingReceivers(
     for (const { name, address, problem } of receivers)
       if (problem !== null)
         out.note(
-          `Notices to ${name} (${address}) are not delivered: ${problem}. See: mesh notify ls`,
+          `Alerts to ${name} (${address}) are not being delivered: ${problem}. See: mesh notify ls`,
         );
   } catch (error) {
     // An older runtime has no alerts.

@@ -27,7 +27,7 @@ const listOf = (value: OptionValue): readonly string[] | undefined =>
  * screen.
  */
 async function lineFromStdin({ out }: Invocation, what: string): Promise<string> {
-  const ask = (): void => out.note(`Type or paste ${what}, then press Enter. It is not shown.`);
+  const ask = (): void => out.note(`Enter ${what} (input is hidden):`);
   const bytes = await (process.stdin.isTTY
     ? readHidden(ADDRESS_CHARS_MAX, ask)
     : readStdin(ADDRESS_CHARS_MAX));
@@ -43,7 +43,7 @@ function kindsIn(value: OptionValue): readonly TroubleKind[] | undefined {
     if (kind !== undefined) return kind;
     throw cliError(
       'MESH_ERR_CLI_USAGE',
-      `--only takes ${TROUBLE_KINDS.join(', ')} or all, not "${one}".`,
+      `--only must be ${TROUBLE_KINDS.join(', ')} or all, not "${one}".`,
     );
   });
 }
@@ -74,7 +74,7 @@ function passwordIn(path: string): string {
   try {
     return readSavedText(path, { isValue: true }).replace(/\n+$/, '');
   } catch (cause) {
-    throw cliError('MESH_ERR_CLI_INPUT', `${path} cannot be read.`, { cause });
+    throw cliError('MESH_ERR_CLI_INPUT', `Cannot read ${path}.`, { cause });
   }
 }
 
@@ -87,7 +87,7 @@ export const add: Run = async (invocation) => {
   const kind = text(options['kind']) as ReceiverKind | undefined;
   const address =
     given === undefined || given === '-'
-      ? trimmed(await lineFromStdin(invocation, 'the address of the webhook'))
+      ? trimmed(await lineFromStdin(invocation, 'the webhook URL'))
       : given;
   const added = await connectControl(home).addReceiver({
     address,
@@ -101,8 +101,8 @@ export const add: Run = async (invocation) => {
   out.data(added, () => added.name);
   out.note(
     options['untested'] === true
-      ? `${added.address} is told of failures. Try it: mesh notify test ${added.name}`
-      : `${added.address} is told of failures. A first message has just arrived there.`,
+      ? `Added the alert channel ${added.address}. To test it: mesh notify test ${added.name}`
+      : `Added the alert channel ${added.address} and delivered a test message.`,
   );
 };
 
@@ -110,7 +110,7 @@ export const rm: Run = async ({ args, home, out }) => {
   const name = args['name'] ?? '';
   await connectControl(home).removeReceiver(name);
   out.data({ name }, () => name);
-  out.note(`${name} is told no more.`);
+  out.note(`Removed the alert channel ${name}.`);
 };
 
 export const test: Run = async ({ args, home, out }) => {
@@ -118,14 +118,14 @@ export const test: Run = async ({ args, home, out }) => {
   const { receivers } = await control.notices();
   const names = args['name'] === undefined ? receivers.map(({ name }) => name) : [args['name']];
   if (names.length === 0)
-    throw cliError('MESH_ERR_CLI_USAGE', 'Nobody is told of failures yet.', {
-      hint: 'Add somebody: mesh notify add ADDRESS',
+    throw cliError('MESH_ERR_CLI_USAGE', 'No alert channels are configured.', {
+      hint: 'Add one: mesh notify add ADDRESS',
     });
   const failures: unknown[] = [];
   for (const name of names)
     try {
       await control.testReceiver(name);
-      out.note(`A message to ${name} was delivered.`);
+      out.note(`Delivered a test message to ${name}.`);
     } catch (error) {
       failures.push(error);
       if (names.length > 1) out.note(errorMessage(error));
@@ -137,9 +137,9 @@ export const test: Run = async ({ args, home, out }) => {
 const stateOf = ({ problem, lastSentAt, nextTryAt }: ReceiverView, nowMs: number): string => {
   if (problem !== null) {
     const next = Date.parse(nextTryAt ?? '') - nowMs;
-    return `not delivered: ${problem}${next > 0 ? `; next try in ${duration(next)}` : ''}`;
+    return `not delivered: ${problem}${next > 0 ? `; next attempt in ${duration(next)}` : ''}`;
   }
-  return lastSentAt === null ? 'no message yet' : `last message ${age(lastSentAt, nowMs)} ago`;
+  return lastSentAt === null ? 'no messages yet' : `last message ${age(lastSentAt, nowMs)} ago`;
 };
 
 const interestOf = ({ apps, only }: ReceiverView): string =>
@@ -151,14 +151,14 @@ function textOf({ receivers, troubles }: NoticesView, nowMs: number): string {
   if (receivers.length > 0)
     parts.push(
       table(
-        ['name', 'address', 'told of', 'state'],
+        ['name', 'address', 'alerts', 'state'],
         receivers.map((one) => [one.name, one.address, interestOf(one), stateOf(one, nowMs)]),
       ),
     );
   if (troubles.length > 0)
     parts.push(
       table(
-        ['since', 'fails now', 'see'],
+        ['since', 'incident', 'see'],
         troubles.map(({ since, machine, text: what, command }) => [
           age(since, nowMs),
           machine === null ? what : `${machine}: ${what}`,
@@ -173,8 +173,8 @@ export const ls: Run = async ({ home, out }) => {
   const view = await connectControl(home).notices();
   const { receivers, troubles } = view;
   if (receivers.length === 0)
-    out.note('Nobody is told of failures. Add somebody: mesh notify add ADDRESS');
-  else if (troubles.length === 0) out.note('Nothing fails now.');
+    out.note('No alert channels are configured. Add one: mesh notify add ADDRESS');
+  else if (troubles.length === 0) out.note('There are no open incidents.');
   if (receivers.length + troubles.length > 0 || out.json)
     out.data(view, () => textOf(view, Date.now()));
 };

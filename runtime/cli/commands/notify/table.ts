@@ -6,41 +6,46 @@ const RECEIVER = { name: '<name>', summary: 'name from `mesh notify ls`' };
 export const NOTIFY_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'notify add',
-    summary: 'tell a webhook or a mail address when something fails, and when it is over',
+    summary: 'send alerts to a webhook or email address when something fails and when it recovers',
     args: [
       {
         name: '[address]',
-        summary: 'of a webhook (Slack, Discord, ntfy, others), or a mail address (default: stdin)',
+        summary:
+          'webhook URL (Slack, Discord, ntfy or any other) or email address (default: read from stdin)',
       },
     ],
     options: [
-      { flags: '--name <name>', summary: 'name for `mesh notify rm` (default: its kind)' },
+      { flags: '--name <name>', summary: 'name of the alert channel (default: its kind)' },
       {
         flags: '--kind <kind>',
-        summary: 'what the webhook expects (default: seen from the address, else json)',
+        summary: 'webhook format (default: detected from the URL, otherwise json)',
         choices: ['slack', 'discord', 'ntfy', 'json'],
       },
-      { flags: '--app <app>', summary: 'tell only of this app, and of the machine', isList: true },
+      {
+        flags: '--app <app>',
+        summary: 'alert only about this app and the server itself',
+        isList: true,
+      },
       {
         flags: '--only <what>',
         summary:
-          'tell only of crash, deployment, job, certificate, disk, backup, machine or notice; `deployed` is each deployment that succeeds, `all` is all of these',
+          'alert only about crash, deployment, job, certificate, disk, backup, machine or notice; `deployed` adds successful deployments, and `all` selects everything',
         isList: true,
       },
       {
         flags: '--smtp <server>',
-        summary: 'mail server, HOST:PORT or smtps://HOST:PORT (default: localhost:25)',
+        summary: 'SMTP server, as HOST:PORT or smtps://HOST:PORT (default: localhost:25)',
       },
       {
         flags: '--smtp-user <user>',
-        summary: 'user of the mail server; its password is read from stdin',
+        summary: 'SMTP user; the password is read from stdin',
       },
-      { flags: '--password-file <file>', summary: 'read that password from a file' },
+      { flags: '--password-file <file>', summary: 'read the SMTP password from a file' },
       {
         flags: '--from <address>',
-        summary: 'sender of mail (default: the user, or mesh@ this machine)',
+        summary: 'sender address (default: the SMTP user, or mesh@HOSTNAME)',
       },
-      { flags: '--untested', summary: 'add it without sending a first message' },
+      { flags: '--untested', summary: 'do not send a test message' },
     ],
     examples: [
       'mesh notify add https://hooks.slack.com/services/T…/B…/…',
@@ -51,18 +56,18 @@ export const NOTIFY_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'notify ls',
-    summary: 'list who is told, whether messages arrive, and what fails now',
+    summary: 'list alert channels, their delivery status and open incidents',
     load: async () => (await import('./notify.ts')).ls,
   },
   {
     name: 'notify test',
-    summary: 'send a message now',
+    summary: 'send a test alert',
     args: [{ name: '[name]', summary: 'name from `mesh notify ls` (default: all)' }],
     load: async () => (await import('./notify.ts')).test,
   },
   {
     name: 'notify rm',
-    summary: 'tell somebody no more',
+    summary: 'remove an alert channel',
     args: [RECEIVER],
     load: async () => (await import('./notify.ts')).rm,
   },

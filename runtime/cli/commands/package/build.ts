@@ -36,7 +36,7 @@ export const run: Run = async ({ args, options, out }) => {
   const createdAt = creationTime(options);
   const isFolder = statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
   if (!isFolder && whatIs(path, readStart(path, KIND_BYTES)) === 'a spore')
-    throw cliError('MESH_ERR_CLI_USAGE', `${basename(path)} is a spore already.`, {
+    throw cliError('MESH_ERR_CLI_USAGE', `${basename(path)} is already a package.`, {
       hint: `Publish it with \`mesh publish ${shellWord(path)}\`.`,
     });
   const outPath = text(options['out']);
@@ -62,7 +62,7 @@ export const run: Run = async ({ args, options, out }) => {
     { path: packed.path, digest, bytes, manifest: manifestView(manifest) },
     () => packed.path,
   );
-  out.note(`${manifest.name} ${manifest.version}, ${byteCount(bytes)}, digest ${digest}`);
+  out.note(`Built ${manifest.name} ${manifest.version}, ${byteCount(bytes)}, digest ${digest}`);
 };
 
 interface ProgramToPack extends Pick<PackOptions, 'binaryPath' | 'key'> {
@@ -89,7 +89,7 @@ function creationTime(options: Invocation['options']): string | undefined {
   if (CREATED_AT.test(said) && !Number.isNaN(Date.parse(said))) return said;
   throw cliError(
     'MESH_ERR_CLI_USAGE',
-    `--created-at takes a time such as 2026-01-02T03:04:05Z, not "${said}".`,
+    `--created-at must be a time such as 2026-01-02T03:04:05Z, not "${said}".`,
   );
 }
 
@@ -103,7 +103,7 @@ function manifestIn(path: string, isFolder: boolean): SporeManifestSource {
   const what = whatIs(path, /^\s*\{/.test(json) ? Buffer.from(json) : bytes);
   if (what !== 'a manifest' && what !== 'a JSON file')
     throw sporeError('MESH_ERR_SPORE_JSON', `${path} is ${what}, not a manifest.`, {
-      hint: 'Name a manifest in JSON with --manifest.',
+      hint: 'Specify a JSON manifest with --manifest.',
     });
   const source = parseStrictJson(plainJson(savedText(bytes, path)));
   parseManifestSource(source, isFolder ? 'folder' : 'program');

@@ -14,9 +14,9 @@ export const run: Run = async ({ args, out }) => {
   const folder = resolve(args['folder'] ?? '.');
   const path = join(folder, FOLDER_MANIFEST);
   if (!existsSync(folder) || !statSync(folder).isDirectory())
-    throw cliError('MESH_ERR_CLI_USAGE', `${folder} is no folder.`);
+    throw cliError('MESH_ERR_CLI_USAGE', `${folder} is not a folder.`);
   if (existsSync(path))
-    throw cliError('MESH_ERR_CLI_USAGE', `${path} is there already.`, {
+    throw cliError('MESH_ERR_CLI_USAGE', `${path} already exists.`, {
       hint: 'Edit it, or remove it first.',
     });
   const found = findStart(folder, appNameOf(folder) ?? 'app');
@@ -28,7 +28,7 @@ export const run: Run = async ({ args, out }) => {
   writeFileSync(path, `${JSON.stringify(manifest, null, 2)}\n`, { flag: 'wx' });
   out.data({ path, from, manifest }, () => path);
   out.note(
-    `Found ${from}. Edit the file as you like; \`mesh run NAME ${shellWord(folder)}\` uses it.`,
+    `Created the manifest from ${from}. Edit it as needed; \`mesh run NAME ${shellWord(folder)}\` uses it.`,
   );
   for (const note of found.notes ?? []) out.warn(note);
 };

@@ -20,7 +20,9 @@ import { withPool } from '../../worker-pool.ts';
 export const keygen: Run = async ({ args, out }) => {
   const { name, id, keyPath, publicKeyPath } = await generateKey(args['name'] ?? '');
   out.data({ name, id, keyPath, publicKeyPath }, () => `${keyPath}\n${publicKeyPath}`);
-  out.note(`Keep ${keyPath} secret. Trust its spores: mesh trust add ${shellWord(publicKeyPath)}`);
+  out.note(
+    `Created the key pair. Keep ${keyPath} secret. To trust the packages it signs: mesh trust add ${shellWord(publicKeyPath)}`,
+  );
 };
 
 /** Prints the five checks, and throws MESH_ERR_CLI_VERIFICATION_FAILED unless all of them pass. */
@@ -68,7 +70,10 @@ function lineOf({ name, ok, code, message }: SporeCheck): string {
 async function digestOf(said: string | undefined, home: string): Promise<Digest | undefined> {
   if (said === undefined) return undefined;
   if (isDigestOrBeginning(said)) return withPool((pool) => publishedDigest({ home, pool }, said));
-  throw cliError('MESH_ERR_CLI_USAGE', `--digest takes a digest in lower-case hex, not "${said}".`);
+  throw cliError(
+    'MESH_ERR_CLI_USAGE',
+    `--digest must be a digest in lower-case hex, not "${said}".`,
+  );
 }
 
 /** Prints only the digest on stdout. Works without a running mesh. */

@@ -24,26 +24,27 @@ export const PACKAGE_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'trust rm',
-    summary: 'remove a trusted key; lists the apps that it signed and that still run',
+    summary: 'remove a trusted key and list the running apps that it signed',
     args: [{ name: '<name>', summary: 'name or id of the key' }],
-    options: [{ flags: '--stop', summary: 'stop these apps' }],
+    options: [{ flags: '--stop', summary: 'also stop those apps' }],
     load: async () => (await import('./trust.ts')).rm,
   },
   {
     name: 'init',
-    summary: 'write a mesh.json that says how the program in a folder starts',
-    args: [{ name: '[folder]', summary: 'default: the current folder' }],
+    summary: 'create a mesh.json that describes how to start the program in a folder',
+    args: [{ name: '[folder]', summary: 'folder of the program (default: the current one)' }],
     examples: ['mesh init ./shop'],
     load: async () => (await import('./init.ts')).run,
   },
   {
     name: 'build',
-    summary: 'pack a folder or a program into one signed file, a package',
+    summary: 'pack a folder or program into a signed package (a .spore file)',
     args: [{ name: '<source>', summary: 'folder, script, executable or jar' }],
     options: [
       {
         flags: '-m, --manifest <file>',
-        summary: 'JSON file that says how to run it (default: what `mesh init` would write)',
+        summary:
+          'JSON manifest that describes how to run it (default: what `mesh init` would write)',
       },
       { flags: '-k, --key <file>', summary: 'signing key, NAME.key', isRequired: true },
       { flags: '-o, --out <file>', summary: 'output file (default NAME-VERSION.spore)' },
@@ -60,12 +61,12 @@ export const PACKAGE_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'verify',
-    summary: 'check a package: format, digest, signature, trust, policy',
+    summary: "verify a package's format, digest, signature, trust and policy",
     args: [{ name: '<file>', summary: 'package, NAME.spore' }],
     options: [
       {
         flags: '--app <app>',
-        summary: 'app that it should run as (default: the name in its manifest)',
+        summary: 'app that the package will run as (default: the name in its manifest)',
       },
       { flags: '--digest <digest>', summary: 'expected digest' },
     ],
@@ -73,7 +74,7 @@ export const PACKAGE_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'publish',
-    summary: 'check a package and store it for `mesh run`; prints its digest',
+    summary: 'verify a package, store it for `mesh run` and print its digest',
     args: [{ name: '<file>', summary: 'package, NAME.spore' }],
     load: async () => (await import('./spore.ts')).publish,
   },

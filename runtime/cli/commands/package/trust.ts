@@ -49,12 +49,15 @@ export const rm: Run = async ({ args, options, home, out }) => {
     () =>
       [
         ...removed.map(({ id }) => id),
-        ...apps.map((app) => `${app}: ${isStopped ? 'stopped' : 'still runs by this key'}`),
+        ...apps.map(
+          (app) => `${app}: ${isStopped ? 'stopped' : 'still running, signed by this key'}`,
+        ),
       ].join('\n'),
   );
   if (apps.length > 0 && !isStopped)
     out.note(
-      'They keep running, but cannot start again once they have ended. Stop them now:\n' +
+      'These apps keep running, but cannot restart once they exit. To stop them now:\n' +
+        apps.map((app) => `  mesh stop ${app}`).join('\n') +
         apps.map((app) => `  mesh stop ${app}`).join('\n'),
     );
 };

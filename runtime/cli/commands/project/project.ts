@@ -56,7 +56,7 @@ export const exportApps: Run = async (invocation) => {
 export const convert: Run = async ({ args: { file = '' }, out }) => {
   const { draftOf } = await import('../../../deploy/compose-file.ts');
   print(out, draftOf(await readText(file, readFileOrStdin), file));
-  out.note('This is a draft. Do what its comments say, then: mesh apply --plan');
+  out.note('This is a draft. Follow its comments, then run: mesh apply --plan');
 };
 
 function print(out: Output, apps: readonly WrittenApp[]): void {

@@ -6,11 +6,11 @@ export const PROJECT_COMMANDS: readonly CommandSpec[] = [
     name: 'apply',
     // Keeps running if the SSH connection drops, so that a project is never left half applied.
     isService: true,
-    summary: 'deploy all apps of a file in order, or leave all as they were',
-    args: [{ name: '[file]', summary: 'the apps, or - for stdin (default apps.toml)' }],
+    summary: 'deploy all apps of a project in order, and roll all back if one fails',
+    args: [{ name: '[file]', summary: 'project file, or - for stdin (default apps.toml)' }],
     options: [
       { flags: '--plan', summary: 'only print what would change' },
-      { flags: '--timeout <seconds>', summary: 'wait at most this long per app (default 600)' },
+      { flags: '--timeout <seconds>', summary: 'maximum time to wait per app (default 600)' },
       { flags: '--origin <json>', summary: 'as for `mesh run`', isHidden: true },
     ],
     examples: ['mesh apply --plan', 'mesh apply office/apps.toml'],
@@ -18,14 +18,14 @@ export const PROJECT_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'export',
-    summary: 'print the apps that run as a file for `mesh apply`',
+    summary: 'print the running apps as a project file for `mesh apply`',
     examples: ['mesh export > apps.toml'],
     load: async () => (await import('./project.ts')).exportApps,
   },
   {
     name: 'convert',
-    summary: 'print a draft for `mesh apply` from a compose file',
-    args: [{ name: '<file>', summary: 'file of docker compose, or - for stdin' }],
+    summary: 'convert a Docker Compose file to a draft project file for `mesh apply`',
+    args: [{ name: '<file>', summary: 'Docker Compose file, or - for stdin' }],
     examples: ['mesh convert compose.yaml > apps.toml'],
     load: async () => (await import('./project.ts')).convert,
   },

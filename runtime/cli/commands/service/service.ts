@@ -73,7 +73,10 @@ function settingsOf(invocation: Invocation, settings: Settings): ServiceSettings
   );
   const listen = [{ host: '127.0.0.1', port }, ...(edge.listen ?? [])];
   if (listen.some(({ port }) => port === 0))
-    throw cliError('MESH_ERR_CLI_USAGE', 'A service needs a port, not any free one (0).');
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      'A service needs a fixed port; port 0 (any free port) is not allowed.',
+    );
   return {
     command: [node, script, 'up', ...same, ...typed(Object.fromEntries(lasting))],
     reload: [node, script, 'upgrade', ...same],
@@ -141,7 +144,7 @@ export const install: Run = async (given) => {
     // The settings or the program may have changed.
     if (outcome === 'written') return upgrade(invocation);
     if (outcome === 'unknown')
-      throw cliError('MESH_ERR_CLI_SERVICE_MANAGER', `A mesh runs in ${home} already.`, {
+      throw cliError('MESH_ERR_CLI_SERVICE_MANAGER', `A mesh is already running in ${home}.`, {
         hint: 'Stop it first, or remove its service with `mesh service uninstall`.',
       });
   } else {
@@ -163,9 +166,9 @@ export const install: Run = async (given) => {
       `The mesh serves at ${info.edgeUrl}, and starts ${isAtBoot ? 'at boot' : 'when you log in'}. Its units are in ${folder}.`,
   );
   if (!isAtBoot)
-    out.note('To start it at boot, and keep it when you log out: loginctl enable-linger');
+    out.note('To start it at boot and keep it running after you log out: loginctl enable-linger');
   if (info.home !== MACHINE_HOME || !existsSync(MACHINE_FILE))
-    out.note(`In other folders, commands find it by: export MESH_HOME=${shellWord(info.home)}`);
+    out.note(`To use it from other directories: export MESH_HOME=${shellWord(info.home)}`);
 };
 
 export const uninstall: Run = async ({ out }) => {
@@ -177,7 +180,7 @@ export const uninstall: Run = async ({ out }) => {
   await removeUnits(folder);
   out.data(
     { removedFrom: folder },
-    () => 'The service is removed. Its apps go on: `mesh up` takes them over.',
+    () => 'Removed the service. Its apps keep running, and `mesh up` will adopt them.',
   );
 };
 

@@ -7,19 +7,19 @@ import type { CommandSpec, OptionSpec } from '../../command.ts';
 export const serviceCommands = (options: readonly OptionSpec[]): readonly CommandSpec[] => [
   {
     name: 'upgrade',
-    summary: 'replace the running mesh by this version of `mesh`; no request fails',
-    options: [{ flags: '--plan', summary: 'only print in which order to upgrade the machines' }],
+    summary: 'upgrade the running mesh to this version of `mesh` with zero downtime',
+    options: [{ flags: '--plan', summary: 'only print the order in which to upgrade the servers' }],
     examples: ['npm install -g ./mycelium-mesh-VERSION.tgz && mesh upgrade'],
     load: async () => (await import('./upgrade.ts')).run,
   },
   {
     name: 'service install',
-    summary: 'start the mesh at boot, as a service of systemd',
+    summary: 'install a systemd service that starts the mesh at boot',
     options: [
-      { flags: '--print', summary: 'print the units and install nothing' },
+      { flags: '--print', summary: 'print the units instead of installing them' },
       {
         flags: '--run-as <user>',
-        summary: 'user that it runs as, if root installs it (default root)',
+        summary: 'user to run the service as, when root installs it (default root)',
       },
       ...options,
     ],
@@ -31,12 +31,12 @@ export const serviceCommands = (options: readonly OptionSpec[]): readonly Comman
   },
   {
     name: 'service uninstall',
-    summary: 'stop that service and remove it; its apps go on',
+    summary: 'stop and remove the service; apps keep running',
     load: async () => (await import('./service.ts')).uninstall,
   },
   {
     name: 'service status',
-    summary: 'show whether that service runs',
+    summary: 'show whether the service is running',
     load: async () => (await import('./service.ts')).status,
   },
 ];

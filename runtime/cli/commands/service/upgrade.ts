@@ -20,8 +20,8 @@ export const run: Run = async ({ home, out, options }) => {
     out.data(order, (names) => names.join('\n'));
     out.note(
       order.length === 0
-        ? `No other machine runs another version than ${VERSION}.`
-        : 'Call `mesh upgrade` on one after the other, in this order.',
+        ? `No server runs a version other than ${VERSION}.`
+        : 'Run `mesh upgrade` on one server at a time, in this order.',
     );
     return;
   }
@@ -32,10 +32,10 @@ export const run: Run = async ({ home, out, options }) => {
     if (codeOf(cause) !== 'MESH_ERR_CONTROL_UNKNOWN_ROUTE') throw cause;
     throw cliError(
       'MESH_ERR_CLI_UPGRADE',
-      `The mesh that runs, version ${before.version}, is older than \`mesh upgrade\`.`,
+      `The running mesh (version ${before.version}) is too old for \`mesh upgrade\`.`,
       {
         cause,
-        hint: `Stop it with Ctrl-C, or \`kill ${before.pid}\`. Then start this one with \`mesh up --home ${shellWord(home)}\` and the options of before.`,
+        hint: `Stop it with Ctrl-C or \`kill ${before.pid}\`. Then start the new version with \`mesh up --home ${shellWord(home)}\` and the same options as before.`,
       },
     );
   });
@@ -43,16 +43,16 @@ export const run: Run = async ({ home, out, options }) => {
   if (after.pid !== pid)
     throw cliError(
       'MESH_ERR_CLI_UPGRADE',
-      `The new runtime, process ${pid}, did not serve. Process ${after.pid} goes on.`,
+      `The new runtime (process ${pid}) failed to start serving. Process ${after.pid} keeps running.`,
     );
   out.data(after, ({ version }) =>
     version === before.version
-      ? `Version ${version} runs as process ${pid} now.`
-      : `Version ${version} runs as process ${pid} now, in place of ${before.version}.`,
+      ? `Version ${version} is now running as process ${pid}.`
+      : `Version ${version} is now running as process ${pid}, replacing ${before.version}.`,
   );
   if (!(await renewService(home, program)))
     out.note(
-      'systemd would still start the other program next time. To change that: sudo mesh upgrade',
+      'The systemd service still points to the previous program. To update it: sudo mesh upgrade',
     );
 };
 
@@ -69,5 +69,5 @@ async function nextInfo(info: () => Promise<MeshInfo>, before: MeshInfo): Promis
     }
     await new Promise((resolve) => void setTimeout(resolve, POLL_MS));
   }
-  throw cliError('MESH_ERR_CLI_UPGRADE', `No runtime answered for ${SERVING_MS / 1_000} s.`);
+  throw cliError('MESH_ERR_CLI_UPGRADE', `No runtime responded within ${SERVING_MS / 1_000} s.`);
 }

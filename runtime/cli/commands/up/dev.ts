@@ -116,14 +116,14 @@ function banner(
   const mesh$ = isElsewhere ? `${command} --home ${shellWord(home)}` : command;
   const rows: readonly (readonly [string, string])[] = [
     ['app', strong(appUrl)],
-    ['page', `${strong(inspectUrl)}   (what runs, and each part of it)`],
+    ['page', `${strong(inspectUrl)}   (dashboard and actor inspector)`],
     ...(feedUrl === null ? [] : [['messages', strong(feedUrl)] as const]),
     ...(adminUrl === null ? [] : [['metrics', `${adminUrl}/metrics`] as const]),
     ['coordinator', coordinatorText(coordinator)],
     ['try', `curl -s ${appUrl}`],
     ['', `${mesh$} status`],
     ['', `${mesh$} logs hello -f`],
-    ['', `${mesh$} run hello ${shortDigest(demo.digests[0])} --older   (back to 1.0.0)`],
+    ['', `${mesh$} run hello ${shortDigest(demo.digests[0])} --older   (roll back to 1.0.0)`],
     ['your own', `${mesh$} run shop FOLDER   (docs/first-app.md)`],
     ['stop', 'Ctrl-C'],
   ];

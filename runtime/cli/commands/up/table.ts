@@ -8,17 +8,17 @@ export const UP_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'dev',
     isService: true,
-    summary: 'start a complete local mesh with a sample service',
+    summary: 'start a complete local mesh with a sample app',
     options: [
       ...SERVING,
       ALLOW_SEND,
-      { flags: '--inspect-port <port>', summary: 'port of the inspector (default: any free port)' },
+      { flags: '--inspect-port <port>', summary: 'port of the dashboard (default: any free port)' },
       ...NODE_PEER,
       {
         flags: '--feed-port <port>',
-        summary: 'port of the page of messages (default: any free port)',
+        summary: 'port of the message feed (default: any free port)',
       },
-      { flags: '--ephemeral', summary: 'use a temporary state folder and delete it at the end' },
+      { flags: '--ephemeral', summary: 'use a temporary state directory and delete it on exit' },
     ],
     examples: ['mesh dev', 'mesh dev --ephemeral --nodes 5 --port 9000'],
     load: async () => (await import('./dev.ts')).run,
@@ -28,12 +28,12 @@ export const UP_COMMANDS: readonly CommandSpec[] = [
     isService: true,
     summary: 'run a mesh in the foreground until SIGTERM or Ctrl-C',
     args: [
-      { name: '[app]', summary: 'name of an app to deploy at once, as `mesh run` does' },
-      { name: '[source]', summary: 'what it is, such as a folder' },
+      { name: '[app]', summary: 'app to deploy immediately, as with `mesh run`' },
+      { name: '[source]', summary: 'source of that app, such as a folder' },
     ],
     options: [
       ...UP_OPTIONS,
-      { flags: '--host <name>', summary: 'host that this app answers at', isList: true },
+      { flags: '--host <name>', summary: 'domain that the app serves', isList: true },
       VARIABLE,
     ],
     examples: [

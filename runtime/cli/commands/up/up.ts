@@ -49,7 +49,7 @@ async function checkApp(invocation: Invocation): Promise<void> {
   const { hostsOf, planOf } = await import('../app/run.ts');
   planOf(invocation);
   await hostsOf(invocation);
-  if (!existsSync(source)) throw cliError('MESH_ERR_CLI_USAGE', `There is no file "${source}".`);
+  if (!existsSync(source)) throw cliError('MESH_ERR_CLI_USAGE', `"${source}" does not exist.`);
 }
 
 /** Deploys the app by running `mesh run` as a child process, which prints its own progress. */
@@ -76,7 +76,7 @@ function deploy({ args, options, home, out }: Invocation, signal: AbortSignal): 
       // Hide the values, which may be secrets.
       const named = variables.map((variable) => `--env ${variable.replace(/=.*/s, '=…')}`);
       const again = ['mesh run', app, source, ...flags, ...named, ...at].join(' ');
-      if (exitCode && !signal.aborted) out.note(`The mesh goes on. Try again with: ${again}`);
+      if (exitCode && !signal.aborted) out.note(`The mesh keeps running. Try again with: ${again}`);
     });
 }
 
@@ -129,7 +129,7 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
       const info = await mesh.info();
       if (!isManaged())
         await remember(invocation).catch((error: unknown) =>
-          out.note(`Its options are not kept for the next start: ${String(error)}`),
+          out.note(`Cannot save the options for the next start: ${String(error)}`),
         );
       if (out.json) out.data({ ...info, adminUrl }, () => '');
       out.note(
@@ -140,9 +140,7 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
       for (const note of machineNotes(here)) out.note(note);
       const peer = await mesh.peer?.info();
       if (peer !== undefined)
-        out.note(
-          `Its peer is ${peer.peerId}, its relay ${relayInUse(peer.relays)?.url ?? 'none'}.`,
-        );
+        out.note(`Gossip peer: ${peer.peerId}, relay: ${relayInUse(peer.relays)?.url ?? 'none'}.`);
       if (adminUrl !== null) out.note(`Metrics at ${adminUrl}/metrics.`);
       // `onServing` runs again after a failed upgrade.
       if (!isDeployed) deploy(invocation, signal);
@@ -150,15 +148,15 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
     },
     onLeft: () =>
       out.note(
-        'This machine does not belong to the mesh any more. Its instances end, then `mesh up` ends.',
+        'This server no longer belongs to the mesh. Its instances stop, and then `mesh up` exits.',
       ),
     onStopping: (name) => {
       // End the progress line of a running deployment.
       if (out.progress === 'tty') out.line('');
       out.note(
         areSocketsHeld() && onRuntimeDeath === 'keep'
-          ? `${name}: stopping. Apps go on, and the next start finds them.`
-          : `${name}: stopping. Instances finish their requests; repeat it to stop them immediately.`,
+          ? `${name}: stopping. Apps keep running, and the next start adopts them.`
+          : `${name}: stopping. Instances finish their requests; repeat the signal to stop them immediately.`,
       );
     },
   });
