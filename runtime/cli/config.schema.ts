@@ -1,4 +1,4 @@
-/** The project file `mesh.toml`, and how the sources of a setting come together. */
+/** The schema of `mesh.toml`, and the merging of flags, environment variables and that file. */
 import { isIP } from 'node:net';
 import { availableParallelism } from 'node:os';
 import { TomlError, parse } from 'smol-toml';
@@ -22,14 +22,14 @@ import { cliError } from './errors.ts';
 const LOG_LEVELS = ['trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent'] as const;
 type LogLevel = (typeof LOG_LEVELS)[number];
 
-/** Nodes are agents in one process; more than this wants more machines. */
+/** Nodes are agents within one process. For more than this, add servers. */
 const NODES_MAX = 64;
-/** Coordinators of one mesh that a node knows by address. */
+/** Default limit for list settings, such as the Coordinator addresses. */
 const LIST_MAX = 16;
-/** Networks that deliver content publish up to some hundred ranges of addresses. */
+/** CDNs publish up to a few hundred address ranges. */
 const PROXIES_MAX = 1_000;
 
-/** A list, or one text with commas, as flags and variables have them. */
+/** Accepts a list, or a comma-separated string as used in flags and environment variables. */
 const commaList = <Item>(item: z.ZodType<Item, string>, max = LIST_MAX) =>
   z
     .union(
@@ -49,7 +49,7 @@ const whole = (min: number, max: number) => {
   return z.int({ error }).min(min, wrong).max(max, wrong).optional();
 };
 
-/** Labels with a dot between them; passkeys are made for names, and not for addresses. */
+/** A dotted host name. Passkeys are bound to host names, so IP addresses are not accepted. */
 const PAGE_HOST = /^(?:[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?\.)+[a-z](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
 
 const EDGE_THREADS_MAX = 256;
@@ -65,18 +65,18 @@ const certificatePair = (text: string): object => {
   return { cert, key };
 };
 
-/** Each setting: its key in `mesh.toml`, and what it takes. The flag is the key in kebab-case. */
+/** Every setting by its key in `mesh.toml`. The matching flag is the key in kebab-case. */
 const projectSchema = z.strictObject({
-  /** The machine that commands are sent to over SSH, as `mesh --host` takes it: `USER@MACHINE`. */
+  /** The server that runs commands over SSH, in the format of `mesh --host`: `USER@MACHINE`. */
   host: z
     .string()
     .regex(/^[^-\s]\S*$/, 'is not USER@MACHINE')
     .optional(),
-  /** State folder; relative to the file. */
+  /** State directory, relative to this file. */
   home: z.string().min(1).optional(),
-  /** Port of the edge on 127.0.0.1; 0 takes any free one. */
+  /** Port of the edge (the reverse proxy) on 127.0.0.1; 0 picks any free port. */
   port: whole(0, 65_535),
-  /** Further addresses of the edge, for others than this machine: `:443`, `10.0.0.1:80`. */
+  /** Additional edge addresses for remote clients: `:443`, `10.0.0.1:80`. */
   listen: commaList(
     z.string().transform((text, context): ListenAddress => {
       const address = readListenAddress(text);
@@ -85,96 +85,112 @@ const projectSchema = z.strictObject({
       return z.NEVER;
     }),
   ),
-  /** Orders certificates for the hosts of apps, and is told when one is about to end. */
+  /** Enables ACME certificates for the apps' hosts. The CA sends expiry notices to this address. */
   acme_email: z.email('is not an email address').optional(),
-  /** Where they are ordered: `production` and `staging` are those of Let's Encrypt. */
+  /** The ACME directory. `production` and `staging` refer to Let's Encrypt. */
   acme_directory: z
     .enum(['production', 'staging'])
     .transform((name) => LETS_ENCRYPT[name])
     .or(z.url({ protocol: /^https$/, error: 'is not production, staging or an https URL' }))
     .optional(),
-  /** The key id by which an authority knows its customer (external account binding). */
+  /** The key id that identifies the account to the CA (external account binding). */
   acme_eab_kid: z.string().trim().min(1).max(1_024).optional(),
-  /** The file with the HMAC key of that id; relative to this file. */
+  /** File with the HMAC key for that id, relative to this file. */
   acme_eab_key_file: z.string().min(1).optional(),
-  /** How long browsers that came by HTTPS shall come by nothing else; 0: they are not told to. */
+  /** HSTS max-age: how long browsers must keep using HTTPS. 0 sends no HSTS header. */
   hsts_seconds: whole(0, 63_072_000),
-  /** Where a team opens the page of the mesh, by HTTPS and with logins. */
+  /** Host name of the team dashboard, which is served over HTTPS and requires a login. */
   page_host: z
     .string()
     .toLowerCase()
     .max(253)
     .regex(PAGE_HOST, 'is not a host name such as mesh.example.com')
     .optional(),
-  /** Own certificates, in PEM files; relative to this file. As one text: `CERT:KEY`, comma-separated. */
+  /**
+   * Custom certificates as PEM files, relative to this file. As a string: comma-separated
+   * `CERT:KEY` pairs.
+   */
   certificates: z
     .preprocess(
       (given) => (typeof given === 'string' ? given.split(',').map(certificatePair) : given),
       z.array(z.strictObject({ cert: pemFile, key: pemFile })).max(CERTIFICATES_MAX),
     )
     .optional(),
-  /** An etcd that is there already, for several machines: `https://HOST:2379` of each member. */
+  /** An external etcd for a multi-server mesh: `https://HOST:2379` for each member. */
   etcd: commaList(z.url({ protocol: /^https?$/, error: 'is not https://HOST:PORT' })),
-  /** Who signed its certificate, and how the mesh shows itself there: PEM files; relative to this file. */
+  /** etcd's CA, and the mesh's client certificate and key. PEM files, relative to this file. */
   etcd_ca: z.string().min(1).optional(),
   etcd_cert: z.string().min(1).optional(),
   etcd_key: z.string().min(1).optional(),
-  /** Where it has users: the name, and a file with the password; relative to this file. */
+  /** For etcd authentication: the user name, and a password file relative to this file. */
   etcd_user: z.string().min(1).optional(),
   etcd_password_file: z.string().min(1).optional(),
-  /** Agents in this process. */
+  /** Number of agents in this process. */
   nodes: whole(1, NODES_MAX),
-  /** Port of /metrics, /livez and /readyz on 127.0.0.1; without it there is none. */
+  /** Port for /metrics, /livez and /readyz on 127.0.0.1. If unset, they are not served. */
   admin_port: whole(0, 65_535),
-  /** Host names to answer for beside localhost and IP addresses; `.example` is all below it, too. */
+  /**
+   * Host names to accept in addition to localhost and IP addresses. `.example` includes all
+   * subdomains.
+   */
   allowed_hosts: commaList(
     z
       .string()
       .toLowerCase()
       .regex(/^\.?[a-z0-9-]+(\.[a-z0-9-]+)*$/, 'is not a host name'),
   ),
-  /** Processes of the edge; 0: as many as there are cores. */
+  /** Number of edge processes; 0 means one per core. */
   edge_threads: whole(0, EDGE_THREADS_MAX),
-  /** Client connections of the edge at once. */
+  /** Maximum number of concurrent client connections to the edge. */
   connections_max: whole(1, 1_000_000),
-  /** Bytes of a request body; 0: no limit. An app's manifest can say otherwise, as for the next three. */
+  /**
+   * Maximum size of a request body in bytes; 0 means no limit. An app's manifest can override this
+   * and the next three.
+   */
   body_bytes_max: whole(0, Number.MAX_SAFE_INTEGER),
-  /** Bytes of the head of a request or response. */
+  /** Maximum size of the headers of a request or response, in bytes. */
   head_bytes_max: whole(1_024, 1_048_576),
   fields_max: whole(8, 10_000),
-  /** From the end of a request to the head of its response. */
+  /** Maximum time from the end of a request to its response headers. */
   response_timeout_ms: whole(1, 86_400_000),
-  /** How long an upload may pause. */
+  /** Maximum time an upload may stall. */
   body_idle_timeout_ms: whole(1, 86_400_000),
-  /** Proxies in front that are believed when they say who asks: addresses, ranges, or `none`. */
+  /**
+   * Upstream proxies that are trusted to report the client's address: addresses, ranges, or `none`.
+   */
   trusted_proxies: commaList(
     z.string().refine(isAddress, 'is no IP address or range'),
     PROXIES_MAX,
   ),
-  /** Whether these begin each connection by a PROXY header. */
+  /** Whether the trusted proxies start each connection with a PROXY protocol header. */
   proxy_protocol: z.union([z.boolean(), z.stringbool()]).optional(),
   /** Whether the edge logs each request. */
   access_log: z.union([z.boolean(), z.stringbool()]).optional(),
-  /** What becomes of instances when the runtime dies. */
+  /** What happens to the instances when the runtime dies. */
   on_runtime_death: z.enum(['keep', 'kill']).optional(),
-  /** Apps that run as root where the mesh does and `security.root` of their manifest asks for it. */
+  /**
+   * Apps that may run as root, if the mesh runs as root and their manifest sets `security.root`.
+   */
   allow_root: commaList(z.string().refine(isName, 'is not the name of an app')),
   log: z.enum(LOG_LEVELS).optional(),
-  /** The relays through which peers reach each other: `http://HOST:PORT`, or with a path, comma-separated. */
+  /** Gossip relays, comma-separated: `http://HOST:PORT`, optionally with a path. */
   relay: commaList(
     z.string().regex(/^https?:\/\/[^\s/?#]+(?:\/[^\s?#]*)?$/, 'is not http://HOST:PORT'),
   ),
-  /** Name of the mesh that messages belong to; peers take no other's. */
+  /** Name of the mesh that gossip messages belong to. Peers reject messages of other meshes. */
   mesh_id: z.string().refine(isName, 'is not a DNS label in lower case').optional(),
-  /** Whether the node posts its deployments, reverts and crash loops as public messages. */
+  /** Whether to announce deployments, rollbacks and crash loops as public messages. */
   announce: z.union([z.boolean(), z.stringbool()]).optional(),
-  /** Coordinators that give certificates, `HOST:PORT`, comma-separated, or `none`. Default: the built-in one. */
+  /**
+   * Coordinators that issue certificates: comma-separated `HOST:PORT`, or `none`. Defaults to the
+   * built-in one.
+   */
   coordinator: commaList(
     z.string().regex(/^(?:[^\s,]+:\d{1,5}|none)$/, 'is not HOST:PORT or none'),
   ),
-  /** Their Ed25519 public keys in hex; nobody else is believed to be one of them. */
+  /** The Coordinators' Ed25519 public keys in hex. Only these keys are trusted. */
   coordinator_key: commaList(z.string().regex(/^[0-9a-f]{64}$/, 'is not 64 lower-case hex digits')),
-  /** What each node may give to instances; 0 = no limit. */
+  /** Resources that each agent may allocate to instances; 0 means no limit. */
   node_capacity: z
     .strictObject({
       cpu_milli: whole(0, 1_048_576),
@@ -183,7 +199,7 @@ const projectSchema = z.strictObject({
     .optional(),
 });
 
-/** `10.0.0.0/8`, `::1`, or `none` in place of all. */
+/** Accepts an address or range such as `10.0.0.0/8` or `::1`, or `none`. */
 function isAddress(text: string): boolean {
   const [, address = '', bits = '0'] = /^([^/]+)(?:\/(\d{1,3}))?$/.exec(text) ?? [];
   return (
@@ -194,20 +210,19 @@ function isAddress(text: string): boolean {
 export type ProjectFile = z.output<typeof projectSchema>;
 type Key = Exclude<keyof ProjectFile, 'node_capacity'>;
 
-/** The mesh whose name nobody chose. */
 const MESH_ID_DEFAULT = 'mesh';
 /** Flags that are not named after their key. */
 const FLAGS: Readonly<Partial<Record<Key, string>>> = {
   acme_email: 'email',
   certificates: 'certificate',
 };
-/** Variables that are not named after their key. */
+/** Environment variables that are not named after their key. */
 const VARIABLES: Readonly<Partial<Record<Key, string>>> = { mesh_id: 'MESH_ID' };
 
 type SettingSource = 'flag' | 'environment' | 'project file' | 'default';
 
 export interface Settings {
-  /** Absolute. */
+  /** An absolute path. */
   readonly home: string;
   readonly port: number;
   readonly nodes: number;
@@ -217,19 +232,19 @@ export interface Settings {
   readonly onRuntimeDeath: 'keep' | 'kill';
   readonly rootApps: readonly string[];
   readonly log: LogLevel;
-  /** Empty where none is configured. */
+  /** Empty if no relay is configured. */
   readonly relay: readonly string[];
   readonly meshId: string;
   readonly announce: boolean;
-  /** Null where none is configured. */
+  /** Null if no external Coordinator is configured. */
   readonly coordinator: CoordinatorLink | null;
-  /** False where another one is configured, or `none`. */
+  /** False if `coordinator` is set to an external Coordinator or to `none`. */
   readonly builtInCoordinator: boolean;
   readonly nodeCapacity: { readonly cpuMilli: number; readonly memoryMb: number };
-  /** Null where the mesh runs its own, or needs none. */
+  /** Null if the mesh runs its own etcd or needs none. */
   readonly etcd: StoreSettings | null;
   readonly projectFile: string | null;
-  /** Where each came from, for `mesh doctor`. */
+  /** The source of each setting, for `mesh doctor`. */
   readonly sources: Readonly<Record<string, SettingSource>>;
 }
 
@@ -241,7 +256,10 @@ export interface SettingInputs {
   readonly projectFile: string | null;
 }
 
-/** Reads and checks a project file. MESH_ERR_CLI_CONFIG_UNREADABLE, MESH_ERR_CLI_CONFIG_INVALID. */
+/**
+ * Reads and validates `mesh.toml`. Throws MESH_ERR_CLI_CONFIG_UNREADABLE or
+ * MESH_ERR_CLI_CONFIG_INVALID.
+ */
 export function readProjectFile(file: string): ProjectFile {
   let text: string;
   try {
@@ -257,7 +275,10 @@ export function readProjectFile(file: string): ProjectFile {
   return parseProjectFile(text, file);
 }
 
-/** Checks the text of a project file; `file` is for messages. MESH_ERR_CLI_CONFIG_INVALID. */
+/**
+ * Validates the text of `mesh.toml`; `file` is used only in messages. Throws
+ * MESH_ERR_CLI_CONFIG_INVALID.
+ */
 export function parseProjectFile(text: string, file: string): ProjectFile {
   const invalid = (found: string, cause?: unknown): Error =>
     cliError('MESH_ERR_CLI_CONFIG_INVALID', `Reading ${file} failed: ${found}.`, { cause });
@@ -293,7 +314,10 @@ function describeIssue(issue: z.core.$ZodIssue): string {
     .join('; ');
 }
 
-/** Brings the sources together. MESH_ERR_CLI_USAGE names a flag or variable that cannot be used. */
+/**
+ * Merges flags, environment variables and the file. Throws MESH_ERR_CLI_USAGE for an invalid flag
+ * or variable.
+ */
 export function mergeSettings(inputs: SettingInputs): Settings {
   const sources: Record<string, SettingSource> = {};
   const pick = <Value>(key: Key, fallback: Value): Value => {
@@ -344,7 +368,7 @@ export function mergeSettings(inputs: SettingInputs): Settings {
   };
 }
 
-/** What nobody set is left out: its default is the edge's own. */
+/** Omits unset limits, so that the edge applies its own defaults. */
 function edgeSettingsOf(pick: <Value>(key: Key, fallback: Value) => Value): EdgeSettings {
   const limits = {
     connectionsMax: pick<number | undefined>('connections_max', undefined),
@@ -412,7 +436,7 @@ function etcdOf(
   return urls && { urls, ...files };
 }
 
-/** Neither is of use without the other: an address without a key would believe anybody. */
+/** Addresses and keys are only valid together: an address without a key would trust any server. */
 function linkOf(
   addresses: readonly string[] | null,
   keys: readonly string[] | null,

@@ -1,7 +1,7 @@
 /**
- * Settings: flags before MESH_* variables, those before the project file `mesh.toml`, that before
- * the defaults. Where neither a flag, a variable, a `mesh.toml` nor a `.mesh` in the working folder says
- * which mesh is meant, it is that of the machine, if it has one.
+ * Loads the settings. Precedence, highest first: flags, MESH_* variables, `mesh.toml`, defaults. If
+ * no flag, variable, `mesh.toml` or `.mesh` in the working directory selects a mesh, the server's
+ * system-wide mesh is used, if there is one.
  */
 import { existsSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
@@ -11,24 +11,27 @@ import { checkIsOurs } from './safe-folder.ts';
 
 export type { Settings };
 
-/** What the command line says; commander's names, values as text. */
+/** Command-line options under commander's names, with their values as strings. */
 export type Flags = Readonly<Record<string, string | boolean | undefined>>;
 
-/** The state folder where nothing says otherwise. */
+/** The default state directory. */
 const HOME_DEFAULT = '.mesh';
 const PROJECT_FILE = 'mesh.toml';
 
-/** Settings of the mesh of the machine: `mesh --host … setup` and the Debian package write them. */
+/**
+ * Configuration of the system-wide mesh, written by `mesh --host … setup` and by the Debian
+ * package.
+ */
 export const MACHINE_FILE = '/etc/mycelium-mesh/mesh.toml';
-/** Its state folder, where that file says nothing else. */
+/** Default state directory of the system-wide mesh. */
 export const MACHINE_HOME = '/var/lib/mesh';
 
-/** They start something of the folder that they are typed in, also on a machine that has a mesh. */
+/** Commands that use the working directory even if the server has a system-wide mesh. */
 const STARTS_HERE = /^(dev|up|\w+ (start|init))$/;
 
 /**
- * The state folder alone, as an absolute path. It reads the project file only where that can matter,
- * because most commands need nothing else and are over in a tenth of a second. `command`: for which.
+ * Returns the absolute path of the state directory for `command`. Parses `mesh.toml` only if it can
+ * affect the result, because most commands need no other setting and finish in a tenth of a second.
  */
 export async function findHome(flags: Flags, command = ''): Promise<string> {
   const said = textOf(flags['home']) ?? textOf(process.env['MESH_HOME']);
@@ -41,9 +44,9 @@ export async function findHome(flags: Flags, command = ''): Promise<string> {
 }
 
 /**
- * All settings. MESH_ERR_CLI_USAGE for a bad flag or variable, MESH_ERR_CLI_CONFIG_INVALID and
- * MESH_ERR_CLI_CONFIG_UNREADABLE for the project file, MESH_ERR_CLI_UNSAFE_FOLDER where others can
- * write to it.
+ * Loads all settings. Throws MESH_ERR_CLI_USAGE for an invalid flag or variable,
+ * MESH_ERR_CLI_CONFIG_INVALID or MESH_ERR_CLI_CONFIG_UNREADABLE for a bad `mesh.toml`, and
+ * MESH_ERR_CLI_UNSAFE_FOLDER if other users can write to that file.
  */
 export async function loadSettings(flags: Flags, command = ''): Promise<Settings> {
   const { mergeSettings, readProjectFile } = await import('./config.schema.ts');
@@ -54,13 +57,16 @@ export async function loadSettings(flags: Flags, command = ''): Promise<Settings
     flags,
     environment: process.env,
     project: file === MACHINE_FILE ? { home: MACHINE_HOME, ...project } : project,
-    // A relative path means what it means where it is written.
+    // Relative paths are resolved against the file that contains them.
     projectFolder: file === undefined ? process.cwd() : dirname(file),
     projectFile: file ?? null,
   });
 }
 
-/** The project file that counts: the one asked for, else the one in the working folder, else that of the machine. */
+/**
+ * Finds the configuration file: the one specified, else the one in the working directory, else the
+ * system-wide one.
+ */
 function projectFile(flags: Flags, command: string): string | undefined {
   const said = textOf(flags['config']) ?? textOf(process.env['MESH_CONFIG']);
   if (said !== undefined) return typedPath(said);

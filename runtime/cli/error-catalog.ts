@@ -1,4 +1,4 @@
-/** Every error code that this program can show, from the tables of its domains. */
+/** Every error code that this program can report, collected from the tables of all areas. */
 import { ATTEST_ERRORS } from '../../machines/coordinator/attest-errors.ts';
 import { COORDINATOR_ERRORS, HISTORY_ERRORS } from '../../machines/coordinator/errors.ts';
 import { ENVELOPE_ERRORS } from '../../machines/gossip/envelope-errors.ts';
@@ -33,7 +33,7 @@ import { INSPECT_ERRORS } from '../inspector/errors.ts';
 import { DATA_ERRORS } from '../workload/data/errors.ts';
 import { CLI_ERRORS } from './errors.ts';
 
-/** The tables, by the area that owns them. */
+/** The error tables, keyed by area. */
 export const ERROR_TABLES: Readonly<Record<string, ErrorTable>> = {
   kernel: KERNEL_ERRORS,
   supervisor: SUPERVISOR_ERRORS,
@@ -72,7 +72,7 @@ export const ERROR_CATALOG: ReadonlyMap<string, ErrorRow> = new Map(
   Object.values(ERROR_TABLES).flatMap((table) => Object.entries(table)),
 );
 
-/** What codes of earlier releases are called now. */
+/** Maps the codes of older releases to their current names. */
 export const RENAMED_CODES: Readonly<Record<string, string>> = Object.fromEntries(
   ['PEER_STORE', 'RELAY_STORE'].flatMap((former) =>
     ['UNAVAILABLE', 'CORRUPT', 'LOCKED', 'SCHEMA_NEWER'].map((what) => [

@@ -1,7 +1,7 @@
 import { errorsOf } from '../../machines/kernel/coded-error.ts';
 import { DEPLOY_ERRORS } from '../deploy/errors.ts';
 
-/** What the command itself has to say; everything else comes from the domain that found it. */
+/** The CLI's own errors. All other errors come from the area that detected them. */
 export const CLI_ERRORS = {
   ...DEPLOY_ERRORS,
   MESH_ERR_CLI_CONFIG_INVALID: {
@@ -86,5 +86,5 @@ export const CLI_ERRORS = {
   },
 } as const;
 
-/** A coded error of the command line. */
+/** Creates a coded CLI error. */
 export const cliError = errorsOf(CLI_ERRORS);

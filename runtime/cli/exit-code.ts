@@ -1,4 +1,4 @@
-/** What the process says at its end: was the intent reached, and if not, what kind of thing failed. */
+/** Exit codes: whether the command succeeded and, if not, what kind of failure occurred. */
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 
 export const EXIT = {
@@ -18,8 +18,8 @@ export const EXIT = {
 export type ExitCode = (typeof EXIT)[keyof typeof EXIT];
 
 /**
- * By code, the first match counts; a code without a row means `failed`. A row is a whole code, or
- * the start of some where it ends in an underscore.
+ * Maps error codes to exit codes. The first match wins, and the default is `failed`. A key that
+ * ends in an underscore matches as a prefix.
  */
 const ROWS: readonly (readonly [string, ExitCode])[] = [
   ['MESH_ERR_CLI_USAGE', EXIT.usage],

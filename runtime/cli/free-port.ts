@@ -2,10 +2,10 @@ import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 
-/** How many ports above the wanted one are tried. */
+/** Number of consecutive ports to try. */
 const TRIES = 100;
 
-/** That port of 127.0.0.1 or the next free one; where none is, 0, which means any. */
+/** Returns `wanted` or the next free port on 127.0.0.1. Returns 0 (any port) if none is free. */
 export async function freePort(wanted: number): Promise<number> {
   if (wanted === 0) return 0;
   for (let port = wanted; port < Math.min(wanted + TRIES, 65_536); port++)

@@ -1,4 +1,4 @@
-/** What `mesh doctor` looks at: one function a check, each with what was found and what to do. */
+/** The checks of `mesh doctor`. Each function returns a finding with advice. */
 import { accessSync, constants, existsSync, statSync, statfsSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { delimiter, dirname, join } from 'node:path';
@@ -23,18 +23,18 @@ import { checkIsOurs } from './safe-folder.ts';
 
 export interface Finding {
   readonly check: string;
-  /** `notice`: works, but somebody should know. */
+  /** `notice` means that the mesh works, but the user should know about the finding. */
   readonly verdict: 'ok' | 'notice' | 'failed';
   readonly found: string;
-  /** What to do; null where there is nothing. */
+  /** Null if no action is needed. */
   readonly advice: string | null;
 }
 
-/** Older minors accept small-order Ed25519 keys. */
+/** Older minor versions accept small-order Ed25519 keys. */
 const NODE_RANGE = '>=24.19';
 /** cpu, memory and pids. */
 const CONTROLLERS_ALL = 3;
-/** Room for a few spores, their extracted binaries and their logs. */
+/** Enough for a few packages, their extracted files and their logs. */
 const FREE_BYTES_MIN = 512 * 1024 * 1024;
 
 const ok = (check: string, found: string): Finding => ({
@@ -58,7 +58,7 @@ const failed = (check: string, found: string, advice: string): Finding => ({
 
 const LOG_ADVICE = 'It keeps running. Free some space, or restart it with its stderr elsewhere.';
 
-/** Makes all checks; never rejects. */
+/** Runs all checks. Never rejects. */
 export async function checkAll(settings: Settings): Promise<readonly Finding[]> {
   const mesh = await runningMesh(settings.home);
   return [
@@ -83,7 +83,7 @@ export async function checkAll(settings: Settings): Promise<readonly Finding[]> 
   ];
 }
 
-/** What keeps apps from each other and from the mesh. */
+/** Reports how apps are isolated from each other and from the mesh. */
 async function checkIsolation(): Promise<Finding> {
   const { bwrap, missing, advice } = await findSandbox();
   const users =
@@ -92,7 +92,7 @@ async function checkIsolation(): Promise<Finding> {
   return notice('isolation', `${users}, without a sandbox: ${missing ?? 'unknown'}`, advice ?? '');
 }
 
-/** Whether programs that want the same port can each have it. */
+/** Checks whether several apps can listen on the same fixed port. */
 async function checkNetworks(): Promise<Finding> {
   const { whyNoOwnNetwork } = await import('../workload/process/own-ports.ts');
   const why = await whyNoOwnNetwork();
@@ -104,7 +104,10 @@ async function checkNetworks(): Promise<Finding> {
   );
 }
 
-/** Which limits of manifests the kernel keeps for the mesh that runs; else for one that is started from here. */
+/**
+ * Reports which resource limits the kernel enforces for the running mesh or, if none is running,
+ * for one started from here.
+ */
 function checkLimits(mesh: MeshInfo | null): Finding {
   const controllers = new Set(mesh?.limits ?? findControlGroups()?.controllers);
   const names = [...controllers].join(', ');
@@ -119,7 +122,10 @@ function checkLimits(mesh: MeshInfo | null): Finding {
 
 const HARDWARE = { sev_guest: 'AMD SEV-SNP', tdx_guest: 'Intel TDX' } as const;
 
-/** What this machine can prove to a Coordinator; loaded only here, as certificates are large. */
+/**
+ * Reports the attestation evidence that this server can provide. The module is loaded lazily
+ * because its certificates are large.
+ */
 async function checkEvidence(): Promise<Finding> {
   const { tsmProvider } = await import('../coordinator/attest/tsm-report.ts');
   try {
@@ -216,7 +222,7 @@ async function runningMesh(home: string): Promise<{ finding: Finding; info: Mesh
   }
 }
 
-/** One finding for each actor that keeps crashing, on any server that answers. */
+/** Returns one finding for each crash-looping actor on any reachable server. */
 async function checkSupervision(home: string): Promise<readonly Finding[]> {
   const check = 'supervision';
   const looping = (node: TreeNode): readonly TreeNode[] => [
@@ -264,7 +270,7 @@ async function checkPort(port: number, info: MeshInfo | null): Promise<Finding> 
   return failed('edge port', `${String(port)}: ${found}`, 'Choose another --port, or 0 for any.');
 }
 
-/** Whether the edge may open the files for `connections_max`. */
+/** Checks whether the edge's file descriptor limit is high enough for `connections_max`. */
 function checkConnections({ edge }: Settings, info: MeshInfo | null): Finding {
   const wanted = edge.limits?.connectionsMax ?? DEFAULT_LIMITS.connectionsMax;
   const files = openFilesMax(info?.pid);
@@ -295,7 +301,7 @@ function checkProgram(name: string, advice: string): Finding {
   return folder === undefined ? notice(name, 'not on PATH', advice) : ok(name, join(folder, name));
 }
 
-/** The folder itself, or what exists of its path. */
+/** Returns the folder, or its nearest existing ancestor. */
 function nearestFolder(path: string): string {
   let folder = path;
   while (!existsSync(folder) && folder !== dirname(folder)) folder = dirname(folder);

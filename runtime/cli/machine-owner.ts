@@ -1,4 +1,7 @@
-/** The mesh of a machine belongs to root. Whoever may use sudo there need not think of that. */
+/**
+ * The system-wide mesh belongs to root. For users with sudo rights, the CLI elevates itself
+ * automatically.
+ */
 import { spawnSync } from 'node:child_process';
 import { statSync } from 'node:fs';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
@@ -9,8 +12,9 @@ import { cliError } from './errors.ts';
 const ASK_TIMEOUT_MS = 10_000;
 
 /**
- * Where the state folder is that of the machine, and root's, this process becomes `sudo mesh` with the same arguments:
- * it does not return. Call it before anything is done or read. MESH_ERR_CLI_UNSAFE_FOLDER where this user may not.
+ * If `home` is the system-wide state directory and belongs to root, replaces this process with
+ * `sudo mesh` and the same arguments, and never returns. Call this before any side effect or read
+ * from stdin. Throws MESH_ERR_CLI_UNSAFE_FOLDER if the user cannot use sudo.
  */
 export function becomeOwner(home: string): void {
   if (home !== MACHINE_HOME || process.getuid?.() === 0 || ownerOf(home) !== 0) return;
@@ -25,7 +29,7 @@ export function becomeOwner(home: string): void {
     );
   if (sudo === null || mesh === null)
     throw refused(`there is no program \`${sudo === null ? 'sudo' : 'mesh'}\``);
-  // In a terminal it asks for the password.
+  // In a terminal, sudo can prompt for the password.
   const canAsk = process.stdin.isTTY && process.stderr.isTTY;
   const may = spawnSync(sudo, ['-n', '-l', mesh], { stdio: 'ignore', timeout: ASK_TIMEOUT_MS });
   if (may.status !== 0 && !canAsk)

@@ -3,12 +3,12 @@
 // A shell runs the line above. Without `--`, Node takes NODE_OPTIONS from the file of `mesh secret set --env-file`.
 
 /**
- * The command `mesh`. Every Node since 14 can read this file, whatever the rest needs: it names nothing that an
- * older one lacks, and says which one is missing.
+ * Entry point of `mesh`. This file must parse on Node 14 and later, and use no newer API, so that
+ * it can report an outdated Node version.
  */
 import * as modules from 'node:module';
 
-/** As `engines` in package.json. */
+/** Must match `engines` in package.json. */
 const NODE_NEEDED = [24, 19];
 const END_MS = 2_000;
 
@@ -24,14 +24,14 @@ else {
 }
 
 async function start(): Promise<void> {
-  // Of what passes through a relay nothing stays. Young objects get no more room than at first, which saves 40 MB; they
-  // would get it while modules are loaded.
+  // A relay retains none of the objects that it handles, so stop V8's young generation from
+  // growing, which saves 40 MB. Set this first, because it would grow while modules load.
   if (process.argv.includes('relay'))
     process.getBuiltinModule('node:v8').setFlagsFromString('--semi-space-growth-factor=1');
   modules.enableCompileCache();
   (await import('../system/fast-imports.ts')).resolveKnownModulesDirectly();
   const { runCli } = await import('./program.ts');
   process.exitCode = await runCli(process.argv.slice(2));
-  // What nobody waits for, such as an order for a certificate, does not hold up the end.
+  // Background work that nothing awaits, such as a certificate request, must not delay the exit.
   setTimeout(() => process.exit(), END_MS).unref();
 }

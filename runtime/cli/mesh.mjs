@@ -18,7 +18,7 @@ const REASONS = {
   ERR_UNSUPPORTED_NODE_MODULES_TYPE_STRIPPING:
     'this copy of mycelium-mesh was installed without being built: install the packed file or the git URL, and allow its `prepare` script to run.',
 };
-// Before the first source is read: else Node loads its compiler for TypeScript at every start.
+// Enable this before loading any source file, or Node loads its TypeScript compiler at every start.
 modules.enableCompileCache?.();
 try {
   await import(main.href);

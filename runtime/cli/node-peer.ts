@@ -1,18 +1,18 @@
-/** How a node that a command runs takes part in messages. */
+/** The gossip options of a mesh that is started from the CLI. */
 import type { MeshPeerOptions } from '../mesh/mesh-peer.ts';
 import type { Settings } from './config.ts';
 import { freePort } from './free-port.ts';
 
-/** Where a relay of its own listens if nothing else does. */
+/** Preferred port of the built-in relay. */
 const RELAY_PORT = 7070;
 
-/** Where nobody has said whether to announce, news are for who is invited. */
+/** Unless `announce` is set explicitly, announcements are posted only if a peer was invited. */
 const newsOf = ({ meshId, announce, sources }: Settings): MeshPeerOptions => ({
   meshId,
   announce: sources['announce'] === 'default' ? 'invited' : announce,
 });
 
-/** `mesh dev` has a peer always, and a relay of its own where none is named. */
+/** `mesh dev` always runs a peer, and also a relay unless one is configured. */
 export async function devPeer(settings: Settings): Promise<MeshPeerOptions> {
   const { relay, port } = settings;
   const at =
@@ -20,7 +20,7 @@ export async function devPeer(settings: Settings): Promise<MeshPeerOptions> {
   return { ...at, ...newsOf(settings) };
 }
 
-/** `mesh up` runs one where a relay is named, `announce` is set, or somebody was invited. */
+/** `mesh up` runs a peer if a relay is configured, `announce` is set, or a peer was invited. */
 export function upPeer(settings: Settings): { readonly peer: MeshPeerOptions } {
   const { relay, announce } = settings;
   return {

@@ -9,7 +9,10 @@ import { cliError } from './errors.ts';
 import type { Invocation, OptionValue } from './command.ts';
 import { duration } from './output/format.ts';
 
-/** A whole number of an option, or undefined where it was not given. A time or a size may have a unit. MESH_ERR_CLI_USAGE. */
+/**
+ * Parses an integer option; durations and sizes may have a unit. Returns undefined if the option is
+ * absent. Throws MESH_ERR_CLI_USAGE.
+ */
 export function count(
   { options }: Pick<Invocation, 'options'>,
   name: string,
@@ -28,8 +31,8 @@ export function count(
 }
 
 /**
- * A time of an option as `30s`, `1h30m` or `7d`, in milliseconds; a bare number is seconds.
- * Undefined where it was not given. MESH_ERR_CLI_USAGE.
+ * Parses a duration option such as `30s`, `1h30m` or `7d` into milliseconds. A bare number means
+ * seconds. Returns undefined if the option is absent. Throws MESH_ERR_CLI_USAGE.
  */
 export function milliseconds(
   { options }: Pick<Invocation, 'options'>,
@@ -47,7 +50,7 @@ export function milliseconds(
 export const text = (value: OptionValue): string | undefined =>
   typeof value === 'string' ? value : undefined;
 
-/** Each NAME=VALUE. MESH_ERR_CLI_USAGE. */
+/** Parses NAME=VALUE arguments. Throws MESH_ERR_CLI_USAGE. */
 export function variablesIn(texts: readonly string[]): Record<string, string> {
   const found = texts.map((one) => {
     const at = one.indexOf('=');
@@ -57,7 +60,7 @@ export function variablesIn(texts: readonly string[]): Record<string, string> {
   return Object.fromEntries(found) as Record<string, string>;
 }
 
-/** The value of `--origin`, if it was given. MESH_ERR_CLI_USAGE. */
+/** Parses `--origin`, if it was given. Throws MESH_ERR_CLI_USAGE. */
 export function originOption({ options }: Pick<Invocation, 'options'>): Origin | undefined {
   const given = text(options['origin']);
   if (given === undefined) return undefined;

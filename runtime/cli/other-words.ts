@@ -1,6 +1,9 @@
-/** Words of kamal, dokku, fly, pm2, docker compose and systemctl, and what they are called here. */
+/**
+ * Maps the commands of Kamal, Dokku, Fly, PM2, Docker Compose and systemctl to their equivalents
+ * here.
+ */
 
-/** Those that mean the same, and work. They are left out of the help. */
+/** Exact equivalents. They work as commands, but are hidden from the help. */
 export const ALIASES: Readonly<Record<string, string>> = {
   deploy: 'run',
   start: 'restart',
@@ -32,7 +35,7 @@ const HOST = 'mesh run APP SOURCE --host shop.example.com';
 const SERVICE = 'sudo mesh service install';
 const SECRET = 'mesh secret set APP NAME';
 
-/** What to type instead of a word that works otherwise here, or not by itself. */
+/** Suggestions for commands that have no exact equivalent. */
 const INSTEAD: Readonly<Record<string, string>> = {
   shell: SHELL,
   sh: SHELL,
@@ -84,7 +87,7 @@ const INSTEAD: Readonly<Record<string, string>> = {
   '-v': 'mesh --version',
 };
 
-/** What to type here for that word, such as `ssh` or `domains:add`. */
+/** Returns the suggestion for a foreign command such as `ssh` or `domains:add`. */
 export function insteadOf(word: string): string | undefined {
   const [group = '', second] = word.split(':');
   const known = Object.hasOwn(INSTEAD, group) ? INSTEAD[group] : undefined;
@@ -93,7 +96,7 @@ export function insteadOf(word: string): string | undefined {
   return alias === undefined ? undefined : `mesh ${alias}`;
 }
 
-/** What to say about a command that was typed halfway, where its usage does not say enough. */
+/** Extra hints for commands with missing arguments, when the usage line is not enough. */
 export const MISSING: Readonly<Record<string, string>> = {
   run: 'Such as: mesh run shop ./shop. An app that was stopped starts again by: mesh restart shop',
   deploy: 'Such as: mesh deploy shop ./shop',
@@ -103,7 +106,7 @@ export const MISSING: Readonly<Record<string, string>> = {
   start: 'To start the mesh itself: `mesh up`.',
 };
 
-/** Options of other tools, by command, and what to type for them. */
+/** Suggestions for other tools' options, by command. */
 const OPTIONS_INSTEAD: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   up: { '-d': SERVICE, '--detach': SERVICE, '--build': RUN },
   logs: { '--tail': '--lines 100' },

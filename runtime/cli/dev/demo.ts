@@ -1,4 +1,4 @@
-/** The sample service of `mesh dev`: its key, its two spores, its two deployments. */
+/** The sample app of `mesh dev`: its signing key, two packages and two deployments. */
 import { existsSync, mkdirSync } from 'node:fs';
 import { join, dirname } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -21,17 +21,17 @@ import type { Output } from '../output/output.ts';
 import { withPool } from '../worker-pool.ts';
 
 export interface Demo {
-  /** Of versions 1.0.0 and 2.0.0. */
+  /** Digests of versions 1.0.0 and 2.0.0. */
   readonly digests: readonly [Digest, Digest];
 }
 
 const APP = 'hello';
 const KEY_NAME = 'dev';
-/** Two switches of a service that starts in a fraction of a second. */
+/** Ample for two rollouts of an app that starts in under a second. */
 const DEPLOY_TIMEOUT_MS = 60_000;
 const POLL_MS = 100;
 
-/** Makes what is missing: a key that is trusted, and both versions in the repo. */
+/** Creates whatever is missing: a trusted key, and both versions in the package repository. */
 export async function prepareDemo(home: string, out: Output): Promise<Demo> {
   const paths = ensureHome(home);
   const key = await devKey(paths, out);
@@ -63,8 +63,8 @@ async function devKey({ keys }: HomePaths, out: Output): Promise<KeyFile> {
 }
 
 /**
- * Brings the second version to serve: by way of the first where nothing of it is there yet, with no
- * deployment at all where it runs already.
+ * Gets the second version serving. A new mesh deploys the first version beforehand. Nothing is
+ * deployed if the second version is already running.
  */
 export async function deployDemo(
   mesh: MeshControl,
@@ -115,10 +115,10 @@ async function settled(mesh: MeshControl, out: Output, signal: AbortSignal): Pro
   }
 }
 
-/** Fixed, so that the same key makes the same digest at each start. */
+/** Fixed, so that the same key produces the same digest at every start. */
 const HELLO_CREATED_AT = '2026-01-01T00:00:00Z';
 
-/** One version of the service; `node` is found on the PATH of the Node that runs the mesh. */
+/** Returns the manifest of one version. Its PATH finds the same Node that runs the mesh. */
 function hello(version: string, colour: string): SporeManifestSource {
   return {
     kind: 'Spore',

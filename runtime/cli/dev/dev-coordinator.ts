@@ -1,4 +1,4 @@
-/** The Coordinator of `mesh dev`: at home in the state folder, and its own owner. */
+/** The Coordinator of `mesh dev`. It is stored in the state directory and acts as its own owner. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { nodeKeyOf } from '../../coordinator/client/coordinator-link.ts';
@@ -11,10 +11,13 @@ import { etcdOfMesh } from '../../mesh/servers/mesh-etcd.ts';
 import { freePort } from '../free-port.ts';
 
 const TRUST_DOMAIN = 'mesh.local';
-/** The first port that is tried. */
+/** The first port to try. */
 const PORT = 7443;
 
-/** Makes what takes long and needs nothing else: to be called while something else is under way. */
+/**
+ * Generates the owner keys. This is slow and has no dependencies, so call it concurrently with
+ * other work.
+ */
 export async function prepareDevCoordinator(home: string): Promise<void> {
   const { folder, keys } = pathsIn(home);
   if (!existsSync(coordinatorPaths(folder).config)) await ensureOwnerKeys(keys);
@@ -23,8 +26,9 @@ export async function prepareDevCoordinator(home: string): Promise<void> {
 const pathsIn = (home: string) => coordinatorPaths(join(home, 'coordinator'));
 
 /**
- * What `startMesh` is given. A folder that `mesh coordinator init` made has owners, so nothing is set
- * or recovered there in their place. `isAnyPort`: the kernel chooses, so that none can be taken in between.
+ * Returns the Coordinator options for `startMesh`. A folder created by `mesh coordinator init` has
+ * real owners, so no manifest is set or recovered on their behalf. With `isAnyPort` the kernel
+ * picks the port, which avoids a race for it.
  */
 export async function devCoordinator(
   home: string,
@@ -46,7 +50,7 @@ export async function devCoordinator(
   };
 }
 
-/** As in the banner: `ready  https://127.0.0.1:7443`. */
+/** Formats the banner line: `ready  https://127.0.0.1:7443`. */
 export function coordinatorText(view: CoordinatorView | undefined): string {
   if (view === undefined) return 'none';
   const { state, address } = view;

@@ -1,9 +1,9 @@
-/** Lines of the access log, as `runtime/edge/access-log.ts` writes them, for people. */
+/** Formats the access log lines that `runtime/edge/access-log.ts` writes. */
 import { byteCount } from './format.ts';
 
 export interface AccessEntry {
   readonly level: string;
-  /** Seconds since 1970. */
+  /** Unix time in seconds. */
   readonly ts: number;
   readonly msg?: string;
   readonly app?: string;
@@ -20,7 +20,7 @@ export interface AccessEntry {
   readonly error?: { readonly code?: string; readonly message: string };
 }
 
-/** Null for half a line, as a power cut can leave one. */
+/** Returns null for a truncated line, which a power failure can leave behind. */
 export function readAccessLine(line: string): AccessEntry | null {
   try {
     return JSON.parse(line) as AccessEntry;

@@ -10,12 +10,15 @@ import type { Output } from './output.ts';
 
 type Files = Pick<LogFilesOnDisk, 'follow'>;
 
-/** Names machines whose part is missing in what is shown. */
+/** Warns about unreachable servers, whose data is missing from the output. */
 export function noteSilent(out: Output, machines: readonly string[]): void {
   for (const name of machines) out.note(`${name} does not answer: its part is missing.`);
 }
 
-/** The same for what `ask` has from all machines, while it asks; and what else is wrong with them. */
+/**
+ * Awaits a query to all servers, and meanwhile warns about unreachable servers and other server
+ * problems.
+ */
 export async function noteMissing<Answer>(
   { home, out }: Invocation,
   ask: Promise<Answer>,
@@ -29,7 +32,7 @@ export async function noteMissing<Answer>(
   return answer;
 }
 
-/** The logs of all machines; of this one alone where its mesh does not run. */
+/** Reads the logs of all servers, or only the local ones if the mesh is not running here. */
 export const logsOfAll = (
   { home, out }: Invocation,
   request: Pick<LogRequest, 'app' | 'isAccess' | 'isFollowing'>,

@@ -1,4 +1,4 @@
-/** Where an app is reached after a deployment, and by whom it is not. */
+/** Prints an app's address after a deployment, and warns if clients cannot reach it. */
 import { lookup } from 'node:dns/promises';
 import { existsSync } from 'node:fs';
 import { BlockList, isIPv6 } from 'node:net';
@@ -14,12 +14,12 @@ import type { AppStatus, MeshAddresses } from '../../workload/mesh-status.ts';
 import { noteOpenPorts } from './machine-notes.ts';
 import type { Output } from './output.ts';
 
-/** A name server that does not answer holds up nobody for longer. */
+/** Limits the delay caused by an unresponsive DNS server. */
 const LOOKUP_MS = 2_000;
 
 type Reached = Pick<AppStatus, 'app' | 'plan' | 'endpoints' | 'certificates'>;
 
-/** Says where `app` answers now, and what keeps others from reaching it there. */
+/** Prints the address of `app`, and anything that prevents remote clients from reaching it. */
 export async function noteAddress(
   { out, home }: { readonly out: Output; readonly home: string },
   control: Pick<MeshControl, 'info' | 'status'>,
@@ -28,7 +28,7 @@ export async function noteAddress(
   const [info, status] = await Promise.all([control.info(), control.status(app)]);
   for (const line of addressLines(info, status)) out.note(line);
   const host = publicHost(status.plan);
-  // A name may lead to any machine of a mesh, or to all.
+  // Skip the DNS check in a multi-server mesh, where a name may point to any of the servers.
   if (host !== undefined && info.httpPort !== undefined && !existsSync(homePaths(home).machine)) {
     const warning = await misledName(host);
     if (warning !== undefined) out.note(warning);
@@ -36,7 +36,7 @@ export async function noteAddress(
   await noteOpenPorts(out, status.instances);
 }
 
-/** What is known without asking a name server. */
+/** Returns the lines that need no DNS lookup. */
 export function addressLines(
   info: MeshAddresses,
   status: Reached,
@@ -74,21 +74,21 @@ export function addressLines(
 const localAddress = ({ edgeUrl }: MeshAddresses, app: string): string =>
   `http://${app}.localhost:${new URL(edgeUrl).port}/`;
 
-/** The first host that an app has claimed for others than this machine. */
+/** Returns the app's first host that is neither a wildcard nor a localhost name. */
 const publicHost = ({ hosts = [] }: Pick<Plan, 'hosts'>): string | undefined =>
   hosts.find(({ host }) => !host.startsWith('*') && !/(?:^|\.)localhost$/.test(host))?.host;
 
-/** Hosts that an app has claimed beside the one of its address. */
+/** Returns the app's hosts other than the one in its main address. */
 export const otherHosts = ({ hosts = [] }: Pick<Plan, 'hosts'>): string[] => {
   const first = hosts.find(({ host, port }) => !host.startsWith('*') && port === undefined);
   return hosts.filter((claim) => claim !== first).map(claimText);
 };
 
-/** `shop.example.com`, or `shop.example.com/api` for a path of it. */
+/** Formats a host as `shop.example.com`, or `shop.example.com/api` if it has a path. */
 export const claimText = ({ host, path, port }: HostClaim): string =>
   (path === '/' ? host : host + path) + (port === undefined ? '' : ` (${port})`);
 
-/** Where people reach an app first; undefined for one that listens on no port. */
+/** Returns the app's main address, or undefined if the app does not listen on a port. */
 export function addressIn(info: MeshAddresses, status: Reached): string | undefined {
   const { protocol, host } = new URL(status.endpoints[0]?.url ?? 'worker:');
   if (protocol === 'tcp:') return host;
@@ -97,7 +97,10 @@ export function addressIn(info: MeshAddresses, status: Reached): string | undefi
   return isOrdered ? `${url} once it has its certificate: see mesh status ${status.app}` : url;
 }
 
-/** Says that the name leads nowhere, or elsewhere; undefined where it may be right. */
+/**
+ * Returns a warning if the name does not resolve or points elsewhere, or undefined if it may be
+ * correct.
+ */
 async function misledName(host: string): Promise<string | undefined> {
   try {
     const found = (await withTimeout(systemClock, LOOKUP_MS, lookup(host, { all: true }))) ?? [];
@@ -114,7 +117,8 @@ async function misledName(host: string): Promise<string | undefined> {
 }
 
 /**
- * A machine without a public address is behind something that has one, so where the name leads says nothing.
+ * A server without a public address is behind NAT or a proxy, so a name that points to another
+ * public address proves nothing.
  */
 export function nameWarning(
   host: string,
@@ -133,7 +137,7 @@ export function nameWarning(
 
 const isLoopback = (address: string): boolean => /^127\.|^::1$/.test(address);
 
-/** RFC 1918, RFC 4193, RFC 6598, and those of one link or machine. */
+/** RFC 1918, RFC 4193, RFC 6598, link-local and loopback addresses. */
 const PRIVATE = new BlockList();
 for (const [net, bits] of [
   ['10.0.0.0', 8],

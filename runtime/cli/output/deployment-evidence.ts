@@ -4,7 +4,10 @@ import type { DeploymentProgress } from '../../mesh/control/mesh-control.ts';
 import { counted, shortDigest } from './format.ts';
 import { paint } from './output.ts';
 
-/** The last lines of the log, the last probe, and what serves now. */
+/**
+ * Describes a failed deployment: the last log lines, the last health check, and the version that is
+ * serving now.
+ */
 export function evidence(last: DeploymentProgress): readonly string[] {
   const reason = last.reason ?? last.deployment.reason ?? null;
   const dim = (text: string): string => paint(process.stderr, 'dim', text);
@@ -23,7 +26,7 @@ export function evidence(last: DeploymentProgress): readonly string[] {
 function servingNow({ servingDigests, deployment }: DeploymentProgress): string {
   if (servingDigests.length > 0)
     return `still serving: ${servingDigests.map(shortDigest).join(', ')}`;
-  // It ended after the switch, and the version before is not known to serve yet.
+  // The new version exited after the switch, and the previous one is not yet known to be serving.
   if (deployment.outcome === 'reverted') return 'the version before takes over again';
   return 'no instance is serving';
 }

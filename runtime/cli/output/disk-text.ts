@@ -1,17 +1,17 @@
-/** What apps take of the disk, for the commands that show it. */
+/** Fetches and formats the disk usage of apps. */
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { AppDisk } from '../../inspector/ui/views.types.ts';
 import type { ControlClient } from '../../mesh/control/client.ts';
 import { byteCount, counted } from './format.ts';
 
-/** By app. */
+/** Keyed by app. */
 export type Disks = ReadonlyMap<string, AppDisk>;
 
 export async function disksOf(control: ControlClient): Promise<Disks> {
   try {
     return new Map((await control.diskUsage()).apps.map((one) => [one.app, one]));
   } catch (error) {
-    // A runtime of an earlier release does not measure it.
+    // An older runtime does not measure disk usage.
     if (codeOf(error) === 'MESH_ERR_CONTROL_UNKNOWN_ROUTE') return new Map();
     throw error;
   }
