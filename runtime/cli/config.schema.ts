@@ -37,7 +37,7 @@ const commaList = <Item>(item: z.ZodType<Item, string>, max = LIST_MAX) =>
         z.string().transform((text) => text.split(',').map((part) => part.trim())),
         z.array(z.string()),
       ],
-      'is not text in quotes, or a list of it',
+      'is not a quoted string or a list of strings',
     )
     .pipe(z.array(item).min(1).max(max, `has more than ${max} entries`))
     .optional();
@@ -45,7 +45,7 @@ const commaList = <Item>(item: z.ZodType<Item, string>, max = LIST_MAX) =>
 const whole = (min: number, max: number) => {
   const wrong = `is not a whole number from ${min} to ${max}`;
   const error = ({ input }: { readonly input?: unknown }): string =>
-    typeof input === 'string' && /^\d+$/.test(input) ? `${wrong}: leave out the quotes` : wrong;
+    typeof input === 'string' && /^\d+$/.test(input) ? `${wrong}: remove the quotes` : wrong;
   return z.int({ error }).min(min, wrong).max(max, wrong).optional();
 };
 
@@ -159,7 +159,7 @@ const projectSchema = z.strictObject({
    * Upstream proxies that are trusted to report the client's address: addresses, ranges, or `none`.
    */
   trusted_proxies: commaList(
-    z.string().refine(isAddress, 'is no IP address or range'),
+    z.string().refine(isAddress, 'is not an IP address or range'),
     PROXIES_MAX,
   ),
   /** Whether the trusted proxies start each connection with a PROXY protocol header. */
@@ -171,14 +171,14 @@ const projectSchema = z.strictObject({
   /**
    * Apps that may run as root, if the mesh runs as root and their manifest sets `security.root`.
    */
-  allow_root: commaList(z.string().refine(isName, 'is not the name of an app')),
+  allow_root: commaList(z.string().refine(isName, 'is not a valid app name')),
   log: z.enum(LOG_LEVELS).optional(),
   /** Gossip relays, comma-separated: `http://HOST:PORT`, optionally with a path. */
   relay: commaList(
     z.string().regex(/^https?:\/\/[^\s/?#]+(?:\/[^\s?#]*)?$/, 'is not http://HOST:PORT'),
   ),
   /** Name of the mesh that gossip messages belong to. Peers reject messages of other meshes. */
-  mesh_id: z.string().refine(isName, 'is not a DNS label in lower case').optional(),
+  mesh_id: z.string().refine(isName, 'is not a lower-case DNS label').optional(),
   /** Whether to announce deployments, rollbacks and crash loops as public messages. */
   announce: z.union([z.boolean(), z.stringbool()]).optional(),
   /**
@@ -286,7 +286,8 @@ export function parseProjectFile(text: string, file: string): ProjectFile {
   try {
     value = parse(text);
   } catch (cause) {
-    const [first = 'it is not TOML'] = cause instanceof Error ? cause.message.split('\n') : [];
+    const [first = 'it is not valid TOML'] =
+      cause instanceof Error ? cause.message.split('\n') : [];
     if (!(cause instanceof TomlError)) throw invalid(first, cause);
     throw invalid(`line ${cause.line}: ${first}${pastedIn(text, cause.line)}`, cause);
   }
@@ -308,7 +309,8 @@ function describeIssue(issue: z.core.$ZodIssue): string {
   return issue.keys
     .map((key) => {
       const near = nearest(key, known);
-      const advice = near === undefined ? `known are ${known.join(', ')}` : `did you mean ${near}?`;
+      const advice =
+        near === undefined ? `valid keys: ${known.join(', ')}` : `did you mean ${near}?`;
       return `unknown key ${path === '' ? key : `${path}.${key}`} (${advice})`;
     })
     .join('; ');
@@ -398,7 +400,10 @@ function httpsSettingsOf(
   const keyId = pick<string | null>('acme_eab_kid', null);
   const keyFile = pick<string | null>('acme_eab_key_file', null);
   if ((keyId === null) !== (keyFile === null))
-    throw cliError('MESH_ERR_CLI_USAGE', '--acme-eab-kid and --acme-eab-key-file need each other.');
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      '--acme-eab-kid and --acme-eab-key-file must be used together.',
+    );
   const keyFolder = keyFile === project.acme_eab_key_file ? projectFolder : process.cwd();
   const bound = keyId !== null &&
     keyFile !== null && { binding: { keyId, keyFile: typedPath(keyFile, keyFolder) } };

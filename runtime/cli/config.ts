@@ -51,7 +51,7 @@ export async function findHome(flags: Flags, command = ''): Promise<string> {
 export async function loadSettings(flags: Flags, command = ''): Promise<Settings> {
   const { mergeSettings, readProjectFile } = await import('./config.schema.ts');
   const file = projectFile(flags, command);
-  if (file !== undefined) checkIsOurs(file, 'The project file');
+  if (file !== undefined) checkIsOurs(file, 'The configuration file');
   const project = file === undefined ? {} : readProjectFile(file);
   return mergeSettings({
     flags,

@@ -5,24 +5,25 @@ import { DEPLOY_ERRORS } from '../deploy/errors.ts';
 export const CLI_ERRORS = {
   ...DEPLOY_ERRORS,
   MESH_ERR_CLI_CONFIG_INVALID: {
-    hint: 'Correct the line that the message names.',
+    hint: 'Correct the line mentioned in the message.',
     explain:
-      'The project file `mesh.toml` is not valid TOML, or has an unknown key or a value of ' +
-      'the wrong type. Flags take precedence over MESH_* variables, those over the project ' +
-      'file, and that over the defaults. `mesh doctor` shows the result.',
+      'The configuration file `mesh.toml` is not valid TOML, or has an unknown key or a value of ' +
+      'the wrong type. Flags take precedence over MESH_* variables, which take precedence over ' +
+      'the file and the defaults. `mesh doctor` shows the result.',
   },
   MESH_ERR_CLI_CONFIG_UNREADABLE: {
-    hint: 'Give the path of a readable file.',
-    explain: 'The project file `mesh.toml`, or the one named with --config, cannot be read.',
+    hint: 'Specify the path of a readable file.',
+    explain:
+      'The configuration file `mesh.toml`, or the file specified with --config, cannot be read.',
   },
   MESH_ERR_CLI_UNSAFE_FOLDER: {
     hint: 'Choose another folder with --home, or allow this one with MESH_SAFE_HOME.',
     explain:
-      'The state folder decides which keys are trusted and which programs run, so anybody who ' +
-      'can write to it can run programs as you. A state folder or a `mesh.toml` is refused if ' +
-      'it, or a folder above it, belongs to another user than you and root, or can be written ' +
-      'by others. Sticky folders such as /tmp are accepted, and so are groups of which you ' +
-      'are the only member. MESH_SAFE_HOME lists folders to use anyway, separated by colons.',
+      'The state directory determines which keys are trusted and which programs run, so anyone who ' +
+      'can write to it can run programs as you. A state directory or `mesh.toml` is rejected if ' +
+      'it or a parent directory belongs to a user other than you or root, or is writable ' +
+      'by other users. Sticky directories such as /tmp are accepted, as are groups of which you ' +
+      'are the only member. To skip the check, list directories in MESH_SAFE_HOME, separated by colons.',
   },
   MESH_ERR_CLI_UNKNOWN_CODE: {
     hint: 'List all codes with `mesh explain`.',
@@ -37,52 +38,52 @@ export const CLI_ERRORS = {
   MESH_ERR_CLI_HOST: {
     hint: 'Try `ssh USER@MACHINE mesh --version`.',
     explain:
-      '`mesh --host USER@MACHINE COMMAND` runs `mesh COMMAND` on that machine over SSH. It needs ' +
-      'the program `ssh` here, a login there that asks for nothing but what `ssh` can ask, and ' +
-      '`mesh` on the PATH of shells there that are not interactive, such as /usr/local/bin.',
+      '`mesh --host USER@MACHINE COMMAND` runs `mesh COMMAND` on that server over SSH. It needs ' +
+      'a local `ssh`, a login that requires no prompts other than those of `ssh`, and ' +
+      "`mesh` on the PATH of the server's non-interactive shells, for example in /usr/local/bin.",
   },
   MESH_ERR_CLI_SETUP: {
-    hint: 'Look at what would be done with `mesh --host USER@MACHINE setup --plan`.',
+    hint: 'Preview the changes with `mesh --host USER@MACHINE setup --plan`.',
     explain:
-      '`mesh --host USER@MACHINE setup` needs a server with Linux on x64 or arm64, glibc 2.28 or newer, SSH, half a gigabyte of room, and ' +
-      'a login as root or as a user with sudo. Ports 80 and 443 have to be free, unless the mesh is behind another web server ' +
-      '(--behind-proxy). What it found that is otherwise stands in the message. Nothing was changed, or the next `setup` completes it.',
+      '`mesh --host USER@MACHINE setup` needs a Linux server (x64 or arm64) with glibc 2.28 or newer, SSH, about 512 MiB of free space, and ' +
+      'a login as root or as a user with sudo. Ports 80 and 443 must be free, unless the mesh runs behind another web server ' +
+      '(--behind-proxy). The message says which requirement is not met. Either nothing was changed, or the next `setup` completes the work.',
   },
   MESH_ERR_CLI_TRANSFER: {
     retryable: true,
-    hint: 'Repeat the command: what has arrived of an app is not sent again once it was stored.',
+    hint: 'Repeat the command. Files of the app that the server has already stored are not sent again.',
     explain:
-      'Files were on their way between this machine and the one of `mesh --host`, and the connection ended, was ' +
-      'silent for a minute, or carried something else. Nothing was deployed or changed there, and no part of the ' +
-      'files stays.',
+      'During a file transfer between this computer and the server of `mesh --host`, the connection closed, ' +
+      'stalled for a minute, or carried unexpected data. Nothing was deployed or changed on the server, and no partial ' +
+      'files remain.',
   },
   MESH_ERR_CLI_MESH_ENDED: {
-    hint: 'Look at the log above, then start the mesh again.',
+    hint: 'Check the log above, then start the mesh again.',
     explain:
-      'Too many parts of the mesh crashed in a short time, so it ended. Instances that are ' +
+      'Too many parts of the mesh crashed within a short time, so it stopped. Instances that are ' +
       'still running are adopted at the next start.',
   },
   MESH_ERR_CLI_UPGRADE: {
-    hint: 'Look at the log of the mesh for what the new runtime said.',
+    hint: "Check the mesh's log for the new runtime's error.",
     explain:
-      'The runtime that `mesh upgrade` started did not take over: its settings are wrong, or it ended. The ' +
-      'running one goes on, or starts again, and the instances were not touched.',
+      'The runtime started by `mesh upgrade` did not take over, because its settings are invalid or it exited. The ' +
+      'previous runtime keeps running or restarts, and the instances are not affected.',
   },
   MESH_ERR_CLI_SERVICE_MANAGER: {
-    hint: 'Look at `journalctl -u mesh`, or see the units with `mesh service install --print`.',
+    hint: 'Check `journalctl -u mesh`, or print the units with `mesh service install --print`.',
     explain:
-      '`mesh service` could not install, remove or show the service: systemd does not run here, or it refused ' +
-      'the units, or the mesh did not start. `mesh up` needs no systemd.',
+      '`mesh service` could not install, remove or show the service: systemd is not running, systemd rejected ' +
+      'the units, or the mesh did not start. `mesh up` works without systemd.',
   },
   MESH_ERR_CLI_SERVICE_ENDED: {
-    hint: 'Look at the log above, then start it again.',
+    hint: 'Check the log above, then start it again.',
     explain:
-      'A relay or a peer crashed too often in a short time, so it ended. Acknowledged ' +
-      'messages are stored, and the next start continues from there.',
+      'A relay or peer crashed too often within a short time, so it stopped. Acknowledged ' +
+      'messages are stored, and the next start resumes from them.',
   },
   MESH_ERR_CLI_UNHEALTHY: {
     hint: 'Follow the advice below each failed check.',
-    explain: '`mesh doctor` found at least one problem that keeps a mesh from running here.',
+    explain: '`mesh doctor` found at least one problem that prevents a mesh from running here.',
   },
 } as const;
 

@@ -56,7 +56,8 @@ const failed = (check: string, found: string, advice: string): Finding => ({
   advice,
 });
 
-const LOG_ADVICE = 'It keeps running. Free some space, or restart it with its stderr elsewhere.';
+const LOG_ADVICE =
+  'The mesh keeps running. Free some disk space, or restart it with stderr redirected elsewhere.';
 
 /** Runs all checks. Never rejects. */
 export async function checkAll(settings: Settings): Promise<readonly Finding[]> {
@@ -87,7 +88,7 @@ export async function checkAll(settings: Settings): Promise<readonly Finding[]> 
 async function checkIsolation(): Promise<Finding> {
   const { bwrap, missing, advice } = await findSandbox();
   const users =
-    process.getuid?.() === 0 ? 'each app has a user of its own' : 'apps run as this user';
+    process.getuid?.() === 0 ? 'each app runs as its own user' : 'apps run as this user';
   if (bwrap !== null) return ok('isolation', `${users}, in a sandbox`);
   return notice('isolation', `${users}, without a sandbox: ${missing ?? 'unknown'}`, advice ?? '');
 }
@@ -96,11 +97,12 @@ async function checkIsolation(): Promise<Finding> {
 async function checkNetworks(): Promise<Finding> {
   const { whyNoOwnNetwork } = await import('../workload/process/own-ports.ts');
   const why = await whyNoOwnNetwork();
-  if (why === null) return ok('ports', 'an app whose own port is taken gets a network of its own');
+  if (why === null)
+    return ok('ports', 'an app whose fixed port is in use gets its own network namespace');
   return notice(
     'ports',
-    `two apps cannot have the same port of their own: ${why}`,
-    'Let programs listen at PORT. Others need passt (apt-get install passt), /dev/net/tun, and root or user namespaces.',
+    `two apps cannot use the same fixed port: ${why}`,
+    'Make apps listen on PORT. Fixed ports need passt (apt-get install passt), /dev/net/tun, and root or user namespaces.',
   );
 }
 
@@ -112,11 +114,11 @@ function checkLimits(mesh: MeshInfo | null): Finding {
   const controllers = new Set(mesh?.limits ?? findControlGroups()?.controllers);
   const names = [...controllers].join(', ');
   if (controllers.size === CONTROLLERS_ALL) return ok('limits', `the kernel limits ${names}`);
-  const others = controllers.has('memory') ? '' : '; memory is watched once a second';
+  const others = controllers.has('memory') ? '' : '; memory is polled once a second';
   return notice(
     'limits',
     `the kernel limits ${names === '' ? 'nothing' : `only ${names}`}${others}`,
-    'On a machine with cgroup v2 and systemd, run the mesh as a service: mesh service install',
+    'On a server with cgroup v2 and systemd, run the mesh as a service: mesh service install',
   );
 }
 
@@ -133,12 +135,12 @@ async function checkEvidence(): Promise<Finding> {
     return ok(
       'evidence',
       provider === undefined
-        ? 'software only: the word of its node key'
-        : `${HARDWARE[provider]}, and the word of its node key`,
+        ? 'software only: signed by the node key'
+        : `${HARDWARE[provider]}, also signed by the node key`,
     );
   } catch (error) {
-    const found = `the hardware cannot be asked: ${codeOf(error) ?? String(error)}`;
-    return notice('evidence', found, 'Run the mesh as a user that may write to configfs.');
+    const found = `cannot query the attestation hardware: ${codeOf(error) ?? String(error)}`;
+    return notice('evidence', found, 'Run the mesh as a user with write access to configfs.');
   }
 }
 
@@ -160,7 +162,7 @@ function checkPlatform(): Finding {
 
 function checkSettings({ sources, projectFile, port, nodes }: Settings): Finding {
   const from = (key: string): string => sources[key] ?? 'default';
-  const file = projectFile === null ? 'no project file' : projectFile;
+  const file = projectFile === null ? 'no configuration file' : projectFile;
   return ok(
     'settings',
     `${file}; port ${String(port)} (${from('port')}), ${counted(nodes, 'node')} (${from('nodes')})`,
@@ -169,7 +171,7 @@ function checkSettings({ sources, projectFile, port, nodes }: Settings): Finding
 
 function checkHome(home: string): Finding {
   try {
-    checkIsOurs(home, 'The state folder');
+    checkIsOurs(home, 'The state directory');
   } catch (thrown) {
     const { message, hint } = asCoded(thrown);
     return failed('state folder', message, hint);
@@ -184,7 +186,7 @@ function checkHome(home: string): Finding {
       'Choose another --home.',
     );
   }
-  if (existing !== home) return ok('state folder', `${home}, made when it is needed`);
+  if (existing !== home) return ok('state folder', `${home} (will be created when needed)`);
   const mode = statSync(home).mode & 0o777;
   if ((mode & 0o077) === 0) return ok('state folder', home);
   const octal = mode.toString(8);
@@ -199,7 +201,7 @@ function checkSpace(home: string): Finding {
   const { bavail, bsize } = statfsSync(nearestFolder(home));
   const free = byteCount(bavail * bsize);
   if (bavail * bsize >= FREE_BYTES_MIN) return ok('space', `${free} free`);
-  return failed('space', `${free} free`, 'Free some space for spores, instances and logs.');
+  return failed('space', `${free} free`, 'Free some disk space for packages, instances and logs.');
 }
 
 async function runningMesh(home: string): Promise<{ finding: Finding; info: MeshInfo | null }> {
@@ -216,7 +218,7 @@ async function runningMesh(home: string): Promise<{ finding: Finding; info: Mesh
     const { code, message, hint } = asCoded(thrown);
     const isAbsent = code === 'MESH_ERR_CONTROL_UNREACHABLE';
     const finding = isAbsent
-      ? notice('mesh', 'no mesh is running in this state folder', hint)
+      ? notice('mesh', 'no mesh is running in this state directory', hint)
       : failed('mesh', message, hint);
     return { finding, info: null };
   }
@@ -249,12 +251,12 @@ async function checkSupervision(home: string): Promise<readonly Finding[]> {
 
 function checkInit(pid: number): Finding {
   const advice = initAdvice(pid);
-  if (advice === null) return ok('init', 'another process removes ended orphans');
+  if (advice === null) return ok('init', 'another process reaps orphaned processes');
   return notice('init', 'the mesh is process 1 of its container', advice);
 }
 
 async function checkPort(port: number, info: MeshInfo | null): Promise<Finding> {
-  if (info !== null) return ok('edge port', `${info.edgeUrl} is this mesh`);
+  if (info !== null) return ok('edge port', `${info.edgeUrl} is used by this mesh`);
   const { promise, resolve } = Promise.withResolvers<string | null>();
   const server = createServer();
   server.once('error', (error) => {
@@ -267,7 +269,11 @@ async function checkPort(port: number, info: MeshInfo | null): Promise<Finding> 
   });
   const found = await promise;
   if (found === null) return ok('edge port', `${String(port)} is free`);
-  return failed('edge port', `${String(port)}: ${found}`, 'Choose another --port, or 0 for any.');
+  return failed(
+    'edge port',
+    `${String(port)}: ${found}`,
+    'Choose another --port, or 0 for any free port.',
+  );
 }
 
 /** Checks whether the edge's file descriptor limit is high enough for `connections_max`. */
@@ -275,12 +281,12 @@ function checkConnections({ edge }: Settings, info: MeshInfo | null): Finding {
   const wanted = edge.limits?.connectionsMax ?? DEFAULT_LIMITS.connectionsMax;
   const files = openFilesMax(info?.pid);
   const room = connectionBounds(Infinity, files).clientsMax * (edge.processes ?? 1);
-  const found = `${files} open files leave room for ${room} connections`;
+  const found = `the limit of ${files} open files allows ${room} connections`;
   if (room >= wanted) return ok('connections', found);
   return notice(
     'connections',
-    `${found}, not the ${wanted} of connections_max`,
-    'If that many clients come at once, raise `ulimit -Hn`, or `LimitNOFILE` of the service.',
+    `${found}, but connections_max is ${wanted}`,
+    "If you expect that many concurrent clients, raise `ulimit -Hn` or the service's `LimitNOFILE`.",
   );
 }
 
@@ -288,7 +294,7 @@ async function checkTrust(home: string): Promise<Finding> {
   try {
     const keys = await createTrustStore(homePaths(home).trust).list();
     if (keys.length > 0) return ok('trust', counted(keys.length, 'key'));
-    return ok('trust', 'no key yet; the first `mesh run FOLDER` makes one for this mesh');
+    return ok('trust', 'no keys yet; the first `mesh run FOLDER` creates one for this mesh');
   } catch (thrown) {
     const { message, hint } = asCoded(thrown);
     return failed('trust', message, hint);

@@ -22,13 +22,13 @@ export function becomeOwner(home: string): void {
   const refused = (found: string): Error =>
     cliError(
       'MESH_ERR_CLI_UNSAFE_FOLDER',
-      `The mesh of this machine belongs to root, and ${found}.`,
+      `The mesh on this server belongs to root, and ${found}.`,
       {
-        hint: 'Log in as root, or let root give your key the rights that it needs: mesh access add KEY.pub',
+        hint: 'Log in as root, or ask root to grant your key access: mesh access add KEY.pub',
       },
     );
   if (sudo === null || mesh === null)
-    throw refused(`there is no program \`${sudo === null ? 'sudo' : 'mesh'}\``);
+    throw refused(`\`${sudo === null ? 'sudo' : 'mesh'}\` is not on PATH`);
   // In a terminal, sudo can prompt for the password.
   const canAsk = process.stdin.isTTY && process.stderr.isTTY;
   const may = spawnSync(sudo, ['-n', '-l', mesh], { stdio: 'ignore', timeout: ASK_TIMEOUT_MS });

@@ -18,7 +18,7 @@ if (major > majorNeeded || (major === majorNeeded && minor >= minorNeeded)) awai
 else {
   process.stderr.write(
     `error: mesh needs Node ${NODE_NEEDED.join('.')} or newer, and this is ${process.versions.node}: ` +
-      'get it from https://nodejs.org/en/download, or install the release of mesh that brings its own.\n',
+      'get it from https://nodejs.org/en/download, or install a release of mesh that bundles Node.\n',
   );
   process.exitCode = 1;
 }

@@ -70,7 +70,7 @@ export function originOption({ options }: Pick<Invocation, 'options'>): Origin |
   } catch {
     // Invalid JSON gets the same error as JSON of another type.
   }
-  throw cliError('MESH_ERR_CLI_USAGE', '--origin is a JSON object such as {"by":"alice"}.');
+  throw cliError('MESH_ERR_CLI_USAGE', '--origin must be a JSON object such as {"by":"alice"}.');
 }
 
 const kebab = (name: string): string =>

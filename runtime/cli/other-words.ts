@@ -59,8 +59,8 @@ const INSTEAD: Readonly<Record<string, string>> = {
   kill: 'mesh stop APP',
   pause: 'mesh stop APP',
   maintenance: 'mesh stop APP',
-  down: 'mesh stop APP, or for the mesh itself Ctrl-C where `mesh up` runs',
-  shutdown: 'mesh stop APP, or for the mesh itself Ctrl-C where `mesh up` runs',
+  down: 'mesh stop APP, or, to stop the mesh itself, Ctrl-C in the terminal of `mesh up`',
+  shutdown: 'mesh stop APP, or, to stop the mesh itself, Ctrl-C in the terminal of `mesh up`',
   domains: HOST,
   domain: HOST,
   hosts: HOST,
@@ -98,11 +98,11 @@ export function insteadOf(word: string): string | undefined {
 
 /** Extra hints for commands with missing arguments, when the usage line is not enough. */
 export const MISSING: Readonly<Record<string, string>> = {
-  run: 'Such as: mesh run shop ./shop. An app that was stopped starts again by: mesh restart shop',
-  deploy: 'Such as: mesh deploy shop ./shop',
-  exec: 'Such as: mesh exec shop -- bash',
+  run: 'For example: mesh run shop ./shop. To start a stopped app: mesh restart shop',
+  deploy: 'For example: mesh deploy shop ./shop',
+  exec: 'For example: mesh exec shop -- bash',
   'secret set':
-    'The value is typed afterwards, or comes from a pipe: arguments can be read by others.',
+    'Enter the value at the prompt or pipe it in, because other users can read arguments.',
   start: 'To start the mesh itself: `mesh up`.',
 };
 
@@ -111,8 +111,8 @@ const OPTIONS_INSTEAD: Readonly<Record<string, Readonly<Record<string, string>>>
   up: { '-d': SERVICE, '--detach': SERVICE, '--build': RUN },
   logs: { '--tail': '--lines 100' },
   run: {
-    '-p': '--host shop.example.com; its port is in the variable PORT',
-    '--port': 'the variable PORT, which the program is given',
+    '-p': '--host shop.example.com; the app gets its port in the PORT variable',
+    '--port': 'the PORT variable, which the mesh sets for the app',
     '--name': RUN,
   },
 };

@@ -46,11 +46,11 @@ const server = createServer((request, response) => {
 });
 
 server.listen(Number(PORT), '127.0.0.1', () => {
-  console.log(`hello ${VERSION} listens on port ${PORT}`);
+  console.log(`hello ${VERSION} is listening on port ${PORT}`);
 });
 
 process.once('SIGTERM', () => {
-  console.log('hello stops');
+  console.log('hello is stopping');
   server.close();
   server.closeIdleConnections();
 });

@@ -12,7 +12,8 @@ type Files = Pick<LogFilesOnDisk, 'follow'>;
 
 /** Warns about unreachable servers, whose data is missing from the output. */
 export function noteSilent(out: Output, machines: readonly string[]): void {
-  for (const name of machines) out.note(`${name} does not answer: its part is missing.`);
+  for (const name of machines)
+    out.note(`${name} is unreachable, so its data is missing from this output.`);
 }
 
 /**
@@ -49,7 +50,7 @@ export const logsOfAll = (
     } catch (error) {
       if (signal?.aborted === true) return;
       if (codeOf(error) !== 'MESH_ERR_CONTROL_UNREACHABLE') throw error;
-      out.note('The mesh does not run here: only lines of this machine are shown.');
+      out.note('The mesh is not running here, so only the logs of this server are shown.');
       yield* files.follow(group, selection);
     }
   },

@@ -48,9 +48,9 @@ export function addressLines(
   if (address === undefined) return [];
   if (host !== undefined && info.httpPort === undefined)
     return [
-      `On this machine it answers at ${localAddress(info, app)}`,
-      `The mesh listens on this machine only. Others reach ${host} if a web server here passes its requests on, ` +
-        'or once the mesh is started with `--listen :80 --listen :443 --email YOU@EXAMPLE.COM`.',
+      `On this server it answers at ${localAddress(info, app)}`,
+      `The mesh listens on localhost only. To make ${host} reachable, forward its requests from a local web server, ` +
+        'or start the mesh with `--listen :80 --listen :443 --email YOU@EXAMPLE.COM`.',
     ];
   const others = otherHosts(plan);
   const missing = certificates.find(
@@ -62,10 +62,10 @@ export function addressLines(
     ...(others.length > 0 ? [`Also at ${others.join(', ')}`] : []),
     ...(missing === undefined
       ? []
-      : [`It has no certificate for HTTPS yet: ${missing.problem ?? ''}. See mesh status ${app}`]),
+      : [`It has no HTTPS certificate yet: ${missing.problem ?? ''}. See mesh status ${app}`]),
     ...(isLocal && isOverSsh
       ? [
-          `That is an address of ${hostname()} alone. For others, give it a host: --host shop.example.com`,
+          `That address works only on ${hostname()}. For remote access, give the app a domain: --host shop.example.com`,
         ]
       : []),
   ];
@@ -112,7 +112,7 @@ async function misledName(host: string): Promise<string | undefined> {
     );
   } catch (error) {
     if (codeOf(error) !== 'ENOTFOUND') return undefined;
-    return `${host} has no address yet: add a DNS record (A or AAAA) that leads to this machine.`;
+    return `${host} does not resolve yet. Add a DNS record (A or AAAA) that points to this server.`;
   }
 }
 
@@ -130,8 +130,8 @@ export function nameWarning(
   if (first === undefined || found.some((address) => own.includes(address))) return undefined;
   if (ownPublic.length === 0 && !isPrivate(first)) return undefined;
   return (
-    `${host} leads to ${first}, and this machine has ${ownPublic[0] ?? own.find((address) => !isLoopback(address)) ?? 'another one'}. ` +
-    'Correct its DNS record, unless a proxy there passes requests on.'
+    `${host} points to ${first}, but this server has ${ownPublic[0] ?? own.find((address) => !isLoopback(address)) ?? 'another address'}. ` +
+    'Correct the DNS record, unless a proxy at that address forwards the requests.'
   );
 }
 

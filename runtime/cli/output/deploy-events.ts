@@ -47,6 +47,6 @@ function stepOf({ deployment, wanted, ready, serving }: DeploymentProgress): str
   const isWatched = deployment.outcome === 'pending' && wanted > 0 && serving === wanted;
   return (
     `${deploymentName(deployment)} (${deployment.version}): ${String(ready)}/${total} ready, ` +
-    `${String(serving)}/${total} serving, ${isWatched ? 'watched before it counts as deployed' : deployment.outcome}`
+    `${String(serving)}/${total} serving, ${isWatched ? 'checking that it stays healthy' : deployment.outcome}`
   );
 }

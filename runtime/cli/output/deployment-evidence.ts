@@ -27,14 +27,14 @@ function servingNow({ servingDigests, deployment }: DeploymentProgress): string 
   if (servingDigests.length > 0)
     return `still serving: ${servingDigests.map(shortDigest).join(', ')}`;
   // The new version exited after the switch, and the previous one is not yet known to be serving.
-  if (deployment.outcome === 'reverted') return 'the version before takes over again';
+  if (deployment.outcome === 'reverted') return 'rolling back to the previous version';
   return 'no instance is serving';
 }
 
 function endOf(reason: Reason | null): string[] {
   const lines: string[] = [];
   if (typeof reason?.exitCode === 'number') lines.push(`exit code: ${String(reason.exitCode)}`);
-  if (typeof reason?.signal === 'string') lines.push(`ended by: ${reason.signal}`);
+  if (typeof reason?.signal === 'string') lines.push(`killed by: ${reason.signal}`);
   if (typeof reason?.lastProbe === 'string') lines.push(`last probe: ${reason.lastProbe}`);
   return lines;
 }

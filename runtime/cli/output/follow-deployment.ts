@@ -35,7 +35,7 @@ export async function followDeployment(
   for (const warning of plan.warnings ?? []) out.note(warning);
   out.data(plan, () => String(plan.generation));
   out.note(
-    `Generation ${String(plan.generation)} is being deployed. See how it goes: mesh status ${plan.app}`,
+    `Deploying generation ${String(plan.generation)}. To check its progress: mesh status ${plan.app}`,
   );
   return EXIT.ok;
 }
@@ -80,7 +80,9 @@ export async function showDeployment(
         `${deploymentName(deployment)} succeeded: ${version} ${shortDigest(digest)}`,
     );
   if (wanted > 0)
-    out.note(`${String(serving)} of ${String(wanted)} serve after ${duration(tookMs)}.`);
+    out.note(
+      `${String(serving)} of ${String(wanted)} instances are healthy after ${duration(tookMs)}.`,
+    );
   // The app may have been removed in the meantime, but the deployment still succeeded.
   if (!out.json) await noteAddress(invocation, control, deployment.app).catch(() => undefined);
   return EXIT.ok;
