@@ -1,6 +1,6 @@
 import { errorsOf, type ErrorTable } from '../kernel/coded-error.ts';
 
-/** What can go wrong with instances and rollouts. */
+/** Errors of instances and rollouts. */
 export const WORKLOAD_ERRORS = {
   MESH_ERR_INSTANCE_EXITED: {
     hint: 'Read its last log lines with `mesh logs APP`; it has to keep running and listen on $PORT.',
@@ -54,5 +54,4 @@ export const WORKLOAD_ERRORS = {
   },
 } as const satisfies ErrorTable;
 
-/** Makes an error of this table. */
 export const workloadError = errorsOf(WORKLOAD_ERRORS);

@@ -1,6 +1,6 @@
 import { errorsOf } from '../kernel/coded-error.ts';
 
-/** Every way in which the control plane refuses, one row per code. */
+/** Errors of the control plane (the fabric). */
 export const FABRIC_ERRORS = {
   MESH_ERR_FABRIC_UNAVAILABLE: {
     retryable: true,
@@ -137,5 +137,4 @@ export const FABRIC_ERRORS = {
   },
 } as const;
 
-/** Makes an error of the control plane. */
 export const fabricError = errorsOf(FABRIC_ERRORS);

@@ -1,24 +1,24 @@
 import type { Revision } from './plan.ts';
 
-/** A pid alone is reused; these four together name one process for ever. */
+/** PIDs are reused, but these four fields together identify a process permanently. */
 export interface ProcessIdentity {
   readonly pid: number;
   /** Field 22 of /proc/PID/stat. */
   readonly startTicks: number;
   /** /proc/sys/kernel/random/boot_id. */
   readonly bootId: string;
-  /** Random, in the environment of the process as MESH_TOKEN. */
+  /** A random value, passed to the process as MESH_TOKEN. */
   readonly token: string;
 }
 
 export type InstanceRole = 'active' | 'candidate' | 'retired';
 
 /**
- * One instance, as it must be known to a runtime that finds it alive. The record is durable before
- * the process exists, so that a process never exists without one.
+ * Everything that a restarted runtime needs to adopt a running instance. The record is stored
+ * before the process is spawned, so no process exists without one.
  */
 export interface InstanceRecord extends Revision {
-  /** Unique for ever, also the name of its folder and its log file. */
+  /** A permanently unique ID, which also names the instance's directory and log file. */
   readonly instance: string;
   readonly app: string;
   readonly node: string;
@@ -33,10 +33,10 @@ export interface InstanceRecord extends Revision {
   readonly createdAtMs: number;
 }
 
-/** How a process ended; both null when it was not our child and only its end was seen. */
+/** How a process exited. Both fields are null if it was not a child of this runtime. */
 export interface ProcessExit {
   readonly exitCode: number | null;
   readonly signal: string | null;
-  /** It was ended because it took more memory than it may. */
+  /** The process was killed for exceeding its memory limit. */
   readonly isOverMemory?: true;
 }

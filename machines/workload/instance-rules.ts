@@ -1,44 +1,44 @@
-/** What an instance is given, knows and tells: the terms that its chart, its slot and the runtime share. */
+/** Types and defaults shared by the instance machine, its slot and the runtime. */
 import type { Confinement, ResourceLimits } from './confinement.ts';
 import type { InstanceRecord, ProcessExit, ProcessIdentity } from './instance-record.ts';
 import type { IdentityPolicy, StopSignal } from './manifest.schema.ts';
 import type { Reason } from './plan.ts';
 
-/** What the manifest asks of a launch; milliseconds. */
+/** Launch settings from the manifest. Times are in milliseconds. */
 export interface LaunchSettings {
-  /** What its port is for; absent: HTTP. */
+  /** The kind of service. Default: `web` (HTTP). */
   readonly type?: 'web' | 'tcp' | 'worker';
-  /** Where it listens, if it cannot be told. */
+  /** A fixed port, for programs that do not read PORT. */
   readonly port?: number;
   readonly healthPath: string;
-  /** What says whether it is healthy, beside all else. */
+  /** A command that must also succeed for the instance to be healthy. */
   readonly healthCommand?: readonly string[];
-  /** Where it says whether it may get requests. Default: `healthPath`. */
+  /** The readiness check path. Default: `healthPath`. */
   readonly readyPath?: string;
   readonly healthHeaders?: Readonly<Record<string, string>>;
-  /** Path of the Unix socket that it serves on. Default: it serves on its port. */
+  /** Path of the Unix socket that the instance listens on instead of a port. */
   readonly socket?: string;
-  /** Default: where it serves. */
+  /** Default: the serving port. */
   readonly healthPort?: number;
   readonly startTimeoutMs: number;
   readonly intervalMs: number;
   readonly failuresMax: number;
   readonly warmupMs: number;
-  /** How long it may answer nothing before it is replaced. */
+  /** How long the instance may be unresponsive before it is replaced. */
   readonly replaceAfterMs: number;
   /** How long the instances of a new release must serve before it counts as deployed. */
   readonly stableMs: number;
   readonly drainTimeoutMs: number;
-  /** What asks the process to end. Default: SIGTERM. */
+  /** The signal for a graceful stop. Default: SIGTERM. */
   readonly stopSignal?: StopSignal;
-  /** From that to SIGKILL. */
+  /** Time between the stop signal and SIGKILL. */
   readonly stopTimeoutMs: number;
   readonly limits?: ResourceLimits;
-  /** Absent until the manifest is read: there is nothing to ask for yet. */
+  /** Absent until the manifest has been read. */
   readonly identity?: IdentityPolicy;
-  /** The instance speaks TLS with its mesh certificate. */
+  /** The instance serves TLS with its mesh certificate. */
   readonly tls?: 'mesh';
-  /** It speaks HTTP/2 without TLS, and has no health path: it accepts connections. */
+  /** The instance serves HTTP/2 without TLS. Its health check is a TCP connect. */
   readonly protocol?: 'h2c';
 }
 
@@ -49,16 +49,16 @@ export interface PreparedFiles {
   readonly args: readonly string[];
   readonly env: Readonly<Record<string, string>>;
   readonly folder: string;
-  /** Paths in it that lead to its data. */
+  /** Paths in `folder` that link to the app's volume. */
   readonly keep?: readonly string[];
   readonly confinement?: Confinement;
 }
 
-/** A process that runs, and where it shall listen. */
+/** A running process and its expected port. */
 export interface StartedProcess {
   readonly process: ProcessIdentity;
   readonly port: number;
-  /** What it has as PORT. Absent: it is not known. */
+  /** The value of PORT in the process's environment, if known. */
   readonly toldPort?: number;
 }
 
@@ -68,9 +68,9 @@ export interface ProcessWatch extends Pick<InstanceRecord, 'app' | 'instance'> {
   readonly memoryMb: number | undefined;
 }
 
-/** What the health effects look at. */
+/** Input of the health check effects. */
 export interface HealthWatch {
-  /** Whose mesh certificate is shown, where the instance speaks TLS. */
+  /** Selects the mesh certificate to present if the instance uses TLS. */
   readonly owner: Pick<
     InstanceRecord,
     'app' | 'node' | 'instance' | 'digest' | 'version' | 'restart'
@@ -83,26 +83,26 @@ export interface HealthWatch {
 
 export interface InstanceInput {
   readonly record: InstanceRecord;
-  /** The process lives already; it is taken over, not started. */
+  /** Adopt an already running process instead of starting one. */
   readonly adopt: boolean;
 }
 
 export interface InstanceContext extends InstanceInput {
   readonly files: PreparedFiles | null;
   readonly process: ProcessIdentity | null;
-  /** Where it is reached. */
+  /** The port on which the instance is reachable. */
   readonly port: number | null;
   readonly toldPort: number | null;
-  /** It has neither served nor been started twice. */
+  /** The launch may be retried, because the instance has not been up or been retried yet. */
   readonly mayRetry: boolean;
-  /** The ports that its first process could not have, as far as they are known; null: that was not so. */
+  /** The known ports that the first process failed to bind; null if there was no port conflict. */
   readonly taken: readonly number[] | null;
   readonly settings: LaunchSettings;
   readonly failedProbes: number;
   readonly lastProbe: string | null;
   readonly exit: ProcessExit | null;
   readonly failure: Reason | null;
-  /** Why it is being ended: nobody's fault, when it was asked for. */
+  /** The stop was requested, so it is not a failure. */
   readonly isAsked: boolean;
 }
 
@@ -115,17 +115,17 @@ export type InstanceFact =
   | { type: 'port.hijacked' };
 export type InstanceEvent = InstanceCommand | InstanceFact;
 
-/** What an instance tells its agent/app machine. */
+/** Events that an instance sends to its agent/app machine. */
 export type InstanceChange =
   | { readonly type: 'instance.ready'; readonly instance: string; readonly port: number }
   | {
       readonly type: 'instance.ended';
       readonly instance: string;
-      /** Null when its end was asked for. */
+      /** Null if the stop was requested. */
       readonly reason: Reason | null;
-      /** In [0, 1), for the back-off of whoever respawns it. */
+      /** A number in [0, 1) for the restart backoff. */
       readonly jitter: number;
-      /** Since its launch. */
+      /** Time since the instance was launched. */
       readonly livedMs?: number;
     };
 
@@ -133,24 +133,24 @@ export interface InstanceOutput {
   readonly failure: Reason | null;
 }
 
-/** How long an instance waits at most while others start before it. */
+/** The longest that an instance waits in the start queue. */
 export const QUEUE_MS_MAX = 300_000;
 
-/** Until the manifest is read: the manifest's own defaults. */
+/** The manifest's defaults, used until the manifest has been read. */
 export const DEFAULT_SETTINGS: LaunchSettings = {
   healthPath: '/health',
   startTimeoutMs: 30_000,
   intervalMs: 1_000,
   failuresMax: 3,
   warmupMs: 200,
-  // Longer than the edge waits for a response: a slow one may still come.
+  // Longer than the proxy's response timeout, because a slow response may still arrive.
   replaceAfterMs: 60_000,
   stableMs: 5_000,
   drainTimeoutMs: 10_000,
   stopTimeoutMs: 10_000,
 };
 
-/** What a rejected effect says of itself; never a stack. */
+/** Summarises a failed effect's error, without its stack. */
 export function reasonOf(error: unknown, instance?: string): Reason {
   const { code, message } = (error ?? {}) as { code?: unknown; message?: unknown };
   return {

@@ -1,10 +1,12 @@
 /**
- * One instance: one OS process from its files to its end. Decides when it counts as ready, when it
- * counts as failed, and how it is ended: drain, SIGTERM, deadline, SIGKILL to the group.
- * What follows from its end (respawn, revert) is the agent/app machine's to decide.
- * `mesh.stop` lets go of a process and leaves it running, for a successor to adopt; only `drain` and
- * `abort` end it. Source: the launch of an instance in flows B and E of the workload domain.
- * Bound by `actors/workload/instance.actor.ts`.
+ * The lifecycle of one instance (an OS process), from unpacking its files to cleaning up. Decides
+ * when the instance is ready, when it has failed, and how it stops: drain, SIGTERM, then SIGKILL to
+ * the process group after a timeout. The agent/app machine decides whether to restart or roll back.
+ *
+ * `mesh.stop` detaches and leaves the process running for the next runtime to adopt; only `drain`
+ * and `abort` stop it.
+ * Source: the instance launch in workload flows B and E. Bound by
+ * `actors/workload/instance.actor.ts`.
  */
 import { and, assertEvent, assign, setup } from 'xstate';
 import { unbound, unboundAction, unboundWatch } from '../kernel/unbound.ts';
@@ -27,24 +29,27 @@ import {
 import type { StopSignal } from './manifest.schema.ts';
 import type { Reason } from './plan.ts';
 
-/** Once it is its turn, verifying and extracting a large spore takes seconds; beyond this it hangs. */
+/** Queue time plus two minutes. Verifying and extracting even a large spore takes only seconds. */
 const PREPARE_TIMEOUT_MS = QUEUE_MS_MAX + 120_000;
-/** Waiting for the first mesh certificate ends before; this is for an effect that does not. */
+/** A fallback: the wait for the first mesh certificate has its own, shorter timeout. */
 const CERTIFY_TIMEOUT_MS = 60_000;
-/** fork and exec take milliseconds; beyond this the machine is out of memory or worse. */
+/** fork and exec take milliseconds, unless the server is out of memory or otherwise broken. */
 const SPAWN_TIMEOUT_MS = 15_000;
-/** A killed process that is not gone by then stands in the kernel (state D); it is given up. */
+/** A process that survives SIGKILL this long is stuck in the kernel (state D) and is abandoned. */
 const KILL_TIMEOUT_MS = 10_000;
-/** The drain effect ends at its own deadline; this is for an effect that does not. */
+/** A fallback in case the drain effect misses its own deadline. */
 const DRAIN_GRACE_MS = 2_000;
-/** Files and records of the dead: never a reason to wait for long. */
+/** Cleaning up an exited instance's files and records is not worth a long wait. */
 const REAP_TIMEOUT_MS = 10_000;
-/** Others of the app that are replaced first take minutes at worst; then it is looked at anew. */
+/**
+ * Replacing the app's other instances first takes minutes at most. After this, the instance is
+ * re-evaluated.
+ */
 const TURN_TIMEOUT_MS = 600_000;
 const isBeyondTolerance = (failedProbes: number, failuresMax: number): boolean =>
   failedProbes >= failuresMax;
 
-/** How an unasked exit reads to an operator. */
+/** Describes an unexpected exit for the operator. */
 function exitReason(instance: string, exit: ProcessExit, lastProbe: string | null): Reason {
   const how = exit.isOverMemory
     ? 'took more memory than nutrients.memory_mb of its manifest allows, and was ended'
@@ -97,7 +102,7 @@ interface Given {
   readonly context: InstanceContext;
 }
 
-/** What the machine itself finds wrong. */
+/** Records a failure that the machine detected itself. */
 const fail = (code: FailureCode) => ({ type: 'assignFailure', params: { code } }) as const;
 
 const takeFiles = {
@@ -116,13 +121,13 @@ const takenOf = ({ event }: { readonly event: { readonly output: readonly number
   taken: event.output,
 });
 
-/** What an effect that was rejected says is wrong. */
+/** Records the error of a failed effect. */
 const failError = {
   type: 'assignError',
   params: ({ event }: { readonly event: { readonly error: unknown } }) => ({ error: event.error }),
 } as const;
 
-/** To the whole process group. */
+/** Signals go to the whole process group. */
 const askToEnd = {
   type: 'signalProcess',
   params: ({ context: { process, settings } }: Given) => ({
@@ -136,23 +141,23 @@ const kill = {
   params: ({ context: { process } }: Given) => ({ process, signal: 'SIGKILL' as const }),
 } as const;
 
-/** Whether the edge prefers others to it. */
+/** The proxy prefers available instances over unavailable ones. */
 const setAvailable = (isAvailable: boolean) =>
   ({
     type: 'setAvailable',
     params: ({ context: { record } }: Given) => ({ instance: record.instance, isAvailable }),
   }) as const;
 
-/** It answers again. */
+/** The instance is responding again. */
 const recover = ['forgetFailedProbes', setAvailable(true)] as const;
 
-/** Tells the slot that traffic may come. */
+/** Tells the slot that the instance can receive traffic. */
 const tellReady = {
   type: 'tellReady',
   params: ({ context: { record, port } }: Given) => ({ record, port }),
 } as const;
 
-/** Tells the slot that nothing of it is left, and why. */
+/** Tells the slot that the instance has exited and been cleaned up, and why. */
 const tellEnded = {
   type: 'tellEnded',
   params: ({ context: { record, failure } }: Given) => ({ record, reason: failure }),
@@ -247,7 +252,7 @@ export const instanceMachine = setup({
       failedProbes: 0,
       lastProbe: null,
     })),
-    // What probes found before it was up says nothing of a later end.
+    // Probe failures during start-up are irrelevant to a later exit.
     assignUp: assign({ mayRetry: false, failedProbes: 0, lastProbe: null }),
     assignAsked: assign({ isAsked: true }),
     countFailedProbe: assign(({ context, event }) => ({
@@ -317,7 +322,7 @@ export const instanceMachine = setup({
       },
     },
     certifying: {
-      // The process finds its certificate when it starts, or never needs to look for one.
+      // Obtain the certificate first, so that the process has it from the start.
       invoke: {
         src: 'certifyInstance',
         input: ({ context: { record, settings } }) => ({ record, settings }),
@@ -336,7 +341,7 @@ export const instanceMachine = setup({
       },
     },
     starting: {
-      // A spawn under way is awaited even when its end is asked for: a process must not slip away.
+      // Wait for the spawn even if a stop is requested, so that the process is not orphaned.
       invoke: {
         src: 'startProcess',
         input: ({ context: { record, files, taken } }) => ({ record, files, taken }),
@@ -406,14 +411,14 @@ export const instanceMachine = setup({
               actions: fail('MESH_ERR_INSTANCE_PORT_HIJACKED'),
             },
             drain: [
-              // It has had requests all the time.
+              // An adopted process has been receiving requests all along.
               { guard: 'isAdopting', target: 'draining', actions: 'assignAsked' },
               { target: 'terminating', actions: 'assignAsked' },
             ],
           },
           after: {
             startTimeout: [
-              // It served before this runtime began, and may be busy.
+              // An adopted process was already serving, and may just be busy.
               { guard: 'isAdopting', target: 'up.unresponsive' },
               { target: 'terminating', actions: fail('MESH_ERR_INSTANCE_NOT_HEALTHY') },
             ],
@@ -456,17 +461,19 @@ export const instanceMachine = setup({
                 ],
               },
             },
-            // Slow is not dead, nor is a port that is closed for a while. Others are preferred to it; its requests go on.
+            // A slow instance, or one whose port is briefly closed, may recover. The proxy prefers
+            // other instances, and in-flight requests continue.
             unresponsive: {
               entry: setAvailable(false),
               on: {
                 'health.passed': { target: 'healthy', actions: recover },
-                // Said again: the edge may have a new table since.
+                // Repeat this, because the proxy may have a new routing table by now.
                 'health.failed': { actions: ['countFailedProbe', setAvailable(false)] },
               },
               after: { replaceTimeout: 'stuck' },
             },
-            // It is to be replaced, but never all instances of an app at once.
+            // Wait for a turn to be replaced, so that an app's instances are never all replaced at
+            // once.
             stuck: {
               entry: setAvailable(false),
               invoke: {
@@ -476,7 +483,7 @@ export const instanceMachine = setup({
                   target: '#instance.running.draining',
                   actions: fail('MESH_ERR_INSTANCE_UNHEALTHY'),
                 },
-                // Whose turn it is cannot be said without the fabric; it goes on until then.
+                // The turn cannot be determined without the fabric, so keep the instance running.
                 onError: 'unresponsive',
               },
               on: { 'health.passed': { target: 'healthy', actions: recover } },
@@ -492,7 +499,7 @@ export const instanceMachine = setup({
               deadlineMs: settings.drainTimeoutMs,
             }),
             onDone: 'terminating',
-            // Requests that could not be waited for must not keep the process alive.
+            // A failed drain must not keep the process alive.
             onError: 'terminating',
           },
           after: { drainTimeout: 'terminating' },
@@ -509,7 +516,7 @@ export const instanceMachine = setup({
         },
       },
     },
-    // A program whose own port was taken is started once more, in a network of its own.
+    // If the program's fixed port was taken, retry once in a separate network namespace.
     retrying: {
       invoke: {
         src: 'prepareRetry',
@@ -522,7 +529,7 @@ export const instanceMachine = setup({
           },
           { target: 'reaping' },
         ],
-        // Why it ended is known all the same.
+        // The original exit reason is still reported.
         onError: 'reaping',
       },
       on: {
@@ -539,7 +546,7 @@ export const instanceMachine = setup({
           target: 'ended',
           actions: { type: 'assignReaped', params: ({ event }) => ({ failure: event.output }) },
         },
-        // What could not be cleaned is swept at the next start; the end itself stands.
+        // The instance has still exited. Leftover files are removed at the next start.
         onError: 'ended',
       },
       after: { REAP_TIMEOUT_MS: 'ended' },

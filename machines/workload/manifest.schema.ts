@@ -1,9 +1,8 @@
 /**
- * The manifest of a spore, version 1: what a user writes (source) and what a packed spore carries
- * (built: every field present, plus `integrity`). On disk it is strict JSON; the signature covers
- * the RFC 8785 form of the built manifest without `integrity.signature`.
- *
- * Version history: 1 is the first.
+ * The spore manifest, version 1, in two forms: the source form that a user writes, and the built
+ * form inside a spore, which has all defaults filled in plus `integrity`. It is stored as strict
+ * JSON. The signature covers the RFC 8785 encoding of the built manifest without
+ * `integrity.signature`.
  */
 import { z } from 'zod';
 import { orWithUnit, withUnits } from '../kernel/quantities.ts';
@@ -14,7 +13,7 @@ import { sporeError } from './spore-errors.ts';
 import { BINARY_BYTES_FORMAT_MAX, FILES_MAX } from './spore-limits.ts';
 
 const HOUR_MS = 3_600_000;
-/** A time of a manifest, in whole milliseconds, at most an hour. */
+/** A duration in whole milliseconds, up to an hour. */
 const milliseconds = (min: number) => z.int().min(min).max(HOUR_MS);
 
 const path = z
@@ -34,7 +33,7 @@ const commandLine = z
   .min(1)
   .max(64);
 
-/** Fields of `health`, in what is written as in what is packed. */
+/** Fields of `health`, shared by the source and built forms. */
 const health = {
   path,
   startTimeoutMs: milliseconds(1),
@@ -43,11 +42,13 @@ const health = {
   warmupMs: milliseconds(0),
   replaceAfterMs: milliseconds(0).exactOptional(),
   stableMs: milliseconds(0).exactOptional(),
-  /** Healthy is its exit code 0; also of what answers no requests. */
+  /**
+   * A health check command; exit code 0 means healthy. Also works for apps that serve no requests.
+   */
   command: commandLine.exactOptional(),
-  /** Where it says whether it may get requests, apart from whether it lives. Default: `path`. */
+  /** The readiness check path, if it differs from the liveness path. Default: `path`. */
   readyPath: path.exactOptional(),
-  /** Of the request, such as `host`. */
+  /** Headers for the health check request, such as `host`. */
   headers: z
     .record(
       z.string().regex(/^[A-Za-z0-9-]{1,64}$/, 'is not the name of a header'),
@@ -65,22 +66,25 @@ const health = {
 /** DSSE payload type of a signed manifest. */
 export const SPORE_PAYLOAD_TYPE = 'application/vnd.mycelium.spore.v1+json';
 
-/** Stands for the path of the extracted binary in `runtime.command`, `args` and `env` values. */
+/** Placeholder for the extracted binary's path in `runtime.command`, `args` and `env` values. */
 export const BINARY_PLACEHOLDER = '{binary}';
 
-/** Stands for the unpacked folder of a spore, in the same places. */
+/** Placeholder for the spore's unpacked directory, in the same fields. */
 export const FOLDER_PLACEHOLDER = '{dir}';
 
-/** Stands for the port of the instance in `runtime.args` and `env` values. */
+/** Placeholder for the instance's port in `runtime.args` and `env` values. */
 export const PORT_PLACEHOLDER = '{port}';
 
-/** Stands for the path of a Unix socket, in the same places: the instance listens there and not on its port. */
+/**
+ * Placeholder for a Unix socket path, in the same fields. The instance listens there instead of on
+ * a port.
+ */
 export const SOCKET_PLACEHOLDER = '{socket}';
 
-/** Stands for the folder of an app with `"data": true`, in the same places as `{dir}`. */
+/** Placeholder for the volume of an app with `"data": true`, in the same fields as `{dir}`. */
 export const DATA_PLACEHOLDER = '{data}';
 
-/** Stands for the mesh's own server of static files, which takes their folder as its argument. */
+/** Placeholder for the built-in static file server, which takes a directory as its argument. */
 export const SITE_PLACEHOLDER = '{static_site}';
 
 /** Findings listed in one error; the rest are counted. */
@@ -89,7 +93,7 @@ const FINDINGS_MAX = 20;
 // oxlint-disable-next-line no-control-regex -- NUL would end the text for the operating system.
 const withoutNul = z.string().regex(/^[^\0]*$/, 'contains a NUL character');
 
-/** Source: semver.org 2.0.0, "Is there a suggested regular expression"; its parts by name. */
+/** The regular expression suggested by semver.org 2.0.0, split into named parts. */
 const NUMBER = String.raw`(?:0|[1-9]\d*)`;
 const PRE_RELEASE = String.raw`(?:0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*)`;
 const BUILD = '[0-9a-zA-Z-]+';
@@ -133,9 +137,12 @@ const provides = z
   .max(32)
   .refine((list) => new Set(list).size === list.length, 'names a capability twice');
 const slo = z.strictObject({ p99_budget_ms: milliseconds(1) });
-/** Whether an instance may start without a mesh certificate; absent: `optional`. */
+/** Whether an instance may start without a mesh certificate. Default: `optional`. */
 const identity = z.enum(['none', 'optional', 'required']);
-/** How an instance hears of its renewed certificate; absent: it is restarted if it goes on serving the old one. */
+/**
+ * How an instance is notified of a renewed certificate. By default it is restarted if it keeps
+ * serving the old one.
+ */
 const onRenewal = z.union(
   [
     z.enum(['restart', 'none']),
@@ -144,10 +151,10 @@ const onRenewal = z.union(
   ],
   'is none of "restart", "none", { "signal": "SIGHUP" } (or SIGUSR1, SIGUSR2), { "command": ["…"] }',
 );
-/** What its port speaks instead of HTTP/1.1. */
+/** The protocol on the instance's port, if it is not plain HTTP/1.1. */
 const serve = z
   .strictObject({
-    /** TLS with the mesh certificate, to clients that show one of their own. */
+    /** Mutual TLS with the mesh certificate. */
     tls: z.literal('mesh').exactOptional(),
     /** HTTP/2 without TLS, as gRPC servers do. */
     protocol: z.literal('h2c').exactOptional(),
@@ -155,58 +162,70 @@ const serve = z
   .refine(({ tls, protocol }) => (tls === undefined) !== (protocol === undefined), {
     message: 'has to name either tls or protocol',
   });
-/** What the edge allows this app; absent: what it allows all. */
+/** Per-app proxy settings. Absent fields use the proxy's defaults. */
 const edge = z.strictObject({
-  /** Of a request body; 0 = no limit. */
+  /** Request body size limit; 0 means no limit. */
   bodyBytesMax: z.int().min(0).exactOptional(),
   headBytesMax: z.int().min(1_024).max(1_048_576).exactOptional(),
   fieldsMax: z.int().min(8).max(10_000).exactOptional(),
-  /** From the whole request to the head of the response. */
+  /** Time from the end of the request to the response headers. */
   responseTimeoutMs: milliseconds(1).exactOptional(),
   /** How long an upload may pause. */
   bodyIdleTimeoutMs: milliseconds(1).exactOptional(),
-  /** How long requests wait while the app has no instance; default: `health.startTimeoutMs` and 30 s. */
+  /**
+   * How long requests wait while the app has no instance. Default: `health.startTimeoutMs` plus 30
+   * s.
+   */
   waitMs: milliseconds(0).exactOptional(),
-  /** `stream`: requests are passed while they arrive; default: when they are complete. */
+  /** `stream` forwards requests as they arrive. By default they are buffered until complete. */
   requests: z.enum(['stream', 'complete']).exactOptional(),
-  /** Of one client address, as an average over ten seconds; absent: no limit. */
+  /** Rate limit per client address, averaged over ten seconds. Default: no limit. */
   requestsPerSecond: z.int().min(1).max(1_000_000).exactOptional(),
-  /** `cookie`: a browser stays with the instance that answered it first, as long as that one is there. */
+  /**
+   * `cookie` enables sticky sessions: a browser keeps its first instance for as long as that
+   * instance runs.
+   */
   sessions: z.literal('cookie').exactOptional(),
-  /** Whether the edge compresses text that the app has not; default true. */
+  /** Whether the proxy compresses uncompressed text responses. Default: true. */
   compress: z.boolean().exactOptional(),
-  /** Whether the app sees `/api/users`, and not `/users`, where it answers at `--path /api`; default false. */
+  /** With `--path /api`, whether the app sees `/api/users` instead of `/users`. Default: false. */
   keepPath: z.boolean().exactOptional(),
-  /** Whether its other hosts redirect to the first one; default false. */
+  /** Whether the app's other hosts redirect to its first host. Default: false. */
   redirectToFirstHost: z.boolean().exactOptional(),
 });
 const stopSignal = z.enum(['SIGTERM', 'SIGINT', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGWINCH']);
 export type StopSignal = z.output<typeof stopSignal>;
 
-/** Absent where the user did not say it, in what is written as in what is packed. */
+/** Fields without a schema default. If the user omits one, it is absent from the built form too. */
 const optional = {
   /**
-   * `web` (default) answers HTTP on its port; `tcp` accepts connections there, and others find it by
-   * MESH_SERVICE_APP; a `worker` has no port.
+   * `web` (the default) serves HTTP. `tcp` accepts TCP connections, and other apps find it through
+   * MESH_SERVICE_APP. A `worker` has no port.
    */
   type: z.enum(['web', 'tcp', 'worker']).exactOptional(),
-  /** Where it listens, if it cannot be told; default: at a free port, which it finds in PORT. */
+  /** A fixed port, for programs that do not read PORT. Default: a free port, passed in PORT. */
   port: z.int().min(1).max(65_535).exactOptional(),
-  /** Further ports that speak HTTP, by name: a number, or `auto` for a free one. It finds each in PORT_NAME. */
+  /**
+   * Additional HTTP ports by name: a number, or `auto` for a free port. Each is passed in
+   * PORT_NAME.
+   */
   ports: z
     .record(name, z.union([z.int().min(1).max(65_535), z.literal('auto')], 'is a port or "auto"'))
     .refine((record) => Object.keys(record).length <= 8, 'has more than 8 ports')
     .exactOptional(),
-  /** The other lines of its Procfile: each runs with it, as the worker APP-NAME. */
+  /** The other Procfile entries. Each is deployed with the app, as the worker APP-NAME. */
   processes: z
     .record(name, z.strictObject({ command, args, env }))
     .refine((record) => Object.keys(record).length <= 32, 'has more than 32 processes')
     .exactOptional(),
-  /** The name of its data, which all apps with that name have together. Default: the name of the app. */
+  /** The volume's name. Apps with the same `dataName` share a volume. Default: the app's name. */
   dataName: name.exactOptional(),
-  /** It has a folder that outlives its versions, as MESH_DATA_DIR. */
+  /** Gives the app a persistent volume, whose path is passed in MESH_DATA_DIR. */
   data: z.boolean().exactOptional(),
-  /** What lies beside its program and stays, too: paths in its folder; those of folders may end with a slash. */
+  /**
+   * Paths in the app's directory that also persist across versions. Directories may end with a
+   * slash.
+   */
   keep: z
     .array(
       z
@@ -220,30 +239,44 @@ const optional = {
     .min(1)
     .max(32)
     .exactOptional(),
-  /** Saves its data while it runs: what it writes to MESH_BACKUP_DIR is the data after a restore. */
+  /**
+   * A command that backs up the running app. The files it writes to MESH_BACKUP_DIR become the
+   * volume after a restore.
+   */
   backup: commandLine.exactOptional(),
-  /** Runs once before a new version starts; where it fails, nothing is changed. */
+  /**
+   * A command that runs once before a new version starts. If it fails, the version is not deployed.
+   */
   release: commandLine.exactOptional(),
-  /** Names of variables that have to be set, by `mesh env` or `mesh secret`. */
+  /** Environment variables that must be set with `mesh env` or `mesh secret`. */
   needs: z
     .array(z.string().regex(/^[A-Za-z_][A-Za-z0-9_]{0,127}$/, 'is not the name of a variable'))
     .max(64)
     .exactOptional(),
-  /** Five fields of cron: it is a job, which runs at these times and is not kept running. */
+  /**
+   * A five-field cron expression, which makes the app a cron job instead of a long-running service.
+   */
   schedule: z.string().max(256).exactOptional(),
-  /** Of `schedule`, such as `Europe/Berlin`. Default: UTC. */
+  /** The time zone of `schedule`, such as `Europe/Berlin`. Default: UTC. */
   timeZone: z.string().max(64).exactOptional(),
-  /** Whether a job may start while it still runs. Default: that time is left out. */
+  /**
+   * Whether a run may start while the previous one is still going. By default the run is skipped.
+   */
   overlap: z.boolean().exactOptional(),
-  /** A run of a job that takes longer is ended and counts as failed. At most a week. Default: no limit. */
+  /**
+   * A job run that takes longer is stopped and counts as failed. At most a week. Default: no limit.
+   */
   jobTimeoutMs: z
     .int()
     .min(1)
     .max(168 * HOUR_MS)
     .exactOptional(),
-  /** Of a job or worker on a machine that is cut off from the others. Default `stop`; with `run` it may run twice. */
+  /**
+   * What a job or worker does on a server that has lost quorum. Default: `stop`. With `run`, it may
+   * run twice.
+   */
   withoutMajority: z.enum(['stop', 'run']).exactOptional(),
-  /** What asks an instance to end, such as SIGINT for PostgreSQL. Default: SIGTERM. */
+  /** The signal for a graceful stop, such as SIGINT for PostgreSQL. Default: SIGTERM. */
   stopSignal: stopSignal.exactOptional(),
   stopTimeoutMs: milliseconds(0).exactOptional(),
   slo: slo.exactOptional(),
@@ -252,13 +285,13 @@ const optional = {
   serve: serve.exactOptional(),
   edge: edge.exactOptional(),
 };
-/** It runs as root, where the runtime is root and its operator allows it by `allow_root`. */
+/** Runs the app as root, if the runtime is root and the operator lists the app in `allow_root`. */
 const root = z.boolean().exactOptional();
 const lsmProfile = z.string().regex(/^[A-Za-z0-9._/-]{0,128}$/, 'is not the name of a profile');
 
 /**
- * A program found on PATH must be told where the binary is, or the binary would never run. One that runs in a
- * folder finds its files there.
+ * A single-program spore must refer to `{binary}`, or the binary would never run. A folder spore
+ * has no binary and must not refer to it.
  */
 function usesBinary({
   runtime: { command, args },
@@ -271,7 +304,7 @@ function usesBinary({
     command === BINARY_PLACEHOLDER || args.some((arg) => arg.includes(BINARY_PLACEHOLDER));
   return (integrity?.files !== undefined) !== hasBinary;
 }
-/** What speaks TLS needs the certificate that it speaks it with. */
+/** Serving TLS requires a mesh certificate. */
 const hasIdentity = (manifest: {
   readonly identity?: z.output<typeof identity>;
   readonly serve?: z.output<typeof serve>;
@@ -286,10 +319,12 @@ interface Started {
     readonly env: Readonly<Record<string, string>>;
   };
 }
-/** Whether an instance listens at a path. */
+/** Whether the instance listens on a Unix socket. */
 export const usesSocket = ({ runtime: { args, env } }: Started): boolean =>
   [...args, ...Object.values(env)].some((text) => text.includes(SOCKET_PLACEHOLDER));
-/** Others find a TCP service by its port; TLS and HTTP/2 are spoken to ports alone. */
+/**
+ * Unix sockets work only for plain HTTP/1.1: TCP services, TLS and HTTP/2 are all reached by port.
+ */
 const maySocket = (
   manifest: Started & {
     readonly type?: string;
@@ -323,7 +358,7 @@ const USES_BINARY = {
 };
 const USES_FOLDER = { message: 'names {binary}, and a folder has none', path: ['runtime'] };
 
-/** What a user writes. Every default is here and nowhere else. */
+/** The source form. All defaults are defined here. */
 const sourceSchema = z
   .strictObject({
     kind: z.literal('Spore').default('Spore'),
@@ -351,7 +386,7 @@ const sourceSchema = z
         command: health.command,
       })
       .prefault({})
-      // A command is a process each time.
+      // A command spawns a process for every check, so it runs less often.
       .transform(({ intervalMs, ...one }) => ({
         ...one,
         intervalMs: intervalMs ?? (one.command ? 10_000 : 1_000),
@@ -373,7 +408,7 @@ const sourceSchema = z
   .refine(hasNamedData, HAS_NAMED_DATA)
   .refine(maySocket, MAY_SOCKET);
 
-/** Of a single program. */
+/** The source form for a single program. */
 const sporeManifestSourceSchema = sourceSchema.refine(usesBinary, USES_BINARY);
 const folderManifestSourceSchema = sourceSchema.refine(
   (source) => !usesBinary(source),
@@ -381,11 +416,11 @@ const folderManifestSourceSchema = sourceSchema.refine(
 );
 
 const integrity = z.strictObject({
-  /** Files of the folder that the spore holds; absent where it holds one program. */
+  /** The number of files in a folder spore; absent for a single program. */
   files: z.int().min(1).max(FILES_MAX).exactOptional(),
-  /** Of the program; of a folder, over the list of its files (`spore/layout.ts`). */
+  /** The program's hash, or for a folder, the hash of its file list (`spore/layout.ts`). */
   binary_sha256: z.string().regex(/^[0-9a-f]{64}$/, 'is not a SHA-256 in lower-case hex'),
-  /** Of a folder: of all files. */
+  /** For a folder, the total size of all files. */
   binary_size: z.int().min(1).max(BINARY_BYTES_FORMAT_MAX),
   created_at: z.iso.datetime({ precision: 0, error: 'is not RFC 3339 in whole UTC seconds' }),
   public_key: z
@@ -395,9 +430,9 @@ const integrity = z.strictObject({
 });
 
 /**
- * What a packed spore carries: every default is filled in, so that all that counts is signed. What has
- * none here (`health.replaceAfterMs`, `health.stableMs`, and what is `optional`) is absent where the user did not
- * say it.
+ * The built form. Defaults are filled in so that the signature covers them. Fields without a schema
+ * default (`health.replaceAfterMs`, `health.stableMs` and those in `optional`) stay absent unless
+ * the user set them.
  */
 const sporeManifestSchema = z
   .strictObject({
@@ -437,8 +472,8 @@ export type UnsignedSporeManifest = Omit<SporeManifest, 'integrity'> & {
 };
 
 /**
- * Fills in the defaults; throws MESH_ERR_SPORE_MANIFEST with every finding. Takes what a user wrote, not
- * its own result.
+ * Validates a source manifest and fills in the defaults. Throws MESH_ERR_SPORE_MANIFEST, listing
+ * the violations. The result is not valid input for this function.
  */
 export function parseManifestSource(
   value: unknown,
@@ -450,7 +485,7 @@ export function parseManifestSource(
   return parsed.data;
 }
 
-/** Checks a packed spore's manifest; throws MESH_ERR_SPORE_MANIFEST with every finding. */
+/** Validates a built manifest. Throws MESH_ERR_SPORE_MANIFEST, listing the violations. */
 export function parseSporeManifest(value: unknown): SporeManifest {
   const parsed = sporeManifestSchema.safeParse(value);
   if (!parsed.success) throw manifestError('packed manifest', parsed.error);
@@ -470,7 +505,7 @@ function manifestError(what: string, error: z.ZodError): CodedError {
   });
 }
 
-/** A manifest as it may be shown: what its process is given is there by name and number alone. */
+/** A manifest that is safe to display: argument and environment values are redacted. */
 export function manifestView(manifest: SporeManifest): SporeManifest {
   const view = ({ args, env, ...rest }: SporeManifest['runtime']): SporeManifest['runtime'] => ({
     ...rest,

@@ -1,21 +1,21 @@
-/** What a manifest says about the resources of an instance: reserved for it, and its limits. */
+/** The `nutrients` section of a manifest: an instance's resource reservations and limits. */
 import { z } from 'zod';
 import type { ResourceLimits } from './confinement.ts';
 
 const cpuMilli = z.int().min(1).max(1_024_000);
 const memoryMb = z.int().min(1).max(16_777_216);
-/** Of one instance, with threads. */
+/** Per instance, including threads. */
 const processes = z.int().min(1).max(4_194_304).exactOptional();
-/** Which values are limits although they equal the default. */
+/** Fields that the user explicitly set to the default value, and that therefore count as limits. */
 const limitedFields = z
   .array(z.enum(['cpu_milli', 'memory_mb']))
   .min(1)
   .max(2);
 
-/** What is reserved for an instance where its manifest says nothing. It may take more. */
+/** Default reservations. They are not limits. */
 const RESERVED = { cpuMilli: 100, memoryMb: 64 };
 
-/** Fills in the defaults. A limit that a user wrote stays one, also if it equals the default. */
+/** Fills in the defaults. An explicit value remains a limit even if it equals the default. */
 function withReserved({
   cpu_milli: cpu,
   memory_mb: memory,
@@ -37,7 +37,7 @@ function withReserved({
   };
 }
 
-/** As it is written. */
+/** The source form. */
 export const writtenNutrients = z
   .strictObject({
     cpu_milli: cpuMilli.exactOptional(),
@@ -47,7 +47,7 @@ export const writtenNutrients = z
   .prefault({})
   .transform(withReserved);
 
-/** As it is packed. */
+/** The built form. */
 export const nutrients = z.strictObject({
   cpu_milli: cpuMilli,
   memory_mb: memoryMb,
@@ -55,7 +55,7 @@ export const nutrients = z.strictObject({
   limited: limitedFields.exactOptional(),
 });
 
-/** What an instance may take at most: what its manifest says, and not the defaults. */
+/** An instance's resource limits. Only explicit values count; the defaults do not. */
 export const limitsOf = ({
   cpu_milli: cpu,
   memory_mb: memory,

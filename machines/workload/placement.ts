@@ -1,13 +1,13 @@
 /**
- * Where the instances of one app go: pure and deterministic. It decides how many slots there are and
- * on which nodes; it knows neither permissions nor what runs in a slot.
+ * Pure, deterministic placement of one app's instances: how many slots there are, and on which
+ * nodes. It ignores permissions and what runs in a slot.
  */
 import type { Budget, Nutrients, Plan, Slot } from './plan.ts';
 
-/** A living node, and what the slots of all other apps take from it. Capacity 0 = no limit. */
+/** A live node and the resources that other apps use on it. A capacity of 0 means no limit. */
 export interface PlacementNode {
   readonly node: string;
-  /** Nodes of one machine are lost together. Default: all are of the same. */
+  /** The node's server. Nodes on one server fail together. Default: all nodes share one server. */
   readonly machine?: string;
   readonly cpuMilli: number;
   readonly memoryMb: number;
@@ -20,41 +20,45 @@ export interface PlacementInput {
   /** Null = no limit. */
   readonly budget: Budget | null;
   readonly nodes: readonly PlacementNode[];
-  /** Slots that the app has now, also those on nodes that are gone. */
+  /** The app's current slots, including those on lost nodes. */
   readonly current: readonly Slot[];
   /** All instances are about to be replaced. Default false. */
   readonly isNew?: boolean;
 }
 
-/** The fact that holds the number of instances below the wanted one. */
+/** The constraint that keeps the number of instances below the desired number. */
 interface PlacementLimit {
   readonly source: 'budget' | 'capacity';
-  /** `nodes`: there is none. */
+  /** `nodes` means that there are no nodes. */
   readonly field: 'maxInstances' | 'cpuMilli' | 'memoryMb' | 'nodes';
-  /** Instances that it allows. */
+  /** How many instances the constraint allows. */
   readonly fits: number;
 }
 
 /**
- * `short`: fewer than `min` fit, so a new plan is refused; `slots` then are as many as do fit, for a
- * plan that lost its room after it was accepted.
+ * The verdict `short` means that fewer than `min` instances fit, so a new plan is rejected. `slots`
+ * then holds as many as fit, for a plan that lost capacity after it was accepted.
  */
 export interface Placement {
   readonly verdict: 'placed' | 'short';
   readonly slots: readonly Slot[];
   readonly wanted: number;
-  /** Null where all that are wanted fit. */
+  /** Null if all desired instances fit. */
   readonly limit: PlacementLimit | null;
 }
 
 /**
- * Wants one instance per living node, at least `min` and at most `max`, within the budget and the
- * room on the nodes. Slots stay where they are as long as their node lives and holds them, also
- * where that is uneven: to move a slot would take capacity from traffic. New ones go to the machine
- * with the fewest and there to the node with the fewest, and leave those with the most; ties are broken by rendezvous hash, so that
- * apps spread over nodes without knowing of each other. Ordinals of a node stay dense from 0.
- * With `isNew` an uneven app gets more slots than it wants, on nodes that have too few: they take the place of others
- * when these are placed again.
+ * Aims for one instance per live node, between `min` and `max`, within the budget and node
+ * capacity.
+ *
+ * A slot stays where it is while its node is alive and has room, even if the spread is uneven,
+ * because moving it would reduce serving capacity. New slots go to the emptiest node of the
+ * emptiest server, and surplus slots are removed from the fullest. Ties are broken by rendezvous
+ * hashing, which spreads apps over nodes without coordination. Each node's ordinals stay dense from
+ * 0.
+ *
+ * With `isNew`, an unevenly spread app gets extra slots on underused nodes. They replace other
+ * slots at the next placement.
  */
 export function place(input: PlacementInput): Placement {
   const { plan, budget, nodes } = input;
@@ -99,7 +103,10 @@ function sharesOf({ plan, nodes, current }: PlacementInput): Share[] {
     .sort((a, b) => b.weight - a.weight || (a.node < b.node ? -1 : 1));
 }
 
-/** Gives more than 0 where `one` is fuller than `other`: by their machines, or else by themselves. */
+/**
+ * Returns a comparator that is positive if `one` is fuller than `other`, comparing servers first
+ * and then nodes.
+ */
 function excessIn(shares: readonly Share[]): (one: Share, other: Share) => number {
   const counts = new Map<Share['machine'], number>();
   const onMachineOf = ({ machine }: Share): number => counts.get(machine) ?? 0;
@@ -107,7 +114,7 @@ function excessIn(shares: readonly Share[]): (one: Share, other: Share) => numbe
   return (one, other) => onMachineOf(one) - onMachineOf(other) || one.count - other.count;
 }
 
-/** The first of those with room. */
+/** The emptiest node that has room. The first one wins a tie. */
 function emptiestOf(shares: readonly Share[]): Share | undefined {
   const excess = excessIn(shares);
   let best: Share | undefined;
@@ -116,7 +123,7 @@ function emptiestOf(shares: readonly Share[]): Share | undefined {
   return best;
 }
 
-/** The last of those with a slot. */
+/** The fullest node that has a slot. The last one wins a tie. */
 function fullestOf(shares: readonly Share[]): Share | undefined {
   const excess = excessIn(shares);
   let best: Share | undefined;
@@ -135,7 +142,10 @@ function settleOn(target: number, shares: readonly Share[]): void {
   }
 }
 
-/** Adds at most `free` slots where machines or nodes have two fewer than others, as they have after they were away. */
+/**
+ * Adds up to `free` slots to servers or nodes that have at least two fewer than others, as happens
+ * after an outage.
+ */
 function evenOut(free: number, shares: readonly Share[]): void {
   const goals = shares.map((share) => ({ ...share }));
   for (let added = 0; added < free; added++) {
@@ -190,7 +200,9 @@ function capacityLimit(
   return { source: 'capacity', field, fits };
 }
 
-/** FNV-1a over both names, mixed as MurmurHash3's finalizer does: short keys differ in all bits. */
+/**
+ * FNV-1a of both names, followed by the MurmurHash3 finalizer so that short keys are well mixed.
+ */
 function rendezvous(app: string, node: string): number {
   let hash = 0x811c9dc5;
   for (const character of `${app}\n${node}`)

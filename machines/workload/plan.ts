@@ -1,10 +1,10 @@
 /**
- * The control plane's records: what is wanted (budgets, plans), who shall do it (nodes, slots), and
- * how far it is (slot reports, deployments). All plain JSON. Times are wall-clock milliseconds.
+ * The control plane's records: desired state (budgets, plans), placement (nodes, slots) and
+ * progress (slot reports, deployments). All are plain JSON. Times are wall-clock milliseconds.
  */
 import type { Digest } from '../kernel/ids.ts';
 
-/** What an app may use in its steady state, over all nodes; 0 = no limit. */
+/** An app's total resource allowance in steady state, across all nodes. 0 means no limit. */
 export interface Budget {
   readonly app: string;
   readonly maxInstances: number;
@@ -12,59 +12,67 @@ export interface Budget {
   readonly memoryMb: number;
 }
 
-/** What one instance takes, from `nutrients` of its manifest. */
+/** The resources reserved for one instance, from `nutrients` in its manifest. */
 export interface Nutrients {
   readonly cpuMilli: number;
   readonly memoryMb: number;
 }
 
-/** Where an app answers beside `/{app}/`. */
+/** A host and path at which an app is served, in addition to `/{app}/`. */
 export interface HostClaim {
   /** `shop.example.com`, or `*.example.com` for all names one label below. Lower case. */
   readonly host: string;
-  /** `/` for the whole host, or `/api` for all below it, which the app does not see. */
+  /**
+   * `/` for the whole host, or a prefix such as `/api`, which is stripped before the app sees it.
+   */
   readonly path: string;
-  /** One of the further `ports` of its manifest, which answers there. Absent: its first one. */
+  /** The name of an entry in the manifest's `ports`. Default: the main port. */
   readonly port?: string;
 }
 
-/** How an app belongs to others. */
+/** How an app is related to other apps. */
 export interface Ties {
-  /** The app of whose Procfile it runs a line, and whose package it has. */
+  /** The parent app, if this app is one of its Procfile processes and shares its package. */
   readonly partOf?: string;
-  /** Of its data. Absent: the name of the app. */
+  /** The volume's name. Default: the app's name. */
   readonly dataName?: string;
-  /** It was a process, and goes on with that data and these paths in it, though its own package names none. */
+  /**
+   * For a former Procfile process: the paths that it keeps in that volume, although its own package
+   * declares none.
+   */
   readonly keep?: readonly string[];
 }
 
-/** What an operator sets for an app, apart from its package. */
+/** An app's environment variables and secrets, which are set separately from its package. */
 export interface Configuration {
   readonly env: Readonly<Record<string, string>>;
-  /** By name, sealed with a key of the state folder. */
+  /** Secrets by name, encrypted with a key in the state directory. */
   readonly secrets: Readonly<Record<string, string>>;
-  /** For the revision that it was given with alone. */
+  /** One-off variables that apply only to the revision they were deployed with. */
   readonly once?: Readonly<Record<string, string>>;
 }
 
-/** What becomes of a configuration; the rest of it stays. */
+/** A partial update of a configuration. */
 export interface ConfigurationChange extends Pick<Configuration, 'env' | 'secrets'> {
   /** Names of variables or secrets. */
   readonly remove: readonly string[];
-  /** Who wants it. Default: it is not known. */
+  /** The requester of the change, if known. */
   readonly origin?: Origin;
 }
 
-/** Who wants a deployment, and which commit its code is of. Texts of people, of any characters. */
+/**
+ * The requester of a deployment and its source commit. These are untrusted strings and may contain
+ * any character.
+ */
 export interface Origin {
-  /** A person of `mesh access`, else USER@MACHINE, or who else it was. */
+  /** A `mesh access` user, USER@HOST, or another description of the requester. */
   readonly by?: string;
-  /** For whom that person or program says that it acts: who started a pipeline. */
+  /** The user that the requester claims to act for, such as the one who started a CI pipeline. */
   readonly onBehalfOf?: string;
   readonly commit?: string;
-  /** The first line of its message. */
+  /** The first line of the commit message. */
   readonly subject?: string;
-  /** Whether files differed from that commit. */
+  /** Whether there were uncommitted changes. */
   readonly isChanged?: boolean;
 }
 
@@ -74,68 +82,94 @@ interface NamesChanged {
   readonly removed: readonly string[];
 }
 
-/** One thing that a deployment changed, compared with what was wanted before. */
+/** One difference between a deployment and the previous desired state. */
 export type Change =
-  /** Other code; `from` is the version before it, null for the first deployment. */
+  /** New code. `from` is the previous version, or null for the first deployment. */
   | { readonly kind: 'version'; readonly from: string | null }
-  /** The code of an earlier generation; `kept` names variables and secrets that are not as they were then. */
+  /**
+   * The code of an earlier generation. `kept` lists variables and secrets that differ from that
+   * generation's.
+   */
   | { readonly kind: 'rollback'; readonly generation: number; readonly kept: readonly string[] }
   | ({ readonly kind: 'variables' | 'secrets' } & NamesChanged)
   | { readonly kind: 'scale'; readonly min: number; readonly max: number }
-  /** All that it has from now on. */
+  /** The complete new list of hosts. */
   | { readonly kind: 'hosts'; readonly hosts: readonly HostClaim[] }
   | { readonly kind: 'restart' }
-  /** It is a process, deployed with that generation of its app: both succeed, or neither. */
+  /**
+   * A Procfile process deployed with that generation of its parent app. Both succeed or neither
+   * does.
+   */
   | { readonly kind: 'with'; readonly app: string; readonly generation: number }
-  /** It had been stopped. */
+  /** A stopped app was started. */
   | { readonly kind: 'start' }
   | { readonly kind: 'stop' }
-  /** Its data, and with it the app, went to that machine. */
+  /** The app and its volume moved to that server. */
   | { readonly kind: 'move'; readonly machine: string };
 
-/** `blue_green`: the candidate proves itself beside the active one. `stop_first`: for singletons. */
+/**
+ * `blue_green` checks the new instance while the old one keeps serving. `stop_first` is for
+ * singletons.
+ */
 export type Strategy = 'blue_green' | 'stop_first';
 
 /**
- * What instances of the same revision share. A `restart` count above another forces a new switch, and each has its
- * configuration.
+ * Identifies what an instance runs. Incrementing `restart` forces a replacement, and each `restart`
+ * value has its own configuration.
  */
 export interface Revision {
   readonly digest: Digest;
   readonly restart: number;
 }
 
-/** What someone wants of an app. */
+/** A request to change an app's desired state. */
 export interface PlanRequest {
   readonly app: string;
   readonly digest: Digest;
-  /** `version` of the spore's manifest, for people. */
+  /** The `version` from the spore's manifest, for display. */
   readonly version: string;
-  /** Instances that must be there; the plan is refused where budget or nodes cannot hold them. */
+  /**
+   * The minimum number of instances. The plan is rejected if they exceed the budget or node
+   * capacity.
+   */
   readonly min: number;
-  /** Instances that there may be; between `min` and `max` there is one on each node. */
+  /** The maximum number of instances. Between `min` and `max`, each node gets one. */
   readonly max: number;
   readonly strategy: Strategy;
   readonly nutrients: Nutrients;
-  /** Where the app answers beside `/{app}/`. Default: unchanged. */
+  /** Hosts at which the app is served, in addition to `/{app}/`. Default: unchanged. */
   readonly hosts?: readonly HostClaim[];
-  /** Those of `hosts` that other apps have are taken from them once the deployment has succeeded. Default: refused. */
+  /**
+   * Take over hosts that belong to other apps once the deployment succeeds. By default a conflict
+   * is rejected.
+   */
   readonly takesHosts?: boolean;
-  /** Replace running instances although their digest is the wanted one. Default false. */
+  /** Replace running instances even if they already run this digest. Default: false. */
   readonly restart?: boolean;
-  /** Replaces running instances. Default: unchanged, but for what was set once. */
+  /**
+   * Setting this replaces the running instances. Default: unchanged, except that one-off variables
+   * are dropped.
+   */
   readonly configuration?: Configuration;
-  /** It keeps data: on the machine on which it runs already, else on this one. Default: it keeps none. */
+  /**
+   * The server for the app's volume, unless the app already runs on another one. Default: no
+   * volume.
+   */
   readonly dataOn?: string;
-  /** Set in the same transaction, so that a refused plan leaves the old one. Default: unchanged. */
+  /**
+   * Set in the same transaction, so that a rejected plan keeps the old budget. Default: unchanged.
+   */
   readonly budget?: Omit<Budget, 'app'>;
-  /** Where it says no commit, that of an earlier deployment of the same digest is taken. Default: it is not known. */
+  /** If this has no commit, the commit of an earlier deployment of the same digest is used. */
   readonly origin?: Origin;
-  /** The generation whose code this is again. Default: it is no rollback. */
+  /** The target generation, if this is a rollback. */
   readonly rollbackTo?: number;
   /** Default: unchanged. */
   readonly ties?: Ties;
-  /** Deployed with it, from its package; its other processes stop when all have succeeded. Default: they are left alone. */
+  /**
+   * Procfile processes to deploy with the app. Unlisted processes stop once these have all
+   * succeeded. Default: processes are unchanged.
+   */
   readonly processes?: readonly ProcessRequest[];
 }
 
@@ -144,29 +178,27 @@ export type ProcessRequest = Pick<PlanRequest, 'app' | 'min' | 'max' | 'strategy
 /** The desired state of one app. The newest generation wins; older work in flight is cancelled. */
 export interface Plan extends Revision {
   readonly app: string;
-  /** Previous + 1, from 1. */
+  /** Starts at 1 and increases by 1 with each plan. */
   readonly generation: number;
   readonly version: string;
   readonly min: number;
   readonly max: number;
   readonly strategy: Strategy;
   readonly nutrients: Nutrients;
-  /** `stop` keeps the app known, with no instance. */
+  /** `stop` keeps the app registered, with no instances. */
   readonly intent: 'run' | 'stop';
-  /** Set where this plan was made to undo that generation. */
+  /** The generation that this plan reverts, if any. */
   readonly revertOf: number | null;
   readonly publishedAtMs: number;
-  /** For who has just published it; not stored. Absent: none. */
+  /** Warnings for the caller that published the plan. They are not stored. */
   readonly warnings?: readonly string[];
-  /** Absent: none. */
   readonly hosts?: readonly HostClaim[];
-  /** Absent: none. */
   readonly ties?: Ties;
 }
 
 export type Outcome = 'pending' | 'succeeded' | 'reverted' | 'failed' | 'superseded' | 'stopped';
 
-/** Why a deployment ended as it did: what an operator needs to see first. */
+/** Why a deployment or an instance failed. */
 export interface Reason {
   /** An error code of this project. */
   readonly code: string;
@@ -175,13 +207,13 @@ export interface Reason {
   readonly instance?: string;
   readonly exitCode?: number | null;
   readonly signal?: string | null;
-  /** What the last health probe saw. */
+  /** The result of the last health check. */
   readonly lastProbe?: string | null;
   /** At most the last 20 lines, each cut at 1,000 characters. */
   readonly logTail?: readonly string[];
 }
 
-/** One row of `mesh history`: a plan that someone published, and how it ended. */
+/** One row of `mesh history`: a published plan and its outcome. */
 export interface Deployment {
   readonly app: string;
   readonly generation: number;
@@ -195,9 +227,12 @@ export interface Deployment {
   readonly reason: Reason | null;
   readonly startedAtMs: number;
   readonly endedAtMs: number | null;
-  /** Absent where nobody said it, and for deployments of earlier releases. */
+  /** Absent if unknown, and for deployments made by earlier releases. */
   readonly origin?: Origin;
-  /** The most telling one first; empty for the same again. Absent for deployments of earlier releases. */
+  /**
+   * Most significant first; empty if nothing changed. Absent for deployments made by earlier
+   * releases.
+   */
   readonly changes?: readonly Change[];
 }
 
@@ -207,7 +242,7 @@ export interface Deployment {
  */
 export type Permission = 'hold' | 'launch' | 'serve';
 
-/** One place for one instance (two during a switch) of an app on a node. */
+/** A place on a node for one instance of an app (two during a switch). */
 export interface Slot {
   readonly app: string;
   readonly node: string;
@@ -215,7 +250,7 @@ export interface Slot {
   readonly ordinal: number;
 }
 
-/** What the agent of a node shall bring about in one slot. */
+/** The desired state of one slot, as assigned to a node's agent. */
 export interface Assignment extends Slot, Revision {
   readonly generation: number;
   readonly version: string;
@@ -234,7 +269,7 @@ export type SlotState =
   | 'draining'
   | 'stopped';
 
-/** What the agent says of a slot, for the generation that it was last assigned. */
+/** An agent's report on a slot, for the generation that it was last assigned. */
 export interface SlotReport extends Slot {
   readonly generation: number;
   readonly state: SlotState;
@@ -244,28 +279,31 @@ export interface SlotReport extends Slot {
   readonly updatedAtMs: number;
 }
 
-/** How long a node is kept without a heartbeat: two of them may be lost. */
+/** How long a node stays registered without a heartbeat. Two heartbeats may be lost. */
 export const LEASE_MS = 15_000;
 export const HEARTBEAT_MS = 5_000;
 
-/** The machine of a mesh that runs on one machine only. */
+/** The server name in a single-server mesh. */
 export const ONLY_MACHINE = 'local';
 
-/** Where data is whose machine was removed. No machine has this name, so the app runs nowhere. */
+/**
+ * The location of a volume whose server was removed. No server has this name, so the app is not
+ * placed anywhere.
+ */
 export const REMOVED_MACHINE = '(removed)';
 
-/** The machine on which an app keeps its data: its instances run nowhere else. */
+/** The server that holds an app's volume. The app's instances run only there. */
 export interface DataHome {
-  /** The name of the data, which is that of its app unless several share it. */
+  /** The volume's name, which is the app's name unless several apps share the volume. */
   readonly app: string;
   readonly machine: string;
-  /** Where the data is being moved to; no instance runs meanwhile. */
+  /** The destination of a move in progress. No instance runs during the move. */
   readonly next: string | null;
-  /** Who has it moved. */
+  /** The requester of the move. */
   readonly origin?: Origin;
 }
 
-/** What a node may give to instances; 0 = no limit. */
+/** The resources that a node offers to instances. 0 means no limit. */
 export interface NodeCapacity {
   readonly node: string;
   readonly cpuMilli: number;
@@ -274,14 +312,17 @@ export interface NodeCapacity {
 
 /** A node's agent, as the fabric knows it. */
 export interface NodeRecord extends NodeCapacity {
-  /** Whose node it is: no other machine removes it while it is alive. */
+  /** The node's server. Other servers do not remove the node while that server is alive. */
   readonly machine: string;
 }
 
-/** Where an instance is reached. It goes with its instance, or with its node. */
+/** The address of an instance. It is removed with its instance or node. */
 export interface Endpoint {
   readonly app: string;
-  /** `http://127.0.0.1:PORT`; the scheme is `https`, `h2c`, `tcp` or `worker` where the manifest says so. */
+  /**
+   * `http://127.0.0.1:PORT`. Depending on the manifest, the scheme can also be `https`, `h2c`,
+   * `tcp` or `worker`.
+   */
   readonly url: string;
   readonly node: string;
   readonly instance: string;

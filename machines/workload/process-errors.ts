@@ -1,6 +1,6 @@
 import { errorsOf } from '../kernel/coded-error.ts';
 
-/** What can go wrong with OS processes, their ports and their logs. */
+/** Errors of OS processes, their ports and their logs. */
 export const PROCESS_ERRORS = {
   MESH_ERR_PROCESS_PLATFORM_UNSUPPORTED: {
     hint: 'Run the mesh on Linux with /proc mounted.',
@@ -80,5 +80,4 @@ export const PROCESS_ERRORS = {
   },
 } as const;
 
-/** Makes an error of this table. */
 export const processError = errorsOf(PROCESS_ERRORS);

@@ -1,13 +1,15 @@
 /**
- * One deployment of one app over all of its slots. Decides when candidates may take the traffic and
- * whether the deployment succeeded or is reverted. Two phases: every candidate has to prove itself
- * before any slot switches, so that one failure leaves all active instances untouched. `stop_first`
- * goes slot by slot instead. When all slots serve they are watched for `stableMs`: a release that dies
- * in its first seconds must not replace one that works. Slots themselves are the agents'
- * matter; who may publish, the fabric's.
- * The final state is always the outcome that the fabric has recorded. That may differ from the one that this machine
- * asked for, and the watch may report it before the request returns.
- * Bound by `actors/workload/rollout.actor.ts`.
+ * One deployment of an app across all its slots. Decides when candidates may take traffic, and
+ * whether the deployment succeeds or is rolled back.
+ *
+ * A blue/green rollout has two phases: every candidate must be ready before any slot switches, so
+ * one failure leaves all active instances untouched. `stop_first` proceeds slot by slot instead.
+ * Once all slots are serving, they are watched for `stableMs`, so that a release that crashes in
+ * its first seconds does not replace a working one.
+ *
+ * The final state is always the outcome that the fabric recorded. That may differ from the outcome
+ * this machine requested, and the watcher may report it before the request returns. Bound by
+ * `actors/workload/rollout.actor.ts`.
  */
 import { assign, setup } from 'xstate';
 import { crash, unbound, unboundWatch } from '../kernel/unbound.ts';
@@ -25,7 +27,7 @@ export interface RolloutInput {
   readonly app: string;
   readonly generation: number;
   readonly strategy: Strategy;
-  /** How long all must serve before the deployment has succeeded. */
+  /** How long all slots must serve before the deployment succeeds. */
   readonly stableMs: number;
 }
 
@@ -33,7 +35,10 @@ export interface RolloutContext extends RolloutInput {
   readonly assignments: readonly Assignment[];
   readonly reports: readonly SlotReport[];
   readonly reason: Reason | null;
-  /** The slots were told once; before that, none does not mean that none is wanted. */
+  /**
+   * The slots have been reported at least once. Before that, an empty list does not mean that there
+   * are no slots.
+   */
   readonly isSeen: boolean;
 }
 
@@ -51,12 +56,12 @@ export interface RolloutOutput {
 }
 
 /**
- * Verifying a large spore, starting, warming up and draining take minutes at worst; each has a
- * deadline of its own, and this one is for an agent that says nothing.
+ * A fallback for an agent that stops reporting. Verifying, starting, warming up and draining each
+ * have their own timeout.
  */
 export const PHASE_TIMEOUT_MS = 600_000;
 
-/** The fabric answers in milliseconds; beyond this it hangs. */
+/** The fabric normally answers in milliseconds. After this long it is stuck. */
 const FABRIC_TIMEOUT_MS = 30_000;
 
 const FAILED: ReadonlySet<SlotReport['state']> = new Set([
@@ -68,7 +73,7 @@ const FAILED: ReadonlySet<SlotReport['state']> = new Set([
 const isSlotOf = (slot: Slot, report: SlotReport): boolean =>
   slot.node === report.node && slot.ordinal === report.ordinal;
 
-/** What a slot said of this very generation. */
+/** A slot's report for this generation. */
 const reportFor = (context: RolloutContext, slot: Slot): SlotReport | undefined =>
   context.reports.find(
     (report) => isSlotOf(slot, report) && report.generation === context.generation,
@@ -77,7 +82,7 @@ const reportFor = (context: RolloutContext, slot: Slot): SlotReport | undefined 
 const isServing = (context: RolloutContext, slot: Slot): boolean =>
   reportFor(context, slot)?.state === 'serving';
 
-/** No slot is left that neither serves the revision nor has a proven candidate of it. */
+/** Every slot either serves the new revision or has a ready candidate. */
 const areCandidatesReady = (context: RolloutContext): boolean =>
   context.isSeen &&
   context.assignments.every((slot) => {
@@ -95,7 +100,7 @@ const failureOf = (context: RolloutContext): SlotReport | undefined =>
     .map((slot) => reportFor(context, slot))
     .find((report) => report !== undefined && FAILED.has(report.state));
 
-/** The first slot that served and does not any more, or has ended since: its successor may serve by now. */
+/** The first slot whose instance has failed or exited, even if a replacement is serving by now. */
 const lossOf = (context: RolloutContext): SlotReport | undefined =>
   failureOf(context) ??
   context.assignments
@@ -219,7 +224,8 @@ export const rolloutMachine = setup({
           after: { PHASE_TIMEOUT_MS: { target: 'reverting', actions: 'assignFailure' } },
         },
         permitting: {
-          // No onError: a fabric that refuses is read anew by the supervisor's restart.
+          // No onError: if the fabric rejects this, the supervisor restarts the actor, which
+          // rereads the fabric.
           after: { FABRIC_TIMEOUT_MS: '#rollout.crashing' },
           invoke: {
             src: 'permitSlots',
@@ -254,7 +260,7 @@ export const rolloutMachine = setup({
           after: { PHASE_TIMEOUT_MS: { target: 'reverting', actions: 'assignFailure' } },
         },
         permittingNext: {
-          // No onError: a fabric that refuses is read anew by the supervisor's restart.
+          // No onError, as in `permitting`.
           after: { FABRIC_TIMEOUT_MS: '#rollout.crashing' },
           invoke: {
             src: 'permitSlots',
@@ -268,7 +274,7 @@ export const rolloutMachine = setup({
           },
         },
         succeeding: {
-          // No onError: a fabric that refuses is read anew by the supervisor's restart.
+          // No onError, as in `permitting`.
           after: { FABRIC_TIMEOUT_MS: '#rollout.crashing' },
           invoke: {
             src: 'endDeployment',
@@ -282,7 +288,7 @@ export const rolloutMachine = setup({
           },
         },
         reverting: {
-          // No onError: a fabric that refuses is read anew by the supervisor's restart.
+          // No onError, as in `permitting`.
           after: { FABRIC_TIMEOUT_MS: '#rollout.crashing' },
           invoke: {
             src: 'endDeployment',

@@ -1,6 +1,6 @@
 import { errorsOf } from '../kernel/coded-error.ts';
 
-/** Everything that can be wrong with a spore, its keys, its trust store and its repo. */
+/** Errors of spores, signing keys, the trust store and the spore repository. */
 export const SPORE_ERRORS = {
   MESH_ERR_SPORE_UNREADABLE: {
     hint: 'Give the path of a regular file that this user may read.',
@@ -167,5 +167,4 @@ export const SPORE_ERRORS = {
 
 export type SporeErrorCode = keyof typeof SPORE_ERRORS;
 
-/** Makes an error of this table: family and hint come from the row of its code. */
 export const sporeError = errorsOf(SPORE_ERRORS);

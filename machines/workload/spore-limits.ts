@@ -1,13 +1,19 @@
-/** How large a spore may be. Apart from the schema, which takes longer to load than a thread has to pack. */
+/**
+ * Size limits of a spore. They are separate from the schema because loading the schema would take a
+ * worker thread longer than packing does.
+ */
 
-/** Files that a spore of a folder may have. */
+/** Maximum number of files in a folder spore. */
 export const FILES_MAX = 100_000;
 
-/** Bytes of all files of such a spore. */
+/** Maximum total size of the files in a folder spore. */
 export const FOLDER_BYTES_MAX = 2 * 1024 ** 3;
 
-/** Bytes of manifest.json: room for every field at its limit that a sane manifest uses. */
+/** Maximum size of manifest.json, which is enough for any realistic manifest. */
 export const MANIFEST_BYTES_MAX = 64 * 1024;
 
-/** What a zip header without ZIP64 can say, less one, because the last value means "see ZIP64". */
+/**
+ * The largest size in a zip header without ZIP64. The value 0xffffffff is reserved to mean "see
+ * ZIP64".
+ */
 export const BINARY_BYTES_FORMAT_MAX = 0xffff_fffe;

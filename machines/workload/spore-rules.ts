@@ -1,6 +1,6 @@
 /**
- * Whom to trust and what to allow: the two checks of a spore that are decisions, not arithmetic.
- * Reading, hashing and verifying are left to `runtime/workload/spore/`.
+ * The trust and policy checks of a spore. Reading, hashing and signature verification are in
+ * `runtime/workload/spore/`.
  */
 import type { SporeManifest } from './manifest.schema.ts';
 
@@ -16,7 +16,7 @@ export interface TrustEntry {
   /** Lower-case hex of the 32 bytes. */
   readonly publicKey: string;
   readonly name: string;
-  /** The one app it may sign for; absent: any. */
+  /** The only app that the key may sign for. Default: any app. */
   readonly app?: string;
 }
 
@@ -31,23 +31,28 @@ export function isTrustedBy(
   );
 }
 
-/** What a node allows and what it can enforce. An absent limit does not limit. */
+/**
+ * The limits that a node sets and the security features it can enforce. An absent limit means no
+ * limit.
+ */
 export interface SporePolicy {
   readonly cpuMilliMax?: number;
   readonly memoryMbMax?: number;
-  /** Bytes of the binary when inflated. */
+  /** Maximum uncompressed size of the binary. */
   readonly binaryBytesMax?: number;
   /** Programs besides `{binary}` that `runtime.command` may name; absent: any on PATH. */
   readonly commands?: readonly string[];
-  /** LSM profiles that the launcher really applies; default none. A repo that runs nothing: any. */
+  /**
+   * LSM profiles that the launcher enforces. Default: none. A repo that runs nothing uses `any`.
+   */
   readonly lsmProfiles?: readonly string[] | 'any';
-  /** The launcher really gives a read-only file system; default false. */
+  /** The launcher enforces a read-only file system. Default: false. */
   readonly readOnlyFs?: boolean;
-  /** It may run as root; default false. */
+  /** The app may run as root. Default: false. */
   readonly root?: boolean;
 }
 
-/** Every objection of `policy` to a manifest, as sentences; none means allowed. */
+/** Lists the manifest's policy violations. An empty list means that it is allowed. */
 export function policyObjections(manifest: SporeManifest, policy: SporePolicy): string[] {
   const { nutrients, security, integrity } = manifest;
   const { command } = manifest.runtime;

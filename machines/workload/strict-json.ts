@@ -1,8 +1,8 @@
 /**
- * JSON (RFC 8259) with one reading only. Lenient parsers disagree about duplicate keys, numbers and
- * broken Unicode, and a signature over a text that two readers understand differently is worth
- * nothing. Refused are: a BOM, duplicate keys, numbers that are not safe integers, `-0`, lone
- * surrogates, the key `__proto__`, more than 32 levels, and anything after the value.
+ * Unambiguous JSON (RFC 8259). Lenient parsers disagree about duplicate keys, numbers and broken
+ * Unicode, which would undermine a signature. This parser rejects a BOM, duplicate keys, numbers
+ * that are not safe integers, `-0`, lone surrogates, the key `__proto__`, nesting beyond 32 levels,
+ * and trailing content.
  */
 import { sporeError } from './spore-errors.ts';
 import type { CodedError } from '../kernel/coded-error.ts';
@@ -21,7 +21,7 @@ const JSON_DEPTH_MAX = 32;
 
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** As `parseStrictJson`, from UTF-8 bytes; malformed UTF-8 is MESH_ERR_SPORE_JSON as well. */
+/** Like `parseStrictJson`, for UTF-8 bytes. Malformed UTF-8 also throws MESH_ERR_SPORE_JSON. */
 export function parseStrictJsonBytes(bytes: Uint8Array): StrictJson {
   let text: string;
   try {
@@ -198,5 +198,7 @@ class Reader {
   }
 }
 
-/** A character that stands for itself in a string; NaN, the end of the text, is none. */
+/**
+ * Whether a character needs no escape in a string. False for NaN, which marks the end of the text.
+ */
 const isPlain = (code: number): boolean => code >= 0x20 && code !== 0x22 && code !== 0x5c;

@@ -1,15 +1,17 @@
-/** What follows for an app from being a process of another one, or from sharing its data. */
+/** Rules for apps that are Procfile processes of another app, or that share its volume. */
 import type { SporeManifest } from './manifest.schema.ts';
 import type { Configuration, Plan, Ties } from './plan.ts';
 
-/** The app that runs a line of the Procfile of another. */
+/** The name of the app that runs one Procfile entry of `app`. */
 export const processApp = (app: string, process: string): string => `${app}-${process}`;
 
-/** Under which the data of an app is kept, if it has any. */
+/** The name of the app's volume, if it has one. */
 export const dataNameOf = ({ app, ties }: Pick<Plan, 'app' | 'ties'>): string =>
   ties?.dataName ?? app;
 
-/** The manifest of a package as it holds for that app: a process has its own command, and serves nothing. */
+/**
+ * The effective manifest for an app. A Procfile process has its own command and serves no traffic.
+ */
 export function manifestFor(app: string, manifest: SporeManifest, ties: Ties = {}): SporeManifest {
   const { partOf, dataName, keep } = ties;
   const runtime =
@@ -39,7 +41,10 @@ const processOf = (
   health: without(manifest.health, OF_PROBES),
 });
 
-/** The settings of a process when those of its app change: what was set for it alone stays, unless the app sets it. */
+/**
+ * Applies a parent app's configuration change to one of its processes. The process keeps its own
+ * values, except for names that the parent changed.
+ */
 export function followed(
   own: Configuration,
   before: Configuration,
