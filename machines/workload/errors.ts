@@ -3,54 +3,53 @@ import { errorsOf, type ErrorTable } from '../kernel/coded-error.ts';
 /** Errors of instances and rollouts. */
 export const WORKLOAD_ERRORS = {
   MESH_ERR_INSTANCE_EXITED: {
-    hint: 'Read its last log lines with `mesh logs APP`; it has to keep running and listen on $PORT.',
+    hint: 'Check its log with `mesh logs APP`. The app must keep running and listen on $PORT.',
     explain:
-      'The process of an instance ended by itself, before it was ready or while it served. The exit code or the signal says how. A program that daemonises itself reads the same: run it in the foreground.',
+      "An instance's process exited unexpectedly, either before it was ready or while serving. The message has the exit code or signal. A program that daemonises looks the same, so run it in the foreground.",
   },
   MESH_ERR_INSTANCE_GONE: {
-    hint: 'Nothing needs doing: the agent starts a new one.',
+    hint: 'Nothing to do: the agent starts a new instance.',
     explain:
-      'After a restart of the runtime, a recorded instance was looked for and its process is not there any more. It ended while nobody watched.',
+      "An instance's process exited while the runtime was not running, so it could not be adopted after the restart.",
   },
   MESH_ERR_INSTANCE_FAILED: {
     hint: 'Read the message, then the log of the runtime.',
-    explain: 'A step of a launch failed with an error that has no code of its own.',
+    explain: 'Launching an instance failed with an unexpected error.',
   },
   MESH_ERR_INSTANCE_PREPARE_TIMEOUT: {
     retryable: true,
     hint: 'Check the load and the free space of the disk that holds MESH_HOME.',
-    explain: 'Verifying and unpacking the spore took longer than 120 seconds, and was given up.',
+    explain: 'Verifying and unpacking the package took longer than 120 seconds.',
   },
   MESH_ERR_INSTANCE_SPAWN_TIMEOUT: {
     retryable: true,
-    hint: 'Check memory and process limits of the machine.',
-    explain: 'Starting the process took longer than 15 seconds, and was given up.',
+    hint: "Check the server's memory and process limits.",
+    explain: 'Starting the process took longer than 15 seconds.',
   },
   MESH_ERR_INSTANCE_NOT_HEALTHY: {
-    hint: 'Make it listen on 127.0.0.1:$PORT and answer its health path with success (2xx), or raise health.startTimeoutMs.',
+    hint: 'Make the app listen on 127.0.0.1:$PORT and return 2xx on its health path, or raise health.startTimeoutMs.',
     explain:
-      'The process runs, but passed no health check within health.startTimeoutMs. What the last one saw is in `lastProbe`. A web app passes by a status from 200 to 299, where its health path is `/` by any below 500; others pass by accepting connections.',
+      'The process is running but did not pass a health check within health.startTimeoutMs. `lastProbe` has the result of the last check. A web app passes with a 2xx status, or with any status below 500 if its health path is `/`. Other apps pass by accepting connections.',
   },
   MESH_ERR_INSTANCE_PORT_HIJACKED: {
     retryable: true,
-    hint: 'Find who took the port with `ss -ltnp`, then run the deployment again.',
+    hint: 'Find the process that took the port with `ss -ltnp`, then deploy again.',
     explain:
-      'The health path answered, but the listener on the port belongs to a process outside of the instance. Its answer proves nothing, so the launch failed.',
+      'The health check succeeded, but the port belongs to a process outside the instance. The response says nothing about the instance, so the launch failed.',
   },
   MESH_ERR_INSTANCE_UNHEALTHY: {
-    hint: 'Read its log; the health path failed health.failuresMax times in a row.',
+    hint: "Check the app's log. Its health check failed health.failuresMax times in a row.",
     explain:
-      'An instance that had been healthy stopped answering its health path. It was ended, and is started again with back-off.',
+      'A healthy instance started failing its health checks. It was stopped and is restarted with backoff.',
   },
   MESH_ERR_INSTANCE_SILENT: {
-    hint: 'Report it with the log of the runtime: an instance always ends one of its steps.',
-    explain: 'A candidate neither became ready nor ended within ten minutes.',
+    hint: "This is a bug in the mesh. Report it with the runtime's log.",
+    explain: 'A new instance neither became ready nor exited within ten minutes.',
   },
   MESH_ERR_ROLLOUT_TIMEOUT: {
     retryable: true,
-    hint: 'See with `mesh tree` whether the agents are running.',
-    explain:
-      'The slots of a deployment reported no progress for ten minutes, so the deployment was reverted.',
+    hint: 'Run `mesh tree` to check that the agents are running.',
+    explain: 'The deployment made no progress for ten minutes, so it was rolled back.',
   },
 } as const satisfies ErrorTable;
 

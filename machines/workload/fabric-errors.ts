@@ -4,7 +4,7 @@ import { errorsOf } from '../kernel/coded-error.ts';
 export const FABRIC_ERRORS = {
   MESH_ERR_FABRIC_UNAVAILABLE: {
     retryable: true,
-    hint: 'Check that the state folder exists, is writable and has room, then try again.',
+    hint: 'Check that the state directory exists, is writable and has free space, then try again.',
     explain:
       'The database of the mesh could not be opened, read or written: its folder is missing ' +
       'or read-only, the disk is full, or another process held the write lock for more than ' +
@@ -19,32 +19,31 @@ export const FABRIC_ERRORS = {
   MESH_ERR_FABRIC_NAME_MISMATCH: {
     hint: 'Use the name of the spore, or allow another one with `--any-name`.',
     explain:
-      "The name in the spore's manifest differs from the name of the app. Usually one of them " +
-      'is mistyped, or the digest belongs to another service. One spore can run as several ' +
-      'apps, such as staging and production, with `--any-name`. Nothing was deployed.',
+      "The name in the package's manifest differs from the app's name. Usually one of them is " +
+      'mistyped, or the digest belongs to a different service. To run one package as several ' +
+      'apps, such as staging and production, use `--any-name`. Nothing was deployed.',
   },
   MESH_ERR_FABRIC_HOST_TAKEN: {
     hint: 'Choose another host or `--path`, or add `--take-host` to move it to this app.',
     explain:
-      'Another app has claimed the same host and path, and requests can go to one of them only. A ' +
-      'stopped app keeps its hosts until it is removed. Nothing was deployed.',
+      'Another app already uses this host and path. A stopped app keeps its hosts until it is ' +
+      'removed. Nothing was deployed.',
   },
   MESH_ERR_FABRIC_NEEDS: {
     hint: 'Set it with `mesh env set APP NAME=VALUE` or `mesh secret set APP NAME`.',
     explain:
-      'The manifest names variables that the app needs, and at least one of them is not set. ' +
-      'Nothing was deployed.',
+      'An environment variable that the manifest lists in `needs` is not set. Nothing was deployed.',
   },
   MESH_ERR_FABRIC_RELEASE: {
     hint: 'Fix the error above, then deploy again.',
     explain:
-      'The release command of a new version failed: `release` in its manifest, or `release:` in a ' +
-      'Procfile. The version was not deployed, and the last one keeps running. What the command ' +
-      'did before it failed is not undone.',
+      "The new version's release command (`release` in its manifest or Procfile) failed. The " +
+      'version was not deployed, and the previous one keeps running. Changes that the command ' +
+      'made before it failed are not undone.',
   },
   MESH_ERR_FABRIC_JOB_RUNNING: {
     retryable: true,
-    hint: 'Wait until the run has ended (`mesh ps` shows it), or set "overlap": true in mesh.json.',
+    hint: 'Wait for the current run to finish (see `mesh ps`), or set "overlap": true in mesh.json.',
     explain:
       'Another run of the job is active, on this server or on another one, and the manifest ' +
       'does not allow runs to overlap. No run was started.',
@@ -52,8 +51,8 @@ export const FABRIC_ERRORS = {
   MESH_ERR_FABRIC_JOB_TIMED_OUT: {
     hint: 'Read its output with `mesh logs APP`, or raise "jobTimeoutMs" in mesh.json.',
     explain:
-      'A run of a job took longer than `jobTimeoutMs` in its manifest, so the mesh ended it. ' +
-      'The run counts as failed, whatever its exit code is.',
+      'A job run exceeded `jobTimeoutMs` in its manifest and was stopped. The run counts as ' +
+      'failed, regardless of its exit code.',
   },
   MESH_ERR_FABRIC_JOB_HISTORY: {
     hint: 'Delete the file that the message names. The job then starts a new history.',
@@ -62,13 +61,13 @@ export const FABRIC_ERRORS = {
       'run on this server, because the mesh cannot tell which scheduled times have already run.',
   },
   MESH_ERR_FABRIC_SECRET: {
-    hint: 'Put back the file `keys/secrets` of the state folder, or set the secret again.',
+    hint: 'Restore the file `keys/secrets` in the state directory, or set the secret again.',
     explain:
-      'Secrets are sealed with a key that the state folder keeps. The key is missing, or it is ' +
-      'not the one that the secret was sealed with. The app cannot start without the secret.',
+      'Secrets are encrypted with a key in the state directory. That key is missing, or is not ' +
+      'the one this secret was encrypted with. The app cannot start without the secret.',
   },
   MESH_ERR_FABRIC_OLDER: {
-    hint: 'Go back with `mesh rollback APP`, or deploy it anyway with `--older`.',
+    hint: 'Roll back with `mesh rollback APP`, or deploy it anyway with `--older`.',
     explain:
       'The spore has a lower version than the last successful deployment, or the same version ' +
       'and was packed earlier. An old spore keeps its valid signature, but also its old bugs, ' +
@@ -85,9 +84,9 @@ export const FABRIC_ERRORS = {
   MESH_ERR_FABRIC_CAPACITY_EXCEEDED: {
     hint: 'Add a node, or ask for fewer or smaller instances.',
     explain:
-      'The deployment needs at least `min` instances, and the nodes have no room for them ' +
-      'beside the other apps. The details name the scarce resource and how many instances ' +
-      'fit; `nodes` means that no node is running. Nothing was deployed.',
+      'The deployment needs at least `min` instances, but the agents do not have enough free ' +
+      'capacity. The details name the exhausted resource and how many instances fit; `nodes` ' +
+      'means that no agent is running. Nothing was deployed.',
   },
   MESH_ERR_FABRIC_UNKNOWN_APP: {
     hint: 'List all apps with `mesh status`.',
@@ -96,19 +95,18 @@ export const FABRIC_ERRORS = {
   MESH_ERR_FABRIC_UNKNOWN_NODE: {
     hint: 'Register the node again, and then its endpoints.',
     explain:
-      'A heartbeat came from a node that is not registered. Its lease had expired, for ' +
-      'example while the machine was asleep, and its instances were placed elsewhere. The ' +
-      'agent has to register again.',
+      'A heartbeat came from an agent that is not registered. Its lease had expired, for example ' +
+      'while the server was suspended, and its instances were placed elsewhere. The agent must ' +
+      'register again.',
   },
   MESH_ERR_FABRIC_UNKNOWN_INSTANCE: {
-    hint: 'Nothing to do: the instance has ended.',
+    hint: 'Nothing to do: the instance has exited.',
     explain:
-      'An instance ended between its last health check and the switch of traffic to it. No ' +
-      'route was changed.',
+      'An instance exited between its last health check and the traffic switch. No route was changed.',
   },
   MESH_ERR_FABRIC_APP_RUNNING: {
     retryable: true,
-    hint: 'Stop the app, and wait until its instances are gone.',
+    hint: 'Stop the app, and wait for its instances to exit.',
     explain:
       'An app can be deleted only when none of its instances is left; otherwise their ' +
       'processes would run unsupervised.',

@@ -52,12 +52,12 @@ const isBeyondTolerance = (failedProbes: number, failuresMax: number): boolean =
 /** Describes an unexpected exit for the operator. */
 function exitReason(instance: string, exit: ProcessExit, lastProbe: string | null): Reason {
   const how = exit.isOverMemory
-    ? 'took more memory than nutrients.memory_mb of its manifest allows, and was ended'
+    ? 'was killed for exceeding its memory limit (nutrients.memory_mb in its manifest)'
     : exit.signal !== null
-      ? `was ended by ${exit.signal}`
+      ? `was killed by ${exit.signal}`
       : exit.exitCode !== null
         ? `exited with code ${exit.exitCode}`
-        : 'is gone';
+        : 'is no longer running';
   const { exitCode, signal } = exit;
   return {
     code: 'MESH_ERR_INSTANCE_EXITED',
@@ -72,12 +72,13 @@ function exitReason(instance: string, exit: ProcessExit, lastProbe: string | nul
 type FailureCode = keyof typeof FAILURES;
 
 const FAILURES = {
-  MESH_ERR_INSTANCE_PREPARE_TIMEOUT: 'Verifying and unpacking the spore did not end in time.',
-  MESH_ERR_CERTIFICATE_TIMEOUT: 'The Coordinator did not give a mesh certificate in time.',
+  MESH_ERR_INSTANCE_PREPARE_TIMEOUT: 'Verifying and unpacking the package timed out.',
+  MESH_ERR_CERTIFICATE_TIMEOUT: 'The Coordinator did not issue a mesh certificate in time.',
   MESH_ERR_INSTANCE_SPAWN_TIMEOUT: 'The process could not be started in time.',
-  MESH_ERR_INSTANCE_NOT_HEALTHY: 'It passed no health check within health.startTimeoutMs.',
-  MESH_ERR_INSTANCE_PORT_HIJACKED: 'Another process listens on the port of this instance.',
-  MESH_ERR_INSTANCE_UNHEALTHY: 'It stopped passing its health checks.',
+  MESH_ERR_INSTANCE_NOT_HEALTHY:
+    'The instance did not pass a health check within health.startTimeoutMs.',
+  MESH_ERR_INSTANCE_PORT_HIJACKED: "Another process is listening on this instance's port.",
+  MESH_ERR_INSTANCE_UNHEALTHY: 'The instance stopped passing its health checks.',
 };
 
 function healthWatchOf({
@@ -226,7 +227,7 @@ export const instanceMachine = setup({
       failure: {
         code,
         message: /^HTTP 40[45]$/.test(context.lastProbe ?? '')
-          ? `${FAILURES[code]} It does not know the path ${context.settings.healthPath}.`
+          ? `${FAILURES[code]} GET ${context.settings.healthPath} returned ${context.lastProbe ?? ''}. Set health.path in mesh.json to a path that the app serves.`
           : FAILURES[code],
         instance: context.record.instance,
         lastProbe: context.lastProbe,

@@ -19,7 +19,7 @@ const milliseconds = (min: number) => z.int().min(min).max(HOUR_MS);
 const path = z
   .string()
   .max(1024)
-  .regex(/^\/[\x21\x22\x24-\x7e]*$/, 'is not an absolute path in visible ASCII without "#"');
+  .regex(/^\/[\x21\x22\x24-\x7e]*$/, 'must be an absolute path in printable ASCII without "#"');
 
 /** A program and its arguments; it runs in the folder of the package. */
 const commandLine = z
@@ -51,11 +51,11 @@ const health = {
   /** Headers for the health check request, such as `host`. */
   headers: z
     .record(
-      z.string().regex(/^[A-Za-z0-9-]{1,64}$/, 'is not the name of a header'),
+      z.string().regex(/^[A-Za-z0-9-]{1,64}$/, 'is not a valid header name'),
       z
         .string()
         .max(1024)
-        .regex(/^[\x20-\x7e]*$/, 'is not visible ASCII'),
+        .regex(/^[\x20-\x7e]*$/, 'must be printable ASCII'),
     )
     .refine((record) => Object.keys(record).length <= 16, 'has more than 16 headers')
     .exactOptional(),
@@ -104,7 +104,7 @@ const SEMVER = new RegExp(
 
 const name = z
   .string()
-  .regex(/^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/, 'is not a DNS label in lower case');
+  .regex(/^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/, 'must be a lower-case DNS label');
 const version = z.string().max(128).regex(SEMVER, 'is not a semantic version');
 
 const command = z
@@ -112,9 +112,9 @@ const command = z
   .max(255)
   .regex(/^(?:\{binary\}|\{dir\}\/[^\0]+|[A-Za-z0-9_+][A-Za-z0-9._+-]*)$/, {
     error: ({ input }) =>
-      'is neither {binary}, a program name, nor {dir}/PATH' +
-      (/\s/.test(String(input)) ? ': it has a space, and arguments go into "args"' : '') +
-      (/[^\s!-~]/.test(String(input)) ? ': it has a character that is not ASCII' : ''),
+      'must be {binary}, a program name or {dir}/PATH' +
+      (/\s/.test(String(input)) ? ': it contains a space, but arguments belong in "args"' : '') +
+      (/[^\s!-~]/.test(String(input)) ? ': it contains a non-ASCII character' : ''),
   });
 const args = z.array(withoutNul.max(4096)).max(64);
 const env = z
@@ -122,7 +122,7 @@ const env = z
     z
       .string()
       .max(128)
-      .regex(/^[A-Za-z_][A-Za-z0-9_]*$/, 'is not the name of an environment variable')
+      .regex(/^[A-Za-z_][A-Za-z0-9_]*$/, 'is not a valid environment variable name')
       .regex(/^(?!MESH_)/, 'is set by the mesh itself'),
     withoutNul.max(32_768),
   )
@@ -135,7 +135,7 @@ const env = z
 const provides = z
   .array(z.string().regex(/^[a-z0-9](?:[a-z0-9./_-]{0,62})$/, 'is not a capability name'))
   .max(32)
-  .refine((list) => new Set(list).size === list.length, 'names a capability twice');
+  .refine((list) => new Set(list).size === list.length, 'lists a capability twice');
 const slo = z.strictObject({ p99_budget_ms: milliseconds(1) });
 /** Whether an instance may start without a mesh certificate. Default: `optional`. */
 const identity = z.enum(['none', 'optional', 'required']);
@@ -149,7 +149,7 @@ const onRenewal = z.union(
     z.strictObject({ signal: z.enum(['SIGHUP', 'SIGUSR1', 'SIGUSR2']) }),
     z.strictObject({ command: z.array(z.string().min(1).max(4_096)).min(1).max(64) }),
   ],
-  'is none of "restart", "none", { "signal": "SIGHUP" } (or SIGUSR1, SIGUSR2), { "command": ["…"] }',
+  'must be "restart", "none", { "signal": "SIGHUP" } (or SIGUSR1, SIGUSR2) or { "command": ["…"] }',
 );
 /** The protocol on the instance's port, if it is not plain HTTP/1.1. */
 const serve = z
@@ -160,7 +160,7 @@ const serve = z
     protocol: z.literal('h2c').exactOptional(),
   })
   .refine(({ tls, protocol }) => (tls === undefined) !== (protocol === undefined), {
-    message: 'has to name either tls or protocol',
+    message: 'must set exactly one of tls and protocol',
   });
 /** Per-app proxy settings. Absent fields use the proxy's defaults. */
 const edge = z.strictObject({
@@ -210,7 +210,10 @@ const optional = {
    * PORT_NAME.
    */
   ports: z
-    .record(name, z.union([z.int().min(1).max(65_535), z.literal('auto')], 'is a port or "auto"'))
+    .record(
+      name,
+      z.union([z.int().min(1).max(65_535), z.literal('auto')], 'must be a port number or "auto"'),
+    )
     .refine((record) => Object.keys(record).length <= 8, 'has more than 8 ports')
     .exactOptional(),
   /** The other Procfile entries. Each is deployed with the app, as the worker APP-NAME. */
@@ -233,7 +236,7 @@ const optional = {
         .max(255)
         .regex(
           /^(?!\/)(?:(?!\.{1,2}(?:\/|$))[^\0/]+(?:\/|$))+$/,
-          'is not a path such as uploads or db/shop.sqlite',
+          'must be a relative path such as uploads or db/shop.sqlite',
         ),
     )
     .min(1)
@@ -250,7 +253,11 @@ const optional = {
   release: commandLine.exactOptional(),
   /** Environment variables that must be set with `mesh env` or `mesh secret`. */
   needs: z
-    .array(z.string().regex(/^[A-Za-z_][A-Za-z0-9_]{0,127}$/, 'is not the name of a variable'))
+    .array(
+      z
+        .string()
+        .regex(/^[A-Za-z_][A-Za-z0-9_]{0,127}$/, 'is not a valid environment variable name'),
+    )
     .max(64)
     .exactOptional(),
   /**
@@ -287,7 +294,7 @@ const optional = {
 };
 /** Runs the app as root, if the runtime is root and the operator lists the app in `allow_root`. */
 const root = z.boolean().exactOptional();
-const lsmProfile = z.string().regex(/^[A-Za-z0-9._/-]{0,128}$/, 'is not the name of a profile');
+const lsmProfile = z.string().regex(/^[A-Za-z0-9._/-]{0,128}$/, 'is not a valid profile name');
 
 /**
  * A single-program spore must refer to `{binary}`, or the binary would never run. A folder spore
@@ -310,7 +317,7 @@ const hasIdentity = (manifest: {
   readonly serve?: z.output<typeof serve>;
 }): boolean => manifest.serve?.tls === undefined || manifest.identity === 'required';
 const HAS_IDENTITY = {
-  message: 'has to be "required" where serve.tls is "mesh"',
+  message: 'must be "required" if serve.tls is "mesh"',
   path: ['identity'],
 };
 interface Started {
@@ -339,7 +346,7 @@ const maySocket = (
     manifest.port === undefined &&
     manifest.health.port === undefined);
 const MAY_SOCKET = {
-  message: `has ${SOCKET_PLACEHOLDER}, which does not go with "port", "serve", "health.port" or another type than "web"`,
+  message: `uses ${SOCKET_PLACEHOLDER}, which cannot be combined with "port", "serve", "health.port" or a type other than "web"`,
   path: ['runtime'],
 };
 const hasDataToKeep = (manifest: {
@@ -348,15 +355,21 @@ const hasDataToKeep = (manifest: {
   readonly security: { readonly read_only_fs: boolean };
 }): boolean =>
   manifest.keep === undefined || (manifest.data === true && !manifest.security.read_only_fs);
-const HAS_DATA = { message: 'needs "data": true, and no "read_only_fs"', path: ['keep'] };
+const HAS_DATA = {
+  message: 'requires "data": true, and cannot be combined with "read_only_fs"',
+  path: ['keep'],
+};
 const hasNamedData = (manifest: { readonly dataName?: string; readonly data?: boolean }): boolean =>
   manifest.dataName === undefined || manifest.data === true;
 const HAS_NAMED_DATA = { message: 'needs "data": true', path: ['dataName'] };
 const USES_BINARY = {
-  message: 'runs another program without {binary} among its args',
+  message: 'must use {binary} as the command or in its args',
   path: ['runtime'],
 };
-const USES_FOLDER = { message: 'names {binary}, and a folder has none', path: ['runtime'] };
+const USES_FOLDER = {
+  message: 'uses {binary}, but a folder package has no binary',
+  path: ['runtime'],
+};
 
 /** The source form. All defaults are defined here. */
 const sourceSchema = z
@@ -422,7 +435,10 @@ const integrity = z.strictObject({
   binary_sha256: z.string().regex(/^[0-9a-f]{64}$/, 'is not a SHA-256 in lower-case hex'),
   /** For a folder, the total size of all files. */
   binary_size: z.int().min(1).max(BINARY_BYTES_FORMAT_MAX),
-  created_at: z.iso.datetime({ precision: 0, error: 'is not RFC 3339 in whole UTC seconds' }),
+  created_at: z.iso.datetime({
+    precision: 0,
+    error: 'must be an RFC 3339 UTC time in whole seconds',
+  }),
   public_key: z
     .string()
     .regex(/^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/, 'is not canonical base64 of 32 bytes'),
@@ -500,7 +516,7 @@ function manifestError(what: string, error: z.ZodError): CodedError {
   });
   const more = findings.length - FINDINGS_MAX;
   const listed = findings.slice(0, FINDINGS_MAX).join('; ') + (more > 0 ? `; ${more} more` : '');
-  return sporeError('MESH_ERR_SPORE_MANIFEST', `Reading a ${what}: ${listed}.`, {
+  return sporeError('MESH_ERR_SPORE_MANIFEST', `Invalid ${what}: ${listed}.`, {
     details: { findings: findings.slice(0, FINDINGS_MAX) },
   });
 }

@@ -5,35 +5,33 @@ export const PROCESS_ERRORS = {
   MESH_ERR_PROCESS_PLATFORM_UNSUPPORTED: {
     hint: 'Run the mesh on Linux with /proc mounted.',
     explain:
-      'Processes are named by pid, start time and boot id, and their groups and sockets are found ' +
-      'through /proc. Without it a reused pid could not be told from an instance, so nothing is ' +
-      'started at all.',
+      'The mesh uses /proc to identify processes by PID, start time and boot ID, and to find their ' +
+      'groups and sockets. Without it, a reused PID could be mistaken for an instance, so nothing ' +
+      'is started.',
   },
   MESH_ERR_PROCESS_PROGRAM_MISSING: {
-    hint: 'Install the program, or name a path or a PATH in the manifest where it is found.',
+    hint: 'Install the program, or set its path or a suitable PATH in the manifest.',
     explain:
-      'The command of an instance was neither a file nor found in the folders of the PATH that the ' +
-      "instance's environment has. The runtime's own PATH is not consulted.",
+      "The instance's command is not a file and was not found on the instance's PATH. The " +
+      "runtime's own PATH is not searched.",
   },
   MESH_ERR_PROCESS_NOT_EXECUTABLE: {
-    hint:
-      'Install the program that the log names, or give the file its execute permission and a program ' +
-      'format or "#!" line valid here.',
+    hint: 'Install the program named in the log, or make the file executable and check its binary format or "#!" line.',
     explain:
-      'The program exists and the kernel would not execute it: no execute permission, a folder, a ' +
-      'file system mounted noexec, a file that is neither ELF for this machine nor starts with ' +
-      '"#!", or an interpreter or loader that is missing. Or a script ended at once because a program that it ' +
-      'starts was not found.',
+      'The program exists but cannot be executed: it lacks execute permission, is a directory, is ' +
+      'on a noexec file system, is neither an ELF binary for this server nor a "#!" script, or ' +
+      'its interpreter or loader is missing. This error also occurs if a script exits immediately ' +
+      'because a program that it runs was not found.',
   },
   MESH_ERR_PROCESS_ARGUMENTS_REFUSED: {
     hint: 'Shorten the arguments and the environment, and keep NUL characters out of them.',
     explain:
-      'The kernel takes about 2 MiB of arguments and environment together and 128 KiB for one of ' +
-      'them (E2BIG); neither may hold a NUL character.',
+      'The kernel limits arguments and environment to about 2 MiB in total and 128 KiB each ' +
+      '(E2BIG). They must not contain NUL characters.',
   },
   MESH_ERR_PROCESS_SPAWN_FAILED: {
     retryable: true,
-    hint: 'Look at the cause; free processes, memory or file descriptors, or raise the limits.',
+    hint: 'Check the cause, then free up processes, memory or file descriptors, or raise their limits.',
     explain:
       'The operating system could not start a process now: too many processes (EAGAIN), no memory, ' +
       'no file descriptors, a program file still open for writing (ETXTBSY), or a working folder ' +
@@ -42,41 +40,39 @@ export const PROCESS_ERRORS = {
   MESH_ERR_PROCESS_SETPRIV_MISSING: {
     hint: 'Install util-linux, which has setpriv, or set onRuntimeDeath to "keep".',
     explain:
-      'onRuntimeDeath "kill" asks the kernel to end an instance with the runtime (PR_SET_PDEATHSIG), ' +
-      'which is done through the program setpriv of util-linux. Without it the promise could not be ' +
-      'kept, so the instance is not started.',
+      'onRuntimeDeath "kill" makes the kernel kill an instance when the runtime dies ' +
+      '(PR_SET_PDEATHSIG). This needs setpriv from util-linux, so without it the instance is ' +
+      'not started.',
   },
   MESH_ERR_PROCESS_SIGNAL_FAILED: {
-    hint: 'Run the mesh as the user who owns the process, or end that process by hand.',
+    hint: 'Run the mesh as the user who owns the process, or stop that process manually.',
     explain:
-      'The kernel refused to signal a process that lives: it belongs to another user, as after a ' +
-      'change of user by a set-uid program.',
+      'The kernel refused to signal a running process because it belongs to another user, for ' +
+      'example after it ran a setuid program.',
   },
   MESH_ERR_PROCESS_GROUP_REMAINS: {
     retryable: true,
-    hint: 'Look at the processes named in the details; a stuck disk or network mount holds them.',
+    hint: 'Check the processes listed in the details. A stuck disk or network mount is probably blocking them.',
     explain:
-      'The leader of a process group ended, SIGKILL was sent to what was left, and members were ' +
-      'still there at the deadline: they are stuck inside the kernel or start new ones faster than ' +
-      'they are killed.',
+      "A process group's leader exited, but other members survived SIGKILL until the deadline. " +
+      'They are stuck in the kernel, or are forking faster than they can be killed.',
   },
   MESH_ERR_PROCESS_PORTS_EXHAUSTED: {
     retryable: true,
     hint: 'Stop programs that hold many ports, or widen the range that instances may use.',
     explain:
-      'No free TCP port was found for an instance: those tried were in use, or had been handed out ' +
-      'within the last minute.',
+      'No free TCP port was found for an instance. Every port tried was in use or had been ' +
+      'assigned within the last minute.',
   },
   MESH_ERR_PROCESS_SOCKET_PATH: {
-    hint: 'Name a shorter folder by MESH_APPS_DIR, or use {port} in place of {socket}.',
+    hint: 'Set MESH_APPS_DIR to a shorter path, or use {port} instead of {socket}.',
     explain: 'The path of the Unix socket of an instance would be longer than Linux allows.',
   },
   MESH_ERR_LOGS_FAILED: {
     retryable: true,
-    hint: 'Check space and permissions of the log folder.',
+    hint: 'Check the free space and permissions of the log directory.',
     explain:
-      'A log file or its folder could not be made, read or rotated. The cause has the error of the ' +
-      'file system.',
+      'A log file or its directory could not be created, read or rotated. The cause has the file system error.',
   },
 } as const;
 

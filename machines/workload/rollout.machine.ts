@@ -118,7 +118,7 @@ const areAllowedServing = (context: RolloutContext): boolean =>
 
 const SILENT: Reason = {
   code: 'MESH_ERR_ROLLOUT_TIMEOUT',
-  message: 'The slots of this deployment did not report progress in ten minutes.',
+  message: 'The deployment made no progress for ten minutes.',
 };
 
 /** The transitions to the final state for a recorded outcome. `failed` is a revert with no earlier version to return to. */
@@ -173,7 +173,10 @@ export const rolloutMachine = setup({
           failure === undefined
             ? SILENT
             : {
-                ...(failure.reason ?? { code: 'MESH_ERR_INSTANCE_FAILED', message: 'It failed.' }),
+                ...(failure.reason ?? {
+                  code: 'MESH_ERR_INSTANCE_FAILED',
+                  message: 'An instance failed.',
+                }),
                 node: failure.node,
               },
       };
@@ -308,7 +311,10 @@ export const rolloutMachine = setup({
     superseded: { type: 'final' },
     stopped: { type: 'final' },
     crashing: {
-      invoke: { src: 'crash', input: { message: 'The fabric did not answer in thirty seconds.' } },
+      invoke: {
+        src: 'crash',
+        input: { message: 'The control plane did not respond within 30 s.' },
+      },
     },
     detached: { type: 'final' },
   },

@@ -10,12 +10,11 @@ export const SPORE_ERRORS = {
       'opened through symbolic links.',
   },
   MESH_ERR_SPORE_CONTAINER: {
-    hint: 'Name a file that `mesh build` made; other zip tools do not write spores.',
+    hint: 'Use a file created by `mesh build`. Other zip tools cannot create spores.',
     explain:
-      'A spore is a zip file with manifest.json and either one program or the files of a folder, ' +
-      'and nothing before, between or after them. Comments, extra fields, encryption and ' +
-      'other entries are refused. ' +
-      'The message says what the file is, or what differs.',
+      'A spore is a zip file that contains only manifest.json and either one program or the files ' +
+      'of a folder. Comments, extra fields, encryption, other entries and stray bytes are ' +
+      'rejected. The message says what is wrong with this file.',
   },
   MESH_ERR_SPORE_TOO_LARGE: {
     hint: 'Make the binary smaller, or raise the configured limit.',
@@ -68,13 +67,13 @@ export const SPORE_ERRORS = {
       'profile or a read-only file system. Security settings are never ignored silently.',
   },
   MESH_ERR_SPORE_UNCHECKED: {
-    hint: 'Fix the check that failed before this one.',
+    hint: 'Fix the earlier check that failed.',
     explain: 'This check was skipped, because an earlier check failed.',
   },
   MESH_ERR_SPORE_INPUT_CHANGED: {
     retryable: true,
-    hint: 'Pack again when no program writes to the file, or leave it out by a line in .meshignore.',
-    explain: 'The program changed while it was being packed. No spore was written.',
+    hint: 'Pack again when nothing is writing to the file, or exclude the file in .meshignore.',
+    explain: 'A file changed while it was being packed. No spore was written.',
   },
   MESH_ERR_SPORE_WRITE: {
     hint: 'Check that the folder exists and is writable.',
@@ -105,7 +104,8 @@ export const SPORE_ERRORS = {
   },
   MESH_ERR_KEY_EXPOSED: {
     hint: 'Run `chmod 600` on the key file, and consider who may have read it.',
-    explain: 'Other users can read or write this private key file, so it is refused, as ssh does.',
+    explain:
+      'Other users can read or write this private key file, so the mesh refuses to use it, as ssh does.',
   },
   MESH_ERR_KEY_MALFORMED: {
     hint: 'Create a key with `mesh keygen`, or convert yours to unencrypted PEM.',
@@ -120,7 +120,7 @@ export const SPORE_ERRORS = {
       'guess could trust the wrong key.',
   },
   MESH_ERR_TRUST_CONFLICT: {
-    hint: 'Remove the entry of that name first, or choose another name.',
+    hint: 'Remove the entry with that name first, or choose another name.',
     explain: 'Another key is already trusted under this name.',
   },
   MESH_ERR_TRUST_ENTRY: {
@@ -141,18 +141,18 @@ export const SPORE_ERRORS = {
     explain: 'Another process held the lock of the trust store for more than five seconds.',
   },
   MESH_ERR_TRUST_IO: {
-    hint: 'Check the permissions and the free space of the state folder.',
+    hint: 'Check the permissions and free space of the state directory.',
     explain: 'The trust store could not be read or written.',
   },
   MESH_ERR_REPO_UNKNOWN: {
     hint: 'Publish the spore first: `mesh publish FILE`.',
-    explain: 'No spore with this digest was published in this state folder.',
+    explain: 'No spore with this digest has been published in this state directory.',
   },
   MESH_ERR_REPO_CORRUPT: {
     hint: 'Delete that file from the repo and publish the spore again.',
     explain:
-      'A stored spore no longer has the SHA-256 that is its name: the file was changed, or ' +
-      'the disk is damaged. It is neither used nor deleted.',
+      'A stored spore no longer matches its digest: the file was modified, or the disk is ' +
+      'damaged. The file is neither used nor deleted.',
   },
   MESH_ERR_REPO_DENIED: {
     hint: 'Give this user write permission for the repo folder.',
@@ -160,8 +160,8 @@ export const SPORE_ERRORS = {
   },
   MESH_ERR_REPO_IO: {
     retryable: true,
-    hint: 'Look at the cause, and check the disk.',
-    explain: 'Reading or writing the repo failed. The cause has the error of the system.',
+    hint: 'Check the cause and the disk.',
+    explain: 'Reading or writing the repo failed. The cause has the system error.',
   },
 } as const;
 

@@ -70,7 +70,7 @@ export function policyObjections(manifest: SporeManifest, policy: SporePolicy): 
       ? 'security.read_only_fs is not enforced here'
       : undefined,
     security.root === true && policy.root !== true
-      ? 'security.root is not allowed here: this mesh does not name the app in allow_root'
+      ? 'security.root is not allowed here: the app is not listed in allow_root'
       : undefined,
   ];
   return objections.filter((objection) => objection !== undefined);

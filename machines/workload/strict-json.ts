@@ -27,7 +27,7 @@ export function parseStrictJsonBytes(bytes: Uint8Array): StrictJson {
   try {
     text = utf8.decode(bytes);
   } catch (cause) {
-    throw sporeError('MESH_ERR_SPORE_JSON', 'Reading JSON: the bytes are not UTF-8.', { cause });
+    throw sporeError('MESH_ERR_SPORE_JSON', 'Invalid JSON: the input is not UTF-8.', { cause });
   }
   return parseStrictJson(text);
 }
@@ -75,14 +75,14 @@ class Reader {
     if (next === '{') return this.#object(depth + 1);
     if (next === '[') return this.#array(depth + 1);
     if (next === '"') return this.#string();
-    if (next === undefined) throw this.#fault('the text ends early');
+    if (next === undefined) throw this.#fault('unexpected end of input');
     const literal = LITERALS.get(next);
     return literal === undefined ? this.#number() : this.#literal(literal);
   }
 
   end(): void {
     this.#skipSpace();
-    if (this.#at < this.#text.length) throw this.#fault('something follows the value');
+    if (this.#at < this.#text.length) throw this.#fault('unexpected text after the value');
   }
 
   #object(depth: number): StrictJson {
@@ -95,7 +95,7 @@ class Reader {
       const key = this.#string();
       if (key === '__proto__') throw this.#fault('the key "__proto__" is not allowed', start);
       if (Object.hasOwn(members, key))
-        throw this.#fault(`the key ${JSON.stringify(key)} is there twice`, start);
+        throw this.#fault(`duplicate key ${JSON.stringify(key)}`, start);
       this.#take(':');
       members[key] = this.value(depth);
     } while (this.#tryTake(','));
@@ -128,7 +128,7 @@ class Reader {
       while (isPlain(this.#text.charCodeAt(this.#at))) this.#at++;
       value += this.#text.slice(from, this.#at);
       const stop = this.#text[this.#at];
-      if (stop === undefined) throw this.#fault('the string does not end', start);
+      if (stop === undefined) throw this.#fault('unterminated string', start);
       if (stop !== '"' && stop !== '\\') throw this.#fault('a raw control character in a string');
       this.#at++;
       if (stop === '"') break;
@@ -192,7 +192,7 @@ class Reader {
     const column = at - before.lastIndexOf('\n');
     return sporeError(
       'MESH_ERR_SPORE_JSON',
-      `Reading JSON at line ${line}, column ${column}: ${what}${pastedIn(this.#text, line)}.`,
+      `Invalid JSON at line ${line}, column ${column}: ${what}${pastedIn(this.#text, line)}.`,
       { details: { line, column } },
     );
   }
