@@ -1,40 +1,48 @@
-/** The tree as plain data, for the CLI and the visualizer. */
+/** Describes the tree as plain data, for the CLI and the inspector. */
 import type { ErrorJson } from '../machines/kernel/coded-error.ts';
 import type { Child, ChildStatus } from './child.ts';
 import type { MailboxInfo } from './delivery/mail.ts';
 import type { LastError } from './reports.ts';
 import type { Supervisor, SupervisorStatus } from './supervisor.ts';
 
-/** One child or supervisor, with all under it. */
+/** A worker or supervisor, with all its descendants. */
 export interface TreeNode {
   readonly path: string;
   readonly id: string;
   readonly kind: 'supervisor' | 'worker';
   /**
-   * Where its chart is: for a machine its state value, nested states joined by dots and parallel ones
-   * by commas; for other logic its snapshot's status. Where it ended, if it has finished; undefined
-   * while no incarnation exists.
+   * The current state. For a machine this is the state value, with nested states joined by dots and
+   * parallel states by commas. For other logic it is the snapshot's status. A finished actor keeps
+   * its final state. Undefined while no incarnation exists.
    */
   readonly state: string | undefined;
   readonly status: ChildStatus | SupervisorStatus;
   readonly incarnation: number;
   readonly restarts: number;
-  /** When it took its status, in milliseconds since the epoch. */
+  /** When the status last changed, in milliseconds since the epoch. */
   readonly sinceMs: number;
   readonly children: readonly TreeNode[];
-  /** Of a child whose spec gives it a mailbox. */
+  /** Present if the child's spec configures a mailbox. */
   readonly mailbox?: MailboxInfo;
-  /** Of a child that has failed. */
+  /** Present if the child has failed. */
   readonly lastError?: LastError;
-  /** Only from a mesh: when a background task last ran successfully; null if it has not since its last start. */
+  /**
+   * Reported only by a mesh: when a background task last succeeded, or null if it has not since it
+   * was last started.
+   */
   readonly lastRunAtMs?: number | null;
-  /** Only from a mesh: the actor crashed three times within an hour, and has not recovered since. */
+  /**
+   * Reported only by a mesh: the actor crashed three times within an hour and has not recovered.
+   */
   readonly isCrashLooping?: true;
-  /** Why a durable child does not run: it kept failing, or its state does not fit its machine. */
+  /**
+   * The reason why a durable child is suspended: it kept failing, or its saved state is
+   * incompatible with its machine.
+   */
   readonly setAside?: ErrorJson;
 }
 
-/** The tree as it is at this moment. */
+/** Returns the current state of the tree. */
 export const describeTree = (root: Supervisor): TreeNode => ({
   path: root.path,
   id: root.spec.id,
@@ -77,7 +85,7 @@ function stateOf(child: Child): string | undefined {
   return 'value' in snapshot ? stateText(snapshot.value) : snapshot.status;
 }
 
-/** `{ a: { b: 'c' }, d: 'e' }` is `a.b.c,d.e`. */
+/** Formats a state value: `{ a: { b: 'c' }, d: 'e' }` becomes `a.b.c,d.e`. */
 export function stateText(value: unknown): string {
   if (typeof value !== 'object' || value === null) return String(value);
   return Object.entries(value)

@@ -1,4 +1,6 @@
-/** What a record says without its actor: when to wake it, and what to show of it. */
+/**
+ * Reads stored records without starting their actors: when to wake an actor, and what to display.
+ */
 import { createActor, type Snapshot } from 'xstate';
 import { CodedError } from '../../machines/kernel/coded-error.ts';
 import type { InputScope } from '../child-spec.ts';
@@ -12,7 +14,10 @@ import { once } from './loop.ts';
 import { PARKED_OFFSET, type ClusterStore, type ShownLetter } from './store.ts';
 
 export interface Outlook {
-  /** 0 while it has work under way, which begins again at once if its process dies. */
+  /**
+   * 0 while the actor has work in progress, so that the work restarts immediately if its process
+   * dies.
+   */
   readonly wakeAtMs: number | null;
   readonly isFinished: boolean;
 }
@@ -28,7 +33,7 @@ export interface Persisted {
 
 const IDLE: Outlook = { wakeAtMs: null, isFinished: false };
 const FINISHED: Outlook = { wakeAtMs: null, isFinished: true };
-/** The record of a machine without any of these is idle, and need not be parsed. */
+/** A machine's record that does not match is idle, and does not need to be parsed. */
 const NOT_IDLE = /"(?:deadlines":\[|mail":\[|children":\{"|status":"done")/;
 
 export function outlookOf({ template }: Kind, text: string | null | undefined): Outlook {
@@ -36,7 +41,7 @@ export function outlookOf({ template }: Kind, text: string | null | undefined): 
   if (text === undefined || ('idMap' in template.logic && !NOT_IDLE.test(text))) return IDLE;
   const { snapshot, deadlines = [], mail = [] } = parsed(text);
   if (snapshot?.status === 'done') return FINISHED;
-  // Of all logic, only a reducer has no start.
+  // Transition (reducer) logic is the only kind without a `start` method.
   if (mail.length > 0 || (template.logic.start && isWorking(snapshot ?? {})))
     return { wakeAtMs: 0, isFinished: false };
   if (deadlines.length === 0) return IDLE;
@@ -44,37 +49,42 @@ export function outlookOf({ template }: Kind, text: string | null | undefined): 
   return { wakeAtMs, isFinished: false };
 }
 
-/** Whether it is, or owns, a running actor that is no machine, such as a promise or a callback. */
+/**
+ * Whether the snapshot is, or contains, a running non-machine actor such as a promise or callback.
+ */
 function isWorking(snapshot: Persisted): boolean {
   if (snapshot.status !== 'active') return false;
   if (!snapshot.children) return true;
   return Object.values(snapshot.children).some((child) => isWorking(child.snapshot));
 }
 
-/** The fields of a record as JSON has them, without any check. */
+/** Parses a record's JSON without validating it. */
 export function parsed(text: string): Partial<DurableRecord & { snapshot: Persisted }> {
   try {
     return { ...(JSON.parse(text) as object) };
   } catch {
-    // It is set aside, and reported, when its actor starts.
+    // The record is quarantined and reported when its actor starts.
     return {};
   }
 }
 
-/** The input that the actor gets at its first start. */
+/** Returns the input for the actor's first start. */
 export const inputOf = ({ template: { input } }: Kind, path: string): unknown =>
   typeof input === 'function'
     ? (input as (scope: InputScope) => unknown)({ path, incarnation: 1 })
     : input;
 
-/** The snapshot of a record, or the initial one. No actor is started. Throws `MESH_ERR_JOURNAL_SNAPSHOT_…`. */
+/**
+ * Returns a record's snapshot, or the initial snapshot, without starting an actor. Throws
+ * `MESH_ERR_JOURNAL_SNAPSHOT_…`.
+ */
 export function snapshotFrom(kind: Kind, path: string, text?: string | null): Snapshot<unknown> {
   const { logic, resume } = kind.template;
   const id = keyOf(kind, path);
   const input = (): unknown => inputOf(kind, path);
   if (text === undefined) return createActor(logic, { id, input: input() }).getSnapshot();
   if (text === null) return { status: 'done', output: undefined, error: undefined };
-  // During a release, an old process shows what a new one wrote if it knows the state.
+  // During a rollout, an old process can show a record from a new one if it recognizes the state.
   const { version } = parsed(text);
   const record = readRecord(path, text, { ...kind.tag, version });
   if (record instanceof CodedError) throw record;
@@ -116,7 +126,7 @@ const withEvent = <Shown extends ShownLetter>(
   event: { type: '?', ...parsed(letter.event) },
 });
 
-/** Rows of one search; each comes with its record. */
+/** The maximum number of search results. Each one includes its record. */
 const FOUND_MAX = 1000;
 
 /** See `Cluster.find`. */

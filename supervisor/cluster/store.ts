@@ -1,6 +1,7 @@
 /**
- * The database of keyed actors as a port. Each call is atomic. A call that rejects may still take effect,
- * also later; each is written so that repeating it is safe. Adapters: `runtime/system/keyed-store/`.
+ * The port for the keyed actors' database. Each call is atomic. A call that rejects may still take
+ * effect, even later, so every call is safe to repeat. The adapters are in
+ * `runtime/system/keyed-store/`.
  */
 import type {
   ClusterOverview,
@@ -11,117 +12,155 @@ import type {
 } from './cluster.types.ts';
 
 export interface ClusterStore {
-  /** Makes the slots of these keyed supervisors where they are missing. Returns the first slot of each. */
+  /** Creates any missing slots for these keyed supervisors. Returns the first slot of each. */
   register(supervisors: readonly string[]): Promise<readonly number[]>;
 
   /** Adds a process, and returns its number. */
   join(joining: Joining): Promise<number>;
-  /** Renews a lease. Returns all processes; the caller is not among them if it was declared dead. */
+  /**
+   * Renews a lease and returns all processes. The caller is missing from the list if it was
+   * evicted.
+   */
   beat(beat: Beat): Promise<readonly Process[]>;
-  /** Deletes the processes whose lease is over, and returns their names. */
+  /** Deletes the processes whose lease has expired, and returns their names. */
   evict(): Promise<readonly string[]>;
   leave(node: number): Promise<void>;
 
-  /** Processes and slots as of one moment. */
+  /** Returns a consistent snapshot of the processes and slots. */
   layout(): Promise<Layout>;
   /**
-   * Takes slots that are still as they were seen, and frees others. Fenced and numbered like `commit`. Ends the holds in the
-   * slots that it takes, and brings their parked mail back.
+   * Acquires slots that are unchanged since they were read, and releases others. Fenced and
+   * numbered like `commit`. In the acquired slots, it lifts suspensions and restores parked
+   * messages.
    */
   move(move: Move): Promise<void>;
 
   /**
-   * Stores letters in order, unless this batch of the sender, or a later one, is there. No id occurs twice for one path in
-   * it. Returns the indexes of those whose id was known before the batch, which are left out.
+   * Stores messages in order, unless this batch or a later one from the sender is already stored. A
+   * batch must not repeat an ID for the same path. Skips messages whose ID was already known, and
+   * returns their indexes.
    */
   post(sender: number, batch: number, letters: readonly Posted[]): Promise<readonly number[]>;
-  /** The BATCH_MAX actors for which most letters wait. */
+  /** Returns the BATCH_MAX actors with the most queued messages. */
   backlog(): Promise<readonly { readonly path: string; readonly waiting: number }[]>;
-  /** The oldest letters that are not parked, at most MAIL_MAX and about BATCH_CHARS_MAX. */
+  /**
+   * Returns the oldest unparked messages: at most MAIL_MAX, and about BATCH_CHARS_MAX characters.
+   */
   mail(of: Selection): Promise<readonly StoredLetter[]>;
-  /** How long ago these letters were stored, by the clock of the database. Reading it with all mail would cost every event. */
+  /**
+   * Returns the ages of these messages, on the database's clock. It is separate from `mail` so that
+   * ordinary events do not pay for it.
+   */
   ages(seqs: readonly number[]): Promise<readonly Pick<LetterView, 'seq' | 'ageMs'>[]>;
-  /** Letters in ANSWER_SLOT whose path starts so; bounded like `mail`. */
+  /**
+   * Returns the messages in ANSWER_SLOT whose path starts with `prefix`, with the same limits as
+   * `mail`.
+   */
   answers(prefix: string): Promise<readonly StoredLetter[]>;
-  /** Deletes letters that no keyed actor consumes. */
+  /** Deletes messages that no keyed actor consumes. */
   remove(seqs: readonly number[]): Promise<void>;
 
-  /** At most BATCH_MAX actors that are due and not held, and the first time after `nowMs` at which another one is due. */
+  /**
+   * Returns up to BATCH_MAX actors that are due and not suspended, and the next due time after
+   * `nowMs`.
+   */
   due(of: Selection, nowMs: number): Promise<{ paths: readonly string[]; nextMs: number | null }>;
   /** The rows that exist and have a higher `rev` than the given one. */
   load(known: readonly Omit<ActorRow, 'record'>[]): Promise<readonly LoadedRow[]>;
-  /** The next BATCH_MAX paths of a supervisor's actors, in the order of the database. The first page is after ''. */
+  /**
+   * Returns the next BATCH_MAX paths of a supervisor's actors, in database order. Pass '' for the
+   * first page.
+   */
   paths(supervisor: string, after: string): Promise<readonly string[]>;
-  /** The release that has last surveyed each slot; see `survey.ts`. */
+  /** Returns the release that last surveyed each slot. See `survey.ts`. */
   surveys(): Promise<readonly { readonly slot: number; readonly release: string }[]>;
-  /** All or nothing. A number that was committed is not written again. */
+  /** Commits atomically. A commit number that has already been written is skipped. */
   commit(node: number, number: number, changes: Changes): Promise<CommitResult>;
 
-  /** Deletes some of what has expired; true if there may be more. */
+  /** Deletes a batch of expired rows. Returns true if there may be more. */
   cleanUp(nowMs: number): Promise<boolean>;
   overview(): Promise<StoredOverview>;
   find(prefix: string, limit: number): Promise<readonly FoundActor[]>;
-  /** Swaps the record of an actor with the newest that was set aside, unless a living process owns its slot. */
+  /**
+   * Swaps an actor's record with its newest quarantined record, unless a live process owns its
+   * slot.
+   */
   restore(path: string): Promise<'restored' | 'owned' | 'not_found'>;
 
-  /** Hints only save time: they may be lost. `onHint` gets those for this inbox and for EVERYBODY. */
+  /**
+   * Hints only reduce latency, and may be lost. `onHint` receives the hints for this inbox and for
+   * EVERYBODY.
+   */
   listen?(inbox: number, onHint: (hint: Hint) => void): void;
   notify?(inbox: number, hint: Hint): void;
   close(): Promise<void>;
 }
 
 /**
- * `evicted`: the process was declared dead. `stale`: an actor's stored `rev` is not the one before the new `rev`, or a consumed
- * letter is already gone, so the process has read from another server than it writes to.
+ * `evicted`: the process was declared dead. `stale`: an actor's stored `rev` does not immediately
+ * precede the new `rev`, or a consumed message is already gone. That means the process read from a
+ * different server than it writes to.
  */
 export type CommitResult = 'committed' | 'evicted' | 'stale';
 
 export type Hint = 'mail' | 'answer' | 'layout';
 export const EVERYBODY = 0;
 
-/** Slots of each keyed supervisor. It can never change: stored rows know their slot. */
+/**
+ * The number of slots per keyed supervisor. It can never change, because stored rows contain their
+ * slot.
+ */
 export const SLOTS = 1024;
-/** Slots below SLOTS belong to no supervisor. This one holds answers on their way to the process that asked. */
+/**
+ * Slots below SLOTS belong to no supervisor. This one holds replies on their way to the requesting
+ * process.
+ */
 export const ANSWER_SLOT = 0;
 /**
- * Appended to the address of an answer to say that none will come. A process of an earlier release finds no question at such an
- * address, so it cannot mistake the letter for the answer.
+ * Appended to a reply address to signal that no reply will come. A process from an older release
+ * has no request at such an address, so it cannot mistake the message for the reply.
  */
 export const REFUSAL_SUFFIX = '-refused';
-/** Letters for durable children that are not keyed; only a tree with a file has such. */
+/**
+ * Holds messages for durable children that are not keyed. Only a tree with a journal file has them.
+ */
 export const LOCAL_SLOT = 1;
 
 /**
- * Mail for a held actor is parked by subtracting this from its `seq`. Owners read only positive numbers, so parked mail costs them
- * nothing. A release that knows no holds still finds it, in order and ahead of newer mail.
+ * A suspended actor's messages are parked by subtracting this from their `seq`. Owners read only
+ * positive numbers, so parked messages cost them nothing. A release without suspension still finds
+ * them, in order and ahead of newer messages.
  */
 export const PARKED_OFFSET = 2 ** 52;
 
-/** Letters or actors in one statement. */
+/** The maximum number of messages or actors in one statement. */
 export const BATCH_MAX = 1000;
-/** Letters of one turn. More than a batch, so that an owner that is behind writes each actor less often. */
+/**
+ * The maximum number of messages per turn. It exceeds a batch, so that an owner with a backlog
+ * writes each actor less often.
+ */
 export const MAIL_MAX = 4000;
-/** Characters in one statement; one letter or record may come on top. */
+/** The maximum number of characters in one statement. One message or record may exceed it. */
 export const BATCH_CHARS_MAX = 16 * 1024 * 1024;
-/** How long an id of `sendDurably` is known: webhooks are repeated for days. */
+/** How long a `sendDurably` ID is remembered. Webhooks are retried for days. */
 export const ID_KEPT_MS = 7 * 24 * 3_600_000;
-/** How long an answer waits for a process that may have died. */
+/** How long a reply is kept for a process that may have died. */
 export const ANSWER_KEPT_MS = 3_600_000;
 export const DEAD_LETTERS_MAX = 10_000;
-/** Rows that one clean-up deletes from a table, so that it stays short. */
+/** The maximum number of rows that one cleanup deletes from a table, which keeps it short. */
 export const CLEANED_MAX = 10_000;
-/** Rows of each list of an overview. */
+/** The maximum number of rows in each list of an overview. */
 export const SHOWN_MAX = 20;
 
 export interface Joining {
   readonly name: string;
   readonly leaseMs: number;
-  /** Processes of this name are declared dead. */
+  /** Whether to evict existing processes with the same name. */
   readonly replaces: boolean;
 }
 
 export interface Process extends Pick<ProcessView, 'node' | 'name' | 'versions'> {
-  /** Where it gets hints and answers: the first number that it had. */
+  /** The address for this process's hints and replies: the first process number it had. */
   readonly inbox: number;
   /** The number of its last move. */
   readonly moves: number;
@@ -134,9 +173,9 @@ interface Beat extends Pick<ProcessView, 'node' | 'versions' | 'awake' | 'commit
 
 export interface Slot {
   readonly slot: number;
-  /** May be a process that is gone. */
+  /** May refer to a process that no longer exists. */
   readonly owner: number | null;
-  /** The newest version of the machine that has written to it; empty for none. */
+  /** The newest machine version that has written to the slot, or '' if none has. */
   readonly version: string;
 }
 
@@ -152,7 +191,7 @@ interface Move {
   readonly give: readonly number[];
 }
 
-/** No text in a letter or a row holds a control character. */
+/** The strings in a message or row never contain control characters. */
 export interface Letter {
   readonly slot: number;
   readonly path: string;
@@ -169,7 +208,7 @@ export interface StoredLetter extends Omit<Letter, 'slot'> {
 
 /** The actors of some slots, with exceptions. */
 export interface Selection {
-  /** 1 at the index of each slot. */
+  /** A mask with 1 at the index of each selected slot. */
   readonly slots: Uint8Array;
   readonly except: readonly string[];
   readonly also: readonly string[];
@@ -177,25 +216,25 @@ export interface Selection {
 
 export interface ActorRow {
   readonly path: string;
-  /** Null for an actor that has finished and left no result. */
+  /** Null for an actor that finished without a result. */
   readonly record: string | null;
-  /** Grows by one with each commit that writes the row. */
+  /** Increases by one with each commit that writes the row. */
   readonly rev: number;
 }
 
 export interface LoadedRow extends ActorRow {
-  /** SQLite gives 0 or 1. */
+  /** SQLite returns 0 or 1. */
   readonly isHeld: boolean | number;
 }
 
 interface ActorWrite extends ActorRow {
   readonly slot: number;
   readonly wakeAtMs: number | null;
-  /** When clean-up deletes it. */
+  /** When cleanup deletes the row. */
   readonly expiresAtMs: number | null;
 }
 
-/** What one commit writes. */
+/** The changes that one commit writes. */
 export interface Changes {
   readonly actors: Map<string, ActorWrite>;
   readonly consumed: number[];
@@ -204,11 +243,14 @@ export interface Changes {
   readonly quarantined: { readonly path: string; readonly record: string; readonly code: string }[];
   readonly versions: Omit<Slot, 'owner'>[];
   readonly holds: (Omit<HeldActorView, 'ageMs'> & { readonly slot: number })[];
-  /** The `seq` of letters to park. A letter stays as it is unless an earlier commit has held its actor. */
+  /**
+   * The `seq` of each message to park. A message is parked only if an earlier commit suspended its
+   * actor.
+   */
   readonly parked: number[];
-  /** Paths of sleeping actors that become due at once. None of them is in `actors`. */
+  /** The paths of sleeping actors that become due immediately. None of them is in `actors`. */
   readonly woken: string[];
-  /** The surveying release by slot. */
+  /** The release that surveyed each slot. */
   readonly surveys: Map<number, string>;
 }
 

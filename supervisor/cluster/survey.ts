@@ -1,6 +1,7 @@
 /**
- * Looks at the sleeping actors of one kind after a release. It fits one record for each release and state, wakes the groups that
- * gain or shift a wait, and reports those that will be held. A slot remembers its survey, so its records are read once per release.
+ * Checks the sleeping actors of one kind after a release. It fits one sample record per release and
+ * state, wakes the groups whose timers or invocations are added or moved, and reports those that
+ * will be suspended. Each slot remembers its survey, so its records are read once per release.
  */
 import { CodedError } from '../../machines/kernel/coded-error.ts';
 import { fitRecord } from '../durable/fit-record.ts';
@@ -14,18 +15,21 @@ import type { ClusterScope, Loop } from './loop.ts';
 import { inputOf, parsed, type Persisted } from './records.ts';
 import { BATCH_MAX, SHOWN_MAX, SLOTS } from './store.ts';
 
-/** Groups whose verdict is remembered. Records of further groups are fitted one by one. */
+/**
+ * The maximum number of groups with a cached verdict. Records in further groups are fitted
+ * individually.
+ */
 const GROUPS_MAX = 1000;
 
 type Verdict = 'sleeps' | 'wakes' | CodedError;
 
-/** One walk through all rows of the kind, for some of its slots. */
+/** One scan of all the kind's rows, for a subset of its slots. */
 interface Pass {
   readonly slots: Set<number>;
-  /** Slots with a misfit. They are surveyed, and reported, again at the next start. */
+  /** Slots with an incompatible record. They are surveyed and reported again at the next start. */
   readonly unfit: Set<number>;
   readonly verdicts: Map<string, Verdict>;
-  /** The number of actors by the misfit of their sample. */
+  /** The number of affected actors for each sample's error. */
   readonly misfits: Map<CodedError, number>;
   lastPath: string;
 }
@@ -51,7 +55,7 @@ export class Survey {
     return !this.#pass && this.#pending.size === 0;
   }
 
-  /** Takes all slots that the process owns now, of any kind. */
+  /** Receives all slots that the process now owns, of any kind. */
   adopt(slots: IteratorObject<number>): void {
     const { firstSlot } = this.#kind;
     const owned = new Set(slots.filter((slot) => slot >= firstSlot && slot < firstSlot + SLOTS));
@@ -60,7 +64,10 @@ export class Survey {
     this.#owned = owned;
   }
 
-  /** Surveys one page of rows, so that mail is not delayed for long. Resolves when the result is committed. */
+  /**
+   * Surveys only one page of rows, to avoid delaying messages. Resolves when the result is
+   * committed.
+   */
   async step(loop: Loop, isAwake: (path: string) => boolean): Promise<void> {
     const { store } = this.#scope;
     const kind = this.#kind;
@@ -100,7 +107,7 @@ export class Survey {
 
   #finish({ slots, unfit, misfits, lastPath }: Pass): void {
     this.#pass = undefined;
-    // A single page costs less to read again than to remember.
+    // A single page is cheaper to reread than to remember.
     if (lastPath !== '')
       for (const slot of slots.difference(unfit))
         this.#commits.next(0).surveys.set(slot, this.#release);
@@ -139,7 +146,10 @@ export class Survey {
   }
 }
 
-/** The states of a machine and of its children. A record may be damaged, so no field is taken for granted. */
+/**
+ * Returns the states of a machine and its children. The record may be corrupt, so any field may be
+ * missing.
+ */
 const statesOf = (snapshot: Persisted | undefined): unknown => [
   snapshot?.status,
   snapshot?.value,

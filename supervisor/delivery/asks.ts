@@ -1,30 +1,30 @@
 /**
- * Questions that wait for an answer. Each has an address of its own, a path that no child can have;
- * the asked actor gets it in `replyTo` and sends its answer there, as to any path. An address is plain
- * text: it survives a snapshot, and crosses to a thread.
+ * Tracks requests (`ask`) that are waiting for a reply. Each request has a unique address, a path
+ * that no child can have. The recipient gets it in `replyTo` and sends the reply there, as to any
+ * other path. An address is a plain string, so it survives snapshots and can be passed to threads.
  */
 import type { EventObject } from 'xstate';
 import type { Clock, TimerId } from '../../machines/kernel/clock.ts';
 import { supervisorError } from '../errors.ts';
 
-/** How long an answer may take unless the asker says otherwise, in milliseconds; as OTP's `call`. */
+/** The default reply timeout in milliseconds, the same as for OTP's `call`. */
 const ASK_TIMEOUT_MS_DEFAULT = 5000;
-/** Questions of one tree that may wait at once. */
+/** The maximum number of pending requests per tree. */
 export const ASKS_PENDING_MAX = 100_000;
 
 declare const answer: unique symbol;
 
-/** The address for an answer; a text that knows the type of the answer. */
+/** A reply address: a string that carries the type of the reply. */
 export type ReplyTo<Answer extends EventObject = EventObject> = string & {
   readonly [answer]: () => Answer;
 };
 
 /**
- * An event as the asked actor gets it. Among the events of a machine it declares the answer:
- * `Asked<{ type: 'count' }, { type: 'counted'; count: number }>`.
+ * An event as the recipient of an `ask` sees it. Use it in a machine's event types to declare the
+ * reply: `Asked<{ type: 'count' }, { type: 'counted'; count: number }>`.
  */
 export type Asked<Event extends EventObject, Answer extends EventObject = EventObject> = Event & {
-  /** Where the answer goes; absent when the event was only sent. */
+  /** The reply address. Absent if the event came from `send` instead of `ask`. */
   readonly replyTo?: ReplyTo<Answer>;
 };
 
@@ -34,13 +34,13 @@ type DeclaredAnswer<Event> = Event extends { readonly replyTo?: infer To }
     : never
   : never;
 
-/** The answer that one of these events declares; any event where none does. */
+/** The reply type that these events declare, or any event if none declares one. */
 export type AnswerTo<Event> = [DeclaredAnswer<Event>] extends [never]
   ? EventObject
   : DeclaredAnswer<Event>;
 
 export interface AskOptions {
-  /** Default 5000; more than 0, and finite: every wait has an end. */
+  /** The reply timeout in milliseconds. Must be positive and finite. Default: 5000. */
   readonly timeoutMs?: number;
 }
 
@@ -49,33 +49,34 @@ interface Ask {
   readonly type: string;
   readonly promise: PromiseWithResolvers<EventObject>;
   readonly timer: TimerId;
-  /** The question lies in no actor's hands: it waits for the next incarnation. */
+  /** Whether the request is queued for the next incarnation instead of being held by an actor. */
   isHeld: boolean;
 }
 
-/** The questions of one tree. */
+/** The pending requests of one tree. */
 export class Asks {
   readonly #prefix: string;
-  /** Differs from run to run: an address that a durable actor kept must not answer a new question. */
+  /**
+   * Differs between runs, so that an address saved by a durable actor cannot answer a new request.
+   */
   readonly #run: string;
   readonly #clock: Clock;
   readonly #pending = new Map<string, Ask>();
   readonly #byPath = new Map<string, Set<string>>();
   #number = 0;
 
-  /** Ids are never empty, so no child's path begins with `root//`. */
+  /** IDs are never empty, so no child's path begins with `root//`. */
   constructor(root: string, clock: Clock) {
     this.#prefix = `${root}//`;
     this.#run = `${this.#prefix}${Math.floor(clock.now()).toString(36)}-`;
     this.#clock = clock;
   }
 
-  /** How many wait. */
   get pending(): number {
     return this.#pending.size;
   }
 
-  /** Sends `event` with an address to answer to; see `Tree.ask` for how it can fail. */
+  /** Sends `event` with a reply address. See `Tree.ask` for the errors. */
   ask(
     path: string,
     event: EventObject,
@@ -109,30 +110,30 @@ export class Asks {
     return promise.promise;
   }
 
-  /** An answer has come; false if nobody waits for it, or not any more. */
+  /** Delivers a reply. Returns false if no request is waiting for it. */
   answer(replyTo: string, event: EventObject): boolean {
     const ask = this.#forget(replyTo);
     ask?.promise.resolve(event);
     return ask !== undefined;
   }
 
-  /** Whether the path is, or was, the address of an answer. */
+  /** Whether the path is, or was, a reply address. */
   isAddress(path: string): boolean {
     return path.startsWith(this.#prefix);
   }
 
-  /** The event will reach nobody. */
+  /** Fails the request of an event that cannot be delivered. */
   lost(event: EventObject): void {
     if (this.#pending.size > 0) this.fail(replyToOf(event), 'UNREACHABLE', 'and it was lost');
   }
 
-  /** The event waits for the next incarnation, or no longer does. */
+  /** Records whether the event is queued for the next incarnation. */
   held(event: EventObject, isHeld: boolean): void {
     const ask = this.#pending.size > 0 && this.#pending.get(replyToOf(event));
     if (ask) ask.isHeld = isHeld;
   }
 
-  /** An incarnation of `path` has ended: it will not answer what it had begun to handle. */
+  /** Fails the requests that an exited incarnation of `path` had started to handle. */
   ended(path: string): void {
     if (this.#pending.size === 0) return;
     for (const replyTo of this.#byPath.get(path) ?? [])
@@ -140,7 +141,7 @@ export class Asks {
         this.fail(replyTo, 'UNANSWERED', 'and the actor ended before it answered');
   }
 
-  /** Rejects the question with this address, if it still waits. */
+  /** Rejects the request with this address, if it is still pending. */
   fail(replyTo: string, reason: FailedBy, found: string): void {
     const ask = this.#forget(replyTo);
     ask?.promise.reject(failed(reason, ask.path, ask.type, found));

@@ -1,6 +1,6 @@
 /**
- * One incarnation of an actor: its mail, its timers and what it owns. A restart makes a new cell, so
- * nothing that was meant for a dead incarnation can reach its successor.
+ * A cell is one incarnation of an actor, with its mailbox, timers and child actors. A restart
+ * creates a new cell, so nothing addressed to a dead incarnation can reach its successor.
  */
 import type { AnyActorRef, EventObject } from 'xstate';
 import type { TimerId } from '../../machines/kernel/clock.ts';
@@ -8,11 +8,11 @@ import type { ExitReason } from '../exit-reason.ts';
 import type { AsyncScope } from '../ports.ts';
 import type { Lane, LaneScope, SenderContext } from './run-queue.ts';
 
-/** A letter that waits. */
+/** A queued event. */
 export interface Letter {
   readonly source: AnyActorRef | undefined;
   readonly event: EventObject;
-  /** Id of the timer of the actor's own that sent it. */
+  /** The ID of the actor's own timer, if a timer sent the event. */
   readonly timer: string | undefined;
   readonly context: SenderContext | undefined;
   next: Letter | undefined;
@@ -20,7 +20,7 @@ export interface Letter {
 
 /** A delayed event. */
 export interface Timer {
-  /** Undefined once it is due; see `CellDurability.deferTimer`. */
+  /** Undefined once the timer is due. See `CellDurability.deferTimer`. */
   handle: TimerId;
   readonly dueAtMs: number;
   readonly event: EventObject;
@@ -28,47 +28,57 @@ export interface Timer {
   readonly fire: () => void;
 }
 
-/** Whoever supervises a cell: gets its end, once. */
+/** The supervised child that a cell belongs to. It is notified once when the cell exits. */
 export interface CellOwner {
   readonly path: string;
-  /** Its present incarnation; the host sets it before the actor runs, which may send to its own path. */
+  /**
+   * The current incarnation. The host sets it before the actor runs, because the actor may send to
+   * its own path.
+   */
   cell?: Cell | undefined;
-  /** Set while the cell's actor only stands for one in a thread. */
+  /** Set while the cell's actor is a proxy for an actor in a thread. */
   readonly placed?: object | undefined;
-  /** The cell ended by itself; called from the run queue, never on the actor's stack. */
+  /** Called when the cell exits on its own. Runs from the run queue, never on the actor's stack. */
   cellEnded(cell: Cell, reason: ExitReason): void;
-  /** Set if the cell's mailbox is bounded; mail of other actors then goes through `receive`. */
+  /** Set if the cell's mailbox is bounded. Events from other actors then go through `receive`. */
   readonly mailbox?: object | undefined;
   receive?(event: EventObject, source: AnyActorRef | undefined): void;
 }
 
-/** How a cell hands a letter to its actor; the adapter's side. */
+/** The XState adapter's interface for delivering a cell's events to its actor. */
 export interface CellHost {
   turn(cell: Cell, quantum: number): number;
   schedule(cell: Cell): void;
   senderContext(): SenderContext | undefined;
-  /** The caller's asynchronous context, to run something in later. */
+  /** Captures the caller's asynchronous context for later use. */
   capture(): AsyncScope | undefined;
-  /** The actor emits an event to whoever listens. */
+  /** Passes an emitted event to its listeners. */
   emitted(cell: Cell, event: EventObject): void;
-  /** Sends to whoever has the path in this host's tree. */
+  /** Sends an event to a path in this host's tree. */
   mail(path: string, event: EventObject): void;
 }
 
-/** What a durable actor's cells tell, and whom they hand their effects; see `durable/`. */
+/**
+ * The hooks through which a durable actor's cells report changes and defer effects. See `durable/`.
+ */
 export interface CellDurability {
-  /** Effects wait for the commit of the turn that asked for them. */
+  /** Whether effects wait for the commit of the turn that requested them. */
   readonly holdsEffects: boolean;
   hold(cell: Cell, run: () => void): void;
-  /** An event leaves the actor's family: it goes with the commit, or `pass` sends it. */
+  /**
+   * Sends an event outside the actor and its descendants, either as part of the commit or through
+   * `pass`.
+   */
   send(cell: Cell, path: string | undefined, event: EventObject, pass: () => void): void;
-  /** A letter is to be handled: `deliver` does it, unless there is a reason not to. */
+  /** Handles an event by calling `deliver`, unless the event must be skipped. */
   handle(cell: Cell, source: Cell | undefined, event: EventObject, deliver: () => void): void;
-  /** The actor is failing; its timers and what it owns are still there. */
+  /** Called when the actor is failing, while its timers and child actors still exist. */
   crashing(cell: Cell): void;
-  /** A timer is due. Returns true if it is to be fired later, after the stored mail that is older. */
+  /**
+   * Called when a timer is due. Returns true if it must fire later, after older stored messages.
+   */
   deferTimer(timer: Timer): boolean;
-  /** Something changed outside of a turn. */
+  /** Called when something changes outside a turn. */
   changed(): void;
   readonly deadlines: {
     set(
@@ -83,29 +93,32 @@ export interface CellDurability {
   };
 }
 
-/** See the head of this file. */
+/** One incarnation of an actor. */
 export class Cell implements Lane {
   readonly host: CellHost;
-  /** The supervised child; a machine's own child has the cell of its machine as `keeper`. */
+  /**
+   * The supervised child. An actor that a machine spawned or invoked has that machine's cell as
+   * `keeper` instead.
+   */
   readonly owner: CellOwner | undefined;
   readonly keeper: Cell | undefined;
   readonly incarnation: number;
   /** Set as soon as the actor exists. */
   actor: AnyActorRef | undefined;
-  /** Set once, when it has ended. */
+  /** Set once, when the cell exits. */
   exit: ExitReason | undefined;
-  /** Actors that this one's machine spawned or invoked and that have not ended. */
+  /** The live actors that this cell's machine spawned or invoked. */
   owned: Set<AnyActorRef> | undefined;
   timers: Map<string, Timer> | undefined;
-  /** Of a durable actor, and of all that its machine owns. */
+  /** Set for a durable actor and for all its descendants. */
   durability: CellDurability | undefined;
   scope: LaneScope | undefined;
-  /** Letters that wait. */
+  /** The number of queued events. */
   size = 0;
   #head: Letter | undefined;
   #tail: Letter | undefined;
   #isQueued = false;
-  /** Letters among them that came from timers; next to always none. */
+  /** The number of queued events that came from timers. Almost always 0. */
   #timed = 0;
 
   constructor(
@@ -126,19 +139,19 @@ export class Cell implements Lane {
     this.scope = undefined;
   }
 
-  /** Where it is in the tree; a machine's own children follow their machine. */
+  /** The path in the tree. A spawned or invoked actor's path extends its machine's. */
   get path(): string {
     if (this.owner) return this.owner.path;
     return `${this.keeper?.path ?? ''}/${this.actor?.id ?? ''}`;
   }
 
-  /** The cell of the supervised child that it is a part of. */
+  /** The cell of the supervised child that this cell belongs to. */
   get top(): Cell {
     return this.keeper ? this.keeper.top : this;
   }
 
   get hasMail(): boolean {
-    // The mail of one that has ended waits for its supervisor, which may wait for a commit.
+    // After an exit, queued events wait for the supervisor, which may be waiting for a commit.
     this.#isQueued = this.#head !== undefined && this.exit === undefined;
     return this.#isQueued;
   }
@@ -165,7 +178,7 @@ export class Cell implements Lane {
     this.host.schedule(this);
   }
 
-  /** Takes the oldest letter. */
+  /** Removes and returns the oldest event. */
   take(): Letter | undefined {
     const letter = this.#head;
     if (!letter) return undefined;
@@ -176,7 +189,7 @@ export class Cell implements Lane {
     return letter;
   }
 
-  /** Takes out the oldest letter for which `mayGo` holds. */
+  /** Removes and returns the oldest event that matches `mayGo`. */
   remove(mayGo: (letter: Letter) => boolean): Letter | undefined {
     let before: Letter | undefined;
     for (let letter = this.#head; letter; before = letter, letter = letter.next) {
@@ -191,12 +204,12 @@ export class Cell implements Lane {
     return undefined;
   }
 
-  /** Takes back what a timer has sent and nobody has read: the actor cancelled it in the meantime. */
+  /** Removes the unread event of a timer that the actor cancelled after it fired. */
   withdraw(timer: string): void {
     if (this.#timed > 0) this.remove((letter) => letter.timer === timer);
   }
 
-  /** The letters that wait, oldest first. */
+  /** Iterates over the queued events, oldest first. */
   *unread(): Generator<Letter> {
     for (let letter = this.#head; letter; letter = letter.next) yield letter;
   }

@@ -1,24 +1,30 @@
-/** Mail that reached nobody: counted, and the newest kept to be looked at. */
+/**
+ * Dead letters are events that could not be delivered. All are counted, and the newest are kept for
+ * inspection.
+ */
 import type { EventObject } from 'xstate';
 
-/** Why an event reached nobody. */
+/** The reason why an event could not be delivered. */
 export type DeadLetterReason =
   /** No child has this path. */
   | 'not_found'
-  /** The child is known but not running. */
+  /** The child exists but is not running. */
   | 'not_running'
-  /** The path names a supervisor, which takes no mail. */
+  /** The path is a supervisor, which does not accept events. */
   | 'supervisor'
-  /** It was sent to an incarnation that has ended. */
+  /** The event was sent to an incarnation that has exited. */
   | 'ended'
-  /** Its child ended with `mailbox: 'dead_letter'`, or for good, before it was handled. */
+  /**
+   * The child exited before handling the event, either permanently or with `mailbox:
+   * 'dead_letter'`.
+   */
   | 'unhandled'
-  /** The child's mailbox, or the place where mail waits for its restart, was full. */
+  /** The child's mailbox, or the queue that holds events during its restart, was full. */
   | 'mailbox_full'
-  /** It is an answer, and whoever asked does not wait for it any more. */
+  /** The event is a reply that the requester is no longer waiting for. */
   | 'late_answer';
 
-/** One event that reached nobody. */
+/** An event that could not be delivered. */
 export interface DeadLetter {
   readonly path: string;
   readonly event: EventObject;
@@ -26,24 +32,24 @@ export interface DeadLetter {
   readonly atMs: number;
 }
 
-/** Letters kept for inspection; older ones are only counted. */
+/** The number of dead letters kept for inspection. Older ones are only counted. */
 export const DEAD_LETTERS_KEPT_MAX = 256;
 
-/** What can be seen of dead letters from outside. */
+/** A read-only view of a tree's dead letters. */
 export interface DeadLettersView {
-  /** All dead letters since the tree was created. */
+  /** The number of dead letters since the tree was created. */
   readonly count: number;
-  /** The newest ones, oldest first. */
+  /** Returns the most recent dead letters (up to 256), oldest first. */
   recent(): readonly DeadLetter[];
 }
 
-/** A counter and a ring. */
+/** Counts dead letters and keeps the newest in a ring buffer. */
 export class DeadLetters implements DeadLettersView {
   #count = 0;
   readonly #kept: DeadLetter[] = [];
-  /** Is told of each. */
+  /** Called for each dead letter. */
   onLetter: ((letter: DeadLetter) => void) | undefined = undefined;
-  /** The same, while somebody inspects the tree. */
+  /** Also called for each dead letter, but set only while the tree is being inspected. */
   onInspect: ((letter: DeadLetter) => void) | undefined = undefined;
 
   get count(): number {

@@ -1,6 +1,8 @@
-/** First in, first out, at constant cost; one that never holds more than one item makes no arrays. */
+/**
+ * A FIFO queue with constant-time operations. It fills no arrays while it holds at most one item.
+ */
 export class Fifo<T> {
-  /** The oldest, if it came when there was no other. */
+  /** The oldest item, if it was pushed onto an empty queue. */
   #only: T | undefined = undefined;
   #in: T[] = [];
   #out: (T | undefined)[] = [];
@@ -36,7 +38,7 @@ export class Fifo<T> {
       this.#at = 0;
     }
     const item = this.#out[this.#at];
-    // What has left must not be kept alive by its old place, nor an empty queue by its old size.
+    // Release the item for garbage collection, and the array too once the queue is empty.
     this.#out[this.#at++] = undefined;
     if (this.#size === 0) {
       this.#out = [];

@@ -1,4 +1,7 @@
-/** Mail for a child: taken, held until an incarnation can take it, or lost in a way that shows. */
+/**
+ * Delivers events to a child. An event is accepted, queued for the next incarnation, or dropped in
+ * an observable way.
+ */
 import type { AnyActorRef, EventObject } from 'xstate';
 import type { Child } from '../child.ts';
 import {
@@ -16,27 +19,31 @@ import type { DeadLetterReason } from './dead-letters.ts';
 import { Fifo } from './fifo.ts';
 import { isOwn } from '../xstate/xstate-shape.ts';
 
-/** Letters held for one child while it restarts, unless its mailbox says otherwise. */
+/** The number of events queued for a restarting child, unless its mailbox sets a capacity. */
 export const MAIL_HELD_MAX = 1000;
 
-/** What is seen of a mailbox from outside. */
+/** Statistics for a child's mailbox. */
 export interface MailboxInfo {
-  /** Letters that wait now. */
+  /** The number of queued events. */
   readonly waiting: number;
-  /** Letters that may wait; undefined: no bound while the child runs. */
+  /**
+   * The maximum number of queued events, or undefined if there is no limit while the child runs.
+   */
   readonly capacity: number | undefined;
-  /** Letters that were dropped because it was full, over all incarnations. */
+  /** The number of events dropped because the mailbox was full, across all incarnations. */
   readonly dropped: number;
-  /** Letters that were refused because it was full: dead letters. */
+  /** The number of events rejected as dead letters because the mailbox was full. */
   readonly refused: number;
 }
 
-/** The mailbox of a child whose spec gives it one; it stays when incarnations come and go. */
+/**
+ * The mailbox settings and counters of a child that configures them. They outlive its incarnations.
+ */
 export class Mailbox {
   readonly capacity: number;
   readonly overflow: Overflow;
   readonly onRestart: MailboxOnRestart;
-  /** Mail waits until the child is ready. */
+  /** Whether events are queued until the child is ready. */
   readonly isStash: boolean;
   dropped = 0;
   refused = 0;
@@ -54,11 +61,17 @@ export class Mailbox {
   }
 }
 
-/** The mailbox that a spec gives. Most give none, and then there is nothing to keep or to count. */
+/**
+ * Returns the mailbox that a spec configures. Most specs have none, so nothing is stored or counted
+ * for them.
+ */
 export const mailboxOf = ({ mailbox }: ChildSpec): Mailbox | undefined =>
   typeof mailbox === 'object' ? new Mailbox(mailbox) : undefined;
 
-/** Throws `MESH_ERR_SUPERVISOR_EVENT_INVALID` for what is no event, or one of XState's own. */
+/**
+ * Throws `MESH_ERR_SUPERVISOR_EVENT_INVALID` for a value that is not an event, or is an internal
+ * XState event.
+ */
 export function assertEvent(path: string, event: unknown): void {
   const type: unknown = (event as { readonly type?: unknown } | null | undefined)?.type;
   if (typeof type === 'string' && !isInternal(type)) return;
@@ -72,8 +85,9 @@ export function assertEvent(path: string, event: unknown): void {
 }
 
 /**
- * Sends to whatever the child is now; false when the event will reach nobody. Throws
- * `MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE` where the event cannot cross to the child's thread.
+ * Sends an event to the child in its current state. Returns false if the event will not be
+ * delivered. Throws `MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE` if the event cannot be cloned for the
+ * child's thread.
  */
 export function sendToChild(
   child: Child,
@@ -94,7 +108,9 @@ export function sendToChild(
   return refuse(child, event, 'not_running');
 }
 
-/** Takes the unread mail of an incarnation that has ended. Its own self-sends end with it. */
+/**
+ * Collects the unread events of an exited incarnation. Events that it sent to itself are discarded.
+ */
 export function collectMail(child: Child): void {
   const { cell, placed } = child;
   if (!cell) return;
@@ -107,14 +123,14 @@ export function collectMail(child: Child): void {
       hold(child, letter.event);
 }
 
-/** The child will not be started: what was held for it reaches nobody. */
+/** Turns the queued events of a child that will not be started into dead letters. */
 export function discardHeld(child: Child): void {
   const { held } = child;
   child.held = undefined;
   for (let event = held?.shift(); event; event = held?.shift()) refuse(child, event, 'unhandled');
 }
 
-/** Gives an incarnation what was held for it. */
+/** Delivers the queued events to a new incarnation. */
 export function deliverHeld(child: Child): void {
   const { held, cell } = child;
   const { asks } = child.supervisor.scope;
@@ -125,7 +141,10 @@ export function deliverHeld(child: Child): void {
   }
 }
 
-/** Neither from its supervisor nor from itself or its own children. */
+/**
+ * Whether an event came from outside, and not from the supervisor, the actor itself or its
+ * children.
+ */
 const isForeign = ({ cell }: Child, { source, event }: Letter): boolean =>
   !isStopCommand(event) && !isInternal(event.type) && !isOwn(source, cell?.actor);
 
@@ -134,7 +153,7 @@ const onRestartOf = ({ mailbox, spec }: Child): MailboxOnRestart => {
   return !isSupervisorSpec(spec) && typeof spec.mailbox === 'string' ? spec.mailbox : 'keep';
 };
 
-/** Mail for the next incarnation. */
+/** Applies the restart policy to an event for the next incarnation. */
 function hold(child: Child, event: EventObject): boolean {
   const policy = onRestartOf(child);
   if (policy === 'dead_letter') return refuse(child, event, 'unhandled');
@@ -161,7 +180,7 @@ function hasRoom(child: Child, mailbox: Mailbox, cell: Cell, event: EventObject)
   return isAdmitted(child, event, mailbox, dropOldest);
 }
 
-/** Whether there is a place for the event in a mailbox that is full. */
+/** Applies the overflow policy of a full mailbox. Returns true if the event is admitted. */
 function isAdmitted(
   child: Child,
   event: EventObject,
@@ -178,7 +197,7 @@ function isAdmitted(
   return lost !== event;
 }
 
-/** Nobody is told but who waits for what becomes of it. */
+/** Drops an event without a dead letter. Only a sender waiting for the outcome is notified. */
 function drop(child: Child, event: EventObject): false {
   const { asks, ledger } = child.supervisor.scope;
   asks.lost(event);

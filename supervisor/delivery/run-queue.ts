@@ -1,20 +1,20 @@
 /**
- * Who runs next. Mail is delivered from here and never on another actor's stack: a chain of any length
- * needs one stack frame, a crash unwinds nobody else, and an actor with much mail gives way to the
- * others after a quantum. The event loop gets a turn after each slice.
+ * The scheduler. Events are delivered from here, never on another actor's stack. So a chain of
+ * sends of any length needs one stack frame, a crash does not unwind another actor, and a busy
+ * actor yields to others after a quantum. The event loop runs after each slice.
  */
 import type { Clock } from '../../machines/kernel/clock.ts';
 import { Fifo } from './fifo.ts';
 import type { AsyncAttribution, AsyncScope, Defer } from '../ports.ts';
 
-/** Something a supervisor does between two events. Returns what it cost, in events. */
+/** Supervisor work that runs between events. `run` returns its cost, measured in events. */
 export interface Job {
   run(): number;
 }
 
-/** The asynchronous context of a sender. All letters from one context share it. */
+/** A sender's asynchronous context, shared by all events sent from that context. */
 export interface SenderContext {
-  /** What `AsyncAttribution.current` gives there. */
+  /** The value of `AsyncAttribution.current` in that context. */
   readonly id: unknown;
   readonly scope: AsyncScope | undefined;
 }
@@ -23,44 +23,45 @@ export interface SenderContext {
 export interface LaneScope {
   readonly sender: SenderContext | undefined;
   readonly scope: AsyncScope;
-  /** What `AsyncAttribution.current` gives within `scope`. */
+  /** The value of `AsyncAttribution.current` within `scope`. */
   readonly id: unknown;
 }
 
-/** Something with mail. */
+/** A mailbox that the queue can schedule. */
 export interface Lane {
-  /** Handles up to `quantum` letters that have the same context; returns how many it handled. */
+  /** Handles up to `quantum` events that share a context, and returns how many it handled. */
   turn(quantum: number): number;
   readonly hasMail: boolean;
-  /** The context of its oldest letter. */
+  /** The context of the oldest event. */
   readonly nextContext?: SenderContext | undefined;
-  /** The scope of its last turn, kept for reuse until the slice ends. */
+  /** The scope of the last turn, kept for reuse until the slice ends. */
   scope?: LaneScope | undefined;
 }
 
-/** Letters one lane may handle before the next lane's turn. */
+/** The number of events that one lane may handle before the next lane's turn. */
 export const QUANTUM = 64;
-/** Letters handled before the event loop gets its turn: about 3 ms of machine events. */
+/** The number of events handled before yielding to the event loop: about 3 ms of machine events. */
 export const SLICE_EVENTS_MAX = 1024;
 /**
- * Time after which the event loop gets its turn, in milliseconds, however few letters that was. What
- * runs is never interrupted: the letters between two looks at the clock may come on top.
+ * The time in milliseconds after which the queue yields to the event loop, however few events it
+ * handled. Running code is never interrupted, so a slice can overrun by the events between two
+ * clock reads.
  */
 export const SLICE_MS = 10;
-/** Letters between two looks at the clock while they are quick; a look costs as much as 0.04 letters. */
+/** The maximum number of fast events between clock reads. One read costs as much as 0.04 events. */
 export const LOOK_EVERY_MAX = 16;
-/** Of jobs that run at once, one in so many is measured and stands for the others. */
+/** Only one in this many synchronous jobs is timed, as a sample for the rest. */
 const MEASURE_EVERY = 8;
-/** Letters that take longer than this between two looks, in milliseconds, are not quick. */
+/** Events count as slow if more than this many milliseconds pass between two clock reads. */
 const QUICK_MS = 1;
 
-/** The shortest way: before the event loop goes on. */
+/** The fastest way to defer: runs before the event loop continues. */
 export const microtask: Defer = (slice) => {
   // oxlint-disable-next-line promise/prefer-await-to-then -- a bare microtask, nothing to await
   void Promise.resolve().then(slice);
 };
 
-/** One for each tree. */
+/** Each tree has one run queue. */
 export class RunQueue {
   readonly #jobs = new Fifo<Job>();
   readonly #lanes = new Fifo<Lane>();
@@ -73,28 +74,31 @@ export class RunQueue {
   #turnScope: LaneScope | undefined;
   /** The latest sender, kept for reuse until the slice ends. */
   #sender: SenderContext | undefined;
-  /** Replaces the detached context for jobs. A tree sets it while it starts. */
+  /** Replaces the detached context for jobs. A tree sets it during start-up. */
   jobScope: AsyncScope | undefined;
   #isAwake = false;
   #isRunning = false;
   #spent = 0;
   #spentMs = 0;
   #deadlineMs = Infinity;
-  /** It was found to be late. */
+  /** Whether the last clock read was past the deadline. */
   #isOver = false;
   #isYielding = false;
   #lookedMs = 0;
   #lookEvery = 1;
   #unlooked = 1;
 
-  /** Without a clock a slice is bounded by its letters alone. */
+  /** Without a clock, a slice is limited only by its number of events. */
   constructor(defer: Defer = microtask, clock?: Clock, attribution?: AsyncAttribution) {
     this.#defer = defer;
     this.#clock = clock;
     this.#attribution = attribution;
   }
 
-  /** The slice has used up its time: whoever has a turn ends it. Ask after each letter. */
+  /**
+   * Whether the slice has used up its time, so that the current turn must end. Check it after each
+   * event.
+   */
   get isLate(): boolean {
     if (--this.#unlooked > 0) return this.#isOver;
     if (this.#isYielding) {
@@ -110,19 +114,27 @@ export class RunQueue {
     return (this.#isOver = nowMs >= this.#deadlineMs);
   }
 
-  /** Ends the running turn after its current letter, so that a job that was just posted comes before further mail. */
+  /**
+   * Ends the running turn after its current event, so that a newly posted job runs before further
+   * events.
+   */
   yieldTurn(): void {
     this.#isYielding = this.#isRunning;
     this.#unlooked = 0;
   }
 
-  /** Supervisors' work goes ahead of mail, one job for one lane's turn, so that neither starves. */
+  /**
+   * Queues supervisor work ahead of events. Jobs alternate with lane turns, so that neither
+   * starves.
+   */
   post(job: Job): void {
     this.#jobs.push(job);
     this.#wake();
   }
 
-  /** Runs the job on the caller's stack where nothing is before it and the event loop can wait. */
+  /**
+   * Runs the job on the caller's stack if the queue is idle and has time left. Otherwise posts it.
+   */
   runOrPost(job: Job): void {
     if (this.#isAwake || this.#isRunning || this.#isSpent) {
       this.post(job);
@@ -140,7 +152,7 @@ export class RunQueue {
     }
   }
 
-  /** The lane has mail; call it once until its turn has emptied it. */
+  /** Schedules a lane that has events. Do not call this again until the lane has been emptied. */
   ready(lane: Lane): void {
     this.#lanes.push(lane);
     this.#wake();
@@ -149,12 +161,12 @@ export class RunQueue {
   #wake(): void {
     if (this.#isAwake) return;
     this.#isAwake = true;
-    // A microtask has the shorter way, but a loop of microtasks would starve sockets and timers.
+    // A microtask is faster, but a loop of microtasks would starve sockets and timers.
     if (this.#isSpent) this.#defer(this.#freshSlice);
     else microtask(this.#slice);
   }
 
-  /** The event loop should have its turn. */
+  /** Whether it is time to yield to the event loop. */
   get #isSpent(): boolean {
     return this.#spent >= SLICE_EVENTS_MAX || this.#spentMs >= SLICE_MS;
   }
@@ -166,9 +178,9 @@ export class RunQueue {
   };
 
   /**
-   * Runs a slice on the caller's stack, unless one is running: a program that is no part of the tree sees
-   * what its event did. So it takes as long as it takes; only what is left after so many letters has its
-   * turn later.
+   * Runs a slice on the caller's stack, unless one is already running, so that code outside the
+   * tree sees the result of its event. The slice has no time limit. Only work beyond
+   * SLICE_EVENTS_MAX is deferred.
    */
   flush(): void {
     if (this.#isRunning) return;
@@ -177,12 +189,15 @@ export class RunQueue {
     this.#run(Infinity);
   }
 
-  /** The same while the event loop can wait. */
+  /** Like `flush`, but only within the slice's remaining budget. */
   flushSoon(): void {
     if (!this.#isRunning && !this.#isSpent) this.#run();
   }
 
-  /** Calls `run`; the mail that it sends waits, because more of the same turn may follow. */
+  /**
+   * Calls `run` and defers the events that it sends, because more work from the same turn may
+   * follow.
+   */
   alone(run: () => void): void {
     const wasRunning = this.#isRunning;
     this.#isRunning = true;
@@ -212,7 +227,7 @@ export class RunQueue {
         const lane = this.#lanes.shift();
         if (lane) this.#turn(lane);
         else if (!job) break;
-        // A lane has asked after each of its letters.
+        // A lane has already checked the time after each of its events.
         if (job ? this.isLate : this.#isOver) break;
       }
     } finally {
@@ -234,7 +249,10 @@ export class RunQueue {
     return nowMs;
   }
 
-  /** Calls `fn(...args)`; what it schedules, and what throws later, belongs to `owner`. */
+  /**
+   * Calls `fn(...args)`. Work that it schedules, and errors thrown later, are attributed to
+   * `owner`.
+   */
   runAs<Args extends unknown[], Result>(
     owner: object,
     fn: (...args: Args) => Result,
@@ -244,7 +262,7 @@ export class RunQueue {
     return scope ? scope.runInAsyncScope(fn, undefined, ...args) : fn(...args);
   }
 
-  /** The caller's context, to run something in later. */
+  /** Captures the caller's context for later use. */
   capture(): AsyncScope | undefined {
     return this.#attribution?.capture?.();
   }
@@ -256,7 +274,7 @@ export class RunQueue {
     else fn();
   }
 
-  /** The context for a letter that is sent now. */
+  /** Returns the context for an event that is being sent now. */
   senderContext(): SenderContext | undefined {
     const attribution = this.#attribution;
     if (attribution?.current === undefined) return undefined;
@@ -272,13 +290,16 @@ export class RunQueue {
     return (this.#sender = { id, scope: this.capture() });
   }
 
-  /** A slice runs in the context of whoever woke the queue, which has nothing to do with the job. */
+  /**
+   * Detaches the job, because a slice runs in the unrelated context of whichever caller woke the
+   * queue.
+   */
   #runJob(job: Job): number {
     const scope = this.jobScope ?? this.#attribution?.detached;
     return scope ? scope.runInAsyncScope(job.run, job) : job.run();
   }
 
-  /** Making a scope costs as much as half an event, so it is reused. */
+  /** Reuses the lane's scope, because creating one costs as much as half an event. */
   #turn(lane: Lane): void {
     const turn = lane.scope;
     this.#turnScope = turn;

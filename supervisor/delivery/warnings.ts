@@ -1,4 +1,4 @@
-/** Tells the author of a program of events that reach nobody, or the wrong actor, and what was probably meant. */
+/** Warns about undeliverable or misdirected events, and suggests the likely recipient. */
 import type { EventObject } from 'xstate';
 import type { Clock } from '../../machines/kernel/clock.ts';
 import { nearest } from '../../machines/kernel/did-you-mean.ts';
@@ -6,15 +6,21 @@ import type { Child } from '../child.ts';
 import type { Logger } from '../ports.ts';
 import type { DeadLetter, DeadLetterReason } from './dead-letters.ts';
 
-/** Names that are warned of within a period, each once; `tree.deadLetters` counts all. */
+/**
+ * The maximum number of names warned about per period, once each. `tree.deadLetters` counts
+ * everything.
+ */
 export const WARNINGS_MAX = 20;
 const PERIOD_MS = 60_000;
-/** Children that a name is compared with, from the top of the tree; each costs some microseconds. */
+/**
+ * The maximum number of children compared with a name, from the top of the tree. Each takes a few
+ * microseconds.
+ */
 const COMPARED_MAX = 1000;
-/** Characters of a name that are compared and shown. */
+/** Names are truncated to this length for comparison and display. */
 const NAME_CHARS_MAX = 200;
 
-/** For the other reasons the address was right. */
+/** The reasons that indicate a wrong address. */
 const MISTAKES: Partial<Record<DeadLetterReason, string>> = {
   not_found: 'no actor has that path',
   not_running: 'that actor is not running',
@@ -65,7 +71,10 @@ export class MailWarnings {
     this.#logger?.({ level: 'warn', message: textOf(name) });
   }
 
-  /** Of the child whose path is spelt like the name, or else its id or `systemId` like the end of it. */
+  /**
+   * Returns the path most similar to `name`. Falls back to a child whose ID or `systemId` resembles
+   * the last segment.
+   */
   #nearestPath(name: string): string | undefined {
     const paths: string[] = [];
     const byId = new Map<string, string>();

@@ -1,34 +1,37 @@
-/** Who waits for which event to be committed. */
+/** Tracks the senders that are waiting for an event to be committed. */
 import type { EventObject } from 'xstate';
 import type { Clock, TimerId } from '../../machines/kernel/clock.ts';
 import { journalError } from './errors.ts';
 
-/** How an event is sent so that it survives. */
+/** Options for `sendDurably`. */
 export interface SendDurably {
-  /** The same event has the same id, however often it is sent: it is applied once. */
+  /** An idempotency key. Events with the same ID are applied only once. */
   readonly id?: string;
-  /** How long to wait for the commit, in milliseconds; default 5000. */
+  /** How long to wait for the commit, in milliseconds. Default: 5000. */
   readonly timeoutMs?: number;
 }
 
-/** A commit takes milliseconds; a child that restarts may take seconds. */
+/** A commit takes milliseconds, but a restarting child may take seconds. */
 export const SEND_TIMEOUT_MS_DEFAULT = 5000;
 
-/** What `sendDurably` resolves with. */
+/** The result of `sendDurably`. */
 export interface DurableReceipt {
-  /** The id was applied before; this time nothing was done. */
+  /** True if an event with this ID had already been applied, so this one was ignored. */
   readonly isDuplicate: boolean;
 }
 
-/** One event under way, known by the identity of its object. */
+/** An event in flight, tracked by object identity. */
 export interface Awaited {
   readonly path: string;
   readonly id: string | undefined;
-  /** On the monotonic clock. */
+  /** A monotonic time. */
   readonly deadlineMs: number;
-  /** Nobody waits any more; if it is handled after all, its id still counts. */
+  /** The sender has timed out. If the event is handled later, its ID is still recorded. */
   isLate?: boolean;
-  /** Of mail from a durable actor: the note that its commit deletes, and how it goes back to the outbox. */
+  /**
+   * For a message from a durable actor: the journal note that the commit deletes, and a function
+   * that returns it to the outbox.
+   */
   readonly letter?: { readonly note: string; again(): void };
   resolve(receipt: DurableReceipt): void;
   reject(error: unknown): void;
@@ -36,17 +39,17 @@ export interface Awaited {
 
 type Refuse = (awaited: Awaited, reason: string) => void;
 
-/** Events that may wait for their commit at once, in one tree. */
+/** The maximum number of events per tree that may be waiting for a commit. */
 export const AWAITED_MAX = 1_000_000;
 
 /**
- * See the head of this file. Deadlines are looked at together, so that a hundred thousand waiting
- * events do not set a hundred thousand timers: an answer may come late by a tenth of a second.
+ * Checks deadlines in batches, so that 100,000 pending events do not need 100,000 timers. A timeout
+ * may therefore be reported up to 100 ms late.
  */
 export class Acknowledgements {
   readonly #clock: Clock;
   readonly #awaited = new Map<EventObject, Awaited>();
-  /** Events with an id that have timed out and are still in a mailbox, by path and id. */
+  /** Timed-out events that have an ID and are still in a mailbox, by path and ID. */
   readonly #late = new Map<string, Awaited>();
   readonly #refuse: Refuse;
   #timer: TimerId;
@@ -70,7 +73,7 @@ export class Acknowledgements {
     return this.#awaited.size === 0 ? undefined : this.#awaited.get(event);
   }
 
-  /** Whoever awaits the event, once; it is not looked after any more. */
+  /** Stops tracking the event and returns its waiter. */
   take(event: EventObject): Awaited | undefined {
     const awaited = this.get(event);
     if (awaited) this.#awaited.delete(event);
@@ -79,24 +82,27 @@ export class Acknowledgements {
     return awaited;
   }
 
-  /** The event reached nobody. */
+  /** Rejects the waiter of an undeliverable event. */
   refuse(event: EventObject, reason: string): void {
     const awaited = this.take(event);
     if (!awaited) return;
-    // An earlier try may yet be applied, so "not applied" could become untrue.
+    // An earlier attempt may still be applied, so "not applied" could turn out to be false.
     if (awaited.id !== undefined && this.#late.has(keyOf(awaited)))
       awaited.reject(timedOut(awaited.path));
     else this.#refuse(awaited, reason);
   }
 
-  /** An incarnation has left the event unread. True if it is the outbox's, which gives it to the next one. */
+  /**
+   * Handles an event that an incarnation left unread. Returns true if the outbox owns it and will
+   * redeliver it.
+   */
   takeBack(event: EventObject): boolean {
     if (!this.get(event)?.letter) return false;
     this.take(event)?.letter?.again();
     return true;
   }
 
-  /** Nothing will be committed any more. */
+  /** Rejects all waiters, because there will be no more commits. */
   close(): void {
     if (this.#isArmed) this.#clock.clearTimeout(this.#timer);
     this.#isArmed = false;
@@ -128,7 +134,7 @@ export class Acknowledgements {
 
 const keyOf = ({ path, id }: Awaited): string => `${path}//${id}`;
 
-/** An event that nobody could keep. */
+/** The error for an event that could not be stored. */
 export const eventRefused = (path: string, reason: string): Error =>
   journalError(
     'MESH_ERR_JOURNAL_EVENT_REFUSED',

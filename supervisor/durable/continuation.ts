@@ -1,4 +1,4 @@
-/** How the next incarnation of a durable child starts: from its record, or fresh. */
+/** Starts the next incarnation of a durable child, either from its record or from scratch. */
 import { errorMessage, type CodedError } from '../../machines/kernel/coded-error.ts';
 import type { Cell, CellDurability } from '../delivery/cell.ts';
 import type { Child } from '../child.ts';
@@ -13,18 +13,19 @@ import type { Ledger } from './ledger.ts';
 import type { DurableRecord } from './record.ts';
 import { onMisfitOf, type Past } from './resume-options.ts';
 
-/** What an incarnation is made from. */
+/** The data that an incarnation is created from. */
 export interface Origin {
   readonly snapshot?: unknown;
-  /** Makes its input in place of its spec; what that throws is the start's failure. */
+  /** Overrides the spec's input. If it throws, the start fails. */
   readonly input?: () => unknown;
   readonly durability?: CellDurability;
 }
 
 /**
- * Starts a durable child; undefined for one that is not durable. A damaged record is quarantined, and
- * the child starts fresh. The start fails if the journal does not answer, and with
- * MESH_ERR_JOURNAL_SNAPSHOT_HELD if the record does not fit the machine; then nothing is written.
+ * Starts a durable child, or returns undefined if the child is not durable. A corrupt record is
+ * quarantined, and the child starts fresh. The start fails if the journal is unavailable. It fails
+ * with MESH_ERR_JOURNAL_SNAPSHOT_HELD, writing nothing, if the record is incompatible with the
+ * machine.
  */
 export function startDurable(child: Child, spec: ChildSpec, ledger: Ledger): Cell | undefined {
   const options = resumeOf(spec);
@@ -47,7 +48,10 @@ export function startDurable(child: Child, spec: ChildSpec, ledger: Ledger): Cel
   return cell;
 }
 
-/** Whether the child is durable and has finished for good, perhaps in an earlier program; then it shows how. */
+/**
+ * Whether a durable child has finished permanently, possibly in an earlier run. If so, restores its
+ * result.
+ */
 export function hasFinished(child: Child): boolean {
   const { spec, path, restart, supervisor } = child;
   const { ledger } = supervisor.scope;
@@ -60,7 +64,10 @@ export function hasFinished(child: Child): boolean {
   return last !== undefined;
 }
 
-/** Undefined if the machine no longer knows the final state; the actor has finished all the same. */
+/**
+ * Returns undefined if the machine no longer has the final state. The actor still counts as
+ * finished.
+ */
 function resultOf(path: string, { logic }: ChildSpec, saved: unknown): Child['finished'] {
   try {
     return finishedFrom(logic, fitSnapshot(path, logic, saved));
@@ -111,7 +118,7 @@ function resume(
     return ledger.misfit(actor, refused(path, found, cause));
   }
   if (beginAnew) return cell;
-  // Otherwise the next restart would begin the same timer from the start again.
+  // Otherwise the next restart would reset the same timer again.
   if (changes.length > 0) actor.changed();
   const command = resumeCommandOf(spec.logic);
   if (command) child.command(cell, command);

@@ -1,4 +1,4 @@
-/** The delayed events of a durable actor and of what its machine owns, by the wall clock. */
+/** Tracks the delayed events of a durable actor and its descendants in wall-clock time. */
 import type { EventObject } from 'xstate';
 import type { Clock } from '../../machines/kernel/clock.ts';
 import type { Cell } from '../delivery/cell.ts';
@@ -12,7 +12,7 @@ export interface Deadline {
   readonly delayMs: number;
 }
 
-/** See the head of this file. A deadline stays until its event is handled, not until it fires. */
+/** A deadline is kept until its event is handled, not just until it fires. */
 export class Deadlines {
   readonly #clock: Clock;
   readonly #byCell = new Map<Cell, Map<string, Deadline>>();
@@ -44,8 +44,8 @@ export class Deadlines {
   }
 
   /**
-   * The deadline that has brought this event, of those that could the oldest; calling it forgets it.
-   * One that is set anew in between stays.
+   * Finds the oldest deadline that could have sent this event, and returns a function that removes
+   * it. A deadline that is set again in the meantime is kept.
    */
   of(source: Cell, event: EventObject): (() => void) | undefined {
     const own = this.#byCell.get(source);
@@ -61,7 +61,6 @@ export class Deadlines {
     };
   }
 
-  /** All that are set. */
   *all(): Generator<readonly [Cell, Deadline]> {
     for (const [cell, own] of this.#byCell)
       for (const deadline of own.values()) yield [cell, deadline];

@@ -1,6 +1,6 @@
 import { errorsOf } from '../../machines/kernel/coded-error.ts';
 
-/** Every error of durable actors and of their journal, by code. */
+/** The errors of durable actors and the journal, by code. */
 export const JOURNAL_ERRORS = {
   MESH_ERR_JOURNAL_SNAPSHOT_UNSERIALISABLE: {
     hint: 'Keep plain data in the context: JSON, and Date, Map, Set, bigint and Error.',
@@ -94,5 +94,5 @@ export const JOURNAL_ERRORS = {
   },
 } as const;
 
-/** Makes an error of the journal; family and hint come from its row. */
+/** Creates a journal error, with the family and hint from `JOURNAL_ERRORS`. */
 export const journalError = errorsOf(JOURNAL_ERRORS);

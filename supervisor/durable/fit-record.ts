@@ -1,4 +1,7 @@
-/** Brings a stored record to the present release. The runtime, `read` and the release check all use this. */
+/**
+ * Adapts a stored record to the current release. The runtime, `read` and the release check all use
+ * this.
+ */
 import type { AnyActorLogic } from 'xstate';
 import { errorMessage, type CodedError } from '../../machines/kernel/coded-error.ts';
 import { tagOf } from '../xstate/xstate-durable.ts';
@@ -10,24 +13,27 @@ import { fromPlainJson } from './plain-json.ts';
 import { isNewer, type DurableRecord } from './record.ts';
 import type { ResumeOptions } from './resume-options.ts';
 
-/** A record to continue from, as text too: XState and `migrate` write into the snapshot that they get. */
+/**
+ * A record to resume from. The text is kept because XState and `migrate` mutate the snapshot they
+ * receive.
+ */
 export interface Resumable {
   readonly record: DurableRecord;
   readonly text: string;
 }
 
-/** What is to continue from a record. */
+/** The logic and options that will resume from a record. */
 export interface Successor {
   readonly logic: AnyActorLogic;
   readonly resume: Pick<ResumeOptions, 'version' | 'migrate' | 'beginAnew'>;
-  /** The input of a fresh start; it gives new fields of the context their values. */
+  /** The input for a fresh start, which provides the values of new context fields. */
   readonly input: () => unknown;
 }
 
 /**
- * Runs `migrate` on a record of an older version, and fits the result to the machine. A record with the
- * same fingerprint that needs no migration is returned as it is. Nothing is started or written.
- * Throws `MESH_ERR_JOURNAL_SNAPSHOT_REFUSED`, with the reason in `details.found`.
+ * Runs `migrate` on a record from an older version, and fits the result to the machine. A record
+ * with the same fingerprint that needs no migration is returned unchanged. Nothing is started or
+ * written. Throws `MESH_ERR_JOURNAL_SNAPSHOT_REFUSED`, with the reason in `details.found`.
  */
 export function fitRecord(
   path: string,
@@ -46,7 +52,7 @@ export function fitRecord(
   }
 }
 
-/** Fits a snapshot that comes without the waits of its record. Throws as `fitRecord`. */
+/** Fits a bare snapshot, without its record's `waits`. Throws the same errors as `fitRecord`. */
 export function fitSnapshot(path: string, logic: AnyActorLogic, snapshot: unknown): unknown {
   const stored = { record: { snapshot } as DurableRecord, text: '' };
   return fitRecord(path, stored, { logic, resume: {}, input: () => undefined }).record.snapshot;
@@ -68,13 +74,13 @@ function migrated(
   } catch (cause) {
     throw refused(path, `\`migrate\` threw: ${errorMessage(cause)}`, cause);
   }
-  // XState would take a missing snapshot for a fresh start.
+  // XState would treat a missing snapshot as a fresh start.
   if (!beginAnew && typeof (snapshot as { status?: unknown } | undefined)?.status !== 'string')
     throw refused(path, '`migrate` did not return a snapshot');
   return snapshot;
 }
 
-/** A sound record that the present logic cannot continue from. */
+/** The error for an intact record that the current logic cannot resume from. */
 export const refused = (path: string, found: string, cause?: unknown): CodedError =>
   journalError(
     'MESH_ERR_JOURNAL_SNAPSHOT_REFUSED',
@@ -82,7 +88,10 @@ export const refused = (path: string, found: string, cause?: unknown): CodedErro
     { cause, details: { path, found } },
   );
 
-/** Fails the start of an actor whose record stays as it is. `misfit` says why, and becomes the cause. */
+/**
+ * The start error for a suspended actor, whose record is left unchanged. `misfit` becomes the
+ * cause.
+ */
 export const held = (path: string, misfit: CodedError): CodedError =>
   journalError(
     'MESH_ERR_JOURNAL_SNAPSHOT_HELD',

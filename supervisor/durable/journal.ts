@@ -1,88 +1,108 @@
 /**
- * The journal as a port: the last record of each durable actor, and the ids of the events that it
- * has applied. Adapter: `runtime/system/journal/journal.sqlite.ts`.
+ * The journal port. It stores each durable actor's latest record and the IDs of the events it has
+ * applied. The adapter is `runtime/system/journal/journal.sqlite.ts`.
  */
 
-/** What one commit says of one actor. */
+/** One actor's changes in a commit. */
 export interface JournalWrite {
   readonly path: string;
-  /** The newest record; null when there is nothing to continue from, and only the ids stay. */
+  /** The newest record, or null if there is nothing to resume from and only the IDs are kept. */
   readonly record: string | null;
-  /** Ids that were applied since the last write of this path, oldest first. */
+  /** The event IDs applied since the last write for this path, oldest first. */
   readonly ids: readonly string[];
-  /** The path goes, as by `forget`, but in this commit. Only for a journal that has `paths`. */
+  /**
+   * Deletes the path as `forget` does, but as part of this commit. Used only with a journal that
+   * implements `paths`.
+   */
   readonly isForgotten?: true;
-  /** What it has sent to paths that the journal `carries`, oldest first. */
+  /** The messages sent to paths that the journal `carries`, oldest first. */
   readonly letters?: readonly JournalLetter[];
 }
 
 /** An event from a durable actor to a path. */
 export interface JournalLetter {
   readonly path: string;
-  /** As `toPlainJson` writes it. */
+  /** The event, serialized by `toPlainJson`. */
   readonly event: string;
 }
 
-/** What a journal has of one actor. */
+/** The stored data of one actor. */
 export interface JournalEntry {
   readonly record: string | null;
-  /** The newest applied ids, oldest first, at most EVENT_IDS_MAX. */
+  /** The most recently applied event IDs (at most EVENT_IDS_MAX), oldest first. */
   readonly ids: readonly string[];
-  /** False when a checksum does not match: then nothing of the entry may be used. */
+  /** False if a checksum does not match, in which case no part of the entry may be used. */
   readonly isSound: boolean;
 }
 
-/** A record that was set aside. */
+/** A record that was moved to the quarantine. */
 export interface QuarantinedRecord {
   readonly path: string;
-  /** Of the error it was set aside with; `replaced` if another record was restored in its place. */
+  /**
+   * The error code that caused the quarantine, or `replaced` if another record was restored in its
+   * place.
+   */
   readonly code: string;
   readonly atMs: number;
-  /** As it was found. */
+  /** The record, unmodified. */
   readonly record: string;
 }
 
 /**
- * Keeps records. One writer. An actor's effects wait for the commit, and the actors of one commit
- * share its sync.
+ * Stores the records of durable actors, with a single writer. An actor's effects wait for the
+ * commit, and all actors in a commit share one disk sync.
  */
 export interface Journal {
-  /** The newest entry of a path; undefined when there is none. */
+  /** Returns the newest entry for a path, or undefined if there is none. */
   load(path: string): JournalEntry | undefined;
   /**
-   * All writes or none; durable when it returns. Throws MESH_ERR_JOURNAL_UNAVAILABLE, and then
-   * nothing of it is there.
+   * Writes atomically, and returns once the writes are durable. Throws
+   * MESH_ERR_JOURNAL_UNAVAILABLE, in which case nothing was written.
    *
-   * A journal on a server returns a promise instead. Then `load` shows the writes at once, promises
-   * settle in order, and a commit that fails takes all later ones that are pending with it.
+   * A journal on a database server returns a promise instead. `load` must then reflect the writes
+   * immediately, the promises must settle in order, and a failed commit must also fail all later
+   * pending commits.
    */
   commit(writes: readonly JournalWrite[]): void;
   /**
-   * The paths that have an entry and begin so, in the order of their first writes. Without it no added
-   * child comes back by itself, and a crash can lose mail between durable actors. A path with `//` is no
-   * actor's: there the tree keeps such mail, and what it knows of added children.
+   * Lists the paths that have an entry and start with `prefix`, in the order of their first write.
+   * Without this method, dynamically added children are not restored, and a crash can lose messages
+   * between durable actors. The tree stores those messages, and its notes on added children, at
+   * paths that contain `//`.
    */
   paths?(prefix?: string): readonly string[];
-  /** Whether the journal itself delivers mail to this path. It gets that mail as `letters`. */
+  /** Whether the journal itself delivers messages to this path. It receives them as `letters`. */
   carries?(path: string): boolean;
-  /** Forgets records and ids of a path. Idempotent. Throws as `commit`. */
+  /** Deletes a path's records and event IDs. Idempotent. Throws the same error as `commit`. */
   forget(path: string): void;
-  /** Moves the entry of a path to the quarantine, which keeps the newest QUARANTINED_MAX of each path. */
+  /**
+   * Moves a path's entry to the quarantine, which keeps the newest QUARANTINED_MAX entries per
+   * path.
+   */
   quarantine(path: string, code: string, atMs: number): void;
   /**
-   * Puts the newest quarantined entry of a path back; the present one takes its place in the quarantine,
-   * so doing it twice changes nothing. False if there is none.
+   * Swaps a path's current entry with its newest quarantined entry, so calling it twice changes
+   * nothing. Returns false if nothing is quarantined.
    */
   restore(path: string, atMs: number): boolean;
-  /** Oldest first. */
+  /** Lists the quarantined records, oldest first. */
   quarantined(): readonly QuarantinedRecord[];
-  /** Idempotent; everything else throws MESH_ERR_JOURNAL_UNAVAILABLE from then on. */
+  /**
+   * Closes the journal. Idempotent. Afterwards, all other methods throw
+   * MESH_ERR_JOURNAL_UNAVAILABLE.
+   */
   close(): void;
 }
 
-/** Ids that are remembered for each actor; an event sent again after so many others is a new one. */
+/**
+ * The number of event IDs remembered per actor. An event resent after this many others counts as
+ * new.
+ */
 export const EVENT_IDS_MAX = 4096;
-/** Records kept aside of one actor: a release may strand the state of thousands, and loses none. */
+/**
+ * The number of quarantined records kept per actor. The limit is per actor because one release may
+ * quarantine thousands.
+ */
 export const QUARANTINED_MAX = 4;
-/** Characters of one record: it is written whole at every commit. */
+/** The maximum length of a record. The whole record is written on every commit. */
 export const RECORD_CHARS_MAX = 8 * 1024 * 1024;

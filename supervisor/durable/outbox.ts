@@ -1,7 +1,8 @@
 /**
- * Mail between the durable actors of one journal. A letter is written in the commit of the step that
- * sends it, and deleted in the commit of the step that handles it. So it is in the journal exactly as
- * long as it has not been applied, and whatever is there at a start is delivered again, in order.
+ * Delivers messages between the durable actors of one journal. A message is written in the commit
+ * of the step that sends it, and deleted in the commit of the step that handles it. So it is in the
+ * journal exactly while it is unapplied, and any messages found at start-up are redelivered in
+ * order.
  */
 import type { AnyActor, AnyActorRef, EventObject } from 'xstate';
 import { CodedError, codeOf } from '../../machines/kernel/coded-error.ts';
@@ -18,14 +19,17 @@ import { RECORD_CHARS_MAX } from './journal.ts';
 import type { Ledger } from './ledger.ts';
 import { plainJsonOf } from './plain-json.ts';
 
-/** Letters that may wait for one child that is not running, or whose mailbox has a capacity. */
+/**
+ * The maximum number of messages waiting for one child that is not running or has a bounded
+ * mailbox.
+ */
 const WAITING_MAX = 100_000;
-/** Time until a letter that the store of keyed actors did not take is sent again. */
+/** The delay before resending a message that the keyed actors' store did not accept. */
 const RETRY_MS = 1000;
-/** Types of events that are named in a warning, each once. */
+/** The maximum number of event types to warn about, once each. */
 const WARNINGS_MAX = 100;
 
-/** Keyed actors have commits of their own, so their letters count once by their id. */
+/** Keyed actors commit separately, so their messages are deduplicated by ID. */
 export type SendKeyed = (
   path: string,
   event: EventObject,
@@ -35,9 +39,12 @@ export type SendKeyed = (
 interface MailNote {
   readonly to: string;
   readonly event: EventObject;
-  /** When it was sent, by the wall clock. Earlier releases did not write it. */
+  /** The wall-clock send time. Older releases did not write it. */
   readonly atMs?: number;
-  /** Fields of the event that hold a child of the tree, such as `sender: self`, with its path. */
+  /**
+   * The event fields that hold a ref to a child of the tree, such as `sender: self`, and that
+   * child's path.
+   */
   readonly refs?: Readonly<Record<string, string>>;
 }
 
@@ -47,22 +54,24 @@ interface Letter {
   readonly event: EventObject;
   readonly atMs: number;
   readonly source?: AnyActorRef | undefined;
-  /** It is in a mailbox, or handled and not yet committed. */
+  /** Whether the message is in a mailbox, or handled but not yet committed. */
   isSent: boolean;
 }
 
-/** `later`: a durable child that is not there now. `nobody`: a durable pool has no such member. */
+/**
+ * `later`: a durable child that does not exist right now. `nobody`: a durable pool has no such
+ * member.
+ */
 type Receiver = Child | 'keyed' | 'later' | 'nobody' | undefined;
 
-/** See the head of this file. */
 export class Outbox {
   readonly #ledger: Ledger;
   readonly #root: Supervisor;
   readonly #sendKeyed: SendKeyed;
-  /** Committed and not yet applied, by receiver, oldest first. */
+  /** Committed but unapplied messages, by recipient, oldest first. */
   readonly #waiting = new Map<string, Set<Letter>>();
   readonly #warned = new Set<string>();
-  /** Ids are `NUMBER-RUN`, and never used again. */
+  /** Message IDs have the form `NUMBER-RUN` and are never reused. */
   #number = 0;
   #run: string | undefined;
   #retry: TimerId;
@@ -83,7 +92,10 @@ export class Outbox {
     }
   }
 
-  /** What the sender's commit writes, and does afterwards. Undefined where the event is to go as a plain effect. */
+  /**
+   * Returns the write for the sender's commit and the effect to run afterwards. Returns undefined
+   * if the event must be sent as a plain effect.
+   */
   letter(cell: Cell, to: string, event: EventObject): HeldEffect | undefined {
     if (!this.#receiverAt(to)) return undefined;
     const atMs = this.#ledger.clock.now();
@@ -95,7 +107,7 @@ export class Outbox {
       return undefined;
     }
     const id = `${++this.#number}-${(this.#run ??= this.#root.scope.random.hex(8))}`;
-    // Mail that an actor has from itself would be saved with its record, and so arrive twice.
+    // An event from the actor to itself would also be saved in its record, and so arrive twice.
     const source = cell.top.path === to ? undefined : cell.actor;
     return {
       cell,
@@ -127,7 +139,7 @@ export class Outbox {
     return letters;
   }
 
-  /** The child at `path` has started, or has ended for good: its letters need not wait any more. */
+  /** Sends the waiting messages once the child at `path` has started or has exited permanently. */
   deliver(path: string): void {
     const letters = this.#waiting.get(path);
     if (!letters) return;
@@ -152,7 +164,7 @@ export class Outbox {
     if (!cell || cell.exit || status === 'stopping' || (status === 'starting' && mailbox?.isStash))
       return;
     child.durable?.fireOverdue(letter.atMs);
-    // Known by its identity on its way, so it is an object of its own.
+    // Copy the event, because it is tracked by object identity.
     const event = { ...letter.event };
     const again = (): void => void (letter.isSent = false);
     letter.isSent = true;
@@ -169,7 +181,8 @@ export class Outbox {
         else this.#giveUp(letter, 'unhandled');
       },
     });
-    // A full mailbox may drop it, as its spec asks. To refuse it is too late: its sender has committed.
+    // A full mailbox may drop the message if its spec says so. It cannot refuse it, because the
+    // sender has already committed.
     if (mailbox && mailbox.overflow !== 'refuse') sendToChild(child, event, letter.source);
     else cell.post(letter.source, event);
   }
@@ -214,7 +227,10 @@ export class Outbox {
     if (letters?.size === 0) this.#waiting.delete(letter.to);
   }
 
-  /** Walks the path through the supervisors that run, and through the specs of those that do not. */
+  /**
+   * Resolves the path through running supervisors, and through the specs of those that are not
+   * running.
+   */
   #receiverAt(path: string): Receiver {
     let supervisor: Supervisor | undefined = this.#root;
     let spec: AnyChildSpec | undefined = supervisor.spec;

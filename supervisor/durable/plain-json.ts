@@ -1,36 +1,43 @@
 import { journalError } from './errors.ts';
 
-/** Nesting beyond this is taken for a cycle, before it overflows the stack. */
+/** Deeper nesting is treated as a cycle, before it can overflow the stack. */
 const DEPTH_MAX = 200;
-/** How deep in an event a ref is looked for. It also ends the search in a cycle. */
+/** How deep to search an event for refs. It also stops the search in a cycle. */
 const REF_DEPTH_MAX = 6;
-/** What XState puts in the place of an actor. */
+/** The field that marks an actor in XState's persisted snapshots. */
 const ACTOR_MARK = 'xstate$$type';
-/** What JSON has no word for is an object with this field: `{ "$type": "Date", "value": … }`. */
+/**
+ * Values that JSON cannot represent become objects with this field: `{ "$type": "Date", "value": …
+ * }`.
+ */
 const MARK = '$type';
 
 const ERROR_KINDS = [TypeError, RangeError, SyntaxError, ReferenceError, URIError, EvalError];
-/** Deeper causes of an error are left out. */
+/** Longer chains of error causes are truncated. */
 const CAUSES_MAX = 8;
 
-/** Something that JSON would lose; the path is built on the way back, so that success costs none. */
+/**
+ * A value that JSON would lose. Its path is built while the recursion unwinds, so valid data pays
+ * nothing.
+ */
 interface Fault {
   readonly found: string;
   at: string;
 }
 
-/** One look at all that is to be written. */
+/** The state of one validation pass. */
 interface Look {
-  /** Ids of the actors that it may refer to. */
+  /** The IDs of the actors that the value may refer to. */
   readonly actorIds: ReadonlySet<string>;
-  /** Something in it needs a mark. */
+  /** Whether any part of the value needs a `$type` mark. */
   hasMarks: boolean;
 }
 
 /**
- * The JSON of `value`, from which `fromPlainJson` brings back all of it, also `Date`, `Map`, `Set` and
- * `bigint`, and of an `Error` what `writtenError` says. Throws MESH_ERR_JOURNAL_SNAPSHOT_UNSERIALISABLE with the place and the kind of what it
- * would not. `undefined` is written in a context, and left out elsewhere, where it means the same.
+ * Serializes `value` so that `fromPlainJson` can restore it, including `Date`, `Map`, `Set`,
+ * `bigint` and the parts of an `Error` that `writtenError` keeps. For anything else, throws
+ * MESH_ERR_JOURNAL_SNAPSHOT_UNSERIALISABLE with the location and kind of the value. `undefined` is
+ * preserved in a context and omitted elsewhere, where that makes no difference.
  */
 export function toPlainJson(owner: string, value: unknown, actorIds: ReadonlySet<string>): string {
   const look: Look = { actorIds, hasMarks: false };
@@ -41,7 +48,7 @@ export function toPlainJson(owner: string, value: unknown, actorIds: ReadonlySet
 
 const NO_ACTORS: ReadonlySet<string> = new Set();
 
-/** The same of a value that refers to no actor; undefined where it is not plain data. */
+/** Like `toPlainJson` for a value without actor refs, but returns undefined instead of throwing. */
 export function plainJsonOf(value: unknown): string | undefined {
   const look: Look = { actorIds: NO_ACTORS, hasMarks: false };
   return faultOf(value, 0, look)
@@ -49,10 +56,13 @@ export function plainJsonOf(value: unknown): string | undefined {
     : JSON.stringify(look.hasMarks ? marked(value) : value);
 }
 
-/** In a stored event, an object with this field stands for the actor at a path of the tree. */
+/** In a stored event, an object with this field is a placeholder for the actor at a path. */
 const PATH_MARK = 'mesh$$path';
 
-/** As `toPlainJson`, for an event that may hold refs such as `self`. `pathOf` gives the path of a ref, or undefined. */
+/**
+ * Like `toPlainJson`, for an event that may hold refs such as `self`. `pathOf` returns a ref's
+ * path, or undefined.
+ */
 export function eventJsonOf(
   owner: string,
   event: object,
@@ -65,7 +75,9 @@ export function eventJsonOf(
   return plainJsonOf(event) ?? toPlainJson(owner, replaced(event, toMark), NO_ACTORS);
 }
 
-/** What was given to `eventJsonOf`, with `refAt` of each path. Throws a SyntaxError. */
+/**
+ * Reverses `eventJsonOf`, resolving each path with `refAt`. Throws a SyntaxError for invalid text.
+ */
 export function fromEventJson(text: string, refAt: (path: string) => unknown): unknown {
   const event = fromPlainJson(text);
   if (!text.includes(PATH_MARK)) return event;
@@ -74,7 +86,9 @@ export function fromEventJson(text: string, refAt: (path: string) => unknown): u
   );
 }
 
-/** A copy of arrays and plain objects, in which each object that `replace` gives a result for is replaced. */
+/**
+ * Copies arrays and plain objects, substituting each object for which `replace` returns a value.
+ */
 function replaced(value: unknown, replace: (value: object) => unknown, depth = 0): unknown {
   if (typeof value !== 'object' || value === null) return value;
   const result = replace(value);
@@ -86,7 +100,7 @@ function replaced(value: unknown, replace: (value: object) => unknown, depth = 0
   );
 }
 
-/** What was given to `toPlainJson`. Throws a SyntaxError. */
+/** Reverses `toPlainJson`. Throws a SyntaxError for invalid text. */
 export function fromPlainJson(text: string): unknown {
   const value: unknown = JSON.parse(text);
   return text.includes(`"${MARK}"`) ? unmarked(value) : value;
@@ -115,7 +129,7 @@ function faultOf(value: unknown, depth: number, look: Look): Fault | undefined {
     : faultInArray([...(value as Set<unknown>)], depth, look);
 }
 
-/** Not those of classes that extend them. */
+/** Subclasses are not supported. */
 const MARKED: readonly unknown[] = [Date.prototype, Map.prototype, Set.prototype];
 
 function faultInObject(
@@ -148,7 +162,7 @@ function faultInArray(array: readonly unknown[], depth: number, look: Look): Fau
   return undefined;
 }
 
-/** A field that is set to nothing must not get the default of a later release. */
+/** A field that is explicitly undefined must not get a later release's default. */
 function hasUndefined(context: unknown): boolean {
   if (typeof context !== 'object' || context === null) return false;
   for (const key in context)
@@ -213,7 +227,10 @@ interface WrittenError {
   readonly cause?: WrittenError;
 }
 
-/** Machines keep what `onError` tells them: its name, message, stack, causes, and fields such as `code`. */
+/**
+ * Machines often store the error from `onError`. This keeps its name, message, stack, causes and
+ * fields such as `code`.
+ */
 function writtenError(error: Error, depth = 0): WrittenError {
   const { name, message, stack, cause } = error;
   const fields = Object.entries(error).filter(([, field]) => isAtom(field));
@@ -222,7 +239,7 @@ function writtenError(error: Error, depth = 0): WrittenError {
   return { ...written, cause: writtenError(cause, depth + 1) };
 }
 
-/** As a structured clone: of a class of its own it becomes an `Error` with that name. */
+/** As with structured cloning, an instance of a custom class becomes an `Error` with that name. */
 function readError({ cause, ...fields }: WrittenError): Error {
   const Kind = ERROR_KINDS.find(({ name }) => name === fields.name) ?? Error;
   const error = new Kind(fields.message, cause && { cause: readError(cause) });
@@ -242,7 +259,7 @@ function kindOf(value: unknown): string {
   return typeof value === 'number' ? String(value) : `a ${typeof value}`;
 }
 
-/** The error of what cannot be written, with its place. */
+/** The error for a value that cannot be serialized, with its location. */
 export const unserialisable = (
   owner: string,
   at: string,

@@ -1,7 +1,7 @@
 /**
- * The written form of a durable actor: format 1 is a JSON object, in which objects with a `$type` stand
- * for what JSON has no word for. Version history: 1, the first.
- * Whether its bytes are whole is the journal's to know; what they mean is decided here.
+ * The stored form of a durable actor. Format 1, the only one so far, is a JSON object in which
+ * objects with a `$type` field encode values that JSON lacks. The journal checks that the bytes are
+ * intact, and this module interprets them.
  */
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import { journalError } from './errors.ts';
@@ -11,21 +11,21 @@ import { fromPlainJson } from './plain-json.ts';
 /** The format that this program writes. */
 export const RECORD_FORMAT = 1;
 
-/** A delayed event of the actor, or of one that its machine owns. */
+/** A delayed event of the actor or of one of its descendants. */
 export interface SavedDeadline {
-  /** Ids from the actor down to the owner of the deadline; empty for the actor itself. */
+  /** The IDs from the actor down to the deadline's owner. Empty for the actor itself. */
   readonly of: readonly string[];
-  /** Likewise for whoever gets the event; a text is the path of another child of the tree. */
+  /** The recipient, in the same form as `of`. A string is the path of another child of the tree. */
   readonly to: readonly string[] | string;
   readonly id?: string;
   readonly event: { readonly type: string };
-  /** Wall-clock, so that time goes on while the program does not run. */
+  /** A wall-clock time, so that the delay also elapses while the program is not running. */
   readonly dueAtMs: number;
-  /** What was left of the delay when it was written: it is never waited longer. */
+  /** The remaining delay when the record was written. The actor never waits longer than this. */
   readonly leftMs: number;
 }
 
-/** Mail within the actor's own family that was not handled yet. */
+/** An unhandled event between the actor and its descendants. */
 export interface SavedLetter {
   readonly to: readonly string[];
   readonly event: { readonly type: string };
@@ -33,29 +33,29 @@ export interface SavedLetter {
 
 export interface DurableRecord {
   readonly format: number;
-  /** The `id` of the machine; the logic's kind where it has none. */
+  /** The machine's `id`, or the kind of logic if it has no ID. */
   readonly machine: string;
   readonly version?: string;
   readonly savedAtMs: number;
-  /** As XState's `getPersistedSnapshot` gives it. */
+  /** The result of XState's `getPersistedSnapshot`. */
   readonly snapshot: unknown;
-  /** Which release of the machine it is of, as `releaseOf` tells. */
+  /** The machine's fingerprint, from `releaseOf`. */
   readonly release?: string;
-  /** The delayed transitions and invocations of the states in which it stands. */
+  /** The delayed transitions and invocations of the active states. */
   readonly waits?: readonly string[];
   readonly deadlines?: readonly SavedDeadline[];
   readonly mail?: readonly SavedLetter[];
-  /** Crashes in a row right after continuing from it. */
+  /** The number of consecutive crashes right after resuming from this record. */
   readonly failures?: number;
 }
 
-/** Which machine a record must be of. */
+/** Identifies the machine that a record must belong to. */
 export interface MachineTag {
   readonly machine: string;
   readonly version: string | undefined;
 }
 
-/** Reads a record; an error says why it must not be used. */
+/** Parses a record, or returns an error that says why it cannot be used. */
 export function readRecord(
   path: string,
   text: string,
@@ -95,7 +95,10 @@ function isRecord(value: unknown): value is DurableRecord {
 
 const NUMBERS = /^\d+(\.\d+)*$/;
 
-/** Versions that cannot be ordered are not trusted: any difference counts as newer. */
+/**
+ * Compares dotted version numbers. If the versions cannot be ordered, any difference counts as
+ * newer.
+ */
 export function isNewer(found: string | undefined, own: string | undefined): boolean {
   if (found === undefined || found === own) return false;
   if (own === undefined || !NUMBERS.test(found) || !NUMBERS.test(own)) return true;
@@ -108,7 +111,7 @@ export function isNewer(found: string | undefined, own: string | undefined): boo
   return false;
 }
 
-/** A record whose bytes cannot be trusted. */
+/** The error for a corrupt record. */
 export const damaged = (path: string, found: string, cause?: unknown): CodedError =>
   journalError('MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED', `Continuing ${path} was refused: ${found}.`, {
     cause,
@@ -123,13 +126,14 @@ const newer = (path: string, found: string, known: string): CodedError =>
   );
 
 /**
- * Puts the saved state of an actor back that was set aside last, for its next start; the present one
- * takes its place. For a program that can continue from it now, such as by `resume.migrate`. False if
- * nothing was set aside. Not while a tree uses the journal.
+ * Restores an actor's most recently quarantined state for its next start, and quarantines the
+ * current state instead. Use it once the program can resume from that state, for example after
+ * adding `resume.migrate`. Returns false if nothing is quarantined. Do not call it while a tree is
+ * using the journal.
  */
 export function restoreState(journal: Journal, path: string, nowMs: number): boolean {
   if (!journal.restore(path, nowMs)) return false;
-  // Crashes of the program that gave it up do not count for this one.
+  // Crashes from before the quarantine no longer count.
   forgetFailures(journal, path);
   return true;
 }

@@ -1,61 +1,71 @@
-/** When a durable actor's snapshot is committed, which is what may be lost when the program dies. */
+/**
+ * Controls when a durable actor's snapshot is committed, and so what can be lost if the program
+ * dies.
+ */
 export type Durability =
   /**
-   * Nothing that was acknowledged is lost. Effects (actions, mail to others, emitted events, the
-   * start of its children) are let out after the commit of the transition that asked for them.
+   * Nothing acknowledged is ever lost. Effects (actions, events sent to others, emitted events and
+   * starting children) run after the transition that requested them is committed.
    */
   | 'every-transition'
   /**
-   * What happened in the last `everyMs` milliseconds, at most `everyEvents` events, may be lost,
-   * although its effects were let out at once. What `sendDurably` acknowledged is not.
+   * Up to `everyMs` milliseconds or `everyEvents` events of progress can be lost, even though their
+   * effects ran immediately. Events acknowledged by `sendDurably` are never lost.
    */
   | { readonly everyMs: number; readonly everyEvents: number };
 
-/** What is known of an actor that runs no more. */
+/** The saved state of a previous incarnation, as passed to `beginAnew`. */
 export interface Past {
-  /** As it was written last; migrated where it was of an older version. */
+  /** The last saved snapshot, migrated if it came from an older version. */
   readonly snapshot: unknown;
-  /** What a fresh start would be given. */
+  /** The input that a fresh start would receive. */
   readonly input: unknown;
-  /** Milliseconds left, 0 when overdue, of a deadline whose event's type begins so. */
+  /**
+   * Returns the milliseconds left on the timer whose event type starts with `type`: 0 if it is
+   * overdue, undefined if there is none.
+   */
   leftMs(this: void, type: string): number | undefined;
 }
 
-/** How a child continues from the journal. */
+/** Options for how a durable child is saved and resumed. */
 export interface ResumeOptions {
   readonly from: 'snapshot';
-  /** Default `every-transition`. */
+  /** When to commit. Default: `every-transition`. */
   readonly durability?: Durability;
   /**
-   * Version of the machine, such as `2.1`; default its `version`. A newer record does not fit. Needed
-   * for `migrate`.
+   * The machine's version, such as `2.1`. A record from a newer version is incompatible. Required
+   * for `migrate`. Default: the machine's own `version`.
    */
   readonly version?: string;
   /**
-   * Brings a persisted snapshot of an older version to the present one. Without it, an older one is
-   * taken as it is. It runs before `meta.renamed` is applied. If it throws, the record does not fit.
+   * Converts a persisted snapshot from an older version to the current one. Without it, older
+   * snapshots are used unchanged. It runs before `meta.renamed` is applied. If it throws, the
+   * record is incompatible.
    */
   migrate?(this: void, snapshot: unknown, version: string | undefined): unknown;
   /**
-   * Makes the input of a new beginning, for an actor whose surroundings end with the program: it
-   * starts in its initial state with what it knew, and its deadlines are its own to set again.
-   * Without it, the actor goes on in the state where it was. If it throws, the record does not fit.
+   * Computes the input for a fresh start from the saved state. Use it for an actor whose external
+   * resources do not survive the program. The actor starts in its initial state and must set its
+   * timers again. Without it, the actor resumes in its saved state. If it throws, the record is
+   * incompatible.
    */
   beginAnew?(this: void, past: Past): unknown;
   /**
-   * What happens if the stored state does not fit this release of the machine. `hold` keeps the state
-   * and the messages, and does not run the actor. `fresh` quarantines the state and starts from scratch.
-   * Default `hold`, or `fresh` with `beginAnew` or `remember: false`.
+   * The action to take if the saved state is incompatible with this release of the machine. `hold`
+   * suspends the actor and keeps its state and messages. `fresh` quarantines the state and starts
+   * from scratch. Default: `hold`, or `fresh` with `beginAnew` or `remember: false`.
    */
   readonly onMisfit?: 'hold' | 'fresh';
   /**
-   * Crashes in a row right after continuing, before the snapshot is given up. Default 3, at which a child
-   * of `startChild` is set aside instead, with its state.
+   * The number of consecutive crashes right after resuming before the snapshot is quarantined.
+   * Default: 3. With the default, a child added by `startChild` is suspended instead and keeps its
+   * state.
    */
   readonly failuresMax?: number;
   /**
-   * False keeps only its state, for a child that your own code starts and watches: it does not come back
-   * without `startChild`, its crashes count for its supervisor, and its ids go with it. Default true.
+   * Set to false to persist only the state, for a child that your own code starts and watches. The
+   * child is then not restored without `startChild`, its crashes count towards its supervisor's
+   * intensity, and its event IDs are deleted with it. Default: true.
    */
   readonly remember?: boolean;
 }
@@ -63,7 +73,7 @@ export interface ResumeOptions {
 export const onMisfitOf = ({ onMisfit, beginAnew, remember }: ResumeOptions): 'hold' | 'fresh' =>
   onMisfit ?? (beginAnew || remember === false ? 'fresh' : 'hold');
 
-/** Crashes in a row, right after continuing from a snapshot, that give it up. */
+/** The default number of consecutive crashes right after resuming before a snapshot is given up. */
 export const RESUME_FAILURES_MAX_DEFAULT = 3;
-/** An incarnation that lived so long did not crash over its snapshot. */
+/** If an incarnation lives this long, a crash is not blamed on its snapshot. */
 export const RESUME_SETTLED_MS = 10_000;
