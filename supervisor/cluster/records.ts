@@ -97,7 +97,7 @@ export function snapshotFrom(kind: Kind, path: string, text?: string | null): Sn
   } catch (cause) {
     throw journalError(
       'MESH_ERR_JOURNAL_SNAPSHOT_REFUSED',
-      `Reading ${path} found a state of version ${version ?? 'none'} that this machine does not know.`,
+      `Cannot read ${path}: this machine does not recognize its saved state (version ${version ?? 'none'}).`,
       {
         cause,
         hint: 'Read it with the version that wrote it, or add `migrate`.',

@@ -116,7 +116,7 @@ export class Survey {
       this.#scope.report(
         clusterError(
           'MESH_ERR_CLUSTER_RECORDS_MISFIT',
-          `This release will hold ${actors} of the stored actors of ${path} when they wake. ${cause.message}`,
+          `This release will suspend ${actors} of the stored actors of ${path} when they wake. ${cause.message}`,
           { cause, details: { path, actors } },
         ),
       );

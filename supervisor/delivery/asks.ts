@@ -84,26 +84,32 @@ export class Asks {
     send: (event: EventObject) => boolean,
   ): Promise<EventObject> {
     if (!(timeoutMs > 0) || timeoutMs === Infinity)
-      throw failed('INVALID', path, event.type, `with a timeoutMs of ${timeoutMs}`);
-    if ('replyTo' in event) throw failed('INVALID', path, event.type, 'with a replyTo of its own');
+      throw failed(
+        'INVALID',
+        path,
+        event.type,
+        `timeoutMs must be positive and finite, got ${timeoutMs}`,
+      );
+    if ('replyTo' in event)
+      throw failed('INVALID', path, event.type, 'the event already has a replyTo');
     if (this.#pending.size >= ASKS_PENDING_MAX)
       throw failed(
         'UNREACHABLE',
         path,
         event.type,
-        `and ${ASKS_PENDING_MAX} questions wait already`,
+        `${ASKS_PENDING_MAX} requests are already pending`,
       );
     const replyTo = `${this.#run}${++this.#number}`;
     const promise = Promise.withResolvers<EventObject>();
     const timer = this.#clock.setTimeout(
-      () => this.fail(replyTo, 'TIMED_OUT', `and ${timeoutMs} ms passed without an answer`),
+      () => this.fail(replyTo, 'TIMED_OUT', `there was no reply within ${timeoutMs} ms`),
       timeoutMs,
     );
     this.#pending.set(replyTo, { path, type: event.type, promise, timer, isHeld: false });
     this.#index(path).add(replyTo);
     try {
       if (!send({ ...event, replyTo } as Asked<EventObject>))
-        this.fail(replyTo, 'UNREACHABLE', 'and nobody could take it');
+        this.fail(replyTo, 'UNREACHABLE', 'no actor could receive it');
     } catch (error) {
       this.#forget(replyTo)?.promise.reject(error);
     }
@@ -124,7 +130,7 @@ export class Asks {
 
   /** Fails the request of an event that cannot be delivered. */
   lost(event: EventObject): void {
-    if (this.#pending.size > 0) this.fail(replyToOf(event), 'UNREACHABLE', 'and it was lost');
+    if (this.#pending.size > 0) this.fail(replyToOf(event), 'UNREACHABLE', 'the event was dropped');
   }
 
   /** Records whether the event is queued for the next incarnation. */
@@ -138,7 +144,7 @@ export class Asks {
     if (this.#pending.size === 0) return;
     for (const replyTo of this.#byPath.get(path) ?? [])
       if (this.#pending.get(replyTo)?.isHeld === false)
-        this.fail(replyTo, 'UNANSWERED', 'and the actor ended before it answered');
+        this.fail(replyTo, 'UNANSWERED', 'the actor exited before it replied');
   }
 
   /** Rejects the request with this address, if it is still pending. */
@@ -174,7 +180,9 @@ const CODES = {
 type FailedBy = keyof typeof CODES;
 
 const failed = (by: FailedBy, path: string, type: string, found: string): Error =>
-  supervisorError(CODES[by], `${path} was asked ${type} ${found}.`, { details: { path, type } });
+  supervisorError(CODES[by], `The request ${type} to ${path} failed: ${found}.`, {
+    details: { path, type },
+  });
 
 function replyToOf(event: EventObject): string {
   const { replyTo } = event as Asked<EventObject>;

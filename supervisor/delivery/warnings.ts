@@ -24,7 +24,7 @@ const NAME_CHARS_MAX = 200;
 const MISTAKES: Partial<Record<DeadLetterReason, string>> = {
   not_found: 'no actor has that path',
   not_running: 'that actor is not running',
-  supervisor: 'a supervisor takes no events',
+  supervisor: 'a supervisor does not accept events',
 };
 
 export class MailWarnings {
@@ -45,8 +45,8 @@ export class MailWarnings {
     if (why === undefined) return;
     this.#warn(path, (name) => {
       const near = reason === 'not_found' ? this.#nearestPath(name) : undefined;
-      const advice = near === undefined ? '' : ` The nearest is ${near}.`;
-      return `The event ${event.type} for ${name} reached nobody: ${why}.${advice}`;
+      const advice = near === undefined ? '' : ` Did you mean ${near}?`;
+      return `The event ${event.type} for ${name} was not delivered: ${why}.${advice}`;
     });
   }
 
@@ -54,8 +54,8 @@ export class MailWarnings {
     this.#warn(
       id,
       (name) =>
-        `${path} sent ${type} to itself after system.get('${name}') found nobody. A systemId is known ` +
-        `only within its own child; reach another by its path: system.get('${this.#nearestPath(name) ?? 'PATH'}').`,
+        `${path} sent ${type} to itself because system.get('${name}') found no actor. A systemId is visible ` +
+        `only within its own child. Address another child by its path: system.get('${this.#nearestPath(name) ?? 'PATH'}').`,
     );
   }
 

@@ -114,7 +114,7 @@ function resume(
     const { cause } = cell.exit;
     // This is not a crash after resuming, which would be counted in the record.
     actor.begin(undefined);
-    const found = `its logic does not start from it: ${errorMessage(cause)}`;
+    const found = `its logic cannot start from it: ${errorMessage(cause)}`;
     return ledger.misfit(actor, refused(path, found, cause));
   }
   if (beginAnew) return cell;

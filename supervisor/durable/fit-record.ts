@@ -95,6 +95,6 @@ export const refused = (path: string, found: string, cause?: unknown): CodedErro
 export const held = (path: string, misfit: CodedError): CodedError =>
   journalError(
     'MESH_ERR_JOURNAL_SNAPSHOT_HELD',
-    `${path} is held, and its stored state is kept. ${misfit.message}`,
+    `${path} is suspended, and its saved state is kept. ${misfit.message}`,
     { cause: misfit, details: { path, code: misfit.code, reason: misfit.message } },
   );

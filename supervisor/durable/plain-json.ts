@@ -113,7 +113,7 @@ function faultOf(value: unknown, depth: number, look: Look): Fault | undefined {
     return undefined;
   }
   if (typeof value !== 'object' || value === null) return { at: '', found: kindOf(value) };
-  if (depth > DEPTH_MAX) return { at: '', found: 'part of a cycle, or nested too deep' };
+  if (depth > DEPTH_MAX) return { at: '', found: 'part of a cycle, or nested too deeply' };
   if (Array.isArray(value)) return faultInArray(value, depth, look);
   if (value instanceof Error) {
     look.hasMarks = true;

@@ -65,15 +65,15 @@ export function readRecord(
   try {
     record = fromPlainJson(text);
   } catch (cause) {
-    return damaged(path, 'it is not JSON', cause);
+    return damaged(path, 'its record is not valid JSON', cause);
   }
-  if (!isRecord(record)) return damaged(path, 'it is not a record');
+  if (!isRecord(record)) return damaged(path, 'the stored data is not a record');
   if (record.format > RECORD_FORMAT)
     return newer(path, `format ${record.format}`, `format ${RECORD_FORMAT}`);
   if (record.machine !== tag.machine)
     return journalError(
       'MESH_ERR_JOURNAL_SNAPSHOT_FOREIGN',
-      `Continuing ${path} as ${tag.machine} found a record of ${record.machine}.`,
+      `Cannot resume ${path} as ${tag.machine}: its record belongs to ${record.machine}.`,
       { details: { path, found: record.machine, wanted: tag.machine } },
     );
   if (isNewer(record.version, tag.version))
@@ -113,7 +113,7 @@ export function isNewer(found: string | undefined, own: string | undefined): boo
 
 /** The error for a corrupt record. */
 export const damaged = (path: string, found: string, cause?: unknown): CodedError =>
-  journalError('MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED', `Continuing ${path} was refused: ${found}.`, {
+  journalError('MESH_ERR_JOURNAL_SNAPSHOT_DAMAGED', `Cannot resume ${path}: ${found}.`, {
     cause,
     details: { path, found },
   });
@@ -121,7 +121,7 @@ export const damaged = (path: string, found: string, cause?: unknown): CodedErro
 const newer = (path: string, found: string, known: string): CodedError =>
   journalError(
     'MESH_ERR_JOURNAL_SNAPSHOT_NEWER',
-    `Continuing ${path} found ${found}; this program knows ${known}.`,
+    `Cannot resume ${path}: its record has ${found}, but this program has ${known}.`,
     { details: { path, found, known } },
   );
 
