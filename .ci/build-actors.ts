@@ -23,7 +23,7 @@ const BUNDLED: Readonly<Record<string, string>> = {
   ws: 'ws',
   zod: 'zod',
 };
-/** Installed beside it. */
+/** Packages that are installed as ordinary dependencies. */
 const DEPENDENCIES = ['@xstate/graph'];
 const OUTSIDE = new Set(['xstate', 'xstate/package.json', 'pg', ...DEPENDENCIES]);
 
@@ -32,7 +32,7 @@ const IMPORT =
 
 const LINK = /\[([^\]]+)\]\(([\w./-]+)(#[^)]*)?\)/g;
 
-/** The file and all that it imports, starts as a worker or names in its types. */
+/** Collects a file and every file that it imports, starts as a worker or refers to in its types. */
 function collect(from: string, path: string, found: Set<string>): void {
   if (found.has(path)) return;
   found.add(path);
@@ -45,12 +45,12 @@ function collect(from: string, path: string, found: Set<string>): void {
       continue;
     }
     const to = join(dirname(path), isTypes ? name.replace(/(\.d)?\.(ts|js)$/, '.d.ts') : name);
-    // A clone builds its page on demand; the package has it.
+    // Skip missing files: only a clone builds the inspector on demand.
     if (existsSync(join(from, to)) && /\.\w+$/.test(to)) collect(from, to, found);
   }
 }
 
-/** One module for each package, with what they share in others. */
+/** Bundles each package into one module, with shared code in extra chunks. */
 async function bundle(out: string): Promise<void> {
   const { build } = await import('vite');
   await build({
@@ -80,7 +80,7 @@ async function bundle(out: string): Promise<void> {
   writeFileSync(join(out, 'LICENSES.md'), licences.join('\n'));
 }
 
-/** Imports of bundled packages lead to their modules; the reader of a comment has this package. */
+/** Points imports of bundled packages at their modules, and renames the package in comments. */
 function adapt(text: string, path: string): string {
   const vendor = relative(dirname(path), 'vendor');
   return ownName(text).replace(IMPORT, (all, before: string, quote: string, name: string) =>
@@ -91,17 +91,14 @@ function adapt(text: string, path: string): string {
 const ownName = (text: string): string => text.replaceAll("'mycelium-mesh", `'${NAME}`);
 
 /**
- * The pages on actors, the first as the README, with the picture and the programs that they link to; other
- * links become text.
+ * Copies the actor tutorial as the README, with the pages in its table and the screenshot and
+ * examples that they link to. Other links become plain text.
  */
 function writePages(out: string): void {
   const read = (name: string): string => readFileSync(join(ROOT, 'docs', name), 'utf8');
-  // What the tables of these two pages list.
-  const listed = (read('actors.md') + read('actor-support.md')).matchAll(
-    /^\| \[[^\]]+\]\(([\w-]+\.md)\)/gm,
-  );
+  const listed = read('first-actor.md').matchAll(/^\| \[[^\]]+\]\(([\w-]+\.md)\)/gm);
   const places = new Map<string, string>([
-    ['actors.md', 'README.md'],
+    ['first-actor.md', 'README.md'],
     ...[...listed].map(([, name = '']) => [name, `docs/${name}`] as const),
   ]);
   const linked = readdirSync(join(ROOT, 'specs/examples/machines')).map((one) => `machines/${one}`);
@@ -135,7 +132,7 @@ function writePages(out: string): void {
   }
 }
 
-/** Makes the package in `out` from the files in `from`. */
+/** Builds the package in `out` from the files in `from`. */
 export async function buildActors(from: string, out: string): Promise<void> {
   rmSync(out, { recursive: true, force: true });
   const found = new Set<string>();

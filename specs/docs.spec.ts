@@ -181,7 +181,7 @@ describe('the reference', () => {
 });
 
 const coordinator = /^## What it protects against\n([\s\S]*?)^## /m.exec(
-  read('docs/certificates.md'),
+  read('docs/coordinator.md'),
 );
 
 describe.each([
@@ -194,7 +194,7 @@ describe.each([
   ];
 
   it('names a spec by its title wherever it says that something is stopped', () => {
-    const rows = lines.filter((line) => /^\| (?!What |-)/.test(line));
+    const rows = lines.filter((line) => /^\| (?!What |Attack |-)/.test(line));
     expect(rows.length).toBeGreaterThan(10);
     expect(rows.filter((row) => provenBy(row).length === 0)).toEqual([]);
     const named = lines.flatMap(provenBy);
@@ -211,6 +211,19 @@ it('names a spec of `npm test` for each guarantee', () => {
   expect(guarantees.length).toBeGreaterThan(5);
   const unshown = guarantees.filter((text) => !/specs\/(?!deep|scenarios)\S+\.spec\.ts/.test(text));
   expect(unshown).toEqual([]);
+});
+
+it.each(['docs/benchmarks.md', 'README.md'])('%s quotes the measured figures', (path) => {
+  const measured = read('specs/benches/figures.tsv')
+    .split('\n')
+    .map((line) => line.split('\t'))
+    .map(([bench, , ours, , , rival]) => `${bench} ${ours} ${rival}`);
+  const valueOf = (cell) => /[\d,.]+(?= \w*µ?s?\**$|\**$)/.exec(cell)?.[0].replaceAll(',', '');
+  const quoted = [
+    ...read(path).matchAll(/\| ([^|]+) \| ([^|]+) \| `npm run bench -- ([\w-]+)` \|$/gm),
+  ].map(([, ours, rival, bench]) => `${bench} ${valueOf(ours)} ${valueOf(rival)}`);
+  expect(quoted.length).toBeGreaterThan(3);
+  expect(quoted.filter((row) => !measured.includes(row))).toEqual([]);
 });
 
 describe('the checks of documents', () => {

@@ -20,7 +20,7 @@ const PAGES = [
   'docs/deployments.md',
   'docs/look.md',
   'docs/certificates.md',
-  'docs/messages.md',
+  'docs/gossip.md',
 ];
 const COMMAND = `${root}runtime/cli/main.ts`;
 

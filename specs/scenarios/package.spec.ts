@@ -226,11 +226,13 @@ async function runActors({ path }: Scratch, program: string, script = 'program.m
 
 const NO_TELEMETRY = { NEXT_TELEMETRY_DISABLED: '1', DO_NOT_TRACK: '1' };
 
-/** Does what the page on a tool says. */
-async function follow({ path, file }: Scratch, page: string): Promise<void> {
-  const text = ['actor-support', page]
-    .map((name) => readFileSync(join(ROOT, `docs/${name}.md`)))
-    .join('\n');
+/** Follows the manual's section on a tool, after the part that all tools share. */
+async function follow({ path, file }: Scratch, tool: string): Promise<void> {
+  const page = readFileSync(join(ROOT, 'docs/actor-recipes.md'), 'utf8');
+  const [shared, ...sections] = page.split('## Bundlers and frameworks')[1].split('\n### ');
+  const section = sections.find((text) => text.startsWith(tool));
+  expect(section).toBeDefined();
+  const text = `${shared}\n${section}`;
   const PATH = [file('node_modules/.bin'), dirname(process.execPath), process.env['PATH']].join(
     ':',
   );
@@ -314,17 +316,17 @@ describe('what is supported', () => {
     await mkdir(made.file('node_modules/.bin'));
     for (const name of ['node_modules/vite', 'node_modules/.bin/vite'])
       await symlink(join(ROOT, name), made.file(name));
-    await follow(made, 'vite');
+    await follow(made, 'Vite');
   });
 
   it('Next.js serves a route handler', { ...nightly, ...needs('curl') }, async () => {
     using made = await projectWith('next@16.5.3', 'react@19.3.1', 'react-dom@19.3.1');
-    await follow(made, 'nextjs');
+    await follow(made, 'Next.js');
   });
 
   it('Bun runs actors', nightly, async () => {
     using made = await projectWith('bun@1.5.0');
-    await follow(made, 'bun');
+    await follow(made, 'Bun');
     await runActors(made, made.file('node_modules/.bin/bun'));
   });
 });
