@@ -1,7 +1,7 @@
 import { reply, startTree, type Asked } from 'mycelium-mesh';
 import { assign, setup } from 'xstate';
 
-/** Knows what is in stock; `Asked` declares the answer to an event. */
+/** Tracks the stock. `Asked` declares a request and the type of its reply. */
 const stockMachine = setup({
   types: {} as {
     context: { apples: number };

@@ -2,14 +2,14 @@ import { spawnSync } from 'node:child_process';
 import { startTree } from 'mycelium-mesh';
 import { assign, createMachine } from 'xstate';
 
-/** What is to survive is plain data in the context. */
+/** The context must be plain data, so that it can be stored. */
 const counterMachine = createMachine({
   id: 'counter',
   context: { count: 0 },
   on: { add: { actions: assign({ count: ({ context }) => context.count + 1 }) } },
 });
 
-/** Counts to one more than what it finds, and dies in the way that nobody can prepare for. */
+/** Increments the stored count, then kills its own process with SIGKILL. */
 async function countAndDie(run: number): Promise<void> {
   const tree = await startTree(
     {
@@ -19,9 +19,9 @@ async function countAndDie(run: number): Promise<void> {
     },
     { journal: 'house.sqlite', stopOnSignals: true },
   );
-  // Resolves when it is on disk.
+  // Resolves once the new state is on disk.
   await tree.sendDurably('house/counter', { type: 'add' });
-  // Sent by every run, with the same id: it counts once.
+  // Every run sends this event with the same id, so it is applied only once.
   const { isDuplicate } = await tree.sendDurably('house/counter', { type: 'add' }, { id: 'bonus' });
   const count = tree.snapshotOf('house/counter')?.context.count;
   console.log(`run ${run}: ${count}${isDuplicate ? '' : ', the bonus counted'}`);

@@ -2,7 +2,7 @@ import { Cron } from 'croner';
 import { startTree } from 'mycelium-mesh';
 import { assign, fromCallback, fromPromise, setup, waitFor } from 'xstate';
 
-/** Writes a report whenever it is time, and never two at once. */
+/** Writes a report on a schedule, one at a time. */
 const reporterMachine = setup({
   types: {} as {
     input: { pattern: string };
@@ -39,7 +39,7 @@ const tree = await startTree(
   {
     id: 'office',
     type: 'supervisor',
-    // Every second; '0 7 * * 1-5' is seven o'clock on working days.
+    // Runs every second. For 7:00 on weekdays, use '0 7 * * 1-5'.
     children: [{ id: 'reporter', logic: reporterMachine, input: { pattern: '* * * * * *' } }],
   },
   { stopOnSignals: true },

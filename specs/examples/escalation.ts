@@ -1,7 +1,7 @@
 import { startTree } from 'mycelium-mesh';
 import { setup } from 'xstate';
 
-/** A gateway whose every call fails until somebody above it starts all of its part anew. */
+/** A payment gateway that crashes on every call. */
 const gatewayMachine = setup({
   types: {} as { events: { type: 'charge' } },
   actions: {
@@ -24,7 +24,8 @@ const tree = await startTree(
         id: 'payments',
         type: 'supervisor',
         strategy: 'one_for_all',
-        // One restart in five seconds may help; a second one would not, so the supervisor gives up.
+        // After a second crash within five seconds, this supervisor gives up and its parent
+        // restarts it.
         intensity: 1,
         periodMs: 5_000,
         children: [
@@ -47,7 +48,7 @@ const isOver = new Promise<void>((resolve) => {
   });
 });
 
-// Mail that waits in a restart is kept, so the second charge finds the gateway that came back.
+// Queued events survive a restart, so the restarted gateway receives the second charge.
 tree.send('shop/payments/gateway', { type: 'charge' });
 tree.send('shop/payments/gateway', { type: 'charge' });
 await isOver;

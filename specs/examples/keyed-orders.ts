@@ -32,11 +32,11 @@ const tree = await startTree(
       },
     ],
   },
-  // With 'postgres://…' here, any number of processes share the orders.
+  // Use a 'postgres://…' URL here to share the orders between processes.
   { journal: 'shop.sqlite', stopOnSignals: true },
 );
 
-// The order starts with its first event. The id makes a repeated payment count once.
+// The first event starts the order. The id deduplicates the repeated payment.
 await tree.sendDurably('shop/order/42', { type: 'pay', cents: 1_200 }, { id: 'payment-7' });
 await tree.sendDurably('shop/order/42', { type: 'pay', cents: 1_200 }, { id: 'payment-7' });
 const { cents } = await tree.ask('shop/order/42', { type: 'total' });

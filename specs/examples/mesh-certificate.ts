@@ -15,7 +15,7 @@ const SPORE = sha256(Buffer.from('the file hello.spore'));
 await using coordinator = await startCoordinator({ folder: 'coordinator' });
 const { host, port, nodeKey } = coordinator;
 
-// One owner may set manifests, one may bring the Coordinator back with a share of its seed.
+// The first key may change the manifest. The second key decrypts the seed share for recovery.
 const { privateKey: ownerKey } = generateKeyPairSync('ec', { namedCurve: 'P-384' });
 const { publicKey: shareKey } = generateKeyPairSync('rsa', { modulusLength: 3072 });
 const identity = await createTlsIdentity(ownerKey);
@@ -32,7 +32,7 @@ const manifest = {
   referenceValues: { process: { nodeKeys: [nodeKey] }, hardware: 'optional' as const },
 };
 
-// The Coordinator proves to be one that the manifest names, before it is given it.
+// Attest the Coordinator before sending it the manifest.
 const validator = await createValidator(manifest.referenceValues);
 await using owner = await connectUserApi({ host, port, identity });
 await owner.attest(validator);
@@ -41,7 +41,7 @@ await owner.userApi.setManifest({
   idempotencyKey: randomBytes(16).toString('hex'),
 });
 
-// A workload proves by its node's key which spore it is; here both run on one node.
+// The workload's server signs evidence of which package it runs. This example has only one server.
 const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-384' });
 const facts = { spore: SPORE, binary: sha256(Buffer.from('hello')), instance: 'hello-1' };
 await using workload = await connectMeshApi({
@@ -52,7 +52,7 @@ await using workload = await connectMeshApi({
   validator,
 });
 
-// Leaf and intermediate, for the TLS key of this connection: 24 hours, to be renewed at half of it.
+// The response has a 24-hour certificate for this connection's TLS key, and the intermediate CA.
 const { certChain, rootCaCert } = await workload.meshApi.newMeshCert({});
 const [leaf] = certChain.map((der) => new X509Certificate(der));
 console.log(leaf?.subjectAltName, leaf?.checkPrivateKey(privateKey));

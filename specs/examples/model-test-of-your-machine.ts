@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { modelTests } from 'mycelium-mesh/testing';
 import { setup } from 'xstate';
 
-/** What a turnstile must do. */
+/** The model, which specifies how a turnstile must behave. */
 const turnstileMachine = setup({
   types: {} as { events: { type: 'coin' } | { type: 'push' } | { type: 'audit' } },
 }).createMachine({
@@ -14,7 +14,7 @@ const turnstileMachine = setup({
   },
 });
 
-/** The turnstile as it was built: this is what is tested. */
+/** The implementation under test. */
 class Turnstile {
   isOpen = false;
   insertCoin(): void {

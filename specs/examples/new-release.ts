@@ -9,7 +9,9 @@ const firstRelease = createMachine({
   states: { new: { on: { pay: 'paid' } }, paid: {} },
 });
 
-/** Now `paid` is called `packing` and ends by itself, and an order knows its parcels. */
+/**
+ * This release renames `paid` to `packing`, adds a timer to it, and adds `parcels` to the context.
+ */
 const secondRelease = createMachine({
   id: 'order',
   version: '2',

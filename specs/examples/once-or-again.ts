@@ -18,8 +18,8 @@ const parcelMachine = setup({
   states: {
     shipping: {
       entry: ['die', 'ringBell', 'showSign'], // At most once: the bell never rings.
-      on: { 'mesh.resume': { actions: 'showSign' } }, // Again after each resume.
-      invoke: { src: 'ship', onDone: 'shipped' }, // Again until its result is committed.
+      on: { 'mesh.resume': { actions: 'showSign' } }, // Runs again after each restore.
+      invoke: { src: 'ship', onDone: 'shipped' }, // Runs again until its result is committed.
     },
     shipped: { type: 'final' },
   },

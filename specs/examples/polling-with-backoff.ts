@@ -1,7 +1,7 @@
 import { startTree } from 'mycelium-mesh';
 import { fromPromise, setup } from 'xstate';
 
-/** Stands in for a server that is down at first, and then has work to do. */
+/** Simulates a server that is down at first, then busy, then finished. */
 const answers = ['down', 'down', 'busy', 'finished'];
 const readStatus = async (): Promise<string> => {
   const status = answers.shift() ?? 'finished';
@@ -9,7 +9,9 @@ const readStatus = async (): Promise<string> => {
   return status;
 };
 
-/** Asks until the work is finished. It handles no error: a failure is a crash. */
+/**
+ * Polls until the work is finished. There is no `onError`, so a failed request crashes the actor.
+ */
 const pollerMachine = setup({
   actors: { readStatus: fromPromise(readStatus) },
   delays: { pause: 10 },

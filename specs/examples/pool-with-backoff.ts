@@ -17,7 +17,7 @@ const printerMachine = setup({
   on: { print: { actions: { type: 'print', params: ({ event }) => event } } },
 });
 
-// A pool: children are made from the template, and each is restarted alone.
+// The pool creates its children from the template, and restarts each one independently.
 const tree = await startTree(
   {
     id: 'printers',

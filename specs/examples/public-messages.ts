@@ -1,11 +1,11 @@
 import { startPeer, startRelay } from 'mycelium-mesh';
 
-// One relay, and two peers that know of each other by key. Usually these are three machines.
+// The relay and the two peers would normally run on three different computers.
 const relay = await startRelay({ path: 'relay.sqlite' });
 const alice = await startPeer({ home: 'alice', relay: relay.url });
 await alice.post({ text: 'the door is open' });
 
-// Bob was away when that was said. He asks, and is told how it goes.
+// Bob was offline when Alice posted. He syncs with her and prints the result.
 const bob = await startPeer({ home: 'bob', relay: relay.url });
 const { publicKey } = await alice.info();
 await bob.addPeer({ publicKey, name: 'alice' });

@@ -1,6 +1,6 @@
 import { startMesh } from 'mycelium-mesh';
 
-// The spore, and the trust in its key, were made by `mesh build` and `mesh trust add`.
+// `mesh build` created the package, and `mesh trust add` added its signing key.
 const mesh = await startMesh({ home: '.mesh', nodes: 2, port: 0 });
 try {
   const { digest } = await mesh.publish('hello-1.spore');

@@ -1,7 +1,7 @@
 import { startTree, threadLogic } from 'mycelium-mesh';
 import type { primeFinderMachine } from './machines/prime-finder.machine.ts';
 
-// Only the type is imported here: the thread loads the machine itself.
+// Import only the machine's type here. The worker thread loads the module.
 const logic = threadLogic<typeof primeFinderMachine>({
   module: new URL('./machines/prime-finder.machine.ts', import.meta.url),
   export: 'primeFinderMachine',

@@ -4,7 +4,7 @@ import { startTree } from 'mycelium-mesh';
 import { assign, setup } from 'xstate';
 import { WebSocket, WebSocketServer } from 'ws';
 
-/** What the server knows about one user while connected. */
+/** The state of one connected user. */
 const sessionMachine = setup({
   types: {} as {
     input: { socket: WebSocket };
@@ -38,7 +38,7 @@ const tree = await startTree(
 const server = new WebSocketServer({ host: '127.0.0.1', port: 0 });
 server.on('connection', (socket, { url = '' }) => {
   const id = url.slice(1);
-  // No message is read before somebody takes it.
+  // Pause the socket until the actor has started, so that no message is lost.
   socket.pause();
   void tree.startChild('sessions', { id, input: { socket } }).then((started) => {
     socket.resume();

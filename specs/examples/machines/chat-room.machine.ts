@@ -5,7 +5,7 @@ interface Line {
   readonly text: string;
 }
 
-/** One who is in the room: hears the others, and tells the room what arrived. */
+/** A member of the room, which confirms each line that it receives. */
 const memberMachine = setup({
   types: {} as {
     input: { name: string };

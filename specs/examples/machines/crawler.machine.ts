@@ -1,6 +1,6 @@
 import { assign, fromPromise, setup } from 'xstate';
 
-/** The addresses that a page links to. */
+/** Returns the URLs that a page links to. */
 async function linksOf(url: string, signal: AbortSignal): Promise<string[]> {
   const response = await fetch(url, { signal });
   if (!response.ok) throw new Error(`${url} answered ${response.status}`);
@@ -8,7 +8,7 @@ async function linksOf(url: string, signal: AbortSignal): Promise<string[]> {
   return [...page.matchAll(/href="([^"]+)"/g)].map(([, link = '']) => new URL(link, url).href);
 }
 
-/** Reads every page that can be reached from the first, one after the other. */
+/** Reads every page that is reachable from the first one, one page at a time. */
 export const crawlerMachine = setup({
   types: {} as {
     input: { url: string };

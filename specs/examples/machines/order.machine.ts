@@ -5,7 +5,7 @@ interface Order {
   readonly cents: number;
 }
 
-/** Reserves the item, waits a day for the payment, ships, and says how it ended. */
+/** Reserves the item, waits up to a day for payment, and ships it. */
 export const orderMachine = setup({
   types: {} as {
     input: Order;

@@ -11,7 +11,7 @@ const primesBelow = (limit: number): number => {
   return found;
 };
 
-/** Computes without a pause, which would stop everything else in its thread. */
+/** Counts primes synchronously, which blocks the thread that it runs in. */
 export const primeFinderMachine = setup({
   types: {} as {
     context: { found: number };

@@ -8,7 +8,9 @@ const MINUTE = 60_000;
 type Order = { show: string; seats: number; email: string };
 type Stock = { free: number; sold: number; cents: number };
 
-/** The seats of one show. It simply counts: mail between durable actors arrives once. */
+/**
+ * The seats of one show. It needs no deduplication, because durable messages arrive exactly once.
+ */
 export const stockMachine = setup({
   types: {
     context: {} as Stock,
@@ -49,7 +51,7 @@ export const stockMachine = setup({
   },
 });
 
-/** One order, from its reservation to the mail with its tickets. */
+/** One order, from the reservation to the email with the tickets. */
 export const orderMachine = setup({
   types: {
     context: {} as Order & { cents: number },
@@ -73,7 +75,7 @@ export const orderMachine = setup({
     ),
   },
   actors: {
-    // A promise runs again after a crash. Give your mail service `key`, so that it sends once.
+    // A promise runs again after a crash. Pass `key` to your email service as an idempotency key.
     sendMail: fromPromise<void, { to: string; key: string }>(async ({ input }) => {
       console.log(`tickets of ${input.key} sent to ${input.to}`);
     }),

@@ -19,7 +19,7 @@ const tree = await startTree(
   { journal: process.env['DATABASE_URL'] ?? 'shop.sqlite', stopOnSignals: true },
 );
 
-/** The client names its order and its payment, so it can repeat any request that got no answer. */
+/** The client chooses the order and payment ids, so it can safely retry any request. */
 async function handle({ method, url = '' }: IncomingMessage): Promise<[number, object]> {
   const { pathname, searchParams } = new URL(url, 'http://localhost');
   const { show = '', email = '', payment, ...numbers } = Object.fromEntries(searchParams);
