@@ -2,7 +2,7 @@ import { startTree } from 'mycelium-mesh';
 import { fromTransition } from 'xstate';
 
 const logic = fromTransition((sum: number, { by }: { type: 'add'; by: number }) => {
-  if (by < 0) throw new Error('It only goes up.');
+  if (by < 0) throw new Error('Negative numbers are not allowed.');
   return sum + by;
 }, 0);
 const tree = await startTree(

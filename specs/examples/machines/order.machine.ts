@@ -16,7 +16,7 @@ export const orderMachine = setup({
   },
   actors: {
     reserve: fromPromise<void, Order>(async ({ input }) => {
-      if (input.item === '') throw new Error('The order names no item.');
+      if (input.item === '') throw new Error('The order has no item.');
     }),
     ship: fromPromise<string, Order>(async ({ input }) => `parcel with ${input.item}`),
   },
