@@ -1,7 +1,10 @@
 import type { Origin } from './origin.ts';
 import type { BodyReader, Sending } from './wire/body.ts';
 
-/** What the edge uses of a connection from a client: a socket, or one stream of HTTP/2. */
+/**
+ * The interface that the edge needs from a client connection, which is a socket or an HTTP/2
+ * stream.
+ */
 export interface ClientSocket extends Sending {
   readonly destroyed: boolean;
   on(event: 'data', listener: (chunk: Buffer) => void): this;
@@ -10,14 +13,17 @@ export interface ClientSocket extends Sending {
   resume(): unknown;
   end(): unknown;
   destroy(): unknown;
-  /** Destroys it once all is written. */
+  /** Destroys the socket once all output is written. */
   destroySoon(): unknown;
   resetAndDestroy(): unknown;
-  /** Whether fields behind the body can follow; `answering`: the connection that the response comes by. */
+  /**
+   * Forwards the trailers of `answering`, the upstream socket. Present only if the client can
+   * receive trailers.
+   */
   passTrailersOf?(answering: object): void;
 }
 
-/** A `ClientConnection` as those see it who work on its current request. */
+/** The view of a `ClientConnection` that the handlers of its current request get. */
 export interface Client {
   readonly socket: ClientSocket;
   readonly origin: Origin;

@@ -3,28 +3,31 @@ import type { EdgeContext } from '../edge-context.ts';
 import type { Sending, SpanSink } from '../wire/body.ts';
 import { SpooledBody } from './spool.ts';
 
-/** Bodies up to this go out with their head, in one piece. */
+/** A body up to this size is sent in one write with its head. */
 const SMALL_BODY_BYTES = 64 * 1024;
 
 interface AwaitedBodyEvents {
-  /** There is no room for more of it: the instance gets it while the rest arrives. */
+  /** The spool is full, so the request must be forwarded while the rest of the body arrives. */
   full(): void;
-  /** The disk lost it. */
+  /** The spooled body could not be read back from disk. */
   lost(): void;
 }
 
-/** A request body that did not come with its head: it is waited for, so that no instance has to. */
+/**
+ * Buffers a request body that did not arrive with its head, so that no instance waits for a slow
+ * client.
+ */
 export class AwaitedBody {
-  /** Whether all that was sent can be sent again. */
+  /** Whether everything sent so far is still buffered, so that the request can be retried. */
   isWhole = true;
   readonly #client: Client;
   readonly #events: AwaitedBodyEvents;
   readonly #spooled: SpooledBody;
-  /** It goes out as chunks: its length is not known. */
+  /** Whether the body is sent chunked, because its length is unknown. */
   #isFramed = false;
   #isAsked = false;
 
-  /** Begins with what is in the batch. */
+  /** Starts with the bytes that are in the batch. */
   constructor({ spools, batch }: EdgeContext, client: Client, events: AwaitedBodyEvents) {
     this.#client = client;
     this.#events = events;
@@ -40,7 +43,10 @@ export class AwaitedBody {
     return this.#spooled.spool;
   }
 
-  /** More is in the sink; true if an instance is to be asked now. */
+  /**
+   * Called after more bytes were written to the sink. Returns true if the request should be
+   * forwarded now.
+   */
   read(): boolean {
     const { isFull, isBehind } = this.#spooled.spool;
     if (isFull || isBehind) this.#client.pauseReading();
@@ -48,7 +54,7 @@ export class AwaitedBody {
     return !this.#isAsked && (this.#client.body.done || isFull);
   }
 
-  /** The first piece of the request: all of it if that is little, else the head. */
+  /** Returns the first piece to send: the whole request if it is small, or else only the head. */
   firstPiece(head: string, framing: string): string | Buffer {
     const { done } = this.#client.body;
     const { spool } = this.#spooled;
@@ -79,7 +85,7 @@ export class AwaitedBody {
     else if (isFull && !this.#isAsked) this.#events.full();
   }
 
-  /** The instance has all that there is so far. */
+  /** Called when the instance has received everything buffered so far. */
   #sent(): void {
     if (this.#client.body.done) return this.#spooled.finish();
     if (this.#spooled.forget()) this.isWhole = false;

@@ -5,7 +5,7 @@ import type { UpstreamConnection } from '../upstream-connection.ts';
 import type { Encoding, ResponseHead } from '../wire/response-head.ts';
 import { SpooledBody } from './spool.ts';
 
-/** An instance waits this long in all for a slow client, then its response is taken without it. */
+/** The total time that an instance waits for a slow client. After that, the response is spooled. */
 const HELD_MS_MAX = 200;
 const EVENT_STREAM = /^content-type: *text\/event-stream/im;
 
@@ -14,31 +14,34 @@ interface OutletOptions {
   readonly client: Client;
   readonly upstream: UpstreamConnection;
   readonly response: ResponseHead;
-  /** The client has all of a response that ended. */
+  /** Called when the client has received the complete response. */
   readonly onTaken: () => void;
-  /** What was kept is lost. */
+  /** Called when the buffered response is lost. */
   readonly onLost: () => void;
 }
 
-/** The way of a response to its client. */
+/** Delivers a response to its client. */
 export interface Outlet {
-  /** Whether the response is taken at the instance's speed, and kept for the client. */
+  /** Whether the response is read at the instance's speed and buffered for the client. */
   readonly isAhead: boolean;
-  /** Payload that it made of the response, where that is another. */
+  /** The payload size after transformation, if the outlet transforms the response. */
   readonly bytesOut?: number;
-  /** The client is full, and the instance has to wait for it: not for long. */
+  /** Called when the client's buffer is full. The instance waits, but only briefly. */
   hold(): void;
   clientDrained(): void;
-  /** Goes on without the client if it was waited for long enough; false if that is not why. */
+  /**
+   * Starts spooling after the instance has waited long enough. Returns false if the instance was
+   * not waiting.
+   */
   takeAhead(): boolean;
-  /** Keeps what is in the batch; false if there is no room for more. */
+  /** Buffers the contents of the batch. Returns false if there is no room for more. */
   keep(): boolean;
-  /** The instance is done. */
+  /** Called when the instance has sent the whole response. */
   end(): void;
   close(): void;
 }
 
-/** The way of a response to a client that did not take all of it at once. */
+/** Delivers a response to a client that could not take it all at once. */
 export class ClientOutlet implements Outlet {
   readonly #options: OutletOptions;
   readonly #mayRunAhead: boolean;
@@ -49,7 +52,7 @@ export class ClientOutlet implements Outlet {
 
   constructor(options: OutletOptions) {
     this.#options = options;
-    // A stream has no end to wait for, and its service wants to know that nobody keeps up.
+    // Never spool an event stream. It does not finish, and the app needs to feel the backpressure.
     this.#mayRunAhead =
       options.context.limits.spoolMemoryBytesMax > 0 && !EVENT_STREAM.test(options.response.lines);
   }
@@ -117,10 +120,12 @@ export class ClientOutlet implements Outlet {
   }
 }
 
-/** Keeps the memory of one encoder to some 300 KiB. */
+/** Limits the memory of one encoder to about 300 KiB. */
 const ZSTD_WINDOW_LOG = 17;
 
-/** `isLive`: each piece is sent as it comes, for pages that are built while they are shown. */
+/**
+ * With `isLive`, each piece is flushed immediately, so that streamed pages render progressively.
+ */
 function createEncoder(encoding: Encoding, isLive: boolean): Gzip | ZstdCompress {
   if (encoding === 'gzip')
     return createGzip({ level: 5, ...(isLive && { flush: constants.Z_SYNC_FLUSH }) });
@@ -133,7 +138,7 @@ function createEncoder(encoding: Encoding, isLive: boolean): Gzip | ZstdCompress
   });
 }
 
-/** The way of a response that is compressed for its client; it is taken at the speed of the instance. */
+/** Compresses a response and delivers it. The response is read at the instance's speed. */
 export class CompressedOutlet implements Outlet {
   readonly isAhead = true;
   bytesOut = 0;

@@ -1,6 +1,6 @@
 /**
- * Bodies on their way from somebody slow: first in memory, then in a file, so that no instance waits for
- * them. A spool is written and read in order, by callbacks; it can be read again from its start.
+ * Buffers the bodies of slow clients, first in memory and then in a file, so that no instance waits
+ * for them. A spool is written and read sequentially through callbacks, and can be rewound.
  */
 import { randomUUID } from 'node:crypto';
 import { close, open, read, statfsSync, unlink, writev } from 'node:fs';
@@ -10,27 +10,35 @@ import type { EdgeLimits } from '../limits.ts';
 import { BareSocket } from '../sockets/bare-socket.ts';
 import type { Sending, SpanSink } from '../wire/body.ts';
 
-/** Share of the free disk space that spools may take. */
+/** The share of free disk space that spools may use. */
 const FREE_SHARE = 0.25;
-/** One message may take this share of what all may, so that a few slow clients do not take everything. */
+/**
+ * The share of the total limit that one message may use, so that a few slow clients cannot take it
+ * all.
+ */
 const MESSAGE_SHARE = 0.25;
 const FILES_MAX = 256;
 const BLOCK_BYTES = 64 * 1024;
-/** What one message holds in memory before it goes to disk. */
+/** How much of one message is held in memory before it spills to disk. */
 const MESSAGE_MEMORY_BYTES = 1024 * 1024;
-/** The same while all together hold more than `CROWDED_BYTES`. */
+/** The lower threshold that applies while all spools together hold more than `CROWDED_BYTES`. */
 const CROWDED_MESSAGE_BYTES = 64 * 1024;
 const CROWDED_BYTES = 3 * 1024 * 1024;
-/** What is read from a file at once; a block while there are more than `CROWDED_FILES`. */
+/**
+ * The size of a file read. Only one block is read while more than `CROWDED_FILES` files are open.
+ */
 const READ_BYTES = 256 * 1024;
 const CROWDED_FILES = 8;
-/** Blocks that are kept for the next one who needs some. */
+/** The maximum number of blocks kept for reuse. */
 const SPARE_BLOCKS_MAX = 48;
 
-/** Gives its memory back now, not at some collection. Nothing may use it any more, the kernel included. */
+/**
+ * Frees a buffer now instead of at the next garbage collection. Nothing may still use it, including
+ * the kernel.
+ */
 const free = (bytes: Buffer): void => void (bytes.buffer as ArrayBuffer).transfer(0);
 
-/** What all spools of one edge take together. */
+/** Tracks the memory and disk space that all spools of one edge use. */
 export class SpoolRoom {
   memoryBytes = 0;
   diskBytes = 0;
@@ -59,7 +67,7 @@ export class SpoolRoom {
     return (length === BLOCK_BYTES ? this.#spare.pop() : null) ?? Buffer.allocUnsafeSlow(length);
   }
 
-  /** `isInUse`: a write from it may be under way. */
+  /** Returns a block. Set `isInUse` if a write from it may still be pending. */
   giveBlock(bytes: Buffer, isInUse: boolean): void {
     this.memoryBytes -= bytes.length;
     if (isInUse || bytes.length < BLOCK_BYTES) return;
@@ -67,7 +75,7 @@ export class SpoolRoom {
     else free(bytes);
   }
 
-  /** Opens a file that is gone with its descriptor. */
+  /** Opens a temporary file and unlinks it, so that it disappears when it is closed. */
   openFile(callback: (error: Error | null, file: number) => void): void {
     const path = join(this.#folder, `mesh-spool-${randomUUID()}`);
     if (this.files >= FILES_MAX || this.diskBytes > this.#freeBytes() * FREE_SHARE)
@@ -87,7 +95,7 @@ export class SpoolRoom {
       const { bavail, bsize } = statfsSync(this.#folder);
       return bavail * bsize;
     } catch {
-      // Without the folder there is no file either; memory must do.
+      // If the directory is missing, only memory is used.
       return 0;
     }
   }
@@ -96,7 +104,7 @@ export class SpoolRoom {
 interface Block {
   readonly bytes: Buffer;
   used: number;
-  /** A reader was given a part of it, and may keep that. */
+  /** Whether a reader received part of the block and may still hold it. */
   isLent: boolean;
 }
 
@@ -104,22 +112,22 @@ class Spool implements SpanSink {
   /** Bytes written so far. */
   size = 0;
   readonly #room: SpoolRoom;
-  /** Called when a read or a write is done. */
+  /** Called when a disk read or write completes. */
   readonly #onReady: () => void;
-  /** What is not on disk yet, in order. */
+  /** The blocks that are not on disk yet, in order. */
   readonly #blocks: Block[] = [];
   #file = -1;
   #onDisk = 0;
   #at = 0;
-  /** Read from the file, and not yet handed on. */
+  /** Bytes that were read from the file and not yet returned. */
   #ready: Buffer | null = null;
-  /** What the file was last read into. */
+  /** The buffer of the last file read. */
   #readInto: Buffer | null = null;
   #isWriting = false;
   #isReading = false;
   #cannotWrite: boolean;
   #isClosed = false;
-  /** The disk does not give back what it took. */
+  /** Whether reading the file back failed. */
   hasFailed = false;
 
   constructor(room: SpoolRoom, onReady: () => void) {
@@ -128,14 +136,17 @@ class Spool implements SpanSink {
     this.#cannotWrite = room.limits.spoolDiskBytesMax === 0;
   }
 
-  /** It takes what it is given, and should be given no more. An empty one would wait for others, maybe forever. */
+  /**
+   * Whether the writer should pause. Writes are still accepted. An empty spool is never full, or it
+   * could wait for others forever.
+   */
   get isFull(): boolean {
     if (this.size === 0) return false;
     if (this.size >= this.#room.messageBytesMax) return true;
     return this.#room.isFull || (this.#cannotWrite && this.#inMemory >= MESSAGE_MEMORY_BYTES);
   }
 
-  /** The disk is slower than whoever writes: better wait until it is ready. */
+  /** Whether the disk is slower than the writer, which should then pause until `onReady`. */
   get isBehind(): boolean {
     return this.#isWriting && this.#inMemory > 2 * this.#memoryBytesMax;
   }
@@ -148,7 +159,7 @@ class Spool implements SpanSink {
     return this.size - this.#onDisk;
   }
 
-  /** Copies them. */
+  /** Appends a copy of the bytes. */
   span(bytes: Buffer, start: number, end: number): void {
     let at = start;
     while (at < end) {
@@ -175,8 +186,9 @@ class Spool implements SpanSink {
   }
 
   /**
-   * The next bytes; `null` if all were read; `undefined` if they have to come from the disk first, and
-   * `onReady` is called then. `isTaken`: the reader is done with all that it got before.
+   * Returns the next bytes, or `null` at the end. Returns `undefined` if they must first be read
+   * from disk, and calls `onReady` later. Set `isTaken` if the reader has finished with all earlier
+   * results.
    */
   next(isTaken = false): Buffer | null | undefined {
     if (this.#ready !== null) {
@@ -203,13 +215,16 @@ class Spool implements SpanSink {
     return null;
   }
 
-  /** Begins to read from the start again. */
+  /** Restarts reading from the beginning. */
   rewind(): void {
     this.#at = 0;
     this.#ready = null;
   }
 
-  /** Forgets what was read, if that is all; then it cannot be rewound. `isTaken`: as for `next`. */
+  /**
+   * Discards the contents if they have all been read. They cannot be rewound afterwards. See `next`
+   * for `isTaken`.
+   */
   forget(isTaken: boolean): boolean {
     if (this.#at < this.size || this.#isWriting || this.#isReading || this.#ready) return false;
     this.#free(isTaken);
@@ -219,7 +234,7 @@ class Spool implements SpanSink {
     return true;
   }
 
-  /** `isTaken`: as for `next`. */
+  /** See `next` for `isTaken`. */
   close(isTaken = false): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
@@ -240,7 +255,7 @@ class Spool implements SpanSink {
     const file = this.#file;
     this.#file = -1;
     this.#room.files--;
-    // Nothing depends on it: the file has no name any more.
+    // Errors do not matter, because the file is already unlinked.
     close(file, () => {});
   }
 
@@ -255,12 +270,12 @@ class Spool implements SpanSink {
     });
   }
 
-  /** All but the last one, which may still grow. */
+  /** Writes all blocks except the last, which may still grow. */
   #writeBlocks(): void {
     const blocks = this.#blocks.slice(0, -1).map(({ bytes, used }) => bytes.subarray(0, used));
     writev(this.#file, blocks, this.#onDisk, (error, written) => {
       const total = blocks.reduce((sum, { length }) => sum + length, 0);
-      // Half a write is a full disk; the blocks are all still there.
+      // A partial write means that the disk is full. The blocks are still in memory.
       this.#written(
         error ?? (written < total ? new Error('The disk is full.') : null),
         blocks.length,
@@ -293,7 +308,7 @@ class Spool implements SpanSink {
     read(this.#file, bytes, 0, wanted, from, (error, length) => {
       this.#isReading = false;
       if (this.#isClosed) return this.#closeFile();
-      // Rewound meanwhile: whoever reads now wants other bytes.
+      // Discard the result if the spool was rewound during the read.
       if (this.#at === from && !error && length > 0) {
         this.#at += length;
         this.#ready = bytes.subarray(0, length);
@@ -304,24 +319,26 @@ class Spool implements SpanSink {
 }
 
 interface SpooledBodyEvents {
-  /** The socket has all that there is so far. */
+  /** The socket has received everything buffered so far. */
   caughtUp(): void;
-  /** The disk is done with something: whoever was told to wait may go on. */
+  /** A disk operation completed, so a paused writer may resume. */
   ready(): void;
-  /** The disk lost what it took. */
+  /** The spooled data could not be read back from disk. */
   failed(): void;
 }
 
-/** Only a socket knows that nobody needs its pieces any more: streams of HTTP/2 hand them on to further queues. */
+/**
+ * Only a real socket knows when its buffers are free. HTTP/2 streams pass them on to other queues.
+ */
 const hasTakenAll = (socket: Sending | null): boolean =>
   (socket instanceof BareSocket || socket instanceof Socket) && socket.writableLength === 0;
 
-/** Bytes that one side has sent and the other takes at its own speed. */
+/** A spool that is drained into a socket at the socket's speed. */
 export class SpooledBody {
   readonly spool: Spool;
   readonly #events: SpooledBodyEvents;
   #socket: Sending | null = null;
-  /** Also when all was sent. One before it was closed. */
+  /** The most recent socket, kept even after everything was sent. Earlier sockets are closed. */
   #lastSocket: Sending | null = null;
   #isFramed = false;
 
@@ -334,7 +351,10 @@ export class SpooledBody {
     });
   }
 
-  /** Sends all from the start, also once more; `isFramed`: as chunks (RFC 9112 §7.1). */
+  /**
+   * Sends the body from the beginning, again if this is a retry. `isFramed` adds chunked encoding
+   * (RFC 9112 §7.1).
+   */
   sendTo(socket: Sending, isFramed = false): void {
     this.#socket = socket;
     this.#lastSocket = socket;
@@ -343,7 +363,7 @@ export class SpooledBody {
     this.pump();
   }
 
-  /** Sends more, if the socket takes it. */
+  /** Sends as much as the socket accepts. */
   pump(): void {
     const socket = this.#socket;
     while (socket !== null && this.#socket === socket && !socket.writableNeedDrain) {
@@ -356,12 +376,12 @@ export class SpooledBody {
     }
   }
 
-  /** Forgets what was sent, if that is all. */
+  /** Discards the contents if they have all been sent. */
   forget(): boolean {
     return this.spool.forget(hasTakenAll(this.#lastSocket));
   }
 
-  /** All was sent, and nothing more will come. */
+  /** Finishes the body after everything was sent. */
   finish(): void {
     if (this.#isFramed) this.#socket?.write('0\r\n\r\n', 'latin1');
     this.#socket = null;

@@ -1,10 +1,16 @@
-/** As much as one read of a long response may take. */
+/** The size of one read of a large response. */
 const BYTES = 256 * 1024;
-/** All that stand still at once take this times `BYTES`; further responses are copied piece by piece. */
+/**
+ * Limits the memory of stalled responses to this many buffers. Further responses are copied piece
+ * by piece.
+ */
 const LENT_MAX = 64;
 const IDLE_MAX = 8;
 
-/** Buffers that belong to one response at a time, so that its bytes need no copy to be written. */
+/**
+ * A pool of buffers, each lent to one response at a time so that its bytes can be written without
+ * copying.
+ */
 export class StreamBuffers {
   readonly #idle: Buffer[] = [];
   #lent = 0;
@@ -15,7 +21,7 @@ export class StreamBuffers {
     return this.#idle.pop() ?? Buffer.allocUnsafeSlow(BYTES);
   }
 
-  /** `isFree`: no write is still under way from it. */
+  /** Returns a buffer. Set `isFree` only if no write from it is pending. */
   give(buffer: Buffer, isFree: boolean): void {
     this.#lent--;
     if (isFree && this.#idle.length < IDLE_MAX) this.#idle.push(buffer);

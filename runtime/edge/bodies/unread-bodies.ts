@@ -1,6 +1,7 @@
 /**
- * Whether a service skips what it did not read of a request's body before it reads the next request. One that
- * does not would take the rest for a request of whoever comes next, so each connection serves one upload.
+ * Detects whether an app discards an unread request body before it parses the next request. An app
+ * that does not would treat the leftover as the next client's request, so its connections are not
+ * reused after an upload.
  */
 import { connect } from 'node:net';
 import type { EdgeContext } from '../edge-context.ts';
@@ -9,7 +10,7 @@ import { BodyReader } from '../wire/body.ts';
 import { HeadParser, isRefusal } from '../wire/head-parser.ts';
 import { readResponseHead } from '../wire/response-head.ts';
 
-/** No app has this page, so nobody reads what comes with a request for it. */
+/** No app serves this path, so none reads the body of a request for it. */
 const PATH = '/.well-known/mycelium-mesh';
 const HIDDEN = `GET ${PATH} HTTP/1.1\r\nHost: localhost\r\n\r\n`.repeat(3);
 const ASKED = ['GET', 'OPTIONS', 'GET'] as const;
@@ -17,8 +18,9 @@ const ANSWER_BYTES_MAX = 1024 * 1024;
 const NOTHING = { span: (): void => {} };
 
 /**
- * True only once the service has proved it. It is asked when that matters first, by a few requests that
- * change nothing: requests hidden in the bodies of others must stay without an answer.
+ * Returns true only once the app has passed a probe, which starts on the first call. The probe
+ * sends a few harmless requests with other requests hidden in their bodies. The hidden requests
+ * must get no response.
  */
 export function skipsUnreadBodies(context: EdgeContext, state: TargetState): boolean {
   if (state.skipsUnreadBodies === null) {
@@ -50,12 +52,12 @@ function ask({ clock, limits }: EdgeContext, state: TargetState, onProved: () =>
     .on('end', () => {
       if (answers.areAsExpected) onProved();
     })
-    // It is then not proved.
+    // After an error, the probe simply does not pass.
     .on('error', () => {})
     .on('close', () => clock.clearTimeout(timer));
 }
 
-/** What comes back: one answer for each request that was sent, and nothing else. */
+/** Checks that the probe gets exactly one response per request. */
 class Answers {
   readonly #parser: HeadParser;
   readonly #body = new BodyReader();
@@ -71,7 +73,7 @@ class Answers {
     return this.#statuses.length === ASKED.length && this.#body.done && first === last;
   }
 
-  /** False once they are not. */
+  /** Returns false as soon as the responses are not as expected. */
   read(bytes: Buffer): boolean {
     this.#bytes += bytes.length;
     let at = 0;
