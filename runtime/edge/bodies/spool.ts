@@ -79,7 +79,7 @@ export class SpoolRoom {
   openFile(callback: (error: Error | null, file: number) => void): void {
     const path = join(this.#folder, `mesh-spool-${randomUUID()}`);
     if (this.files >= FILES_MAX || this.diskBytes > this.#freeBytes() * FREE_SHARE)
-      return void setImmediate(callback, new Error('There is no room for another file.'), -1);
+      return void setImmediate(callback, new Error('There is no room for another spool file.'), -1);
     this.files++;
     return open(path, 'wx+', 0o600, (error, file) => {
       if (error) {
