@@ -1,4 +1,7 @@
-/** Puts one Coordinator together: adapters behind ports, machines bound to them, as a subtree. */
+/**
+ * Assembles one Coordinator: it creates the adapters, binds the machines to them and builds the
+ * supervision subtree.
+ */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import {
@@ -55,61 +58,81 @@ import { createRecoveryTransport } from './rpc/client.ts';
 import { createUserApi } from './user-api.ts';
 import { createAuthorities, type AuthorityOptions } from './x509/certificate-authority.ts';
 
-/** Where a history is kept, which several Coordinators of one machine may share. */
+/** The location of the history. Several Coordinators on one server can share it. */
 interface HistoryPlace {
-  /** Made if it is missing. Peers of one machine find each other in it. */
+  /**
+   * The directory, which is created if it is missing. Peers on the same server discover each other
+   * through it.
+   */
   readonly folder: string;
-  /** Shared by Coordinators on several machines. Default: SQLite, in the folder. */
+  /**
+   * Stores the history in etcd, for Coordinators on several servers. Default: SQLite in `folder`.
+   */
   readonly etcd?: EtcdHistoryOptions;
 }
 
-/** What a Coordinator can be given; all but its folder has a default. */
+/** The options of a Coordinator. Only `folder` is required. */
 export interface CoordinatorOptions {
-  /** Its own: node key (made where there is none), minimum generation. Made if it is missing. */
+  /**
+   * The Coordinator's private directory, for its node key and minimum generation. The directory and
+   * key are created if they are missing.
+   */
   readonly folder: string;
-  /** A DNS label, unique among peers. Default `c-` and the start of its key's id. */
+  /**
+   * A DNS label that is unique among the peers. Default: `c-` followed by the start of the key's
+   * id.
+   */
   readonly name?: string;
-  /** Default 127.0.0.1. */
+  /** The address to listen on. Default: 127.0.0.1. */
   readonly host?: string;
-  /** Default 0, which takes a free one. */
+  /** The port to listen on. Default: 0, which selects a free port. */
   readonly port?: number;
-  /** Default SQLite, in `history` of its folder. */
+  /** Where the history is stored. Default: SQLite in `history` inside `folder`. */
   readonly history?: HistoryPlace;
-  /** Peers on other machines; those on the same history are found without. */
+  /** Peers on other servers. Peers that share the history are discovered automatically. */
   readonly peers?: readonly PeerAddress[];
-  /** Whether revocation lists of AMD and Intel are fetched, or only read from files. Default `fetch`. */
+  /**
+   * Whether AMD's and Intel's collateral is downloaded, or only read from files. Default: `fetch`.
+   */
   readonly collateral?: 'fetch' | 'files';
-  /** Default 24 hours; renew a leaf at half of it. */
+  /**
+   * The lifetime of a leaf certificate, which should be renewed halfway through. Default: 24 hours.
+   */
   readonly leafLifetimeMs?: number;
-  /** How long it waits before each round of asking peers. Default 15 s, a fifth more or less. */
+  /** The delay before each round of recovery requests to peers. Default: 15 s, with 20% jitter. */
   readonly recoveryWaitMs?: number;
   readonly limits?: Partial<ListenerLimits>;
   readonly rpcLimits?: Partial<RpcLimits>;
-  /** Where lines for the operator go. Default: nowhere. */
+  /** Receives log lines. Default: nothing is logged. */
   readonly logger?: Logger;
   readonly clock?: Clock;
   readonly random?: Random;
 }
 
-/** One Coordinator, before its tree is made. */
+/** An assembled Coordinator that has not been started yet. */
 export interface CoordinatorParts {
   readonly name: string;
-  /** The part of a tree that it is. */
+  /** The Coordinator's supervision subtree. */
   readonly spec: SupervisorSpec;
   readonly ports: CoordinatorPorts;
-  /** Ed25519 public key that signs its evidence, 64 hex digits: for `nodeKeys` of a manifest. */
+  /**
+   * The Ed25519 public key that signs the Coordinator's evidence, as 64 hex digits. List it in a
+   * manifest's `nodeKeys`.
+   */
   readonly nodeKey: string;
   view(): Promise<CoordinatorView>;
-  /** Closes the history and frees the folder; call it when the tree has ended. Idempotent. */
+  /**
+   * Closes the history and unlocks the directory. Call this after the tree has stopped. Idempotent.
+   */
   close(): Promise<void>;
 }
 
-/** Where in a tree it is, and the tree. */
+/** The supervision tree that the Coordinator runs in, and its position there. */
 export interface CoordinatorPlace extends Pick<AuthorityOptions, 'engineOfRoot'> {
   readonly supervision: Pick<Supervision, 'startChild' | 'snapshotOf'>;
-  /** Path of its supervisor; default `coordinator`, the root. */
+  /** The path of the Coordinator's supervisor. Default: `coordinator`, the root. */
   readonly path?: string;
-  /** Awaited before its port opens; what it rejects with is told, and the port opens all the same. */
+  /** Awaited before the port opens. A rejection is logged, and the port opens anyway. */
   readonly beforeOpening?: (ports: CoordinatorPorts) => Promise<void>;
 }
 
@@ -123,15 +146,15 @@ function openHistory({ folder, etcd }: HistoryPlace, clock: Clock): History {
 }
 
 /**
- * Opens what one Coordinator works with; nothing runs yet. Rejects with MESH_ERR_CONTROL_ALREADY_RUNNING
- * where its folder is in use, MESH_ERR_KEY_* for its node key, MESH_ERR_HISTORY_UNAVAILABLE, or what the
- * system says of its folder.
+ * Opens a Coordinator's resources without starting it. Rejects with
+ * MESH_ERR_CONTROL_ALREADY_RUNNING if the directory is in use, MESH_ERR_KEY_* for an unusable node
+ * key, MESH_ERR_HISTORY_UNAVAILABLE, or a file system error.
  */
 export async function composeCoordinator(
   options: CoordinatorOptions,
   place: CoordinatorPlace,
 ): Promise<CoordinatorParts> {
-  // Two with one key and one minimum would speak for each other.
+  // Two Coordinators that shared a key and a minimum generation could impersonate each other.
   const lock = lockHome(options.folder);
   try {
     const parts = composeWith(await openStores(options), options, place);
@@ -146,7 +169,7 @@ export async function composeCoordinator(
   }
 }
 
-/** What a Coordinator keeps, and how it finds its peers. */
+/** A Coordinator's persistent state and peer discovery. */
 export interface CoordinatorStores {
   readonly key: KeyFile;
   readonly name: string;
@@ -172,7 +195,7 @@ async function openStores(options: CoordinatorOptions): Promise<CoordinatorStore
   return { key, name, history, peers, minimum: createMinimumGenerationFile(paths.minimum) };
 }
 
-/** For the log: who was issued what. */
+/** Formats the log line for an issued certificate. */
 function issuedText(
   { serialNumber, spiffeId, notAfterMs }: ReturnType<typeof issueMeshCert>,
   { identity, attested }: ProvenIdentity,
@@ -185,7 +208,7 @@ function issuedText(
   return `issued certificate ${serialNumber} to ${spiffeId}, ${holder}, until ${until}`;
 }
 
-/** As `composeCoordinator`, on stores that are open. */
+/** Like `composeCoordinator`, but with stores that are already open. */
 export function composeWith(
   { key, name, history, minimum, peers }: CoordinatorStores,
   options: CoordinatorOptions,
@@ -235,7 +258,7 @@ export function composeWith(
     startedAtMs: clock.now(),
   });
   const nodeKey = Buffer.from(key.publicKey).toString('hex');
-  // What its own evidence would prove to itself.
+  // The claims that the Coordinator's own evidence would prove.
   const claims = { ...coordinatorFacts(name), nodeKey, issuedAtMs: clock.now() };
   const front = createFront({
     ...options,
@@ -270,8 +293,8 @@ export function composeWith(
 }
 
 /**
- * Restarts within a minute: each child backs off by itself, so that only one that cannot start at
- * all comes so far.
+ * The allowed restarts per minute. Each child has its own backoff, so only a child that cannot
+ * start at all reaches this limit.
  */
 const INTENSITY = 30;
 const PERIOD_MS = 60_000;

@@ -17,10 +17,10 @@ import { attestError } from '../../../machines/coordinator/attest-errors.ts';
 
 const TSM_FOLDER = '/sys/kernel/config/tsm/report';
 
-/** Which hardware vouches. */
+/** The kind of attestation hardware. */
 export type TsmProvider = 'sev_guest' | 'tdx_guest';
 
-/** What the kernel gave. */
+/** A report as returned by the kernel. */
 export interface TsmReport {
   readonly provider: TsmProvider;
   /** An SEV-SNP report, or a TDX quote. */
@@ -29,7 +29,7 @@ export interface TsmReport {
   readonly auxiliary: Uint8Array;
 }
 
-/** The calls that are made; the file system's own, but for specs. */
+/** The file operations used, which specs can replace. */
 export interface TsmFiles {
   mkdir(path: string): Promise<unknown>;
   rmdir(path: string): Promise<void>;
@@ -41,7 +41,7 @@ const SYSTEM_FILES: TsmFiles = {
   mkdir: (path) => mkdir(path),
   rmdir: (path) => rmdir(path),
   read: (path) => readFile(path),
-  // One write: the kernel takes the whole value when the file is closed.
+  // Write once, because the kernel commits the whole value when the file is closed.
   write: (path, bytes) => writeFile(path, bytes, { flag: 'r+' }),
 };
 
@@ -51,7 +51,7 @@ export interface TsmOptions {
   readonly files?: TsmFiles;
 }
 
-/** The secure processor is busy, or the quoting service of the host is: both come right by themselves. */
+/** Transient errors, which mean that the secure processor or the host's quoting service is busy. */
 const PASSING = new Set(['EBUSY', 'EAGAIN', 'EINTR', 'ETIMEDOUT']);
 const TRIES = 5;
 const PAUSE_MS = 100;
@@ -59,7 +59,10 @@ const PAUSE_MS = 100;
 const isProvider = (text: string): text is TsmProvider =>
   text === 'sev_guest' || text === 'tdx_guest';
 
-/** The hardware of this machine; `undefined` where it has none, or a kind that is not known here. */
+/**
+ * Detects this server's attestation hardware. Returns `undefined` if there is none or it is
+ * unsupported.
+ */
 export async function tsmProvider(options: TsmOptions = {}): Promise<TsmProvider | undefined> {
   try {
     return await withRequest(options, async (request, files) => providerOf(request, files));
@@ -71,8 +74,8 @@ export async function tsmProvider(options: TsmOptions = {}): Promise<TsmProvider
 }
 
 /**
- * A report over 64 bytes. MESH_ERR_ATTEST_HARDWARE where the kernel or the hardware gives none; the
- * signal's reason.
+ * Requests a report bound to 64 bytes of report data. Rejects with MESH_ERR_ATTEST_HARDWARE if the
+ * kernel or hardware fails, or with the signal's reason.
  */
 export async function readTsmReport(
   reportData: Uint8Array,
@@ -100,7 +103,7 @@ async function ask(request: string, files: TsmFiles, reportData: Uint8Array): Pr
   await files.write(join(request, 'inblob'), reportData);
   const report = await files.read(join(request, 'outblob'));
   const auxiliary = await files.read(join(request, 'auxblob')).catch((error: unknown) => {
-    // TDX has none, and shows no such file.
+    // TDX has no auxblob file.
     if (codeOf(error) === 'ENOENT') return new Uint8Array();
     throw error;
   });

@@ -1,4 +1,7 @@
-/** From evidence of any kind to an identity, by the reference values of one manifest. */
+/**
+ * Validates any kind of evidence against a manifest's reference values, and returns the identity
+ * that it proves.
+ */
 import { timingSafeEqual } from 'node:crypto';
 import { z } from 'zod';
 import type { Validator, ValidatorSource } from '../../../actors/coordinator/ports/attestation.ts';
@@ -25,19 +28,23 @@ import { verifySnpReport } from './sev-snp/verify-report.ts';
 import { tdxCollateralSchema, type TdxCollateral } from './tdx/collateral.schema.ts';
 import { verifyTdxQuote, verifyTdxSignatures, type TdxVerification } from './tdx/verify-quote.ts';
 
-/** What verification needs beside the evidence. */
+/** The inputs for verification, other than the evidence. */
 export interface ValidatorOptions {
   readonly clock: Pick<Clock, 'now'>;
-  /** Pinned roots by fingerprint; defaults: AMD's and Intel's own. */
+  /** The pinned roots, by fingerprint. Default: AMD's and Intel's roots. */
   readonly amdRoots?: ReadonlyMap<string, SnpProduct>;
   readonly intelRoots?: ReadonlySet<string>;
-  /** Revocation list of AMD's root, DER, by product; without it SNP revocation is not checked. */
+  /**
+   * The revocation lists of AMD's roots as DER, by product. Without a list, SEV-SNP revocation is
+   * not checked.
+   */
   readonly amdRevocationLists?: Partial<Readonly<Record<SnpProduct, Uint8Array>>>;
-  /** For quotes that come without collateral. */
+  /** The collateral to use for quotes that include none. */
   readonly tdxCollateral?: TdxCollateral;
   /**
-   * Where revocation lists and collateral come from. With it, a report whose revocation cannot be checked
-   * is refused, and a quote is judged by what is published now, not by what it brings along.
+   * A source of revocation lists and collateral. If it is set, a report whose revocation cannot be
+   * checked is rejected, and the current collateral takes precedence over the collateral included
+   * with a quote.
    */
   readonly collateral?: Pick<Collateral, 'amdRevocationList' | 'tdx'>;
 }
@@ -54,7 +61,7 @@ const VERIFIERS: Readonly<Record<EvidenceKind, Verify>> = {
   tdx: verifyTdx,
 };
 
-/** Which reference values of a manifest each kind of evidence is compared with. */
+/** Whether a manifest has reference values for each kind of evidence. */
 const isNamed: Readonly<Record<EvidenceKind, (references: ReferenceValues) => boolean>> = {
   process: ({ process }) => process !== undefined,
   'sev-snp': ({ sevSnp }) => sevSnp !== undefined,
@@ -65,12 +72,12 @@ const KIND_OF_TYPE: ReadonlyMap<string, EvidenceKind> = new Map(
   EVIDENCE_KINDS.map((kind) => [EVIDENCE_TYPES[kind], kind]),
 );
 
-/** Validators for any manifest, with one set of roots and one clock. */
+/** Creates a source of validators that share one set of roots and one clock. */
 export const createValidatorSource = (options: ValidatorOptions): ValidatorSource => ({
   validatorFor: (references) => createValidator(references, options),
 });
 
-/** One manifest's validator; see the port for what it throws. */
+/** Creates the validator for one manifest. See `Validator` for its errors. */
 export const createValidator = (
   references: ReferenceValues,
   options: ValidatorOptions,
@@ -88,13 +95,13 @@ export const createValidator = (
       return appraise(attested, references, options.clock.now());
     } catch (error) {
       if (error instanceof CodedError) throw error;
-      // Whatever a parser throws at hostile bytes is a refusal of these bytes.
+      // Any parser error on untrusted input means that the evidence is malformed.
       throw refusal('MESH_ERR_ATTEST_MALFORMED', 'it could not be read', error);
     }
   },
 });
 
-/** Refuses what the manifest could never accept before any byte of it is parsed. */
+/** Rejects evidence that the manifest could never accept, before any of it is parsed. */
 function acceptedKind({ type, bytes }: Evidence, references: ReferenceValues): EvidenceKind {
   const kind = KIND_OF_TYPE.get(type);
   if (kind === undefined)
@@ -125,13 +132,13 @@ const snpEvidenceSchema = z.strictObject({
   x5c: z.array(base64(4096)).length(3),
 });
 
-/** A quote, with what Intel says of its platform if the attester fetched it. */
+/** A quote, with its platform's collateral if the attester fetched it. */
 const tdxEvidenceSchema = z.strictObject({
   quote: base64(48 * 1024),
   collateral: tdxCollateralSchema.exactOptional(),
 });
 
-/** Reads either; MESH_ERR_ATTEST_MALFORMED. */
+/** Parses either format. Throws MESH_ERR_ATTEST_MALFORMED. */
 function parseHardwareEvidence<Schema extends z.ZodType>(
   schema: Schema,
   bytes: Uint8Array,
@@ -184,8 +191,9 @@ async function verifyTdx(bytes: Uint8Array, options: ValidatorOptions): Promise<
 }
 
 /**
- * What Intel publishes now for the platform of a quote, once its signatures are sound: nobody else makes
- * this program fetch anything. `undefined` where it cannot be had; what the quote brings then counts.
+ * Fetches Intel's current collateral for a quote's platform. The signatures are verified first, so
+ * that a forged quote cannot trigger downloads. Returns `undefined` if it is unavailable, and the
+ * quote's own collateral is then used.
  */
 async function publishedFor(
   quote: Buffer,
@@ -198,7 +206,8 @@ async function publishedFor(
   try {
     return await collateral.tdx(authority, platform.fmspc);
   } catch {
-    // Its state says why, and the quote's own collateral has an end as well.
+    // The collateral state records the error. Falling back is safe, because the quote's own
+    // collateral expires too.
     return undefined;
   }
 }

@@ -5,19 +5,19 @@ import { exchangeEvidence, type AttestedPeer, type Attestor } from './exchange.t
 import { ATTESTED_PROTOCOL, LISTENER_LIMITS } from './limits.ts';
 import { secureContextOf, type TlsIdentity } from './tls-identity.ts';
 
-/** Where to connect, as whom, and whom to believe. */
+/** The address to connect to, the client's identity, and how the server is validated. */
 export interface AttestedConnectOptions extends Attestor {
   readonly host: string;
   readonly port: number;
-  /** Own TLS key: evidence is bound to it, and a mesh certificate is issued for it. */
+  /** The client's TLS key. Evidence is bound to it, and a mesh certificate is issued for it. */
   readonly identity: TlsIdentity;
   readonly clock: Clock;
-  /** From the first packet to the attested connection; default 10 s. */
+  /** The timeout for connecting and attesting. Default: 10 s. */
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
 }
 
-/** A connection on which both ends have proved themselves, and nothing was said yet. */
+/** A mutually attested connection on which no application data has been sent yet. */
 export interface AttestedConnection {
   readonly socket: TLSSocket;
   readonly peer: AttestedPeer;
@@ -78,7 +78,8 @@ async function secureSocket(
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   const abort = (): void => reject(signal.reason as Error);
   signal.addEventListener('abort', abort, { once: true });
-  // Stays for the socket's life: an error without a listener would end the process.
+  // Keep this listener for the socket's lifetime, because an unhandled error would crash the
+  // process.
   socket.on('error', (cause) => reject(connectError(`${host}:${port}`, socket, cause)));
   socket.once('secureConnect', () => resolve());
   try {
@@ -97,7 +98,10 @@ async function secureSocket(
   }
 }
 
-/** Before the first bytes came back it is the network, then it is TLS. */
+/**
+ * Classifies an error as a network error if nothing has been received yet, and as a TLS error
+ * otherwise.
+ */
 function connectError(where: string, socket: TLSSocket, cause: Error): Error {
   const isTls = socket.bytesRead > 0 || ('library' in cause && 'reason' in cause);
   return isTls

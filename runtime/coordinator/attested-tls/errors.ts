@@ -1,6 +1,6 @@
 import { errorsOf, type ErrorTable } from '../../../machines/kernel/coded-error.ts';
 
-/** Why a connection between two ends of the mesh does not come about. */
+/** Errors in establishing an attested connection. */
 export const TRANSPORT_ERRORS = {
   MESH_ERR_TRANSPORT_LISTEN: {
     retryable: true,
@@ -58,5 +58,5 @@ export const TRANSPORT_ERRORS = {
   },
 } as const satisfies ErrorTable;
 
-/** Makes an error of this table. */
+/** Creates a transport error. */
 export const transportError = errorsOf(TRANSPORT_ERRORS);

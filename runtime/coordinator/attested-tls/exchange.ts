@@ -25,22 +25,22 @@ import { NONCE_BYTES, OID_BYTES_MAX, CODE_BYTES_MAX, FRAME_BYTES_MAX } from './l
 const VERSION = 1;
 const OID = /^[0-9]+(\.[0-9]+)+$/;
 
-/** What one end brings. */
+/** One side's means of issuing and validating evidence. */
 export interface Attestor {
   readonly issuer: Issuer;
-  /** Decides whether the other end's evidence counts. */
+  /** Decides whether the peer's evidence is accepted. */
   readonly validator: Validator;
 }
 
-/** The other end, attested. */
+/** An attested peer. */
 export interface AttestedPeer extends ProvenIdentity {
-  /** SubjectPublicKeyInfo of its TLS key, DER. */
+  /** The DER SubjectPublicKeyInfo of the peer's TLS key. */
   readonly publicKey: Uint8Array;
 }
 
 /**
- * Attests both ends. On any failure the other end is told a code, and the socket is closed.
- * MESH_ERR_TRANSPORT_CERTIFICATE, _FRAME, _NONCE, _CLOSED, _PEER_REFUSED; MESH_ERR_ATTEST_*; the
+ * Attests both sides. On failure, sends the peer an error code and closes the socket. Rejects with
+ * MESH_ERR_TRANSPORT_CERTIFICATE, _FRAME, _NONCE, _CLOSED, _PEER_REFUSED, MESH_ERR_ATTEST_* or the
  * signal's reason.
  */
 export async function exchangeEvidence(
@@ -73,7 +73,7 @@ export async function exchangeEvidence(
     ) => reportDataOf(exported, { role: of, ownNonce, peerNonce, ownPublicKey });
     const ownEvidence = async (): Promise<Buffer> => {
       const reportData = bound(role, ownNonce, peerNonce, ownPublicKey);
-      // One manifest judges both ends, so what this one accepts the other one does, too.
+      // Both sides use the same manifest, so the peer accepts the same evidence types as this side.
       const { type, bytes } = await issuer.issue(reportData, signal, validator.accepts);
       const oid = Buffer.from(type, 'latin1');
       return encodeFrame('evidence', Buffer.concat([Buffer.of(oid.length), oid, bytes]));
@@ -112,9 +112,9 @@ function decodeEvidence(payload: Buffer): Evidence {
   return { type, bytes: payload.subarray(1 + length) };
 }
 
-/** Tells the other end why, as far as the socket still goes, and closes it. Idempotent. */
+/** Sends the error code to the peer if possible, and closes the socket. Idempotent. */
 export function refuse(socket: TLSSocket, error: unknown): void {
-  // What was said before is on its way; closing now would lose it.
+  // An earlier refusal is still being sent, and destroying the socket would lose it.
   if (socket.writableEnded) return;
   const code = codeOf(error);
   if (socket.writable && code?.startsWith('MESH_ERR_'))
@@ -122,18 +122,21 @@ export function refuse(socket: TLSSocket, error: unknown): void {
   else socket.destroy();
 }
 
-/* What evidence is bound to: this TLS session, in this role, with these nonces and this key. */
+/* Evidence is bound to the TLS session, the sender's role, both nonces and the sender's key. */
 
-/** `answerer`: a server that answers a client which attests nothing itself. */
+/** `answerer` is a server that attests to a client that does not attest itself. */
 export type Role = 'client' | 'server' | 'answerer';
 
-/** Says what the hash is for, so that no other SHA-512 of this program can be taken for it. */
+/** A domain separator, so that no other SHA-512 in this program can be confused with this one. */
 const DOMAIN = 'mycelium-mesh/attested-tls/v1\0';
 const ROLE_BYTES: Readonly<Record<Role, string>> = { client: 'c', server: 's', answerer: 'a' };
 
 /** RFC 9266 §2: the unique channel binding of TLS 1.3. */
 const CHANNEL_BINDING_LABEL = 'EXPORTER-Channel-Binding';
-/** RFC 8446 §7.5: a label for each role, so that the evidence of one is none of the other. */
+/**
+ * One exporter label per role (RFC 8446 §7.5), so that one role's evidence is not valid for
+ * another.
+ */
 const ROLE_LABELS: Readonly<Record<Role, string>> = {
   client: 'EXPORTER-mycelium-mesh-evidence-client',
   server: 'EXPORTER-mycelium-mesh-evidence-server',
@@ -141,16 +144,16 @@ const ROLE_LABELS: Readonly<Record<Role, string>> = {
 };
 const EXPORTER_BYTES = 32;
 
-/** The end whose evidence is bound. */
+/** The side that the evidence is bound to. */
 export interface BoundEnd<OwnRole extends Role = 'client' | 'server'> {
   readonly role: OwnRole;
   readonly ownNonce: Uint8Array;
   readonly peerNonce: Uint8Array;
-  /** SubjectPublicKeyInfo of its TLS key. */
+  /** The SubjectPublicKeyInfo of that side's TLS key. */
   readonly ownPublicKey: Uint8Array;
 }
 
-/** Secrets that only the two ends of one TLS session can derive, for some roles. */
+/** Per-role secrets that only the two sides of a TLS session can derive. */
 export type ExportedKeys<Roles extends Role = 'client' | 'server'> = Readonly<
   Record<'channelBinding' | Roles, Buffer>
 >;
@@ -167,17 +170,18 @@ function exportKeys<Roles extends Role>(
   } as ExportedKeys<Roles>;
 }
 
-/** Derives them, once for both ends' evidence. */
+/** Derives the secrets for both the client's and the server's evidence. */
 export const exportedKeysOf = (socket: TLSSocket): ExportedKeys =>
   exportKeys(socket, ['client', 'server']);
 
-/** Those of evidence that is given as an answer. To be derived before HTTP/2 takes the socket over. */
+/** Derives the secrets for the `answerer` role. Call this before HTTP/2 takes over the socket. */
 export const answererKeysOf = (socket: TLSSocket): ExportedKeys<'answerer'> =>
   exportKeys(socket, ['answerer']);
 
 /**
- * SHA-512(domain ‖ role ‖ exporter(channel binding) ‖ exporter(role) ‖ own nonce ‖ peer nonce ‖
- * SHA-256(own SPKI)). Everything but the domain has a fixed length, and the domain ends in a zero.
+ * Returns SHA-512(domain ‖ role ‖ exporter(channel binding) ‖ exporter(role) ‖ own nonce ‖ peer
+ * nonce ‖ SHA-256(own SPKI)). The input is unambiguous, because the domain is zero-terminated and
+ * all other parts have a fixed length.
  */
 export function reportDataOf<OwnRole extends Role>(
   exported: ExportedKeys<OwnRole>,
@@ -221,7 +225,7 @@ const PAYLOAD_BYTES_MAX: Readonly<Record<number, number>> = {
 const CODE = /^[A-Z][A-Z0-9_]{2,63}$/;
 const EVENTS = ['readable', 'end', 'close', 'error'] as const;
 
-/** One frame's bytes. */
+/** Encodes one frame. */
 export function encodeFrame(type: FrameType, payload: Uint8Array = Buffer.alloc(0)): Buffer {
   const frame = Buffer.allocUnsafe(HEADER_BYTES + payload.length);
   frame.writeUInt8(TYPES[type]);
@@ -231,8 +235,8 @@ export function encodeFrame(type: FrameType, payload: Uint8Array = Buffer.alloc(
 }
 
 /**
- * Writes, and resolves when the socket has taken it all. Await it before the socket is handed on:
- * HTTP/2 takes over the native handle, and a write that ends under it aborts the process.
+ * Writes a frame and resolves when the write has completed. Await this before handing the socket to
+ * HTTP/2, which takes over the native handle. A write that completes after that aborts the process.
  */
 async function writeLastFrame(
   socket: TLSSocket,
@@ -255,8 +259,9 @@ async function writeLastFrame(
 }
 
 /**
- * The next frame's payload. It is never read beyond its own end, and never allocated beyond what
- * its type may have. MESH_ERR_TRANSPORT_FRAME, _CLOSED, _PEER_REFUSED; the signal's reason.
+ * Reads the next frame's payload. It never reads past the frame, or allocates more than the frame
+ * type allows. Rejects with MESH_ERR_TRANSPORT_FRAME, _CLOSED, _PEER_REFUSED or the signal's
+ * reason.
  */
 async function readFrame(socket: TLSSocket, type: FrameType, signal: AbortSignal): Promise<Buffer> {
   const header = await readBytes(socket, HEADER_BYTES, signal);
@@ -276,19 +281,19 @@ async function readFrame(socket: TLSSocket, type: FrameType, signal: AbortSignal
   );
 }
 
-/** Exactly that many bytes, in paused mode: what follows them is not touched. */
+/** Reads exactly `count` bytes in paused mode, and leaves the rest in the socket. */
 async function readBytes(socket: TLSSocket, count: number, signal: AbortSignal): Promise<Buffer> {
   for (;;) {
     signal.throwIfAborted();
     const bytes = socket.read(count) as Buffer | null;
     if (bytes?.length === count) return bytes;
-    // At its end a stream gives what is left, however little.
+    // A stream that has ended returns whatever is left, even if it is less than requested.
     if (bytes !== null || socket.readableEnded || socket.destroyed) throw closedError();
     await readable(socket, signal);
   }
 }
 
-/** Resolves when there may be more to read, or nothing will come any more. */
+/** Resolves when the socket may have more data, or has closed. */
 async function readable(socket: TLSSocket, signal: AbortSignal): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>();
   const wake = (): void => resolve();
@@ -310,11 +315,13 @@ function closedError(cause?: Error): Error {
   return transportError('MESH_ERR_TRANSPORT_CLOSED', found, { cause });
 }
 
-/* The TLS key of the other end, as SubjectPublicKeyInfo, for a fraction of what parsing it costs. */
+/*
+ * Extracts the peer's TLS key as SubjectPublicKeyInfo, at a fraction of the cost of a full parse.
+ */
 
 /**
- * SubjectPublicKeyInfo up to the key's own bytes (RFC 5480 §2.1, RFC 8410 §4): the kinds of key that
- * leaves are issued for. Comparing these bytes decides the kind, the curve and the point's form.
+ * The SubjectPublicKeyInfo prefixes of the key types that leaves may have (RFC 5480 §2.1, RFC 8410
+ * §4). A prefix determines the algorithm, the curve and the point format.
  */
 const KINDS = [
   { start: '3059301306072a8648ce3d020106082a8648ce3d03010703420004', bytes: 91 },
@@ -328,8 +335,8 @@ const FIELDS_BEFORE_KEY = 6;
 const certificates = new WeakMap<TLSSocket, Buffer>();
 
 /**
- * The certificate that the other end showed, DER; `undefined` without one. Ask here and not the
- * socket: after one getPeerX509Certificate() its getters return nothing.
+ * Returns the peer's DER certificate, or `undefined` if it presented none. Always use this function
+ * instead of the socket, whose getters return nothing after the first getPeerX509Certificate().
  */
 export function peerCertificateOf(socket: TLSSocket): Buffer | undefined {
   const known = certificates.get(socket);
@@ -340,8 +347,8 @@ export function peerCertificateOf(socket: TLSSocket): Buffer | undefined {
 }
 
 /**
- * SubjectPublicKeyInfo of the key that the other end has proved to hold, DER.
- * MESH_ERR_TRANSPORT_CERTIFICATE without a certificate, or with a key of another kind.
+ * Returns the DER SubjectPublicKeyInfo of the key that the peer proved it holds. Throws
+ * MESH_ERR_TRANSPORT_CERTIFICATE if there is no certificate or the key type is unsupported.
  */
 export function peerPublicKeyOf(socket: TLSSocket): Buffer {
   const certificate = peerCertificateOf(socket);
@@ -354,12 +361,16 @@ export function peerPublicKeyOf(socket: TLSSocket): Buffer {
   throw certificateError('showed a key that is neither of P-256, P-384 nor Ed25519');
 }
 
-/** Bits of an RSA key: below is weak, above is slow enough to harm. */
+/**
+ * The allowed RSA key sizes. Smaller keys are weak, and larger ones are slow enough for a denial of
+ * service.
+ */
 const RSA_BITS = { least: 2048, most: 8192 };
 
 /**
- * The proved key of a client that attests nothing, which may be an RSA key of 2048 to 8192 bits too:
- * those of seed share owners are. `undefined` without a certificate; MESH_ERR_TRANSPORT_CERTIFICATE.
+ * Returns the key of an unattested client, or `undefined` if it presented no certificate. RSA keys
+ * of 2048 to 8192 bits are also allowed, because seed share owners use them. Throws
+ * MESH_ERR_TRANSPORT_CERTIFICATE.
  */
 export function clientPublicKeyOf(socket: TLSSocket): Buffer | undefined {
   const certificate = peerCertificateOf(socket);
@@ -375,7 +386,7 @@ function isRsaKey(spki: Buffer): boolean {
   if (!spki.subarray(0, 32).includes(RSA_OID)) return false;
   const key = createPublicKey({ key: spki, type: 'spki', format: 'der' });
   const bits = key.asymmetricKeyDetails?.modulusLength ?? 0;
-  // One form for one key: a manifest names it by its bytes.
+  // Require the canonical encoding, because a manifest identifies a key by its bytes.
   return (
     bits >= RSA_BITS.least &&
     bits <= RSA_BITS.most &&
@@ -383,7 +394,9 @@ function isRsaKey(spki: Buffer): boolean {
   );
 }
 
-/** OpenSSL has read the certificate, so it is DER; only the way to the key is left to go. */
+/**
+ * Locates the key in a certificate. OpenSSL has already parsed the certificate, so it is valid DER.
+ */
 function publicKeyIn(certificate: Buffer): Buffer {
   const body = contentAt(certificate, contentAt(certificate, 0).from);
   let { from } = body;
@@ -391,7 +404,7 @@ function publicKeyIn(certificate: Buffer): Buffer {
   return certificate.subarray(from, contentAt(certificate, from).to);
 }
 
-/** Where the content of the element at an offset begins and ends (X.690 §8.1.3). */
+/** Returns the start and end of the content of the element at an offset (X.690 §8.1.3). */
 function contentAt(der: Buffer, at: number): { readonly from: number; readonly to: number } {
   const first = der[at + 1] ?? 0;
   if (first < 0x80) return { from: at + 2, to: at + 2 + first };

@@ -1,32 +1,32 @@
 import { EVIDENCE_BYTES_MAX } from '../../../machines/coordinator/evidence.ts';
 
-/** Application protocol (RFC 7301) of a connection whose ends attest each other first. */
+/** The ALPN protocol (RFC 7301) of a connection that starts with mutual attestation. */
 export const ATTESTED_PROTOCOL = 'mycelium-mesh-attested/1';
-/** Application protocol of one that does not: HTTP/2 at once. */
+/** The ALPN protocol of an unattested connection, which starts HTTP/2 immediately. */
 export const PLAIN_PROTOCOL = 'h2';
 
-/** Bytes of each end's nonce: as many as a SHA-256 has, so that no two ever meet. */
+/** The size of each side's nonce. It equals a SHA-256, so collisions do not occur in practice. */
 export const NONCE_BYTES = 32;
-/** Bytes of a dotted OID; the longest in use has 43. */
+/** The size limit of a dotted OID. The longest in use has 43 bytes. */
 export const OID_BYTES_MAX = 64;
-/** Bytes of the longest frame's payload: evidence, its type, and the length of that. */
+/** The largest frame payload: the evidence, its type and the type's length. */
 export const FRAME_BYTES_MAX = EVIDENCE_BYTES_MAX + OID_BYTES_MAX + 1;
-/** Bytes of an error code. */
+/** The size limit of an error code. */
 export const CODE_BYTES_MAX = 64;
 
-/** How much a listener takes on. */
+/** A listener's limits. */
 export interface ListenerLimits {
-  /** From the accepted socket to the end of attestation, in milliseconds. */
+  /** The timeout from accepting a socket to completing attestation, in milliseconds. */
   readonly handshakeTimeoutMs: number;
-  /** Connections that are not attested yet; one more closes the one that waits longest. */
+  /** The maximum number of connections awaiting attestation. One more closes the oldest. */
   readonly pendingMax: number;
-  /** Connections in all; more are not accepted. */
+  /** The maximum number of connections. Further ones are not accepted. */
   readonly connectionsMax: number;
 }
 
 /**
- * Ten round trips around the world and a slow verifier; sockets and TLS state of 256 half-open
- * connections take some 20 MiB.
+ * The timeout allows ten intercontinental round trips and a slow verifier. The sockets and TLS
+ * state of 256 pending connections use about 20 MiB.
  */
 export const LISTENER_LIMITS: ListenerLimits = {
   handshakeTimeoutMs: 10_000,

@@ -1,6 +1,6 @@
 /**
- * Listens with TLS 1.3 and sorts connections by their application protocol: those that are to be
- * attested, and plain HTTP/2. Half-open ones are bounded in time and in number.
+ * A TLS 1.3 listener that dispatches connections by ALPN protocol, either to attestation or to
+ * plain HTTP/2. Pending connections are limited in time and number.
  */
 import type { AddressInfo, Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
@@ -16,38 +16,48 @@ import {
 } from './limits.ts';
 import { tlsOptionsOf, type TlsIdentity } from './tls-identity.ts';
 
-/** What to listen on, as whom, and who takes the connections. */
+/** The listener's address, identity and connection handlers. */
 export interface ListenOptions {
   readonly host: string;
-  /** 0 takes a free one. */
+  /** Use 0 for any free port. */
   readonly port: number;
   readonly identity: TlsIdentity;
-  /** Makes this end's evidence. */
+  /** Issues this side's evidence. */
   readonly issuer: Issuer;
   readonly clock: Clock;
   readonly limits?: Partial<ListenerLimits>;
-  /** Takes a connection that is to be attested: calls `attest`, or refuses it. Must not throw. */
+  /**
+   * Handles a connection that needs attestation. It must call `attest` or refuse the connection,
+   * and must not throw.
+   */
   readonly onConnection: (connection: AcceptedConnection) => void;
-  /** Takes one that is not; without it they are refused in the TLS handshake. */
+  /**
+   * Handles an unattested connection. Without this handler, such connections fail in the TLS
+   * handshake.
+   */
   readonly onPlain?: (connection: PlainConnection) => void;
-  /** Told of connections that did not get that far; for counters and logs. */
+  /** Called for connections that fail before or outside a handler, for metrics and logs. */
   readonly onRefused?: (error: unknown) => void;
 }
 
-/** One client's connection after TLS, before anybody has proved anything. */
+/** A connection that has completed TLS but is not attested yet. */
 export interface AcceptedConnection {
   readonly socket: TLSSocket;
   /**
-   * Attests both ends; the socket is then free for HTTP/2. Closes it on every failure and throws what
-   * `exchangeEvidence` throws, MESH_ERR_TRANSPORT_DEADLINE or MESH_ERR_TRANSPORT_BUSY.
+   * Attests both sides, after which the socket is ready for HTTP/2. On failure, closes the socket
+   * and rejects with an error from `exchangeEvidence`, MESH_ERR_TRANSPORT_DEADLINE or
+   * MESH_ERR_TRANSPORT_BUSY.
    */
   attest(validator: Validator, signal?: AbortSignal): Promise<AttestedPeer>;
 }
 
-/** A client that attests nothing; at most it has proved a key. */
+/** An unattested client, which has at most proved that it holds a key. */
 export interface PlainConnection {
   readonly socket: TLSSocket;
-  /** SubjectPublicKeyInfo of the key that it proved to hold, DER; `undefined` without a certificate. */
+  /**
+   * The DER SubjectPublicKeyInfo of the client's key, or `undefined` if it presented no
+   * certificate.
+   */
   readonly publicKey: Uint8Array | undefined;
 }
 
@@ -55,41 +65,43 @@ export interface PlainConnection {
 export interface TlsListener {
   readonly host: string;
   readonly port: number;
-  /** Connections now: those not attested yet, and all. */
+  /** The current numbers of pending connections and of all connections. */
   readonly counts: { readonly pending: number; readonly open: number };
-  /** From the next connection on, this key and these certificates. */
+  /** Uses a new key and certificates for future connections. */
   renew(identity: TlsIdentity): void;
-  /** Resolves when it has ended, whoever ended it. */
+  /** Resolves when the listener has closed, for any reason. */
   readonly closed: Promise<void>;
-  /** Takes no more connections, and gives up those that are not attested; the others go on. */
+  /** Stops accepting and drops pending connections. Established connections stay open. */
   retire(): void;
   /** Closes every connection, and resolves when they are closed. Idempotent. */
   close(): Promise<void>;
 }
 
-/** A connection that has not proved anything yet. */
+/** A connection that is not attested yet. */
 interface Pending {
-  /** Aborts, with a coded error, when it is given up. */
+  /** Aborts with a coded error when the connection is dropped. */
   readonly signal: AbortSignal;
-  /** TLS is done, so that whoever attests the connection can still tell the client why. */
+  /** Whether the TLS handshake is complete, so that the client can still be sent an error code. */
   isSecure: boolean;
-  /** It is attested, plain or closed: neither counted nor timed any more. Idempotent. */
+  /** Stops counting and timing the connection, once it is attested, plain or closed. Idempotent. */
   readonly settle: () => void;
   readonly giveUp: (code: Parameters<typeof transportError>[0], found: string) => void;
 }
 
-/** For the last frame of a connection that is given up. */
+/** The time allowed for sending the refusal frame on a dropped connection. */
 const GRACE_MS = 250;
 
-/** No two open connections share both addresses; a TLS socket has those of the accepted one. */
+/**
+ * Identifies a connection by its addresses, which a TLS socket shares with the underlying socket.
+ */
 const keyOf = ({ remoteAddress, remotePort, localPort }: Socket): string =>
   `${remoteAddress}|${remotePort}|${localPort}`;
 
-/** Opens it; MESH_ERR_TRANSPORT_LISTEN. */
+/** Opens a listener. Rejects with MESH_ERR_TRANSPORT_LISTEN. */
 export async function listenTls(options: ListenOptions): Promise<TlsListener> {
   const limits = { ...LISTENER_LIMITS, ...options.limits };
   const { clock, issuer, onConnection, onPlain, onRefused } = options;
-  /** In the order of their accept. */
+  /** In the order in which they were accepted. */
   const pending = new Map<string, Pending>();
   let accepted = 0;
   const open = new Set<Socket>();
@@ -101,14 +113,14 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
     rejectUnauthorized: false,
     ALPNProtocols: protocols,
     noDelay: true,
-    // The deadline from the accept on comes first; this one is for what it could ever miss.
+    // A backstop. The deadline that starts at accept normally fires first.
     handshakeTimeout: 2 * limits.handshakeTimeoutMs,
   });
   server.maxConnections = limits.connectionsMax;
   server.on('connection', (socket: Socket) => {
     open.add(socket);
     socket.once('close', () => open.delete(socket));
-    // A client that means it needs milliseconds, so a flood of those that say nothing drives out itself.
+    // A real client needs only milliseconds, so a flood of idle connections mostly evicts itself.
     const [oldest] = pending.values();
     if (pending.size >= limits.pendingMax)
       oldest?.giveUp('MESH_ERR_TRANSPORT_BUSY', `${limits.pendingMax} wait for their handshake`);
@@ -139,7 +151,8 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
     socket.once('close', entry.settle);
   });
   server.on('secureConnection', (socket) => {
-    // Stays for the socket's life: an error without a listener would end the process.
+    // Keep this listener for the socket's lifetime, because an unhandled error would crash the
+    // process.
     socket.on('error', (error) => onRefused?.(error));
     const entry = pending.get(keyOf(socket));
     const refused = (found: string): Error =>
@@ -167,7 +180,7 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
     }
   });
   server.on('tlsClientError', (cause, socket) => {
-    // One that was given up is reported already, and hangs up as a consequence.
+    // A dropped connection was already reported, and this error is only a consequence.
     if (pending.has(keyOf(socket))) {
       const found = 'Accepting a connection: its TLS handshake failed.';
       onRefused?.(transportError('MESH_ERR_TRANSPORT_TLS', found, { cause }));
@@ -216,7 +229,7 @@ async function listening(
   } finally {
     server.off('error', reject);
   }
-  // Running out of file descriptors fails one accept, not the listener; the next one may succeed.
+  // Running out of file descriptors fails only one accept. The next one may succeed.
   server.on('error', (error) => onRefused?.(error));
   return server.address() as AddressInfo;
 }

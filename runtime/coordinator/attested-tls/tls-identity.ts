@@ -8,7 +8,7 @@ import {
 import { createSecureContext, type SecureContext, type SecureContextOptions } from 'node:tls';
 import { basicConstraints, extKeyUsage, signCertificate } from '../x509/certificate-form.ts';
 
-/** A TLS key, and the certificates that are shown for it. */
+/** A TLS key and its certificates. */
 export interface TlsIdentity {
   readonly privateKey: KeyObject;
   /** SubjectPublicKeyInfo, DER. */
@@ -17,10 +17,13 @@ export interface TlsIdentity {
   readonly certificates: string;
 }
 
-/** Before and after now, for clocks that differ; nobody judges this certificate by its time. */
+/**
+ * The validity in both directions from now, to allow for clock differences. No peer checks these
+ * dates.
+ */
 const LIFETIME_MS = 365 * 24 * 3_600_000;
 
-/** One certificate as PEM (RFC 7468). */
+/** Encodes one certificate as PEM (RFC 7468). */
 export const pemOf = (der: Uint8Array): string => {
   const lines =
     Buffer.from(der)
@@ -33,9 +36,9 @@ const newKey = (namedCurve: string): KeyObject =>
   generateKeyPairSync('ec', { namedCurve }).privateKey;
 
 /**
- * A certificate for a key, by default a new one of P-256. It says nothing and nobody vouches for it:
- * it carries the key that evidence is bound to, or that an owner proves to hold. Pass a P-384 key that
- * a leaf is to be issued for, or the key of an owner, which may be RSA.
+ * Creates an untrusted certificate that only carries a key, by default a new P-256 key. Evidence is
+ * bound to that key, or an owner proves possession of it. Pass the P-384 key that needs a leaf, or
+ * an owner's key, which may be RSA.
  */
 export function createTlsIdentity(
   nowMs: number,
@@ -52,7 +55,7 @@ export function createTlsIdentity(
       publicKey,
       extensions: [basicConstraints(undefined), extKeyUsage()],
     },
-    // The profile's signatures are ECDSA; what signs the certificate of another key is thrown away.
+    // The profile only has ECDSA signatures, so other key types are signed with a throwaway key.
     privateKey.asymmetricKeyType === 'ec' ? privateKey : newKey('P-384'),
   );
   return {
@@ -63,16 +66,16 @@ export function createTlsIdentity(
 }
 
 /**
- * Keys that are proved in a handshake: those that leaves are issued for, and RSA, which only clients
- * that attest nothing may show.
+ * The key types allowed in a handshake: those that leaves may have, plus RSA for unattested
+ * clients.
  */
 const SIGNATURE_ALGORITHMS =
   'ecdsa_secp256r1_sha256:ecdsa_secp384r1_sha384:ed25519:rsa_pss_rsae_sha256';
 
 /**
- * TLS 1.3 only, which has no renegotiation. Without stateless tickets and without a session cache no
- * session can be resumed, which would show no certificate; those that OpenSSL still sends are void.
- * What is trusted is decided by evidence, or by whoever reads the key: chains are not looked at.
+ * Allows only TLS 1.3, which has no renegotiation. Resumption would skip the certificate, so
+ * stateless tickets and the session cache are off, and the tickets that OpenSSL still sends are
+ * useless. Chains are not verified, because trust comes from evidence or from the key itself.
  */
 export const tlsOptionsOf = ({ privateKey, certificates }: TlsIdentity): SecureContextOptions => ({
   key: privateKey.export({ type: 'pkcs8', format: 'pem' }),
@@ -85,7 +88,9 @@ export const tlsOptionsOf = ({ privateKey, certificates }: TlsIdentity): SecureC
 
 const contexts = new WeakMap<TlsIdentity, SecureContext>();
 
-/** The same options for the client's side, parsed once: that costs a tenth of a handshake. */
+/**
+ * Returns a cached client context with the same options. Creating one costs a tenth of a handshake.
+ */
 export function secureContextOf(identity: TlsIdentity): SecureContext {
   const known = contexts.get(identity);
   if (known !== undefined) return known;

@@ -1,7 +1,8 @@
 /**
- * The Coordinator that each `mesh up` has. Its history is in memory and begins anew with each start, so there is
- * nothing to recover; its manifest names each app that an agent starts, with the key that signed it. Each machine
- * runs its own, under the roots that all share. This file is small: the rest is loaded when it is first needed.
+ * The Coordinator that is built into every `mesh up`. Its history is in memory and starts from
+ * scratch each time, so it needs no recovery. Its manifest lists each app that an agent starts,
+ * with the key that signed the app. Each server runs its own, under shared roots. The
+ * implementation is loaded on first use.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { COORDINATOR_ID } from '../../../actors/coordinator/paths.ts';
@@ -16,30 +17,39 @@ import type { MemoryCoordinator, MemoryCoordinatorOptions } from './memory-coord
 import { changeRoots, newRoot, readRoots, withoutSecrets, type KeptRoots } from './roots.fs.ts';
 
 export interface BuiltInOptions extends MemoryCoordinatorOptions {
-  /** Brings the roots here to the other machines, and the reverse. Absent on one machine. */
+  /** Synchronizes the roots with the other servers. Absent on a single server. */
   readonly share?: (() => Promise<void>) | undefined;
-  /** The apps that are to run, each with the key that has signed it. Never rejects. */
+  /** Returns the apps that should run, each with its signing key. Never rejects. */
   readonly planned?: () => Promise<readonly (readonly [app: string, signer: string])[]>;
 }
 
-/** It starts this long after the mesh, unless an instance needs it before: the mesh serves first. */
+/**
+ * The Coordinator starts this long after the mesh, so that serving comes first. It starts earlier
+ * if an instance needs it.
+ */
 const START_AFTER_MS = 5_000;
-/** What fits into a manifest. Those that asked longest ago make room, and are named again when they ask. */
+/**
+ * The limits of a manifest. The least recently requested entries are evicted, and are added again
+ * on their next request.
+ */
 const APPS_MAX = 256;
 const SIGNERS_MAX = 4;
-/** Each certificate asks whether it is outdated: one answer does for many. */
+/** How long the standing is cached, because every certificate checks whether it is outdated. */
 const STANDING_KEPT_MS = 5_000;
-/** How long a start waits for the other machines, and for packages that may come from them. */
+/** How long startup waits for the other servers, and for packages that may come from them. */
 const SHARE_WAIT_MS = 1_000;
-/** More restarts than its actors can reach with their backoff, so that they never restart the edge and the agents. */
+/**
+ * Higher than the actors can reach with their backoff, so that their failures never restart the
+ * edge or the agents.
+ */
 const INTENSITY = 100;
 
 export class BuiltInCoordinator implements Certifier {
   readonly isBuiltIn = true;
-  /** Its place in the mesh's tree. The actors are added when the Coordinator is first needed. */
+  /** The Coordinator's supervisor in the mesh's tree. Its actors are added on first use. */
   readonly spec: SupervisorSpec = { id: COORDINATOR_ID, type: 'supervisor', intensity: INTENSITY };
   readonly #options: BuiltInOptions;
-  /** Ids of the keys that have signed each app. */
+  /** The ids of the keys that have signed each app. */
   readonly #apps = new Map<string, readonly string[]>();
   readonly #needed = new AbortController();
   readonly #due: Promise<unknown>;
@@ -70,7 +80,7 @@ export class BuiltInCoordinator implements Certifier {
     await this.#due;
     const atMs = this.#options.clock.now();
     if (this.#seen === undefined || Math.abs(atMs - this.#seen.atMs) >= STANDING_KEPT_MS) {
-      // Whoever asks for a certificate is told why there is no Coordinator.
+      // `ask` reports why the Coordinator is unavailable.
       const standing = this.#use((running) => running.standing()).catch(() => undefined);
       this.#seen = { atMs, standing };
     }
@@ -79,13 +89,14 @@ export class BuiltInCoordinator implements Certifier {
 
   async view(): Promise<CoordinatorView | undefined> {
     this.#needed.abort();
-    // As above; a page that shows the mesh goes on without it.
+    // `ask` reports the error. The dashboard works without this view.
     return this.#use((running) => running.view()).catch(() => undefined);
   }
 
   /**
-   * Resolves when the other machines can know it. MESH_ERR_CERTIFICATE_IO, MESH_ERR_CERTIFICATE_FAILED, and
-   * MESH_ERR_FABRIC_UNAVAILABLE without a majority.
+   * Replaces the root and resolves once the change is shared with the other servers. Rejects with
+   * MESH_ERR_CERTIFICATE_IO, MESH_ERR_CERTIFICATE_FAILED, or MESH_ERR_FABRIC_UNAVAILABLE if there
+   * is no quorum.
    */
   async replaceRoot(replacement: Replacement): Promise<readonly Root[]> {
     const { home, clock, share } = this.#options;
@@ -97,7 +108,7 @@ export class BuiltInCoordinator implements Certifier {
       ...replaced(now, next, replacement, clock.now()),
     }));
     await share?.();
-    // A write that lost against another machine's is found out by the next look.
+    // Synchronize again to detect a write that lost a race with another server.
     await share?.();
     this.#seen = undefined;
     const roots = withoutSecrets(await this.#roots());
@@ -118,7 +129,10 @@ export class BuiltInCoordinator implements Certifier {
     this.#running = undefined;
   }
 
-  /** A manifest costs as much as several certificates: after a start, one names all apps. */
+  /**
+   * Admits all planned apps at startup in one manifest, because each manifest costs as much as
+   * several certificates.
+   */
   async #admitPlanned(): Promise<void> {
     const { clock, planned } = this.#options;
     const apps = planned && (await withTimeout(clock, SHARE_WAIT_MS, planned()));
@@ -134,7 +148,10 @@ export class BuiltInCoordinator implements Certifier {
     if (this.#apps.size > APPS_MAX) this.#apps.delete(oldest);
   }
 
-  /** One at a time. `isNamed`: whether the manifest in force does for this one. */
+  /**
+   * Runs `work` with exclusive access. `isNamed` checks whether the current manifest already covers
+   * the request.
+   */
   async #use<Value>(
     work: (running: MemoryCoordinator) => Value | Promise<Value>,
     isNamed: (running: MemoryCoordinator) => boolean = () => false,
@@ -146,7 +163,9 @@ export class BuiltInCoordinator implements Certifier {
     });
   }
 
-  /** Running, with the roots of this moment. A new manifest names all apps that wait. */
+  /**
+   * Returns a running Coordinator with the current roots. A new manifest includes all waiting apps.
+   */
   async #current(isNamed: (running: MemoryCoordinator) => boolean): Promise<MemoryCoordinator> {
     if (this.#closing.signal.aborted)
       throw certificateError('MESH_ERR_CERTIFICATE_UNAVAILABLE', 'The mesh is ending.');
@@ -177,7 +196,10 @@ export class BuiltInCoordinator implements Certifier {
     return (await readRoots(home)) ?? made;
   }
 
-  /** Instances start without the other machines, too: these go on sharing, and certificates follow. */
+  /**
+   * Instances must start even if the other servers are unreachable. Sharing continues, and
+   * certificates are updated later.
+   */
   async #tryToShare(): Promise<void> {
     const { clock, share, warn } = this.#options;
     if (share === undefined) return;

@@ -1,4 +1,7 @@
-/** One run of the built-in Coordinator: a whole one, on a free port of the loopback, that writes nothing to disk. */
+/**
+ * One run of the built-in Coordinator. It is a complete Coordinator on a free loopback port that
+ * writes nothing to disk.
+ */
 import {
   X509Certificate,
   createPublicKey,
@@ -39,7 +42,7 @@ import { withoutSecrets, type KeptRoots } from './roots.fs.ts';
 
 export interface MemoryCoordinatorOptions {
   readonly home: string;
-  /** The mesh's tree, which has `BuiltInCoordinator.spec` below its root. */
+  /** The mesh's supervision tree, which has `BuiltInCoordinator.spec` under its root. */
   readonly tree: Supervision;
   readonly clock: Clock;
   readonly random: Random;
@@ -49,16 +52,17 @@ export interface MemoryCoordinatorOptions {
 export interface MemoryCoordinator {
   readonly kept: KeptRoots;
   /**
-   * The manifest judges the facts as it would judge evidence. None is made: who would sign it and who would verify it
-   * are one process. Throws as `askCoordinator`.
+   * Issues a certificate after checking the facts against the manifest. No evidence is created,
+   * because the signer and the verifier would be the same process. Throws the same errors as
+   * `askCoordinator`.
    */
   issue(facts: ProcessFacts, key: KeyObject): IssuedIdentity;
-  /** Sets a manifest with these apps and their signers, unless that is the one in force. */
+  /** Sets a manifest with these apps and their signers, unless it is already current. */
   name(apps: ReadonlyMap<string, readonly string[]>): Promise<void>;
-  /** Whether the manifest in force has that app with that signer. */
+  /** Whether the current manifest lists the app with this signer. */
   allows(app: string, signer: string): boolean;
   standing(): Standing;
-  /** False once another one should take its place. */
+  /** Returns false once this Coordinator should be replaced. */
   isUsable(): boolean;
   view(): Promise<CoordinatorView>;
   stop(): Promise<void>;
@@ -66,15 +70,15 @@ export interface MemoryCoordinator {
 
 const PATH = `${ROOT}/${COORDINATOR_ID}`;
 const TRUST_DOMAIN = 'mesh.local';
-/** Its history is in memory. */
+/** Limits the history, which is kept in memory. */
 const GENERATIONS_MAX = 64;
-/** Of its authority, which lasts for years. */
+/** The minimum remaining lifetime of the mesh CA certificate, which is valid for years. */
 const LEFT_MS_MIN = 365 * 24 * 3_600_000;
-/** The guard is told of a change within a few turns. */
+/** The state guard normally sees a change within a few event loop turns. */
 const STATUS_TIMEOUT_MS = 5_000;
 const KEY_BYTES = 32;
 
-/** A key that is in no file. */
+/** Creates an ephemeral key that is never written to a file. */
 function passingKey(name: string): KeyFile {
   const { d = '', x = '' } = generateKeyPairSync('ed25519').privateKey.export({ format: 'jwk' });
   const publicKey = Buffer.from(x, 'base64url');
@@ -110,7 +114,9 @@ interface Named {
   readonly apps: ReadonlyMap<string, readonly string[]>;
   readonly coordinatorKey: string;
   readonly nodeKey: string;
-  /** Nobody else has it, and no key that a client could show has its form. */
+  /**
+   * A random owner key. No one else has it, and it cannot match the encoding of any client's key.
+   */
   readonly owner: Uint8Array;
 }
 
@@ -123,11 +129,12 @@ function manifestFor(kept: KeptRoots, named: Named): MeshManifest {
     workloads: [...apps.keys()].toSorted().map((app) => ({ app, digest: appIdentity(app) })),
     workloadOwner: named.owner,
   });
-  // A workload secret would follow from a seed that ends with this process.
+  // Omit workload secrets, because they would be derived from a seed that is lost when this process
+  // exits.
   const signed = Object.entries(policies).map(([identity, whole]) => {
     const { workloadSecretId: _, ...policy } = whole;
     const signers = policy.role === 'workload' ? apps.get(policy.name) : undefined;
-    // That name resolves to the loopback, so any HTTPS client can call an app by it.
+    // This name resolves to loopback, so any HTTPS client can use it to call the app.
     const san = [...policy.san, `${policy.name}.localhost`];
     return [identity, { ...policy, ...(signers && { signers, san }) }];
   });
@@ -139,7 +146,10 @@ function manifestFor(kept: KeptRoots, named: Named): MeshManifest {
   };
 }
 
-/** Resolves when the guard says what is in memory, or at the deadline: then the next request says what is wrong. */
+/**
+ * Waits until the state guard reflects the state in memory. After a timeout it also resolves, and
+ * the next request reports the problem.
+ */
 async function guarded(cell: StateCell, clock: Clock, closing: AbortSignal): Promise<void> {
   const over = new AbortController();
   const look = (): void => {
@@ -154,7 +164,10 @@ async function guarded(cell: StateCell, clock: Clock, closing: AbortSignal): Pro
   stop();
 }
 
-/** Resolves when it listens; it issues once it was given names. */
+/**
+ * Resolves once the Coordinator is listening. It issues certificates only after `name` has been
+ * called.
+ */
 export async function startMemoryCoordinator(
   { home, tree, clock, random, warn }: MemoryCoordinatorOptions,
   kept: KeptRoots,
@@ -176,7 +189,7 @@ export async function startMemoryCoordinator(
   await using stack = new AsyncDisposableStack();
   stack.defer(() => parts.close());
   for (const spec of parts.spec.children as readonly ChildSpec[]) {
-    // The history begins anew with each run, so a snapshot of an earlier run would be wrong.
+    // The history starts from scratch on each run, so an earlier run's snapshot would be wrong.
     const child = keepChild(tree, PATH, { ...spec, resume: 'fresh' }, onError);
     stack.defer(() => child.remove());
     const started = await child.started;
@@ -230,7 +243,7 @@ export async function startMemoryCoordinator(
     isUsable: () => {
       const { held } = cell;
       if (hasFailed || held === null || held.generation >= GENERATIONS_MAX) return false;
-      // The clock may have been set back, too.
+      // Also check the start of validity, because the clock may have been set back.
       const [issuing = held.authority] = authoritiesAt(held, clock.now());
       const { validFromDate, validToDate } = new X509Certificate(issuing.meshCertificate);
       const nowMs = clock.now();

@@ -1,6 +1,6 @@
 /**
- * All that the built-in Coordinator keeps: `keys/roots.json`, with the secret of each root. It is the same on all
- * machines of a mesh, and a backup has it.
+ * The built-in Coordinator's only persistent state: `keys/roots.json`, with each root's secret. The
+ * file is the same on all servers of a mesh, and is included in backups.
  */
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
@@ -22,7 +22,10 @@ const ID_BYTES = 8;
 const SECRET_BYTES = SEED_BYTES + SALT_BYTES;
 
 const secretRootSchema = rootSchema.extend({
-  /** A seed and its salt. Each root has its own: who had an old one learns nothing of the next. */
+  /**
+   * A seed and its salt. Each root has its own, so a leaked old secret reveals nothing about the
+   * next.
+   */
   secret: z.hex().length(2 * SECRET_BYTES),
 });
 const keptSchema = z.strictObject({
@@ -48,24 +51,27 @@ export const withoutSecrets = ({ roots }: KeptRoots): Root[] =>
     return root;
   });
 
-/** Undefined before there is one. MESH_ERR_CERTIFICATE_IO. */
+/** Returns undefined if the file does not exist yet. Rejects with MESH_ERR_CERTIFICATE_IO. */
 export async function readRoots(home: string): Promise<KeptRoots | undefined> {
   const path = rootsFile(home);
   if (!existsSync(path)) return undefined;
   try {
     return keptSchema.parse(JSON.parse(await readFile(path, 'utf8')));
   } catch {
-    // Without the cause, which could quote a secret.
+    // Omit the cause, which could quote a secret.
     throw certificateError('MESH_ERR_CERTIFICATE_IO', `${path} is damaged or cannot be read.`, {
       hint: 'Copy it from a backup, or delete it: the mesh then makes a new root.',
     });
   }
 }
 
-/** One change builds on the one before. */
+/** Serializes changes, so that each builds on the previous one. */
 let last: Promise<unknown> = Promise.resolve();
 
-/** On disk when it resolves; `undefined` from `to` changes nothing. MESH_ERR_CERTIFICATE_IO. */
+/**
+ * Applies `to` and resolves once the result is on disk. If `to` returns `undefined`, nothing
+ * changes. Rejects with MESH_ERR_CERTIFICATE_IO.
+ */
 export function changeRoots<Next extends KeptRoots | undefined>(
   home: string,
   to: (now: KeptRoots | undefined) => Next,
@@ -76,7 +82,7 @@ export function changeRoots<Next extends KeptRoots | undefined>(
     if (next !== undefined && next !== now) await write(rootsFile(home), next);
     return next;
   });
-  // The caller is told.
+  // The caller receives the error through `changed`.
   last = changed.catch(() => undefined);
   return changed;
 }
@@ -91,7 +97,10 @@ async function write(path: string, kept: KeptRoots): Promise<void> {
   }
 }
 
-/** As a list of one for all machines: where two have changed it, or one joins with its own, that of the mesh counts. */
+/**
+ * Exposes the roots as a one-element list to share between servers. After a conflict, or when a
+ * server joins with its own roots, the mesh's copy takes precedence.
+ */
 export const sharedRoots = (home: string) => {
   const listOf = (kept: KeptRoots | undefined): readonly KeptRoots[] => (kept ? [kept] : []);
   return {

@@ -39,30 +39,30 @@ export interface AddressTlsOptions extends CallerOptions {
   readonly warn: Warn;
 }
 
-/** Where a connection has arrived. */
+/** The app address that a connection arrived at. */
 export interface AppAddress {
   readonly app: string;
   readonly port: number;
   readonly speaksTls: boolean;
 }
 
-/** The certificate with which the mesh stands in for one app. */
+/** The certificate that the mesh presents on behalf of an app. */
 interface StandIn {
   readonly held: HeldCertificate;
   readonly context: SecureContext;
-  /** It listens nowhere, and is handed connections. */
+  /** This server does not listen. Connections are handed to it. */
   readonly server: Server;
 }
 
-/** RFC 8446 §5.1: the content type of a handshake. No request of HTTP begins with it. */
+/** The content type of a TLS handshake (RFC 8446 §5.1). No HTTP request starts with this byte. */
 const HANDSHAKE = 0x16;
 const FIRST_BYTE_TIMEOUT_MS = 60_000;
 const HANDSHAKE_TIMEOUT_MS = 10_000;
-/** The address itself waits 30 s for an instance. */
+/** Longer than the 30 s that the app's address waits for an instance. */
 const CONNECT_TIMEOUT_MS = 40_000;
-/** How often a stand-in that is used is checked for its age and its roots. */
+/** How often a certificate in use is checked for age and changed roots. */
 const CHECK_MS = 10_000;
-/** Failures are logged this far apart. */
+/** The minimum interval between logged failures. */
 const WARN_MS = 60_000;
 
 export class AddressTls {
@@ -70,7 +70,7 @@ export class AddressTls {
   readonly #callerOf: ReturnType<typeof createCallerFinder>;
   readonly #standIns = new Map<string, { standIn: Promise<StandIn>; checkedAtMs: number }>();
   readonly #silent = new Set<Socket>();
-  /** The address at which a connection has arrived, by its port at the caller's end. */
+  /** Maps a caller's source port to the app port that it connected to. */
   readonly #arrivals = new Map<number | undefined, number>();
   #warnAtMs = 0;
 
@@ -79,7 +79,10 @@ export class AddressTls {
     this.#callerOf = createCallerFinder(options);
   }
 
-  /** `client` is paused, and is so again when `pass` is called: where both ends speak the same. */
+  /**
+   * Handles a paused connection. If neither side needs translation, calls `pass` with the
+   * connection paused again.
+   */
   accept(client: Socket, address: AppAddress, pass: () => void): void {
     const { clock } = this.#options;
     const timer = clock.setTimeout(() => client.destroy(), FIRST_BYTE_TIMEOUT_MS);
@@ -98,12 +101,15 @@ export class AddressTls {
     client.resume();
   }
 
-  /** Ends the connections that have said nothing; the others end with those that they lead to. */
+  /**
+   * Closes connections that have sent nothing. The others close together with their upstream
+   * connections.
+   */
   close(): void {
     for (const client of this.#silent) client.destroy();
   }
 
-  /** For a caller that speaks no TLS. */
+  /** Originates TLS for a plain-text caller. */
   async #begin(client: Socket, { app, port }: AppAddress): Promise<void> {
     client.allowHalfOpen = true;
     const caller = await this.#callerOf(client);
@@ -125,7 +131,7 @@ export class AddressTls {
         return certificateError('MESH_ERR_CERTIFICATE_OTHER_APP', shown);
       },
     });
-    // `close` follows, and tells the other end.
+    // `close` follows and closes the other side.
     upstream.setNoDelay(true).on('error', () => undefined);
     try {
       await once(upstream, 'secureConnect', { signal: AbortSignal.timeout(CONNECT_TIMEOUT_MS) });
@@ -136,7 +142,7 @@ export class AddressTls {
     join(client, upstream);
   }
 
-  /** For an app that speaks no TLS. */
+  /** Terminates TLS for a plain-text app. */
   async #end(client: Socket, { app, port }: AppAddress): Promise<void> {
     const { server } = await this.#standInFor(app);
     if (client.destroyed) return;
@@ -146,14 +152,16 @@ export class AddressTls {
     server.emit('connection', client);
   }
 
-  /** One that has expired is never used; one that is due is, until there is another. */
+  /**
+   * Never returns an expired certificate. One that is due for renewal is used until it is replaced.
+   */
   #standInFor(app: string): Promise<StandIn> {
     const { clock, certificates, warn } = this.#options;
     const nowMs = clock.now();
     const known = this.#standIns.get(app);
     if (known && Math.abs(nowMs - known.checkedAtMs) < CHECK_MS) return known.standIn;
     const check = async (): Promise<StandIn> => {
-      // Whoever asked then was told why it failed.
+      // The earlier caller already received this error.
       const last = await known?.standIn.catch(() => undefined);
       if (last === undefined || nowMs + CHECK_MS >= last.held.notAfterMs) return this.#obtain(app);
       const isDue = nowMs >= renewAtMs(last.held) || nowMs < last.held.issuedAtMs;
@@ -197,7 +205,7 @@ export class AddressTls {
     return { held, server, context: createSecureContext(own) };
   }
 
-  /** A caller without TLS most likely speaks HTTP, and can read why. */
+  /** A plain-text caller most likely uses HTTP, so it gets the reason as an HTTP response. */
   #refuse(client: Socket, { app, speaksTls }: AppAddress, error: unknown): void {
     const { clock, warn } = this.#options;
     const { code, message } = failureOf(error);
@@ -221,7 +229,7 @@ function join(one: Socket, other: Socket): void {
     [other, one],
   ] as const) {
     from.allowHalfOpen = true;
-    // `close` follows. What came before a proper end is still delivered.
+    // `close` follows. Data received before a clean close is still delivered.
     from.on('error', () => undefined).pipe(to);
     from.once('close', () => (from.readableEnded ? to.destroySoon() : to.destroy()));
     if (from.destroyed) to.destroy();

@@ -1,4 +1,4 @@
-/** One NewMeshCert, asked of the first Coordinator of a link that gives an answer. */
+/** Calls NewMeshCert on the first Coordinator that responds. */
 import type { KeyObject } from 'node:crypto';
 import { ATTEST_ERRORS } from '../../../machines/coordinator/attest-errors.ts';
 import { COORDINATOR_IDENTITY } from '../../../machines/coordinator/identities.ts';
@@ -17,27 +17,27 @@ export interface Asking extends CoordinatorSource {
   readonly clock: Clock;
 }
 
-/** For the handshake with one address, and again for the call. */
+/** The timeout for the handshake with one address, and separately for the call. */
 const STEP_TIMEOUT_MS = 5_000;
 
-/** What another try, here or at another Coordinator, may do away with. */
+/** Transient errors, which a retry here or at another Coordinator may resolve. */
 const PASSING = new Set([
   'MESH_ERR_COORDINATOR_NO_MANIFEST',
   'MESH_ERR_COORDINATOR_NEEDS_RECOVERY',
   'MESH_ERR_COORDINATOR_STORE_UNAVAILABLE',
   'MESH_ERR_COORDINATOR_STATE_CHANGED',
-  // It is made anew for each handshake.
+  // Evidence is created fresh for each handshake.
   'MESH_ERR_ATTEST_EXPIRED',
 ]);
 const OTHERS = ['MESH_ERR_TRANSPORT_', 'MESH_ERR_RPC_', 'MESH_ERR_HISTORY_'];
 
-/** The code that the other end gave, where it gave one. */
+/** Returns the peer's error code if it sent one, and the error's own code otherwise. */
 function refusalIn(error: CodedError): string {
   const code = error.code === 'MESH_ERR_TRANSPORT_PEER_REFUSED' ? error.details?.['code'] : '';
   return typeof code === 'string' && code !== '' ? code : error.code;
 }
 
-/** What one try came to, in the words of certificates. */
+/** Converts the error of one attempt into a certificate error. */
 export function explained(error: unknown, whom: string, isAttested: boolean): CodedError {
   const about = `Asking ${whom} for a certificate`;
   if (!(error instanceof CodedError))
@@ -57,7 +57,8 @@ export function explained(error: unknown, whom: string, isAttested: boolean): Co
         hint: ATTEST_ERRORS[code].hint,
       },
     );
-  // Attestation errors of this end are about the other one: its own are told as a refusal.
+  // A local attestation error means that the peer's evidence is bad. Bad local evidence arrives as
+  // a refusal.
   if (!isAttested && error.code.startsWith('MESH_ERR_ATTEST_'))
     return certificateError(
       'MESH_ERR_CERTIFICATE_UNTRUSTED',
@@ -70,8 +71,9 @@ export function explained(error: unknown, whom: string, isAttested: boolean): Co
 }
 
 /**
- * A leaf for this key, for what the facts prove. MESH_ERR_CERTIFICATE_REFUSED, _UNAVAILABLE,
- * _UNTRUSTED: of the last address that was asked. A refusal is not asked for again elsewhere.
+ * Requests a leaf for `key` with the identity that the facts prove. Rejects with the last address's
+ * error: MESH_ERR_CERTIFICATE_REFUSED, _UNAVAILABLE or _UNTRUSTED. A refusal is not retried at
+ * other addresses.
  */
 export async function askCoordinator(
   asking: Asking,
@@ -110,7 +112,7 @@ export async function askCoordinator(
 const isRefusedForClock = (error: unknown): boolean =>
   error instanceof CodedError && refusalIn(error) === 'MESH_ERR_ATTEST_CLOCK';
 
-/** A refusal is only a code. What time the Coordinator has is in its own evidence. */
+/** A refusal carries only a code, so fetch the Coordinator's own evidence to learn its time. */
 async function clockFault(options: Parameters<typeof connectMeshApi>[0]): Promise<unknown> {
   const { host, port, clock, validator } = options;
   try {
@@ -122,7 +124,10 @@ async function clockFault(options: Parameters<typeof connectMeshApi>[0]): Promis
   }
 }
 
-/** A new manifest closes what was asked under the last one; the same question is answered by it. */
+/**
+ * A new manifest closes requests made under the previous one. Those requests can simply be
+ * repeated.
+ */
 const hasMoved = (error: CodedError | undefined): boolean =>
   MOVED.has(String(error?.details?.['code']));
 
@@ -154,10 +159,13 @@ async function newMeshCert(
   };
 }
 
-/** All certificates of a mesh ask at about the same time: one answer does for them. */
+/**
+ * How long the standing is cached, because all certificates of a mesh check it at about the same
+ * time.
+ */
 const STANDING_KEPT_MS = 10_000;
 
-/** The Coordinators of a source. */
+/** Creates a `Certifier` that uses remote Coordinators. */
 export function certifierOf(asking: Asking): Certifier {
   const { clock } = asking;
   let kept: Promise<Standing | undefined> | undefined;
@@ -167,7 +175,7 @@ export function certifierOf(asking: Asking): Certifier {
     ask: (...question) => askCoordinator(asking, ...question),
     standing: () => {
       if (kept === undefined || clock.now() >= keptUntilMs) {
-        kept = askStanding(asking).catch(() => undefined); // Without addresses there is no answer either.
+        kept = askStanding(asking).catch(() => undefined); // For example, there are no addresses.
         keptUntilMs = clock.now() + STANDING_KEPT_MS;
       }
       return kept;
@@ -175,7 +183,7 @@ export function certifierOf(asking: Asking): Certifier {
   };
 }
 
-/** What it says decides nothing but that a certificate is asked for again, so nobody has to prove anything. */
+/** Needs no attestation, because the answer can only trigger an early renewal. */
 async function askStanding({ addresses, clock }: Asking): Promise<Standing | undefined> {
   const timeoutMs = STEP_TIMEOUT_MS;
   for (const { host, port } of await addresses())
@@ -185,7 +193,7 @@ async function askStanding({ addresses, clock }: Asking): Promise<Standing | und
       const ends = roots.map((one) => ({ ...one, trustedUntil: one.trustedUntil || null }));
       if (trustDomain !== '') return { trustDomain, roots: ends };
     } catch {
-      // It says nothing; the next one may, and renewal by age goes on anyway.
+      // Try the next address. Renewal by age continues in any case.
     }
   return undefined;
 }

@@ -1,4 +1,7 @@
-/** Which app has made a connection on the loopback. The kernel says whose socket it is: the caller is not asked. */
+/**
+ * Finds the app that opened a loopback connection. The answer comes from the kernel, so the caller
+ * cannot forge it.
+ */
 import { readFile } from 'node:fs/promises';
 import type { Socket } from 'node:net';
 import type { Command } from '../../../actors/workload/ports/certificates.ts';
@@ -15,10 +18,13 @@ export interface CallerOptions {
   readonly homeId: string;
 }
 
-/** Processes that have called before, which are looked at first. */
+/** The number of recent caller processes, which are checked first. */
 const KNOWN_MAX = 64;
 
-/** An end of a connection as proc_net_tcp(5) writes it; a socket of IPv6 has it at the end of its longer address. */
+/**
+ * Formats an endpoint as in proc_net_tcp(5). For an IPv6 socket, this is the tail of the longer
+ * address.
+ */
 const endOf = (address = '', port = 0): string =>
   [
     Buffer.from(address.split('.').map(Number).toReversed()).toString('hex'),
@@ -27,7 +33,7 @@ const endOf = (address = '', port = 0): string =>
     .join(':')
     .toUpperCase();
 
-/** User and inode of the socket at the other end; undefined once that is closed. */
+/** Returns the user and inode of the peer socket, or undefined if it has closed. */
 async function otherEnd(client: Socket) {
   const from = endOf(client.remoteAddress, client.remotePort);
   const to = endOf(client.localAddress, client.localPort);
@@ -55,12 +61,12 @@ function holds(pid: number, inode: string): boolean {
 }
 
 /**
- * Where each app is a user of its own, that says it, also for its jobs and commands. Elsewhere the socket is looked
- * for among the processes of instances and commands.
+ * If each app has its own user, the socket's owner identifies the app, even for jobs and commands.
+ * Otherwise the processes of instances and commands are searched for the socket.
  */
 export function createCallerFinder({ fabric, commands, homeId }: CallerOptions) {
   const users = new Map<number, string>();
-  /** By pid: the instance, and when the process began. */
+  /** The instance and process start time, by pid. */
   const known = new Map<number, { readonly instance: string; readonly startTicks: number }>();
   return async (client: Socket): Promise<string | undefined> => {
     const end = await otherEnd(client);
@@ -68,7 +74,7 @@ export function createCallerFinder({ fabric, commands, homeId }: CallerOptions) 
     if (end.user !== process.getuid?.()) {
       if (!users.has(end.user)) {
         users.clear();
-        // The release command of a first version runs before there is an app.
+        // The release command of a first deployment runs before the app exists.
         const apps = [...(await fabric.apps()), ...commands.running.map(({ app }) => app)];
         for (const app of apps) users.set(appUser(homeId, app) ?? -1, app);
       }
@@ -80,7 +86,7 @@ export function createCallerFinder({ fabric, commands, homeId }: CallerOptions) 
     );
     const direct = running.find(({ leader }) => holds(leader.pid, end.inode));
     if (direct !== undefined) return direct.app;
-    // A command has no record: its processes are known by their token alone.
+    // A command has no instance record, so its processes are identified only by their token.
     for (const { app, instance, token } of commands.running)
       running.push({
         app,
@@ -90,7 +96,7 @@ export function createCallerFinder({ fabric, commands, homeId }: CallerOptions) 
     for (const [pid, { instance, startTicks }] of known)
       if (readStat(pid)?.startTicks !== startTicks) known.delete(pid);
       else if (holds(pid, end.inode)) return running.find((one) => one.instance === instance)?.app;
-    // Asked together, they share one look at all processes.
+    // Concurrent calls share one scan of all processes.
     const members = await Promise.all(running.map(({ leader }) => membersOf(leader, null)));
     for (const [at, { app, instance }] of running.entries()) {
       const member = members[at]?.find(({ pid }) => holds(pid, end.inode));

@@ -1,21 +1,24 @@
-/** Whom a mesh asks for certificates: Coordinators somewhere, or the one that it has built in. */
+/** The source of a mesh's certificates: remote Coordinators or the built-in one. */
 import type { KeyObject } from 'node:crypto';
 import type { ProcessFacts } from '../attest/process-evidence.ts';
 import type { RootEntry } from '../coordinator-view.ts';
 import type { IssuedIdentity } from './identity-files.ts';
 
-/** What a certificate has to agree with. */
+/** The trust domain and roots that a current certificate must match. */
 export interface Standing {
   readonly trustDomain: string;
-  /** Those that are trusted, first the one that issues; none from an earlier release. */
+  /**
+   * The trusted roots, starting with the one that issues. Empty if the Coordinator is an older
+   * release.
+   */
   readonly roots: readonly Pick<RootEntry, 'serialNumber' | 'trustedUntil'>[];
 }
 
 export interface Certifier {
-  /** It is in this process, and allows whatever is deployed. */
+  /** Whether the Coordinator runs in this process and allows every deployed app. */
   readonly isBuiltIn: boolean;
-  /** As `askCoordinator`. */
+  /** See `askCoordinator`. */
   ask(facts: ProcessFacts, key: KeyObject, signal: AbortSignal): Promise<IssuedIdentity>;
-  /** Undefined where no Coordinator says. Never rejects. */
+  /** Resolves with undefined if no Coordinator responds. Never rejects. */
   standing(): Promise<Standing | undefined>;
 }

@@ -1,6 +1,7 @@
 /**
- * Certificates for what runs once in the environment of an app: jobs, release commands, `mesh exec`. Those of one
- * version share one, each with its own copy of the files: a job of every minute asks the Coordinator twice a day.
+ * Certificates for one-off processes of an app: cron jobs, release commands and `mesh exec`. All
+ * commands of one version share a certificate, each with its own copy of the files. A job that runs
+ * every minute therefore contacts the Coordinator only twice a day.
  */
 import type { KeyObject } from 'node:crypto';
 import type { Command, Certificates } from '../../../actors/workload/ports/certificates.ts';
@@ -22,15 +23,17 @@ export interface CommandCertificatesOptions {
   readonly warn: Warn;
 }
 
-/** A new manifest ends the connections to a Coordinator, so one failure says little. */
+/** A new manifest closes the connections to a Coordinator, so a single failure is retried. */
 const TRIES = 3;
-/** Versions whose certificate is remembered; the one that was used longest ago goes first. */
+/**
+ * The number of versions whose certificates are cached. The least recently used is evicted first.
+ */
 const VERSIONS_MAX = 256;
 
 interface Running {
   readonly command: Command;
   readonly over: AbortController;
-  /** Until nothing is written for it any more. */
+  /** Resolves once no more files will be written for the command. */
   keeping: Promise<void>;
 }
 
@@ -43,7 +46,7 @@ export class CommandCertificates implements NonNullable<Certificates['commands']
     this.#options = options;
   }
 
-  /** Whose connections count as those of their app. */
+  /** The running commands, whose connections are attributed to their app. */
   get running(): readonly Command[] {
     return [...this.#running.values()].map(({ command }) => command);
   }
@@ -63,7 +66,7 @@ export class CommandCertificates implements NonNullable<Certificates['commands']
     await running?.keeping;
   }
 
-  /** A job may run for longer than a certificate lives. */
+  /** Renews the files, because a job may outlive its certificate. */
   async #keep(command: Command, first: Borrowed, over: AbortSignal): Promise<void> {
     const { clock, warn } = this.#options;
     for (let last = first, isFailing = false; ;) {
@@ -88,20 +91,23 @@ export class CommandCertificates implements NonNullable<Certificates['commands']
     return now;
   }
 
-  /** One that has expired is never given; one that is due is, until there is another. */
+  /**
+   * Never returns an expired certificate. One that is due for renewal is used until it is replaced.
+   */
   #current(command: Command): Promise<Borrowed> {
     const { certificates, clock, warn } = this.#options;
     const name = `${command.app} ${command.digest}`;
     const known = this.#versions.get(name);
     const check = async (): Promise<Borrowed> => {
-      // Who has waited for a try that failed does not begin another: each takes long.
+      // Callers that waited for a failed attempt share its error instead of retrying, because each
+      // attempt is slow.
       const last = await known;
       if (last === undefined) return this.#obtain(command);
       const isOutdated = await certificates.isOutdated(last.held);
       const nowMs = clock.now();
       const isDue = nowMs >= renewAtMs(last.held) || nowMs < last.held.issuedAtMs;
       if (!isDue && !isOutdated) return last;
-      // Other roots may be a revocation, so the key goes with them.
+      // Changed roots may mean a revocation, so replace the key too.
       const next = this.#obtain(command, isOutdated ? undefined : last.key);
       if (nowMs + OUTDATED_MS >= last.held.notAfterMs) return next;
       return next.catch((error: unknown) => {
@@ -114,7 +120,7 @@ export class CommandCertificates implements NonNullable<Certificates['commands']
     this.#versions.set(name, current);
     const [oldest = ''] = this.#versions.keys();
     if (this.#versions.size > VERSIONS_MAX) this.#versions.delete(oldest);
-    // The caller is told.
+    // The caller receives the error through `current`.
     current.catch(() => this.#versions.get(name) === current && this.#versions.delete(name));
     return current;
   }
@@ -132,7 +138,7 @@ export class CommandCertificates implements NonNullable<Certificates['commands']
   }
 }
 
-/** The work goes on for the others who wait for it. */
+/** Stops waiting on abort. The work continues for other callers. */
 async function unlessAborted<Value>(work: Promise<Value>, signal: AbortSignal): Promise<Value> {
   signal.throwIfAborted();
   const { promise, reject } = Promise.withResolvers<never>();

@@ -1,4 +1,7 @@
-/** What a mesh with a Coordinator has beside the others. Loaded only by such a mesh. */
+/**
+ * Wires up the certificate components of a mesh. This file is loaded only if the mesh has a
+ * Coordinator.
+ */
 import {
   certificateChildSpec,
   createCertificateLogic,
@@ -31,22 +34,25 @@ import { sourceOf, sourceOfOwn, type CoordinatorLink } from './coordinator-link.
 import { noteIssued } from './issued.fs.ts';
 import { MeshTls, type ServedCertificate } from './mesh-tls.ts';
 
-/** Certificates of instances and of the edge, and the connections that are made with the latter. */
+/** The certificates of the instances and the edge, and the edge's mutual TLS client. */
 export interface MeshIdentities {
   readonly certificates: Certificates;
   readonly tls: MeshTls;
-  /** The actor of the edge's own certificate. */
+  /** The actor that manages the edge's own certificate. */
   readonly edge: ChildSpec;
-  /** For the addresses of apps. */
+  /** Creates the TLS handler for app addresses. */
   readonly addressTls: (fabric: AddressTlsOptions['fabric']) => AddressTls;
   readonly certifier: Certifier;
-  /** Where that is the certifier; to be closed after the tree has ended. */
+  /** Set if the built-in Coordinator is the certifier. Close it after the tree has stopped. */
   readonly builtIn: BuiltInCoordinator | undefined;
-  /** By instance: what it was last seen to serve, where that is not what it was last issued. */
+  /**
+   * The certificate that each instance was last seen serving, if it differs from the latest one
+   * issued.
+   */
   readonly served: Map<string, ServedCertificate>;
 }
 
-/** What they are made of: the first of `link`, `own` and `builtIn` says who is asked. */
+/** The first of `link`, `own` and `builtIn` that is set selects the Coordinator. */
 export interface MeshIdentitiesOptions extends Pick<
   CertificatesOptions,
   'paths' | 'repo' | 'clock'
@@ -56,14 +62,14 @@ export interface MeshIdentitiesOptions extends Pick<
   readonly builtIn?:
     | (Pick<BuiltInOptions, 'share' | 'tree'> & { readonly fabric: Fabric })
     | undefined;
-  /** This machine, as its nodes name it. */
+  /** This server's name. */
   readonly machine?: string | undefined;
   readonly random: Random;
   readonly warn: Warn;
   readonly logger?: Logger | undefined;
 }
 
-/** What it takes to ask over a network is loaded only by who does. */
+/** The network client is imported only if it is needed. */
 async function certifierFor(options: MeshIdentitiesOptions): Promise<Certifier | undefined> {
   const { link, own, builtIn, clock, paths } = options;
   const source = link
@@ -80,7 +86,7 @@ async function certifierFor(options: MeshIdentitiesOptions): Promise<Certifier |
   return undefined;
 }
 
-/** An app that cannot be read is left out: its instance says why. */
+/** Skips apps that cannot be read. Their instances report the error. */
 async function plannedIn(fabric: Fabric, repo: MeshIdentitiesOptions['repo']) {
   const found = await Promise.allSettled(
     (await fabric.apps().catch(() => [])).map(async (app) => {
@@ -93,7 +99,7 @@ async function plannedIn(fabric: Fabric, repo: MeshIdentitiesOptions['repo']) {
   return found.flatMap((one) => (one.status === 'fulfilled' ? one.value : []));
 }
 
-/** A line in the log, and one in the list. */
+/** Records an issued certificate in the log and in the list of certificates. */
 const issuedNoter =
   ({ paths, machine = ONLY_MACHINE, logger, warn }: MeshIdentitiesOptions) =>
   async (subject: CertificateSubject, held: HeldCertificate): Promise<void> => {
@@ -110,7 +116,9 @@ const issuedNoter =
     });
   };
 
-/** Nothing where nobody is to be asked. What `sourceOf` throws. */
+/**
+ * Resolves with undefined if there is no Coordinator to use. Rejects with the errors of `sourceOf`.
+ */
 export async function composeCertificates(
   options: MeshIdentitiesOptions,
 ): Promise<MeshIdentities | undefined> {
@@ -133,7 +141,8 @@ export async function composeCertificates(
   const addressTls: MeshIdentities['addressTls'] = (fabric) =>
     new AddressTls({ certificates, commands, fabric, homeId, clock, warn });
   const rest = { tls, edge, addressTls, certifier, builtIn, served: new Map() };
-  // One that this mesh owns is brought up by it, so it is waited for like the built-in one.
+  // The mesh starts a Coordinator that it owns, so it waits for that one as it does for the
+  // built-in one.
   const isOwned = options.link === undefined && options.own?.replaceRoot !== undefined;
   const isBuiltIn = certifier.isBuiltIn || isOwned;
   return { certificates: { ...certificates, commands, isBuiltIn }, ...rest };

@@ -1,4 +1,7 @@
-/** Mesh certificates from a Coordinator, as files. Loaded only by a mesh that has one. */
+/**
+ * Obtains mesh certificates from a Coordinator and writes them to files. Loaded only if the mesh
+ * has a Coordinator.
+ */
 import type { KeyObject } from 'node:crypto';
 import { join } from 'node:path';
 import type { Certificates } from '../../../actors/workload/ports/certificates.ts';
@@ -32,23 +35,23 @@ export interface CertificatesOptions {
   readonly paths: HomePaths;
   readonly repo: Pick<Repo, 'manifest'>;
   readonly clock: Clock;
-  /** Told of the edge's own certificate, whenever there is another one. */
+  /** Called whenever the edge gets a new certificate. */
   readonly onEdge: (pem: IdentityPem, spiffeId: string) => void;
-  /** Told of each one that is put in place. Never rejects. */
+  /** Called for each certificate that is installed. Never rejects. */
   readonly onIssued: (subject: CertificateSubject, held: HeldCertificate) => Promise<void>;
 }
 
 /**
- * Asked for at once by one mesh: what starts, or was issued, together is renewed together, and must not
- * look like a storm to a Coordinator.
+ * The maximum number of concurrent requests. Certificates issued together are renewed together, and
+ * must not overload the Coordinator.
  */
 const ASKING_MAX = 8;
 
-/** Below an instance's folder, and below the state folder for the edge. */
+/** Inside an instance's directory. The edge's is inside the state directory. */
 const IDENTITY_FOLDER = 'identity';
 const EDGE_FOLDER = 'edge';
 
-/** A certificate of an app that belongs to no instance. */
+/** An app's certificate that is not tied to an instance. */
 export interface Borrowed {
   readonly held: HeldCertificate;
   readonly issued: IssuedIdentity;
@@ -58,7 +61,10 @@ export interface Borrowed {
 export interface MeshCertificates extends Certificates {
   isOutdated(certificate: HeldCertificate): Promise<boolean>;
   folderOf(subject: CertificateSubject): string;
-  /** It is put in no file, and is listed as that of `APP-USE`. Without `key` for a new one. Rejects as `obtain`. */
+  /**
+   * Obtains an in-memory certificate, which is listed under the instance `APP-USE`. Omit `key` to
+   * generate one. Rejects like `obtain`.
+   */
   borrow(
     wish: {
       readonly app: string;
@@ -70,7 +76,7 @@ export interface MeshCertificates extends Certificates {
   ): Promise<Borrowed>;
 }
 
-/** The port on a Coordinator and the file system. */
+/** Implements the `Certificates` port with a Coordinator and the file system. */
 export function createCertificates(options: CertificatesOptions): MeshCertificates {
   const { certifier, paths, repo, clock, onEdge, onIssued } = options;
   const semaphore = new Semaphore(ASKING_MAX);
@@ -132,7 +138,8 @@ export function createCertificates(options: CertificatesOptions): MeshCertificat
   };
   async function obtain(subject: CertificateSubject, signal: AbortSignal) {
     const folder = folderOf(subject);
-    // No process reads the files of the edge, so its key can change: none that was stolen is certified again.
+    // No other process reads the edge's files, so its key is rotated each time. A stolen key is
+    // never recertified.
     const own =
       subject.kind === 'edge' ? { key: await newKey(), isNew: true } : await keyIn(folder);
     const facts = await factsOf(subject);
@@ -145,11 +152,11 @@ export function createCertificates(options: CertificatesOptions): MeshCertificat
   }
 }
 
-/** The id of the key that has signed a package. */
+/** Returns the id of the key that signed a package. */
 export const signerOf = ({ public_key: key }: { readonly public_key: string }): string =>
   keyId(Buffer.from(key, 'base64'));
 
-/** What is under way in each folder. */
+/** Tracks the pending writes to each directory. */
 class Writing {
   readonly #folders = new Map<string, Promise<unknown>>();
 
@@ -167,7 +174,7 @@ class Writing {
   }
 }
 
-/** Lets a few through at a time, in the order of asking; who gives up waiting makes room. */
+/** Limits concurrency in FIFO order. An aborted waiter leaves the queue. */
 export class Semaphore {
   readonly #waiting: (() => void)[] = [];
   #free: number;
@@ -176,7 +183,7 @@ export class Semaphore {
     this.#free = atOnce;
   }
 
-  /** Runs `work` when it is its turn; rejects with the signal's reason if that comes first. */
+  /** Runs `work` when a slot is free. Rejects with the signal's reason if it aborts first. */
   async run<Value>(work: () => Promise<Value>, signal: AbortSignal): Promise<Value> {
     await this.#turn(signal);
     try {

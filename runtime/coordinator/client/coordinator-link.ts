@@ -1,4 +1,4 @@
-/** How the agents and the edge of a mesh reach their Coordinator, and how they know it. */
+/** How a mesh's agents and edge reach and authenticate their Coordinator. */
 import { certificateError } from '../../../machines/workload/certificate-errors.ts';
 import { homePaths } from '../../system/home.ts';
 import { readKey } from '../../workload/spore/keys.fs.ts';
@@ -6,45 +6,54 @@ import type { KeyFile } from '../../workload/spore/signing.ts';
 import type { CoordinatorParts } from '../compose-coordinator.ts';
 import { ensureNodeKey } from '../coordinator-identity.ts';
 
-/** `startMesh({ coordinator })`. With it, each instance that wants one gets a mesh certificate. */
+/**
+ * The `coordinator` option of `startMesh`. If it is set, instances get their mesh certificates from
+ * these Coordinators.
+ */
 export interface CoordinatorLink {
-  /** `HOST:PORT` of its attested service; the next one is tried where one does not answer. */
+  /**
+   * The `HOST:PORT` of each Coordinator's attested service. If one does not respond, the next is
+   * tried.
+   */
   readonly addresses: readonly string[];
   /**
-   * The Coordinators' own keys: Ed25519 public keys, 64 lower-case hex digits, at least one. Only who
-   * signs its evidence with one of them is believed to be a Coordinator, from the first use on.
+   * The Coordinators' Ed25519 public keys, each as 64 lower-case hex digits. At least one is
+   * required. A server is trusted as a Coordinator only if one of these keys signs its evidence.
    */
   readonly keys: readonly string[];
   /**
-   * File of the key with which the nodes of this mesh sign evidence, as `mesh keygen` writes it. The
-   * mesh manifest names its public half under `referenceValues.process.nodeKeys`. Default
-   * `keys/node.key` in the state folder, made where it is missing.
+   * The file with the key that this mesh's agents sign evidence with, as written by `mesh keygen`.
+   * The mesh manifest must list its public key under `referenceValues.process.nodeKeys`. Default:
+   * `keys/node.key` in the state directory, which is created if it is missing.
    */
   readonly nodeKey?: string;
 }
 
 /**
- * The node key of a state folder, made at the first use (0600). What `readKey` and `generateKey`
- * throw: MESH_ERR_KEY_*.
+ * Returns the state directory's node key, and creates it (mode 0600) on first use. Rejects with
+ * MESH_ERR_KEY_*.
  */
 export const nodeKeyOf = (home: string): Promise<KeyFile> => ensureNodeKey(homePaths(home).keys);
 
-/** Where Coordinators are at the moment, and how they and the nodes prove themselves. */
+/** The Coordinators' current addresses, and the keys that authenticate them and the agents. */
 export interface CoordinatorSource {
-  /** In the order in which they are asked. */
+  /** Returns the addresses in the order in which to try them. */
   addresses(): Promise<readonly CoordinatorAddress[]>;
   readonly keys: readonly string[];
   readonly nodeKey: KeyFile;
 }
 
-/** As a link says; MESH_ERR_CERTIFICATE_LINK, and what the node's key is refused for: MESH_ERR_KEY_*. */
+/**
+ * Creates a source from a link. Rejects with MESH_ERR_CERTIFICATE_LINK, or MESH_ERR_KEY_* for an
+ * unusable node key.
+ */
 export async function sourceOf(link: CoordinatorLink, home: string): Promise<CoordinatorSource> {
   const addresses = addressesOf(link);
   const nodeKey = link.nodeKey === undefined ? await nodeKeyOf(home) : readKey(link.nodeKey);
   return { addresses: () => Promise.resolve(addresses), keys: link.keys, nodeKey };
 }
 
-/** The Coordinator that runs in the mesh itself, wherever it listens. */
+/** Creates a source for the Coordinator that runs inside this mesh. */
 export async function sourceOfOwn(
   { nodeKey, view }: Pick<CoordinatorParts, 'nodeKey' | 'view'>,
   home: string,
@@ -59,7 +68,7 @@ export async function sourceOfOwn(
   };
 }
 
-/** An address taken apart. */
+/** A parsed address. */
 export interface CoordinatorAddress {
   readonly host: string;
   readonly port: number;
@@ -68,7 +77,7 @@ export interface CoordinatorAddress {
 const ADDRESSES_MAX = 16;
 const KEYS_MAX = 16;
 
-/** The addresses of a link, once all of it was checked; MESH_ERR_CERTIFICATE_LINK. */
+/** Validates a link and returns its addresses. Throws MESH_ERR_CERTIFICATE_LINK. */
 export function addressesOf({ addresses, keys }: CoordinatorLink): readonly CoordinatorAddress[] {
   if (addresses.length === 0 || addresses.length > ADDRESSES_MAX)
     throw linkError(`it has ${addresses.length} addresses, 1 to ${ADDRESSES_MAX} may be`);

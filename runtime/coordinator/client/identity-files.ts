@@ -32,14 +32,14 @@ import {
 } from '../../../machines/workload/certificate-rules.ts';
 import { readCertificate, verifyLeaf } from '../x509/certificate-profile.ts';
 
-/** What is in the folder, as PEM. */
+/** The contents of the directory, as PEM. */
 export interface IdentityPem {
   readonly key: string;
   readonly certificates: string;
   readonly authorities: string;
 }
 
-/** An answer of the Coordinator; certificates are DER. */
+/** The Coordinator's response. Certificates are DER. */
 export interface IssuedIdentity {
   readonly chain: readonly Uint8Array[];
   readonly root: Uint8Array;
@@ -63,7 +63,7 @@ const dersOf = (pem: string): readonly Uint8Array[] =>
 const pemOf = (ders: readonly Uint8Array[]): string =>
   ders.map((der) => new X509Certificate(der).toString()).join('');
 
-/** The text of a file; `undefined` where there is none, or where others may read it. */
+/** Reads a file. Returns `undefined` if it is missing or accessible to other users. */
 async function privateText(path: string): Promise<string | undefined> {
   try {
     const { mode } = await stat(path);
@@ -74,7 +74,7 @@ async function privateText(path: string): Promise<string | undefined> {
   }
 }
 
-/** What is there; `undefined` where a part is missing. */
+/** Reads the three PEM files. Returns `undefined` if any is missing. */
 async function readPem(folder: string): Promise<IdentityPem | undefined> {
   const [key, certificates, authorities] = await Promise.all(
     [FILES.key, FILES.certificate, FILES.authorities].map((name) =>
@@ -86,7 +86,10 @@ async function readPem(folder: string): Promise<IdentityPem | undefined> {
   return { key, certificates, authorities };
 }
 
-/** What a folder holds, verified at that time; null where it is not whole, not sound or too old. */
+/**
+ * Reads and verifies the identity in a directory. Returns null if it is incomplete, invalid or
+ * expired.
+ */
 export async function readIdentity(
   folder: string,
   nowMs: number,
@@ -100,7 +103,8 @@ export async function readIdentity(
     const verified = verifyLeaf(chain, { certificate: root, kind: 'root' }, nowMs);
     const certificate = new X509Certificate(leaf);
     if (!certificate.checkPrivateKey(createPrivateKey(pem.key))) return null;
-    // The beginning of its validity lies before its issue, for clocks that differ.
+    // Use the file's time as the issue time, because `notBefore` is backdated to allow for clock
+    // differences.
     const { mtimeMs } = await stat(join(folder, FILES.certificate));
     const issuedAtMs = Math.min(nowMs, Math.max(mtimeMs, certificate.validFromDate.getTime()));
     const { spiffeId, serialNumber, notAfterMs } = verified;
@@ -109,7 +113,7 @@ export async function readIdentity(
     const held = { ...own, ...aboveOf({ chain, root, otherRoots }), isRenewed };
     return { held, pem };
   } catch {
-    // What does not verify, or not any more, is replaced; there is nothing else to do about it.
+    // An invalid or expired certificate is simply replaced.
     return null;
   }
 }
@@ -130,14 +134,14 @@ function aboveOf({
   };
 }
 
-/** The key in the folder, or a new one that is not in the folder yet. */
+/** Returns the key in the directory, or a new key that has not been saved yet. */
 export async function keyIn(folder: string): Promise<{ key: KeyObject; isNew: boolean }> {
   const pem = await privateText(join(folder, FILES.key));
   if (pem !== undefined)
     try {
       return { key: createPrivateKey(pem), isNew: false };
     } catch {
-      // A file that is no key is replaced by one.
+      // An invalid key file is replaced.
     }
   return { key: await newKey(), isNew: true };
 }
@@ -145,7 +149,7 @@ export async function keyIn(folder: string): Promise<{ key: KeyObject; isNew: bo
 export const newKey = async (): Promise<KeyObject> =>
   (await makeKeyPair('ec', { namedCurve: 'P-384' })).privateKey;
 
-/** Verifies an answer for this key. MESH_ERR_CERTIFICATE_UNSOUND. */
+/** Verifies an issued certificate for `key`. Throws MESH_ERR_CERTIFICATE_UNSOUND. */
 export function checkIssued(
   issued: IssuedIdentity,
   key: KeyObject,
@@ -176,9 +180,10 @@ export const identityPem = (issued: IssuedIdentity, key: KeyObject): IdentityPem
 });
 
 /**
- * Puts an answer in place: the key first, the certificate last, as it is what readers look at.
- * All in one turn: thirty small steps would each wait behind all other work of a busy mesh.
- * MESH_ERR_CERTIFICATE_IO; the signal's reason, when nothing was written yet.
+ * Writes the files: the key first, and the certificate last because readers watch it. The writes
+ * are synchronous, because thirty asynchronous steps would each queue behind the other work of a
+ * busy mesh. Rejects with MESH_ERR_CERTIFICATE_IO, or with the signal's reason if nothing was
+ * written yet.
  */
 export async function writeIdentity(
   folder: string,
@@ -191,7 +196,8 @@ export async function writeIdentity(
   try {
     mkdirSync(folder, { recursive: true, mode: 0o700 });
     const user = userOf(folder);
-    // The folder above lets in its user alone; this one stays the runtime's, which writes to it.
+    // The parent directory admits only the app's user. This directory stays owned by the runtime,
+    // which writes to it.
     chmodSync(folder, user === null ? 0o700 : 0o755);
     const put = (name: string, content: string | Uint8Array): void =>
       replace(join(folder, name), content, user);
@@ -207,13 +213,17 @@ export async function writeIdentity(
   }
 }
 
-/** The user of the instance that the folder is for, where it has one of its own: the group of its folder. */
+/**
+ * Returns the instance's dedicated user, if any. Its id is the group of the instance's directory.
+ */
 function userOf(folder: string): number | null {
   const { gid } = statSync(dirname(folder));
   return process.getuid?.() === 0 && gid !== 0 ? gid : null;
 }
 
-/** A reader sees the old file or the new one. Durability is not needed: it can be asked for again. */
+/**
+ * Replaces a file atomically. There is no fsync, because a lost certificate can be requested again.
+ */
 function replace(path: string, content: string | Uint8Array, user: number | null): void {
   const temp = `${path}.new`;
   rmSync(temp, { force: true });
@@ -227,7 +237,10 @@ function replace(path: string, content: string | Uint8Array, user: number | null
   renameSync(temp, path);
 }
 
-/** Which file each variable names; the secret only where there is one. */
+/**
+ * Returns the environment variables that point to the files. The secret is included only if it
+ * exists.
+ */
 export function environmentOf(folder: string): Readonly<Record<string, string>> {
   const isThere = (name: string): boolean => existsSync(join(folder, name));
   if (!isThere(FILES.certificate)) return {};

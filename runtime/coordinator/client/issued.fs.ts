@@ -1,4 +1,6 @@
-/** Who was issued what on this machine: a line of JSON for each certificate, in two files of bounded size. */
+/**
+ * The log of certificates issued on this server: one JSON line each, in two files of limited size.
+ */
 import { appendFile, mkdir, readFile, rename, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
@@ -11,20 +13,22 @@ const issuedSchema = z.object({
   instance: z.string(),
   machine: z.string(),
   spiffeId: z.string(),
-  /** Serial number of its root. */
+  /** The serial number of the certificate's root. */
   root: z.string(),
-  /** RFC 3339, both. */
+  /** Both times are RFC 3339. */
   issuedAt: z.string(),
   notAfter: z.string(),
 });
 
-/** Public facts of one certificate. */
+/** The public details of one certificate. */
 export type IssuedCertificate = z.output<typeof issuedSchema> & {
-  /** Where its root was replaced: `ended`, or when it will have, in RFC 3339. */
+  /**
+   * Set if the root was replaced: `ended`, or the RFC 3339 time until which the root is trusted.
+   */
   readonly rootEnd?: string;
 };
 
-/** Some four thousand certificates. */
+/** Enough for about 4,000 certificates. */
 const FILE_BYTES_MAX = 1024 * 1024;
 
 const fileOf = (home: string): string => join(home, 'issued', 'certificates.jsonl');
@@ -32,7 +36,7 @@ const fileOf = (home: string): string => join(home, 'issued', 'certificates.json
 export async function noteIssued(home: string, issued: IssuedCertificate): Promise<void> {
   const path = fileOf(home);
   await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-  // It begins with the end of a line: the one before may have been cut short.
+  // Start with a newline, in case the previous line was truncated.
   await appendFile(path, `\n${JSON.stringify(issued)}`, { mode: 0o600 });
   if ((await stat(path)).size > FILE_BYTES_MAX) await rename(path, `${path}.1`);
 }
@@ -52,7 +56,7 @@ function issuedIn(line: string): readonly IssuedCertificate[] {
   try {
     return [issuedSchema.parse(JSON.parse(line))];
   } catch {
-    // An empty line, or one that a full disk or a power failure has cut short.
+    // The line is empty, or was truncated by a full disk or a power failure.
     return [];
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The mesh as a TLS client of its instances: it shows the edge's certificate, and believes who shows
- * one of the same mesh for the app that was asked for.
+ * The mesh's TLS client for its instances. It presents the edge's certificate, and accepts only a
+ * certificate that the same mesh issued to the requested app.
  */
 import { X509Certificate } from 'node:crypto';
 import {
@@ -22,17 +22,20 @@ interface Identity {
   readonly notAfterMs: number;
   readonly context: SecureContext;
   readonly spiffeId: string;
-  /** Sessions to go on with, by target; new ones begin with each certificate. */
+  /** Resumable sessions by target. Each new certificate starts with none. */
   readonly sessions: WeakMap<Target, Session>;
 }
 
-/** A resumed session verifies nothing, so it must not outlive what was verified when it began. */
+/**
+ * Resumption skips verification, so a session must not outlive the certificates that it was
+ * verified with.
+ */
 interface Session {
   readonly ticket: Buffer;
   readonly notAfterMs: number;
 }
 
-/** What a server shows. */
+/** The certificate that a server presents. */
 export interface ServedCertificate {
   /** Lower-case hex. */
   readonly serialNumber: string;
@@ -43,7 +46,7 @@ const LOOK_TIMEOUT_MS = 5_000;
 
 export class MeshTls implements UpstreamTls {
   readonly #clock: Pick<Clock, 'now'>;
-  /** When the first of both ends' certificates expires. */
+  /** For each socket, when the first of the two certificates expires. */
   readonly #ends = new WeakMap<Socket, number>();
   #identity: Identity | undefined;
 
@@ -51,7 +54,7 @@ export class MeshTls implements UpstreamTls {
     this.#clock = clock;
   }
 
-  /** Takes another certificate; connections that are open go on with the old one. */
+  /** Switches to a new certificate. Open connections keep the old one. */
   hold({ key, certificates, authorities }: IdentityPem, spiffeId: string): void {
     const context = createSecureContext({
       key,
@@ -65,7 +68,7 @@ export class MeshTls implements UpstreamTls {
 
   connect(target: Target, onread?: OnReadOpts): TLSSocket | undefined {
     const identity = this.#identity;
-    // What has expired is refused only after the handshake, and then without a reason.
+    // A server rejects an expired certificate only after the handshake, and gives no reason.
     if (identity === undefined || this.#clock.now() > identity.notAfterMs) return undefined;
     const { context, sessions } = identity;
     const due = spiffeIdOfApp(identity.spiffeId, target.app);
@@ -76,7 +79,8 @@ export class MeshTls implements UpstreamTls {
       port: target.port,
       secureContext: context,
       ALPNProtocols: ['http/1.1'],
-      // Of this very target: whoever can go on with its session has proved itself before.
+      // The session belongs to this exact target, so a server that can resume it was verified
+      // before.
       ...(resumed && { session: resumed.ticket }),
       ...(onread && { onread }),
       checkServerIdentity: (_, certificate) => identityFault(target, certificate, due),
@@ -92,13 +96,13 @@ export class MeshTls implements UpstreamTls {
       .on('session', (ticket) => sessions.set(target, { ticket, notAfterMs: notAfterMs() }));
   }
 
-  /** What the server at a port of this machine shows, believed or not; undefined where it shows none. */
+  /** Returns the unverified certificate served on a local port, or undefined if there is none. */
   look(port: number): Promise<ServedCertificate | undefined> {
     const secureContext = this.#identity?.context;
     const socket = connect({
       host: '127.0.0.1',
       port,
-      // Nothing is sent, and one that has expired is what is looked for.
+      // This is safe because nothing is sent, and the purpose is to find expired certificates.
       rejectUnauthorized: false,
       ...(secureContext && { secureContext }),
     });

@@ -4,13 +4,13 @@ import type { PeerCertificate } from 'node:tls';
 import { certificateError } from '../../../machines/workload/certificate-errors.ts';
 import { spiffeIdIn, spiffeIdOfApp, trustDomainOf } from './spiffe-id.ts';
 
-/** What `tls.connect`, `https.request` and an `https.Agent` are given. */
+/** Options for `tls.connect`, `https.request` or an `https.Agent`. */
 export interface WorkloadTlsOptions {
   readonly key: string;
   readonly cert: string;
   readonly ca: string;
   readonly minVersion: 'TLSv1.3';
-  /** Keeps connections and sessions of different apps apart in an `https.Agent`. */
+  /** Makes an `https.Agent` keep separate connections and sessions for each app. */
   readonly servername: string;
   checkServerIdentity(host: string, certificate: PeerCertificate): Error | undefined;
 }

@@ -1,7 +1,8 @@
 /**
- * Root → mesh → leaf. The root's key comes from the seed and its certificate says the same on every
- * Coordinator; the mesh key is of one transition, and is certified twice: by the root, for chains,
- * and by itself, for who trusts this transition only.
+ * The certificate hierarchy: root → mesh → leaf. The root key is derived from the seed, so the root
+ * certificate has the same contents on every Coordinator. Each manifest transition has its own mesh
+ * key. That key is certified by the root, for chains, and also self-signed, for clients that trust
+ * only this transition.
  */
 import {
   X509Certificate,
@@ -36,31 +37,34 @@ import {
   subjectKeyIdentifier,
 } from './certificate-form.ts';
 
-/** How long a leaf lasts; its holder renews it at half of that. */
+/** The default lifetime of a leaf. Its holder renews it halfway through. */
 export const LEAF_LIFETIME_MS = 24 * 3_600_000;
-/** Clocks of the mesh may differ by this, as evidence may. */
+/** The tolerated clock difference between servers, which is the same as for evidence. */
 export const CLOCK_SKEW_MS = EVIDENCE_SKEW_MS;
-/** A mesh key is replaced with each manifest; its certificate must not be what ends a quiet mesh. */
+/**
+ * The mesh key changes only with the manifest, so its certificate must outlast a mesh whose
+ * manifest never changes.
+ */
 const MESH_LIFETIME_MS = 10 * 365 * 24 * 3_600_000;
 
-/** Before any Coordinator of this program ran, and the same for all. */
+/** A fixed date before any Coordinator existed, so that all root certificates agree. */
 const ROOT_NOT_BEFORE = new Date('2025-01-01T00:00:00Z');
-/** RFC 5280 §4.1.2.5: there is no well-defined end. */
+/** The value for "no well-defined expiration date" (RFC 5280 §4.1.2.5). */
 const ROOT_NOT_AFTER = new Date('9999-12-31T23:59:59Z');
 const ROOT_NAME = 'Mycelium Mesh Root CA';
 const SERIAL_BYTES = 16;
 const COMMON_NAME = /^[a-z0-9](?:[a-z0-9.-]{0,61}[a-z0-9])?$/;
 const SPIFFE_ID = /^spiffe:\/\/[a-z0-9.-]{1,255}(?:\/[A-Za-z0-9._-]{1,255}){1,8}$/;
 
-/** What an authority may be told; milliseconds. */
+/** Options for a certificate authority. */
 export interface AuthorityOptions {
-  /** How long a leaf lasts. Default 24 hours. */
+  /** The lifetime of a leaf in milliseconds. Default: 24 hours. */
   readonly leafLifetimeMs?: number;
-  /** Where roots do not follow from the seed of the state. */
+  /** Supplies the seed engine of a root, if roots are not derived from the state's seed. */
   readonly engineOfRoot?: ((rootId: string) => SeedEngine) | undefined;
 }
 
-/** Makes authorities that read the time from `clock`. */
+/** Creates a factory for certificate authorities that use `clock`. */
 export const createAuthorities = (
   clock: Pick<Clock, 'now'>,
   { leafLifetimeMs = LEAF_LIFETIME_MS, engineOfRoot }: AuthorityOptions = {},
@@ -90,18 +94,20 @@ const meshKeyUnder = (meshKey: Secret, rootId: string): KeyObject =>
     ),
   );
 
-/** One for each root that is trusted at that time; the one that issues comes first. */
+/**
+ * Returns an authority for each root that is trusted at `nowMs`, starting with the one that issues.
+ */
 export const authoritiesAt = (
   { manifest: { roots }, authority }: Pick<CoordinatorState, 'manifest' | 'authority'>,
   nowMs: number,
 ): readonly CertificateAuthority[] =>
   roots === undefined ? [authority] : rootsAt(roots, nowMs).map(({ id }) => authority.under(id));
 
-/** Of a certificate in DER; lower-case hex. */
+/** Returns the serial number of a DER certificate in lower-case hex. */
 export const serialOf = (der: Uint8Array): string =>
   new X509Certificate(der).serialNumber.toLowerCase();
 
-/** A positive number of 127 bits: never zero, and never a sign bit. */
+/** Makes a serial number positive and non-zero, with 127 bits. */
 const positive = (serial: Buffer): Buffer => {
   const bytes = Buffer.from(serial);
   bytes[0] = ((bytes[0] ?? 0) & 0x3f) | 0x40;
@@ -195,13 +201,13 @@ function createAuthority(
   };
 }
 
-/** X.509 has whole seconds. */
+/** X.509 times have a resolution of one second. */
 const secondsOf = (atMs: number): Date => new Date(Math.floor(atMs / 1000) * 1000);
 
 function privateKeyOf(pkcs8: Secret): KeyObject {
   const key = tryPrivateKey(pkcs8);
   if (key?.asymmetricKeyDetails?.namedCurve === 'secp384r1') return key;
-  // No cause: OpenSSL's message is of no use, and the bytes are nobody's to see.
+  // Omit the cause. OpenSSL's message is unhelpful and the bytes are secret.
   throw coordinatorError(
     'MESH_ERR_COORDINATOR_PEER_REFUSED',
     `Reading a mesh key: its ${pkcs8.length} bytes are no P-384 private key.`,
@@ -212,7 +218,7 @@ function tryPrivateKey(pkcs8: Secret): KeyObject | undefined {
   try {
     return createPrivateKey({ key: Buffer.from(pkcs8.reveal()), type: 'pkcs8', format: 'der' });
   } catch {
-    // Its caller says that it is no key, without a cause that could quote it.
+    // The caller reports the error without a cause, which could quote the key.
     return undefined;
   }
 }

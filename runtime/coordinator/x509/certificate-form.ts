@@ -1,4 +1,7 @@
-/** Writes X.509 certificates of the mesh's closed profile (RFC 5280). OpenSSL signs: node-forge can only with RSA. */
+/**
+ * Builds X.509 certificates in the mesh's fixed profile (RFC 5280). OpenSSL signs them, because
+ * node-forge supports only RSA.
+ */
 import { createHash, sign, type KeyObject } from 'node:crypto';
 import { isIPv4, isIPv6, SocketAddress } from 'node:net';
 import { DerReader, encode, integer, oid, sequence, tagged, time, typed, type Der } from './der.ts';
@@ -17,14 +20,14 @@ export const OIDS = {
   commonName: '2.5.4.3',
 } as const;
 
-/** One extension: its DER value. */
+/** An extension with its DER value. */
 export interface Extension {
   readonly id: string;
   readonly isCritical: boolean;
   readonly value: Der;
 }
 
-/** What a certificate says. */
+/** The contents of a certificate. */
 export interface CertificateForm {
   /** Positive, at most 20 octets. */
   readonly serialNumber: Buffer;
@@ -40,21 +43,24 @@ const reader = new DerReader();
 
 const SIGNATURE_ALGORITHM = (): Der => sequence(oid(OIDS.ecdsaWithSha384));
 
-/** A name with one common name, UTF8String. */
+/** Builds a name that has only a common name, as a UTF8String. */
 const name = (commonName: string): Der =>
   sequence(typed('SET', [sequence(oid(OIDS.commonName), typed('UTF8', Buffer.from(commonName)))]));
 
 const spkiOf = (key: KeyObject): Buffer => key.export({ type: 'spki', format: 'der' });
 
-/** RFC 5280 §4.2.1.2, method 1: SHA-1 of the key's bits. It names a key and protects nothing. */
+/**
+ * Returns the SHA-1 of the key bits (RFC 5280 §4.2.1.2, method 1). It only identifies the key and
+ * has no security role.
+ */
 export function keyIdentifierOf(key: KeyObject): Buffer {
   const [, bits] = reader.children(reader.parse(spkiOf(key)));
-  // The first octet counts unused bits, of which keys have none.
+  // Skip the first octet, which counts unused bits and is always zero for keys.
   const content = reader.bytes(bits).subarray(1);
   return createHash('sha1').update(content).digest();
 }
 
-/** `undefined` for a leaf. */
+/** Pass `undefined` for a leaf. */
 export const basicConstraints = (pathLength: number | undefined): Extension => ({
   id: OIDS.basicConstraints,
   isCritical: true,
@@ -94,7 +100,9 @@ export const authorityKeyIdentifier = (issuer: KeyObject): Extension => ({
 /** GeneralName tags (RFC 5280 §4.2.1.6). */
 export const SAN_TAGS = { dns: 2, uri: 6, ip: 7 } as const;
 
-/** Hosts, addresses, and the one SPIFFE ID (SPIFFE X.509-SVID §2: exactly one URI). */
+/**
+ * Lists hosts, IP addresses and the SPIFFE ID, which must be the only URI (SPIFFE X.509-SVID §2).
+ */
 export const subjectAltName = (san: readonly string[], spiffeId: string): Extension => ({
   id: OIDS.subjectAltName,
   isCritical: false,
@@ -110,7 +118,7 @@ export const subjectAltName = (san: readonly string[], spiffeId: string): Extens
 function addressBytes(text: string): Buffer | undefined {
   if (isIPv4(text)) return Buffer.from(text.split('.').map(Number));
   if (!isIPv6(text)) return undefined;
-  // The parser of the platform gives the canonical form, without an embedded IPv4 address.
+  // Let Node normalize the address to its canonical form.
   const { address } = new SocketAddress({ address: text, family: 'ipv6' });
   return Buffer.from(groupsOf(address).flatMap((group) => [group >> 8, group & 0xff]));
 }
@@ -129,18 +137,18 @@ function groupsOf(address: string): number[] {
   return [...left, ...Array.from({ length: 8 - left.length - right.length }, () => 0), ...right];
 }
 
-/** Signs a certificate with its issuer's P-384 key. DER. */
+/** Signs a certificate with the issuer's P-384 key and returns DER. */
 export const signCertificate = (form: CertificateForm, issuerKey: KeyObject): Uint8Array =>
   signed(bodyOf(form), issuerKey);
 
-/** Certificates that are not to be accepted any more. */
+/** The contents of a certificate revocation list. */
 export interface RevocationForm {
   readonly issuer: string;
   readonly thisUpdate: Date;
   readonly serialNumbers: readonly Buffer[];
 }
 
-/** A list of revoked certificates, version 2 (RFC 5280 §5.1). DER. */
+/** Signs a version 2 revocation list (RFC 5280 §5.1) and returns DER. */
 export function signRevocationList(
   { issuer, thisUpdate, serialNumbers }: RevocationForm,
   issuerKey: KeyObject,
@@ -151,7 +159,7 @@ export function signRevocationList(
     SIGNATURE_ALGORITHM(),
     name(issuer),
     time(thisUpdate),
-    // Left out where it would be empty.
+    // An empty list must be omitted.
     ...(entries.length > 0 ? [sequence(...entries)] : []),
   );
   return signed(body, issuerKey);
@@ -167,7 +175,7 @@ function bodyOf(form: CertificateForm): Der {
   const extensions = form.extensions.map(({ id, isCritical, value }) =>
     sequence(
       oid(id),
-      // DER leaves out a default, and FALSE is one.
+      // DER omits default values, and FALSE is the default.
       ...(isCritical ? [typed('BOOLEAN', '\xff')] : []),
       typed('OCTETSTRING', encode(value)),
     ),

@@ -1,7 +1,7 @@
 /**
- * Reads certificates of the closed profile, and refuses all others: forge takes the structure apart,
- * OpenSSL, through Node, checks signatures. What is not exactly what `certificate-authority.ts`
- * writes is no certificate of a mesh, whatever else RFC 5280 allows.
+ * Parses certificates in the mesh's fixed profile. node-forge parses the structure and OpenSSL
+ * verifies signatures. Anything that `certificate-authority.ts` would not write is rejected, even
+ * if RFC 5280 allows it.
  */
 import { X509Certificate, createHash } from 'node:crypto';
 import { coordinatorError } from '../../../machines/coordinator/errors.ts';
@@ -20,7 +20,7 @@ const reader = new DerReader();
 
 export type CertificateKind = 'root' | 'mesh' | 'leaf';
 
-/** What a leaf says, once it is verified. */
+/** The contents of a verified leaf. */
 export interface VerifiedLeaf {
   readonly spiffeId: string;
   /** DNS names. */
@@ -29,7 +29,7 @@ export interface VerifiedLeaf {
   readonly notAfterMs: number;
 }
 
-/** Bytes of a certificate: the largest leaf of a manifest has about 10 KiB. */
+/** The size limit of a certificate. The largest leaf that a manifest allows is about 10 KiB. */
 const CERTIFICATE_BYTES_MAX = 16 * 1024;
 
 const SPIFFE_ID = /^spiffe:\/\/[a-z0-9.-]{1,255}(?:\/[A-Za-z0-9._-]{1,255}){1,8}$/;
@@ -37,7 +37,7 @@ const SPIFFE_ID = /^spiffe:\/\/[a-z0-9.-]{1,255}(?:\/[A-Za-z0-9._-]{1,255}){1,8}
 interface ExtensionRow {
   readonly id: string;
   readonly isCritical: boolean;
-  /** The value, where the profile leaves no choice. */
+  /** The required value, if the profile fixes it. */
   readonly value?: Extension['value'];
 }
 
@@ -66,12 +66,18 @@ function rowsOf(kind: CertificateKind): readonly ExtensionRow[] {
   return made;
 }
 
-/** All leaves come with the same few authorities, and to read and verify these costs more than the leaf. */
+/**
+ * A cache of CA certificates. All leaves share the same few, and verifying them costs more than
+ * verifying a leaf.
+ */
 const authorities = new Map<string, X509Certificate>();
 const AUTHORITIES_KEPT_MAX = 32;
 const verifiedIssuers = new WeakMap<X509Certificate, X509Certificate>();
 
-/** A certificate of that kind; MESH_ERR_COORDINATOR_CERTIFICATE_REFUSED for anything else. */
+/**
+ * Parses a certificate of the given kind. Throws MESH_ERR_COORDINATOR_CERTIFICATE_REFUSED for
+ * anything else.
+ */
 export function readCertificate(der: Uint8Array, kind: CertificateKind): X509Certificate {
   if (kind === 'leaf') return parseCertificate(der, kind);
   const key = `${kind} ${createHash('sha256').update(der).digest('base64')}`;
@@ -97,8 +103,8 @@ function parseCertificate(der: Uint8Array, kind: CertificateKind): X509Certifica
 }
 
 /**
- * Verifies a leaf up to `anchor`, at that time: directly, where the anchor is the mesh certificate, or
- * by the intermediate, where it is the root. MESH_ERR_COORDINATOR_CERTIFICATE_REFUSED.
+ * Verifies a leaf against `anchor` at `nowMs`. A mesh certificate anchors the leaf directly, and a
+ * root anchors it through the intermediate. Throws MESH_ERR_COORDINATOR_CERTIFICATE_REFUSED.
  */
 export function verifyLeaf(
   chain: readonly Uint8Array[],
@@ -142,7 +148,10 @@ const refused = (found: string): Error =>
 
 const textOf = (node: Der | undefined): string => reader.bytes(node).toString('latin1');
 
-/** Version, serial number, algorithm, names, validity, key and extensions, and nothing else. */
+/**
+ * Checks that the body has exactly a version, serial number, algorithm, names, validity, key and
+ * extensions.
+ */
 function checkBody(
   [body, algorithm]: readonly Der[],
   certificate: X509Certificate,
@@ -180,7 +189,7 @@ function checkExtension(
   if (row.id === OIDS.subjectAltName) checkNames(namesOf(value));
 }
 
-/** SEQUENCE of a [0] of 20 octets (RFC 5280 §4.2.1.1). */
+/** A SEQUENCE that contains a [0] of 20 octets (RFC 5280 §4.2.1.1). */
 const isKeyIdentifier = (value: string): boolean =>
   value.startsWith('0\x16\x80\x14') && value.length === 24;
 

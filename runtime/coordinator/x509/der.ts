@@ -1,4 +1,7 @@
-/** DER (X.690), written and read by node-forge. Only its structure: OpenSSL, through Node, signs and verifies. */
+/**
+ * Reads and writes DER (X.690) with node-forge. Signing and verifying are left to OpenSSL through
+ * Node.
+ */
 import { createRequire } from 'node:module';
 import type forge from 'node-forge';
 import { attestError } from '../../../machines/coordinator/attest-errors.ts';
@@ -7,11 +10,14 @@ import { attestError } from '../../../machines/coordinator/attest-errors.ts';
 export type Der = forge.asn1.Asn1;
 
 let loaded: typeof forge.asn1 | undefined;
-/** Only this part, and on first use: all of it costs as much time as a whole short command. */
+/**
+ * Loads only the ASN.1 module, on first use. Loading all of node-forge takes as long as a short
+ * command.
+ */
 const asn1 = (): typeof forge.asn1 =>
   (loaded ??= createRequire(import.meta.url)('node-forge/lib/asn1.js') as typeof forge.asn1);
 
-/** Bytes, or a text whose characters are bytes, as forge has them. */
+/** Bytes, a binary string as node-forge uses, or child nodes. */
 type Content = Uint8Array | string | Der[];
 const contentOf = (content: Content): string | Der[] =>
   content instanceof Uint8Array ? Buffer.from(content).toString('latin1') : content;
@@ -23,12 +29,12 @@ export const typed = (type: keyof typeof forge.asn1.Type, content: Content): Der
     Array.isArray(content),
     contentOf(content),
   );
-/** With the tag of its place instead of one of its type. */
+/** Builds a node with a context-specific tag. */
 export const tagged = (tag: number, content: Content): Der =>
   asn1().create(asn1().Class.CONTEXT_SPECIFIC, tag, Array.isArray(content), contentOf(content));
 export const sequence = (...parts: Der[]): Der => typed('SEQUENCE', parts);
 export const oid = (id: string): Der => typed('OID', asn1().oidToDer(id).getBytes());
-/** DER integers are signed: a leading one bit takes a zero octet in front. */
+/** DER integers are signed, so a value with its top bit set needs a leading zero octet. */
 export const integer = (bytes: Buffer): Der =>
   typed('INTEGER', (bytes[0] ?? 0) & 0x80 ? Buffer.concat([Buffer.of(0), bytes]) : bytes);
 /** RFC 5280 §4.1.2.5: UTCTime through 2049, GeneralizedTime after. */
@@ -43,13 +49,16 @@ export const encode = (node: Der): Buffer => Buffer.from(asn1().toDer(node).getB
 const EXTENSIONS_TAG = 3;
 
 /**
- * By default forge decodes what is in a BIT STRING where its bits happen to look like DER, as those of
- * one key or signature in 270 do; its types do not name the options.
+ * By default node-forge decodes a BIT STRING whose bits happen to look like DER, which affects
+ * about one key or signature in 270. Its types do not declare these options.
  */
 const STRICT = { strict: true, parseAllBytes: true, decodeBitStrings: false } as const;
 type FromDer = (bytes: string, options: typeof STRICT) => Der;
 
-/** Reads a part of evidence, which `what` names; whatever is not what is looked for is MESH_ERR_ATTEST_MALFORMED. */
+/**
+ * Creates a reader for the part of the evidence that `what` names. Its errors are
+ * MESH_ERR_ATTEST_MALFORMED.
+ */
 export const evidenceReader = (what: string): DerReader =>
   new DerReader((found, cause) =>
     attestError('MESH_ERR_ATTEST_MALFORMED', `Reading ${what}: ${found}.`, { cause }),
@@ -62,7 +71,7 @@ export class DerReader {
     this.#error = error;
   }
 
-  /** Strict DER, with nothing after it. */
+  /** Parses strict DER and rejects trailing bytes. */
   parse(bytes: Uint8Array): Der {
     const fromDer = asn1().fromDer as unknown as FromDer;
     try {
@@ -89,14 +98,14 @@ export class DerReader {
     return asn1().derToOid(this.bytes(node).toString('latin1'));
   }
 
-  /** A small whole number that is not negative. */
+  /** Reads a small non-negative integer. */
   integer(node: Der | undefined): number {
     const bytes = this.bytes(node);
     if (!this.#is(node, 'INTEGER') || !isSmall(bytes)) throw this.#error('expected a number');
     return bytes.readUIntBE(0, bytes.length);
   }
 
-  /** UTCTime or GeneralizedTime, in milliseconds since the epoch. */
+  /** Reads a UTCTime or GeneralizedTime as milliseconds since the epoch. */
   timeMs(node: Der | undefined): number {
     const text = this.bytes(node).toString('latin1');
     const isUtc = this.#is(node, 'UTCTIME');
@@ -107,7 +116,7 @@ export class DerReader {
     return timeMs;
   }
 
-  /** Values of a certificate's extensions, by OID; duplicates are refused (RFC 5280 §4.2). */
+  /** Returns a certificate's extension values by OID. Duplicates are rejected (RFC 5280 §4.2). */
   extensions(certificate: Uint8Array): ReadonlyMap<string, Buffer> {
     const [tbs] = this.children(this.parse(certificate));
     const found = new Map<string, Buffer>();
@@ -123,7 +132,7 @@ export class DerReader {
     return found;
   }
 
-  /** Content of an OCTET STRING, also where it was found to hold DER itself. */
+  /** Returns the content of an OCTET STRING, even if it was parsed as nested DER. */
   octets(node: Der | undefined): Buffer {
     if (node === undefined || !this.#is(node, 'OCTETSTRING'))
       throw this.#error('expected an octet string');
@@ -132,7 +141,7 @@ export class DerReader {
       : Buffer.concat(node.value.map((one) => encode(one)));
   }
 
-  /** Whether the node has a tag of its place instead of one of its type. */
+  /** Whether the node has a context-specific tag. */
   isTagged(node: Der): boolean {
     return node.tagClass === asn1().Class.CONTEXT_SPECIFIC;
   }

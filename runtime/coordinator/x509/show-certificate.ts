@@ -1,4 +1,4 @@
-/** What a certificate says, as plain data, whoever issued it. */
+/** Describes certificates from any issuer as plain data. */
 import { X509Certificate, createHash } from 'node:crypto';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { readCertificate, type CertificateKind } from './certificate-profile.ts';
@@ -17,23 +17,29 @@ export interface ShownCertificate {
   /** RFC 3339. */
   readonly notAfter: string;
   readonly isValidNow: boolean;
-  /** `P-384`, `P-256`, `ed25519`, `rsa 2048`. */
+  /** The key type, such as `P-384`, `P-256`, `ed25519` or `rsa 2048`. */
   readonly key: string;
   readonly isAuthority: boolean;
-  /** What it is in a mesh; null for one that is outside of the closed profile. */
+  /** The certificate's role in a mesh, or null if it does not match the mesh's profile. */
   readonly kind: CertificateKind | null;
-  /** SHA-256 of its DER, lower-case hex. */
+  /** The SHA-256 of the DER, in lower-case hex. */
   readonly fingerprint: string;
-  /** Its signature is of the next one in the file, or its own where it is the last. */
+  /**
+   * Whether the next certificate in the file signed this one. The last one is checked against
+   * itself if it is self-issued, and is null otherwise.
+   */
   readonly isSignedByNext: boolean | null;
 }
 
-/** Certificates of one file; a chain of a mesh has two or three. */
+/** The maximum number of certificates read from one file. A mesh chain has two or three. */
 const CERTIFICATES_MAX = 16;
 
 const PEM = /-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----/g;
 
-/** Reads PEM, any number of them, or one DER. Rejects what is neither with a plain error. */
+/**
+ * Parses any number of PEM certificates, or one DER certificate. Throws a plain error for anything
+ * else.
+ */
 export function certificatesIn(bytes: Uint8Array): readonly X509Certificate[] {
   const text = Buffer.from(bytes).toString('latin1');
   const found = text.match(PEM);
@@ -41,7 +47,7 @@ export function certificatesIn(bytes: Uint8Array): readonly X509Certificate[] {
   return found.slice(0, CERTIFICATES_MAX).map((pem) => new X509Certificate(pem));
 }
 
-/** What each of them says at that time, leaf first as in the file. */
+/** Describes each certificate as of `nowMs`, in file order. */
 export const showCertificates = (
   chain: readonly X509Certificate[],
   nowMs: number,

@@ -1,7 +1,7 @@
 /**
- * What Intel publishes for judging quotes (Intel, "API Documentation: Trusted Services", PCS v4):
- * TCB information of a platform, the identity of the quoting enclave, revocation lists. Unknown
- * fields are allowed, as Intel adds some within a version; what is used here is checked.
+ * Schemas for the collateral that Intel publishes (Intel, "API Documentation: Trusted Services",
+ * PCS v4): a platform's TCB information, the quoting enclave's identity and revocation lists.
+ * Unknown fields are allowed, because Intel adds fields within a version.
  */
 import { z } from 'zod';
 
@@ -24,7 +24,7 @@ const isvLevels = z
 
 const moduleIdentity = z.object({ mrsigner: hex(48), attributes: hex(8), attributesMask: hex(8) });
 
-/** Levels come newest first; the first that a platform reaches is its own. */
+/** Levels are listed newest first. A platform's level is the first one that it meets. */
 export const tcbInfoSchema = z.object({
   id: z.literal('TDX'),
   version: z.literal(3),
@@ -53,7 +53,7 @@ export const tcbInfoSchema = z.object({
     .max(64),
 });
 
-/** The enclave that may sign quotes. */
+/** The identity of the enclave that may sign quotes. */
 export const qeIdentitySchema = z.object({
   id: z.literal('TD_QE'),
   version: z.literal(2),
@@ -73,16 +73,19 @@ const base64 = z.base64();
 const pemChain = z.string().max(16_384);
 
 /**
- * All that goes with one quote, with the field names that quote verification libraries use. The two
- * documents are their exact text, as that is what is signed; signatures are r ‖ s in hex; lists are
- * DER in base64.
+ * The collateral for one quote, with the field names that quote verification libraries use. The two
+ * documents are kept as the exact text that was signed. Signatures are r ‖ s in hex, and revocation
+ * lists are base64 DER.
  */
 export const tdxCollateralSchema = z.strictObject({
   tcbInfo: z.string().max(65_536),
   tcbInfoSignature: hex(64),
   qeIdentity: z.string().max(65_536),
   qeIdentitySignature: hex(64),
-  /** PEM: Intel's TCB signing certificate, then Intel's root. Both documents are signed by it. */
+  /**
+   * Intel's TCB signing certificate and then its root, as PEM. The signing certificate signs both
+   * documents.
+   */
   signerChain: pemChain,
   pckCrl: base64,
   rootCrl: base64,
@@ -90,5 +93,5 @@ export const tdxCollateralSchema = z.strictObject({
 
 export type TcbInfo = z.output<typeof tcbInfoSchema>;
 export type QeIdentity = z.output<typeof qeIdentitySchema>;
-/** What Intel publishes for one platform. */
+/** Intel's collateral for one platform. */
 export type TdxCollateral = z.output<typeof tdxCollateralSchema>;

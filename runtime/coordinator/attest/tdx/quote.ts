@@ -16,7 +16,7 @@ import type { X509Certificate } from 'node:crypto';
 import { evidenceReader, type Der, type DerReader } from '../../x509/der.ts';
 import { ByteReader } from '../byte-reader.ts';
 
-/** Bytes of a quote with its trailing buffer. */
+/** The size limit of a quote, including trailing padding. */
 const QUOTE_BYTES_MAX = 32 * 1024;
 
 const KEY_TYPE_ECDSA_P256 = 2;
@@ -27,9 +27,9 @@ const CERTIFICATION_PCK_CHAIN = 5;
 const BODY_BYTES: Readonly<Record<number, number>> = { 2: 584, 3: 648 };
 const PEM = /-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]{1,8192}?-----END CERTIFICATE-----/g;
 
-/** What the TDX module reports of a trust domain. Hex is lower case, in the order of the bytes. */
+/** The TDX module's report on a trust domain. Hex values are in lower case and in byte order. */
 export interface TdReport {
-  /** Security versions of the module and of what it rests on, component by component. */
+  /** The security versions of the module and its underlying components. */
   readonly teeTcbSvn: Buffer;
   readonly mrSeam: string;
   readonly mrSignerSeam: string;
@@ -42,7 +42,7 @@ export interface TdReport {
   readonly reportData: Buffer;
 }
 
-/** What SGX reports of the enclave that signs quotes. */
+/** The SGX report on the quoting enclave. */
 export interface QeReport {
   readonly miscSelect: Buffer;
   readonly attributes: Buffer;
@@ -52,7 +52,7 @@ export interface QeReport {
   readonly reportData: Buffer;
 }
 
-/** A quote's parts; none of it is true before its signatures were checked. */
+/** The parts of a quote. Do not trust them until the signatures are verified. */
 export interface TdxQuote {
   readonly td: TdReport;
   readonly signed: Buffer;
@@ -68,7 +68,7 @@ export interface TdxQuote {
   readonly pckChain: readonly string[];
 }
 
-/** Reads a quote; MESH_ERR_ATTEST_MALFORMED with the offset of the first fault. */
+/** Parses a quote. Throws MESH_ERR_ATTEST_MALFORMED with the offset of the first error. */
 export function parseTdxQuote(bytes: Uint8Array): TdxQuote {
   const reader: ByteReader = new ByteReader(bytes, 'a TDX quote');
   if (bytes.length > QUOTE_BYTES_MAX) reader.fail(`it has ${bytes.length} bytes`);
@@ -128,7 +128,7 @@ function readTdReport(reader: ByteReader, version: number): TdReport {
     mrTd: reader.hex(48),
     mrConfigId: reader.hex(48),
   };
-  reader.take(96); // MROWNER and MROWNERCONFIG: nothing here appraises them
+  reader.take(96); // MROWNER and MROWNERCONFIG, which are not checked
   const report: TdReport = {
     ...head,
     rtMrs: [reader.hex(48), reader.hex(48), reader.hex(48), reader.hex(48)],
@@ -158,8 +158,8 @@ function expectCertification(reader: ByteReader, due: number): void {
 }
 
 /*
- * What a PCK certificate says of the platform (Intel, "SGX PCK Certificate and Certificate
- * Revocation List Profile Specification", §1.3.5).
+ * The extensions in which a PCK certificate describes the platform (Intel, "SGX PCK Certificate and
+ * Certificate Revocation List Profile Specification", §1.3.5).
  */
 
 const SGX = '1.2.840.113741.1.13.1';
@@ -179,7 +179,7 @@ export interface TdxPlatform {
   readonly components: readonly number[];
 }
 
-/** Reads them; MESH_ERR_ATTEST_MALFORMED. */
+/** Extracts the platform from a PCK certificate. Throws MESH_ERR_ATTEST_MALFORMED. */
 export function tdxPlatformOf(certificate: X509Certificate): TdxPlatform {
   const der: DerReader = evidenceReader('a PCK certificate');
   const extension = der.extensions(certificate.raw).get(SGX) ?? der.fail('it says nothing of SGX');

@@ -1,4 +1,7 @@
-/** From a quote and its collateral to claims: everything that the manifest has no say in. */
+/**
+ * Verifies a TDX quote with its collateral, and extracts the claims. These checks do not depend on
+ * the manifest.
+ */
 import {
   createHash,
   createPublicKey,
@@ -30,30 +33,30 @@ import {
   type TdReport,
 } from './quote.ts';
 
-/** When and up to which roots a quote is verified. */
+/** The time and roots for verifying a quote. */
 export interface TdxVerification {
-  /** Time to judge validity at, in milliseconds since the epoch. */
+  /** The time at which validity is checked, in milliseconds since the epoch. */
   readonly nowMs: number;
-  /** SHA-256 of the DER of pinned roots; default: Intel's. */
+  /** The SHA-256 fingerprints of the pinned roots. Default: Intel's root. */
   readonly roots?: ReadonlySet<string>;
 }
 
-/** A quote whose signatures are sound; how its platform is rated is another question. */
+/** A quote with valid signatures, whose platform has not been rated yet. */
 export interface SignedTdxQuote {
   readonly quote: TdxQuote;
   readonly chain: readonly [X509Certificate, X509Certificate, X509Certificate];
   readonly platform: TdxPlatform;
 }
 
-/** What a sound quote says, and the report data that it was made for. */
+/** The claims of a verified quote and the report data that it is bound to. */
 export interface VerifiedTdxQuote {
   readonly claims: TdxClaims;
   readonly reportData: Buffer;
 }
 
 /**
- * Verifies a quote's three signatures, its binding of key to enclave, and its chain.
- * MESH_ERR_ATTEST_MALFORMED, _CHAIN, _EXPIRED, _SIGNATURE.
+ * Verifies a quote's chain, its signatures, and the binding of its key to the quoting enclave.
+ * Throws MESH_ERR_ATTEST_MALFORMED, _CHAIN, _EXPIRED or _SIGNATURE.
  */
 export async function verifyTdxSignatures(
   bytes: Uint8Array,
@@ -75,8 +78,8 @@ export async function verifyTdxSignatures(
 }
 
 /**
- * Verifies a quote with what Intel publishes for its platform. As `verifyTdxSignatures`, and
- * MESH_ERR_ATTEST_COLLATERAL, _REVOKED, _TCB.
+ * Verifies a quote against Intel's collateral for its platform. Throws the errors of
+ * `verifyTdxSignatures`, and MESH_ERR_ATTEST_COLLATERAL, _REVOKED or _TCB.
  */
 export async function verifyTdxQuote(
   bytes: Uint8Array,
@@ -123,8 +126,9 @@ export async function verifyTdxQuote(
 const COLLATERAL_SIGNER = "the signer of Intel's collateral";
 
 /**
- * The certificate that Intel signs its documents with. Below Intel's root are also the certificates of
- * platforms, whose owners must not rate themselves: its name and its place are checked.
+ * Returns the certificate that signs Intel's documents. Its name and position in the chain are
+ * checked, because platform certificates chain to the same root and their owners must not rate
+ * themselves.
  */
 function collateralSignerOf(
   { signerChain }: TdxCollateral,
@@ -211,20 +215,23 @@ export const INTEL_ROOTS: ReadonlySet<string> = new Set([
 
 /* How Intel rates a platform (Intel, PCS v4, "TCB Info" and "Determining TCB status"). */
 
-/** A status, and the security advisories behind it. */
+/** A TCB status and the security advisories that explain it. */
 export interface TcbRating {
   readonly status: TdxTcbStatus;
   readonly advisories: readonly string[];
 }
 
-/** The TDX module's major version is in component 1; 0 means a module before identities. */
+/**
+ * The component that holds the TDX module's major version. Version 0 predates module identities.
+ */
 const MODULE_VERSION_AT = 1;
-/** With an identity of its own, the module's two components are not compared with the level's. */
+/** If the module has its own identity, its two components are skipped when levels are compared. */
 const FIRST_PLATFORM_COMPONENT = 2;
 
 /**
- * Rates a quote's platform, module and quoting enclave, and takes the worst. What Intel does not know
- * at all is MESH_ERR_ATTEST_TCB; a wrong signer of module or enclave MESH_ERR_ATTEST_CHAIN.
+ * Rates a quote's platform, module and quoting enclave, and returns the worst rating. Throws
+ * MESH_ERR_ATTEST_TCB if Intel lists no matching level, and MESH_ERR_ATTEST_CHAIN if the module or
+ * enclave has the wrong signer.
  */
 export function rateTdx(
   parts: { readonly td: TdReport; readonly qe: QeReport; readonly platform: TdxPlatform },
@@ -241,7 +248,10 @@ export function rateTdx(
   };
 }
 
-/** The level of the platform by its PCK certificate and of the TDX components by the report. */
+/**
+ * Rates the platform by the SGX components in its PCK certificate and the TDX components in the
+ * report.
+ */
 export function ratePlatform(td: TdReport, platform: TdxPlatform, tcbInfo: TcbInfo): TcbRating {
   const first = td.teeTcbSvn[MODULE_VERSION_AT] === 0 ? 0 : FIRST_PLATFORM_COMPONENT;
   const level = tcbInfo.tcbLevels.find(
@@ -254,7 +264,7 @@ export function ratePlatform(td: TdReport, platform: TdxPlatform, tcbInfo: TcbIn
   return { status: level.tcbStatus, advisories: level.advisoryIDs ?? [] };
 }
 
-/** The TDX module by its own identity, from major version 1 on. */
+/** Rates the TDX module by its own identity, which exists from major version 1. */
 export function rateModule(td: TdReport, tcbInfo: TcbInfo): TcbRating {
   const version = td.teeTcbSvn[MODULE_VERSION_AT] ?? 0;
   const id = `TDX_${version.toString(16).padStart(2, '0')}`;
@@ -271,7 +281,7 @@ export function rateModule(td: TdReport, tcbInfo: TcbInfo): TcbRating {
   return { status: level.tcbStatus, advisories: level.advisoryIDs ?? [] };
 }
 
-/** The quoting enclave. */
+/** Rates the quoting enclave. */
 export function rateQe(qe: QeReport, identity: QeIdentity): TcbRating {
   const isIntels =
     identity.mrsigner.toLowerCase() === qe.mrSigner &&
@@ -287,7 +297,10 @@ export function rateQe(qe: QeReport, identity: QeIdentity): TcbRating {
   return { status: level.tcbStatus, advisories: level.advisoryIDs ?? [] };
 }
 
-/** An out-of-date part makes the whole so, and keeps what else the platform needs in its name. */
+/**
+ * Combines statuses. One out-of-date part makes the result out of date, and any need for
+ * configuration is preserved.
+ */
 function converge(statuses: readonly TdxTcbStatus[]): TdxTcbStatus {
   const [platform = 'Revoked', ...parts] = statuses;
   if (statuses.includes('Revoked')) return 'Revoked';
@@ -296,7 +309,7 @@ function converge(statuses: readonly TdxTcbStatus[]): TdxTcbStatus {
   return platform.startsWith('Configuration') ? 'OutOfDateConfigurationNeeded' : platform;
 }
 
-/** Byte by byte AND, in lower-case hex. */
+/** Applies a bytewise AND and returns lower-case hex. */
 function maskedHex(value: string, mask: string): string {
   const masks = Buffer.from(mask, 'hex');
   return Buffer.from(Buffer.from(value, 'hex').map((byte, at) => byte & (masks[at] ?? 0))).toString(
