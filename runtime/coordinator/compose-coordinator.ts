@@ -279,7 +279,7 @@ export function composeWith(
   });
   const open: typeof front.open = async () => {
     await place.beforeOpening?.(ports).catch((error: unknown) => {
-      ports.warn('putting the Coordinator in order', error);
+      ports.warn('preparing the Coordinator', error);
     });
     return front.open();
   };

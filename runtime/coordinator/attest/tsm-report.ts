@@ -92,7 +92,7 @@ export async function readTsmReport(
         continue;
       }
       if (codeOf(cause) === 'MESH_ERR_ATTEST_HARDWARE') throw cause;
-      throw hardwareError(`the kernel answered ${codeOf(cause) ?? String(cause)}`, cause);
+      throw hardwareError(`the kernel returned ${codeOf(cause) ?? String(cause)}`, cause);
     }
   }
 }
@@ -108,7 +108,9 @@ async function ask(request: string, files: TsmFiles, reportData: Uint8Array): Pr
     throw error;
   });
   if ((await numberIn(request, files)) !== before + 1)
-    throw hardwareError('somebody else wrote to the request, so the report may be over other data');
+    throw hardwareError(
+      'another process wrote to the request, so the report may be bound to other data',
+    );
   return { provider, report, auxiliary };
 }
 
@@ -136,8 +138,12 @@ const numberIn = async (request: string, files: TsmFiles): Promise<number> =>
 async function providerOf(request: string, files: TsmFiles): Promise<TsmProvider> {
   const provider = await textIn(join(request, 'provider'), files);
   if (isProvider(provider)) return provider;
-  throw hardwareError(`its kind ${provider.slice(0, 64)} is not known`);
+  throw hardwareError(`unknown provider ${provider.slice(0, 64)}`);
 }
 
 const hardwareError = (found: string, cause?: unknown): Error =>
-  attestError('MESH_ERR_ATTEST_HARDWARE', `Asking the hardware for a report: ${found}.`, { cause });
+  attestError(
+    'MESH_ERR_ATTEST_HARDWARE',
+    `Cannot get an attestation report from the hardware: ${found}.`,
+    { cause },
+  );

@@ -91,12 +91,12 @@ export const createValidator = (
     try {
       const { attested, reportData: bound } = await VERIFIERS[kind](evidence.bytes, options);
       if (bound.length !== reportData.length || !timingSafeEqual(bound, reportData))
-        throw refusal('MESH_ERR_ATTEST_REPORT_DATA', 'it was made for other report data');
+        throw refusal('MESH_ERR_ATTEST_REPORT_DATA', 'it is bound to different report data');
       return appraise(attested, references, options.clock.now());
     } catch (error) {
       if (error instanceof CodedError) throw error;
       // Any parser error on untrusted input means that the evidence is malformed.
-      throw refusal('MESH_ERR_ATTEST_MALFORMED', 'it could not be read', error);
+      throw refusal('MESH_ERR_ATTEST_MALFORMED', 'it could not be parsed', error);
     }
   },
 });
@@ -105,13 +105,19 @@ export const createValidator = (
 function acceptedKind({ type, bytes }: Evidence, references: ReferenceValues): EvidenceKind {
   const kind = KIND_OF_TYPE.get(type);
   if (kind === undefined)
-    throw refusal('MESH_ERR_ATTEST_TYPE', `its type ${type.slice(0, 64)} is not known`);
+    throw refusal('MESH_ERR_ATTEST_TYPE', `unknown type ${type.slice(0, 64)}`);
   if (kind === 'process' && references.hardware === 'required')
-    throw refusal('MESH_ERR_ATTEST_SOFTWARE_ONLY', 'it is of software, hardware is required');
+    throw refusal(
+      'MESH_ERR_ATTEST_SOFTWARE_ONLY',
+      'it is software evidence, but the manifest requires hardware',
+    );
   if (!isNamed[kind](references))
     throw refusal('MESH_ERR_ATTEST_TYPE', `the manifest has no reference values for ${kind}`);
   if (bytes.length > EVIDENCE_BYTES_MAX)
-    throw refusal('MESH_ERR_ATTEST_MALFORMED', `${bytes.length} bytes, over ${EVIDENCE_BYTES_MAX}`);
+    throw refusal(
+      'MESH_ERR_ATTEST_MALFORMED',
+      `expected at most ${EVIDENCE_BYTES_MAX} bytes, got ${bytes.length}`,
+    );
   return kind;
 }
 
@@ -147,7 +153,7 @@ function parseHardwareEvidence<Schema extends z.ZodType>(
   try {
     value = parseStrictJsonBytes(bytes);
   } catch (cause) {
-    const found = 'Reading evidence of hardware: it is not strict JSON.';
+    const found = 'The hardware evidence is not strict JSON.';
     throw attestError('MESH_ERR_ATTEST_MALFORMED', found, { cause });
   }
   const parsed = schema.safeParse(value);
@@ -155,7 +161,7 @@ function parseHardwareEvidence<Schema extends z.ZodType>(
   const places = parsed.error.issues.map(({ path, message }) => `${path.join('.')}: ${message}`);
   throw attestError(
     'MESH_ERR_ATTEST_MALFORMED',
-    `Reading evidence of hardware: ${places.slice(0, 5).join('; ')}.`,
+    `The hardware evidence is malformed: ${places.slice(0, 5).join('; ')}.`,
   );
 }
 
@@ -184,7 +190,7 @@ async function verifyTdx(bytes: Uint8Array, options: ValidatorOptions): Promise<
   if (collateral === undefined)
     throw refusal(
       'MESH_ERR_ATTEST_COLLATERAL',
-      'a quote came without collateral, and none is here',
+      'the quote includes no collateral, and none is available locally',
     );
   const { claims, reportData } = await verifyTdxQuote(quote, collateral, at);
   return { attested: { kind: 'tdx', claims }, reportData };
@@ -213,5 +219,5 @@ async function publishedFor(
 }
 
 function refusal(code: AttestErrorCode, found: string, cause?: unknown): Error {
-  return attestError(code, `Validating evidence: ${found}.`, { cause });
+  return attestError(code, `Evidence rejected: ${found}.`, { cause });
 }

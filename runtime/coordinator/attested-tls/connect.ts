@@ -45,7 +45,7 @@ export async function attestedConnect(
   const where = `${options.host}:${options.port}`;
   const deadline = new AbortController();
   const timer = clock.setTimeout(() => {
-    const found = `Connecting to ${where}: not attested within ${timeoutMs} ms.`;
+    const found = `The connection to ${where} was not attested within ${timeoutMs} ms.`;
     deadline.abort(transportError('MESH_ERR_TRANSPORT_DEADLINE', found));
   }, timeoutMs);
   const signal = options.signal
@@ -87,7 +87,7 @@ async function secureSocket(
     if (socket.alpnProtocol !== ATTESTED_PROTOCOL)
       throw transportError(
         'MESH_ERR_TRANSPORT_TLS',
-        `Connecting to ${host}:${port}: the other end does not attest connections.`,
+        `The server at ${host}:${port} does not support attested connections.`,
       );
     return socket;
   } catch (error) {
@@ -105,6 +105,6 @@ async function secureSocket(
 function connectError(where: string, socket: TLSSocket, cause: Error): Error {
   const isTls = socket.bytesRead > 0 || ('library' in cause && 'reason' in cause);
   return isTls
-    ? transportError('MESH_ERR_TRANSPORT_TLS', `Handshaking with ${where} failed.`, { cause })
-    : transportError('MESH_ERR_TRANSPORT_CONNECT', `Connecting to ${where} failed.`, { cause });
+    ? transportError('MESH_ERR_TRANSPORT_TLS', `The TLS handshake with ${where} failed.`, { cause })
+    : transportError('MESH_ERR_TRANSPORT_CONNECT', `Cannot connect to ${where}.`, { cause });
 }

@@ -5,24 +5,25 @@ export const TRANSPORT_ERRORS = {
   MESH_ERR_TRANSPORT_LISTEN: {
     retryable: true,
     hint: 'Free the port, or choose another one.',
-    explain: 'The listener for attested connections could not be opened; the cause says why.',
+    explain:
+      'The listener for attested connections could not be opened. The cause of the error gives the reason.',
   },
   MESH_ERR_TRANSPORT_CONNECT: {
     retryable: true,
     hint: 'Check the address, and that a Coordinator is running there.',
-    explain: 'The connection failed; the cause has the error of the system.',
+    explain: 'The connection failed. The cause of the error is the system error.',
   },
   MESH_ERR_TRANSPORT_TLS: {
-    hint: 'Speak TLS 1.3 with the application protocol of an attested connection.',
+    hint: 'Use TLS 1.3 with the ALPN protocol for attested connections.',
     explain:
-      'The TLS handshake failed: an older version, no common application protocol, a key of an ' +
-      'unknown kind, a resumed session, or bytes that are no TLS.',
+      'The TLS handshake failed. Possible causes are an older TLS version, no common ALPN protocol, an ' +
+      'unsupported key type, a resumed session, or a peer that does not use TLS.',
   },
   MESH_ERR_TRANSPORT_CERTIFICATE: {
-    hint: 'Show a certificate in the TLS handshake; a self-signed one will do.',
+    hint: 'Present a certificate in the TLS handshake. A self-signed certificate is enough.',
     explain:
-      'Evidence is bound to the TLS key of who gives it. The other end showed no certificate, so ' +
-      'there is no key to bind to, or one with a key that is neither of P-256, P-384 nor Ed25519.',
+      "Evidence is bound to its sender's TLS key. The peer presented no certificate, or its key is not " +
+      'P-256, P-384 or Ed25519.',
   },
   MESH_ERR_TRANSPORT_FRAME: {
     hint: 'Use a client and a server of the same version of this program.',
@@ -31,7 +32,7 @@ export const TRANSPORT_ERRORS = {
       'One of them was unexpected, too long or malformed.',
   },
   MESH_ERR_TRANSPORT_NONCE: {
-    hint: 'Do not trust the peer: somebody is reflecting messages.',
+    hint: 'Do not trust the peer. An attacker may be reflecting messages.',
     explain: "The peer sent this side's own nonce back instead of a new one.",
   },
   MESH_ERR_TRANSPORT_DEADLINE: {

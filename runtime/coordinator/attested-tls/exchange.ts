@@ -57,13 +57,13 @@ export async function exchangeEvidence(
     socket.write(encodeFrame('hello', ownHello));
     const hello = await readFrame(socket, 'hello', signal);
     if (hello.length !== 1 + NONCE_BYTES || hello[0] !== VERSION)
-      throw transportError(
-        'MESH_ERR_TRANSPORT_FRAME',
-        'Reading a hello: its version is not known.',
-      );
+      throw transportError('MESH_ERR_TRANSPORT_FRAME', "The peer's hello has an unknown version.");
     const peerNonce = hello.subarray(1);
     if (peerNonce.equals(ownNonce))
-      throw transportError('MESH_ERR_TRANSPORT_NONCE', 'Reading a hello: the nonce is our own.');
+      throw transportError(
+        'MESH_ERR_TRANSPORT_NONCE',
+        "The peer's hello repeats this side's nonce.",
+      );
     const exported = exportedKeysOf(socket);
     const bound = (
       of: typeof role,
@@ -108,7 +108,7 @@ function decodeEvidence(payload: Buffer): Evidence {
   const length = payload[0] ?? 0;
   const type = payload.subarray(1, 1 + length).toString('latin1');
   if (length > OID_BYTES_MAX || type.length !== length || !OID.test(type))
-    throw transportError('MESH_ERR_TRANSPORT_FRAME', 'Reading evidence: its type is no OID.');
+    throw transportError('MESH_ERR_TRANSPORT_FRAME', 'The evidence type is not a valid OID.');
   return { type, bytes: payload.subarray(1 + length) };
 }
 
@@ -270,13 +270,13 @@ async function readFrame(socket: TLSSocket, type: FrameType, signal: AbortSignal
   if (found !== TYPES[type] && found !== TYPES.refused)
     throw frameError(`expected type ${type}, found ${found}`);
   if (length > (PAYLOAD_BYTES_MAX[found] ?? 0))
-    throw frameError(`${length} bytes are more than a frame of type ${found} may have`);
+    throw frameError(`${length} bytes is too long for a frame of type ${found}`);
   const payload = length === 0 ? Buffer.alloc(0) : await readBytes(socket, length, signal);
   if (found !== TYPES.refused) return payload;
   const code = payload.toString('latin1');
   throw transportError(
     'MESH_ERR_TRANSPORT_PEER_REFUSED',
-    `Attesting a connection: the other end refused with ${CODE.test(code) ? code : 'no code'}.`,
+    `The peer refused the attestation with ${CODE.test(code) ? code : 'no error code'}.`,
     { details: { code: CODE.test(code) ? code : null } },
   );
 }
@@ -308,10 +308,10 @@ async function readable(socket: TLSSocket, signal: AbortSignal): Promise<void> {
 }
 
 const frameError = (found: string): Error =>
-  transportError('MESH_ERR_TRANSPORT_FRAME', `Reading a frame: ${found}.`);
+  transportError('MESH_ERR_TRANSPORT_FRAME', `Invalid attestation frame: ${found}.`);
 
 function closedError(cause?: Error): Error {
-  const found = 'Attesting a connection: the other end closed it.';
+  const found = 'The peer closed the connection during attestation.';
   return transportError('MESH_ERR_TRANSPORT_CLOSED', found, { cause });
 }
 
@@ -352,13 +352,13 @@ export function peerCertificateOf(socket: TLSSocket): Buffer | undefined {
  */
 export function peerPublicKeyOf(socket: TLSSocket): Buffer {
   const certificate = peerCertificateOf(socket);
-  if (certificate === undefined) throw certificateError('showed no certificate');
+  if (certificate === undefined) throw certificateError('presented no certificate');
   const key = publicKeyIn(certificate);
   const isKnown = KINDS.some(
     ({ start, bytes }) => key.length === bytes && key.subarray(0, start.length).equals(start),
   );
   if (isKnown) return key;
-  throw certificateError('showed a key that is neither of P-256, P-384 nor Ed25519');
+  throw certificateError('presented a key that is not P-256, P-384 or Ed25519');
 }
 
 /**
@@ -410,7 +410,7 @@ function contentAt(der: Buffer, at: number): { readonly from: number; readonly t
   if (first < 0x80) return { from: at + 2, to: at + 2 + first };
   const octets = first & 0x7f;
   if (octets === 0 || octets > 4 || at + 2 + octets > der.length)
-    throw certificateError('showed a certificate of no known form');
+    throw certificateError('presented a malformed certificate');
   const from = at + 2 + octets;
   return { from, to: from + der.readUIntBE(at + 2, octets) };
 }
@@ -418,5 +418,5 @@ function contentAt(der: Buffer, at: number): { readonly from: number; readonly t
 const certificateError = (found: string): Error =>
   transportError(
     'MESH_ERR_TRANSPORT_CERTIFICATE',
-    `Attesting a connection: the other end ${found}.`,
+    `Cannot attest the connection: the peer ${found}.`,
   );

@@ -123,12 +123,15 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
     // A real client needs only milliseconds, so a flood of idle connections mostly evicts itself.
     const [oldest] = pending.values();
     if (pending.size >= limits.pendingMax)
-      oldest?.giveUp('MESH_ERR_TRANSPORT_BUSY', `${limits.pendingMax} wait for their handshake`);
+      oldest?.giveUp(
+        'MESH_ERR_TRANSPORT_BUSY',
+        `${limits.pendingMax} connections are already waiting for their handshake`,
+      );
     const [id, key, over] = [`c${++accepted}`, keyOf(socket), new AbortController()];
     const timer = clock.setTimeout(() => {
       entry.giveUp(
         'MESH_ERR_TRANSPORT_DEADLINE',
-        `not done within ${limits.handshakeTimeoutMs} ms`,
+        `timed out after ${limits.handshakeTimeoutMs} ms`,
       );
     }, limits.handshakeTimeoutMs);
     const entry: Pending = {
@@ -139,7 +142,7 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
         if (pending.get(key) === entry) pending.delete(key);
       },
       giveUp: (code, found) => {
-        const error = transportError(code, `Attesting connection ${id}: ${found}.`);
+        const error = transportError(code, `Cannot attest connection ${id}: ${found}.`);
         entry.settle();
         onRefused?.(error);
         over.abort(error);
@@ -156,9 +159,10 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
     socket.on('error', (error) => onRefused?.(error));
     const entry = pending.get(keyOf(socket));
     const refused = (found: string): Error =>
-      transportError('MESH_ERR_TRANSPORT_TLS', `Accepting a connection: ${found}.`);
+      transportError('MESH_ERR_TRANSPORT_TLS', `Connection rejected: ${found}.`);
     try {
-      if (entry === undefined || socket.isSessionReused()) throw refused('it was resumed');
+      if (entry === undefined || socket.isSessionReused())
+        throw refused('the TLS session was resumed');
       entry.isSecure = true;
       if (socket.alpnProtocol === ATTESTED_PROTOCOL) {
         const { publicKey } = identity;
@@ -173,7 +177,7 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
       } else if (socket.alpnProtocol === PLAIN_PROTOCOL && onPlain) {
         entry.settle();
         onPlain({ socket, publicKey: clientPublicKeyOf(socket) });
-      } else throw refused('it names no protocol');
+      } else throw refused('the client requested no supported ALPN protocol');
     } catch (error) {
       onRefused?.(error);
       socket.destroy();
@@ -182,7 +186,7 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
   server.on('tlsClientError', (cause, socket) => {
     // A dropped connection was already reported, and this error is only a consequence.
     if (pending.has(keyOf(socket))) {
-      const found = 'Accepting a connection: its TLS handshake failed.';
+      const found = "A client's TLS handshake failed.";
       onRefused?.(transportError('MESH_ERR_TRANSPORT_TLS', found, { cause }));
     }
     socket.destroy();
@@ -204,7 +208,7 @@ export async function listenTls(options: ListenOptions): Promise<TlsListener> {
     retire: () => {
       server.close();
       for (const { giveUp } of pending.values())
-        giveUp('MESH_ERR_TRANSPORT_CLOSED', 'the listener ends');
+        giveUp('MESH_ERR_TRANSPORT_CLOSED', 'the listener is closing');
     },
     close: async () => {
       server.close();
@@ -224,7 +228,7 @@ async function listening(
   try {
     await promise;
   } catch (cause) {
-    const found = `Listening on ${host}:${port} failed.`;
+    const found = `Cannot listen on ${host}:${port}.`;
     throw transportError('MESH_ERR_TRANSPORT_LISTEN', found, { cause });
   } finally {
     server.off('error', reject);

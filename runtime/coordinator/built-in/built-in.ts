@@ -115,8 +115,8 @@ export class BuiltInCoordinator implements Certifier {
     if (roots.some(({ id }) => id === next.id)) return roots;
     throw certificateError(
       'MESH_ERR_CERTIFICATE_FAILED',
-      'Replacing the root: another machine has changed it at the same time.',
-      { hint: 'Repeat the command.' },
+      'The root was not replaced, because another server changed it at the same time.',
+      { hint: 'Run the command again.' },
     );
   }
 
@@ -168,7 +168,7 @@ export class BuiltInCoordinator implements Certifier {
    */
   async #current(isNamed: (running: MemoryCoordinator) => boolean): Promise<MemoryCoordinator> {
     if (this.#closing.signal.aborted)
-      throw certificateError('MESH_ERR_CERTIFICATE_UNAVAILABLE', 'The mesh is ending.');
+      throw certificateError('MESH_ERR_CERTIFICATE_UNAVAILABLE', 'The mesh is shutting down.');
     if (this.#running === undefined) await this.#tryToShare();
     const kept = await this.#roots();
     let running = this.#running;

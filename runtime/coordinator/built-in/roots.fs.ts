@@ -60,7 +60,7 @@ export async function readRoots(home: string): Promise<KeptRoots | undefined> {
   } catch {
     // Omit the cause, which could quote a secret.
     throw certificateError('MESH_ERR_CERTIFICATE_IO', `${path} is damaged or cannot be read.`, {
-      hint: 'Copy it from a backup, or delete it: the mesh then makes a new root.',
+      hint: 'Restore the file from a backup, or delete it to make the mesh create a new root.',
     });
   }
 }
@@ -93,7 +93,7 @@ async function write(path: string, kept: KeptRoots): Promise<void> {
     const text = `${JSON.stringify(keptSchema.parse(kept))}\n`;
     await writeFileAtomic(path, text, { mode: 0o600 });
   } catch (cause) {
-    throw certificateError('MESH_ERR_CERTIFICATE_IO', `Writing ${path} failed.`, { cause });
+    throw certificateError('MESH_ERR_CERTIFICATE_IO', `Cannot write ${path}.`, { cause });
   }
 }
 

@@ -116,7 +116,7 @@ export class AddressTls {
     if (caller === undefined)
       throw certificateError(
         'MESH_ERR_CERTIFICATE_NO_CALLER',
-        `Connecting to ${app}: it takes mutual TLS only, and the caller is no app of this mesh.`,
+        `${app} accepts only mutual TLS, and the caller is not an app in this mesh.`,
       );
     const { held, context } = await this.#standInFor(caller);
     const due = spiffeIdOfApp(held.spiffeId, app);
@@ -127,7 +127,7 @@ export class AddressTls {
       checkServerIdentity: (_, certificate) => {
         const found = spiffeIdIn(certificate);
         if (found === due) return undefined;
-        const shown = `Connecting to ${app}: the server shows ${found ?? 'no SPIFFE ID'}.`;
+        const shown = `Cannot connect to ${app}: the server presented ${found ?? 'no SPIFFE ID'}.`;
         return certificateError('MESH_ERR_CERTIFICATE_OTHER_APP', shown);
       },
     });

@@ -39,7 +39,7 @@ function refusalIn(error: CodedError): string {
 
 /** Converts the error of one attempt into a certificate error. */
 export function explained(error: unknown, whom: string, isAttested: boolean): CodedError {
-  const about = `Asking ${whom} for a certificate`;
+  const about = `The certificate request to ${whom} failed`;
   if (!(error instanceof CodedError))
     return certificateError('MESH_ERR_CERTIFICATE_UNAVAILABLE', `${about}: ${String(error)}`, {
       cause: error,
@@ -62,7 +62,7 @@ export function explained(error: unknown, whom: string, isAttested: boolean): Co
   if (!isAttested && error.code.startsWith('MESH_ERR_ATTEST_'))
     return certificateError(
       'MESH_ERR_CERTIFICATE_UNTRUSTED',
-      `${about}: it did not prove to be a Coordinator of this mesh (${code}).`,
+      `${about}: it could not prove that it is a Coordinator of this mesh (${code}).`,
       { cause: error, details },
     );
   const isPassing = PASSING.has(code) || OTHERS.some((start) => code.startsWith(start));
@@ -137,12 +137,12 @@ const MOVED = new Set([
   'MESH_ERR_COORDINATOR_STATE_CHANGED',
 ]);
 
-const NOBODY = 'Asking for a certificate: no Coordinator listens yet.';
+const NOBODY = 'Cannot request a certificate: no Coordinator is listening yet.';
 
 const noCoordinator = (where: string): CodedError =>
   certificateError(
     'MESH_ERR_CERTIFICATE_UNTRUSTED',
-    `Asking the Coordinator at ${where} for a certificate: it proved to be something else.`,
+    `Cannot request a certificate from ${where}: its attested identity is not a Coordinator.`,
   );
 
 async function newMeshCert(

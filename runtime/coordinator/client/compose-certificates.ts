@@ -81,7 +81,7 @@ async function certifierFor(options: MeshIdentitiesOptions): Promise<Certifier |
   const planned = () => plannedIn(builtIn.fabric, options.repo);
   if (!hasOwnCoordinator(paths.home))
     return new BuiltInCoordinator({ ...options, ...builtIn, planned, home: paths.home });
-  const found = 'This state folder has a Coordinator of its own; name it with --coordinator.';
+  const found = 'This state directory has its own Coordinator. Specify it with --coordinator.';
   options.warn('apps get no certificates', found);
   return undefined;
 }

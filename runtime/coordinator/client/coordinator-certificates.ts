@@ -111,7 +111,7 @@ export function createCertificates(options: CertificatesOptions): MeshCertificat
       if ((await repo.manifest(digest as Digest)).identity === 'none')
         throw certificateError(
           'MESH_ERR_CERTIFICATE_REFUSED',
-          `${app} has no certificate: its manifest says "identity": "none".`,
+          `${app} has no certificate, because its manifest sets "identity": "none".`,
         );
       const subject = {
         kind: 'instance',

@@ -80,11 +80,11 @@ const KEYS_MAX = 16;
 /** Validates a link and returns its addresses. Throws MESH_ERR_CERTIFICATE_LINK. */
 export function addressesOf({ addresses, keys }: CoordinatorLink): readonly CoordinatorAddress[] {
   if (addresses.length === 0 || addresses.length > ADDRESSES_MAX)
-    throw linkError(`it has ${addresses.length} addresses, 1 to ${ADDRESSES_MAX} may be`);
+    throw linkError(`expected 1 to ${ADDRESSES_MAX} addresses, got ${addresses.length}`);
   if (keys.length === 0 || keys.length > KEYS_MAX)
-    throw linkError(`it pins ${keys.length} keys, 1 to ${KEYS_MAX} may be`);
+    throw linkError(`expected 1 to ${KEYS_MAX} keys, got ${keys.length}`);
   for (const key of keys)
-    if (!/^[0-9a-f]{64}$/.test(key)) throw linkError('one of its keys is not 32 bytes in hex');
+    if (!/^[0-9a-f]{64}$/.test(key)) throw linkError('each key must be 64 lower-case hex digits');
   return addresses.map(addressOf);
 }
 
@@ -97,4 +97,4 @@ function addressOf(address: string): CoordinatorAddress {
 }
 
 const linkError = (found: string): Error =>
-  certificateError('MESH_ERR_CERTIFICATE_LINK', `Reading the link to a Coordinator: ${found}.`);
+  certificateError('MESH_ERR_CERTIFICATE_LINK', `Invalid Coordinator link: ${found}.`);

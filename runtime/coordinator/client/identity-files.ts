@@ -160,14 +160,14 @@ export function checkIssued(
     const leaf = verifyLeaf(chain, { certificate: root, kind: 'root' }, nowMs);
     verifyLeaf(chain.slice(0, 1), { certificate: meshAuthority, kind: 'mesh' }, nowMs);
     if (!new X509Certificate(chain[0] ?? Buffer.of()).checkPrivateKey(key))
-      throw new TypeError('it is for another key');
+      throw new TypeError('the certificate is for a different key');
     const { spiffeId, serialNumber, notAfterMs } = leaf;
     return { spiffeId, serialNumber, notAfterMs, issuedAtMs: nowMs, ...aboveOf(issued) };
   } catch (cause) {
     const found = errorMessage(cause);
     throw certificateError(
       'MESH_ERR_CERTIFICATE_UNSOUND',
-      `Verifying an issued certificate: ${found}`,
+      `The issued certificate failed verification: ${found}`,
       { cause },
     );
   }
@@ -207,9 +207,13 @@ export async function writeIdentity(
     put(FILES.certificate, pem.certificates);
     return pem;
   } catch (cause) {
-    throw certificateError('MESH_ERR_CERTIFICATE_IO', `Writing a certificate to ${folder}.`, {
-      cause,
-    });
+    throw certificateError(
+      'MESH_ERR_CERTIFICATE_IO',
+      `Cannot write the certificate to ${folder}.`,
+      {
+        cause,
+      },
+    );
   }
 }
 

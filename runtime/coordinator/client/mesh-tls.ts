@@ -136,6 +136,6 @@ function identityFault(
   if (found === due) return undefined;
   return edgeError(
     'MESH_ERR_EDGE_UPSTREAM_IDENTITY',
-    `Connecting to ${instance}: it shows ${found ?? 'no single SPIFFE ID'}, expected ${due}.`,
+    `Cannot connect to ${instance}: expected ${due}, but it presented ${found ?? 'no single SPIFFE ID'}.`,
   );
 }

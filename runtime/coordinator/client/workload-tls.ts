@@ -33,7 +33,7 @@ export function workloadTls(
     if (path !== undefined) return readFileSync(path, 'utf8');
     throw certificateError(
       'MESH_ERR_CERTIFICATE_NO_COORDINATOR',
-      `Connecting to ${app}: ${name} is not set, so this process has no certificate.`,
+      `Cannot connect to ${app}: ${name} is not set, so this process has no certificate.`,
     );
   };
   const cert = read('MESH_CERT_FILE');
@@ -51,7 +51,7 @@ export function workloadTls(
       const shown = found ?? 'no SPIFFE ID';
       return certificateError(
         'MESH_ERR_CERTIFICATE_OTHER_APP',
-        `Connecting to ${app}: the server shows ${shown}, ${due} is due.`,
+        `Cannot connect to ${app}: expected ${due}, but the server presented ${shown}.`,
       );
     },
   };

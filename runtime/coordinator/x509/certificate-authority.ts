@@ -210,7 +210,7 @@ function privateKeyOf(pkcs8: Secret): KeyObject {
   // Omit the cause. OpenSSL's message is unhelpful and the bytes are secret.
   throw coordinatorError(
     'MESH_ERR_COORDINATOR_PEER_REFUSED',
-    `Reading a mesh key: its ${pkcs8.length} bytes are no P-384 private key.`,
+    `The mesh key (${pkcs8.length} bytes) is not a P-384 private key.`,
   );
 }
 
@@ -229,19 +229,20 @@ function checkRequest({ publicKey, commonName, san, spiffeId }: LeafRequest): Ke
   const refuse = (found: string, cause?: unknown): Error =>
     coordinatorError(
       'MESH_ERR_COORDINATOR_CERTIFICATE_REFUSED',
-      `Issuing a certificate for ${spiffeId.slice(0, 300)}: ${found}.`,
+      `Cannot issue a certificate for ${spiffeId.slice(0, 300)}: ${found}.`,
       { cause },
     );
-  if (!COMMON_NAME.test(commonName)) throw refuse('its common name is no host name');
-  if (!SPIFFE_ID.test(spiffeId)) throw refuse('that is no SPIFFE ID');
-  if (san.length === 0) throw refuse('it has no host name and no address');
-  if (!san.every(isUsableSan)) throw refuse('one of its names is neither a host nor an address');
+  if (!COMMON_NAME.test(commonName)) throw refuse('the common name is not a valid host name');
+  if (!SPIFFE_ID.test(spiffeId)) throw refuse('the SPIFFE ID is invalid');
+  if (san.length === 0) throw refuse('the request has no host name or IP address');
+  if (!san.every(isUsableSan))
+    throw refuse('a subject alternative name is neither a host name nor an IP address');
   try {
     const key = createPublicKey({ key: Buffer.from(publicKey), type: 'spki', format: 'der' });
     const curve = key.asymmetricKeyDetails?.namedCurve ?? '';
     if (key.asymmetricKeyType === 'ed25519' || LEAF_CURVES.includes(curve)) return key;
   } catch (cause) {
-    throw refuse('its public key cannot be read', cause);
+    throw refuse('the public key cannot be parsed', cause);
   }
-  throw refuse('its public key is neither P-256, P-384 nor Ed25519');
+  throw refuse('the public key must be P-256, P-384 or Ed25519');
 }

@@ -89,14 +89,15 @@ export function readCertificate(der: Uint8Array, kind: CertificateKind): X509Cer
 
 function parseCertificate(der: Uint8Array, kind: CertificateKind): X509Certificate {
   try {
-    if (der.length > CERTIFICATE_BYTES_MAX) throw new RangeError(`it has ${der.length} bytes`);
+    if (der.length > CERTIFICATE_BYTES_MAX)
+      throw new RangeError(`expected at most ${CERTIFICATE_BYTES_MAX} bytes, got ${der.length}`);
     const certificate = new X509Certificate(der);
     checkBody(reader.children(reader.parse(der), 3), certificate, kind);
     return certificate;
   } catch (cause) {
     throw coordinatorError(
       'MESH_ERR_COORDINATOR_CERTIFICATE_REFUSED',
-      `Reading a ${kind} certificate of ${der.length} bytes: it is not of the profile.`,
+      `The ${kind} certificate (${der.length} bytes) does not match the mesh's certificate profile.`,
       { cause },
     );
   }
@@ -112,7 +113,7 @@ export function verifyLeaf(
   nowMs: number,
 ): VerifiedLeaf {
   const [leafDer, intermediateDer, ...rest] = chain;
-  if (leafDer === undefined || rest.length > 0) throw refused('its chain has the wrong length');
+  if (leafDer === undefined || rest.length > 0) throw refused('the chain has the wrong length');
   const leaf = readCertificate(leafDer, 'leaf');
   const path = [leaf];
   if (anchor.kind === 'root') {
@@ -123,7 +124,7 @@ export function verifyLeaf(
   for (const [at, certificate] of path.entries()) {
     const issuer = path[at + 1] ?? certificate;
     if (!isIssuedBy(certificate, issuer))
-      throw refused(`${certificate.subject} is not issued by ${issuer.subject}`);
+      throw refused(`${certificate.subject} was not issued by ${issuer.subject}`);
     if (nowMs < certificate.validFromDate.getTime() || nowMs > certificate.validToDate.getTime())
       throw refused(`${certificate.subject} is not valid at ${new Date(nowMs).toISOString()}`);
   }
@@ -144,7 +145,10 @@ function isIssuedBy(certificate: X509Certificate, issuer: X509Certificate): bool
 }
 
 const refused = (found: string): Error =>
-  coordinatorError('MESH_ERR_COORDINATOR_CERTIFICATE_REFUSED', `Verifying a leaf: ${found}.`);
+  coordinatorError(
+    'MESH_ERR_COORDINATOR_CERTIFICATE_REFUSED',
+    `Invalid leaf certificate: ${found}.`,
+  );
 
 const textOf = (node: Der | undefined): string => reader.bytes(node).toString('latin1');
 
@@ -158,11 +162,10 @@ function checkBody(
   kind: CertificateKind,
 ): void {
   const parts = reader.children(body, 8);
-  if (textOf(reader.children(parts[0], 1)[0]) !== '\x02')
-    throw new TypeError('it is not version 3');
+  if (textOf(reader.children(parts[0], 1)[0]) !== '\x02') throw new TypeError('expected version 3');
   for (const one of [algorithm, parts[2]])
     if (reader.oid(reader.children(one, 1)[0]) !== OIDS.ecdsaWithSha384)
-      throw new TypeError('its signature is not ECDSA with SHA-384');
+      throw new TypeError('the signature algorithm is not ECDSA with SHA-384');
   const due = rowsOf(kind);
   const extensions = reader.children(reader.children(parts[7], 1)[0], due.length);
   for (const [at, row] of due.entries()) checkExtension(extensions[at], row, certificate);
@@ -175,17 +178,19 @@ function checkExtension(
 ): void {
   const parts = reader.children(extension, row.isCritical ? 3 : 2);
   if (reader.oid(parts[0]) !== row.id)
-    throw new TypeError(`${reader.oid(parts[0])} stands for ${row.id}`);
-  if (row.isCritical && textOf(parts[1]) !== '\xff') throw new TypeError('it is not critical');
+    throw new TypeError(`expected extension ${row.id}, got ${reader.oid(parts[0])}`);
+  if (row.isCritical && textOf(parts[1]) !== '\xff')
+    throw new TypeError('an extension is not marked critical');
   const value = textOf(parts.at(-1));
   if (row.value !== undefined && value !== encode(row.value).toString('latin1'))
-    throw new TypeError(`${row.id} has another value`);
+    throw new TypeError(`extension ${row.id} has an unexpected value`);
   if (row.id === OIDS.subjectKeyIdentifier) {
     const own = keyIdentifierOf(certificate.publicKey).toString('latin1');
-    if (value !== `\x04\x14${own}`) throw new TypeError("its identifier is not its key's");
+    if (value !== `\x04\x14${own}`)
+      throw new TypeError('the subject key identifier does not match the key');
   }
   if (row.id === OIDS.authorityKeyIdentifier && !isKeyIdentifier(value))
-    throw new TypeError("the issuer's identifier has another form");
+    throw new TypeError('the authority key identifier is malformed');
   if (row.id === OIDS.subjectAltName) checkNames(namesOf(value));
 }
 
@@ -205,14 +210,15 @@ function namesOf(value: string): Names {
     names.filter(({ type }) => type === tag).map((one) => textOf(one));
   const [hosts, uris] = [withTag(SAN_TAGS.dns), withTag(SAN_TAGS.uri)];
   if (hosts.length + uris.length + withTag(SAN_TAGS.ip).length !== names.length)
-    throw new TypeError('it has a name of another form');
+    throw new TypeError('a subject alternative name has an unsupported type');
   return { hosts, uris, count: names.length };
 }
 
 function checkNames({ uris, count }: Names): void {
   const [uri = '', ...more] = uris;
-  if (more.length > 0 || !SPIFFE_ID.test(uri)) throw new TypeError('it has not one SPIFFE ID');
-  if (count < 2) throw new TypeError('it has no host name and no address');
+  if (more.length > 0 || !SPIFFE_ID.test(uri))
+    throw new TypeError('expected exactly one SPIFFE ID');
+  if (count < 2) throw new TypeError('the certificate has no host name or IP address');
 }
 
 function namesIn(leaf: Uint8Array): Names {

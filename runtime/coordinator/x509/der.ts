@@ -61,7 +61,7 @@ type FromDer = (bytes: string, options: typeof STRICT) => Der;
  */
 export const evidenceReader = (what: string): DerReader =>
   new DerReader((found, cause) =>
-    attestError('MESH_ERR_ATTEST_MALFORMED', `Reading ${what}: ${found}.`, { cause }),
+    attestError('MESH_ERR_ATTEST_MALFORMED', `Cannot parse ${what}: ${found}.`, { cause }),
   );
 
 export class DerReader {
@@ -77,19 +77,19 @@ export class DerReader {
     try {
       return fromDer(Buffer.from(bytes).toString('latin1'), STRICT);
     } catch (cause) {
-      throw this.#error('it is not DER', cause);
+      throw this.#error('invalid DER', cause);
     }
   }
 
   children(node: Der | undefined, count?: number): readonly Der[] {
     if (node === undefined || !Array.isArray(node.value)) throw this.#error('expected a list');
     if (count !== undefined && node.value.length !== count)
-      throw this.#error(`a list has ${node.value.length} parts, expected ${count}`);
+      throw this.#error(`expected a list of ${count} elements, got ${node.value.length}`);
     return node.value;
   }
 
   bytes(node: Der | undefined): Buffer {
-    if (node === undefined || typeof node.value !== 'string') throw this.#error('bytes are due');
+    if (node === undefined || typeof node.value !== 'string') throw this.#error('expected bytes');
     return Buffer.from(node.value, 'latin1');
   }
 
@@ -126,7 +126,7 @@ export class DerReader {
     for (const extension of tagged ? this.children(this.children(tagged)[0]) : []) {
       const fields = this.children(extension);
       const oid = this.oid(fields[0]);
-      if (found.has(oid)) throw this.#error(`extension ${oid} is there twice`);
+      if (found.has(oid)) throw this.#error(`extension ${oid} appears twice`);
       found.set(oid, this.octets(fields.at(-1)));
     }
     return found;

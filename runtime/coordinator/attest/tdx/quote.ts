@@ -71,7 +71,8 @@ export interface TdxQuote {
 /** Parses a quote. Throws MESH_ERR_ATTEST_MALFORMED with the offset of the first error. */
 export function parseTdxQuote(bytes: Uint8Array): TdxQuote {
   const reader: ByteReader = new ByteReader(bytes, 'a TDX quote');
-  if (bytes.length > QUOTE_BYTES_MAX) reader.fail(`it has ${bytes.length} bytes`);
+  if (bytes.length > QUOTE_BYTES_MAX)
+    reader.fail(`expected at most ${QUOTE_BYTES_MAX} bytes, got ${bytes.length}`);
   const version = readHeader(reader);
   const td = readTdReport(reader, version);
   const signed = Buffer.from(bytes.buffer, bytes.byteOffset, reader.offset);
@@ -100,23 +101,23 @@ export function parseTdxQuote(bytes: Uint8Array): TdxQuote {
 
 function readHeader(reader: ByteReader): number {
   const version = reader.u16();
-  if (version !== 4 && version !== 5) reader.fail(`version ${version} is not known`);
+  if (version !== 4 && version !== 5) reader.fail(`unknown version ${version}`);
   const keyType = reader.u16();
-  if (keyType !== KEY_TYPE_ECDSA_P256) reader.fail(`key type ${keyType} is not known`);
+  if (keyType !== KEY_TYPE_ECDSA_P256) reader.fail(`unknown key type ${keyType}`);
   const teeType = reader.u32();
   if (teeType !== TEE_TYPE_TDX) reader.fail(`TEE type ${teeType} is not TDX`);
   reader.take(4); // reserved, or the security versions of QE and PCE, which the PCK certifies
   const vendor = reader.hex(16);
-  if (vendor !== INTEL_QE_VENDOR) reader.fail(`the quoting enclave of ${vendor} is not known`);
+  if (vendor !== INTEL_QE_VENDOR) reader.fail(`unknown quoting enclave vendor ${vendor}`);
   reader.take(20); // user data: an id that quote providers use
   return version;
 }
 
 function readTdReport(reader: ByteReader, version: number): TdReport {
   const type = version === 4 ? 2 : reader.u16();
-  const due = BODY_BYTES[type] ?? reader.fail(`body type ${type} is not known`);
+  const due = BODY_BYTES[type] ?? reader.fail(`unknown body type ${type}`);
   const size = version === 4 ? due : reader.u32();
-  if (size !== due) reader.fail(`body type ${type} has ${size} bytes, ${due} are due`);
+  if (size !== due) reader.fail(`expected ${due} bytes for body type ${type}, got ${size}`);
   const from = reader.offset;
   const head = {
     teeTcbSvn: reader.take(16),
@@ -152,9 +153,9 @@ function readQeReport(bytes: Buffer): QeReport {
 
 function expectCertification(reader: ByteReader, due: number): void {
   const type = reader.u16();
-  if (type !== due) reader.fail(`certification data of type ${type}, expected ${due}`);
+  if (type !== due) reader.fail(`expected certification data of type ${due}, got ${type}`);
   const size = reader.u32();
-  if (size !== reader.left) reader.fail(`${size} bytes declared, ${reader.left} are left`);
+  if (size !== reader.left) reader.fail(`${size} bytes are declared, but ${reader.left} are left`);
 }
 
 /*
@@ -182,7 +183,8 @@ export interface TdxPlatform {
 /** Extracts the platform from a PCK certificate. Throws MESH_ERR_ATTEST_MALFORMED. */
 export function tdxPlatformOf(certificate: X509Certificate): TdxPlatform {
   const der: DerReader = evidenceReader('a PCK certificate');
-  const extension = der.extensions(certificate.raw).get(SGX) ?? der.fail('it says nothing of SGX');
+  const extension =
+    der.extensions(certificate.raw).get(SGX) ?? der.fail('the SGX extension is missing');
   const facts = pairsOf(der, der.parse(extension));
   const tcb = pairsOf(der, facts.get(TCB));
   const components = Array.from({ length: COMPONENTS }, (_, at) =>

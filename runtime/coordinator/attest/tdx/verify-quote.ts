@@ -66,14 +66,20 @@ export async function verifyTdxSignatures(
   const chain = parseChain(quote.pckChain.map(derOfPem), 'a TDX quote');
   verifyChain(chain, { roots, nowMs, what: 'a TDX quote' });
   if (commonNameOf(chain[0]) !== 'Intel SGX PCK Certificate')
-    throw quoteError('MESH_ERR_ATTEST_CHAIN', 'its leaf is not the certificate of a platform');
+    throw quoteError('MESH_ERR_ATTEST_CHAIN', 'the leaf is not a PCK certificate');
   if (!isSigned(quote.qeSigned, chain[0].publicKey, quote.qeSignature))
-    throw quoteError('MESH_ERR_ATTEST_SIGNATURE', 'the PCK did not sign the quoting enclave');
+    throw quoteError(
+      'MESH_ERR_ATTEST_SIGNATURE',
+      "the PCK did not sign the quoting enclave's report",
+    );
   const bound = createHash('sha256').update(quote.attestationKey).update(quote.qeAuthData).digest();
   if (!quote.qe.reportData.equals(Buffer.concat([bound, Buffer.alloc(32)])))
-    throw quoteError('MESH_ERR_ATTEST_SIGNATURE', 'its key is not that of the quoting enclave');
+    throw quoteError(
+      'MESH_ERR_ATTEST_SIGNATURE',
+      'the attestation key does not belong to the quoting enclave',
+    );
   if (!isSigned(quote.signed, publicKeyOf(quote.attestationKey), quote.signature))
-    throw quoteError('MESH_ERR_ATTEST_SIGNATURE', 'the quoting enclave did not sign it');
+    throw quoteError('MESH_ERR_ATTEST_SIGNATURE', 'the quoting enclave did not sign the quote');
   return { quote, chain, platform: tdxPlatformOf(chain[0]) };
 }
 
@@ -99,7 +105,7 @@ export async function verifyTdxQuote(
   if (fmspc.toLowerCase() !== platform.fmspc || pceId.toLowerCase() !== platform.pceId)
     throw quoteError(
       'MESH_ERR_ATTEST_COLLATERAL',
-      `it is of platform ${platform.fmspc}, the TCB information of ${fmspc}`,
+      `the quote is from platform ${platform.fmspc}, but the TCB information is for ${fmspc}`,
     );
   const { status, advisories } = rateTdx({ td: quote.td, qe: quote.qe, platform }, documents);
   const { mrTd, rtMrs, mrSeam, mrConfigId, xfam, tdAttributes } = quote.td;
@@ -148,7 +154,7 @@ function collateralSignerOf(
     return signer;
   throw quoteError(
     'MESH_ERR_ATTEST_CHAIN',
-    `its collateral is signed by "${signer ? commonNameOf(signer) : ''}", which may not sign it`,
+    `the collateral is signed by "${signer ? commonNameOf(signer) : ''}" instead of Intel's TCB signing certificate`,
   );
 }
 
@@ -162,13 +168,12 @@ function documentsOf(collateral: TdxCollateral, signer: KeyObject, nowMs: number
     if (!isSigned(Buffer.from(text), signer, Buffer.from(signature, 'hex')))
       throw quoteError('MESH_ERR_ATTEST_SIGNATURE', `Intel did not sign the ${what}`);
     const parsed = schema.safeParse(parseJson(what, text));
-    if (!parsed.success)
-      throw quoteError('MESH_ERR_ATTEST_MALFORMED', `the ${what} is not what it should be`);
+    if (!parsed.success) throw quoteError('MESH_ERR_ATTEST_MALFORMED', `the ${what} is malformed`);
     const { issueDate, nextUpdate } = parsed.data;
     if (nowMs < Date.parse(issueDate) || nowMs > Date.parse(nextUpdate))
       throw quoteError(
         'MESH_ERR_ATTEST_EXPIRED',
-        `the ${what} holds from ${issueDate} to ${nextUpdate}`,
+        `the ${what} is only valid from ${issueDate} to ${nextUpdate}`,
       );
     return parsed.data;
   };
@@ -197,7 +202,11 @@ function publicKeyOf(point: Buffer): KeyObject {
   try {
     return createPublicKey({ key: { kty: 'EC', crv: 'P-256', x, y }, format: 'jwk' });
   } catch (cause) {
-    throw quoteError('MESH_ERR_ATTEST_MALFORMED', 'its key is no point of P-256', cause);
+    throw quoteError(
+      'MESH_ERR_ATTEST_MALFORMED',
+      'the attestation key is not a point on P-256',
+      cause,
+    );
   }
 }
 
@@ -205,7 +214,7 @@ const derOfPem = (pem: string): Buffer =>
   Buffer.from(pem.replaceAll(/-----[A-Z ]+-----|\s/g, ''), 'base64');
 
 function quoteError(code: AttestErrorCode, found: string, cause?: unknown): Error {
-  return attestError(code, `Verifying a TDX quote: ${found}.`, { cause });
+  return attestError(code, `Invalid TDX quote: ${found}.`, { cause });
 }
 
 /** Intel's SGX root: SHA-256 of the DER that certificates.trustedservices.intel.com serves. */
@@ -260,7 +269,7 @@ export function ratePlatform(td: TdReport, platform: TdxPlatform, tcbInfo: TcbIn
       platform.pceSvn >= tcb.pcesvn &&
       tcb.tdxtcbcomponents.every(({ svn }, at) => at < first || (td.teeTcbSvn[at] ?? 0) >= svn),
   );
-  if (level === undefined) throw tcbError('the platform reaches no level that Intel knows');
+  if (level === undefined) throw tcbError('the platform meets no TCB level that Intel lists');
   return { status: level.tcbStatus, advisories: level.advisoryIDs ?? [] };
 }
 
@@ -269,15 +278,15 @@ export function rateModule(td: TdReport, tcbInfo: TcbInfo): TcbRating {
   const version = td.teeTcbSvn[MODULE_VERSION_AT] ?? 0;
   const id = `TDX_${version.toString(16).padStart(2, '0')}`;
   const own = tcbInfo.tdxModuleIdentities?.find((one) => one.id.toUpperCase() === id.toUpperCase());
-  if (version > 0 && own === undefined) throw tcbError(`TDX module ${id} is not known`);
+  if (version > 0 && own === undefined) throw tcbError(`unknown TDX module ${id}`);
   const { mrsigner, attributes, attributesMask } = own ?? tcbInfo.tdxModule;
   const masked = maskedHex(td.seamAttributes, attributesMask);
   if (mrsigner.toLowerCase() !== td.mrSignerSeam || attributes.toLowerCase() !== masked)
-    throw attestError('MESH_ERR_ATTEST_CHAIN', 'Rating a TDX module: it is not one of Intel.');
+    throw attestError('MESH_ERR_ATTEST_CHAIN', "The TDX module does not match Intel's identity.");
   if (own === undefined) return { status: 'UpToDate', advisories: [] };
   const isvSvn = td.teeTcbSvn[0] ?? 0;
   const level = own.tcbLevels.find(({ tcb }) => isvSvn >= tcb.isvsvn);
-  if (level === undefined) throw tcbError(`TDX module ${id} reaches no level that Intel knows`);
+  if (level === undefined) throw tcbError(`TDX module ${id} meets no TCB level that Intel lists`);
   return { status: level.tcbStatus, advisories: level.advisoryIDs ?? [] };
 }
 
@@ -291,9 +300,13 @@ export function rateQe(qe: QeReport, identity: QeIdentity): TcbRating {
     maskedHex(qe.attributes.toString('hex'), identity.attributesMask) ===
       identity.attributes.toLowerCase();
   if (!isIntels)
-    throw attestError('MESH_ERR_ATTEST_CHAIN', 'Rating a quoting enclave: it is not one of Intel.');
+    throw attestError(
+      'MESH_ERR_ATTEST_CHAIN',
+      "The quoting enclave does not match Intel's identity.",
+    );
   const level = identity.tcbLevels.find(({ tcb }) => qe.isvSvn >= tcb.isvsvn);
-  if (level === undefined) throw tcbError('the quoting enclave reaches no level that Intel knows');
+  if (level === undefined)
+    throw tcbError('the quoting enclave meets no TCB level that Intel lists');
   return { status: level.tcbStatus, advisories: level.advisoryIDs ?? [] };
 }
 
@@ -318,4 +331,4 @@ function maskedHex(value: string, mask: string): string {
 }
 
 const tcbError = (found: string): Error =>
-  attestError('MESH_ERR_ATTEST_TCB', `Rating a TDX quote: ${found}.`);
+  attestError('MESH_ERR_ATTEST_TCB', `Cannot rate the TDX quote: ${found}.`);
