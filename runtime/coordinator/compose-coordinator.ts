@@ -300,13 +300,13 @@ const INTENSITY = 30;
 const PERIOD_MS = 60_000;
 
 /**
- * The supervision of one Coordinator, as data; `more` are its front and who else needs it.
+ * Returns the supervisor spec of one Coordinator. `more` adds the front and any other children.
  *
- *     coordinator            one_for_one: memory is outside of them all
- *     ├─ stateguard          what requests get
- *     ├─ history-watch       what the history's latest transition is
- *     ├─ recovery            asks peers while memory is behind the history
- *     └─ front               the port, its certificate, and where peers find it
+ *     coordinator            one_for_one: the state lives outside the children
+ *     ├─ stateguard          decides which state requests may use
+ *     ├─ history-watch       tracks the history's latest transition
+ *     ├─ recovery            recovers from peers while the state is behind the history
+ *     └─ front               runs the listener, renews its certificate and announces it to peers
  */
 export const coordinatorTree = (
   ports: CoordinatorPorts,

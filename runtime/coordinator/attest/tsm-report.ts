@@ -1,11 +1,11 @@
 /**
- * Attestation reports of the hardware by the kernel's files (Linux, Documentation/ABI/testing/
- * configfs-tsm-report; from 6.7 on):
+ * Reads hardware attestation reports through the kernel's configfs (Linux, Documentation/ABI/testing/
+ * configfs-tsm-report; since 6.7):
  *
- *     mkdir REPORT            a request of one's own; ENXIO where the machine has no such hardware
+ *     mkdir REPORT            creates a request; fails with ENXIO if there is no such hardware
  *     inblob                  takes up to 64 bytes, which the report is bound to
- *     outblob, auxblob        give the report, and on SEV-SNP the certificates that the host has
- *     generation              counts writes: another count than one's own means that somebody else wrote
+ *     outblob, auxblob        return the report and, on SEV-SNP, the host's certificates
+ *     generation              counts writes, which reveals a write by another process
  *     provider                sev_guest or tdx_guest
  */
 import { randomBytes } from 'node:crypto';

@@ -122,12 +122,12 @@ function acceptedKind({ type, bytes }: Evidence, references: ReferenceValues): E
 }
 
 /*
- * Evidence of hardware as it crosses a wire: strict JSON around the vendor's own bytes, so that
- * nothing here needs to know how they are laid out. `x5c` is base64 DER, leaf first (RFC 7515
+ * The wire format of hardware evidence: strict JSON around the vendor's own bytes, so that
+ * this file does not depend on their layout. `x5c` is base64 DER, leaf first (RFC 7515
  * §4.1.6).
  *
  *     sev-snp   { "report": base64, "x5c": [VCEK or VLEK, AMD's intermediate, AMD's root] }
- *     tdx       { "quote": base64, "collateral": { … } }    without collateral, the verifier's own
+ *     tdx       { "quote": base64, "collateral": { … } }    collateral is optional
  */
 
 const base64 = (textMax: number) => z.base64().min(4).max(textMax);

@@ -24,9 +24,9 @@ export interface AttestedConnection {
 }
 
 /**
- * Connects with TLS 1.3 and attests both ends. The socket is then free for HTTP/2; nobody else has
- * read from it. Closes it on every failure: MESH_ERR_TRANSPORT_CONNECT, _TLS, _DEADLINE, and what
- * `exchangeEvidence` throws.
+ * Connects with TLS 1.3 and attests both sides. The socket is then ready for HTTP/2, with no application
+ * data consumed. On failure, closes the socket and rejects with MESH_ERR_TRANSPORT_CONNECT, _TLS,
+ * _DEADLINE or an error from `exchangeEvidence`.
  *
  * @example
  * ```ts

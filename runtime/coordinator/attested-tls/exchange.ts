@@ -1,14 +1,14 @@
 /**
- * The exchange that attests both ends of a TLS 1.3 session before any application byte:
+ * The exchange that attests both sides of a TLS 1.3 session before any application data is sent:
  *
  *     client → hello
  *     client ← hello
- *     client → evidence            the server appraises it before it makes its own
+ *     client → evidence            the server validates it before issuing its own
  *     client ← accepted, evidence
  *     client → accepted
  *
- * Whoever refuses says so with a code and closes. Evidence is bound by `reportDataOf` to the session,
- * so a relay that terminates TLS is refused by both ends.
+ * A side that refuses sends an error code and closes. `reportDataOf` binds evidence to the session,
+ * so both sides reject a relay that terminates TLS.
  */
 import { randomBytes, createHash, createPublicKey } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
@@ -208,8 +208,8 @@ export function reportDataOf<OwnRole extends Role>(
  *     3 accepted   nothing
  *     4 refused    error code, ASCII
  *
- * A `refused` may come instead of any other. Bytes after the last frame are left in the socket, for
- * whoever reads it next. Version history: 1 is the first.
+ * Sizes are in bytes. A `refused` frame may replace any other. Bytes after the last frame stay in the
+ * socket for the next reader.
  */
 
 const TYPES = { hello: 1, evidence: 2, accepted: 3, refused: 4 } as const;

@@ -1,12 +1,12 @@
 /**
- * TLS at the address of an app, where only one end speaks it: the mesh stands in for the other, with a certificate of
- * that app whose key is in its memory only. It then connects to the same address again, speaking what the app speaks.
+ * Bridges TLS at an app's address when only one side uses it. The mesh acts for the other side, with a certificate
+ * of that app whose key is only in memory. It then reconnects to the same address with the app's protocol.
  *
  *     caller    app      the mesh
- *     TLS       TLS      passes the bytes on
- *     plain     TLS      finds out which app calls, and shows a certificate of that one
- *     TLS       plain    shows a certificate of the app, and asks for the caller's
- *     plain     plain    passes the bytes on
+ *     TLS       TLS      relays the bytes
+ *     plain     TLS      identifies the calling app and presents its certificate
+ *     TLS       plain    presents the app's certificate and requires the caller's
+ *     plain     plain    relays the bytes
  */
 import { once } from 'node:events';
 import { connect as connectTcp, type Socket } from 'node:net';

@@ -1,12 +1,12 @@
 /**
- * A mesh certificate on disk, in a private folder (0700) of files that only this user may read (0600).
- * Each is replaced as a whole, and the key never while its certificate stays: whoever reads them at
- * any moment finds a key and a certificate that belong together.
+ * Stores a mesh certificate in a private directory (0700) with private files (0600). Each file is
+ * replaced atomically, and a renewal keeps an instance's key, so a reader always finds a matching key
+ * and certificate.
  *
  *     cert.pem      the leaf, then the intermediate
- *     key.pem       its P-384 key, PKCS #8, made for this instance alone
- *     ca.pem        the root of the mesh, then the authority of the manifest in force, then roots that come or go
- *     secret        the workload secret, 32 bytes; there where the policy names one
+ *     key.pem       the leaf's P-384 key as PKCS #8, unique to this instance
+ *     ca.pem        the mesh's root, the current manifest's CA, then any incoming or outgoing roots
+ *     secret        the workload secret, 32 bytes; present only if the policy specifies one
  */
 import { X509Certificate, createPrivateKey, generateKeyPair, type KeyObject } from 'node:crypto';
 import {

@@ -16,10 +16,10 @@ export interface WorkloadTlsOptions {
 }
 
 /**
- * TLS options with which an instance connects to another app of its mesh: they show its own certificate,
- * and accept only a server whose certificate has the SPIFFE ID of that app, wherever it listens. Files
- * are read at each call, so a renewed certificate is used at once. MESH_ERR_CERTIFICATE_NO_COORDINATOR
- * where the process was given no certificate.
+ * Returns the TLS options for calling another app in the same mesh. They present this instance's
+ * certificate, and accept only a server with the SPIFFE ID of `app`, at any address. The files are read
+ * on every call, so a renewed certificate is used immediately. Throws
+ * MESH_ERR_CERTIFICATE_NO_COORDINATOR if this process has no certificate.
  *
  * @example
  * https.get({ host, port, path: '/hello', ...workloadTls('hello') }, (response) => …);
