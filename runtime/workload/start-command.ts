@@ -1,4 +1,4 @@
-/** How the program in a folder is started, found out from the files that say so. */
+/** Detects how to start the program in a folder. */
 import { statSync } from 'node:fs';
 import { basename, dirname, extname, join } from 'node:path';
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
@@ -56,9 +56,10 @@ import { packageIn, scriptOf, workspacesOf } from './workspace.ts';
 export type { FoundStart };
 
 /**
- * Looks for `mesh.json`, `Procfile`, `config.ru`, `package.json`, a script of Node or Python, `index.php`, a jar, one
- * executable, static files, in this order. What `mesh.json` leaves out is found as without it. `process` names a line
- * of the Procfile. MESH_ERR_SPORE_UNREADABLE where there is nothing to start, with what was looked for.
+ * Detects a folder's start command. Looks, in order, for `mesh.json`, `Procfile`, `config.ru`,
+ * `package.json`, a Node or Python script, `index.php`, a jar, a single executable and static
+ * files. Anything that `mesh.json` omits is still detected. `process` selects a Procfile line.
+ * Throws MESH_ERR_SPORE_UNREADABLE, listing what was searched for, if there is nothing to start.
  */
 export function findStart(folder: string, app: string, process?: string): FoundStart {
   const own = process === undefined ? readManifest(folder) : undefined;
@@ -85,7 +86,7 @@ export function findStart(folder: string, app: string, process?: string): FoundS
 const archivesOf = (folder: string, { env }: Runtime): readonly string[] =>
   env?.['NODE_OPTIONS']?.includes('.pnp.') === true ? (plugAndPlayOf(folder)?.needed ?? []) : [];
 
-/** Those that are not empty. */
+/** Drops empty lists. */
 const listed = (lists: Pick<FoundStart, 'notes' | 'needed'>): typeof lists =>
   Object.fromEntries(Object.entries(lists).filter(([, list]) => list.length > 0));
 
@@ -108,7 +109,7 @@ function foundIn(folder: string, app: string, process: string | undefined): Foun
   return found;
 }
 
-/** What runs migrations, by the files that are with them. */
+/** Migration commands, and the files that indicate each. */
 const MIGRATORS = [
   [['manage.py', '*/migrations/0*.py'], 'python3 manage.py migrate'],
   [['migrations/alembic.ini'], 'flask db upgrade'],
@@ -120,7 +121,10 @@ const MIGRATORS = [
 const firstOf = (folder: string, all: readonly (readonly [readonly string[], string])[]) =>
   all.find(([files]) => files.every((pattern) => matches(folder, pattern).length > 0))?.[1];
 
-/** Such an app mostly starts well, and fails at the first request that needs a table. */
+/**
+ * Warns about migrations that nothing runs. Such an app usually starts, then fails on the first
+ * request that needs a table.
+ */
 function migrationsOf(folder: string, { command = '', args = [] }: Runtime): string[] {
   const migrate = /^(?:python|bundle|php)/.test(command) && firstOf(folder, MIGRATORS);
   if (!migrate) return [];
@@ -133,7 +137,7 @@ function migrationsOf(folder: string, { command = '', args = [] }: Runtime): str
   ];
 }
 
-/** What makes a program of sources, by the files that are with them. */
+/** Build commands, and the files that indicate each. */
 const COMPILERS = [
   [['go.mod', 'main.go'], 'go build'],
   [['go.mod', 'cmd/{,*/}*.go'], 'go build -o bin/ ./cmd/...'],
@@ -150,7 +154,10 @@ const COMPILERS = [
   [['{Makefile,makefile,GNUmakefile}', '{.,src}/*.{c,cc,cpp}'], 'make'],
 ] as const;
 
-/** Pages beside such sources belong to the program, unless that was compiled for browsers. */
+/**
+ * HTML files next to compilable sources belong to the program, unless it was compiled to
+ * WebAssembly.
+ */
 function compilerOf(folder: string): string | undefined {
   const command = firstOf(folder, COMPILERS);
   return command === undefined || matches(folder, '{,*/}*.wasm').length > 0 ? undefined : command;
@@ -158,7 +165,7 @@ function compilerOf(folder: string): string | undefined {
 
 const MAKEFILES = ['Makefile', 'makefile', 'GNUmakefile'];
 
-/** Apps named in one hint. */
+/** The maximum number of apps listed in a hint. */
 const APPS_MAX = 8;
 
 function nothingToStart(folder: string, app: string): CodedError {
@@ -205,7 +212,10 @@ function nothingToStart(folder: string, app: string): CodedError {
   );
 }
 
-/** What its Dockerfile would start. Paths may be those of the image, so it is only an example. */
+/**
+ * Returns the Dockerfile's start command. Its paths may refer to the image, so it is only shown as
+ * an example.
+ */
 function commandOfImage(folder: string): string | undefined {
   const text = textIn(folder, 'Dockerfile').replaceAll(/\s*\\\n\s*/g, ' ');
   const words = ['ENTRYPOINT', 'CMD'].flatMap((name) => {
@@ -229,7 +239,10 @@ function isApp(folder: string): boolean {
   );
 }
 
-/** As `findStart`, of a single file; undefined for one that is not known to be a program. */
+/**
+ * Like `findStart`, for a single file. Returns undefined if the file is not recognized as a
+ * program.
+ */
 export function findStartOfFile(path: string, app: string): FoundStart | undefined {
   const place = `${DIR}/${basename(path)}`;
   const byNode = { command: 'node', args: [place], env: { NODE_ENV: 'production' } };
@@ -241,7 +254,7 @@ export function findStartOfFile(path: string, app: string): FoundStart | undefin
     '.py': { command: 'python3', args: [place], env: pythonEnv(undefined) },
   };
   const known = runtimes[extname(path)];
-  // On a disk of Windows every file has the x bit.
+  // On a Windows file system, every file is executable.
   const isItself = known
     ? isScript(path) && isExecutable(path)
     : statSync(path).isFile() && (isScript(path) || isExecutable(path));
@@ -264,7 +277,7 @@ const manifestOf = (app: string, runtime: Runtime): SporeManifestSource => ({
   name: app,
   version: NO_VERSION,
   runtime: withPortVariables(runtime),
-  // Any answer shows that it serves; a path of its own says more, and mesh.json can name one.
+  // Any response to `/` shows that the app is serving. mesh.json can set a dedicated health path.
   health: { path: '/' },
 });
 
@@ -291,7 +304,7 @@ function fromProcfile(folder: string, wanted: string | undefined): Found | undef
       },
     );
   checkCompiled(folder, command);
-  // Heroku's buildpack brings this program; its last word is the folder to serve.
+  // This program comes from Heroku's buildpack. Its last argument is the folder to serve.
   const [isOfHeroku, root = '.'] =
     /^\S*heroku-php-\w+(?: -\w \S+)*(?: +(\S+?)\/?)?$/.exec(command) ?? [];
   const found = isOfHeroku ? byPhp(folder, root) : startedBy(folder, 'Procfile', command);
@@ -310,7 +323,7 @@ function fromProcfile(folder: string, wanted: string | undefined): Found | undef
   };
 }
 
-/** MESH_ERR_SPORE_UNREADABLE where a line starts what the sources of the folder have not been compiled to yet. */
+/** Throws MESH_ERR_SPORE_UNREADABLE if the line runs a program that has not been compiled yet. */
 function checkCompiled(folder: string, line: string): void {
   const compiler = compilerOf(folder);
   if (compiler === undefined || /[;&|]/.test(line)) return;
@@ -331,11 +344,11 @@ function argumentsOf(folder: string, commandLine: string): string[] {
   return [command, ...args];
 }
 
-/** https://devcenter.heroku.com/articles/rack: what its buildpack starts too. */
+/** Starts a Rack app as Heroku's buildpack does: https://devcenter.heroku.com/articles/rack */
 function fromRack(folder: string): Found | undefined {
   if (!has(folder, 'config.ru')) return undefined;
   const gems = textIn(folder, 'Gemfile.lock');
-  // Since Rack 3, rackup is a gem of its own.
+  // Since Rack 3, rackup is a separate gem.
   const isByPuma = /^ +puma \(/m.test(gems) && !/^ +(?:rackup \(|rack \([12]\.)/m.test(gems);
   return byRuby(
     folder,
@@ -370,7 +383,7 @@ function fromPhp(folder: string): Found | undefined {
   return root === undefined ? undefined : byPhp(folder, root);
 }
 
-/** By the server of PHP itself, which gives `index.php` what is no file. */
+/** Uses PHP's built-in server, which routes paths that are not files to `index.php`. */
 function byPhp(folder: string, root: string): Found {
   const notes = checkInstalled(folder, 'php');
   const closed = matches(folder, `${root}/{,*/}.htaccess`).filter((path) =>
@@ -385,12 +398,12 @@ function byPhp(folder: string, root: string): Found {
   return { from: `${join(root, 'index.php')}: php -S`, runtime: { command: 'php', args }, notes };
 }
 
-/** Beside the sources, and where Quarkus, Maven and Gradle put one. */
+/** Jar locations: the folder itself, and the output folders of Quarkus, Maven and Gradle. */
 const JARS = ['*.jar', 'target/quarkus-app/quarkus-run.jar', 'target/*.jar', 'build/libs/*.jar'];
 
 function fromJar(folder: string): Found | undefined {
   for (const pattern of JARS) {
-    // Build tools leave some beside it that start nothing.
+    // Build tools also produce jars that are not runnable.
     const jars = matches(folder, pattern).filter(
       (path) => !/-(?:plain|sources|javadoc|tests)\.jar$|\/original-/.test(path),
     );
@@ -414,9 +427,9 @@ function fromDotnet(folder: string): Found | undefined {
   return { from: `dotnet ${program}`, runtime };
 }
 
-/** Where Cargo, Go, CMake and Zig put what they have compiled. */
+/** The output folders of Cargo, Go, CMake and Zig. */
 const COMPILED = ['target/release/*', 'bin/*', 'build/*', 'zig-out/bin/*'];
-/** Scripts that are called so start an app, or do not. */
+/** Script names that start an app (STARTS), and names of tools that do not (TOOLS). */
 const STARTS = /^(?:start|run|serve|server)(?:\.sh)?$/i;
 const TOOLS = /^(?:gradlew|mvnw|configure|(?:build|deploy|install|publish|setup|test)\.sh)$/;
 
@@ -437,7 +450,8 @@ function fromExecutable(folder: string, app: string): Found | undefined {
   const name = among(programs) ?? among(compiled());
   if (name === undefined) return undefined;
   const from = `the executable ${name}`;
-  // Such programs mostly end where they find no `.env`, which is never packed. An empty one sets nothing.
+  // Programs that use dotenv usually exit without a `.env`, which is never packed. An empty file is
+  // harmless.
   if (
     /dotenv/.test(textIn(folder, 'go.mod') + textIn(folder, 'Cargo.toml')) &&
     isBinary(join(folder, name))

@@ -1,4 +1,7 @@
-/** A command as people write it into a Procfile or package.json, as a program with arguments and variables. */
+/**
+ * Converts a command from a Procfile or package.json to a program, arguments and environment
+ * variables.
+ */
 import { existsSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { shellWord } from '../../machines/kernel/shell-word.ts';
@@ -12,10 +15,10 @@ import { GEMS, languagesOf, plugAndPlayOf, sitePackagesOf } from './start/packag
 import { isBinary, runnable, type Note } from './start/script.ts';
 import { packageIn, scriptOf, type Package } from './workspace.ts';
 
-/** Words that a shell would read in another way than as they are. */
+/** Matches a command with no shell syntax. */
 const PLAIN = /^[\w@%+=:,./-]+(?: +[\w@%+=:,./-]+)*$/;
 
-/** Where frameworks look for their port that do not read PORT, by the programs that start them. */
+/** Port variables for frameworks that ignore PORT, matched by the program that starts them. */
 const PORT_VARIABLES: readonly (readonly [RegExp, Readonly<Record<string, string>>])[] = [
   [
     /\bjava\b/,
@@ -43,7 +46,10 @@ export const pythonEnv = (packages: string | undefined): Record<string, string> 
   ...(packages === undefined ? {} : { PYTHONPATH: `${DIR}/${packages}` }),
 });
 
-/** Packages may hold machine code for one minor version alone. */
+/**
+ * Picks the Python that matches the virtual environment, because native packages are built for one
+ * minor version.
+ */
 export const pythonFor = (packages: string | undefined): string =>
   /\/lib\/(python3[^/]*)\//.exec(packages ?? '')?.[1] ?? 'python3';
 
@@ -52,7 +58,10 @@ export function nodeEnv(folder: string): Record<string, string> {
   return { NODE_ENV: 'production', ...(NODE_OPTIONS !== undefined && { NODE_OPTIONS }) };
 }
 
-/** Else Rails before 7.1 logs into a file, leaves public/ to another server, and needs a folder that Git seldom has. */
+/**
+ * Without these, Rails before 7.1 logs to a file, does not serve public/, and needs a pid folder
+ * that is rarely in Git.
+ */
 const RAILS_ENV = { RAILS_LOG_TO_STDOUT: '1', RAILS_SERVE_STATIC_FILES: '1', PIDFILE: 'puma.pid' };
 
 export const rubyEnv = (folder: string): Record<string, string> => ({
@@ -62,13 +71,16 @@ export const rubyEnv = (folder: string): Record<string, string> => ({
   ...(has(folder, 'bin/rails') && RAILS_ENV),
 });
 
-/** Into TMPDIR. The folder that the machine has for them is read-only for apps, and no login would last. */
+/**
+ * Stores PHP sessions in TMPDIR. The system's session folder is read-only for apps, so logins would
+ * not persist.
+ */
 export const PHP_SESSIONS = ['-d', 'session.save_path='];
 
-/** What stands before the program in one command of a shell. */
+/** Matches what precedes the program in a shell command: `exec`, `env` and variable assignments. */
 export const BEFORE_PROGRAM = /^\s*(?:exec +)?(?:env +)?(?:\w+=(?:"[^"]*"|'[^']*'|[^\s"'])* +)*/;
 
-/** The start by a command line that stands in `file`. */
+/** Builds the start description for a command line found in `file`. */
 export function startedBy(folder: string, file: string, line: string): Found {
   const notes: string[] = [];
   const runtime = runtimeOf(folder, line, (text) => notes.push(text));
@@ -76,7 +88,9 @@ export function startedBy(folder: string, file: string, line: string): Found {
   return { from: `${file}: ${line}`, runtime, notes, needed: matches(folder, ...patterns) };
 }
 
-/** By a shell only where the command needs one. Programs of installed packages are found by name. */
+/**
+ * Uses a shell only if the command needs one. Executables of installed packages are found by name.
+ */
 export function runtimeOf(folder: string, written: string, note: Note = () => undefined): Runtime {
   const command = withPlainSpaces(written);
   const packages = sitePackagesOf(folder);
@@ -84,7 +98,8 @@ export function runtimeOf(folder: string, written: string, note: Note = () => un
   const isOfNode =
     languages.includes('node') || has(folder, 'package.json', 'deno.json', 'deno.jsonc');
   const about = packageIn(folder);
-  // A server seldom has these two, and Corepack would fetch them at each start.
+  // Inline yarn and pnpm scripts: servers rarely have these tools, and Corepack would download them
+  // on each start.
   const inlined = withScriptsOf(about, command, /yarn|pnpm/);
   const env = {
     ...(isOfNode && nodeEnv(folder)),
@@ -112,14 +127,17 @@ export function runtimeOf(folder: string, written: string, note: Note = () => un
   return { command: 'sh', args: ['-c', isList ? line : execOf(single)], env };
 }
 
-/** A line from a web page may have no-break spaces between its words. In quotes they may be meant. */
+/**
+ * Replaces no-break spaces, which come from pasting web pages. They are kept inside quotes, where
+ * they may be intended.
+ */
 const withPlainSpaces = (line: string): string =>
   line.replaceAll(/"[^"]*"|'[^']*'|[\u00A0\u202F]/g, (found) => (found.length === 1 ? ' ' : found));
 
-/** Scripts that call each other end somewhere. */
+/** Limits recursion for scripts that call each other. */
 const SCRIPT_DEPTH_MAX = 5;
 
-/** With the scripts of a package in place of the commands, such as `yarn start`, by which one of `tools` runs them. */
+/** Replaces calls such as `yarn start`, made with one of `tools`, by the script's own command. */
 export function withScriptsOf(about: Package, line: string, tools: RegExp, depth = 0): string {
   if (depth === SCRIPT_DEPTH_MAX) return line;
   const call = new RegExp(`(?<=^|&& )(?:${tools.source}) (?:run )?([\\w:-]+)(?=$| &&)`, 'g');
@@ -130,13 +148,13 @@ export function withScriptsOf(about: Package, line: string, tools: RegExp, depth
   });
 }
 
-/** What the tool would have told a script. */
+/** The variables that the package manager would have set for a script. */
 const packageEnv = ({ name, version }: Package): Record<string, string> => ({
   ...(typeof name === 'string' && { npm_package_name: name }),
   ...(typeof version === 'string' && { npm_package_version: version }),
 });
 
-/** A package may call itself by the name of its `bin`, which no installation of its own links. */
+/** Resolves a package's own `bin` name, which is not linked into its own node_modules. */
 function withOwnBin(folder: string, { name, bin }: Package, command: string): string {
   const bins = typeof bin === 'string' ? { [basename(String(name))]: bin } : { ...bin };
   return command.replace(/^[\w.-]+(?= |$)/, (program) => {
@@ -147,7 +165,7 @@ function withOwnBin(folder: string, { name, bin }: Package, command: string): st
   });
 }
 
-/** A script of the folder as it can be run, and a program that was built there by its path. */
+/** Makes a script in the folder runnable, or refers to a program built there by its path. */
 function withOwnProgram(folder: string, command: string, note: Note): string {
   const [start = '', program = '', next] = /^(\S*)(?: +([\w./-]+)(?= |$))?/.exec(command) ?? [];
   const built = [`bin/${program}`, `./${program}`].find((path) => isBinary(join(folder, path)));
@@ -157,7 +175,7 @@ function withOwnProgram(folder: string, command: string, note: Note): string {
   return found === words ? command : found.map(shellWord).join(' ') + command.slice(start.length);
 }
 
-/** Starts the file of a package that its first argument names, where Yarn has left it in an archive. */
+/** Runs the package file named by the first argument from inside a Yarn archive. */
 const FROM_ARCHIVE =
   'process.argv[1] = require("pnpapi").resolveToUnqualified(process.argv[1], process.cwd() + "/"), module.constructor.runMain()';
 
@@ -168,7 +186,10 @@ function withArchived(command: string, programs: ReadonlyMap<string, string> | u
   });
 }
 
-/** The first line of a script in a virtual environment names a place that is elsewhere now. */
+/**
+ * Runs virtual environment scripts through Python, because their shebang points to the original
+ * location.
+ */
 function withPython(folder: string, command: string, packages: string | undefined): string {
   const [program = ''] = command.split(' ');
   if (/^(?:(?:\.\/)?\.?venv\/bin\/)?python[\d.]*$/.test(program))
@@ -185,15 +206,21 @@ function withPython(folder: string, command: string, packages: string | undefine
 const isPythonScript = (path: string): boolean =>
   existsSync(path) && /^#!.*(?:python|\/sh\n)/.test(readFileSync(path, 'latin1').slice(0, 1_000));
 
-/** `exec` takes no variables in front of a program. */
+/** `exec` does not accept variable assignments before the program. */
 const execOf = (command: string): string =>
   /^\w+=/.test(command) ? `exec env ${command}` : `exec ${command}`;
 
-/** What enters a virtual environment. It names a place that is elsewhere now; the mesh does its work. */
+/**
+ * Matches virtual environment activation. It refers to the original location, and the mesh sets up
+ * the environment itself.
+ */
 const ACTIVATION =
   /^(?:source|\.) +\S*venv\/bin\/activate *(?:&&|;) *|(?<=^|&& )(?:poetry|pipenv|pdm|uv) run +(?!-|\S+\.py\b)/g;
 
-/** A file of variables is never packed; the mesh gives them. */
+/**
+ * Removes activation and `--env-file .env`. That file is never packed, and the mesh supplies the
+ * variables.
+ */
 const withoutLocalSetup = (command: string, packages: string | undefined): string =>
   (packages === undefined ? command : command.replaceAll(ACTIVATION, '')).replaceAll(
     / --env-file(?:=| +)(?:\.\/)?\.env(?:\.local)?(?= |$)/g,

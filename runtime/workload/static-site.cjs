@@ -1,6 +1,7 @@
 /**
- * Serves a folder of static files: `node static-site.cjs FOLDER`, on $PORT of 127.0.0.1. Paths are read as GitHub Pages
- * reads them. It runs in whatever Node the machine has, so it keeps to what all of them know.
+ * Serves a folder of static files on 127.0.0.1:$PORT: `node static-site.cjs FOLDER`. Paths resolve
+ * as on GitHub Pages. It runs in whichever Node the server has, so it uses only features common to
+ * all versions.
  */
 'use strict';
 
@@ -62,12 +63,12 @@ const TYPES = new Map(
 );
 const typeOf = (path) => TYPES.get(extname(path).toLowerCase());
 
-/** Such as `.gitignore` and `.env.production`, which belong to the author. */
+/** Dotfiles such as `.gitignore` and `.env.production` are never served. */
 const HIDDEN = /\/\.(?!well-known\/)/;
 
 const root = realpathSync(process.argv[2]);
 
-/** The first of these files that is there; what lies outside of the folder is not. */
+/** Returns the first of these files that exists. Files outside the folder are ignored. */
 async function find(...paths) {
   for (const path of paths)
     try {
@@ -76,22 +77,22 @@ async function find(...paths) {
       if (real.startsWith(root + sep) && facts.isFile())
         return { path: real, size: facts.size, type: typeOf(path) };
     } catch {
-      // There is no such file, or nobody may read it.
+      // The file is missing or unreadable.
     }
   return undefined;
 }
 
 const findPage = (path) => find(`${path}.html`, `${path}.htm`);
 
-/** By path. The files of a version never change, so there is at most one for each. */
+/** ETags by path. A version's files never change, so there is at most one entry per file. */
 const tags = new Map();
 
-/** Of the content, so that it is the same in each version and on each machine that has this file. */
+/** The ETag is a content hash, so it is the same across versions and servers. */
 function tagOf(path) {
   if (!tags.has(path)) {
     const tag = hashOf(path);
     tags.set(path, tag);
-    // The request that waits for it fails; the next one tries again.
+    // The waiting request fails, and the next one tries again.
     tag.catch(() => tags.delete(path));
   }
   return tags.get(path);
@@ -103,7 +104,7 @@ async function hashOf(path) {
   return `"${hash.digest('hex').slice(0, 32)}"`;
 }
 
-/** The first and last byte that are asked for; null for a range that the file does not have. */
+/** Returns the first and last requested byte, or null for an unsatisfiable range. */
 function rangeOf(field, size) {
   const [, from = '', to = ''] = /^bytes=(\d*)-(\d*)$/.exec(field ?? '') ?? [];
   if (from === '' && to === '') return undefined;
@@ -114,7 +115,7 @@ function rangeOf(field, size) {
 
 const names = (list, etag) => list === '*' || list.split(/\s*,\s*/).includes(etag);
 
-/** Conditions count in the order of RFC 9110 §13.2.2, and only for a file that was asked for. */
+/** Preconditions are evaluated in the order of RFC 9110 §13.2.2, and only for a 200 response. */
 async function send(request, response, { path, size, type }, status) {
   const etag = await tagOf(path);
   const headers = {
@@ -140,7 +141,7 @@ async function send(request, response, { path, size, type }, status) {
   return pipeline(createReadStream(path, { start: first, end: last }), response);
 }
 
-/** The page that shows all paths of an app of one page; undefined for another site. */
+/** Returns the fallback page of a single-page app, or undefined for other sites. */
 async function findAppPage() {
   const named = await find('200.html');
   const index = await findPage('index');
@@ -157,7 +158,7 @@ async function findAppPage() {
   return code.some((path) => ROUTES.test(readFileSync(path, 'latin1'))) ? index : undefined;
 }
 
-/** What a script uses to show a page for a path. */
+/** Signs of client-side routing. */
 const ROUTES = /\bpushState\b|\bpopstate\b|\bcreateWebHistory\b|\bid=["']?(?:app|root)["'>]/;
 
 const filesIn = (folder) =>
@@ -168,7 +169,7 @@ const filesIn = (folder) =>
 
 let appPage;
 
-/** A script or picture that is missing must not get a page. */
+/** A missing script or image must not get the fallback page. */
 function wantsPage({ headers: { accept = '*/*' } }, path) {
   if (typeOf(path) !== undefined) return false;
   return accept.includes('text/html') || (accept === '*/*' && extname(path) === '');
@@ -191,7 +192,7 @@ async function answer(request, response) {
     if (found) return send(request, response, found, 200);
     if (await findPage(`${path}/index`)) {
       const place = `/${request.headers['x-forwarded-prefix'] ?? ''}${written}/${query}`;
-      // Two slashes in front would name another host.
+      // Two leading slashes would redirect to another host.
       return response.writeHead(301, { location: place.replace(/^[/\\]+/, '/') }).end();
     }
   }
@@ -205,7 +206,7 @@ async function answer(request, response) {
 
 const server = createServer((request, response) => {
   answer(request, response).catch((error) => {
-    // A client that leaves is no fault of the site.
+    // A client disconnecting is not an error.
     if (error.code !== 'ERR_STREAM_PREMATURE_CLOSE') console.error(error.message);
     response.destroy();
   });

@@ -1,4 +1,4 @@
-/** Packages of npm, Yarn, pnpm and Bun that share a folder with others, and the packages that are installed for all of them. */
+/** Supports npm, Yarn, pnpm and Bun workspaces, whose packages share installed dependencies. */
 import { createRequire } from 'node:module';
 import { dirname, matchesGlob, normalize, relative } from 'node:path';
 import type * as Yaml from 'yaml';
@@ -9,7 +9,7 @@ import {
 import { plainJson } from '../system/saved-text.ts';
 import { has, matches, textIn } from './start/found.ts';
 
-/** The folder above that names `folder` as a workspace of its own; undefined for any other one. */
+/** Returns the parent folder that lists `folder` as a workspace, or undefined if there is none. */
 export function workspaceRoot(folder: string): string | undefined {
   if (!has(folder, 'package.json')) return undefined;
   for (let root = dirname(folder); root !== dirname(root); root = dirname(root))
@@ -17,7 +17,7 @@ export function workspaceRoot(folder: string): string | undefined {
   return undefined;
 }
 
-/** The workspaces that `root` names, relative to it. */
+/** Returns the relative paths of the workspaces that `root` lists. */
 export function workspacesOf(root: string): string[] {
   const patterns = patternsIn(root);
   const files = patterns.filter((one) => !one.startsWith('!')).map((one) => `${one}/package.json`);
@@ -26,14 +26,17 @@ export function workspacesOf(root: string): string[] {
   );
 }
 
-/** Also a folder inside of a workspace finds the packages of all. */
+/** A folder inside a workspace also matches, because it resolves the shared packages too. */
 function isAmong(patterns: readonly string[], path: string): boolean {
   const fits = (one: string): boolean => matchesGlob(path, one) || matchesGlob(path, `${one}/**`);
   const isOut = patterns.some((one) => one.startsWith('!') && fits(one.slice(1)));
   return !isOut && patterns.some((one) => !one.startsWith('!') && fits(one));
 }
 
-/** None where the folder says nothing that can be read: it may be anybody's. */
+/**
+ * Returns no patterns if the files cannot be read, because a parent folder may be unrelated to the
+ * app.
+ */
 function patternsIn(root: string): readonly string[] {
   const { workspaces } = packageIn(root);
   const list: unknown =
@@ -46,16 +49,17 @@ function patternsIn(root: string): readonly string[] {
     .filter((one) => !/^(?:\.\.?(?:\/|$)|\/)/.test(one));
 }
 
-/** The fields of a file of YAML; none where there is none that can be read. */
+/** Returns the fields of a YAML file, or an empty object if it cannot be read. */
 export function yamlIn(folder: string, name: string): Readonly<Record<string, unknown>> {
   const text = textIn(folder, name);
   if (text === '') return {};
-  // Few folders have one, and loading the parser would delay each deployment.
+  // Load the parser lazily: few folders have such a file, and loading it would delay every
+  // deployment.
   const { parse } = createRequire(import.meta.url)('yaml') as typeof Yaml;
   try {
     return (parse(text, { logLevel: 'error' }) as Record<string, unknown> | null) ?? {};
   } catch {
-    // Whose file it is hears of it from the package manager.
+    // The package manager reports a malformed file.
     return {};
   }
 }
@@ -75,12 +79,12 @@ export interface Package {
   readonly workspaces?: unknown;
 }
 
-/** What the package.json of a folder says; nothing where there is none that can be read. */
+/** Returns a folder's package.json, or an empty object if it cannot be read. */
 export function packageIn(folder: string): Package {
   try {
     return (JSON.parse(plainJson(textIn(folder, 'package.json') || '{}')) as Package | null) ?? {};
   } catch {
-    // Whose package it is hears of it from npm.
+    // npm reports a malformed file.
     return {};
   }
 }
@@ -90,10 +94,13 @@ export function scriptOf({ scripts }: Package, name: string): string | undefined
   return typeof line === 'string' && line.trim() !== '' ? line.trim() : undefined;
 }
 
-/** For `sh -c`: runs the arguments after the first one in the folder that the first one names. */
+/**
+ * A `sh -c` script that changes to the folder in its first argument and runs the remaining
+ * arguments.
+ */
 export const IN_WORKSPACE = 'cd "$0" && exec "$@"';
 
-/** The same start, of a package that lies at `path` in the folder that is packed. */
+/** Adapts a manifest for a package located at `path` within the packed folder. */
 export function startedIn(path: string, manifest: SporeManifestSource): SporeManifestSource {
   const { runtime = {}, release } = manifest;
   const { command = '', args = [], env = {} } = runtime;

@@ -1,7 +1,8 @@
 /**
- * The strict reader. No zip library is a verifier: they accept most of a corpus of broken zips, and read different
- * contents from one file. Here a file passes only if `layout.ts` describes every byte of it, and each entry is held
- * against its size, its CRC-32 and the end of its compressed data.
+ * The strict spore reader. Zip libraries cannot serve as verifiers: they accept most of a corpus of
+ * broken zips, and disagree about the contents of the same file. This reader accepts a file only if
+ * `layout.ts` accounts for every byte, and checks each entry's size, CRC-32 and end of compressed
+ * data.
  */
 import { createHash, hash as hashOf } from 'node:crypto';
 import { closeSync } from 'node:fs';
@@ -41,21 +42,24 @@ import {
 } from './layout.ts';
 import { NewFiles, type FileFacts } from './unpacked.fs.ts';
 
-/** Bytes that are read or inflated at a time; zlib's default, 16 KiB, costs more in calls than in work. */
+/**
+ * The number of bytes read or inflated at a time. With zlib's default of 16 KiB, call overhead
+ * dominates.
+ */
 const CHUNK_BYTES = 1024 * 1024;
 /** Larger files are inflated as a stream. */
 const AT_ONCE_MAX = 32 * 1024 * 1024;
-/** Bytes of the target of a link. */
+/** The maximum length of a symlink target. */
 const TARGET_BYTES_MAX = 4096;
-/** What one thread unpacks at a time; a larger file is a part of its own. */
+/** The amount that one thread unpacks at a time. A larger file gets its own part. */
 const PART_BYTES = 4 * 1024 * 1024;
 const PART_FILES = 500;
 
-/** Some files in a row, which a thread can read by itself. */
+/** A run of consecutive files that one thread can read independently. */
 export interface FolderPart {
-  /** Their central headers. */
+  /** The files' central headers. */
   readonly directory: Uint8Array;
-  /** Where the first one begins, and how many bytes of the spore they are. */
+  /** The offset and length of the part within the spore. */
   readonly offset: number;
   readonly length: number;
 }
@@ -64,13 +68,14 @@ interface SporeFileOptions {
   /** An open, empty file that receives the bytes as they are read. */
   readonly copyFd?: number | undefined;
   readonly onProgress?: (done: number, total: number) => void;
-  /** All that is read of it; it has no digest then. */
+  /** Read only this part. No digest is computed. */
   readonly part?: FolderPart;
 }
 
 /**
- * One open spore. The same bytes are checked, hashed, copied and inflated, so nothing that happens to the file
- * meanwhile can come between what was verified and what is used. Throws MESH_ERR_SPORE_UNREADABLE.
+ * An open spore. The same bytes are checked, hashed, copied and inflated, so a concurrent change to
+ * the file cannot make the used content differ from the verified content. Throws
+ * MESH_ERR_SPORE_UNREADABLE.
  */
 export class SporeFile implements Disposable {
   readonly path: string;
@@ -95,22 +100,22 @@ export class SporeFile implements Disposable {
     closeSync(this.#fd);
   }
 
-  /** Bytes that are looked at before it is their turn: they are not hashed, and not copied. */
+  /** Reads bytes out of order, without hashing or copying them. */
   peek(offset: number, length: number): Buffer {
     return this.#fill(Buffer.allocUnsafeSlow(length), offset);
   }
 
-  /** All from `offset` on; it is not read again. */
+  /** Reads and keeps everything from `offset` to the end, so that it is not read again. */
   tail(offset: number): Buffer {
     this.#end = offset;
     return (this.#tail = this.peek(offset, this.bytes - offset));
   }
 
-  /** The next bytes in the order of the file. */
+  /** Reads the next bytes in file order. */
   next(length: number): Buffer {
     const missing = length - this.#ahead.length;
     if (missing > 0) {
-      // Often the manifest is all that is wanted.
+      // Do not read ahead at the start, because often only the manifest is needed.
       const more = this.#position === 0 ? 0 : Math.min(CHUNK_BYTES, this.#end - this.#position);
       const ahead = Buffer.allocUnsafeSlow(this.#ahead.length + Math.max(missing, more));
       this.#take(this.#fill(ahead.subarray(this.#ahead.copy(ahead)), this.#position));
@@ -122,7 +127,7 @@ export class SporeFile implements Disposable {
     return bytes;
   }
 
-  /** Reads what was not read yet, and gives the SHA-256 of the whole file. Call it once, last. */
+  /** Reads the remaining bytes and returns the SHA-256 of the whole file. Call it once, last. */
   digest(): Digest {
     while (this.#position < this.#end) this.next(this.#ahead.length || 1);
     this.#take(this.#tail);
@@ -147,10 +152,10 @@ export class SporeFile implements Disposable {
 
 export interface Container {
   readonly manifest: Buffer;
-  /** Those after the manifest. */
+  /** The entries after the manifest. */
   readonly entries: readonly Entry[];
   readonly isFolder: boolean;
-  /** Their sum, inflated. */
+  /** The total uncompressed size of the entries. */
   readonly bytes: number;
   readonly directory: Buffer;
 }
@@ -158,8 +163,9 @@ export interface Container {
 const MANIFEST_HEADER_BYTES = CENTRAL.bytes + MANIFEST_NAME.length;
 
 /**
- * Checks all headers that can be seen before the data. Of a file that was verified before (`isKnown`) only the
- * manifest is read, and there are no entries. MESH_ERR_SPORE_CONTAINER, _TOO_LARGE; the file can still be hashed then.
+ * Checks all headers that can be read before the data. For a previously verified file (`isKnown`),
+ * reads only the manifest and returns no entries. Throws MESH_ERR_SPORE_CONTAINER or _TOO_LARGE,
+ * after which the file can still be hashed.
  */
 export function openContainer(file: SporeFile, bytesMax: number, isKnown = false): Container {
   if (file.bytes < END_READ_BYTES)
@@ -209,7 +215,7 @@ export function openContainer(file: SporeFile, bytesMax: number, isKnown = false
 
 const endOf = (entry: Entry): number => entry.offset + localLength(entry.name) + entry.packedBytes;
 
-/** Those of some central headers in a row, of which the first lies at `offset`. */
+/** Parses consecutive central headers. The first entry's local header is at `offset`. */
 function entriesIn(file: SporeFile, directory: Buffer, offset: number): Entry[] {
   const entries: Entry[] = [];
   for (let at = 0; at < directory.length;) {
@@ -248,7 +254,10 @@ function checkHeader(file: SporeFile, bytes: Buffer, due: Header): void {
     throw refusal(file, `a header of ${titleOf(due)} has another name`);
 }
 
-/** The paths are in order, each once, and no file or link lies where another path needs a folder. */
+/**
+ * Checks that the paths are sorted and unique, and that no file or link is a parent of another
+ * path.
+ */
 function checkPaths(file: SporeFile, entries: readonly Entry[]): void {
   const leaves = new Set<string>();
   let last = Buffer.alloc(0);
@@ -270,7 +279,10 @@ function checkPaths(file: SporeFile, entries: readonly Entry[]): void {
   }
 }
 
-/** Reads all entries and gives the hash that is signed; a program is written to `fd`. MESH_ERR_SPORE_CONTAINER, _DATA. */
+/**
+ * Reads all entries and returns the signed hash. A program is written to `fd`. Throws
+ * MESH_ERR_SPORE_CONTAINER or _DATA.
+ */
 export async function readContent(
   file: SporeFile,
   { entries, isFolder }: Container,
@@ -282,7 +294,7 @@ export async function readContent(
   return readStream(file, program, fd);
 }
 
-/** All files of a folder, in parts. */
+/** Splits a folder's files into parts. */
 export function partsOf({ entries, directory }: Container): FolderPart[] {
   const parts: { from: number; to: number; offset: number; end: number }[] = [];
   let [at, files, bytes] = [MANIFEST_HEADER_BYTES, 0, 0];
@@ -304,7 +316,7 @@ export function partsOf({ entries, directory }: Container): FolderPart[] {
   }));
 }
 
-/** Checks the files of a part while it writes them below `into`, a folder of this user's. */
+/** Verifies a part's files while writing them under `into`, a folder owned by this user. */
 export async function readPart(path: string, part: FolderPart, into: string): Promise<FileFacts> {
   using file = new SporeFile(path, { part });
   const entries = entriesIn(file, Buffer.from(part.directory), part.offset);
@@ -343,7 +355,7 @@ async function readFiles(
   return { lines, links, stamps: copies?.stamps ?? [] };
 }
 
-/** Gives the SHA-256 of an entry, which is written to `fd`. */
+/** Writes an entry to `fd`, if given, and returns its SHA-256. */
 function readAtOnce(file: SporeFile, entry: Entry, fd: number | undefined): string {
   const packed = file.next(entry.packedBytes);
   const bytes = entry.isDeflated ? inflated(packed, entry) : packed;
@@ -356,7 +368,7 @@ function readAtOnce(file: SporeFile, entry: Entry, fd: number | undefined): stri
 function inflated(packed: Buffer, entry: Entry): Buffer {
   let result: { readonly buffer: Buffer; readonly engine: { readonly bytesWritten: number } };
   try {
-    // One chunk, so that nothing is joined; a byte more ends it at once.
+    // Use a single chunk to avoid concatenation. One byte too many fails immediately.
     const chunkSize = Math.max(64, entry.bytes + 1);
     const options = { info: true, maxOutputLength: Math.max(1, entry.bytes), chunkSize };
     result = inflateRawSync(packed, options) as unknown as typeof result;
@@ -368,7 +380,7 @@ function inflated(packed: Buffer, entry: Entry): Buffer {
   return result.buffer;
 }
 
-/** As `readAtOnce`, in little memory. An entry never becomes larger than it said. */
+/** Like `readAtOnce`, in bounded memory. An entry never grows beyond its declared size. */
 async function readStream(file: SporeFile, entry: Entry, fd: number | undefined): Promise<string> {
   const hash = createHash('sha256');
   let [bytes, crc] = [0, 0];
@@ -413,7 +425,7 @@ async function inflateStream(
       }),
   });
   source.pipe(inflate).pipe(sink).on('error', reject).on('finish', resolve);
-  // Nothing may go on: the number of a closed descriptor may be another file's by then.
+  // Stop all streams, because the descriptor may be closed and reused for another file.
   await promise.finally(() => [source, inflate, sink].forEach((stream) => stream.destroy()));
   if (inflate.bytesWritten !== entry.packedBytes)
     throw dataError(entry, 'something follows its compressed data');
@@ -421,7 +433,7 @@ async function inflateStream(
 
 const titleOf = ({ name }: Entry | Header): string => JSON.stringify(name.slice(0, 200));
 
-/** What is not a spore is named by what it is, not by the first byte that differs. */
+/** If the file is not a spore at all, the error says what it is instead of which byte differs. */
 function refusal(file: SporeFile, reason: string): CodedError {
   const message =
     notASpore(file.path, file.peek(0, Math.min(KIND_BYTES, file.bytes))) ??

@@ -1,7 +1,7 @@
 /**
- * How a package leaves a repo that other processes store into. A command that finds its package there already leaves a
- * mark, and then looks again. Who removes one moves it aside, and then looks for the mark again. So one of the two
- * notices the other.
+ * Removes packages safely while other processes are storing them. A command that finds its package
+ * already stored writes a marker and then checks for the package again. A remover moves the package
+ * aside and then checks for the marker again. One of the two always notices the other.
  */
 import { existsSync, renameSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import { readdir, rm } from 'node:fs/promises';
@@ -10,7 +10,10 @@ import { isDigest } from '../../../machines/kernel/ids.ts';
 import { tempName } from './repo-temp.fs.ts';
 
 const SUFFIX = '.spore';
-/** From storing a package to its deployment; a project deploys one app after the other. */
+/**
+ * The time allowed from storing a package to deploying it. A project deploys its apps one at a
+ * time.
+ */
 const WANTED_MS = 3_600_000;
 
 const isYounger = (path: string, ageMs: number): boolean =>
@@ -28,32 +31,35 @@ export class RepoFolder {
     return names.map((name) => name.slice(0, -SUFFIX.length)).filter(isDigest);
   }
 
-  /** Whether it is stored; if so, it stays for the deployment that follows. */
+  /** Returns whether the package is stored, and if so protects it for the upcoming deployment. */
   want(digest: string): boolean {
     if (!existsSync(this.#pathOf(digest))) return false;
     writeFileSync(this.#markOf(digest), '', { mode: 0o600 });
     return existsSync(this.#pathOf(digest));
   }
 
-  /** A plan names it now. */
+  /** Removes the protection, once a plan refers to the package. */
   unwant(digest: string): void {
     rmSync(this.#markOf(digest), { force: true });
   }
 
-  /** It counts as stored now. */
+  /** Resets the package's storage time to now. */
   renew(digest: string): void {
     const [path, now] = [this.#pathOf(digest), new Date()];
     if (existsSync(path)) utimesSync(path, now, now);
   }
 
-  /** Whether it is wanted, or was stored less than `minAgeMs` ago. */
+  /** True if the package is protected or was stored less than `minAgeMs` ago. */
   stays(digest: string, minAgeMs: number, file = this.#pathOf(digest)): boolean {
     return (
       isYounger(file, minAgeMs) || isYounger(this.#markOf(digest), Math.max(minAgeMs, WANTED_MS))
     );
   }
 
-  /** False where it stays. Else it is gone before anything is awaited. */
+  /**
+   * Resolves to false if the package is kept. Otherwise it is moved out of the repository
+   * synchronously.
+   */
   async remove(digest: string, minAgeMs: number): Promise<boolean> {
     const [path, aside] = [this.#pathOf(digest), join(this.#dir, tempName())];
     if (!existsSync(path)) return true;

@@ -1,4 +1,4 @@
-/** Files of a repo that are being stored, and what becomes of them when their process dies. */
+/** Temporary files in a repository, and their cleanup after a process dies. */
 import { randomBytes } from 'node:crypto';
 import { readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -6,23 +6,28 @@ import { codeOf } from '../../../machines/kernel/coded-error.ts';
 
 const random = (): string => randomBytes(8).toString('hex');
 
-/** This run of this process: its id alone may have been that of one that died. */
+/** Identifies this process. The pid alone may have belonged to a dead process. */
 const OWNER = `${process.pid}-${random()}`;
 
-/** Process id, run, file; also of what is written beside it first. */
+/**
+ * Matches a temporary name (pid, run ID, file ID), and the temporary file of an atomic write to it.
+ */
 const TEMP = /^\.?\.put-((\d+)-[0-9a-f]{16})-[0-9a-f]{16}\.tmp(?:\.[0-9a-f]{16}\.tmp)?$/;
 
-/** A new name for a file that this process is storing. */
+/** Returns a new temporary file name owned by this process. */
 export const tempName = (): string => `.put-${OWNER}-${random()}.tmp`;
 
-/** Whether the process that was storing a file of this name is gone; undefined if it is none that is being stored. */
+/**
+ * Returns whether the process that owns a temporary file has exited, or undefined if the name is
+ * not a temporary file.
+ */
 export function isLeftover(name: string): boolean | undefined {
   const [, owner, pid] = TEMP.exec(name) ?? [];
   if (owner === undefined) return undefined;
   return owner !== OWNER && (Number(pid) === process.pid || !isAlive(Number(pid)));
 }
 
-/** Removes the files and folders in `dir` that a process which is gone was storing. */
+/** Removes the temporary files and folders in `dir` whose process has exited. */
 export function removeLeftovers(dir: string): void {
   for (const name of readdirSync(dir))
     if (isLeftover(name) === true) rmSync(join(dir, name), { force: true, recursive: true });
@@ -33,7 +38,7 @@ function isAlive(pid: number): boolean {
     process.kill(pid, 0);
     return true;
   } catch (error) {
-    // EPERM: it lives and is another user's.
+    // EPERM means that the process is alive and belongs to another user.
     return codeOf(error) === 'EPERM';
   }
 }

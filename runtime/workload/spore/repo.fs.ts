@@ -20,21 +20,24 @@ import { judgeKnown, sizeLimits, takeSpore, unpackParts } from './verify.ts';
 
 export interface RepoOptions {
   /**
-   * Who may publish here: keys that are trusted for some app. Absent: any valid signature, and
-   * whoever runs a spore judges.
+   * If set, only keys trusted for some app may publish. Otherwise any valid signature is accepted,
+   * and trust is checked when the spore runs.
    */
   readonly trust?: TrustStore;
-  /** What may be stored; default anything within the default size. Security fields are not judged. */
+  /**
+   * Limits what may be stored. Default: anything within the default size limit. Security fields are
+   * not checked.
+   */
   readonly policy?: SporePolicy;
 }
 
-/** Stored spores whose digest or manifest is remembered; the oldest are forgotten. */
+/** The size of the digest and manifest caches. The oldest entries are evicted. */
 const REMEMBERED_MAX = 4096;
 
 const SUFFIX = '.spore';
 /**
- * A repo in a folder: `<digest>.spore` files. Several processes may use one folder. Opening it makes
- * the folder, and removes what a process that died left half-stored.
+ * Opens a repository of `<digest>.spore` files, which several processes may share. Creates the
+ * folder and removes files left half-written by dead processes.
  */
 export async function createRepo(
   dir: string,
@@ -49,8 +52,9 @@ export async function createRepo(
 }
 
 /**
- * Stores what `pack` writes to a path. It is not read again for that: this process has just made it, and it is
- * verified before it runs. Rejects as `pack` does, or with MESH_ERR_REPO_DENIED or _IO.
+ * Stores the spore that `pack` writes. It is not verified here, because this process just created
+ * it and it is verified before it runs. Rejects with the errors of `pack`, or with
+ * MESH_ERR_REPO_DENIED or _IO.
  */
 export async function storePacked(
   dir: string,
@@ -63,7 +67,7 @@ export async function storePacked(
     try {
       const { digest } = await pack(temp);
       const path = join(dir, `${digest}${SUFFIX}`);
-      // The same bytes: a mesh that knows them need not look again.
+      // Keep an existing identical file, so that a mesh that has verified it need not do so again.
       if (!new RepoFolder(dir).want(digest)) await rename(temp, path);
       await syncFolder(dir);
       return digest;
@@ -120,7 +124,7 @@ class FsRepo implements Repo {
       const identity = await identityOf(path);
       if (identity === undefined) throw unknown(digest, this.#dir);
       if (this.#checked.get(digest) === identity) return path;
-      // Several that ask at once share one pass over the file.
+      // Concurrent callers share one pass over the file.
       const check = this.#checking.get(digest) ?? this.#check(digest, path, identity);
       this.#checking.set(digest, check);
       await check.finally(() => this.#checking.delete(digest));
@@ -132,7 +136,7 @@ class FsRepo implements Repo {
     const path = await this.path(digest);
     const known = this.#manifests.get(digest);
     if (known) return known;
-    // Whose it is was judged when it was stored, and is judged again by whoever runs it.
+    // Trust was checked when the spore was stored, and is checked again when it runs.
     const questions = { ...this.#questions(path), expectedDigest: digest };
     const manifest = await judgeKnown(this.#pool, questions);
     remember(this.#manifests, digest, manifest);
@@ -176,7 +180,7 @@ class FsRepo implements Repo {
       .map(({ digest }) => digest);
     for (const digest of removed)
       await this.rm(digest).catch((error: unknown) => {
-        // Somebody else removed it in the meantime, which is what was wanted.
+        // Another process already removed it.
         if (codeOf(error) !== 'MESH_ERR_REPO_UNKNOWN') throw error;
       });
     return removed;
@@ -202,13 +206,13 @@ class FsRepo implements Repo {
     return {
       path,
 
-      // Storing is not running: whether security requests are met is for the node that runs it.
+      // Security settings are checked by the agent that runs the spore, not when it is stored.
       policy: { lsmProfiles: 'any' as const, readOnlyFs: true, root: true, ...policy },
       ...sizeLimits(policy),
     };
   }
 
-  /** A key that is trusted for some app may publish: which app it will be is not known yet. */
+  /** A key trusted for any app may publish, because the app is not yet known. */
   async #trusted(): Promise<{ readonly trusted?: readonly TrustEntry[] }> {
     const entries = await this.#options.trust?.list();
     return entries

@@ -18,7 +18,7 @@ export interface ToSign {
 export const sizeOf = (files: readonly ListedFile[]): number =>
   files.reduce((sum, file) => sum + file.bytes, 0);
 
-/** The manifest for content with that hash, and its bytes. */
+/** Returns the signed manifest for content with this hash, and its serialized bytes. */
 export function signed(options: ToSign, kind: 'program' | 'folder', sha256: string) {
   const { files, key, createdAt } = options;
   const integrity = {

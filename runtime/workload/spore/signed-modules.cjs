@@ -1,9 +1,9 @@
 /**
- * Loaded by every Node program that an instance starts (NODE_OPTIONS). Node looks for modules in each
- * folder above a file; here it stops below the folder of this file, which has the unpacked apps. What
- * lies further up was signed by nobody.
+ * Preloaded through NODE_OPTIONS by every Node program that an instance starts. Node searches for
+ * modules in all parent folders. This hook stops the search below this file's folder, which holds
+ * the unpacked apps, because anything further up is unsigned.
  *
- * It runs in whatever version of Node the app asks for, so it keeps to what all of them know.
+ * It runs in whichever Node version the app requires, so it uses only features common to all.
  */
 'use strict';
 
@@ -12,7 +12,7 @@ const Module = require('node:module');
 const { dirname, join, sep } = require('node:path');
 const { fileURLToPath, pathToFileURL } = require('node:url');
 
-/** Whether the folder has, or is, the one of all apps. */
+/** True if `folder` is the folder of all apps or one of its parents. */
 const isAbove = (folder) =>
   folder === __dirname || __dirname.startsWith(folder.endsWith(sep) ? folder : folder + sep);
 
@@ -21,7 +21,10 @@ Module._nodeModulePaths = (from) => pathsFrom(from).filter((path) => !isAbove(di
 
 const PACKAGE = /^(?:@[^/]+\/)?[^./#][^/:]*(?=\/|$)/;
 
-/** The folder that `import` must find a package in; null where Node may look by itself. */
+/**
+ * Returns the error for an `import` of a package that is not inside the app, or null if Node may
+ * resolve it.
+ */
 function refusal(specifier, { parentURL = '', conditions = [] }) {
   const name = PACKAGE.exec(specifier)?.[0];
   if (name === undefined || Module.isBuiltin(specifier)) return null;
@@ -46,10 +49,12 @@ function resolve(specifier, context, next) {
   return next(specifier, context);
 }
 
-// Yarn's Plug'n'Play resolves by its own signed table, and cannot read its archives behind hooks that came first.
+// Yarn's Plug'n'Play resolves through its own signed table, and cannot read its archives if other
+// hooks are registered first.
 if (!/\.pnp\.cjs/.test(process.env.NODE_OPTIONS)) {
   if (Module.registerHooks) Module.registerHooks({ resolve });
-  // Before 22.15 hooks run in a thread of their own, which imports this file: there it has no parent.
+  // Before Node 22.15, hooks run in a separate thread that imports this file. In that thread it has
+  // no parent module.
   else if (Module.register && module.parent) Module.register(pathToFileURL(__filename));
 }
 

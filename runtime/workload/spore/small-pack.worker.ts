@@ -1,6 +1,7 @@
 /**
- * Packs a small folder in one task: archiver writes the zip, and unzipper unpacks what was written. All entries are stored,
- * because archiver ends a deflated one with a data descriptor, which would let two readers disagree about where the data ends.
+ * Packs a small folder in one task: archiver writes the zip, and unzipper unpacks it. Entries are
+ * stored uncompressed, because archiver ends a deflated entry with a data descriptor, which would
+ * let two readers disagree about where the data ends.
  */
 import { hash } from 'node:crypto';
 import { join } from 'node:path';
@@ -47,7 +48,7 @@ export async function run(payload: SmallPayload): Promise<SmallSpore> {
   return { zip, digest: hash('sha256', zip) as Digest, manifest };
 }
 
-/** Only for a zip that was just made here, because unzipper checks nothing. */
+/** Use only on a zip that was just created here, because unzipper validates nothing. */
 async function unpack(zip: Buffer, partial: string): Promise<void> {
   const { default: unzipper } = await import('unzipper');
   const copies = new NewFiles(join(partial, APP_FOLDER));

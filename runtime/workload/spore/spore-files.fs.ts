@@ -1,4 +1,4 @@
-/** Spores as an instance needs them: verified, in a private folder of its own. */
+/** Verifies a spore and prepares its files in an instance's private folder. */
 import { readFileSync } from 'node:fs';
 import {
   chmod,
@@ -59,18 +59,24 @@ export interface SporeFilesOptions {
   readonly repo: Repo;
   readonly trust: TrustStore;
   readonly pool: WorkerPool;
-  /** Of instances with that restart count. Default: there are none. */
+  /** Returns the ties for instances with this restart count. Default: none. */
   readonly tiesOf?: (app: string, restart: number) => Promise<Ties>;
-  /** Apps that may run as root where their manifest asks for it. Default none. */
+  /** The apps that may run as root if their manifest requests it. Default: none. */
   readonly rootApps?: readonly string[];
 }
 
 export type Version = Pick<InstanceRecord, 'digest' | 'app'>;
 
 export interface SporeFilesOnDisk extends SporeFiles {
-  /** Removes the folders of all instances but these; what a crash left behind. With `onError`, one failure does not stop it. */
+  /**
+   * Removes the folders of all instances not in `keep`, such as those left by a crash. With
+   * `onError`, it continues after a failure.
+   */
   sweep(keep: ReadonlySet<string>, onError?: (error: unknown) => void): Promise<void>;
-  /** Removes the unpacked files of all versions of an app, or of all apps, but these and those that have an instance. */
+  /**
+   * Removes the unpacked versions of one app or all apps, except those in `keep` or used by an
+   * instance.
+   */
   prune(keep: readonly Version[], app?: string): Promise<void>;
 }
 
@@ -81,8 +87,8 @@ const own = (name: string): string =>
 const STATIC_SITE = 'static-site.cjs';
 
 /**
- * What Node finds in the folder of all instances: the end of its search for modules and for the kind of
- * a script, which would go on in folders that nobody signed.
+ * Files placed in the folder of all instances. They stop Node's search for modules and for a
+ * script's module type, which would otherwise continue into unsigned folders.
  */
 const BOUNDARY = [
   ['package.json', '{}\n'],
@@ -90,7 +96,7 @@ const BOUNDARY = [
   [STATIC_SITE, own('../static-site.cjs')],
 ] as const;
 
-/** Makes what is missing there; resolves to the options that a Node program has to have. */
+/** Writes any missing boundary files, and resolves to the NODE_OPTIONS that apps need. */
 async function ensureBoundary(folder: string): Promise<string> {
   await mkdir(folder, { recursive: true, mode: 0o711 });
   const { uid } = await lstat(dirname(folder));
@@ -104,21 +110,21 @@ async function ensureBoundary(folder: string): Promise<string> {
     );
   for (const [name, text] of BOUNDARY) {
     const path = join(folder, name);
-    // Whatever keeps it from being read, it is written anew, which says why it cannot be.
+    // Rewrite an unreadable file. If that fails too, the write error gives the reason.
     const found = await readFile(path, 'utf8').catch(() => null);
     if (found !== text) await writeFileAtomic(path, text, { mode: 0o644 });
   }
   return `--require=${JSON.stringify(join(folder, 'signed-modules.cjs'))}`;
 }
 
-/** Who packs a folder unpacks it to here, if this mesh has made it. */
+/** Creates the folder into which the CLI unpacks a package while packing it. */
 async function ensureUnpacked({ instances, home }: SporeFilesOptions['paths']): Promise<void> {
   try {
     await ensureBoundary(instances);
     await mkdir(unpackedIn(instances), { recursive: true, mode: 0o711 });
     await removeAbandoned(instances, home);
   } catch {
-    // A mesh without apps does not need it; the first start of an instance says what is wrong.
+    // A mesh without apps does not need the folder. The first instance start reports the problem.
   }
 }
 
@@ -126,26 +132,29 @@ type Placed = {
   readonly cwd: string;
   readonly names: Readonly<Record<string, string>>;
   readonly manifest: SporeManifest;
-  /** What the program may read. */
+  /** The path that the program may read. */
   readonly files: string;
-  /** Files of its own, which it may write to; null where it has none. */
+  /** The instance's writable copy of the files, or null if it has none. */
   readonly own: string | null;
 };
 
-/** The folder that an instance may write to, its /tmp, and nothing else of its own. */
+/** An instance's writable folders: its home, its /tmp and its copy of the app's files. */
 const homeOf = (destDir: string): string => join(destDir, 'home');
 const tempOf = (destDir: string): string => join(destDir, 'tmp');
 const filesOf = (destDir: string): string => join(destDir, 'files');
-/** Programs look up the name of their user. */
+/** A passwd file, because programs look up their user's name. */
 const passwdOf = (destDir: string): string => join(destDir, 'passwd');
 
-/** Lets the user of an app, and no other, enter a folder of the runtime. */
+/** Grants an app's user, and no other, access to a root-owned folder. */
 async function admit(folder: string, user: number): Promise<void> {
   await chown(folder, 0, user);
   await chmod(folder, 0o750);
 }
 
-/** Where the program runs, what stands for its places, and its manifest. */
+/**
+ * Extracts or unpacks the spore, and returns the working directory, placeholder values and
+ * manifest.
+ */
 async function placeFiles(
   { paths: { instances }, repo, trust, pool, rootApps }: SporeFilesOptions,
   { digest, app }: Version,
@@ -154,7 +163,7 @@ async function placeFiles(
   const path = await repo.path(digest);
   const policy = {
     readOnlyFs: (await findSandbox()).bwrap !== null,
-    // Where the runtime is no root, neither is the app.
+    // If the runtime is not root, the app cannot be root either, so the request is harmless.
     root: user === null || rootApps?.includes(app) === true,
   };
   const asked = { trust, app, expectedDigest: digest, signal, policy };
@@ -168,7 +177,7 @@ async function placeFiles(
   const unpacked = join(unpackedIn(instances), unpackedName(digest, app));
   const files = join(unpacked, APP_FOLDER);
   await mkdir(destDir, { recursive: true, mode: 0o700 });
-  // First, so that nobody takes the files for unused.
+  // Create the link first, so that the files are not pruned as unused.
   await symlink(files, join(destDir, APP_FOLDER));
   const manifest = await unpackSpore(pool, path, { ...asked, destDir: unpacked, verified });
   if (user !== null) {
@@ -184,7 +193,7 @@ async function placeFiles(
   return { cwd, names, manifest, files, own };
 }
 
-/** Makes the folders that the program writes to, and lets its user in. */
+/** Creates the program's writable folders and gives its user access. */
 async function makeFolders(destDir: string, app: string, user: number | null): Promise<void> {
   for (const folder of [homeOf(destDir), tempOf(destDir)]) {
     await mkdir(folder, { mode: 0o700 });
@@ -197,7 +206,9 @@ async function makeFolders(destDir: string, app: string, user: number | null): P
   await admit(destDir, user);
 }
 
-/** Removes the folders of other instances; whether none is left. */
+/**
+ * Removes the folders of instances not in `keep`. Resolves to true if no kept instance was found.
+ */
 async function removeOthers(
   folders: readonly string[],
   keep: ReadonlySet<string>,
@@ -258,17 +269,17 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
   const remove = (instance: string): Promise<void> => {
     secretFiles.remove(instance);
     sockets.remove(instance);
-    // What its processes wrote last may appear meanwhile.
+    // Retry, because the instance's processes may still be finishing writes.
     return rm(instanceFolder(paths, instance), { recursive: true, force: true, maxRetries: 5 });
   };
   return {
     async prepare({ instance, digest, app, restart }, signal) {
-      // A launch that was cut short may have left its folder: what was not verified now is not run.
+      // An interrupted launch may have left its folder behind. Only freshly verified files may run.
       await remove(instance);
       const nodeOptions = await ensureBoundary(instances);
       const destDir = join(instances, instance);
       const ties = (await options.tiesOf?.(app, restart)) ?? {};
-      // A process has the package of its app, and those that share data are one user.
+      // A Procfile process uses its app's package, and apps that share data run as one user.
       const version = { digest, app: ties.partOf ?? app };
       const { dataName = version.app } = manifestFor(app, await repo.manifest(digest), ties);
       const ofApp = appUser(homeId, dataName);

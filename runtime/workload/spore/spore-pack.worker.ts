@@ -1,7 +1,7 @@
 /**
- * The tasks of packing. Small files are packed some at a time, and each is read once: what was hashed is what was
- * packed. A large one is hashed by one task and deflated by many; its identity and the CRC-32 of each segment make
- * sure that all of them saw the same.
+ * Worker tasks for packing. Small files are packed in batches and read once, so the hashed bytes
+ * are the packed bytes. A large file is hashed by one task and deflated by several. Its identity
+ * and each segment's CRC-32 ensure that all tasks saw the same content.
  */
 import { createHash, hash } from 'node:crypto';
 import { closeSync } from 'node:fs';
@@ -19,25 +19,31 @@ import {
 import { APP_PREFIX, MODES, bytesOf, centralHeader, hashedLine, localHeader } from './layout.ts';
 import { NewFiles } from './unpacked.fs.ts';
 
-/** zlib's. 1 is as fast as pigz -1; the next ones cost more time than they save in bytes. */
+/**
+ * The zlib level. Level 1 is as fast as pigz -1, and higher levels save too few bytes for their
+ * time.
+ */
 const LEVEL = 1;
-/** Smaller files are stored. They are a third of a `node_modules`; deflating them saves 2 % of its bytes. */
+/**
+ * Smaller files are stored uncompressed. They are a third of a `node_modules`, and deflating them
+ * saves only 2 % of its size.
+ */
 const DEFLATED_MIN = 2048;
-/** Bytes that are deflated on their own. Part of what makes packing reproducible: never change it. */
+/** The size of a separately deflated block. Never change it: reproducible packing depends on it. */
 const BLOCK_BYTES = 1024 * 1024;
 
-/** What one task deflates: its overhead is then below 1 % of its work. */
+/** The amount that one task deflates. At this size, task overhead is below 1 %. */
 export const SEGMENT_BYTES = 4 * BLOCK_BYTES;
-/** How far back deflate may refer (RFC 1951 §2); each block starts with this much of the last one. */
+/** The deflate window (RFC 1951 §2). Each block is primed with this much of the previous one. */
 const WINDOW_BYTES = 32 * 1024;
 
 export interface FilesPayload {
   readonly task: 'files';
   readonly folder: string;
   readonly files: readonly ListedFile[];
-  /** Receives their headers and data; shared, so that nothing is copied between threads. */
+  /** Receives the headers and data. Shared memory avoids a copy between threads. */
   readonly out: SharedArrayBuffer;
-  /** A private folder that also receives the files themselves, without links. */
+  /** A private folder that also receives a copy of each file, except symlinks. */
   readonly into?: string | undefined;
 }
 
@@ -51,12 +57,14 @@ export interface DigestPayload {
 
 export interface DeflatePayload extends Pick<DigestPayload, 'place' | 'identity' | 'file'> {
   readonly task: 'deflate';
-  /** Where the segment begins. */
+  /** The offset of the segment. */
   readonly offset: number;
   readonly out: SharedArrayBuffer;
 }
 
-/** Throws MESH_ERR_SPORE_UNREADABLE or _INPUT_CHANGED, for copies also _WRITE or _NO_SPACE. */
+/**
+ * Throws MESH_ERR_SPORE_UNREADABLE or _INPUT_CHANGED, and _WRITE or _NO_SPACE when writing copies.
+ */
 export function run(payload: FilesPayload | DigestPayload | DeflatePayload, progress: Progress) {
   if (payload.task === 'files') return packFiles(payload);
   const { fd, identity, bytes } = openRegular(payload.place, { followLink: true });
@@ -71,10 +79,13 @@ export function run(payload: FilesPayload | DigestPayload | DeflatePayload, prog
   }
 }
 
-/** Kept for the next files. */
+/** A read buffer reused between batches. */
 let content = Buffer.alloc(0);
 
-/** `length` bytes of `out` are filled; the offsets in `directory` count from there. */
+/**
+ * Fills the first `length` bytes of `out`. Offsets in `directory` are relative to the start of
+ * `out`.
+ */
 export function packFiles({ folder, files, out, into }: FilesPayload) {
   const largest = files.reduce((max, { bytes }) => Math.max(max, bytes), 0);
   if (content.length < largest) content = Buffer.allocUnsafeSlow(largest);
@@ -103,7 +114,7 @@ export function packFiles({ folder, files, out, into }: FilesPayload) {
   return { length, directory: Buffer.concat(headers), lines, links, stamps: copies?.stamps ?? [] };
 }
 
-/** The tables of zlib are cleared for each file, so a small file gets small ones. */
+/** zlib clears its tables for each file, so small files use small tables. */
 function deflate(bytes: Buffer): Buffer {
   const windowBits = Math.min(15, Math.max(9, 32 - Math.clz32(bytes.length)));
   const memLevel = windowBits - 6;
@@ -134,8 +145,8 @@ export function digestFile(fd: number, { place, file, into }: DigestPayload, pro
 }
 
 /**
- * Deflates block by block. A block begins with the window that the one before it left, and ends on a
- * byte boundary, so the blocks of any segments in a row are one deflate stream.
+ * Deflates a segment block by block. Each block starts with the previous block's window and ends on
+ * a byte boundary, so consecutive segments form one deflate stream.
  */
 export function deflateSegment(fd: number, payload: DeflatePayload) {
   const { place, file, offset } = payload;

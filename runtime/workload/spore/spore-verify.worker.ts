@@ -1,4 +1,7 @@
-/** The five checks of one spore. Its program is extracted, or the file is copied, while it is read. */
+/**
+ * Runs the five checks on a spore, optionally extracting its program or copying the file in the
+ * same pass.
+ */
 import {
   closeSync,
   constants,
@@ -47,29 +50,32 @@ import { keyId, signedBytes } from './signing.ts';
 export interface VerifyPayload {
   readonly path: string;
   readonly expectedDigest?: Digest;
-  /** Whom to trust; absent: the trust check passes (a repo keeps what others may judge). */
+  /**
+   * The trusted keys. If omitted, the trust check passes, as for a repository that leaves it to the
+   * runtime.
+   */
   readonly trusted?: readonly TrustEntry[];
-  /** The app that it is to run as; absent: the manifest's name. */
+  /** The app that the spore will run as. Default: the manifest's name. */
   readonly app?: string;
   readonly policy: SporePolicy;
   /** Inflate only if signature, trust and policy allow it. */
   readonly isStrict: boolean;
-  /** Its content was verified before and is unchanged, as is the file: only the manifest is judged. */
+  /** The file was verified before and is unchanged, so only the manifest is checked. */
   readonly isKnown?: boolean;
   readonly sporeBytesMax: number;
   readonly binaryBytesMax: number;
-  /** A private folder, made if it is not there, that receives `binary` if all checks pass. */
+  /** A private folder, created if needed, that receives `binary` if all checks pass. */
   readonly extractTo?: string;
-  /** Whoever asks unpacks the files of a folder, and verifies them. */
+  /** The caller will unpack and verify the folder's files. */
   readonly isUnpacked?: boolean;
-  /** A file, made here, that receives the spore's bytes as they are read, and is synced. */
+  /** A new file that receives the spore's bytes as they are read, and is then synced. */
   readonly copyTo?: string;
 }
 
 export interface VerifyResult extends SporeReport {
   /** The extracted binary, mode 0500. */
   readonly binaryPath?: string;
-  /** What is left to unpack. */
+  /** The parts that the caller must unpack. */
   readonly parts?: readonly FolderPart[];
 }
 
@@ -89,10 +95,13 @@ export async function run(payload: VerifyPayload, progress: Progress): Promise<V
   }
 }
 
-/** Null: passed. Absent: not reached. */
+/** Null means that the check passed. A missing entry means that it was not reached. */
 type Verdicts = { [Name in SporeCheckName]?: CodedError | null };
 
-/** What is written to `fd` (the program) and `copyFd` (the spore) is whole and verified only if the report is `ok`. */
+/**
+ * The output written to `fd` (the program) and `copyFd` (the spore) is complete and verified only
+ * if the report is `ok`.
+ */
 async function verify(
   payload: VerifyPayload,
   onProgress: Progress,
@@ -105,7 +114,7 @@ async function verify(
   let manifest: SporeManifest | undefined;
   let parts: FolderPart[] = [];
 
-  /** Undefined where strictness forbids to inflate. */
+  /** Returns undefined if strict mode forbids inflating. */
   const judgeContent = async (container: Container, { integrity }: SporeManifest) => {
     const { binary_sha256: sha256, binary_size: bytes, files } = integrity;
     const what = container.isFolder ? 'the folder' : 'the binary';
@@ -133,7 +142,7 @@ async function verify(
     const content = isKnown ? null : await judgeContent(container, manifest);
     if (content !== undefined) verdicts = { ...verdicts, format: null, digest: content };
   } catch (error) {
-    // A failure of the disk is no verdict on the spore.
+    // A disk failure says nothing about the spore.
     if (!(error instanceof CodedError) || error.code === 'MESH_ERR_SPORE_UNREADABLE') throw error;
     verdicts.format = error;
   }
@@ -216,7 +225,10 @@ async function withNewFile<Result>(
   }
 }
 
-/** True if it was made here. An existing one must be this user's and closed to everybody else. */
+/**
+ * Returns true if the folder was created. An existing folder must be owned by this user and closed
+ * to all others.
+ */
 function makePrivateFolder(folder: string): boolean {
   mkdirSync(dirname(folder), { recursive: true, mode: 0o700 });
   if (!existsSync(folder)) {

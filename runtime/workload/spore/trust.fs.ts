@@ -11,13 +11,13 @@ import { writeFileAtomic } from '../../system/durable.ts';
 import { withFileLock } from '../../system/sqlite/file-lock.sqlite.ts';
 import { keyId } from './signing.ts';
 
-/** Entries of one store: each verification looks through all of them. */
+/** The maximum number of entries, because each verification scans them all. */
 export const TRUST_ENTRIES_MAX = 1024;
 
-/** Patience with another process that changes the store; a change takes milliseconds. */
+/** How long to wait for another process's lock. A change takes milliseconds. */
 const LOCK_TIMEOUT_MS = 5000;
 
-/** What `createTrustStore` may be told besides its file. */
+/** Options for `createTrustStore`. */
 export interface TrustStoreOptions {
   /** Milliseconds to wait for another process that changes the store; default 5,000. */
   readonly lockTimeoutMs?: number;
@@ -26,7 +26,7 @@ export interface TrustStoreOptions {
 const hex32 = z.string().regex(/^[0-9a-f]{64}$/);
 const label = z.string().refine(isName);
 
-/** The file: version 1 is the first. */
+/** The trust store's file format. */
 const fileSchema = z.strictObject({
   kind: z.literal('TrustStore'),
   version: z.literal(1),
@@ -36,8 +36,8 @@ const fileSchema = z.strictObject({
 });
 
 /**
- * A trust store in one JSON file of mode 0600, made with its folder when the first key is added. It
- * is written whole or not at all, and changes of several processes happen one after the other.
+ * Opens a trust store kept in one JSON file with mode 0600. The file and its folder are created
+ * when the first key is added. Writes are atomic, and changes by several processes are serialized.
  */
 export function createTrustStore(file: string, options: TrustStoreOptions = {}): TrustStore {
   const { lockTimeoutMs = LOCK_TIMEOUT_MS } = options;
@@ -81,14 +81,14 @@ export function createTrustStore(file: string, options: TrustStoreOptions = {}):
   };
 }
 
-/** Makes what `to` gives all that the store in `file` has; rejects as `add` does. */
+/** Replaces all entries in `file` with the result of `to`. Rejects like `add`. */
 export const changeTrust = (
   file: string,
   to: (entries: readonly TrustEntry[]) => readonly TrustEntry[],
 ): Promise<void> =>
   change(file, LOCK_TIMEOUT_MS, (entries) => ({ result: undefined, entries: to(entries) }));
 
-/** Throws for what is no list of them. */
+/** Parses a list of trust entries, and throws if it is invalid. */
 export const trustEntriesIn = (value: unknown): readonly TrustEntry[] =>
   fileSchema.shape.keys.parse(value);
 
@@ -104,7 +104,7 @@ function entryOf(publicKey: Uint8Array, name: string, app: string | undefined): 
 
 interface Change<Result> {
   readonly result: Result;
-  /** Absent: nothing is to be written. */
+  /** If omitted, nothing is written. */
   readonly entries?: readonly TrustEntry[];
 }
 
@@ -127,7 +127,7 @@ async function change<Result>(
   throw sporeError('MESH_ERR_TRUST_BUSY', `Changing ${file}: its lock was not free in time.`);
 }
 
-/** Makes the folder, and the lock with the permissions of the file. */
+/** Creates the folder, and the lock file with the same permissions as the store. */
 function prepare(file: string): void {
   mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
   const lock = `${file}.lock`;

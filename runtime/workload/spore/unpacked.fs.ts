@@ -1,6 +1,6 @@
 /**
- * Unpacked folders, one for each digest, shared by all instances of it. They are read-only, and a stamp tells
- * whether anything in them was changed all the same: sizes, times and numbers of all files.
+ * Unpacked folders, one per digest and app, shared by all its instances. They are read-only, and a
+ * stamp over each file's size, times and inode number detects any change.
  */
 import { hash } from 'node:crypto';
 import {
@@ -28,33 +28,33 @@ import { writeFailure } from '../../system/durable.ts';
 import { MODES, type FolderMode } from './layout.ts';
 import { isLeftover, tempName } from './repo-temp.fs.ts';
 
-/** In the folder of a digest: its files, and their stamp. */
+/** An unpacked folder contains the app's files and their stamp. */
 export const APP_FOLDER = 'app';
 const STAMP = 'stamp';
 
-/** Beside the folders of instances, whose names have no such sign. */
+/** Stored next to the instance folders, whose names never contain `@`. */
 const UNPACKED = '@apps';
 
-/** Of all unpacked folders, below that of the instances. */
+/** Returns the parent of all unpacked folders. */
 export const unpackedIn = (instances: string): string => join(instances, UNPACKED);
 
 const DIGEST_DIGITS = 64;
 
-/** Each app has its own, so that no other can read it. */
+/** Each app has its own copy, so that other apps cannot read it. */
 export const unpackedName = (digest: string, app: string): string => `${digest}-${app}`;
 
-/** Where one of `folder` is filled, until it is moved to its place. */
+/** Returns a temporary path in `folder` to fill before moving it into place. */
 export const partialIn = (folder: string): string => join(folder, tempName());
 
 type NewFile = { readonly path: string; readonly mode: FolderMode };
 
-/** What was packed or read of some files. */
+/** The result of packing or reading a batch of files. */
 export interface FileFacts {
-  /** What is hashed of them; see `layout.ts`. */
+  /** The files' lines in the folder hash. See `layout.ts`. */
   readonly lines: string;
-  /** Not written yet, so that no file is ever written through one. */
+  /** Symlinks are created last, so that no file is ever written through one. */
   readonly links: readonly { readonly path: string; readonly target: string }[];
-  /** Of the files that were written. */
+  /** The stamps of the files that were written. */
   readonly stamps: readonly string[];
 }
 
@@ -64,12 +64,12 @@ export const joinFacts = (all: readonly FileFacts[]): FileFacts => ({
   stamps: all.flatMap(({ stamps }) => stamps),
 });
 
-/** Makes files in a private folder; nobody may write to them later. */
+/** Creates read-only files in a private folder. */
 export class NewFiles {
-  /** Of each file, for the stamp of the folder. */
+  /** The stamp of each file, used for the folder's stamp. */
   readonly stamps: string[] = [];
   readonly #into: string;
-  /** Those that are known to be there. */
+  /** The folders known to exist. */
   readonly #folders = new Set<string>();
 
   constructor(into: string) {
@@ -93,7 +93,9 @@ export class NewFiles {
     this.stamps.push(stampOfOne(this.#into, `/${path}`));
   }
 
-  /** Gives `write` a new file. MESH_ERR_SPORE_WRITE, _NO_SPACE. */
+  /**
+   * Creates a file and passes its descriptor to `write`. Throws MESH_ERR_SPORE_WRITE or _NO_SPACE.
+   */
   write<Result>(file: NewFile, write: (fd: number) => Result): Result {
     try {
       const fd = this.open(file);
@@ -108,7 +110,10 @@ export class NewFiles {
   }
 }
 
-/** The stamp need not be on disk: without it, or with less of the files than it says, they are unpacked anew. */
+/**
+ * Creates the symlinks and writes the stamp. No sync is needed: if the stamp is missing or does not
+ * match, the folder is unpacked again.
+ */
 export function finishFolder(partial: string, { links, stamps }: Omit<FileFacts, 'lines'>): void {
   const app = join(partial, APP_FOLDER);
   for (const { path, target } of links) {
@@ -118,7 +123,7 @@ export function finishFolder(partial: string, { links, stamps }: Omit<FileFacts,
   writeFileSync(join(partial, STAMP), stampOf(app, stamps));
 }
 
-/** Moves a folder that is complete to its place; what is there already stays. */
+/** Moves a complete folder into place. An existing folder is kept. */
 export function moveInPlace(partial: string, folder: string): void {
   try {
     renameSync(partial, folder);
@@ -133,8 +138,8 @@ function stampOfOne(folder: string, path: string): string {
 }
 
 /**
- * Of a folder that was just filled, `made` has the stamps of its files. Its folders are made read-only first, so that
- * nothing can be added but by root.
+ * Computes a folder's stamp. For a newly filled folder, `made` holds its files' stamps, and its
+ * folders are first made read-only so that only root can add anything.
  */
 function stampOf(folder: string, made?: readonly string[]): string {
   const stamps = [...(made ?? [])];
@@ -151,7 +156,7 @@ function stampOf(folder: string, made?: readonly string[]): string {
   return hash('sha256', stamps.toSorted().join('\n'));
 }
 
-/** Whether the folder of a digest is there and as it was unpacked. */
+/** True if the unpacked folder exists and is unmodified. */
 export function isUnchanged(unpacked: string): boolean {
   try {
     return readFileSync(join(unpacked, STAMP), 'utf8') === stampOf(join(unpacked, APP_FOLDER));
@@ -161,19 +166,19 @@ export function isUnchanged(unpacked: string): boolean {
   }
 }
 
-/** Found through a link as well, and most of the files of an app. */
+/** Package folders, which hold most of an app's files and work equally well through a symlink. */
 const PACKAGES = new Set(['.venv', 'venv', 'vendor']);
-/** Where tools keep caches among the packages. */
+/** Cache folders that tools create inside `node_modules`. */
 const CACHES = /^\.(?:cache|tmp|vite|vite-temp|astro|nitro|nuxt)$/;
 /** Larger files are rarely written to. */
 const COPIED_MAX = 64 * 1024 * 1024;
-/** Of all files; a start may not take long, nor the disk of a machine with many instances. */
+/** The total copied per instance, which limits start time and disk use. */
 const COPIED_TOTAL_MAX = 512 * 1024 * 1024;
 
 /**
- * Fills a new folder with files of an unpacked one that may be written to. Installed packages, large files and what is more
- * than `bytesMax` become links to those that all instances share. `node_modules` itself is a folder of such links, as
- * tools make their caches there. MESH_ERR_SPORE_WRITE, _NO_SPACE.
+ * Creates a writable copy of an unpacked folder. Installed packages, large files and anything
+ * beyond `bytesMax` become symlinks to the shared files. `node_modules` itself is a real folder of
+ * symlinks, because tools create caches in it. Throws MESH_ERR_SPORE_WRITE or _NO_SPACE.
  */
 export function copyFiles({
   from,
@@ -199,7 +204,7 @@ export function copyFiles({
         continue;
       }
       const { size, mode } = lstatSync(file);
-      // A package that is a link leads to the same files for the app as for other packages.
+      // A symlinked package must resolve to the same files for the app as for other packages.
       if (entry.isSymbolicLink() && !hasPackages) symlinkSync(readlinkSync(file), place);
       else if (isFolder || hasPackages || size > Math.min(COPIED_MAX, left))
         symlinkSync(file, place);
@@ -218,7 +223,7 @@ export function copyFiles({
   }
 }
 
-/** As `rm -rf`, also of folders that are read-only. Idempotent. */
+/** Like `rm -rf`, but also removes read-only folders. Idempotent. */
 export async function removeTree(folder: string): Promise<void> {
   const open = async (path: string): Promise<void> => {
     await chmod(path, 0o700);
@@ -233,13 +238,16 @@ export async function removeTree(folder: string): Promise<void> {
   await rm(folder, { recursive: true, force: true, maxRetries: 5 });
 }
 
-/** A file that names the state folder for which there is a folder of instances. */
+/** The file that records which state directory an instances folder belongs to. */
 const OWNER = 'state-folder';
 
-/** `shop-5868b716` */
+/** Matches an instance name such as `shop-5868b716`. */
 const INSTANCE = /^[^@].*-[0-9a-f]{8}$/;
 
-/** Removes what was unpacked for state folders that are gone, unless an instance is left; never data. */
+/**
+ * Removes the unpacked files of state directories that no longer exist, unless an instance remains.
+ * Never removes app data.
+ */
 export async function removeAbandoned(instances: string, home: string): Promise<void> {
   await writeFile(join(instances, OWNER), home, { mode: 0o600 });
   for (const name of await namesIn(dirname(instances))) {
@@ -257,9 +265,9 @@ export async function removeAbandoned(instances: string, home: string): Promise<
 export const inTurn = serializeByKey();
 
 /**
- * Removes unpacked folders that no instance uses and that are not in `named`: those of one app, or of all. Also what a
- * process that is gone had begun to fill. `instances` has a folder for each instance, whose link `app` leads to the
- * files that it runs.
+ * Removes unpacked folders, for one app or all apps, that no instance uses and that are not in
+ * `named`. Also removes partial folders left by dead processes. An instance's `app` symlink shows
+ * which files it uses.
  */
 export async function removeUnused(
   instances: string,
@@ -268,7 +276,7 @@ export async function removeUnused(
 ): Promise<void> {
   const unpacked = unpackedIn(instances);
   await attemptAll(await namesIn(unpacked), async (found) => {
-    // One that was changed has been moved aside, and may still be in use.
+    // A modified folder was moved aside with a suffix, and may still be in use.
     const [name = ''] = found.split('.');
     const isOurs = app === undefined || name === unpackedName(name.slice(0, DIGEST_DIGITS), app);
     if (isLeftover(found) ?? (isOurs && !named.has(name)))
@@ -278,7 +286,7 @@ export async function removeUnused(
   });
 }
 
-/** Names of the unpacked folders that instances run in. */
+/** Returns the names of the unpacked folders that instances are using. */
 async function usedBy(instances: string): Promise<ReadonlySet<string>> {
   const used = new Set<string>();
   for (const name of await namesIn(instances)) {

@@ -50,19 +50,22 @@ export const copyTask: WorkerTask<FolderPayload, void> = { ...about, name: 'fold
 
 interface VerifyOptions {
   readonly trust: TrustStore;
-  /** The app that the spore is to run as; default the name in its manifest. */
+  /** The app that the spore will run as. Default: the name in its manifest. */
   readonly app?: string;
   readonly policy?: SporePolicy;
   /** The digest that the file must have; default any. */
   readonly expectedDigest?: Digest;
-  /** Bytes of the file read so far. */
+  /** Called with the number of bytes read so far. */
   readonly onProgress?: (done: number, total: number) => void;
   readonly signal?: AbortSignal;
 }
 
 interface ExtractOptions extends VerifyOptions {
   readonly expectedDigest: Digest;
-  /** Made with mode 0700; if it exists it must be this user's, private, and without a binary. */
+  /**
+   * Created with mode 0700. An existing folder must be owned by this user, private, and contain no
+   * binary.
+   */
   readonly destDir: string;
 }
 
@@ -74,8 +77,9 @@ interface UnpackOptions extends ExtractOptions {
 type Questions = Omit<VerifyPayload, 'isStrict'>;
 
 /**
- * Makes the five checks and reports them; a bad spore is a report, not an error. Rejects with
- * MESH_ERR_SPORE_UNREADABLE, MESH_ERR_SPORE_TOO_LARGE, an error of the trust store or of the pool.
+ * Runs the five checks and returns a report. An invalid spore gives a failed report, not an error.
+ * Rejects with MESH_ERR_SPORE_UNREADABLE, MESH_ERR_SPORE_TOO_LARGE, or a trust store or worker pool
+ * error.
  */
 export async function verifySpore(
   pool: WorkerPool,
@@ -93,8 +97,9 @@ export async function takeSpore(pool: WorkerPool, questions: Questions, options:
 }
 
 /**
- * Verifies a spore and extracts the very bytes that were verified, to `destDir`/binary with mode 0500. Nothing stays
- * behind unless all is well. Rejects as `takeSpore` does, or with MESH_ERR_SPORE_WRITE or _NO_SPACE.
+ * Verifies a spore and extracts exactly the verified bytes to `destDir`/binary with mode 0500.
+ * Nothing is left behind on failure. Rejects like `takeSpore`, or with MESH_ERR_SPORE_WRITE or
+ * _NO_SPACE.
  */
 export async function extractSpore(pool: WorkerPool, path: string, options: ExtractOptions) {
   const questions = { ...(await questionsOf(path, options)), extractTo: options.destDir };
@@ -102,15 +107,16 @@ export async function extractSpore(pool: WorkerPool, path: string, options: Extr
     const { manifest } = await takeSpore(pool, questions, options);
     return { binaryPath: join(options.destDir, BINARY_NAME), manifest };
   } catch (error) {
-    // A worker that was ended under the task could not tidy up.
+    // A worker that was terminated mid-task could not clean up.
     await rm(join(options.destDir, PARTIAL_NAME), { force: true });
     throw error;
   }
 }
 
 /**
- * As `extractSpore`, of a folder: `destDir` is made with all files below `app`, read-only, whole or not at all. Where
- * it is there already it is kept. Of several that ask for one folder at once the first unpacks it.
+ * Like `extractSpore`, for a folder. Atomically creates `destDir` with the read-only files under
+ * `app`. An existing unmodified folder is reused. Concurrent calls for one folder unpack it only
+ * once.
  */
 export const unpackSpore = (pool: WorkerPool, path: string, options: UnpackOptions) =>
   inTurn(options.destDir, async (): Promise<SporeManifest> => {
@@ -129,7 +135,7 @@ export const unpackSpore = (pool: WorkerPool, path: string, options: UnpackOptio
     try {
       await mkdir(partial, { recursive: true, mode: 0o700 });
       await unpackParts(pool, { path, manifest, parts, partial, ...options });
-      // It was changed, and instances may still run in it.
+      // The existing folder was modified. Move it aside, because instances may still be using it.
       if (existsSync(destDir)) await rename(destDir, `${destDir}.${randomUUID()}`);
       moveInPlace(partial, destDir);
     } catch (cause) {
@@ -158,8 +164,8 @@ interface Unpacking {
 }
 
 /**
- * Unpacks and verifies the files of a spore that is judged but for them, to `partial`. Throws MESH_ERR_SPORE_DIGEST and what
- * the worker throws.
+ * Unpacks and verifies a spore's files into `partial`, after all other checks have passed. Throws
+ * MESH_ERR_SPORE_DIGEST or the worker's errors.
  */
 export async function unpackParts(
   pool: WorkerPool,
@@ -179,7 +185,7 @@ export async function unpackParts(
     await Promise.all(threads);
   } finally {
     next = parts.length;
-    // The others may still write.
+    // Wait for threads that may still be writing.
     await Promise.allSettled(threads);
   }
   const { lines, links, stamps } = joinFacts(read);
@@ -203,21 +209,24 @@ export async function judgeKnown(
   return passed(questions.path, report);
 }
 
-/** The manifest, or throws the failed check that says most; UNCHECKED ones are only consequences. */
+/**
+ * Returns the manifest, or throws the most informative failed check. UNCHECKED results only follow
+ * from other failures.
+ */
 function passed(path: string, report: SporeReport): SporeManifest {
   const failed = report.checks.filter((check) => !check.ok);
   const first = failed.find((check) => check.code !== 'MESH_ERR_SPORE_UNCHECKED') ?? failed[0];
   if (!first) return report.manifest as SporeManifest;
   const code = (first.code ?? 'MESH_ERR_SPORE_UNCHECKED') as SporeErrorCode;
   const message = first.message ?? first.name;
-  // This one names the file itself.
+  // This error's message already names the file.
   const isNamed = code === 'MESH_ERR_SPORE_CONTAINER';
   throw sporeError(code, isNamed ? message : `${path}: ${message}`, {
     details: { check: first.name, digest: report.digest },
   });
 }
 
-/** What workers are asked about the spore at `path`. */
+/** Builds the worker payload for the spore at `path`. */
 async function questionsOf(path: string, options: VerifyOptions): Promise<Questions> {
   const { app, policy = {}, expectedDigest } = options;
   const trusted = await options.trust.list();

@@ -1,4 +1,4 @@
-/** What the finders of a start command give back, and how they look into a folder. */
+/** Result types and folder helpers shared by the start command detectors. */
 import { existsSync, globSync } from 'node:fs';
 import { join, sep } from 'node:path';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
@@ -8,16 +8,16 @@ import type { SporeManifestSource } from '../../../machines/workload/manifest.sc
 import { sporeError } from '../../../machines/workload/spore-errors.ts';
 import { plainJson, readSavedText } from '../../system/saved-text.ts';
 
-/** What was found, for people, and the manifest that follows from it. */
+/** A detected start command: a human-readable description and the resulting manifest. */
 export interface FoundStart {
   /** Such as `package.json: node server.js`. */
   readonly from: string;
   readonly manifest: SporeManifestSource;
-  /** The only one of its folders that is needed; absent: all of it. */
+  /** The only subfolder that is needed. If omitted, the whole folder is packed. */
   readonly only?: string;
-  /** Files and folders that it needs, whatever `.gitignore` says; relative to its folder. */
+  /** Relative paths that must be packed even if `.gitignore` excludes them. */
   readonly needed?: readonly string[];
-  /** What its user should know, a sentence or two each. */
+  /** Warnings for the user, each a sentence or two. */
   readonly notes?: readonly string[];
 }
 
@@ -29,7 +29,7 @@ export type Found = Omit<FoundStart, 'manifest'> &
 export const has = (folder: string, ...names: readonly string[]): boolean =>
   names.some((name) => existsSync(join(folder, name)));
 
-/** Paths in `folder`, with slashes on any system, in the order of the patterns and then of their names. */
+/** Returns matching paths in `folder` with forward slashes, sorted by pattern and then by name. */
 export const matches = (folder: string, ...patterns: readonly string[]): string[] =>
   patterns
     .flatMap((pattern) => globSync(pattern, { cwd: folder }).toSorted())
@@ -38,32 +38,32 @@ export const matches = (folder: string, ...patterns: readonly string[]): string[
 export const only = <Item>(items: readonly Item[]): Item | undefined =>
   items.length === 1 ? items[0] : undefined;
 
-/** A program that is called so has no port. */
+/** A program named `worker.*` has no port. */
 export const kindOf = (name: string): Pick<Found, 'type'> =>
   name.startsWith('worker.') ? { type: 'worker' } : {};
 
-/** Of a file that is only searched; empty where there is none that can be read. */
+/** Reads a file for searching. Returns an empty string if it cannot be read. */
 export function textIn(folder: string, name: string): string {
   try {
     return readSavedText(join(folder, name), { isLenient: true });
   } catch {
-    // It is not there, or not for us.
+    // The file is missing or unreadable.
     return '';
   }
 }
 
-/** MESH_ERR_SPORE_JSON, MESH_ERR_FILE_ENCODING. */
+/** Reads a JSON object. Throws MESH_ERR_SPORE_JSON or MESH_ERR_FILE_ENCODING. */
 export function readJson(path: string): object {
   const text = plainJson(readSavedText(path));
   try {
     const value: unknown = JSON.parse(text);
     if (typeof value === 'object' && value !== null) return value;
   } catch (cause) {
-    // The rest of its message may quote the file.
+    // Use only the position, because the rest of the message may quote the file.
     const [place = ''] = / \(line \d+ column \d+\)/.exec(String(cause)) ?? [];
     const lines = text.split('\n');
     const at = Number(/\d+/.exec(place)?.[0]);
-    // Not each of its messages has a place.
+    // Not all JSON errors include a position.
     const traces = (at ? [lines[at - 1] ?? ''] : lines).map((line) => pastedIn(line, 1));
     const first = traces.findIndex(Boolean);
     const where = place || (first === -1 ? '' : ` (line ${first + 1})`);
@@ -73,11 +73,11 @@ export function readJson(path: string): object {
   throw sporeError('MESH_ERR_SPORE_JSON', `Reading ${path}: it is no JSON object.`);
 }
 
-/** A command to paste, wherever its user is. */
+/** Formats a command that can be pasted from any working directory. */
 export const inFolder = (folder: string, command: string): string =>
   `(cd ${shellWord(folder)} && ${command})`;
 
-/** `install` in the details is what `git push` runs in the folder. */
+/** `details.install` is the command that a `git push` deployment runs in the folder. */
 export const cannotStart = (
   folder: string,
   why: string,

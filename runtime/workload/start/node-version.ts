@@ -1,4 +1,4 @@
-/** Which of the Nodes of this machine starts an app. */
+/** Chooses which of the server's Node installations runs an app. */
 import { execFileSync } from 'node:child_process';
 import { existsSync, statSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
@@ -12,18 +12,21 @@ import { PATH_DEFAULT } from '../process/program.ts';
 import { packageIn, workspaceRoot, type Package } from '../workspace.ts';
 import { textIn } from './found.ts';
 
-/** Node answers at once; a manager of versions in front of it may need a moment. */
+/** Node responds immediately, but a version manager's shim can be slow. */
 const VERSION_TIMEOUT_MS = 10_000;
-/** From these on, Node runs TypeScript. */
+/** The Node versions that run TypeScript natively. */
 const RUNS_TYPESCRIPT = '^22.18 || >=23.6';
 
 export interface NodeChoice {
   readonly file: string;
-  /** Where `engines` of package.json is not met: what it asks for, and the versions that there are. */
+  /**
+   * Set if `engines` in package.json is not satisfied: the required range and the installed
+   * versions.
+   */
   readonly unmet?: {
     readonly wanted: string;
     readonly versions: string;
-    /** The version of `file`; absent where all are too old. */
+    /** The version of `file`. Absent if all installed versions are too old. */
     readonly newer?: string;
   };
 }
@@ -32,8 +35,9 @@ export const foldersOfUser = (): string[] =>
   (process.env['PATH'] ?? '').split(delimiter).filter((one) => one.startsWith('/'));
 
 /**
- * The first Node that the package is made for: `usual`, the mesh's own, another one of the machine or its user. Many
- * packages ask for more than they need, so what dependencies want counts only where it can be had. `words`: its command.
+ * Returns the first Node that suits the package: `usual`, the mesh's own, or another on the system
+ * or user PATH. Many packages require a newer Node than they need, so dependencies' requirements
+ * apply only if they can be met. `words` is the app's start command.
  */
 export function chooseNode(folder: string, usual: string, words: readonly string[]): NodeChoice {
   const root = workspaceRoot(folder) ?? folder;
@@ -47,8 +51,8 @@ export function chooseNode(folder: string, usual: string, words: readonly string
     [folder, root].flatMap(pinnedIn).slice(0, 1),
   ].filter((ranges) => ranges.length > 0);
   const folders = [...PATH_DEFAULT.split(':'), ...foldersOfUser()];
-  // Others are named by the files of an app, which somebody may have pushed who is not to run anything with the rights of
-  // this process: they are not even asked for their version.
+  // Any other Node comes from the app's files. Its author must not be able to run code with this
+  // process's privileges, so it is not even run with --version.
   const isOfMachine = usual === process.execPath || folders.includes(dirname(usual));
   if ((wanted === undefined && wishes.length === 0) || !isOfMachine) return { file: usual };
   const files = new Set([usual, process.execPath, ...folders.map((one) => join(one, 'node'))]);
@@ -60,7 +64,7 @@ export function chooseNode(folder: string, usual: string, words: readonly string
     return version === undefined ? [] : [{ file, version }];
   });
   const allowed = all.filter(({ version }) => satisfies(version, wanted ?? '*'));
-  // The nearest one is most like that which was asked for.
+  // Prefer the version closest to the requested one.
   const newer = all
     .filter(({ version }) => gt(version, minVersion(wanted ?? '*') ?? version))
     .toSorted((a, b) => compare(a.version, b.version));
@@ -80,7 +84,10 @@ export function chooseNode(folder: string, usual: string, words: readonly string
 const enginesOf = ({ engines }: Package): string | undefined =>
   typeof engines?.node === 'string' && validRange(engines.node) !== null ? engines.node : undefined;
 
-/** Of its dependencies, and of tools for development that the command names. */
+/**
+ * Returns the Node ranges required by the package's dependencies, and by development tools that the
+ * command uses.
+ */
 function wishesOfPackages(
   about: Package,
   places: readonly string[],
@@ -93,16 +100,19 @@ function wishesOfPackages(
   });
 }
 
-/** The major version that managers of versions are told; packages with machine code were compiled for it. */
+/**
+ * Returns the major version pinned for version managers. Native addons were compiled for that
+ * version.
+ */
 function pinnedIn(folder: string): string[] {
   const text = ['.nvmrc', '.node-version', '.tool-versions'].map((name) => textIn(folder, name));
   return /^(?:nodejs +)? *v?(\d+)\b/m.exec(text.join('\n'))?.slice(1) ?? [];
 }
 
-/** By file, with what tells that it was replaced. A machine has few. */
+/** Caches versions by file, with a stamp to detect replacement. A server has only a few. */
 const versions = new Map<string, { readonly stamp: string; readonly version: string }>();
 
-/** Undefined where it is not there or does not work. */
+/** Returns undefined if the file is missing or does not run. */
 function versionOf(file: string): string | undefined {
   if (file === process.execPath) return process.version;
   try {
@@ -115,7 +125,7 @@ function versionOf(file: string): string | undefined {
     const version = versions.get(file)?.version;
     return valid(version) === null ? undefined : version;
   } catch {
-    // Another one is taken.
+    // The caller picks another Node.
     return undefined;
   }
 }

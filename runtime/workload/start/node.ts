@@ -1,4 +1,4 @@
-/** How a program in JavaScript or TypeScript is started: by Node, Bun or Deno. */
+/** Detects how to start a JavaScript or TypeScript program with Node, Bun or Deno. */
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import {
@@ -22,7 +22,7 @@ import {
 import { checkInstalled, checkTools, nodeBuildOf, nodeToolOf } from './packages.ts';
 import { builtSite } from './site.ts';
 
-/** Commands that compile sources while they serve them, for the machine of a developer. */
+/** Matches development servers, which compile sources as they serve them. */
 const DEVELOPMENT = new RegExp(
   String.raw`(?:^|&& *)(?:(?:npx|cross-env|\w+=\S*) +)*(?:${[
     String.raw`(?:astro|next|nux[it]|vitepress|vuepress|rsbuild|react-router|vinxi) dev\b`,
@@ -36,9 +36,12 @@ const DEVELOPMENT = new RegExp(
   ].join('|')})[^&;|]*$`,
 );
 
-/** What frameworks build to be started by Node: the file, one that lies beside it, and the variables that it reads. */
+/**
+ * Servers built by frameworks: the entry file, a marker file that identifies the framework, and the
+ * variables it needs.
+ */
 const SERVERS: readonly (readonly [string, string, Readonly<Record<string, string>>?])[] = [
-  // SvelteKit refuses forms where it takes the wrong scheme for its own.
+  // SvelteKit rejects form posts if it misjudges its own URL scheme.
   ['build/index.js', 'build/handler.js', { PROTOCOL_HEADER: 'x-forwarded-proto' }],
   // Nitro, as in Nuxt, SolidStart and TanStack Start.
   ['.output/server/index.mjs', '.output/nitro.json'],
@@ -54,14 +57,14 @@ const ANY_SCRIPT = `{${SCRIPTS.join(',')}}`;
 const isFile = (folder: string, name: unknown): name is string =>
   typeof name === 'string' && has(folder, name) && statSync(join(folder, name)).isFile();
 
-/** Many install by Bun and run by Node, which a built file is made for. */
+/** Many projects install with Bun but run their build output with Node. */
 const isOfBun = (folder: string, file: string): boolean =>
   (file.endsWith('.ts') && nodeToolOf(folder) === 'bun') ||
   (!/^(?:dist|build|\.output)\//.test(file) &&
     /^[^/\n]*\bBun\.serve\(/m.test(textIn(folder, file)));
 
 function byFile(folder: string, file: string, more: Readonly<Record<string, string>> = {}): Found {
-  // Nitro puts the packages that it needs beside itself.
+  // Nitro bundles its dependencies into its output.
   if (!file.startsWith('.output/')) checkInstalled(folder, 'node');
   const command = isOfBun(folder, file) ? 'bun' : 'node';
   const env = { ...nodeEnv(folder), ...more };
@@ -96,7 +99,7 @@ export function fromPackage(folder: string): Found | undefined {
     const found = main === undefined ? builtServer(folder) : byFile(folder, main);
     return found && main !== undefined ? { ...found, from: `package.json: ${found.from}` } : found;
   }
-  // As `npm start` does it.
+  // Include prestart, as `npm start` does.
   const line = [scriptOf(about, 'prestart'), start].filter(Boolean).join(' && ');
   const plain = withScriptsOf(about, line, /npm|yarn|pnpm|bun/);
   if (DEVELOPMENT.test(plain)) return inPlaceOf(folder, line);
@@ -106,20 +109,26 @@ export function fromPackage(folder: string): Found | undefined {
   return byLine(folder, line.replace(KEEPER, 'node '));
 }
 
-/** What keeps a script running. It would live on after that has crashed, or leave it and end. */
+/**
+ * Matches process managers. They would hide a crash by staying alive, or daemonize the script and
+ * exit.
+ */
 const KEEPER =
   /^(?:nodemon|supervisor|forever(?: start)?|pm2 start) (?=\S+$)(?!.*\.(?:ts|json|ya?ml|config\.c?js)$)/;
 
-/** Whether a script has a server in it. */
+/** True if a script appears to start a server. */
 const listens = (folder: string, file: string): boolean =>
   /\b(?:listen|serve)\(|createServer\(/.test(textIn(folder, file));
 
-/** Files of programs in other languages. A script beside them is for browsers or for a build, unless it serves. */
+/**
+ * Files that indicate a program in another language. A script next to them is for browsers or the
+ * build, unless it starts a server.
+ */
 const OF_OTHERS = '{index.{html,htm,php},manage.py,app.py,main.py,go.mod,config.ru}';
 
 const OF_NODE = /\brequire\(|^import\b.*["'][\w@]|process\.env\b/m;
 
-/** It gives something to others, and starts nothing. */
+/** True if the file exports something and starts nothing. */
 function isLibrary(folder: string, file: string): boolean {
   const text = textIn(folder, file);
   return (
@@ -135,9 +144,9 @@ const isForOthers = (folder: string, file: string): boolean =>
   !listens(folder, file) &&
   (isLibrary(folder, file) || !OF_NODE.test(textIn(folder, file)));
 
-/** The program of a package without a script `start`. */
+/** Finds the entry file of a package without a `start` script. */
 function mainOf(folder: string, about: Package): string | undefined {
-  // As Node finds it. `npm init` names index.js, whatever that is.
+  // Resolve `main` as Node does. `npm init` sets it to index.js whether or not that is the program.
   const named = typeof about.main === 'string' ? about.main : 'server.js';
   const main = [named, `${named}.js`, `${named}/index.js`, 'server.js', 'index.js']
     .filter((name) => isFile(folder, name))
@@ -157,9 +166,9 @@ function mainOf(folder: string, about: Package): string | undefined {
   return isLibrary(folder, main) || about.exports !== undefined ? bin : main;
 }
 
-/** What was built, in place of the development server that `line` starts. */
+/** Runs the build output instead of the development server that `line` starts. */
 function inPlaceOf(folder: string, line: string): Found | undefined {
-  // There it serves the scripts and styles of another program.
+  // In these projects, the development server only serves assets for another program.
   if (has(folder, 'manage.py', 'app.py', 'artisan', 'index.php')) return undefined;
   const said = `The script start is for development (${line})`;
   const built = builtServer(folder) ?? builtSite(folder);
@@ -170,15 +179,15 @@ function inPlaceOf(folder: string, line: string): Found | undefined {
   return { ...found, runtime: { ...found.runtime, env }, notes };
 }
 
-/** The file or folder that the only command of a line starts. */
+/** Captures the file or folder that a single-command line starts. */
 const STARTED =
   /^(?:\w+=\S* +)*(?:(?:node|[\w-]+-serve) +|(?=\.\/))(?:\.\/)?([\w.][\w./-]*)[^;&|]*$/;
 
-/** MESH_ERR_SPORE_UNREADABLE where `line` needs what a build has not made yet. */
+/** Throws MESH_ERR_SPORE_UNREADABLE if `line` needs build output that does not exist yet. */
 function checkBuilt(folder: string, line: string, build: string | undefined): void {
   const made = /^next start\b(?: +-[^;&|]*)?$/.test(line) ? '.next' : STARTED.exec(line)?.[1];
   if (build === undefined || made === undefined || has(folder, made, `${made}.js`)) return;
-  // Next.js can be told another folder.
+  // Next.js can be configured to use a different output folder.
   if (made === '.next' && matches(folder, '{*,.*}/BUILD_ID').length > 0) return;
   throw notBuilt(folder, made, build);
 }
@@ -186,7 +195,7 @@ function checkBuilt(folder: string, line: string, build: string | undefined): vo
 const buildOf = (folder: string, about: Package): string | undefined =>
   scriptOf(about, 'build') && nodeBuildOf(folder);
 
-/** Beside an index.html other scripts than `server.js` are for browsers. */
+/** Next to an index.html, scripts other than `server.js` are assumed to be for browsers. */
 export function fromScript(folder: string): Found | undefined {
   const names = readdirSync(folder).filter((name) =>
     /^(?!gulpfile|gruntfile)\w[^.]*\.[cm]?js$/i.test(name),
@@ -194,7 +203,8 @@ export function fromScript(folder: string): Found | undefined {
   const named = (script: string): string | undefined =>
     names.find((name) => name.startsWith(`${script}.`));
   const isSite = has(folder, 'index.html', 'index.htm', 'index.php');
-  // Beside a site that was built, a script of any other name has helped to build it, unless it serves.
+  // Next to a built site, a script with any other name is a build script, unless it starts a
+  // server.
   const lone = (): string | undefined =>
     names.length === 1 && !builtSite(folder)
       ? names[0]
@@ -205,10 +215,13 @@ export function fromScript(folder: string): Found | undefined {
   return { ...byFile(folder, main), ...kindOf(main) };
 }
 
-/** What restarts a program when its files change, and the same without that. */
+/** Matches a file-watching command, and captures the program and file to run without watching. */
 const WATCHING = /^(?:nodemon|(node|tsx|bun)(?: run)?(?: (?:--watch|--hot|watch))?) +([\w./-]+)$/;
 
-/** Of a package that says in no usual way how it starts. MESH_ERR_SPORE_UNREADABLE if it is not built. */
+/**
+ * The fallback for a package with no conventional start command. Throws MESH_ERR_SPORE_UNREADABLE
+ * if it is not built.
+ */
 export function fromSources(folder: string): Found | undefined {
   const about = packageIn(folder);
   const production = scriptOf(about, 'start:prod') ?? scriptOf(about, 'start:production');

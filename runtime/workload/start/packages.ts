@@ -1,4 +1,4 @@
-/** Which tool installs the packages of a folder, and whether it has done so. */
+/** Detects a folder's package manager and whether its packages are installed. */
 import { readdirSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
@@ -8,13 +8,13 @@ import { cannotStart, has, inFolder, matches, textIn } from './found.ts';
 
 export type Language = 'node' | 'python' | 'ruby' | 'php';
 
-/** Packages that a folder lists and does not have. */
+/** Dependencies that a folder declares but has not installed. */
 export interface Missing {
   /** Such as `packages of uv.lock`. */
   readonly what: string;
-  /** Puts them into the folder. */
+  /** The command that installs them in the folder. */
   readonly install: string;
-  /** The file may be there for tools alone, so the program may run without. */
+  /** True if the file may be only for tooling, so the program may run without the packages. */
   readonly isDoubtful?: boolean;
 }
 
@@ -31,7 +31,10 @@ const isNamedIn = (root: string, tool: NodeTool): boolean =>
   String(packageIn(root).packageManager).startsWith(`${tool}@`) ||
   has(root, `${tool}-workspace.yaml`);
 
-/** The one whose lock file is there; among several, the one that the project names. */
+/**
+ * Returns the tool whose lock file is present. If there are several, prefers the one that the
+ * project specifies.
+ */
 export function lockedToolOf(root: string): NodeTool | undefined {
   const tools = LOCK_FILES.filter(([, files]) => has(root, ...files)).map(([tool]) => tool);
   return tools.find((tool) => isNamedIn(root, tool)) ?? tools[0];
@@ -45,7 +48,7 @@ export function nodeToolOf(folder: string): NodeTool {
 const hasNodePackages = (folder: string): boolean =>
   [folder, workspaceRoot(folder) ?? folder].some((one) => has(one, 'node_modules', PNP));
 
-/** What runs the script `build` of a package, after installing what that needs. */
+/** Returns the command that runs the `build` script, installing packages first if needed. */
 export function nodeBuildOf(folder: string): string {
   const tool = nodeToolOf(folder);
   return `${hasNodePackages(folder) ? '' : `${tool} install && `}${tool} run build`;
@@ -64,7 +67,7 @@ function missingOfNode(
 
 const PIP = 'python3 -m venv .venv && .venv/bin/pip install';
 
-/** What lists the packages of a program, and installs them in its folder. */
+/** Python dependency files, their install commands, and whether they may be only for tooling. */
 const PYTHON_LISTS = [
   ['uv.lock', 'uv sync --no-dev', false],
   ['poetry.lock', 'env POETRY_VIRTUALENVS_IN_PROJECT=true poetry install --only main', false],
@@ -82,7 +85,7 @@ function missingOfPython(folder: string): Missing | undefined {
   return { what: `packages of ${name}`, install, isDoubtful };
 }
 
-/** Where a virtual environment in the folder has its packages. */
+/** Returns the site-packages path of a virtual environment in the folder. */
 export function sitePackagesOf(folder: string): string | undefined {
   for (const name of ['.venv', 'venv']) {
     if (!has(folder, `${name}/lib`)) continue;
@@ -117,7 +120,7 @@ const MISSING: Readonly<Record<Language, (folder: string) => Missing | undefined
 export const missingIn = (folder: string, language: Language): Missing | undefined =>
   MISSING[language](folder);
 
-/** By the programs that a command line names. */
+/** Detects languages by the programs in a command line. */
 const PROGRAMS: readonly (readonly [Language, RegExp])[] = [
   ['node', /(?<![\w.-])(?:node|npm|npx|yarn|pnpm|bun)(?![\w./-])/],
   ['python', /\b(?:python[\d.]*|[a-z]+corn|flask|fastapi|streamlit|celery|daphne|waitress)\b/],
@@ -137,7 +140,10 @@ export const notInstalled = (folder: string, { what, install }: Missing): CodedE
 export const missingNote = (folder: string, { what, install }: Missing): string =>
   `The ${what} are not installed in the folder. If the app needs them: ${inFolder(folder, install)}`;
 
-/** MESH_ERR_SPORE_UNREADABLE where packages are missing for sure; a note where they may be. */
+/**
+ * Throws MESH_ERR_SPORE_UNREADABLE if required packages are missing. Returns a warning if they may
+ * be optional.
+ */
 export function checkInstalled(folder: string, language: Language): string[] {
   const missing = missingIn(folder, language);
   if (missing === undefined) return [];
@@ -145,7 +151,9 @@ export function checkInstalled(folder: string, language: Language): string[] {
   return [missingNote(folder, missing)];
 }
 
-/** MESH_ERR_SPORE_UNREADABLE where a line runs a tool that package.json lists for development, and that is missing. */
+/**
+ * Throws MESH_ERR_SPORE_UNREADABLE if the line runs a development dependency that is not installed.
+ */
 export function checkTools(folder: string, line: string, isTool: boolean): void {
   const { devDependencies: tools = {} } = packageIn(folder);
   const missing = missingOfNode(folder, tools);
@@ -153,7 +161,7 @@ export function checkTools(folder: string, line: string, isTool: boolean): void 
     throw notInstalled(folder, missing);
 }
 
-// Yarn's Plug'n'Play: packages stay in archives, and a table that Node loads first says where they are.
+// Yarn's Plug'n'Play keeps packages in archives, located through a table that Node preloads.
 
 const PNP = '.pnp.cjs';
 const PNP_LOADER = '.pnp.loader.mjs';
@@ -161,11 +169,14 @@ const PNP_LOADER = '.pnp.loader.mjs';
 export interface PlugAndPlay {
   readonly NODE_OPTIONS: string;
   readonly needed: readonly string[];
-  /** By their names, the programs of the packages that package.json lists, such as `next/dist/bin/next`. */
+  /** Maps the executables of the dependencies to their files, such as `next/dist/bin/next`. */
   readonly programs: () => ReadonlyMap<string, string>;
 }
 
-/** Undefined where packages are installed in another way. MESH_ERR_SPORE_UNREADABLE where they lie outside. */
+/**
+ * Returns undefined if the folder does not use Plug'n'Play. Throws MESH_ERR_SPORE_UNREADABLE if the
+ * packages are outside the folder.
+ */
 export function plugAndPlayOf(folder: string): PlugAndPlay | undefined {
   const root = workspaceRoot(folder) ?? folder;
   if (!has(root, PNP)) return undefined;

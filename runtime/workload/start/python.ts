@@ -1,4 +1,6 @@
-/** How a program in Python is started, read from its source as far as Python would run it. */
+/**
+ * Detects how to start a Python program by inspecting its source, ignoring comments and strings.
+ */
 import { readdirSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { shellWord } from '../../../machines/kernel/shell-word.ts';
@@ -10,18 +12,18 @@ import { pythonEnv, pythonFor } from '../start-line.ts';
 import { has, kindOf, matches, only, textIn, type Found } from './found.ts';
 import { checkInstalled, sitePackagesOf } from './packages.ts';
 
-/** What is called so is the program. */
+/** File names that always identify the entry point. */
 const PROGRAMS = ['manage.py', 'app.py', 'main.py', 'server.py', 'wsgi.py', 'worker.py'];
-/** The same, where not exactly one file defines an app. */
+/** File names that identify the entry point unless exactly one file defines an app. */
 const STARTERS = ['streamlit_app.py', 'Home.py', 'run.py', 'start.py', 'application.py', 'asgi.py'];
-/** Where an app may be defined below the folder. */
+/** Locations of an app in subfolders. */
 const NESTED = ['{app,src,api}/{main,app}.py', 'src/*/{main,app}.py', '*/__init__.py'];
-/** What `python3 -m PACKAGE` runs. */
+/** The file that `python3 -m PACKAGE` runs. */
 const RUNNABLE = '{.,src}/*/__main__.py';
 
 const STRINGS_AND_COMMENTS = /"""[^]*?"""|'''[^]*?'''|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|#.*/g;
 
-/** Without its comments, and with all strings empty. */
+/** Returns the source with comments removed and strings emptied. */
 const codeIn = (folder: string, file: string): string =>
   textIn(folder, file).replaceAll(STRINGS_AND_COMMENTS, (one) => (one.startsWith('#') ? '' : '""'));
 
@@ -29,7 +31,9 @@ const STREAMLIT = /^[ \t]*(?:import(?: [\w. ]+,)*|from) +streamlit\b/m;
 const APP = /^(\w+) *(?::.*)?= *(?:\w+\.)?(Flask|FastAPI|Starlette|Litestar)\(/m;
 const FACTORY = /^def (?:create|make)_app\([^]*\bFlask\(/m;
 
-/** A last block that does nothing but serve the app at an address of its own, or with a debugger. */
+/**
+ * Matches a final `__main__` block that only serves the app on a fixed address or with a debugger.
+ */
 const ONLY_SERVES =
   /^if __name__ *== *"" *:\s*(?:import uvicorn\s+)?(?:uvicorn\.run\(|\w+\.run\((?!\s*\w+\s*[,)]))(?:\s*(?:\w+|""|(?:host|port|debug|reload|threaded) *= *(?:""|\d+|True|False))\s*(?:,|(?=\))))*\s*\)\s*(?![^])/m;
 
@@ -44,7 +48,7 @@ function mainOf(folder: string): string | undefined {
     files.filter((file) => definesApp(codeIn(folder, file)));
   const isInPackage = (file: string): boolean => has(folder, `${dirname(file)}/__init__.py`);
   const lone = only(names);
-  // Beside a page it is a tool of its author, unless it serves.
+  // Next to an index.html, a lone script is a helper tool unless it starts a server.
   const isTool =
     has(folder, 'index.html') && !/(?<!ob|re)serve|\.run\(/i.test(codeIn(folder, lone ?? ''));
   const runnable = only(matches(folder, RUNNABLE).filter((path) => !path.startsWith('test')));
@@ -67,7 +71,7 @@ export function fromPython(folder: string): Found | undefined {
   const packages = sitePackagesOf(folder);
   const args = main === 'manage.py' ? djangoArgs(folder, packages) : argsOf(folder, main);
   const env = pythonEnv(packages);
-  // What lies there imports its neighbours without `src` in front.
+  // Modules under `src` import each other without the `src` prefix.
   const paths = [env['PYTHONPATH'], has(folder, 'src') && `${DIR}/src`].filter(Boolean);
   const command = pythonFor(packages);
   const migrates = main === 'manage.py' && hasOwnDatabase(folder);
@@ -85,7 +89,10 @@ export function fromPython(folder: string): Found | undefined {
 const OWN_DATABASE =
   'Its SQLite file goes with each instance, and is migrated at its start. To keep it, say "data": true in mesh.json and put it into MESH_DATA_DIR.';
 
-/** Whether Django's only database is a file in the folder. Git seldom has that, and nobody else can make its tables. */
+/**
+ * True if Django's only database is a SQLite file in the folder. That file is rarely in Git, and
+ * only the instance itself can create its tables.
+ */
 function hasOwnDatabase(folder: string): boolean {
   const settings = matches(folder, '*/settings.py', '*/settings/*.py')
     .map((file) => textIn(folder, file).replaceAll(/^\s*#.*/gm, ''))
@@ -96,7 +103,10 @@ function hasOwnDatabase(folder: string): boolean {
   );
 }
 
-/** It starts even if that fails: the file may have been packed with its tables. */
+/**
+ * Starts the app even if the migration fails, because the file may have been packed with its
+ * tables.
+ */
 const afterMigrating = (python: string, args: readonly string[]) => ({
   command: 'sh',
   args: [
@@ -119,7 +129,7 @@ function djangoArgs(folder: string, packages = ''): string[] {
     : [`${DIR}/manage.py`, 'runserver', '--noreload', address];
 }
 
-/** Modules that only define an app are served as their frameworks do it. */
+/** A module that only defines an app is served with its framework's own server. */
 function argsOf(folder: string, main: string): string[] {
   const code = codeIn(folder, main);
   if (STREAMLIT.test(code)) {
@@ -141,7 +151,10 @@ function argsOf(folder: string, main: string): string[] {
     : ['-m', 'uvicorn', named, '--port', PORT];
 }
 
-/** As a match of `APP`, for an app that a function or another module makes. Flask calls such a function itself. */
+/**
+ * Finds an app created by a factory or another module, and returns it in the shape of an `APP`
+ * match. Flask calls a factory itself.
+ */
 function madeElsewhere(folder: string, code: string): readonly (string | undefined)[] {
   const [, app] =
     /^(\w+) *(?::.*)?= *(?:\w+\.)?(?:create|make|get)_app\w*\(/m.exec(code) ??

@@ -1,4 +1,7 @@
-/** Scripts that Linux would not execute as they were saved: without their x bit, with Windows line ends or a mark. */
+/**
+ * Runs scripts that Linux cannot execute as saved: without the executable bit, with Windows line
+ * endings or with a byte order mark.
+ */
 import { isUtf8 } from 'node:buffer';
 import { statSync } from 'node:fs';
 import { basename, isAbsolute, join } from 'node:path';
@@ -7,42 +10,46 @@ import { FOLDER_PLACEHOLDER as DIR } from '../../../machines/workload/manifest.s
 import { sporeError } from '../../../machines/workload/spore-errors.ts';
 import { readStart } from '../spore/file-identity.ts';
 
-/** Of the longest "#!" line that Linux reads. */
+/** The longest shebang line that Linux reads. */
 const HEAD_BYTES = 256;
-/** Of a script that a person has written. */
+/** Enough for any handwritten script. */
 const SCRIPT_BYTES = 256 * 1024;
 const MARK = '\u00EF\u00BB\u00BF';
 const SHELL = /^(?:ba|da|k|z)?sh$/;
 
 export type Note = (text: string) => void;
 
-/** Its first bytes, one character each; undefined for what is no file. */
+/** Returns a file's first bytes as latin1, or undefined if the path is not a file. */
 function headOf(path: string, bytes = HEAD_BYTES): string | undefined {
   try {
     return statSync(path).isFile() ? readStart(path, bytes).toString('latin1') : undefined;
   } catch {
-    // It is not there, or not for us.
+    // The file is missing or unreadable.
     return undefined;
   }
 }
 
 export const isExecutable = (path: string): boolean => (statSync(path).mode & 0o111) !== 0;
 
-/** Machine code that may be executed. Libraries have the x bit, too. */
+/**
+ * True for an ELF executable. Shared libraries are excluded, although they also have the executable
+ * bit.
+ */
 export const isBinary = (path: string): boolean =>
   headOf(path)?.startsWith('\u007FELF') === true &&
   isExecutable(path) &&
   !/\.(?:so[.\d]*|node)$/.test(path);
 
-/** Whether its first line or its name says what runs it. */
+/** True if the file has a shebang or a `.sh` extension. */
 export function isScript(path: string): boolean {
   const head = headOf(path);
   return head !== undefined && (head.replace(MARK, '').startsWith('#!') || /\.sh$/i.test(path));
 }
 
 /**
- * The same program and arguments; a script of the folder that cannot be executed as it is goes to its interpreter.
- * MESH_ERR_SPORE_UNREADABLE for one in UTF-16.
+ * Returns the command unchanged, unless it runs a script in the folder that cannot be executed
+ * directly. That script is passed to its interpreter. Throws MESH_ERR_SPORE_UNREADABLE for a UTF-16
+ * or UTF-32 script.
  */
 export function runnable(folder: string, words: readonly string[], note: Note): readonly string[] {
   const [program = ''] = words;
@@ -52,7 +59,7 @@ export function runnable(folder: string, words: readonly string[], note: Note): 
   const head =
     (isByShell || script.includes('/')) && !isAbsolute(script) && headOf(path, SCRIPT_BYTES);
   if (typeof head !== 'string') return words;
-  // With a mark, or with zeros between the letters.
+  // Detect a byte order mark, or zero bytes between the characters.
   if (/^(?:\u00FF\u00FE|\u00FE\u00FF|\0\0\u00FE|\0*(?:[ -~]\0+){2})/.test(head))
     throw sporeError(
       'MESH_ERR_SPORE_UNREADABLE',
@@ -65,7 +72,8 @@ export function runnable(folder: string, words: readonly string[], note: Note): 
   const [first = ''] = head.replace(MARK, '').split('\n');
   const interpreter = isByShell ? [program] : interpreterOf(first);
   const isShell = SHELL.test(interpreter[0] ?? '');
-  // Other languages read all but the first line themselves. An installer has an archive behind its text.
+  // For other languages only the shebang matters. The same goes for an installer, which has an
+  // archive after its text.
   const text =
     isShell && !head.includes('\0') ? head : head.slice(0, head.indexOf('\n') + 1 || Infinity);
   const faults = FAULTS.filter(({ found }) => found.test(text));
@@ -79,14 +87,14 @@ export function runnable(folder: string, words: readonly string[], note: Note): 
   return [...interpreter, '-c', `eval "$(${clean})"`, script, ...args];
 }
 
-/** What a shell stumbles over, and the command that takes it out. */
+/** Problems that break a shell script, and the filter that removes each. */
 const FAULTS = [
   { name: 'a byte order mark', found: new RegExp(`^${MARK}`), filter: 'tail -c +4' },
   { name: 'Windows line ends (CRLF)', found: /\r\n/, filter: String.raw`tr -d "\r"` },
   { name: 'old Mac line ends (CR)', found: /^[^\n]*\r[^\n]*$/, filter: String.raw`tr "\r" "\n"` },
   {
     name: 'spaces at the ends of lines',
-    // They count behind a backslash that joins lines, and behind the word that ends a here-document.
+    // Trailing spaces matter after a line continuation and after a here-document's delimiter.
     found: /^[^#\r\n]* \\[ \t]+[\r\n]+[ \t-]|<<-? *['"]?(\w+)(?![^]*^\t*\1$)[^]*^\t*\1[ \t]+$/m,
     filter: 'sed "s/[[:blank:]]*$//"',
   },
@@ -94,7 +102,9 @@ const FAULTS = [
 
 const QUOTED_OR_COMMENT = /"(?:[^"\\]|\\.)*"|'[^']*'|(?:^|[ \t])#.*/g;
 
-/** What may be meant as it is saved, and mostly is not: the first line of each kind. */
+/**
+ * Returns warnings about content that is probably unintended, citing the first line of each kind.
+ */
 function doubtsAbout(bytes: string): string[] {
   const lines = bytes.replace(MARK, '').split(/\r\n|[\r\n]/);
   const saved = lines.map((line) => Buffer.from(/^\s*#/.test(line) ? '' : line, 'latin1'));
@@ -107,7 +117,7 @@ function doubtsAbout(bytes: string): string[] {
   ].filter((doubt) => doubt !== false);
 }
 
-/** By its name alone, which is looked for as any program is. */
+/** Returns the shebang's interpreter by name only, so that it is looked up on PATH. */
 function interpreterOf(first: string): string[] {
   const [, line = 'sh'] = /^#!\s*(?:\S*\/env +(?:-S +)?)?([^\r]*\S)/.exec(first) ?? [];
   const [program = '', ...options] = line.split(/\s+/);

@@ -1,4 +1,6 @@
-/** Which of its folders a project serves as static files: what was built, not what that was built from. */
+/**
+ * Detects which folder of a project to serve as static files, preferring build output to sources.
+ */
 import { dirname } from 'node:path';
 import {
   FOLDER_PLACEHOLDER as DIR,
@@ -8,7 +10,7 @@ import { packageIn, scriptOf } from '../workspace.ts';
 import { has, matches, notBuilt, textIn, type Found } from './found.ts';
 import { checkInstalled, nodeBuildOf } from './packages.ts';
 
-/** Where build tools put a site, the usual ones first. */
+/** Build output folders, the most common first. */
 const BUILT = [
   'dist',
   'build',
@@ -19,11 +21,11 @@ const BUILT = [
   '.vitepress/dist',
   '*/.vitepress/dist',
 ];
-/** Angular names them after the project. */
+/** Angular names its output folder after the project. */
 const BUILT_BY_ANGULAR = ['dist/*/browser', 'dist/*'];
 const AS_WRITTEN = ['.', 'public', 'docs', 'www', 'public_html'];
 
-/** Generators of sites: the file that they are known by, where they put the site, and what runs them. */
+/** Static site generators: the identifying file, the output folder and the build command. */
 const GENERATORS = [
   ['{hugo.{toml,yaml,json},archetypes}', 'public', 'hugo'],
   ['mkdocs.{yml,yaml}', 'site', 'mkdocs build'],
@@ -37,9 +39,9 @@ const GENERATORS = [
 const generatorOf = (folder: string) =>
   GENERATORS.find(([file]) => matches(folder, file).length > 0);
 
-/** A page that asks for sources which no browser reads, or has places left to be filled in. */
+/** Matches a page that has template placeholders or loads sources that browsers cannot run. */
 const SOURCE = /^---\n|%PUBLIC_URL%|<%= BASE_URL|<script[^>]+src=["'][^"':]*\.(?:tsx?|jsx)["']/;
-/** The same of a project that has a build. */
+/** Matches a page that is a source file if the project has a build step. */
 const MAYBE_SOURCE = /<script[^>]+src=["'][./]*src\//;
 
 function firstSite(folder: string, places: readonly string[]): string | undefined {
@@ -64,7 +66,7 @@ export function builtSite(folder: string): Found | undefined {
   return place === undefined ? undefined : served(place);
 }
 
-/** What builds the site of a folder; undefined where nothing does. */
+/** Returns the command that builds the site, or undefined if there is none. */
 export function siteBuildOf(folder: string): string | undefined {
   if (scriptOf(packageIn(folder), 'build') !== undefined) return nodeBuildOf(folder);
   const command = generatorOf(folder)?.[2];
@@ -73,7 +75,7 @@ export function siteBuildOf(folder: string): string | undefined {
     : command;
 }
 
-/** MESH_ERR_SPORE_UNREADABLE if its page is the source of one that is not built. */
+/** Throws MESH_ERR_SPORE_UNREADABLE if the index page is the source of a site that is not built. */
 export function fromSite(folder: string): Found | undefined {
   const build = siteBuildOf(folder);
   const place = firstSite(folder, AS_WRITTEN);
@@ -85,7 +87,7 @@ export function fromSite(folder: string): Found | undefined {
   const isSource = build !== undefined && (MAYBE_SOURCE.test(page) || (isBundled && place === '.'));
   if (isSource || SOURCE.test(page))
     throw notBuilt(folder, 'its site', build ?? nodeBuildOf(folder));
-  // Its page may ask for files of packages.
+  // The page may load files from node_modules.
   if (place === '.') checkInstalled(folder, 'node');
   return served(place);
 }
