@@ -133,7 +133,7 @@ function migrationsOf(folder: string, { command = '', args = [] }: Runtime): str
     .replaceAll(PORT, () => '$PORT')
     .replaceAll(DIR, '.');
   return [
-    `Nothing runs its migrations. This line in a Procfile does: web: ${migrate} && exec ${line}`,
+    `Nothing runs the app's migrations. To run them, add this line to a Procfile: web: ${migrate} && exec ${line}`,
   ];
 }
 
@@ -173,8 +173,8 @@ function nothingToStart(folder: string, app: string): CodedError {
     const apps = paths.filter((path) => isApp(join(folder, path)));
     if (apps[0] === undefined) return undefined;
     const names = apps.slice(0, APPS_MAX).join(', ') + (apps.length > APPS_MAX ? ', …' : '');
-    return cannotStart(folder, `nothing starts there, but in ${names}`, {
-      hint: `Run each by its own folder: mesh run ${app} ${shellWord(join(folder, apps[0]))}`,
+    return cannotStart(folder, `the folder itself is not an app, but it contains ${names}`, {
+      hint: `Run each app from its own folder: mesh run ${app} ${shellWord(join(folder, apps[0]))}`,
     });
   };
   const ofWorkspaces = naming(workspacesOf(folder));
@@ -185,7 +185,7 @@ function nothingToStart(folder: string, app: string): CodedError {
       folder,
       `it has several programs (${plainText(built.slice(0, APPS_MAX).join(', '))})`,
       {
-        hint: `Write the one that serves into ${shellWord(join(folder, 'Procfile'))}: web: ./PROGRAM ARGUMENTS`,
+        hint: `Put the one to run in ${shellWord(join(folder, 'Procfile'))}: web: ./PROGRAM ARGUMENTS`,
       },
     );
   const compiler = compilerOf(folder);
@@ -197,8 +197,8 @@ function nothingToStart(folder: string, app: string): CodedError {
   if (below !== undefined) return below;
   const [page] = matches(folder, '*.{html,htm,php}');
   if (page !== undefined && !has(folder, ...MAKEFILES, 'Dockerfile'))
-    return cannotStart(folder, 'it has pages, and none is called index', {
-      hint: `Give the first page that name: ${inFolder(folder, `cp ${shellWord(page)} index${extname(page)}`)}`,
+    return cannotStart(folder, 'it has pages but no index page', {
+      hint: `Copy the start page to that name: ${inFolder(folder, `cp ${shellWord(page)} index${extname(page)}`)}`,
     });
   const example = commandOfImage(folder) ?? 'PROGRAM --port $PORT';
   const procfile = `${shellWord(join(folder, 'Procfile'))}, such as: web: ${example}`;
@@ -207,7 +207,7 @@ function nothingToStart(folder: string, app: string): CodedError {
     'it has no mesh.json with a command, Procfile, package.json with a start script, config.ru, ' +
       'server.js, Python program, index.php, jar, executable or index.html',
     {
-      hint: `${has(folder, ...MAKEFILES) ? 'Build it, as by `make`, or write' : 'Write'} how it starts into ${procfile}`,
+      hint: `${has(folder, ...MAKEFILES) ? 'Build it, for example with `make`, or put' : 'Put'} the start command in ${procfile}`,
     },
   );
 }
@@ -286,7 +286,10 @@ function fromProcfile(folder: string, wanted: string | undefined): Found | undef
   if (procfile === undefined) {
     if (wanted === undefined) return undefined;
     const path = join(folder, 'Procfile');
-    throw sporeError('MESH_ERR_SPORE_UNREADABLE', `Looking for ${wanted}: there is no ${path}.`);
+    throw sporeError(
+      'MESH_ERR_SPORE_UNREADABLE',
+      `Cannot find the process ${wanted}: ${path} does not exist.`,
+    );
   }
   const { path, processes, release, skipped } = procfile;
   const names = [...processes.keys()];
@@ -300,7 +303,7 @@ function fromProcfile(folder: string, wanted: string | undefined): Found | undef
         hint:
           names.length > 0
             ? `Choose one with --process: ${names.join(', ')}.`
-            : 'Write one, such as: web: PROGRAM --port $PORT',
+            : 'Add one, such as: web: PROGRAM --port $PORT',
       },
     );
   checkCompiled(folder, command);
@@ -314,7 +317,7 @@ function fromProcfile(folder: string, wanted: string | undefined): Found | undef
   return {
     ...found,
     notes: [
-      ...skipped.map((line) => `Line ${line} of ${path} is not "NAME: COMMAND", and is left out.`),
+      ...skipped.map((line) => `Line ${line} of ${path} is not "NAME: COMMAND", so it is skipped.`),
       ...missing.map((one) => missingNote(folder, one)),
       ...(found.notes ?? []),
     ],
@@ -391,7 +394,7 @@ function byPhp(folder: string, root: string): Found {
   );
   if (closed.length > 0)
     notes.push(
-      `php -S reads no .htaccess, so anybody can fetch what these keep closed: ${closed.join(', ')}. Move such files out of what is served, or start Apache by a Procfile.`,
+      `php -S ignores .htaccess, so anyone can fetch the files that these protect: ${closed.join(', ')}. Move those files out of the served folder, or start Apache from a Procfile.`,
     );
   const served = root === '.' ? DIR : `${DIR}/${root}`;
   const args = ['-S', `127.0.0.1:${PORT}`, '-t', served, ...PHP_SESSIONS];

@@ -146,7 +146,10 @@ export class SporeFile implements Disposable {
     } catch (cause) {
       throw sporeError('MESH_ERR_SPORE_UNREADABLE', `Reading ${this.path} failed.`, { cause });
     }
-    throw sporeError('MESH_ERR_SPORE_UNREADABLE', `Reading ${this.path}: it became shorter.`);
+    throw sporeError(
+      'MESH_ERR_SPORE_UNREADABLE',
+      `Reading ${this.path}: it was truncated while it was being read.`,
+    );
   }
 }
 
@@ -174,9 +177,9 @@ export function openContainer(file: SporeFile, bytesMax: number, isKnown = false
   const said = readEnd(last);
   const end = endBytes(said.entries, said.bytes, said.offset);
   if (!last.subarray(-end.length).equals(end))
-    throw refusal(file, 'its end record is not in its place, so bytes are missing or were added');
+    throw refusal(file, 'its end record is misplaced, so bytes are missing or were added');
   if (said.offset + said.bytes + end.length !== file.bytes)
-    throw refusal(file, 'something is before, between or after its entries, or missing');
+    throw refusal(file, 'it has extra or missing bytes before, between or after its entries');
   if (said.entries > FILES_MAX + 1)
     throw tooLarge('the files of a spore', said.entries, FILES_MAX + 1);
   if (said.bytes > DIRECTORY_BYTES_MAX)
@@ -190,7 +193,8 @@ export function openContainer(file: SporeFile, bytesMax: number, isKnown = false
     throw refusal(file, `it does not begin with ${MANIFEST_NAME} as a stored file`);
   const final = entries.at(-1);
   const isWhole = final && endOf(final) === said.offset && entries.length + 1 === said.entries;
-  if (!isKnown && !isWhole) throw refusal(file, 'something is between its entries, or missing');
+  if (!isKnown && !isWhole)
+    throw refusal(file, 'it has extra or missing bytes between its entries');
   const program = entries.length === 1 && final?.name === BINARY_NAME ? final : undefined;
   if ([first.bytes, program?.bytes, program?.packedBytes].includes(0))
     throw refusal(file, 'an entry is empty');
@@ -209,7 +213,7 @@ export function openContainer(file: SporeFile, bytesMax: number, isKnown = false
   checkHeader(file, head.subarray(0, MANIFEST_OFFSET), localHeader(first));
   const manifest = head.subarray(MANIFEST_OFFSET);
   if (crc32(manifest) !== first.crc)
-    throw refusal(file, `${MANIFEST_NAME} does not have the CRC-32 of its headers`);
+    throw refusal(file, `${MANIFEST_NAME} does not match the CRC-32 in its headers`);
   return { manifest, entries, isFolder: program === undefined, bytes, directory };
 }
 
@@ -234,7 +238,7 @@ function entriesIn(file: SporeFile, directory: Buffer, offset: number): Entry[] 
     };
     checkHeader(file, header, centralHeader(entry));
     if (!entry.isDeflated && entry.packedBytes !== entry.bytes)
-      throw refusal(file, `${titleOf(entry)} is stored, and has two sizes`);
+      throw refusal(file, `${titleOf(entry)} is not compressed, but its two sizes differ`);
     entries.push(entry);
     [at, offset] = [end, endOf(entry)];
   }
@@ -251,7 +255,7 @@ function checkHeader(file: SporeFile, bytes: Buffer, due: Header): void {
     throw refusal(file, `a header of ${titleOf(due)}: ${difference}`);
   }
   if (!bytes.subarray(at).equals(Buffer.from(due.name)))
-    throw refusal(file, `a header of ${titleOf(due)} has another name`);
+    throw refusal(file, `a header of ${titleOf(due)} has a different name`);
 }
 
 /**
@@ -262,14 +266,14 @@ function checkPaths(file: SporeFile, entries: readonly Entry[]): void {
   const leaves = new Set<string>();
   let last = Buffer.alloc(0);
   const faultOf = ({ name }: Entry): string | undefined => {
-    if (!name.startsWith(APP_PREFIX)) return `it is not below ${APP_PREFIX}`;
+    if (!name.startsWith(APP_PREFIX)) return `it is not under ${APP_PREFIX}`;
     const fault = faultOfPath(name.slice(APP_PREFIX.length));
     if (fault !== undefined) return fault;
     const bytes = Buffer.from(name);
-    if (Buffer.compare(last, bytes) >= 0) return 'it is not in its place, or there twice';
+    if (Buffer.compare(last, bytes) >= 0) return 'it is out of order or duplicated';
     last = bytes;
     for (let at = name.indexOf('/'); at !== -1; at = name.indexOf('/', at + 1))
-      if (leaves.has(name.slice(0, at))) return 'a file lies where its folder has to be';
+      if (leaves.has(name.slice(0, at))) return 'one of its parent folders is a file';
     leaves.add(name);
     return undefined;
   };
@@ -339,7 +343,7 @@ async function readFiles(
       if (entry.isDeflated || crc32(bytes) !== entry.crc) throw dataError(entry, 'it is damaged');
       const target = bytes.toString('utf8');
       if (!isInnerTarget(path, target))
-        throw refusal(file, `${titleOf(entry)} is a link that leads out of the folder`);
+        throw refusal(file, `${titleOf(entry)} is a link that points outside the folder`);
       lines += hashedLine(entry, hashOf('sha256', target));
       links.push({ path, target });
       continue;
@@ -360,7 +364,7 @@ function readAtOnce(file: SporeFile, entry: Entry, fd: number | undefined): stri
   const packed = file.next(entry.packedBytes);
   const bytes = entry.isDeflated ? inflated(packed, entry) : packed;
   if (bytes.length !== entry.bytes || crc32(bytes) !== entry.crc)
-    throw dataError(entry, 'it has another size or CRC-32 than its headers say');
+    throw dataError(entry, 'its size or CRC-32 does not match its headers');
   if (fd !== undefined) writeFully(fd, bytes);
   return hashOf('sha256', bytes);
 }
@@ -376,7 +380,7 @@ function inflated(packed: Buffer, entry: Entry): Buffer {
     throw dataError(entry, 'its compressed data is damaged, or longer than its headers say', cause);
   }
   if (result.engine.bytesWritten !== packed.length)
-    throw dataError(entry, 'something follows its compressed data');
+    throw dataError(entry, 'there are extra bytes after its compressed data');
   return result.buffer;
 }
 
@@ -398,7 +402,7 @@ async function readStream(file: SporeFile, entry: Entry, fd: number | undefined)
   if (entry.isDeflated) await inflateStream(entry, chunks(), take);
   else for (const chunk of chunks()) take(chunk);
   if (bytes !== entry.bytes || crc !== entry.crc)
-    throw dataError(entry, 'it has another size or CRC-32 than its headers say');
+    throw dataError(entry, 'its size or CRC-32 does not match its headers');
   return hash.digest('hex');
 }
 
@@ -428,7 +432,7 @@ async function inflateStream(
   // Stop all streams, because the descriptor may be closed and reused for another file.
   await promise.finally(() => [source, inflate, sink].forEach((stream) => stream.destroy()));
   if (inflate.bytesWritten !== entry.packedBytes)
-    throw dataError(entry, 'something follows its compressed data');
+    throw dataError(entry, 'there are extra bytes after its compressed data');
 }
 
 const titleOf = ({ name }: Entry | Header): string => JSON.stringify(name.slice(0, 200));

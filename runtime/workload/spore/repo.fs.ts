@@ -250,7 +250,7 @@ async function identityOf(path: string): Promise<string | undefined> {
 }
 
 const unknown = (digest: string, dir: string): CodedError =>
-  sporeError('MESH_ERR_REPO_UNKNOWN', `Looking up "${digest.slice(0, 80)}" in ${dir}: not there.`);
+  sporeError('MESH_ERR_REPO_UNKNOWN', `Looking up "${digest.slice(0, 80)}" in ${dir}: not found.`);
 
 const DENIED = new Set(['EACCES', 'EPERM', 'EROFS']);
 

@@ -103,9 +103,9 @@ async function ensureBoundary(folder: string): Promise<string> {
   if (uid !== 0 && uid !== process.getuid?.())
     throw controlError(
       'MESH_ERR_CONTROL_HOME_UNUSABLE',
-      `${dirname(folder)} belongs to somebody else.`,
+      `${dirname(folder)} belongs to another user.`,
       {
-        hint: 'Remove it, or name another folder by MESH_APPS_DIR.',
+        hint: 'Remove it, or set MESH_APPS_DIR to a different folder.',
       },
     );
   for (const [name, text] of BOUNDARY) {

@@ -122,7 +122,9 @@ async function verify(
     if (bytes !== container.bytes || files !== count) {
       const [has, due] =
         files === count ? ['', ''] : [` in ${count ?? 1} files`, ` in ${files ?? 1}`];
-      return digestError(`${what} has ${container.bytes} bytes${has}, ${bytes}${due} are signed`);
+      return digestError(
+        `${what} has ${container.bytes} bytes${has}, but the signed manifest says ${bytes}${due}`,
+      );
     }
     if (payload.isStrict && Object.values(verdicts).some(Boolean)) return undefined;
     if (container.isFolder && isUnpacked) {
@@ -132,7 +134,7 @@ async function verify(
     const found = await readContent(file, container, fd);
     return found === sha256
       ? null
-      : digestError(`${what} has SHA-256 ${found}, ${sha256} is signed`);
+      : digestError(`${what} has SHA-256 ${found}, but the signed manifest says ${sha256}`);
   };
 
   try {
@@ -197,7 +199,7 @@ async function extract(
   const binaryPath = join(folder, BINARY_NAME);
   let isDone = false;
   try {
-    if (existsSync(binaryPath)) throw writeError(folder, 'it holds a binary already');
+    if (existsSync(binaryPath)) throw writeError(folder, 'it already contains a binary');
     const report = await withNewFile(partial, async (fd) => {
       const report = await verify(payload, progress, { fd });
       if (report.ok) fchmodSync(fd, 0o500);
@@ -238,7 +240,7 @@ function makePrivateFolder(folder: string): boolean {
   const stat = lstatSync(folder);
   const isOurs = stat.uid === (process.getuid?.() ?? stat.uid);
   if (!stat.isDirectory() || !isOurs || (stat.mode & 0o077) !== 0)
-    throw writeError(folder, 'it is not a folder that only this user may enter');
+    throw writeError(folder, 'it is not a private folder owned by this user');
   return false;
 }
 

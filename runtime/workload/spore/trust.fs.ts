@@ -56,11 +56,14 @@ export function createTrustStore(file: string, options: TrustStoreOptions = {}):
         const known = entries.find((other) => other.id === entry.id && other.app === app);
         const other = entries.find((other) => other.name === name && other.id !== entry.id);
         if (other)
-          throw sporeError('MESH_ERR_TRUST_CONFLICT', `Trusting ${name}: it is key ${other.id}.`);
+          throw sporeError(
+            'MESH_ERR_TRUST_CONFLICT',
+            `Cannot trust ${name}: that name belongs to key ${other.id}.`,
+          );
         if (known?.name === name) return { result: known };
         const kept = entries.filter((other) => other !== known);
         if (kept.length >= TRUST_ENTRIES_MAX)
-          throw sporeError('MESH_ERR_TRUST_FULL', `Trusting ${name}: ${file} is full.`);
+          throw sporeError('MESH_ERR_TRUST_FULL', `Cannot trust ${name}: ${file} is full.`);
         return { result: entry, entries: [...kept, entry] };
       });
     },
@@ -73,7 +76,7 @@ export function createTrustStore(file: string, options: TrustStoreOptions = {}):
         if (result.length === 0)
           throw sporeError(
             'MESH_ERR_TRUST_UNKNOWN',
-            `Removing "${idOrName}": ${file} has no such.`,
+            `Cannot remove "${idOrName}": ${file} has no such key.`,
           );
         return { result, entries: entries.filter((entry) => !isMeant(entry)) };
       });
@@ -96,7 +99,7 @@ function entryOf(publicKey: Uint8Array, name: string, app: string | undefined): 
   if (publicKey.length !== 32 || !isName(name) || (app !== undefined && !isName(app)))
     throw sporeError(
       'MESH_ERR_TRUST_ENTRY',
-      `Trusting ${JSON.stringify(name)}: the key has ${publicKey.length} bytes, app ${app ?? 'any'}.`,
+      `Cannot trust ${JSON.stringify(name)}: expected a 32-byte key and valid names, got ${publicKey.length} bytes and app ${app ?? 'any'}.`,
     );
   const hex = Buffer.from(publicKey).toString('hex');
   return { id: keyId(publicKey), publicKey: hex, name, ...(app === undefined ? {} : { app }) };
@@ -124,7 +127,7 @@ async function change<Result>(
   } catch (cause) {
     throw asTrustError(`Changing ${file}`, cause);
   }
-  throw sporeError('MESH_ERR_TRUST_BUSY', `Changing ${file}: its lock was not free in time.`);
+  throw sporeError('MESH_ERR_TRUST_BUSY', `Changing ${file}: timed out waiting for its lock.`);
 }
 
 /** Creates the folder, and the lock file with the same permissions as the store. */

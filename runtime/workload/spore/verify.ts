@@ -190,7 +190,7 @@ export async function unpackParts(
   }
   const { lines, links, stamps } = joinFacts(read);
   if (hash('sha256', lines) !== manifest.integrity.binary_sha256)
-    throw sporeError('MESH_ERR_SPORE_DIGEST', `${path}: Its files are others than were signed.`);
+    throw sporeError('MESH_ERR_SPORE_DIGEST', `${path}: The files do not match the signed hash.`);
 
   await pool.run(finishTask, { task: 'finish', partial, links, stamps }, limits);
 }

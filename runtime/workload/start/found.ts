@@ -67,10 +67,10 @@ export function readJson(path: string): object {
     const traces = (at ? [lines[at - 1] ?? ''] : lines).map((line) => pastedIn(line, 1));
     const first = traces.findIndex(Boolean);
     const where = place || (first === -1 ? '' : ` (line ${first + 1})`);
-    const found = text.trim() === '' ? 'empty' : `no JSON${where}${traces[first] ?? ''}`;
+    const found = text.trim() === '' ? 'empty' : `not valid JSON${where}${traces[first] ?? ''}`;
     throw sporeError('MESH_ERR_SPORE_JSON', `Reading ${path}: it is ${found}.`, { cause });
   }
-  throw sporeError('MESH_ERR_SPORE_JSON', `Reading ${path}: it is no JSON object.`);
+  throw sporeError('MESH_ERR_SPORE_JSON', `Reading ${path}: expected a JSON object.`);
 }
 
 /** Formats a command that can be pasted from any working directory. */
@@ -83,7 +83,7 @@ export const cannotStart = (
   why: string,
   { hint, install }: { readonly hint: string; readonly install?: string },
 ): CodedError =>
-  sporeError('MESH_ERR_SPORE_UNREADABLE', `Finding out how to start ${folder}: ${why}.`, {
+  sporeError('MESH_ERR_SPORE_UNREADABLE', `Cannot start ${folder}: ${why}.`, {
     hint,
     ...(install !== undefined && { details: { install } }),
   });

@@ -170,12 +170,15 @@ function mainOf(folder: string, about: Package): string | undefined {
 function inPlaceOf(folder: string, line: string): Found | undefined {
   // In these projects, the development server only serves assets for another program.
   if (has(folder, 'manage.py', 'app.py', 'artisan', 'index.php')) return undefined;
-  const said = `The script start is for development (${line})`;
+  const said = `The start script runs a development server (${line})`;
   const built = builtServer(folder) ?? builtSite(folder);
-  if (built !== undefined) return { ...built, notes: [`${said}, so what was built is run.`] };
+  if (built !== undefined)
+    return { ...built, notes: [`${said}, so the build output is run instead.`] };
   const found = byLine(folder, line);
   const { NODE_ENV: _production, ...env } = found.runtime.env ?? {};
-  const notes = [`${said}. Build it, and that is run: ${inFolder(folder, nodeBuildOf(folder))}`];
+  const notes = [
+    `${said}. To run a production build instead: ${inFolder(folder, nodeBuildOf(folder))}`,
+  ];
   return { ...found, runtime: { ...found.runtime, env }, notes };
 }
 
@@ -236,7 +239,7 @@ export function fromSources(folder: string): Found | undefined {
   const [, program = 'node', watched] = WATCHING.exec(scriptOf(about, 'dev') ?? '') ?? [];
   if (isFile(folder, watched)) return byLine(folder, `${program} ${watched}`);
   if (has(folder, '.svelte-kit/output'))
-    throw cannotStart(folder, 'SvelteKit has built it for another kind of host', {
+    throw cannotStart(folder, 'it was built with a SvelteKit adapter other than Node', {
       hint: `Build it for Node: ${inFolder(folder, `npx sv add sveltekit-adapter=adapter:node && ${nodeBuildOf(folder)}`)}`,
     });
   if (scriptOf(about, 'build') !== undefined) return undefined;

@@ -182,8 +182,8 @@ export function plugAndPlayOf(folder: string): PlugAndPlay | undefined {
   if (!has(root, PNP)) return undefined;
   const install = 'yarn config set enableGlobalCache false && yarn install';
   if (/"packageLocation": *"\.\.\//.test(textIn(root, PNP) + textIn(root, '.pnp.data.json')))
-    throw cannotStart(folder, `Yarn's Plug'n'Play keeps its packages outside of it`, {
-      hint: `Let Yarn put them into the folder: ${inFolder(root, install)}`,
+    throw cannotStart(folder, `Yarn's Plug'n'Play keeps the packages outside the folder`, {
+      hint: `Install them inside the folder: ${inFolder(root, install)}`,
     });
   const at = (name: string): string => relative(folder, join(root, name));
   const loader = has(root, PNP_LOADER) ? ` --experimental-loader "${DIR}/${at(PNP_LOADER)}"` : '';

@@ -87,7 +87,7 @@ export function fromPython(folder: string): Found | undefined {
 }
 
 const OWN_DATABASE =
-  'Its SQLite file goes with each instance, and is migrated at its start. To keep it, say "data": true in mesh.json and put it into MESH_DATA_DIR.';
+  'The SQLite file is temporary: each instance has its own and migrates it on startup. To keep it, set "data": true in mesh.json and store it in MESH_DATA_DIR.';
 
 /**
  * True if Django's only database is a SQLite file in the folder. That file is rarely in Git, and

@@ -82,7 +82,7 @@ export function runnable(folder: string, words: readonly string[], note: Note): 
   if (faults.length === 0 && isRunnable) return words;
   if (faults.length === 0 || !isShell) return [...interpreter, script, ...args];
   const names = faults.map(({ name }) => name).join(' and ');
-  note(`${basename(path)} has ${names}, and is read without.`);
+  note(`${basename(path)} has ${names}, which will be stripped when it runs.`);
   const clean = ['cat "$0"', ...faults.map(({ filter }) => filter)].join(' | ');
   return [...interpreter, '-c', `eval "$(${clean})"`, script, ...args];
 }
@@ -90,10 +90,14 @@ export function runnable(folder: string, words: readonly string[], note: Note): 
 /** Problems that break a shell script, and the filter that removes each. */
 const FAULTS = [
   { name: 'a byte order mark', found: new RegExp(`^${MARK}`), filter: 'tail -c +4' },
-  { name: 'Windows line ends (CRLF)', found: /\r\n/, filter: String.raw`tr -d "\r"` },
-  { name: 'old Mac line ends (CR)', found: /^[^\n]*\r[^\n]*$/, filter: String.raw`tr "\r" "\n"` },
+  { name: 'Windows line endings (CRLF)', found: /\r\n/, filter: String.raw`tr -d "\r"` },
   {
-    name: 'spaces at the ends of lines',
+    name: 'old Mac line endings (CR)',
+    found: /^[^\n]*\r[^\n]*$/,
+    filter: String.raw`tr "\r" "\n"`,
+  },
+  {
+    name: 'trailing spaces',
     // Trailing spaces matter after a line continuation and after a here-document's delimiter.
     found: /^[^#\r\n]* \\[ \t]+[\r\n]+[ \t-]|<<-? *['"]?(\w+)(?![^]*^\t*\1$)[^]*^\t*\1[ \t]+$/m,
     filter: 'sed "s/[[:blank:]]*$//"',
@@ -112,7 +116,7 @@ function doubtsAbout(bytes: string): string[] {
   const traces = saved.map((line) => pastedIn(String(line).replaceAll(QUOTED_OR_COMMENT, ''), 1));
   const pasted = traces.findIndex((trace) => trace !== '') + 1;
   return [
-    old > 0 && `line ${old} is not UTF-8, but an older encoding such as Windows-1252`,
+    old > 0 && `line ${old} is not UTF-8, and may use a legacy encoding such as Windows-1252`,
     pasted > 0 && `the shell may misread line ${pasted}${traces[pasted - 1]}`,
   ].filter((doubt) => doubt !== false);
 }
