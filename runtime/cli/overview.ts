@@ -1,6 +1,6 @@
 import { COMMANDS, inOrder, TOPICS, topicOf } from './command-table.ts';
 
-/** What to type in the first hour. */
+/** The commands that a new user needs first. */
 const FIRST: readonly (readonly [command: string, does: string])[] = [
   ['mesh up', 'start a mesh on this machine, in this terminal'],
   ['mesh run shop ./shop', 'deploy a folder or a program, and each new version'],
@@ -9,7 +9,7 @@ const FIRST: readonly (readonly [command: string, does: string])[] = [
   ['mesh inspect', 'open the page of the mesh in a browser'],
 ];
 
-/** Of `mesh` alone: a screen of 80 columns and 24 lines, with the names of all commands. */
+/** The output of `mesh` without arguments: all command names on one screen of 80 by 24. */
 export function overview(): string {
   const names = new Set(
     inOrder(COMMANDS)

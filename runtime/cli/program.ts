@@ -1,4 +1,7 @@
-/** From a command line to its row in `command-table.ts`, and from what came of it to an exit code. */
+/**
+ * Dispatches a command line to its entry in `command-table.ts`, and maps the outcome to an exit
+ * code.
+ */
 import { readFileSync, statSync } from 'node:fs';
 import { parse, resolve } from 'node:path';
 import { Command, CommanderError, Option } from 'commander';
@@ -20,9 +23,10 @@ import { overview } from './overview.ts';
 import { targetOf } from './remote/host.ts';
 import { checkIsOurs } from './safe-folder.ts';
 
-/** Runs one command line, prints what there is to print, and resolves to the exit code. */
+/** Runs one command line, prints its result or error, and resolves to the exit code. */
 export async function runCli(argv: readonly string[]): Promise<ExitCode> {
-  // The options are not parsed when parsing fails, and the error has to be in the form asked for.
+  // Look for `--json` directly: if parsing fails there are no parsed options, but the error must
+  // still use the requested format.
   const end = argv.indexOf('--');
   const options = end === -1 ? argv : argv.slice(0, end);
   let out = new Output({ json: options.includes('--json'), progress: 'auto' });
@@ -31,7 +35,7 @@ export async function runCli(argv: readonly string[]): Promise<ExitCode> {
   process.stdout.on('error', (error) => {
     if (!isService) endWithoutStdout(error, exitCode);
   });
-  // Nobody is left to be told of it.
+  // There is nowhere left to report a failure of stderr.
   process.stderr.on('error', () => undefined);
   const program = buildProgram({
     json: out.json,
@@ -52,7 +56,7 @@ export async function runCli(argv: readonly string[]): Promise<ExitCode> {
     return exitCode;
   } catch (thrown) {
     if (thrown instanceof CommanderError && thrown.exitCode === 0) return EXIT.ok;
-    // What there is to choose from has been printed.
+    // Commander has already printed the available commands.
     if (thrown instanceof CommanderError && thrown.code === 'commander.help' && !out.json)
       return EXIT.usage;
     const error = thrown instanceof CommanderError ? usageError(thrown) : fileError(thrown);
@@ -62,7 +66,10 @@ export async function runCli(argv: readonly string[]): Promise<ExitCode> {
   }
 }
 
-/** A reader that left early (`mesh ps | head -1`) has what it wanted; a full disk has lost the result. */
+/**
+ * A reader that exits early (`mesh ps | head -1`) is not an error. Any other failure, such as a
+ * full disk, loses the result.
+ */
 function endWithoutStdout(error: Error, exitCode: ExitCode): never {
   if (codeOf(error) === 'EPIPE') process.exit(exitCode);
   process.stderr.write(`error: The result could not be written to stdout: ${error.message}.\n`);
@@ -78,15 +85,18 @@ function usageError(thrown: CommanderError): Error {
 }
 
 interface ProgramOptions {
-  /** Errors are printed as JSON, so commander prints none. */
+  /** Errors are printed as JSON, so commander must not print them. */
   readonly json: boolean;
-  /** Where it names commands, only these are made: all take a twentieth of the time of a short one. */
+  /**
+   * If this is a known command, only that command is registered. Registering all of them would add
+   * 5 % to a short command's run time.
+   */
   readonly firstWord?: string;
   readonly onResult: (exitCode: ExitCode) => void;
   readonly onOutput: (options: OutputOptions) => Output;
 }
 
-/** The table of commands as commander understands it. */
+/** Builds the commander program from the command table. */
 export function buildProgram(options: ProgramOptions): Command {
   const program = new Command('mesh')
     .description('Run your programs on your own Linux machines.')
@@ -118,12 +128,12 @@ export function buildProgram(options: ProgramOptions): Command {
         '\nOn another machine, over SSH: mesh --host USER@MACHINE COMMAND.',
   );
   const all = program.helpInformation.bind(program);
-  // What `mesh` alone prints.
+  // `mesh` without arguments prints the overview.
   program.helpInformation = (context) => (context?.error === true ? overview() : all(context));
   return program;
 }
 
-/** The error with what to type instead, where that is known. */
+/** Adds a suggestion to an error about an unknown command or option, if one is known. */
 function advised(command: Command, error: CommanderError): Error {
   const word = command.args[0] ?? '';
   const [, option = ''] = /unknown option '([^']*)'/.exec(error.message) ?? [];
@@ -134,7 +144,7 @@ function advised(command: Command, error: CommanderError): Error {
   return cliError('MESH_ERR_CLI_USAGE', `${what}.`, { hint: `Did you mean: ${instead}` });
 }
 
-/** Of a command that was typed halfway, its arguments. */
+/** Adds the usage line to an error about missing or excess arguments. */
 function withUsage(command: Command, error: CommanderError): Error {
   if (!/^commander\.(?:missing|excess)/.test(error.code)) return error;
   const message = error.message.replace(/^error: /, '');
@@ -174,11 +184,11 @@ function addCommand(program: Command, spec: CommandSpec, options: ProgramOptions
       isService: spec.isService === true,
     });
     const flags = { ...all };
-    // Commands need it only once they have changed something.
+    // Validate `--timeout` now, because commands read it only after they have changed something.
     if (all['timeout'] !== undefined)
       (await import('./output/follow-deployment.ts')).timeoutMsOf({ options: all });
     const run = await spec.load();
-    // Only a command that uses the state folder fails because of it.
+    // Defer any error, so that only commands that use the state directory fail because of it.
     const [home] = await Promise.allSettled([findHome(flags, spec.name)]);
     const running = run({
       args: Object.fromEntries(
@@ -194,7 +204,8 @@ function addCommand(program: Command, spec: CommandSpec, options: ProgramOptions
         if (home.status === 'rejected') throw home.reason;
         becomeOwner(home.value);
         checkIsOurs(home.value, 'The state folder');
-        // For a user without a home it is in /var/tmp, where others can make it first.
+        // For a user without a home directory this is in /var/tmp, where another user could create
+        // it first.
         checkIsOurs(homePaths(home.value).instances, 'The folder of apps (MESH_APPS_DIR)');
         return home.value;
       },
@@ -208,7 +219,7 @@ function addCommand(program: Command, spec: CommandSpec, options: ProgramOptions
   parent.addCommand(command, { hidden: spec.isHidden === true });
 }
 
-/** The command of that name; made where only its subcommands do something. */
+/** Returns the command with this name, and creates it if it is only a group of subcommands. */
 function groupOf(program: Command, name: string): Command {
   const known = program.commands.find((command) => command.name() === name);
   if (known !== undefined) return known;
@@ -242,9 +253,12 @@ function optionOf(spec: (typeof GLOBAL_OPTIONS)[number]): Option {
   return option;
 }
 
-// What to do about an error, where the command line says more than the place that found it.
+// Better hints, for errors about which the CLI knows more than the code that threw them.
 
-/** The error with another hint, or as it was. `usage` is that of the command that failed. */
+/**
+ * Returns the error with a better hint, or unchanged. `usage` is the usage line of the failed
+ * command.
+ */
 export function withBetterHint(thrown: unknown, usage: string): unknown {
   if (!(thrown instanceof CodedError)) return thrown;
   const hint = hintFor(thrown, usage);
@@ -260,10 +274,10 @@ function hintFor({ code, hint }: CodedError, usage: string): string | undefined 
     : `Start one with \`mesh up\`. One runs elsewhere: add --home ${homes.slice(0, SHOWN).map(shellWord).join(' or --home ')}`;
 }
 
-/** Of many meshes, as on the machine of a developer. */
+/** Maximum number of running meshes to suggest; a developer may have many. */
 const SHOWN = 3;
 
-/** State folders of meshes of this user that run now (proc_net(5)). */
+/** Returns the state directories of this user's running meshes (see proc_net(5)). */
 function runningHomes(): string[] {
   try {
     const paths = readFileSync('/proc/net/unix', 'utf8').matchAll(/ (\/.*)\/mesh\.sock$/gm);
@@ -272,7 +286,7 @@ function runningHomes(): string[] {
       (home) => statSync(home, { throwIfNoEntry: false })?.uid === process.getuid?.(),
     );
   } catch {
-    // Only Linux has that list, and a folder may be out of reach.
+    // The list exists only on Linux, and a directory may be inaccessible.
     return [];
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Whose state folder is that? Whoever can write to it, to `mesh.toml` or to a folder above them decides
- * which programs run with this user's rights. As `StrictModes` of ssh and `safe.directory` of git.
+ * Checks the ownership of the state directory. Anyone who can write to it, to `mesh.toml` or to a
+ * parent directory controls which programs run as this user. Similar to `StrictModes` in ssh and
+ * `safe.directory` in git.
  */
 import { existsSync, lstatSync, readFileSync, realpathSync, type Stats } from 'node:fs';
 import { delimiter, dirname, resolve, sep } from 'node:path';
@@ -8,14 +9,14 @@ import { shellWord } from '../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { cliError } from './errors.ts';
 
-/** Names folders that are used although others could change them; `*` is all. */
+/** The variable that lists directories to exempt from the check. `*` exempts all. */
 const ALLOWED = 'MESH_SAFE_HOME';
 const STICKY = 0o1000;
 
 /**
- * Throws MESH_ERR_CLI_UNSAFE_FOLDER where somebody else than this user and root owns `path` or a folder
- * above it, or may write to one. What does not exist yet is judged by the folders above it. `what` is for
- * the message.
+ * Throws MESH_ERR_CLI_UNSAFE_FOLDER if anyone other than this user or root owns, or can write to,
+ * `path` or one of its parents. A path that does not exist yet is judged by its parents. `what`
+ * names the path in the message.
  */
 export function checkIsOurs(path: string, what: string): void {
   if (isAllowed(path)) return;
@@ -42,7 +43,7 @@ const isAllowed = (path: string): boolean =>
 const withSeparator = (folder: string): string =>
   folder.endsWith(sep) ? folder : `${folder}${sep}`;
 
-/** The path and all folders above it, as it is written and as its links lead. */
+/** Returns the path and all of its parents, both as written and with symlinks resolved. */
 function partsOf(path: string): ReadonlySet<string> {
   const parts = new Set<string>();
   const add = (start: string): void => {
@@ -64,7 +65,7 @@ function statsOf(path: string): Stats | undefined {
 }
 
 interface Objection {
-  /** After the name of the folder. */
+  /** The rest of the sentence that starts with the directory's name. */
   readonly found: string;
   readonly advice: (folder: string) => string;
 }
@@ -76,7 +77,7 @@ function objection(stats: Stats): Objection | undefined {
       found: `belongs to ${userName(uid)}`,
       advice: () => 'Choose another folder',
     };
-  // In a sticky folder, such as /tmp, nobody can replace what belongs to somebody else.
+  // In a sticky directory such as /tmp, users cannot replace each other's files.
   if (stats.isSymbolicLink() || (stats.isDirectory() && (mode & STICKY) !== 0)) return undefined;
   const isOpen = (mode & 0o002) !== 0 || ((mode & 0o020) !== 0 && !isOwnGroup(gid));
   if (!isOpen) return undefined;
@@ -86,14 +87,17 @@ function objection(stats: Stats): Objection | undefined {
   };
 }
 
-/** This user, root, and whoever became root with sudo. */
+/** Returns the trusted user ids: this user, root, and the user who ran sudo. */
 function ownUsers(): ReadonlySet<number> {
   const uid = process.geteuid?.() ?? 0;
   const caller = Number(process.env['SUDO_UID'] ?? 'none');
   return new Set([0, uid, ...(uid === 0 && Number.isInteger(caller) ? [caller] : [])]);
 }
 
-/** Root's, or one that has no other member, as most systems make for each user (umask 002). */
+/**
+ * True for root's group, and for a group with no other members, like the per-user groups of most
+ * systems (umask 002).
+ */
 function isOwnGroup(gid: number): boolean {
   if (gid === 0) return true;
   const own = rows('/etc/passwd').filter(([, , uid]) => ownUsers().has(Number(uid)));
@@ -110,7 +114,7 @@ function userName(uid: number): string {
   return name === undefined ? `uid ${String(uid)}` : `${name} (uid ${String(uid)})`;
 }
 
-/** Lines of passwd(5) or group(5) by their fields; none where the system has no such file. */
+/** Parses passwd(5) or group(5) into fields. Returns an empty list if the file does not exist. */
 function rows(file: string): (readonly string[])[] {
   try {
     return readFileSync(file, 'utf8')

@@ -2,17 +2,17 @@ import { cliError } from './errors.ts';
 import type { ExitCode } from './exit-code.ts';
 import { onSignals, serviceExitCode } from './signals.ts';
 
-/** Something that runs in this process until it is stopped. */
+/** A service that runs in this process until it is stopped. */
 export interface Service {
-  /** Resolves when it has ended by itself, or was stopped. Never rejects. */
+  /** Resolves when the service has exited or been stopped. Never rejects. */
   readonly ended: Promise<unknown>;
   stop(): Promise<void>;
 }
 
 /**
- * Starts a service, and stops it with the first signal. Resolves to 0 after SIGTERM, 130 after
- * Ctrl-C, 129 when its terminal was closed.
- * Rejects as `start` does, and with MESH_ERR_CLI_SERVICE_ENDED where the service ended by itself.
+ * Starts a service and stops it on the first signal. Resolves to 0 after SIGTERM, 130 after Ctrl-C,
+ * and 129 if the terminal was closed. Rejects with the error of `start`, or with
+ * MESH_ERR_CLI_SERVICE_ENDED if the service exits by itself.
  */
 export async function serveUntilSignal(start: () => Promise<Service>): Promise<ExitCode> {
   const signals = onSignals();

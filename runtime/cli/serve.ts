@@ -1,4 +1,4 @@
-/** A mesh in this process, from its start to the last of its instances. */
+/** Runs a mesh in this process, from start-up until its last instance has stopped. */
 import { AGENTS, instancesPath } from '../../actors/workload/paths.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { systemClock } from '../system/clock.system.ts';
@@ -24,45 +24,60 @@ import { startSuccessor, type Predecessor, type Successor } from './service/succ
 
 export interface ServeOptions {
   readonly mesh: MeshOptions;
-  /** Of /metrics, /livez and /readyz; null for none. */
+  /** Port for /metrics, /livez and /readyz; null disables them. */
   readonly adminPort: number | null;
   readonly logger: MeshLogger;
-  /** Called once the control socket answers; a signal meanwhile aborts `signal`. */
+  /** Called once the control socket is ready. A process signal during the call aborts `signal`. */
   readonly onServing: (mesh: Mesh, signal: AbortSignal, adminUrl: string | null) => Promise<void>;
-  /** Called when this machine does not belong to its mesh any more. */
+  /** Called when this server has left its mesh. */
   readonly onLeft?: () => void;
-  /** The runtime that this one replaces, null where there is none. Undefined: this one cannot be replaced. */
+  /**
+   * The runtime that this one replaces, or null if there is none. Undefined means that this runtime
+   * does not support upgrades.
+   */
   readonly predecessor?: Predecessor | null;
-  /** Called when a signal asked for the end, by which name. */
+  /** Called with the name of the signal that requested the shutdown. */
   readonly onStopping: (name: NodeJS.Signals) => void;
 }
 
-/** States of an app in which the mesh is not what its plans say. */
+/** App states that make /readyz fail, because the app does not match its plan. */
 const NOT_READY = new Set(['deploying', 'degraded', 'crash_looping', 'failed']);
 
-/** How long requests under way get once another runtime accepts new ones. */
+/** Time allowed for in-flight requests once another runtime accepts new ones. */
 const DRAIN_MS = 300_000;
-/** The same where new ones wait for the end of this process, as `systemctl restart` has it. */
+/**
+ * The same, when new requests have to wait for this process to exit, as with `systemctl restart`.
+ */
 const RESTART_DRAIN_MS = 10_000;
-/** For the first request of a connection that was accepted last. */
+/** Time allowed for a just-accepted connection to send its first request. */
 const FIRST_REQUEST_MS = 1_000;
-/** Most clients send another request within this; a connection that is closed under one costs them an error. */
+/**
+ * Most clients send their next request within this time. Closing a connection just as they do so
+ * would fail that request.
+ */
 const IDLE_MS = 5_000;
 
-/** For a runtime that did not serve to end, and its edge processes, where the sockets could not be kept for the next. */
+/**
+ * Time allowed for a failed successor and its edge processes to release the ports, if the sockets
+ * could not be kept open.
+ */
 const FREE_MS = 10_000;
 const FREE_PAUSE_MS = 20;
 
 /**
- * Serves until a signal or until the mesh ends by itself, then ends every instance in order; a second
- * signal does that without patience. Resolves to the exit code: 0 after SIGTERM, 130 after Ctrl-C,
- * 129 when its terminal was closed.
- * Instances go on where another runtime takes over: after `mesh upgrade`, and after SIGTERM where a service manager
- * holds the listening sockets.
- * Rejects with what `startMesh` and `serveControl` reject with, with MESH_ERR_EDGE_LISTEN, and MESH_ERR_CLI_MESH_ENDED.
+ * Serves until a signal arrives or the mesh stops by itself, then stops every instance gracefully.
+ * A second signal kills the instances. Resolves to the exit code: 0 after SIGTERM, 130 after
+ * Ctrl-C, and 129 if the terminal was closed.
+ *
+ * Instances keep running if another runtime takes over: after `mesh upgrade`, and after SIGTERM if
+ * a service manager holds the listening sockets.
+ *
+ * Rejects with the errors of `startMesh` and `serveControl`, MESH_ERR_EDGE_LISTEN or
+ * MESH_ERR_CLI_MESH_ENDED.
  */
 export async function serve(options: ServeOptions): Promise<ExitCode> {
-  // Apps are other users where this one is root, and have to read their files. What is private has a mode that says so.
+  // If the mesh runs as root, apps run as other users and must be able to read their files. Private
+  // files set their mode explicitly.
   process.umask(process.umask() & 0o022);
   const signals = onSignals();
   try {
@@ -79,14 +94,15 @@ export async function serve(options: ServeOptions): Promise<ExitCode> {
         return await replaceBy(ended, signals);
       } catch (error) {
         if (areSocketsHeld()) {
-          // Who has them starts another one once this process has ended.
+          // The service manager holds the sockets, and starts another runtime once this process
+          // exits.
           await drain(ended.edge, RESTART_DRAIN_MS, FIRST_REQUEST_MS);
           throw error;
         }
-        // Nobody else looks after the instances.
+        // Nothing else would supervise the instances, so log the error and serve again.
         options.logger.defect(error);
         const sockets = (await ended.edge?.keepSockets()) ?? [];
-        // Requests under way end while the next edge accepts new ones.
+        // In-flight requests finish while the next edge accepts new ones.
         const both = Promise.all([before.drained, drain(ended.edge, DRAIN_MS, IDLE_MS)]);
         const drained = both.then(() => undefined);
         before = { sockets, drained, freeByMs: performance.now() + FREE_MS };
@@ -97,27 +113,31 @@ export async function serve(options: ServeOptions): Promise<ExitCode> {
   }
 }
 
-/** What an edge leaves to the next one. */
+/** The state that an edge hands over to the next one. */
 interface Before {
   readonly sockets: readonly ListenAddress[];
-  /** Resolves when it has answered its last request. */
+  /** Resolves when the previous edge has answered its last request. */
   readonly drained: Promise<void> | undefined;
-  /** Until when its addresses may be taken. */
+  /** The time until which the previous edge's addresses may still be in use. */
   readonly freeByMs: number;
 }
 
-/** A runtime that is to take over, and the edge that goes on until then. */
+/** The runtime that is taking over, and the edge that keeps serving until it does. */
 interface Replaced {
   readonly successor: Successor;
   readonly edge: Edge | undefined;
 }
 
-/** Before anything starts, and would log that it has to end. */
+/**
+ * Checks the listen addresses up front, so that a conflict is reported before anything starts and
+ * logs its own failure.
+ */
 async function tryAddresses(
   { home, port = EDGE_PORT_DEFAULT, edge }: MeshOptions,
   freeByMs: number,
 ): Promise<void> {
-  // The one that has the ports may be the mesh of this folder, which is the better thing to say.
+  // If this directory's own mesh is running, it probably holds the ports, and "already running" is
+  // the better error.
   if (await isLiving(homePaths(home).socket)) return;
   for (const address of [{ host: '127.0.0.1', port }, ...(edge?.listen ?? [])])
     for (let isFree = false; !isFree;)
@@ -153,17 +173,17 @@ async function serveOnce(
     }
     return ended;
   } catch (error) {
-    // What the mesh has given up on may be healthy all the same: the next start adopts it. Who holds the sockets will
-    // start it again, whatever went wrong.
+    // Leave the instances running: they may be healthy, and the next start adopts them. A service
+    // manager that holds the sockets restarts the mesh after any error.
     if (areSocketsHeld() || codeOf(error) === 'MESH_ERR_CLI_MESH_ENDED') await mesh.detach();
     throw error;
   } finally {
-    // Also after an error in between: nothing that was started here stays.
+    // Stop everything that was started here, even after an error.
     await stop(mesh, options.mesh.home, signals);
   }
 }
 
-/** Of a core, to check and measure one instance. */
+/** The fraction of a core needed to health-check and measure one instance. */
 const UPKEEP_SHARE = 0.001;
 
 const instancesIn = (tree: Mesh['tree']): number =>
@@ -172,14 +192,17 @@ const instancesIn = (tree: Mesh['tree']): number =>
     0,
   );
 
-/** Closes an edge whose clients connect again, to another one. */
+/** Closes an edge gracefully. Its clients reconnect to the next edge. */
 async function drain(edge: Edge | undefined, deadlineMs: number, idleMs: number): Promise<void> {
   const closed = edge?.close(deadlineMs, idleMs);
   edge?.closeWebSockets();
   await closed;
 }
 
-/** Rejects where the successor does not serve; then the edge still goes on. */
+/**
+ * Hands over to the successor. Rejects if the successor fails to serve, in which case the edge
+ * keeps running.
+ */
 async function replaceBy({ successor, edge }: Replaced, signals: Signals): Promise<ExitCode> {
   using _memory = giveBackMemoryWhenIdle();
   await successor.go();
@@ -284,7 +307,7 @@ async function stop(mesh: Mesh, home: string, signals: Signals): Promise<void> {
   await stopped;
 }
 
-/** Ends what still runs in that state folder, whole process groups at once. */
+/** Kills the process groups of all remaining instances of this state directory. */
 async function killInstances(home: string): Promise<void> {
   const processes = createProcesses({ clock: systemClock });
   for (const identity of await processes.strays(homeIdOf(home), new Set()))

@@ -1,4 +1,4 @@
-/** Values as people read them. */
+/** Formats values for display. */
 import { byteCount, counted } from '../../../machines/kernel/quantities.ts';
 import type { OutputFailure } from '../../system/log-output.ts';
 
@@ -12,7 +12,7 @@ const STEPS: readonly (readonly [string, number])[] = [
   ['s', 1_000],
 ];
 
-/** `3d 4h`, `12s`, `0.4s`: the two largest units that say something. */
+/** Formats a duration with at most its two largest units: `3d 4h`, `12s`, `0.4s`. */
 export function duration(ms: number): string {
   if (ms < 10_000) return `${(Math.max(0, ms) / 1_000).toFixed(1)}s`;
   const index = STEPS.findIndex(([, unitMs]) => ms >= unitMs);
@@ -23,13 +23,13 @@ export function duration(ms: number): string {
   return next === undefined || rest === 0 ? first : `${first} ${String(rest)}${next[0]}`;
 }
 
-/** Why a mesh cannot write its own log. */
+/** Describes why a mesh cannot write its own log. */
 export const logFailureText = ({ code, sinceMs, linesLost }: OutputFailure): string =>
   `its log could not be written for ${age(sinceMs, Date.now())} (${code}), ${counted(linesLost, 'line')} lost`;
 
-/** How long ago, for a time in RFC 3339 or milliseconds. */
+/** Formats the time elapsed since an RFC 3339 timestamp or a Unix time in milliseconds. */
 export const age = (since: string | number, nowMs: number): string =>
   duration(nowMs - (typeof since === 'string' ? Date.parse(since) : since));
 
-/** As one word of a shell. */
+/** Quotes text as a single shell word. */
 export const quoted = (text: string): string => `'${text.replaceAll("'", `'\\''`)}'`;

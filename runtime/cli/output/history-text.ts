@@ -1,4 +1,4 @@
-/** The history of an app as a table for people. */
+/** Formats an app's deployment history as a table. */
 import { byText, changesText, commitText } from '../../../machines/workload/changes.ts';
 import { type Deployment } from '../../../machines/workload/plan.ts';
 import { age } from './format.ts';
@@ -23,14 +23,17 @@ const cut = (text: string, width: number): string => {
 const bringsCode = ({ changes = [] }: Deployment): boolean =>
   changes.some(({ kind }) => kind === 'version' || kind === 'rollback');
 
-/** Of code also its commit: whose it is stands beside it. */
+/** Describes the change. For a code change, adds the commit; the author has a separate column. */
 function changeText(deployment: Deployment): string {
   const what = changesText(deployment.changes) ?? '-';
   const commit = bringsCode(deployment) ? commitText(deployment.origin) : undefined;
   return commit === undefined ? what : `${what}: ${commit}`;
 }
 
-/** A row for each deployment, and below it why it did not succeed. No line is longer than 100 characters. */
+/**
+ * Prints one row per deployment, with any failure reason below it. Lines are at most 100 characters
+ * long.
+ */
 export function historyText(history: readonly Deployment[], nowMs: number): string {
   const rows = history.map((row) => [
     String(row.generation),
@@ -52,7 +55,10 @@ export function historyText(history: readonly Deployment[], nowMs: number): stri
   return [head, ...lines.flatMap((line, index) => [line, ...(reasons[index] ?? [])])].join('\n');
 }
 
-/** Who deployed the code that serves, and what was changed last; nothing for deployments of earlier releases. */
+/**
+ * Describes who deployed the serving code, and the latest change. Deployments by older releases
+ * lack this information.
+ */
 export function servingText(deployments: readonly Deployment[], nowMs: number): string[] {
   const succeeded = deployments.filter(({ outcome }) => outcome === 'succeeded');
   const shown = new Set([succeeded.find(bringsCode), succeeded[0]]);

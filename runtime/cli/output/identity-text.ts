@@ -1,7 +1,7 @@
 import type { InstanceView } from '../../workload/mesh-status.ts';
 import { duration } from './format.ts';
 
-/** A mesh certificate in a cell of a table: `workload/hello, 23h 50m`. */
+/** Formats an instance's certificate for a table cell: `workload/hello, 23h 50m`. */
 export function identityText({ identity }: InstanceView, nowMs: number): string {
   if (identity === null) return '-';
   const { spiffeId, state, notAfter } = identity;
@@ -13,7 +13,10 @@ export function identityText({ identity }: InstanceView, nowMs: number): string 
   return state === 'valid' ? `${name}, ${left}` : `${name}, ${left}, ${state}`;
 }
 
-/** The time that its certificate is still valid, `23h 50m`, or why there is none. */
+/**
+ * Formats the remaining validity of an instance's certificate (`23h 50m`), or the reason it has
+ * none.
+ */
 export function certificateText({ identity }: InstanceView, nowMs: number): string {
   if (identity === null) return '-';
   const { state, notAfter } = identity;
@@ -27,6 +30,6 @@ function leftOf({ notAfter }: { readonly notAfter: string }, nowMs: number): str
   return leftMs > 0 ? duration(leftMs) : 'expired';
 }
 
-/** Whether a table has something to say of certificates. */
+/** Whether any instance has a certificate, so that the table needs a column for it. */
 export const hasIdentities = (rows: readonly InstanceView[]): boolean =>
   rows.some(({ identity }) => identity !== null);

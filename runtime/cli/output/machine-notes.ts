@@ -1,7 +1,10 @@
 import type { InstanceView } from '../../workload/instance-view.types.ts';
 import type { Output } from './output.ts';
 
-/** Says that others can reach an app without the edge. Instances of other machines are not looked at. */
+/**
+ * Warns if remote clients can reach an app directly, bypassing the edge. Checks only this server's
+ * instances.
+ */
 export async function noteOpenPorts(
   out: Output,
   instances: readonly InstanceView[],

@@ -1,4 +1,4 @@
-/** The two streams: stdout is data, stderr is for people. */
+/** The CLI's output: results go to stdout, and messages for the user go to stderr. */
 import { styleText } from 'node:util';
 import type { CodedError, ErrorJson } from '../../../machines/kernel/coded-error.ts';
 import {
@@ -14,20 +14,22 @@ export type ProgressMode = 'auto' | 'tty' | 'plain' | 'quiet';
 type Style = Parameters<typeof styleText>[0];
 
 export interface OutputOptions {
-  /** Data and errors as JSON on stdout. */
+  /** Print results and errors as JSON on stdout. */
   readonly json: boolean;
   readonly progress: ProgressMode;
-  /** Runs until it is stopped, so it neither waits for a reader of stderr nor ends with it. Default false. */
+  /**
+   * For long-running commands: never block on stderr, and keep running if it closes. Default false.
+   */
   readonly isService?: boolean;
 }
 
-/** Colours for that stream, none where it is no terminal or NO_COLOR is set. */
+/** Colours text for a stream, unless the stream is not a terminal or NO_COLOR is set. */
 export const paint = (stream: NodeJS.WriteStream, style: Style, text: string): string =>
   styleText(style, text, { stream });
 
 export class Output {
   readonly json: boolean;
-  /** `auto` is decided: a terminal that is not told otherwise. */
+  /** The resolved mode: `auto` becomes `tty` on a terminal and `plain` elsewhere. */
   readonly progress: Exclude<ProgressMode, 'auto'>;
 
   readonly #stderr: { write(text: string): void };
@@ -40,30 +42,32 @@ export class Output {
   }
 
   /**
-   * The result: as JSON, or as the text for people and pipes. `text` is given the value without
-   * controls, so that nothing in it can steer a terminal.
+   * Prints the result as JSON or as text. `text` receives the value with control characters
+   * removed, so that the value cannot inject terminal escape sequences.
    */
   data<Value>(value: Value, text: (value: Value) => string): void {
     if (this.json) process.stdout.write(`${jsonText(value)}\n`);
     else this.text(text(plainValue(value)));
   }
 
-  /** Text on stdout, whatever `--json` says. */
+  /** Prints text on stdout, even with `--json`. */
   text(text: string): void {
     process.stdout.write(colouredText(withNewline(text)));
   }
 
-  /** A hint, a warning, a banner; nothing that a program needs. */
+  /** Prints a message for the user on stderr. Scripts should not depend on it. */
   note(text: string): void {
     if (this.progress !== 'quiet') this.#stderr.write(colouredText(withNewline(text)));
   }
 
-  /** What may differ from what the user meant; also said with `--progress quiet`. */
+  /**
+   * Warns that the result may not be what the user intended. Printed even with `--progress quiet`.
+   */
   warn(text: string): void {
     this.#stderr.write(`warning: ${plainText(text)}\n`);
   }
 
-  /** Rewrites the last line of a terminal; an empty text removes it. */
+  /** Rewrites the terminal's last line. An empty text clears it. */
   line(text: string): void {
     this.#stderr.write(`\r\u001B[2K${plainText(text)}`);
   }
@@ -79,7 +83,7 @@ export class Output {
   }
 }
 
-/** An error as people read it: what happened, why, what to do, where to read on. */
+/** Formats an error: its message, causes, hint and code. */
 function errorText(error: CodedError): string {
   const { code, message, hint, cause: first } = plainValue(error.toJSON());
   const label = (style: Style, text: string) => paint(process.stderr, style, text);

@@ -1,4 +1,4 @@
-/** Why the edge did not get its port, and what to do about it. */
+/** Explains why the edge could not listen on its port, and how to fix that. */
 import { codeOf, type ErrorDetails } from '../../../machines/kernel/coded-error.ts';
 import { edgeError } from '../../edge/errors.ts';
 import { addressText } from '../../edge/listen-address.ts';
@@ -10,7 +10,10 @@ interface Failure {
   readonly details?: ErrorDetails;
 }
 
-/** Throws MESH_ERR_EDGE_LISTEN where that is the cause of `thrown`, else `thrown`. */
+/**
+ * Rethrows `thrown`. If it was caused by MESH_ERR_EDGE_LISTEN, throws that error with a specific
+ * explanation instead.
+ */
 export function throwWithPort(thrown: unknown): never {
   let found = thrown as Failure | undefined;
   while (found !== undefined && codeOf(found) !== 'MESH_ERR_EDGE_LISTEN')

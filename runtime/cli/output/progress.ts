@@ -2,18 +2,18 @@ import { plainText } from '../../../machines/kernel/terminal-text.ts';
 import { byteCount, duration } from './format.ts';
 import type { Output } from './output.ts';
 
-/** Work shorter than this needs no progress. */
+/** No progress is shown for work that finishes within this time. */
 const QUIET_MS = 500;
 const BAR_CELLS = 24;
 
 export interface Progress {
-  /** What is so now; `fraction` from 0 to 1 where it is known. */
+  /** Shows the current status, with a `fraction` from 0 to 1 if it is known. */
   update(text: string, fraction?: number): void;
-  /** Ends it: the line goes, or stays as `text`. Idempotent. */
+  /** Removes the progress line, or replaces it with `text`. Idempotent. */
   end(text?: string): void;
 }
 
-/** On a terminal one line that rewrites itself, elsewhere a line for each change of the text. */
+/** On a terminal, rewrites a single line. Otherwise prints a new line whenever the text changes. */
 export function createProgress(out: Output): Progress {
   if (out.progress === 'quiet') return { update: () => undefined, end: () => undefined };
   return out.progress === 'tty' ? createLine(out) : createLines(out);
@@ -54,7 +54,7 @@ function bar(fraction: number): string {
   return `[${'#'.repeat(full)}${'-'.repeat(BAR_CELLS - full)}]`;
 }
 
-/** Progress in bytes, once the work has lasted for long enough to be worth a line. */
+/** Shows progress in bytes, once the work has run for `QUIET_MS`. */
 export function createByteProgress(out: Output, what: string) {
   const progress = createProgress(out);
   let startedMs: number | undefined;
@@ -65,7 +65,7 @@ export function createByteProgress(out: Output, what: string) {
       const elapsedMs = performance.now() - startedMs;
       if (elapsedMs < QUIET_MS || total === 0) return;
       const fraction = done / total;
-      // Without a terminal, a line for each quarter.
+      // Without a terminal, print one line per 25 %.
       if (out.progress === 'plain' && Math.floor(fraction * 4) <= steps) return;
       steps = Math.floor(fraction * 4);
       const rest =

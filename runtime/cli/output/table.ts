@@ -3,7 +3,7 @@ import { paint } from './output.ts';
 
 const widthOf = (cell: string): number => Array.from(stripVTControlCharacters(cell)).length;
 
-/** Columns for people: a dim head, two spaces between, no lines. */
+/** Formats a borderless table with a dim header and two spaces between columns. */
 export function table(
   head: readonly string[],
   rows: readonly (readonly (string | number)[])[],

@@ -1,14 +1,14 @@
 /**
- * A release of the installation that runs, as one file that needs nothing on the other machine: the package, the
- * packages that it uses, and Node.
+ * Packs the running installation into a self-contained release archive: the package, its
+ * dependencies and Node.
  *
  *     mycelium-mesh-VERSION/
- *       bin/mesh    starts the command; may be linked to
- *       bin/node    of that platform
- *       lib/        the package, with its packages in lib/node_modules
+ *       bin/mesh    the launcher; it can be symlinked
+ *       bin/node    Node for the target platform
+ *       lib/        the package, with its dependencies in lib/node_modules
  *       docs/       the manual
  *
- * The same installation gives the same bytes.
+ * The archive is reproducible: the same installation produces the same bytes.
  */
 import { createHash } from 'node:crypto';
 import {
@@ -32,7 +32,10 @@ import { cliError } from '../errors.ts';
 
 export type Platform = 'linux-x64' | 'linux-arm64';
 
-/** Node as the npm registry has it, in packages that hold the binary of its makers. The lockfile pins the same. */
+/**
+ * The npm packages that contain the official Node binaries. The lockfile pins the same version and
+ * hashes.
+ */
 export const PINNED_NODE = {
   version: '24.21.0',
   integrity: {
@@ -43,17 +46,17 @@ export const PINNED_NODE = {
   },
 } as const satisfies { version: string; integrity: Record<Platform, string> };
 
-/** The C library that the makers of Node build for: glibc 2.28, of 2018. */
+/** Official Node builds target glibc 2.28, from 2018. */
 const GLIBC_MINOR = 28;
-/** Two thirds of the time of the usual 6, for 2 % more bytes. */
+/** Takes two thirds of the time of the default level 6, for 2 % more bytes. */
 const GZIP_LEVEL = 4;
-/** Each chunk is a round trip to the thread that compresses, and most files are small. */
+/** Each chunk costs a round trip to the compression thread, and most files are small. */
 const CHUNK_BYTES = 2 ** 20;
-/** Fifty megabytes over a slow line. */
+/** Enough for 50 MB over a slow connection. */
 const DOWNLOAD_MS = 10 * 60_000;
 
 export interface ReleaseFile {
-  /** Below the folder of the release. */
+  /** Relative to the release's folder. */
   readonly path: string;
   readonly from: string | Buffer;
   readonly isProgram?: boolean;
@@ -63,12 +66,12 @@ export interface ReleaseOptions {
   readonly platform: Platform;
   /** The file to write. */
   readonly to: string;
-  /** Folder of the package, with its package.json; default: the one that runs. */
+  /** The package's folder, which contains its package.json. Defaults to the running package. */
   readonly root?: string;
 }
 
 export interface Release {
-  /** `mycelium-mesh-VERSION`, the folder in the archive. */
+  /** `mycelium-mesh-VERSION`, the top-level folder in the archive. */
   readonly name: string;
   readonly version: string;
   readonly bytes: number;
@@ -93,7 +96,9 @@ const OWN_ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 const factsOf = (folder: string): PackageFacts =>
   JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8')) as PackageFacts;
 
-/** Writes the archive (`.tar.gz`). MESH_ERR_CLI_HOST where Node for that platform cannot be had. */
+/**
+ * Writes the `.tar.gz` archive. Throws MESH_ERR_CLI_HOST if Node is unavailable for the platform.
+ */
 export async function writeRelease({ platform, to, root }: ReleaseOptions): Promise<Release> {
   const { version } = factsOf(root ?? OWN_ROOT);
   const name = `mycelium-mesh-${version}`;
@@ -115,7 +120,7 @@ export async function writeRelease({ platform, to, root }: ReleaseOptions): Prom
   return { name, version, bytes: (await stat(to)).size, digest: hash.digest('hex') };
 }
 
-/** A tar file of these, all of root and without times. */
+/** Streams the files as a tar archive, owned by root and without timestamps. */
 export function tarOf(files: readonly ReleaseFile[]): AsyncIterable<Buffer> {
   const tar = pack();
   const common = { mtime: new Date(0), uid: 0, gid: 0, uname: 'root', gname: 'root' };
@@ -129,7 +134,8 @@ export function tarOf(files: readonly ReleaseFile[]): AsyncIterable<Buffer> {
         }
       const mode = isProgram === true ? 0o755 : 0o644;
       const data = typeof from === 'string' ? readFileSync(from) : from;
-      // The callback is called when the reader has taken the entry, so only one file is in memory.
+      // The callback fires once the reader has consumed the entry, so only one file is in memory at
+      // a time.
       await new Promise((resolve) => {
         tar.entry({ ...common, name: path, mode }, data, resolve);
       });
@@ -155,7 +161,7 @@ async function* inLargeChunks(chunks: AsyncIterable<Buffer>): AsyncIterable<Buff
 
 const byPath = (a: ReleaseFile, b: ReleaseFile): number => (a.path < b.path ? -1 : 1);
 
-/** All folders above a file, the outermost first. */
+/** Returns a file's ancestor folders, outermost first. */
 const foldersOf = (path: string): readonly string[] =>
   path
     .split('/')
@@ -167,12 +173,12 @@ here=$(dirname "$(readlink -f "$0")")
 exec "$here/node" -- "$here/../lib/SCRIPT" "$@"
 `;
 
-/** All but Node. */
+/** Lists every file of the release except Node. */
 export async function releaseFiles(
   platform: Platform,
   root?: string,
 ): Promise<readonly ReleaseFile[]> {
-  // A clone builds its pages at the first use.
+  // A clone builds its web UI on first use.
   if (root === undefined) await Promise.all([pageDir(), feedPageDir()]);
   const top = await realpath(root ?? OWN_ROOT);
   const script = ['runtime/cli/main.js', 'runtime/cli/main.ts'].find((one) =>
@@ -189,25 +195,25 @@ export async function releaseFiles(
   ];
 }
 
-/** Beside `lib` where this program comes from a release itself. */
+/** The manual is next to `lib` if this program was itself installed from a release. */
 const manualOf = (top: string): string =>
   join(existsSync(join(top, '../bin/mesh')) ? dirname(top) : top, 'docs');
 
-/** With the commit, which a clone knows from Git. */
+/** Returns package.json with the commit added. A clone gets the commit from Git. */
 function manifestOf(root: string): Buffer {
   const manifest = factsOf(root);
   const gitHead = manifest.gitHead ?? commit();
   return Buffer.from(`${JSON.stringify({ ...manifest, gitHead }, null, 2)}\n`);
 }
 
-/** Of the package itself. */
+/** The package's own files and folders. */
 const OWN = ['LICENSE', 'actors', 'machines', 'runtime', 'supervisor'];
 const isOwnNeeded = (path: string): boolean =>
   !/^ui\/|\/inspector\/ui\/|\.(md|map|d\.ts)$/.test(path);
 
 /** Folders that no program loads at run time. */
 const UNUSED = /^(tests?|__tests__|examples?|docs?|benchmarks?|coverage|\.[^/]+)\//;
-/** Node runs no TypeScript below `node_modules`; `.bare` is for another runtime. */
+/** Node does not run TypeScript under `node_modules`, and `.bare` files are for another runtime. */
 const UNUSED_FILE = /\.(map|[cm]?tsx?|flow|markdown|md|cc|h|bare)$/;
 const LICENCE = /^(licen[cs]e|notice|copying)/i;
 
@@ -215,7 +221,7 @@ function isNeeded(path: string, platform: Platform): boolean {
   if (LICENCE.test(basename(path))) return true;
   const [, builtFor] = /(?:^|\/)prebuilds\/([^/]+)\//.exec(path) ?? [];
   if (builtFor !== undefined && builtFor !== platform) return false;
-  // Built on this machine.
+  // A native addon that was compiled on this computer.
   if (path.endsWith('.node') && builtFor === undefined) return platform === ownPlatform();
   return !UNUSED.test(path) && !UNUSED_FILE.test(path);
 }
@@ -250,12 +256,13 @@ function readdirOrNull(folder: string): readonly string[] | null {
   }
 }
 
-/** Types, and the Node of a clone. */
+/** Type definitions, and the Node binary that a clone installs. */
 const UNUSED_PACKAGE = /^(@types\/|node-linux-)/;
 
 /**
- * Where each package that it uses goes in the archive, and where it lies here: whatever installed it (npm, pnpm,
- * yarn) has a layout of its own. A package goes to the top, or below the one that needs another version.
+ * Maps each dependency's path in the archive to its local folder. npm, pnpm and yarn each use a
+ * different layout, so the tree is rebuilt: a package is hoisted to the top, or nested under a
+ * dependent that needs another version.
  */
 async function packagesBelow(
   root: string,
@@ -278,7 +285,7 @@ async function packagesBelow(
         throw cliError('MESH_ERR_CLI_HOST', `${folder} needs ${name}, which is not installed.`, {
           hint: 'Install `mesh` again: a release is made from what is here.',
         });
-      // An optional one, or one of another platform.
+      // The dependency is optional, or is for another platform.
       if (found === null || !runsOn(factsOf(found), platform)) continue;
       const seen = seenFrom(placed, path, name);
       if (seen === found) continue;
@@ -290,7 +297,7 @@ async function packagesBelow(
   return [...placed];
 }
 
-/** What Node finds under that name from a folder of the archive. */
+/** Resolves a package name as Node would from a folder in the archive. */
 function seenFrom(
   placed: ReadonlyMap<string, string>,
   path: string,
@@ -326,7 +333,10 @@ interface NodeFiles extends AsyncDisposable {
   readonly files: readonly ReleaseFile[];
 }
 
-/** `bin/node` for that platform: the one that runs, where any machine of its kind can run it, else the pinned one. */
+/**
+ * Returns `bin/node` for the platform: the running binary if it is portable, otherwise the pinned
+ * release.
+ */
 export async function nodeFor(platform: Platform): Promise<NodeFiles> {
   if (platform === ownPlatform() && isPortable()) {
     const program = await realpath(process.execPath);
@@ -352,7 +362,10 @@ export async function nodeFor(platform: Platform): Promise<NodeFiles> {
   }
 }
 
-/** Not one that needs libraries of this distribution, or a newer C library than others have. */
+/**
+ * False if this Node needs the distribution's shared libraries, or a newer glibc than the official
+ * builds.
+ */
 function isPortable(): boolean {
   const isShared = Object.entries(process.config.variables).some(
     ([name, value]) => name.startsWith('node_shared') && Boolean(value),

@@ -1,16 +1,18 @@
 /**
- * How one runtime replaces another without a gap. The old one starts the new one with its listening sockets and a
- * pipe between them:
+ * The zero-downtime handover between two runtimes. The old runtime starts the new one and passes it
+ * the listening sockets and a pipe:
  *
- *     new: ready PID      its settings are read
- *     old: go names       the state folder is free; its edge goes on. Earlier releases say only `go`, and never `named`
- *     new: serving        its edge accepts connections
- *     old: named          a service manager knows the new one as the service
- *     old: (end)          it has answered the last request
+ *     new: ready PID      it has read its settings
+ *     old: go names       the state directory is free; the old edge keeps serving
+ *     new: serving        the new edge accepts connections
+ *     old: named          the service manager knows the new runtime as the main process
+ *     old: (end)          it has answered its last request
  *
- * Without a service manager the first process of all stays until the last one ends, so that a terminal or a container
- * sees one program. By a second pipe, which each runtime passes on to the next, it learns whom to send signals to, and
- * the exit code.
+ * Older releases send only `go`, and never `named`.
+ *
+ * Without a service manager, the very first process stays alive until the last runtime exits, so
+ * that a terminal or container sees a single program. A second pipe, which each runtime passes to
+ * the next, tells the first process where to forward signals and which exit code to use.
  */
 import { spawn } from 'node:child_process';
 import { writeSync } from 'node:fs';
@@ -23,34 +25,40 @@ import { cliError } from '../errors.ts';
 import { EXIT } from '../exit-code.ts';
 import { areSocketsHeld, isManaged, notifyManager, socketsFrom } from './systemd.ts';
 
-/** Says how many sockets a runtime has from the one before it. */
+/** The variable with the number of sockets inherited from the previous runtime. */
 const VARIABLE = 'MESH_SUCCESSOR';
-/** Names the descriptor after those, at which other machines connect. */
+/** The variable with the descriptor that follows those sockets, on which other servers connect. */
 const MACHINE_VARIABLE = 'MESH_SUCCESSOR_MACHINES';
 const PIPE_FD = 3;
 const LIFE_FD = 4;
 const SOCKETS_FD = 5;
-/** To read settings, and to open databases and find the instances again, on a busy machine. */
+/**
+ * Timeout for each handover step. Long enough to read the settings, or to open the databases and
+ * adopt the instances, on a busy server.
+ */
 const WORD_MS = 60_000;
 
-/** Node and the script to run. */
+/** The Node binary and the script to run. */
 export type Program = readonly [node: string, script: string];
 
-/** The runtime before this one. */
+/** The runtime that this one replaces. */
 export interface Predecessor {
   readonly sockets: readonly ListenAddress[];
-  /** Resolves when the state folder is free. MESH_ERR_CLI_UPGRADE where the other one goes on. */
+  /**
+   * Resolves when the state directory is free. Throws MESH_ERR_CLI_UPGRADE if the predecessor does
+   * not hand over.
+   */
   takeTurn(): Promise<void>;
   serving(): void;
-  /** Tells why this one does not serve. */
+  /** Tells the predecessor why this runtime failed to serve. */
   failed(error: unknown): void;
-  /** Resolves when it has answered its last request, or is gone. */
+  /** Resolves when the predecessor has answered its last request or has exited. */
   readonly drained: Promise<void>;
 }
 
 let isFirst = true;
 
-/** Null for a runtime that replaces none. */
+/** Returns null if this runtime is not replacing another one. */
 export function findPredecessor(): Predecessor | null {
   const count = process.env[VARIABLE];
   if (count === undefined) return null;
@@ -65,7 +73,7 @@ export function findPredecessor(): Predecessor | null {
   const turn = wordOf('go');
   process.once('exit', (code) => say(LIFE_FD, `exit ${process.pid} ${code}`));
   const tell = (line: string): void => {
-    // Once it is closed, its descriptor is that of another file, such as a database.
+    // Once the pipe is closed, its descriptor may be reused for another file, such as a database.
     if (!pipe.destroyed) say(PIPE_FD, line);
   };
   return {
@@ -77,7 +85,7 @@ export function findPredecessor(): Predecessor | null {
     serving: () => {
       say(LIFE_FD, `serving ${process.pid}`);
       tell('serving');
-      // It may end before the other has drained.
+      // This runtime may exit before the predecessor has drained.
       pipe.unref();
     },
     failed: (error) => tell(`failed ${error instanceof Error ? error.message : ''}`),
@@ -86,8 +94,9 @@ export function findPredecessor(): Predecessor | null {
 }
 
 /**
- * The old runtime has died before the service manager knew of this one. The manager starts a third, which needs the
- * state folder. As after any crash, that one finds the instances again.
+ * The old runtime died before the service manager learned about this one. The manager starts a
+ * third runtime, which needs the state directory, so this one exits. The third adopts the
+ * instances, as after any crash.
  */
 function giveWay(): void {
   say(process.stderr.fd, 'The runtime before this one has died. The service is started again.');
@@ -98,16 +107,19 @@ function say(fd: number, line: string): void {
   try {
     writeSync(fd, `${line.replaceAll('\n', ' ')}\n`);
   } catch {
-    // Whoever is gone needs to be told nothing.
+    // The other side has exited and no longer needs the message.
   }
 }
 
-/** Gives what waits for a line with that word, and resolves to its rest. Rejects where the other side ends first. */
+/**
+ * Returns a function that waits for a line starting with `word`, and resolves to the rest of that
+ * line. It rejects if the other side fails, exits or times out first.
+ */
 function wordsFrom(pipe: Socket): (word: string, withinMs?: number | null) => Promise<string> {
   const heard = new Map<string, PromiseWithResolvers<string>>();
   const wordOf = (word: string): PromiseWithResolvers<string> => {
     const one = heard.get(word) ?? Promise.withResolvers<string>();
-    // Nobody may wait for it.
+    // The promise may never be awaited.
     one.promise.catch(() => undefined);
     heard.set(word, one);
     return one;
@@ -117,7 +129,8 @@ function wordsFrom(pipe: Socket): (word: string, withinMs?: number | null) => Pr
     wordOf(word).resolve(rest.join(' '));
   });
   const ended = new Promise<void>((resolve) => void pipe.once('close', resolve));
-  // Its end is told by `close`, also where the other side has not read its last word. Both emit the same error.
+  // Errors are handled through `close`, even if the other side left our last line unread. Both
+  // emitters report the same error.
   for (const emitter of [pipe, lines]) emitter.on('error', () => undefined);
   pipe.once('end', () => pipe.destroy());
   return async (word, withinMs = WORD_MS) => {
@@ -141,22 +154,25 @@ function wordsFrom(pipe: Socket): (word: string, withinMs?: number | null) => Pr
   };
 }
 
-/** The runtime after this one. */
+/** The runtime that replaces this one. */
 export interface Successor {
   readonly pid: number;
-  /** Lets it take the state folder; resolves when it serves, and is the service. Rejects, and ends it, where it does not. */
+  /**
+   * Hands over the state directory, and resolves once the successor is serving as the service's
+   * main process. If it fails to serve, kills it and rejects.
+   */
   go(): Promise<void>;
-  /** Tells it that this runtime has answered its last request. */
+  /** Tells the successor that this runtime has answered its last request. */
   drained(): void;
-  /** Sends a signal to the runtime that serves at the time. */
+  /** Sends a signal to whichever runtime is currently serving. */
   signal(name: NodeJS.Signals): void;
-  /** Exit code of the last runtime; null where somebody else waits for that. */
+  /** The exit code of the last runtime, or null if another process waits for it. */
   readonly ended: Promise<number> | null;
 }
 
 /**
- * Starts `program` with the arguments of this process, and the sockets that listen at `addresses`; resolves when it
- * has read its settings. MESH_ERR_CLI_UPGRADE where it does not.
+ * Starts `program` with this process's arguments and the sockets that listen on `addresses`.
+ * Resolves once it has read its settings, and throws MESH_ERR_CLI_UPGRADE if it fails before that.
  */
 export async function startSuccessor(
   program: Program,
@@ -166,7 +182,8 @@ export async function startSuccessor(
   const sockets = ownListenersAt(addresses);
   const ofMachines = ownListenersAt([machineSocketAddress() ?? []].flat());
   const [node, ...args] = [program[0], ...process.execArgv, program[1], ...process.argv.slice(2)];
-  // A service manager sees only the end of its own children: the shell ends at once, and leaves it this one.
+  // A service manager only notices the exit of its own children. The shell exits immediately, which
+  // reparents the new runtime to the manager.
   const command = stays ? [node, ...args] : ['/bin/sh', '-c', '"$@" &', 'sh', node, ...args];
   const child = spawn(command[0] ?? node, command.slice(1), {
     stdio: [
@@ -181,7 +198,7 @@ export async function startSuccessor(
       ...(areSocketsHeld() && { LISTEN_PID: 'before' }),
     },
   });
-  // Its pipe ends, too.
+  // A spawn error also closes the pipe, which reports it.
   child.on('error', () => undefined);
   const pipe = child.stdio[PIPE_FD] as Socket;
   const wordOf = wordsFrom(pipe);
@@ -190,13 +207,13 @@ export async function startSuccessor(
     try {
       process.kill(runtime.pid, name);
     } catch {
-      // It has ended, and so will this process.
+      // The runtime has exited, and this process is about to.
     }
   };
   try {
     runtime.pid = Number(await wordOf('ready'));
   } catch (error) {
-    // It goes no further without this one.
+    // Closing the pipe makes the successor give up.
     pipe.destroy();
     throw error;
   }
@@ -220,7 +237,7 @@ export async function startSuccessor(
   };
 }
 
-/** Resolves with the exit code of the last runtime, once nobody holds the other end any more. */
+/** Resolves to the exit code of the last runtime, once every runtime has closed the pipe. */
 async function followLife(
   pipe: Socket,
   runtime: { pid: number; exitCode: number },
@@ -228,7 +245,7 @@ async function followLife(
   for await (const line of createInterface({ input: pipe })) {
     const [word, pid, exitCode] = line.split(' ');
     if (word === 'serving') runtime.pid = Number(pid);
-    // One that was replaced ends, too, once it has drained.
+    // Replaced runtimes also report their exit after draining; ignore those.
     else if (Number(pid) === runtime.pid) runtime.exitCode = Number(exitCode);
   }
   return runtime.exitCode;

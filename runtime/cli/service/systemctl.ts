@@ -12,36 +12,42 @@ import {
   withProgram,
 } from './units.ts';
 
-/** Is there while systemd runs: sd_booted(3). */
+/** Exists while systemd is running; see sd_booted(3). */
 const SYSTEMD = '/run/systemd/system';
 const PACKAGE_UNITS = '/lib/systemd/system';
-/** Starting waits until the mesh serves. */
+/** Long, because starting the service waits until the mesh is serving. */
 const TIMEOUT_MS = 310_000;
 
 export const isSystem = (): boolean => process.getuid?.() === 0;
 
-/** Ends and removes the units in that folder. The socket first: else the next client starts the service again. */
+/**
+ * Stops and removes the units in the folder. The socket stops first, or the next client would
+ * restart the service.
+ */
 export async function removeUnits(folder: string): Promise<void> {
   await systemctl('disable', '--now', SOCKET_UNIT, SERVICE_UNIT);
   for (const name of [SOCKET_UNIT, SERVICE_UNIT]) rmSync(join(folder, name), { force: true });
   await systemctl('daemon-reload');
 }
 
-/** What the service printed last before it failed; null where that cannot be read. */
+/**
+ * Returns the last error that the service logged, or null if there is none or the journal is
+ * unreadable.
+ */
 async function lastError(): Promise<string | null> {
   const args = [...(isSystem() ? [] : ['--user']), '-u', SERVICE_UNIT, '-n', '50', '-o', 'cat'];
   const { stdout } = await promisify(execFile)('journalctl', args).catch(() => ({ stdout: '' }));
   return stdout.split('\n').findLast((line) => line.startsWith('error: ')) ?? null;
 }
 
-/** How the service is started this time, and never again: with what lets a machine join, for instance. */
+/** A command for the service's first start only, for example with an invitation to join a mesh. */
 export interface FirstStart {
   readonly command: readonly string[];
-  /** What it reads from stdin. */
+  /** The command's stdin. */
   readonly input: string;
 }
 
-/** In memory, so that it is gone at the next boot whatever happens. */
+/** Writes the drop-in to tmpfs, so that it is gone after a reboot no matter what happens. */
 function writeDropIn({ command, input }: FirstStart): AsyncDisposable {
   const units = isSystem()
     ? SYSTEMD
@@ -59,7 +65,7 @@ function writeDropIn({ command, input }: FirstStart): AsyncDisposable {
   };
 }
 
-/** Where `start` fails, calls `undo`, and throws what the mesh has said. */
+/** Runs `start`. If that fails, calls `undo` and throws the error that the mesh logged. */
 async function starting(
   first: FirstStart | null,
   start: () => Promise<unknown>,
@@ -79,7 +85,7 @@ async function starting(
   }
 }
 
-/** Starts the units in that folder, from now on with the machine; removes them where that fails. */
+/** Starts the units in the folder and enables them at boot. Removes them if that fails. */
 export const startUnits = (folder: string, first: FirstStart | null): Promise<void> =>
   starting(
     first,
@@ -87,23 +93,24 @@ export const startUnits = (folder: string, first: FirstStart | null): Promise<vo
     () => removeUnits(folder),
   );
 
-/** Empty where there is none. Those of the Debian package count where there are no others. */
+/** Returns a unit's text, or an empty string. Falls back to the Debian package's units. */
 function unitIn(folder: string, name: string): string {
   const places = isSystem() ? [folder, PACKAGE_UNITS] : [folder];
   const file = places.map((place) => join(place, name)).find((one) => existsSync(one));
   return file === undefined ? '' : readFileSync(file, 'utf8');
 }
 
-/** Whether the service whose units are in `folder` is the mesh of that state folder. */
+/** Whether the units in `folder` run the mesh of this state directory. */
 export const isServiceOf = (folder: string, home: string): boolean =>
   withProgram(unitIn(folder, SERVICE_UNIT), home, ['', '']) !== null;
 
 const listensAt = (unit: string): readonly string[] => unit.match(/^ListenStream=.*$/gm) ?? [];
 
 /**
- * Writes the units of a mesh that runs as a service, and says what became of it: `unknown` where the mesh of that state
- * folder is no service, `written` where `mesh upgrade` does the rest. Other options, an address that it is to have no
- * more, and a `first` start take a restart; if that fails, it goes on with the units of before.
+ * Rewrites the units of a running service. Returns `unknown` if this state directory's mesh is not
+ * a service, and `written` if `mesh upgrade` can do the rest. Changed options, a removed listen
+ * address or a `first` start require a restart. If the restart fails, the previous units are
+ * restored.
  */
 export async function renewUnits(
   folder: string,
@@ -139,8 +146,8 @@ export async function renewUnits(
 }
 
 /**
- * Lets the service of that state folder, if there is one, start this program from now on. False if only root could do
- * that.
+ * Points this state directory's service, if there is one, at `program`. Returns false if that
+ * requires root.
  */
 export async function renewService(home: string, program: readonly string[]): Promise<boolean> {
   for (const isOfSystem of [true, false]) {
@@ -150,13 +157,16 @@ export async function renewService(home: string, program: readonly string[]): Pr
     if (next === null || next === unit) continue;
     if (isOfSystem !== isSystem()) return false;
     writeFileSync(file, next);
-    // Where systemd does not run, it reads its units when it starts.
+    // If systemd is not running, it reads the units when it starts.
     if (existsSync(SYSTEMD)) await systemctl('daemon-reload');
   }
   return true;
 }
 
-/** What it prints. MESH_ERR_CLI_SERVICE_MANAGER where systemd does not run, or refuses. */
+/**
+ * Runs systemctl and returns its stdout. Throws MESH_ERR_CLI_SERVICE_MANAGER if systemd is not
+ * running or the command fails.
+ */
 export async function systemctl(...args: readonly string[]): Promise<string> {
   if (!existsSync(SYSTEMD))
     throw cliError('MESH_ERR_CLI_SERVICE_MANAGER', 'systemd does not run on this machine.');

@@ -1,4 +1,7 @@
-/** What a service manager such as systemd gives a service, and what it is told: sd_listen_fds(3), sd_notify(3). */
+/**
+ * Socket activation and status notifications for service managers such as systemd:
+ * sd_listen_fds(3), sd_notify(3).
+ */
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import type { ListenAddress } from '../../edge/listen-address.ts';
@@ -9,20 +12,26 @@ const FIRST_FD = 3;
 const FDS_MAX = 64;
 const NOTIFY_TIMEOUT_MS = 6_000;
 const NOTIFY_PAUSE_MS = 100;
-/** For as long as the unit lets a start take. */
+/** Enough attempts to cover the unit's start timeout. */
 const NOTIFY_TRIES = 50;
 
-/** Sockets that it has opened for this process. */
+/** Returns the sockets that the service manager opened for this process. */
 export function activatedSockets(): readonly ListenAddress[] {
   const { LISTEN_PID, LISTEN_FDS } = process.env;
   return Number(LISTEN_PID) === process.pid ? socketsFrom(FIRST_FD, Number(LISTEN_FDS)) : [];
 }
 
-/** Whether it holds the sockets, so that they outlive this process. A later runtime has them from this one. */
+/**
+ * Whether the service manager holds the sockets, so that they outlive this process. A successor
+ * inherits them.
+ */
 export const areSocketsHeld = (): boolean =>
   ['before', String(process.pid)].includes(process.env['LISTEN_PID'] ?? '');
 
-/** `count` descriptors from `first` on, with where they listen. MESH_ERR_CLI_USAGE for one that does not. */
+/**
+ * Returns `count` descriptors starting at `first`, with their addresses. Throws MESH_ERR_CLI_USAGE
+ * if one is not listening.
+ */
 export function socketsFrom(first: number, count: number): readonly ListenAddress[] {
   const listeners = count > 0 ? ownListeners() : [];
   return Array.from({ length: Math.min(count, FDS_MAX) }, (_, at) => {
@@ -35,22 +44,23 @@ export function socketsFrom(first: number, count: number): readonly ListenAddres
   });
 }
 
-/** Whether somebody waits to be told how this service is. */
+/** Whether a service manager expects status notifications. */
 export const isManaged = (): boolean => process.env['NOTIFY_SOCKET'] !== undefined;
 
 /**
- * `READY=1`, `MAINPID=…` and so on. Without a service manager nothing happens. Never rejects: one that is busy, such as
- * while it reads its units again, is told once more; one that hears nothing at all ends the service, and logs that.
+ * Sends states such as `READY=1` or `MAINPID=…` to the service manager, if there is one. Retries
+ * while the manager is busy, for example reloading its units. Never rejects: a manager that
+ * receives nothing stops the service and logs that.
  */
 export async function notifyManager(...states: readonly string[]): Promise<void> {
   if (!isManaged()) return;
   for (let tries = 0; tries < NOTIFY_TRIES; tries++)
     try {
-      // Node has no datagram sockets of Unix; this program comes with systemd.
+      // Node has no Unix datagram sockets, so use this program, which ships with systemd.
       await promisify(execFile)('systemd-notify', [...states], { timeout: NOTIFY_TIMEOUT_MS });
       return;
     } catch {
-      // It keeps no runtime from its end.
+      // The timer must not keep the runtime from exiting.
       await new Promise((resolve) => void setTimeout(resolve, NOTIFY_PAUSE_MS).unref());
     }
 }

@@ -1,22 +1,25 @@
-/** The units of systemd for a mesh: systemd.service(5), systemd.socket(5). */
+/** Generates the systemd units of a mesh: systemd.service(5), systemd.socket(5). */
 import { join } from 'node:path';
 import { homedir } from 'node:os';
 import { addressText, type ListenAddress } from '../../edge/listen-address.ts';
 
 export interface ServiceSettings {
-  /** Node, the script of `mesh`, and what `mesh up` is given. */
+  /** Node, the `mesh` script, and the arguments of `mesh up`. */
   readonly command: readonly string[];
   readonly reload: readonly string[];
   readonly folder: string;
   readonly environment: Readonly<Record<string, string>>;
   readonly listen: readonly ListenAddress[];
-  /** For the whole machine; else for the user who installs it. */
+  /** True for a system service, false for a user service. */
   readonly isSystem: boolean;
-  /** Default: root, or the user who installs it. */
+  /** Defaults to root, or to the user who installs the service. */
   readonly runAs?: string;
 }
 
-/** Only for another user, who may divide it among the service and its apps. */
+/**
+ * Used only with `runAs`. That user owns the slice, and divides it between the service and its
+ * apps.
+ */
 const SLICE = 'mesh.slice';
 const SLICE_FILES = ['', '/cgroup.procs', '/cgroup.subtree_control'].map(
   (file) => `/sys/fs/cgroup/${SLICE}${file}`,
@@ -24,13 +27,13 @@ const SLICE_FILES = ['', '/cgroup.procs', '/cgroup.subtree_control'].map(
 export const SOCKET_UNIT = 'mesh.socket';
 export const SERVICE_UNIT = 'mesh.service';
 
-/** Where an administrator, or a user, puts units. */
+/** Returns the folder for system or user units. */
 export const unitFolder = (isSystem: boolean): string =>
   isSystem
     ? '/etc/systemd/system'
     : join(process.env['XDG_CONFIG_HOME'] ?? join(homedir(), '.config'), 'systemd/user');
 
-/** Quoted so that it is one word, whatever is in it. */
+/** Quotes arbitrary text as a single word in a unit file. */
 const word = (text: string): string =>
   `"${text
     .replaceAll(/["\\]/g, String.raw`\$&`)
@@ -40,7 +43,10 @@ const word = (text: string): string =>
     .replaceAll('$', '$$$$')}"`;
 const assigned = (text: string): string => word(text).replaceAll('$$', '$');
 
-/** The unit of a service with another program in place of its own; null if it is not for that state folder. */
+/**
+ * Returns the service unit with its program replaced, or null if the unit is for another state
+ * directory.
+ */
 export const withProgram = (
   unit: string,
   home: string,
@@ -62,13 +68,13 @@ StandardInput=file:${input.replaceAll('%', '%%')}
 `;
 
 /**
- * The options and variables that a service gives its mesh, but not the program: a runtime that replaces another has
- * those of that one.
+ * Returns the options and variables that a service passes to its mesh, without the program. A
+ * successor inherits these from its predecessor, so changing them requires a restart.
  */
 export const givenBy = (unit: string): string =>
   (unit.match(/(?<=^ExecStart=.*) "up".*$|^Environment="MESH_.*$/gm) ?? []).toSorted().join('\n');
 
-/** `::` takes connections by IPv4, too. */
+/** `::` also accepts IPv4 connections. */
 const streamOf = (address: ListenAddress): string =>
   address.host === '::' ? String(address.port) : addressText(address);
 
@@ -87,7 +93,10 @@ Backlog=4096
 WantedBy=sockets.target
 `;
 
-/** As root, though the service is not; on a machine without these files apps run without limits. */
+/**
+ * The chown runs as root, although the service does not. On a server without these cgroup files,
+ * apps run without limits.
+ */
 const ownSlice = (user: string): string =>
   `User=${user}\nSlice=${SLICE}\nExecStartPre=-+/bin/chown ${user} ${SLICE_FILES.join(' ')}\n`;
 
