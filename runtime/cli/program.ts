@@ -99,7 +99,7 @@ interface ProgramOptions {
 /** Builds the commander program from the command table. */
 export function buildProgram(options: ProgramOptions): Command {
   const program = new Command('mesh')
-    .description('Run your programs on your own Linux machines.')
+    .description('Run your apps on your own Linux servers.')
     .option('-V, --version', 'print the version')
     .on('option:version', () => {
       process.stdout.write(`${release()}\n`);
@@ -125,7 +125,7 @@ export function buildProgram(options: ProgramOptions): Command {
     error
       ? ''
       : '\nHelp for a command: mesh help COMMAND. Help for an error: mesh explain CODE.' +
-        '\nOn another machine, over SSH: mesh --host USER@MACHINE COMMAND.',
+        '\nOn a remote server, over SSH: mesh --host USER@MACHINE COMMAND.',
   );
   const all = program.helpInformation.bind(program);
   // `mesh` without arguments prints the overview.
@@ -153,7 +153,7 @@ function withUsage(command: Command, error: CommanderError): Error {
   const isUnnamed = ['run', 'deploy'].includes(command.name()) && /[./]/.test(source);
   const hint =
     isUnnamed && second === undefined && isName(name)
-      ? `An app needs a name, too: mesh run ${name} ${shellWord(source)}`
+      ? `An app also needs a name: mesh run ${name} ${shellWord(source)}`
       : usageOf(command);
   return cliError('MESH_ERR_CLI_USAGE', message, { hint });
 }
@@ -203,10 +203,10 @@ function addCommand(program: Command, spec: CommandSpec, options: ProgramOptions
       get home() {
         if (home.status === 'rejected') throw home.reason;
         becomeOwner(home.value);
-        checkIsOurs(home.value, 'The state folder');
+        checkIsOurs(home.value, 'The state directory');
         // For a user without a home directory this is in /var/tmp, where another user could create
         // it first.
-        checkIsOurs(homePaths(home.value).instances, 'The folder of apps (MESH_APPS_DIR)');
+        checkIsOurs(homePaths(home.value).instances, 'The apps directory (MESH_APPS_DIR)');
         return home.value;
       },
       settings: () => loadSettings(flags, spec.name),
@@ -271,7 +271,7 @@ function hintFor({ code, hint }: CodedError, usage: string): string | undefined 
   const homes = runningHomes();
   return homes.length === 0
     ? undefined
-    : `Start one with \`mesh up\`. One runs elsewhere: add --home ${homes.slice(0, SHOWN).map(shellWord).join(' or --home ')}`;
+    : `Start a mesh with \`mesh up\`. To use one that is running in another directory, add --home ${homes.slice(0, SHOWN).map(shellWord).join(' or --home ')}`;
 }
 
 /** Maximum number of running meshes to suggest; a developer may have many. */

@@ -82,7 +82,7 @@ function objection(stats: Stats): Objection | undefined {
   const isOpen = (mode & 0o002) !== 0 || ((mode & 0o020) !== 0 && !isOwnGroup(gid));
   if (!isOpen) return undefined;
   return {
-    found: `can be written by others (mode ${(mode & 0o777).toString(8)})`,
+    found: `is writable by other users (mode ${(mode & 0o777).toString(8)})`,
     advice: (folder) => `Run \`chmod go-w ${shellWord(folder)}\``,
   };
 }

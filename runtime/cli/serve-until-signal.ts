@@ -26,7 +26,7 @@ export async function serveUntilSignal(start: () => Promise<Service>): Promise<E
       if ('name' in ended) return serviceExitCode(ended.name);
       throw cliError(
         'MESH_ERR_CLI_SERVICE_ENDED',
-        `The service ended unexpectedly: ${JSON.stringify(ended.reason)}.`,
+        `The service stopped unexpectedly: ${JSON.stringify(ended.reason)}.`,
       );
     } finally {
       await service.stop();

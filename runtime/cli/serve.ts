@@ -234,8 +234,8 @@ async function serveMesh(
   const upgrade = async ({ program }: UpgradeRequest): Promise<{ readonly pid: number }> => {
     if (options.predecessor === undefined) return mesh.upgrade({ program });
     if (isUpgrading)
-      throw cliError('MESH_ERR_CLI_UPGRADE', 'Another upgrade is under way.', {
-        hint: 'Try again when it has ended.',
+      throw cliError('MESH_ERR_CLI_UPGRADE', 'Another upgrade is in progress.', {
+        hint: 'Try again when it has finished.',
       });
     isUpgrading = true;
     try {
@@ -283,7 +283,7 @@ async function untilEnded(mesh: Mesh, options: ServeOptions, signals: Signals): 
   }
   throw cliError(
     'MESH_ERR_CLI_MESH_ENDED',
-    `The mesh in ${options.mesh.home} ended unexpectedly: ${JSON.stringify(ended.reason)}.`,
+    `The mesh in ${options.mesh.home} stopped unexpectedly: ${JSON.stringify(ended.reason)}.`,
   );
 }
 

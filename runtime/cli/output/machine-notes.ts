@@ -20,7 +20,7 @@ export async function noteOpenPorts(
   );
   if (open !== undefined)
     out.note(
-      `${open.app} listens at all addresses: others on the network can reach its port without the edge. ` +
-        'Let it listen on 127.0.0.1.',
+      `${open.app} listens on all interfaces, so other hosts on the network can reach its port and bypass the proxy. ` +
+        'Make it listen on 127.0.0.1.',
     );
 }

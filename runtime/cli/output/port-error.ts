@@ -23,27 +23,43 @@ export function throwWithPort(thrown: unknown): never {
   const what = `Listening on ${addressText({ host, port })}`;
   const more = { cause: found?.cause, details: { host, port, reason } };
   if (reason === 'EACCES')
-    throw edgeError('MESH_ERR_EDGE_LISTEN', `${what}: this user may not use so low a port.`, {
-      ...more,
-      hint:
-        `Allow it to every user with \`sudo sysctl -w net.ipv4.ip_unprivileged_port_start=${port}\`, or ` +
-        'let systemd open it for this user: `sudo mesh service install --run-as USER`.',
-    });
+    throw edgeError(
+      'MESH_ERR_EDGE_LISTEN',
+      `${what} failed: this user is not allowed to bind privileged ports.`,
+      {
+        ...more,
+        hint:
+          `Allow it for all users with \`sudo sysctl -w net.ipv4.ip_unprivileged_port_start=${port}\`, or ` +
+          'let systemd open the port for this user: `sudo mesh service install --run-as USER`.',
+      },
+    );
   if (reason === 'EADDRNOTAVAIL')
-    throw edgeError('MESH_ERR_EDGE_LISTEN', `${what}: this machine does not have that address.`, {
-      ...more,
-      hint: `Choose one that \`ip address\` shows, or all of them with \`--listen :${port}\`.`,
-    });
+    throw edgeError(
+      'MESH_ERR_EDGE_LISTEN',
+      `${what} failed: this server does not have that address.`,
+      {
+        ...more,
+        hint: `Choose an address that \`ip address\` shows, or listen on all of them with \`--listen :${port}\`.`,
+      },
+    );
   if (reason !== 'EADDRINUSE') throw edgeError('MESH_ERR_EDGE_LISTEN', `${what} failed.`, more);
   const holder = portHolder(host, port);
   if (holder === null)
-    throw edgeError('MESH_ERR_EDGE_LISTEN', `${what}: another user's process has the port.`, more);
+    throw edgeError(
+      'MESH_ERR_EDGE_LISTEN',
+      `${what} failed: the port is in use by another user's process.`,
+      more,
+    );
   const { pid, program } = holder;
-  throw edgeError('MESH_ERR_EDGE_LISTEN', `${what}: process ${pid} (${program}) has the port.`, {
-    ...more,
-    details: { ...more.details, pid, program },
-    ...(program === 'systemd' && {
-      hint: `If that is the service of this machine, give your options to it: sudo mesh service install --config ${MACHINE_FILE} OPTIONS. For a second mesh choose another \`--port\`.`,
-    }),
-  });
+  throw edgeError(
+    'MESH_ERR_EDGE_LISTEN',
+    `${what} failed: the port is in use by process ${pid} (${program}).`,
+    {
+      ...more,
+      details: { ...more.details, pid, program },
+      ...(program === 'systemd' && {
+        hint: `If that is this server's mesh service, pass your options to it: sudo mesh service install --config ${MACHINE_FILE} OPTIONS. For a second mesh, choose another \`--port\`.`,
+      }),
+    },
+  );
 }

@@ -99,7 +99,10 @@ export function findPredecessor(): Predecessor | null {
  * instances, as after any crash.
  */
 function giveWay(): void {
-  say(process.stderr.fd, 'The runtime before this one has died. The service is started again.');
+  say(
+    process.stderr.fd,
+    'The previous runtime died during the upgrade. The service will be restarted.',
+  );
   process.kill(process.pid, 'SIGKILL');
 }
 
@@ -138,14 +141,17 @@ function wordsFrom(pipe: Socket): (word: string, withinMs?: number | null) => Pr
     const timer = withinMs === null ? undefined : setTimeout(late.resolve, withinMs);
     const why = Promise.race([
       wordOf('failed').promise,
-      ended.then(() => 'it ended'),
-      late.promise.then(() => `it said nothing for ${WORD_MS / 1_000} s`),
+      ended.then(() => 'it exited'),
+      late.promise.then(() => `it did not respond for ${WORD_MS / 1_000} s`),
     ]);
     try {
       return await Promise.race([
         wordOf(word).promise,
         why.then((found) => {
-          throw cliError('MESH_ERR_CLI_UPGRADE', `The other runtime did not take part: ${found}.`);
+          throw cliError(
+            'MESH_ERR_CLI_UPGRADE',
+            `The handover with the other runtime failed: ${found}.`,
+          );
         }),
       ]);
     } finally {

@@ -169,7 +169,7 @@ export async function renewService(home: string, program: readonly string[]): Pr
  */
 export async function systemctl(...args: readonly string[]): Promise<string> {
   if (!existsSync(SYSTEMD))
-    throw cliError('MESH_ERR_CLI_SERVICE_MANAGER', 'systemd does not run on this machine.');
+    throw cliError('MESH_ERR_CLI_SERVICE_MANAGER', 'systemd is not running on this server.');
   try {
     const all = [...(isSystem() ? [] : ['--user']), ...args];
     const { stdout } = await promisify(execFile)('systemctl', all, { timeout: TIMEOUT_MS });
@@ -181,7 +181,7 @@ export async function systemctl(...args: readonly string[]): Promise<string> {
       `systemctl ${args.join(' ')} failed: ${stderr.trim().split('\n')[0] ?? ''}`,
       {
         cause,
-        hint: `Look at \`journalctl ${isSystem() ? '' : '--user '}-u mesh\`.`,
+        hint: `Check \`journalctl ${isSystem() ? '' : '--user '}-u mesh\`.`,
       },
     );
   }

@@ -39,7 +39,7 @@ export function socketsFrom(first: number, count: number): readonly ListenAddres
     if (found !== undefined) return found;
     throw cliError(
       'MESH_ERR_CLI_USAGE',
-      `Descriptor ${first + at} was given as a socket (LISTEN_FDS), but listens on no TCP port.`,
+      `Descriptor ${first + at} was passed as a socket (LISTEN_FDS), but is not listening on a TCP port.`,
     );
   });
 }
