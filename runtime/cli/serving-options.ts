@@ -5,7 +5,7 @@ import { cliError } from './errors.ts';
 import { NODE_PEER } from './commands/gossip/table.ts';
 import { SEVERAL_MACHINES } from './commands/node/table.ts';
 
-/** What `mesh up` and `mesh dev` have in common. */
+/** Options shared by `mesh up` and `mesh dev`. */
 export const SERVING: readonly OptionSpec[] = [
   {
     flags: '-p, --port <port>',
@@ -50,7 +50,7 @@ export const SERVING: readonly OptionSpec[] = [
   },
 ];
 
-/** How others than this machine reach the edge. */
+/** Options that expose the edge to remote clients. */
 const PUBLIC: readonly OptionSpec[] = [
   {
     flags: '--listen <address>',
@@ -89,7 +89,7 @@ export const ALLOW_SEND: OptionSpec = {
   summary: 'allow `mesh send`; every event is logged',
 };
 
-/** What `mesh up` takes. */
+/** The options of `mesh up`. */
 export const UP_OPTIONS: readonly OptionSpec[] = [
   ...SERVING,
   ...PUBLIC,
@@ -111,7 +111,10 @@ export const UP_OPTIONS: readonly OptionSpec[] = [
   },
 ];
 
-/** MESH_ERR_CLI_USAGE where something is set up for clients that cannot be there. */
+/**
+ * Throws MESH_ERR_CLI_USAGE if the listen options conflict, or configure something that no client
+ * can reach.
+ */
 export function checkListen({ edge, port }: Settings): void {
   const { listen, acme, certificateFiles, proxyProtocol, trustedProxies } = edge;
   if (proxyProtocol === true && trustedProxies?.length === 0)

@@ -1,23 +1,23 @@
 import { EXIT, type ExitCode } from './exit-code.ts';
 
 /**
- * A terminal sends Ctrl-C to the whole group, and npm passes on what it got: the same wish arrives
- * twice. Only what comes after this counts as a second one.
+ * A terminal sends Ctrl-C to the whole process group and npm forwards it too, so one key press
+ * arrives twice. Only a signal after this interval counts as a second one.
  */
 const REPEAT_MS = 1_000;
 
 export interface Signals {
-  /** Aborts with the first signal. */
+  /** Aborts on the first signal. */
   readonly signal: AbortSignal;
-  /** 129, 130 or 143, by the first signal. */
+  /** Returns 129, 130 or 143, depending on the first signal. */
   readonly exitCode: () => ExitCode;
-  /** Resolves with the first signal, by name. */
+  /** Resolves to the name of the first signal. */
   readonly first: Promise<EndSignal>;
-  /** Resolves when somebody asks again: they will not wait. */
+  /** Resolves on a second signal, which means that the user does not want to wait. */
   readonly second: Promise<void>;
-  /** From now on each signal goes there, and else only aborts `signal`. */
+  /** Forwards all later signals to `receiver`. Apart from that, they only abort `signal`. */
   passOn(receiver: (name: EndSignal) => void): void;
-  /** Gives the signals back to their defaults. */
+  /** Restores the default signal handling. */
   release(): void;
 }
 
@@ -28,11 +28,11 @@ const EXIT_CODES = {
 } as const;
 type EndSignal = keyof typeof EXIT_CODES;
 
-/** For a service: SIGTERM is how a supervisor stops it, and it has ended as it was asked to. */
+/** A service exits with 0 on SIGTERM, because that is how a supervisor normally stops it. */
 export const serviceExitCode = (name: EndSignal): ExitCode =>
   name === 'SIGTERM' ? EXIT.ok : EXIT_CODES[name];
 
-/** Takes SIGINT, SIGTERM and SIGHUP until released. */
+/** Handles SIGINT, SIGTERM and SIGHUP until released. */
 export function onSignals(aborter = new AbortController()): Signals {
   const first = Promise.withResolvers<EndSignal>();
   const second = Promise.withResolvers<void>();

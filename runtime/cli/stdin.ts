@@ -1,14 +1,14 @@
 import { readFileSync } from 'node:fs';
 import { cliError } from './errors.ts';
 
-/** Far more than a project of a thousand apps takes. */
+/** Far more than a project with a thousand apps needs. */
 const FILE_BYTES_MAX = 16 * 1024 * 1024;
 
-/** The content of a file, or of standard input for `-`. */
+/** Reads a file, or standard input if the name is `-`. */
 export const readFileOrStdin = async (file: string): Promise<Buffer> =>
   file === '-' ? readStdin(FILE_BYTES_MAX) : readFileSync(file);
 
-/** All of standard input. MESH_ERR_CLI_INPUT as soon as it has more than `bytesMax`. */
+/** Reads all of standard input. Throws MESH_ERR_CLI_INPUT as soon as it exceeds `bytesMax`. */
 export async function readStdin(bytesMax: number): Promise<Buffer> {
   const chunks: Buffer[] = [];
   let bytes = 0;
@@ -23,13 +23,13 @@ export async function readStdin(bytesMax: number): Promise<Buffer> {
 const tooLong = (bytesMax: number): Error =>
   cliError('MESH_ERR_CLI_INPUT', `Reading stdin: it has more than ${bytesMax} bytes.`);
 
-/** Has the terminal mark what is pasted, so that a newline in it is no Enter. */
+/** Makes the terminal mark pasted text, so that a pasted newline is not taken for Enter. */
 const BRACKETED_PASTE = { on: '\u001B[?2004h', off: '\u001B[?2004l' };
 
 /**
- * What is typed or pasted at the terminal of standard input, up to Enter or Ctrl-D. From before `ask`
- * says what it waits for, nothing of it is shown. Ctrl-C ends the process, as it does elsewhere.
- * MESH_ERR_CLI_INPUT as for `readStdin`.
+ * Reads hidden input from the terminal, up to Enter or Ctrl-D. Echo is disabled before `ask` prints
+ * the prompt. Ctrl-C terminates the process as usual. Throws MESH_ERR_CLI_INPUT if the input
+ * exceeds `bytesMax`.
  */
 export async function readHidden(bytesMax: number, ask: () => void): Promise<Buffer> {
   const { stdin, stderr } = process;
@@ -57,12 +57,14 @@ export async function readHidden(bytesMax: number, ask: () => void): Promise<Buf
   return Buffer.from(text);
 }
 
-/** A paste that is marked as one, a key that is an escape sequence, or one character. */
+/** Matches a bracketed paste, an escape sequence or a single character. */
 const KEY =
   // oxlint-disable-next-line no-control-regex -- Terminals send these characters.
   /\u001B\[200~([^\u001B]*)(?:\u001B\[201~)?|\u001B(?:\[[\d;]*[ -/]*[@-~]?|O.?)?|\r\n|[^]/gu;
 
-/** The text that these keys have written in raw mode, and whether the last of them ends it. */
+/**
+ * Interprets raw-mode key presses. Returns the resulting text, and whether the input is complete.
+ */
 export function typed(keys: string): { text: string; end: 'entered' | 'cancelled' | null } {
   const text: string[] = [];
   for (const { 0: key, 1: pasted, index } of keys.matchAll(KEY)) {
@@ -70,7 +72,8 @@ export function typed(keys: string): { text: string; end: 'entered' | 'cancelled
     if (pasted !== undefined) text.push(pasted.replaceAll(/\r\n?/g, '\n'));
     else if (key === '\u0003') return { text: '', end: 'cancelled' };
     else if (key === '\u0004') return { text: text.join(''), end: 'entered' };
-    // What follows at once was pasted into a terminal that does not mark it.
+    // A newline followed immediately by more input is a paste in a terminal without bracketed
+    // paste.
     else if (/[\r\n]/.test(key) && isLast) return { text: text.join(''), end: 'entered' };
     else if (/[\r\n]/.test(key)) text.push('\n');
     else if (key === '\u007F' || key === '\b') text.pop();

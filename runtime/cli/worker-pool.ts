@@ -4,7 +4,7 @@ import { createWorkerPool } from '../system/pool/worker-pool.piscina.ts';
 import type { Invocation } from './command.ts';
 import { eventPrinter } from './output/deploy-events.ts';
 
-/** Gives `work` a pool of worker threads that ends with it. */
+/** Runs `work` with a worker thread pool, and closes the pool afterwards. */
 export async function withPool<Result>(
   work: (pool: WorkerPool) => Promise<Result>,
 ): Promise<Result> {
@@ -16,7 +16,10 @@ export async function withPool<Result>(
   }
 }
 
-/** Gives `work` what the functions of `runtime/deploy` need to publish a package, and prints their events. */
+/**
+ * Runs `work` with the context that `runtime/deploy` needs to publish a package, and prints its
+ * events.
+ */
 export async function withDeployContext<Result>(
   { home, out }: Pick<Invocation, 'home' | 'out'>,
   work: (context: DeployContext) => Promise<Result>,

@@ -1,9 +1,9 @@
-/** `docs/commands.md`, made from the table of commands. */
+/** Generates `docs/commands.md` from the command table. */
 import type { CommandSpec, OptionSpec } from '../../../runtime/cli/command.ts';
 import { COMMANDS, GLOBAL_OPTIONS, inOrder, TOPICS } from '../../../runtime/cli/command-table.ts';
 import { ALIASES } from '../../../runtime/cli/other-words.ts';
 
-/** What stands above it is written by hand and kept. */
+/** The text above this marker is written by hand and is preserved. */
 const MARK =
   '<!-- From here on made from the table of commands: vitest run specs/docs.spec.ts -u -->';
 
@@ -41,7 +41,7 @@ function entry({ name, args = [], summary, options = [], examples = [] }: Comman
   ].join('\n\n');
 }
 
-/** The whole page; `before` is the present one. */
+/** Returns the whole page. `before` is its current text. */
 export function commandsPage(before: string): string {
   const shown = inOrder(COMMANDS).filter(isShown);
   const topics = Object.entries(TOPICS).flatMap(([topic, words]) => {
