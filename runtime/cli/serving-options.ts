@@ -9,7 +9,7 @@ import { SEVERAL_MACHINES } from './commands/node/table.ts';
 export const SERVING: readonly OptionSpec[] = [
   {
     flags: '-p, --port <port>',
-    summary: 'port of the edge on 127.0.0.1 (MESH_PORT, default 8080)',
+    summary: 'port of the reverse proxy on 127.0.0.1 (MESH_PORT, default 8080)',
   },
   {
     flags: '-n, --nodes <count>',
@@ -17,32 +17,38 @@ export const SERVING: readonly OptionSpec[] = [
   },
   {
     flags: '--trusted-proxies <addresses>',
-    summary: 'proxies in front to believe, such as 10.0.0.0/8, or none (default this machine)',
+    summary: 'upstream proxies to trust, such as 10.0.0.0/8, or none (default: this server)',
   },
   {
     flags: '--proxy-protocol',
-    summary: 'they begin each connection by a PROXY header, version 1 or 2',
+    summary: 'expect a PROXY protocol header (v1 or v2) from trusted proxies',
   },
   { flags: '--access-log <on|off>', summary: 'log each request (default on)' },
   {
     flags: '--edge-threads <count>',
-    summary: 'processor cores for the edge: 0 for all (default 1)',
+    summary: 'CPU cores for the reverse proxy; 0 uses all (default 1)',
   },
-  { flags: '--connections-max <count>', summary: 'clients of the edge at once (default 10000)' },
-  { flags: '--body-bytes-max <bytes>', summary: 'largest request body (default 0, no limit)' },
+  {
+    flags: '--connections-max <count>',
+    summary: 'maximum concurrent client connections (default 10000)',
+  },
+  { flags: '--body-bytes-max <bytes>', summary: 'maximum request body size (default 0, no limit)' },
   {
     flags: '--head-bytes-max <bytes>',
-    summary: 'largest request or response head (default 65536)',
+    summary: 'maximum size of request or response headers (default 65536)',
   },
-  { flags: '--fields-max <count>', summary: 'most fields in a head (default 1000)' },
-  { flags: '--response-timeout-ms <ms>', summary: 'time for an app to respond (default 60000)' },
+  { flags: '--fields-max <count>', summary: 'maximum number of header fields (default 1000)' },
+  {
+    flags: '--response-timeout-ms <ms>',
+    summary: 'maximum time for an app to respond (default 60000)',
+  },
   {
     flags: '--allow-root <apps>',
-    summary: 'let these apps run as root, if the mesh does and their manifests ask for it',
+    summary: 'let these apps run as root, if the mesh runs as root and their manifests request it',
   },
   {
     flags: '--page-host <host>',
-    summary: 'show the page of the mesh there, by HTTPS and with logins (MESH_PAGE_HOST)',
+    summary: 'serve the dashboard on this domain, over HTTPS and with logins (MESH_PAGE_HOST)',
   },
   {
     flags: '--admin-port <port>',
@@ -54,33 +60,36 @@ export const SERVING: readonly OptionSpec[] = [
 const PUBLIC: readonly OptionSpec[] = [
   {
     flags: '--listen <address>',
-    summary: 'serve hosts of apps at :PORT or ADDRESS:PORT, too (MESH_LISTEN)',
+    summary: 'also serve app domains on :PORT or ADDRESS:PORT (MESH_LISTEN)',
     isList: true,
   },
   {
     flags: '--email <address>',
-    summary: "serve them by HTTPS, with certificates of Let's Encrypt (MESH_ACME_EMAIL)",
+    summary:
+      "enable HTTPS with Let's Encrypt certificates, using this contact address (MESH_ACME_EMAIL)",
   },
   {
     flags: '--certificate <cert:key>',
-    summary: 'serve them by HTTPS with this certificate, from two PEM files (MESH_CERTIFICATES)',
+    summary: 'enable HTTPS with your own certificate and key, as PEM files (MESH_CERTIFICATES)',
     isList: true,
   },
   {
     flags: '--acme-directory <url>',
-    summary: 'order certificates there: an https URL, production or staging (default production)',
+    summary:
+      'ACME server for certificates: an https URL, production or staging (default production)',
   },
   {
     flags: '--acme-eab-kid <id>',
-    summary: 'key id for an authority that binds accounts, such as ZeroSSL (MESH_ACME_EAB_KID)',
+    summary:
+      'key id for a CA that requires external account binding, such as ZeroSSL (MESH_ACME_EAB_KID)',
   },
   {
     flags: '--acme-eab-key-file <file>',
-    summary: 'file with the HMAC key of that id (MESH_ACME_EAB_KEY_FILE)',
+    summary: 'file with the HMAC key for that id (MESH_ACME_EAB_KEY_FILE)',
   },
   {
     flags: '--hsts-seconds <seconds>',
-    summary: 'tell browsers to come by HTTPS only, for so long (default 0, no)',
+    summary: 'HSTS max-age: how long browsers must use only HTTPS (default 0, off)',
   },
 ];
 
@@ -106,7 +115,7 @@ export const UP_OPTIONS: readonly OptionSpec[] = [
   },
   {
     flags: '--on-runtime-death <what>',
-    summary: 'what to do with instances when this process dies (default keep)',
+    summary: 'what happens to instances when this process dies (default keep)',
     choices: ['keep', 'kill'],
   },
 ];
@@ -120,19 +129,19 @@ export function checkListen({ edge, port }: Settings): void {
   if (proxyProtocol === true && trustedProxies?.length === 0)
     throw cliError(
       'MESH_ERR_CLI_USAGE',
-      'The PROXY protocol is for trusted proxies, and there are none: set --trusted-proxies.',
+      'The PROXY protocol requires trusted proxies, but none are configured. Set --trusted-proxies.',
     );
   const own = { host: '127.0.0.1', port };
   const same = listen?.find((address) => port !== 0 && coversAddress(address, own));
   if (same !== undefined)
     throw cliError(
       'MESH_ERR_CLI_USAGE',
-      `--listen ${addressText(same)} takes port ${port}, where the mesh serves this machine: ` +
-        'choose another one for that with --port.',
+      `--listen ${addressText(same)} conflicts with port ${port}, on which the mesh serves local clients. ` +
+        'Choose another local port with --port.',
     );
   if (listen === undefined && (acme ?? certificateFiles) !== undefined)
     throw cliError(
       'MESH_ERR_CLI_USAGE',
-      'HTTPS is set up, but only for this machine: add --listen :80 --listen :443.',
+      'HTTPS is configured, but the mesh listens on localhost only. Add --listen :80 --listen :443.',
     );
 }

@@ -21,7 +21,7 @@ export async function readStdin(bytesMax: number): Promise<Buffer> {
 }
 
 const tooLong = (bytesMax: number): Error =>
-  cliError('MESH_ERR_CLI_INPUT', `Reading stdin: it has more than ${bytesMax} bytes.`);
+  cliError('MESH_ERR_CLI_INPUT', `The input on stdin is larger than ${bytesMax} bytes.`);
 
 /** Makes the terminal mark pasted text, so that a pasted newline is not taken for Enter. */
 const BRACKETED_PASTE = { on: '\u001B[?2004h', off: '\u001B[?2004l' };
