@@ -53,7 +53,7 @@ export const GROUPS: Readonly<Record<string, string>> = {
 /** Top-level commands by topic. The help shows the topics in this order. */
 export const TOPICS: Readonly<Record<string, readonly string[]>> = {
   Apps: ['run', 'status', 'ps', 'logs', 'history', 'rollback', 'restart', 'scale', 'stop', 'rm'],
-  'App configuration and data': [
+  'Manage apps': [
     'exec',
     'env',
     'secret',
@@ -65,11 +65,11 @@ export const TOPICS: Readonly<Record<string, readonly string[]>> = {
   ],
   Projects: ['apply', 'export', 'convert'],
   Servers: ['up', 'dev', 'upgrade', 'service', 'setup', 'invite', 'node', 'leave'],
-  People: ['access', 'git', 'notify'],
+  Users: ['access', 'git', 'notify'],
   Monitoring: ['inspect', 'top', 'traffic', 'tree', 'machine', 'journal', 'cluster', 'send'],
   Packages: ['build', 'verify', 'publish', 'keygen', 'trust'],
   Identity: ['coordinator', 'cert'],
-  Messages: ['msg', 'peer', 'relay', 'group', 'sync'],
+  Gossip: ['msg', 'peer', 'relay', 'group', 'sync'],
   Help: ['help', 'explain', 'doctor', 'completion'],
 };
 
