@@ -1,4 +1,4 @@
-/** The peer of a node: its news, and what it hears, in the tree of its mesh. */
+/** Runs a gossip peer and its announcer in the mesh's supervision tree. */
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { WorkerPool } from '../../actors/pool/ports.ts';
@@ -20,21 +20,21 @@ import type { HomePaths } from '../system/home.ts';
 import type { MeshControl } from './control/mesh-control.ts';
 import type { TroubleView } from './notices/notice-control.ts';
 
-/** How a node takes part in public messages. */
+/** The gossip settings of a mesh. */
 export interface MeshPeerOptions {
-  /** The relay, `http://HOST:PORT`, or several. Default: one of its own, in this process. */
+  /** One or more relay URLs (`http://HOST:PORT`). Default: a relay in this process. */
   readonly relay?: string | readonly string[];
-  /** Port of a relay of its own on 127.0.0.1. Default a free one. */
+  /** The port of the in-process relay on 127.0.0.1. Default: any free port. */
   readonly relayPort?: number;
-  /** The mesh that its messages belong to. Default `mesh`. */
+  /** The ID of the gossip network that messages belong to. Default: `mesh`. */
   readonly meshId?: string;
   /**
-   * Whether the node posts deployments, crash loops, failed jobs and lost machines as public messages: names,
-   * versions and codes, no output of programs. `invited`: once somebody was invited; until then it keeps them to
-   * itself. Default false.
+   * Announces deployments, crash loops, failed jobs and lost servers as public messages. They
+   * contain names, versions and error codes, but no program output. With `invited`, announcements
+   * stay in the local event log until a contact has been invited. Default: false.
    */
   readonly announce?: boolean | 'invited';
-  /** Peer and relay run only once somebody was invited. Default false. */
+  /** Starts the peer and relay only once a contact has been invited. Default: false. */
   readonly isOnDemand?: boolean;
 }
 
@@ -50,10 +50,13 @@ interface Parts {
 
 const RELAY_PORT = 7070;
 const RELAY_PORTS_TRIED = 100;
-/** Anybody who reaches a relay can leave mail there, and this one shares its disk with apps. */
+/**
+ * Limited because anyone who can reach a relay can store messages on it, and this one shares its
+ * disk with apps.
+ */
 const OPEN_RELAY_BYTES_MAX = 256 * 1024 ** 2;
 
-/** A mesh whose peer does not run loads none of it. */
+/** Imports the gossip code lazily, so that a mesh without a running peer never loads it. */
 export class MeshPeer {
   peer: Peer | undefined;
   readonly #parts: Parts;
@@ -61,7 +64,7 @@ export class MeshPeer {
   readonly #paths: PeerPaths;
   #relay: Relay | undefined;
   #announcer: KeptChild | undefined;
-  /** One start or stop at a time. */
+  /** Serializes starts and stops. */
   readonly #change = serialize();
 
   constructor(parts: Parts, options: MeshPeerOptions) {
@@ -70,7 +73,9 @@ export class MeshPeer {
     this.#paths = peerPaths(parts.paths.home);
   }
 
-  /** Rejects as `startPeer` and `startRelay` do, unless it runs only on demand. */
+  /**
+   * Rejects with the errors of `startPeer` and `startRelay`, unless the peer runs only on demand.
+   */
   async start(sinceMs: number, troubles: () => Promise<readonly TroubleView[]>): Promise<void> {
     const { tree, fabric, clock, ports } = this.#parts;
     if (!this.#options.isOnDemand) await this.#open(await this.#kept());
@@ -107,7 +112,8 @@ export class MeshPeer {
     const { announce, meshId = 'mesh' } = this.#options;
     const isPublic = announce === true || existsSync(this.#paths.invited);
     const { withPeerApi } = await import('../gossip/peer/control-socket.ts');
-    // A public message cannot be taken back, and would go to contacts that were added for other reasons.
+    // A public message cannot be retracted, and would reach contacts that were added for other
+    // purposes.
     return withPeerApi(this.#parts.paths.home, meshId, async (api) =>
       isPublic ? api.post({ text }) : api.send({ text, to: (await api.info()).peerId }),
     );
@@ -118,7 +124,7 @@ export class MeshPeer {
     return (await import('../gossip/peer/invitations.ts')).keptRelay(this.#paths);
   }
 
-  /** Starts the peer, and the relay where that is its own. */
+  /** Starts the peer, and the in-process relay if there is no external one. */
   async #open(kept: KeptRelay | undefined): Promise<void> {
     const { paths, tree, pool, clock, ports } = this.#parts;
     const { meshId, relayPort, relay = kept?.own ? undefined : kept?.urls } = this.#options;
@@ -189,7 +195,10 @@ export class MeshPeer {
       }
     });
 
-  /** Without a port, at 7070 or the next free one. Who was invited at an earlier address goes on there, if the port is the same. */
+  /**
+   * Starts a public relay, by default on 7070 or the next free port. If the port is unchanged,
+   * earlier URLs remain valid for existing contacts.
+   */
   async #becomeRelay(
     { name }: { readonly name: string },
     wanted: number | undefined,
@@ -226,7 +235,7 @@ export class MeshPeer {
   }
 }
 
-/** MESH_ERR_PEER_RELAY. */
+/** Parses `HOST` or `HOST:PORT`. Throws MESH_ERR_PEER_RELAY. */
 async function addressOf(at: string | undefined): Promise<{ name: string; port?: number }> {
   const { hostsOf } = await import('../gossip/relay/relay.ts');
   if (at === undefined) return { name: hostsOf('0.0.0.0')[0] ?? '127.0.0.1' };

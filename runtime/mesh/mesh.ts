@@ -34,36 +34,37 @@ import { meshMetrics } from './telemetry/metrics.ts';
 
 /** A running mesh. */
 export interface Mesh extends MeshControl {
-  /** `http://127.0.0.1:PORT`; an app answers at `/{app}/`. */
+  /** The edge's local URL, `http://127.0.0.1:PORT`. Each app is served at `/{app}/`. */
   readonly edgeUrl: string;
   /** The absolute path of the state directory. */
   readonly home: string;
   /** The worker threads that hash, pack and verify. The mesh closes the pool when it stops. */
   readonly pool: WorkerPool;
-  /** Where the edge listens. */
+  /** Returns the addresses that the edge listens on. */
   addresses(): readonly ListenAddress[];
-  /** The supervision tree, for whoever wants to look or to add children of their own. */
+  /** The supervision tree. Use it to inspect the mesh or to add your own children. */
   readonly tree: Tree;
-  /** Resolves when the tree has ended, also when its root gave up. Never rejects. */
+  /** Resolves when the tree has stopped, even if its root supervisor gave up. Never rejects. */
   readonly ended: Promise<ExitReason>;
-  /** Resolves when this machine has left its mesh, or was removed by the others; then `stop` it. */
+  /** Resolves when this server has left its mesh or was removed from it. Call `stop` afterwards. */
   readonly left: Promise<void>;
-  /** The node's voice and ear, where it was started with one. */
+  /** The gossip peer, if any. */
   readonly peer: RunningPeer | undefined;
   /** Verifies a spore against the trust store, and stores it under its digest. */
   publish(sporePath: string): Promise<{ readonly digest: Digest }>;
-  /** Ends every instance in order (drain, SIGTERM, SIGKILL), then the mesh. Idempotent. */
+  /** Stops every instance gracefully (drain, SIGTERM, SIGKILL), then stops the mesh. Idempotent. */
   stop(): Promise<void>;
-  /** Ends the mesh and leaves its instances running; the next start adopts them. Idempotent. */
+  /** Stops the mesh but leaves its instances running, for the next start to adopt. Idempotent. */
   detach(): Promise<void>;
   /**
-   * As `detach`, but the edge goes on, and follows the instances, while another runtime takes over. The
-   * caller closes it. `leaveMs`: how long clients may take to leave before, see `Edge`. Default 0.
+   * Like `detach`, but the edge keeps serving and tracking instances while another runtime takes
+   * over. The caller must close the returned edge. `leaveMs` is how long clients first get to
+   * disconnect; see `Edge`. Default: 0.
    */
   handOver(leaveMs?: number): Promise<Edge | undefined>;
 }
 
-/** See `runtime/index.ts`. */
+/** Starts a mesh in this process. See the public wrapper in `runtime/index.ts`. */
 export async function startMesh(options: MeshOptions): Promise<Mesh> {
   const stack = new MeshResources();
   stack.adopt(lockHome(options.home), (lock) => lock.release());
@@ -87,7 +88,10 @@ export async function startMesh(options: MeshOptions): Promise<Mesh> {
   }
 }
 
-/** Everything is registered on `stack` as it is opened, so a shutdown runs through this function from the bottom up. */
+/**
+ * Each resource is registered on `stack` as it is opened, so shutdown runs through this function
+ * from the bottom up.
+ */
 async function openMesh(options: MeshOptions, stack: MeshResources): Promise<Mesh> {
   keepReserve(homePaths(options.home).reserve);
   await finishRestore(homePaths(options.home));
@@ -95,7 +99,8 @@ async function openMesh(options: MeshOptions, stack: MeshResources): Promise<Mes
   const beganAtMs = parts.clock.now();
   stack.defer(() => leaveFabric(parts));
   stack.defer(async () => {
-    // Agents that cannot write their records, as on a full disk, cannot end what they started.
+    // Agents that cannot write their records, for example on a full disk, cannot stop what they
+    // started.
     if (stack.reason === 'stop') await endStrays(parts.ports, new Set());
   });
   stack.defer(() => parts.accessLog?.flush());
@@ -104,7 +109,7 @@ async function openMesh(options: MeshOptions, stack: MeshResources): Promise<Mes
       await parts.edge()?.close(stack.reason === 'failed' ? 0 : CLOSE_DEADLINE_MS);
   });
 
-  // The tree is made from the features, but stops after them.
+  // The tree is built from the features, but stops after them.
   const treeStack = stack.use(new AsyncDisposableStack());
 
   const features = openFeatures(parts, stack);
@@ -125,7 +130,7 @@ async function openMesh(options: MeshOptions, stack: MeshResources): Promise<Mes
   stack.defer(() => stopBackground(parts));
   const addresses = addressesOf(parts, options);
   info.resolve(infoOf(parts, addresses));
-  // A node that cannot take part in messages as it was asked to does not start.
+  // If a requested gossip peer cannot start, the mesh does not start either.
   await peer?.start(beganAtMs, async () => (await features.notices.notices()).troubles);
   return {
     ...control,
@@ -149,7 +154,8 @@ const ROOT_BUSY_MS_MAX = 40_000;
 
 /** The child is deleted too, or a restart of an earlier sibling would bring it back during the shutdown. */
 async function stopBackground({ tree, clock }: MeshParts): Promise<void> {
-  // Operations on the root wait while it restarts children, and a child whose start times out is restarted for ever.
+  // Operations on the root wait while it restarts children, and a child whose start times out is
+  // restarted forever.
   if (!(await withTimeout(clock, ROOT_BUSY_MS_MAX, tree.changeFlags(ROOT, {})))) await tree.stop();
   await tree.terminateChild(ROOT, BACKGROUND_ID);
   await tree.deleteChild(ROOT, BACKGROUND_ID);
@@ -184,7 +190,10 @@ const infoOf = ({ paths, nodes, clock }: MeshParts, addresses: MeshAddresses): M
   limits: [...(findControlGroups()?.controllers ?? [])],
 });
 
-/** Only who started the process can start another one. */
+/**
+ * The default for an embedded mesh: only the code that started this process can start a
+ * replacement.
+ */
 const upgrade = (): Promise<never> =>
   Promise.reject(
     controlError('MESH_ERR_CONTROL_INVALID_REQUEST', 'Only a mesh of `mesh up` can be replaced.', {
@@ -199,7 +208,7 @@ const withoutPeer = (): Promise<never> =>
     }),
   );
 
-/** The ways in which a mesh ends. The first one that is called applies. */
+/** The three ways to shut down a mesh. The first one called takes effect. */
 function endingsOf(
   parts: MeshParts,
   stack: MeshResources,

@@ -1,6 +1,7 @@
 /**
- * `mesh exec` for an app whose data is on another machine. The caller starts `exec-client.ts` in place of the command;
- * this runtime connects it with that machine, which starts the command. Both ends send one JSON value a line.
+ * Implements `mesh exec` for an app whose volume is on another server. The caller starts
+ * `exec-client.ts` instead of the command, and this runtime connects it to that server, which runs
+ * the command. Both ends send one JSON value per line.
  */
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -15,26 +16,32 @@ import { programOnPath } from '../../workload/process/program.ts';
 import type { ExecRequest } from '../control/mesh-control.ts';
 import type { MachineLinks } from '../servers/machine-links.ts';
 
-/** In place of an instance, as what another machine connects to. */
+/** The tunnel target that other servers specify instead of an instance name. */
 export const EXEC = 'exec';
 const TOKEN_BYTES = 32;
 const TOKEN_TIMEOUT_MS = 10_000;
-/** A machine without power closes no connection. */
+/** A server that loses power does not close its connections. */
 const KEEP_ALIVE_MS = 10_000;
 
-/** After the request: the size of its terminal or null, then input in base64, then null for the end of that. */
+/**
+ * Sent after the request: the terminal size or null, then stdin chunks in base64, then null at the
+ * end of input.
+ */
 export type ToCommand =
   | { readonly size: readonly [rows: number, columns: number] | null }
   | string
   | null;
 
-/** Output in base64. */
+/** Output chunks in base64, then the exit status or an error. */
 export type FromCommand =
   | { readonly fd: 1 | 2; readonly bytes: string }
   | { readonly exitCode: number | null; readonly signal: NodeJS.Signals | null }
   | { readonly error: string };
 
-/** In a terminal of its own, which script(1) connects with its streams; `before` is run there first. */
+/**
+ * Wraps a command in a pseudo-terminal using script(1). The shell code in `before` runs first in
+ * that terminal.
+ */
 export function inTerminal(line: CommandLine, before = ''): CommandLine {
   const script = programOnPath('script');
   if (script === null) return line;
@@ -43,14 +50,14 @@ export function inTerminal(line: CommandLine, before = ''): CommandLine {
   return { ...line, file: script, args, env: { ...line.env, SHELL: '/bin/sh' } };
 }
 
-/** As `MeshControl.exec`, on that machine. */
+/** Implements `MeshControl.exec` on another server. */
 export async function* execOn(
   links: MachineLinks,
   machine: string,
   request: ExecRequest,
   signal: AbortSignal,
 ): AsyncGenerator<CommandLine> {
-  // Each user of this machine could connect.
+  // A token is required because any local user could connect.
   const token = randomBytes(TOKEN_BYTES).toString('hex');
   const sockets = new Set<Socket>();
   const join = (socket: Socket): void => {
@@ -91,7 +98,10 @@ export async function* execOn(
   }
 }
 
-/** Runs what another machine asks for on `socket`; it is ended when that closes. Never rejects. */
+/**
+ * Runs the command that another server requests on `socket`, and stops it when the socket closes.
+ * Never rejects.
+ */
 export async function execFor(
   socket: Socket,
   exec: (request: ExecRequest, signal: AbortSignal) => AsyncIterable<CommandLine>,
@@ -114,12 +124,13 @@ export async function execFor(
     let ended: Promise<[number | null, NodeJS.Signals | null]> | undefined;
     let copied: Promise<unknown> | undefined;
     for await (const line of exec(request, left.signal)) {
-      // It comes from another machine, and goes into a line for a shell.
+      // Coerce to numbers, because the size comes from another server and is inserted into a shell
+      // command.
       const [rows, columns] = size?.map(Number) ?? [];
       const resize = size && `stty rows ${rows} cols ${columns}; `;
       const { file, args, env, cwd } = resize === null ? line : inTerminal(line, resize);
       const child = spawn(file, args, { env, cwd, detached: true });
-      // One that reads no more has its reasons.
+      // The command may close its stdin early.
       child.stdin.on('error', () => undefined);
       const feed = async (): Promise<void> => {
         for (let bytes; (bytes = await next<string | null>()) !== null;)
@@ -130,7 +141,7 @@ export async function execFor(
       copied = Promise.allSettled([copy(child.stdout, 1), copy(child.stderr, 2)]);
       ended = once(child, 'exit', { signal: left.signal }) as typeof ended;
       await ended;
-      // Leaving the loop ends what it has left behind, which may hold its output open.
+      // Leaving the loop kills any leftover child processes, which may be holding the output open.
       break;
     }
     await copied;

@@ -1,4 +1,7 @@
-/** Jobs on several machines: which of them runs a time, and what the others know of its runs. */
+/**
+ * Cron jobs in a multi-server mesh: decides which server runs each scheduled time, and shares run
+ * histories.
+ */
 import { once } from 'node:events';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -21,10 +24,13 @@ import type { Servers } from '../servers/servers.ts';
 const CLAIM_PAUSE_MS = 1_000;
 const OUTPUT_LOOK_MS = 100;
 const BLOCK_BYTES = 65_536;
-/** A machine without power closes no connection; one that still runs the job sends empty lines. */
+/**
+ * A server that loses power does not close its connections, so a live one sends empty lines as a
+ * keep-alive.
+ */
 const SILENCE_MS_MAX = 30_000;
 
-/** What one machine knows of a job. */
+/** One server's record of a job. */
 export interface OwnRuns {
   readonly runs: readonly JobRun[];
   readonly running: number;
@@ -36,13 +42,16 @@ export interface JobTime {
   readonly app: string;
   readonly instance: string;
   readonly dueMs: number;
-  /** Then nobody expects it any more. */
+  /** The deadline after which the run is skipped. */
   readonly untilMs: number;
-  /** The app chose to run without a majority. */
+  /** True if the manifest allows running without a quorum. */
   readonly runsWithoutQuorum: boolean;
 }
 
-/** The machine with the data of an app, where that is another one. MESH_ERR_MACHINE_SILENT, MESH_ERR_DATA_MISSING. */
+/**
+ * The server that stores the app's volume, unless it is this one. Throws MESH_ERR_MACHINE_SILENT or
+ * MESH_ERR_DATA_MISSING.
+ */
 export async function dataElsewhere(
   { fabric, machine, machines }: MeshParts,
   app: string,
@@ -74,8 +83,9 @@ export class MachineJobs {
   }
 
   /**
-   * Resolves to undefined unless this machine is to run it; `before` is the time that was taken before. The others
-   * wait, too: the machine whose turn it is may be lost just now.
+   * Claims a scheduled time. Resolves to undefined unless this server should run it; `before` is
+   * the previous claim. The other servers keep waiting too, because the server whose turn it is may
+   * have just failed.
    */
   async claim(time: JobTime, signal: AbortSignal): Promise<{ before?: JobClaim } | undefined> {
     const { app, instance, dueMs, untilMs, runsWithoutQuorum } = time;
@@ -94,7 +104,7 @@ export class MachineJobs {
           if (runsWithoutQuorum) return ours;
           failure = error;
         }
-      // An earlier release runs jobs without a claim.
+      // Older releases run jobs without claiming them.
       else if (last === undefined) return undefined;
       await pause(clock, CLAIM_PAUSE_MS, signal);
     } while (clock.now() < untilMs && !signal.aborted);
@@ -103,7 +113,10 @@ export class MachineJobs {
     return undefined;
   }
 
-  /** The machine with the job's data, or else the first of the living ones; one that is drained or full comes last. */
+  /**
+   * Whether this server should run the job: the one with its volume, or else the first live one.
+   * Drained and full servers come last.
+   */
   async #hasTurn(app: string): Promise<boolean> {
     const { fabric, machine } = this.#mesh;
     const home = await dataHomeOf(fabric, app);
@@ -115,7 +128,7 @@ export class MachineJobs {
     return (living.find(isFit) ?? living[0] ?? machine) === machine;
   }
 
-  /** Of the other machines that answer. */
+  /** The job's runs on the other servers that respond. */
   async elsewhere(app: string): Promise<readonly OwnRuns[]> {
     const { answers } = await broadcast<OwnRuns>(this.#mesh, `/runs/${app}`);
     return [...answers].map(([machine, own]) => ({
@@ -124,7 +137,9 @@ export class MachineJobs {
     }));
   }
 
-  /** Now, on that machine; the steps between the first and the last have its output. */
+  /**
+   * Runs the job now on another server. The steps between the first and the last carry its output.
+   */
   async *runOn(machine: string, app: string, signal?: AbortSignal): AsyncGenerator<ExecStep> {
     const silent = machineError('MESH_ERR_MACHINE_SILENT', `${machine} stopped answering.`);
     const call = { method: 'POST', timeoutMs: SILENCE_MS_MAX, ...(signal && { signal }) } as const;
@@ -188,7 +203,10 @@ function appIn(url: URL): string {
   throw machineError('MESH_ERR_MACHINE_REFUSED', 'That is no name of an app.');
 }
 
-/** Gives what was added to a file since the last call; it may appear later. */
+/**
+ * Returns a generator of the text appended to a file since the last call. The file need not exist
+ * yet.
+ */
 function addedTo(path: string): () => AsyncGenerator<string> {
   const decoder = new StringDecoder();
   const block = Buffer.alloc(BLOCK_BYTES);

@@ -1,4 +1,7 @@
-/** Commands that run once in the environment of an app, and where its data is: its release command, and what `mesh exec` names. */
+/**
+ * One-off commands: the release command and `mesh exec`. They run in the app's environment, on the
+ * server that stores its volume.
+ */
 import { once } from 'node:events';
 import {
   discardOnce,
@@ -21,7 +24,10 @@ import { execOn } from './machine-exec.ts';
 import { dataElsewhere } from './machine-jobs.ts';
 import { unknownApp } from '../apps/mesh-view.ts';
 
-/** Once for each version, with the settings that it will have, while the last one goes on. MESH_ERR_FABRIC_RELEASE. */
+/**
+ * Runs the release command once per version, with that version's variables, while the previous
+ * version keeps running. Rejects with MESH_ERR_FABRIC_RELEASE.
+ */
 export async function release(
   mesh: MeshParts,
   { app, digest, version }: Pick<PlanRequest, 'app' | 'digest' | 'version'>,
@@ -57,7 +63,7 @@ export async function release(
   );
 }
 
-/** As `MeshControl.exec`. */
+/** Implements `MeshControl.exec`. */
 export async function* execInApp(
   mesh: MeshParts,
   request: ExecRequest,

@@ -1,4 +1,7 @@
-/** What a mesh on several machines adds to the operations of one, and what it answers to the others. */
+/**
+ * The control operations specific to a multi-server mesh, and the routes that this server offers to
+ * the others.
+ */
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
@@ -20,7 +23,7 @@ import { ownInstanceRows } from '../apps/mesh-view.ts';
 import { execInApp, release } from '../jobs/one-offs.ts';
 import { instanceIn } from '../services/services.ts';
 
-/** What other machines may ask of this one, and what it asks of them. */
+/** Starts serving calls and tunnels from the other servers. */
 export async function serveMachines(
   parts: MeshParts,
   measurements: Measurements,
@@ -45,7 +48,7 @@ export async function serveMachines(
       }),
     find: async (instance) => {
       if (instance === INSPECTOR && inspectorPort) return { instance, port: inspectorPort };
-      // A further port of an instance.
+      // The name refers to an additional port of an instance.
       if (instance.includes('+')) {
         const port = parts.services.furtherPort(instance);
         return port === undefined ? undefined : { instance: instanceIn(instance), port };
@@ -53,7 +56,8 @@ export async function serveMachines(
       const app = instance.slice(0, instance.lastIndexOf('-'));
       const records =
         lastRecords?.filter((one) => one.app === app) ?? (await parts.fabric.instances({ app }));
-      // Without etcd the others do not hear which instance has taken the place of one that has crashed.
+      // Fall back to any active instance: without etcd, other servers do not learn which instance
+      // replaced a crashed one.
       const found =
         records.find((record) => record.instance === instance) ??
         records.find(({ role }) => role === 'active');
@@ -85,7 +89,8 @@ export async function serveMachines(
       release: answering((asked: AfterFirst<Parameters<typeof release>>) =>
         release(parts, ...asked),
       ),
-      // By its own socket, so that it is allowed and logged as if it was typed here.
+      // Go through the local control socket, so that the event is authorized and logged like a
+      // local command.
       send: answering((request: SendRequest) => connectControl(parts.paths.home).send(request)),
     },
   });
@@ -93,7 +98,9 @@ export async function serveMachines(
 
 type AfterFirst<List> = List extends [unknown, ...infer Rest] ? Rest : never;
 
-/** Sends to an actor below a node of another machine; false for any other. */
+/**
+ * Forwards an event to an actor under another server's agent. Returns false for any other actor.
+ */
 export async function sendElsewhere(parts: MeshParts, request: SendRequest): Promise<boolean> {
   const [, node] = /^mesh\/agents\/([^/]+)/.exec(request.path) ?? [];
   const machine = node && parts.machines?.machineOf(node);
@@ -127,7 +134,7 @@ export const machineControl = (parts: MeshParts): MachineControl => ({
         .filter(({ machine }) => (machine === parts.machine) === isOwn)
         .flatMap(({ answer }) => answer),
     );
-    // Of the edges, that of this machine.
+    // Include only this server's edge certificate.
     return [...(own ?? []), ...(others ?? []).filter(({ instance }) => instance !== null)];
   },
   trees: () => askAll(parts, 'tree'),
@@ -178,9 +185,9 @@ async function machineViews({ machines, fabric }: MeshParts): Promise<readonly M
   }));
 }
 
-/** Nothing is placed any more on a machine that has left its mesh. */
+/** Removes a server that has left from the fabric, so that no instances are placed on it. */
 export async function leaveFabric({ machines, fabric, machine }: MeshParts): Promise<void> {
-  // Without contact it was removed by the others, who have done that.
+  // Without contact, this server was removed by the others, which have already updated the fabric.
   if (machines?.hasLeft === true && !machines.agreement.isAway) await fabric.removeMachine(machine);
 }
 

@@ -1,4 +1,4 @@
-/** The inspectors of the other machines: each is served there, and reached by a port of this machine. */
+/** Forwards local ports to the inspectors of the other servers. */
 import { once } from 'node:events';
 import { createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import type { Invitation } from '../../inspector/inspectors.ts';
@@ -7,10 +7,10 @@ import type { MachineInspector, MeshInvitation } from '../control/mesh-control.t
 import { machineError } from '../servers/errors.ts';
 import { askAll } from './machine-views.ts';
 
-/** From a checkout the page is made first, which takes seconds. */
+/** In a source checkout the web UI is built first, which takes seconds. */
 const ANSWER_MS = 25_000;
 
-/** In place of an instance, as what another machine connects to. */
+/** The tunnel target that other servers specify instead of an instance name. */
 export const INSPECTOR = 'inspector';
 
 export class MachineInspectors {
@@ -22,7 +22,7 @@ export class MachineInspectors {
     this.#parts = parts;
   }
 
-  /** Adds those of the others, which only show. */
+  /** Adds links to the other servers' inspectors, which are read-only. */
   async invite(own: Invitation): Promise<MeshInvitation> {
     const { machine: here, machines, ports } = this.#parts;
     if (machines === undefined) return own;
@@ -42,7 +42,10 @@ export class MachineInspectors {
     return { ...own, machines: found.flat(), silent };
   }
 
-  /** An address on this machine that works once. MESH_ERR_MACHINE_UNKNOWN, _SILENT. */
+  /**
+   * Returns a single-use local URL for a server's inspector. Rejects with MESH_ERR_MACHINE_UNKNOWN
+   * or MESH_ERR_MACHINE_SILENT.
+   */
   readonly urlOf = async (machine: string): Promise<string> => {
     const { machines } = this.#parts;
     if (machines?.view().some(({ name }) => name === machine) !== true)

@@ -1,4 +1,6 @@
-/** The logs of apps on all machines of a mesh: each machine reads its own, and sends them to whoever asks. */
+/**
+ * Merges app logs from all servers. Each server reads its own logs and streams them to the caller.
+ */
 import { once } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -10,18 +12,18 @@ import type { MeshParts } from '../compose.ts';
 import type { LogRequest, LogStep } from '../control/mesh-control.ts';
 import type { Servers } from '../servers/servers.ts';
 
-/** A machine that has nothing to tell says so. */
+/** The heartbeat interval of an idle log stream. */
 const BEAT_MS = 1_000;
-/** Without any answer for so long, a machine is silent. */
+/** A server that sends nothing for this long is considered unreachable. */
 const SILENCE_MS = 2_000;
-/** How often a silent machine is asked again. */
+/** How often an unreachable server is retried. */
 const RETRY_MS = 1_000;
-/** Lines of one step, which is one line on the control socket. */
+/** The maximum number of log lines per step. A step is one line on the control socket. */
 const STEP_LINES_MAX = 1_000;
 
 type Looks = AsyncIterableIterator<readonly LogLine[]>;
 
-/** Of this machine. */
+/** Reads this server's logs. */
 function ownLogs({ paths, clock }: MeshParts, request: LogRequest, signal: AbortSignal): Looks {
   const { app = '', isAccess = false, lines, sinceMs, isFollowing = false } = request;
   const files = isAccess
@@ -34,7 +36,9 @@ function ownLogs({ paths, clock }: MeshParts, request: LogRequest, signal: Abort
   });
 }
 
-/** To another machine: each line as JSON, and an empty one after each look. */
+/**
+ * Streams logs to another server: one JSON line per log line, and an empty line after each batch.
+ */
 export async function sendLogs(
   parts: MeshParts,
   request: LogRequest,
@@ -53,7 +57,7 @@ export async function sendLogs(
   response.end();
 }
 
-/** Of another machine; MESH_ERR_MACHINE_SILENT, or what broke the connection. */
+/** Reads another server's logs. Rejects with MESH_ERR_MACHINE_SILENT or the connection error. */
 async function* logsOf(
   { links }: Servers,
   machine: string,
@@ -69,7 +73,7 @@ async function* logsOf(
   let found: LogLine[] = [];
   try {
     for await (const chunk of response as AsyncIterable<string>) {
-      // Whoever reads may take any time.
+      // Pause the timeout, because the consumer may take any amount of time.
       clearTimeout(timer);
       const texts = (rest + chunk).split('\n');
       rest = texts.pop() ?? '';
@@ -87,12 +91,12 @@ async function* logsOf(
   }
 }
 
-/** One machine, as one reader of the logs knows it. */
+/** One reader's state for one server. */
 interface Source {
   readonly name: string;
-  /** Undefined while it is not read. */
+  /** Undefined while the stream is not open. */
   looks: Looks | undefined;
-  /** What is still to be asked for, should the connection break. */
+  /** The request to resume with if the connection breaks. */
   rest: LogRequest;
   isSilent: boolean;
 }
@@ -130,7 +134,7 @@ class MeshLogs {
     this.#end.abort();
   }
 
-  /** What is there, in the order of its times. */
+  /** Yields the existing lines in time order. */
   async *first(): AsyncGenerator<LogStep> {
     const steps = await Promise.all(this.#all().map((source) => this.#poll(source)));
     const lines = steps.flatMap((step) => step.lines).toSorted((a, b) => a.atMs - b.atMs);
@@ -138,9 +142,9 @@ class MeshLogs {
     while (lines.length > 0) yield { lines: lines.splice(0, STEP_LINES_MAX), silent: [] };
   }
 
-  /** What comes after it, also from machines that join, until it is closed. */
+  /** Yields new lines until closed, including those of servers that join later. */
   async *next(): AsyncGenerator<LogStep> {
-    // Each of them settles within seconds, so that none gathers listeners.
+    // Each poll settles within seconds, so `Promise.race` does not accumulate listeners on it.
     const pending = new Map<Source, Promise<{ source: Source; step: LogStep }>>();
     while (!this.#end.signal.aborted) {
       for (const source of this.#all())
@@ -166,7 +170,7 @@ class MeshLogs {
     });
   }
 
-  /** What the next look at one machine finds, or that it has become silent. */
+  /** Returns a server's next batch of lines, or reports that it has become unreachable. */
   async #poll(source: Source): Promise<LogStep> {
     const { name, rest, isSilent } = source;
     const { signal } = this.#end;

@@ -1,4 +1,4 @@
-/** Questions that every machine of a mesh answers for itself. */
+/** Queries that each server answers about itself. */
 import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import { readIssued } from '../../coordinator/client/issued.fs.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
@@ -10,9 +10,9 @@ import { broadcast } from '../servers/broadcast.ts';
 import { machineError } from '../servers/errors.ts';
 import type { MachineRoute } from '../servers/machine-server.ts';
 
-/** What the processes of the instances and job runs here have taken since they began. */
+/** The cumulative resource usage of the instances and job runs on this server. */
 async function usageHere({ fabric, nodes, jobRuns }: MeshParts): Promise<MachineUsage> {
-  // A process of another machine may have the same number.
+  // Use only local records, because a pid from another server could match a local process.
   const records = (await fabric.instances()).filter(({ node }) => nodes.includes(node));
   const leaders = [
     ...records.map(({ instance, process }) => ({ instance, pid: process?.pid })),
@@ -37,7 +37,7 @@ const QUESTIONS = {
 type Question = keyof typeof QUESTIONS;
 type AnswerTo<Name extends Question> = Awaited<ReturnType<(typeof QUESTIONS)[Name]>>;
 
-/** How this machine answers the others. */
+/** The routes through which other servers run these queries. */
 export const viewRoutes = (parts: MeshParts): Readonly<Record<Question, MachineRoute>> => ({
   tree: () => QUESTIONS.tree(parts),
   usage: () => QUESTIONS.usage(parts),
@@ -46,7 +46,7 @@ export const viewRoutes = (parts: MeshParts): Readonly<Record<Question, MachineR
   alive: () => QUESTIONS.alive(),
 });
 
-/** The answers of all machines, in the order in which they joined. */
+/** Runs a query on all servers. The answers are in the order in which the servers joined. */
 export async function askAll<Name extends Question>(
   parts: MeshParts,
   question: Name,
@@ -67,8 +67,8 @@ export async function askAll<Name extends Question>(
 }
 
 /**
- * MESH_ERR_MACHINE_REFUSED where an app runs on a machine whose disk is full: that one could not even store
- * the plan.
+ * Throws MESH_ERR_MACHINE_REFUSED if the app runs on a server whose disk is full, because that
+ * server could not even store the plan.
  */
 export async function refuseFullDisks(
   { fabric, machines }: MeshParts,
@@ -94,7 +94,10 @@ export async function refuseFullDisks(
   );
 }
 
-/** Takes back deployments that wait for a machine with a full disk, which cannot say so itself. */
+/**
+ * Rolls back deployments that are waiting for a server with a full disk, which cannot report the
+ * failure itself.
+ */
 export async function revertOnFullDisks({ fabric, machines, machine }: MeshParts): Promise<void> {
   const full = (await fabric.nodes()).filter((one) => machines?.hasFullDisk(one.machine));
   if (full.length === 0 || machines?.hasFullDisk(machine) === true) return;

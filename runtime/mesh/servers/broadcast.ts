@@ -2,21 +2,21 @@ import type { MeshParts } from '../compose.ts';
 import type { MachineCall } from './machine-links.ts';
 
 interface Answers<Answer> {
-  /** By the name of the server, in the order in which the servers joined. */
+  /** The responses by server name, in the order in which the servers joined. */
   readonly answers: ReadonlyMap<string, Answer>;
-  /** The other servers, which did not answer or were not asked. */
+  /** The other servers, which did not respond or were not queried. */
   readonly silent: readonly string[];
 }
 
 interface Broadcast extends MachineCall {
-  /** Also asks the servers that are known to be unreachable. Default false. */
+  /** Also queries servers that are known to be unreachable. Default: false. */
   readonly asksAll?: boolean;
 }
 
-/** How long a server may take to answer a simple question. */
+/** The timeout for a simple query to another server. */
 export const ANSWER_MS = 2_000;
 
-/** Asks the other servers at the same time. One that fails or times out does not affect the rest. */
+/** Queries the other servers in parallel. One that fails or times out does not affect the rest. */
 export async function broadcast<Answer>(
   { machines, machine: here, ports }: Pick<MeshParts, 'machines' | 'machine' | 'ports'>,
   path: string,

@@ -1,4 +1,7 @@
-/** Certificates by which the machines of a mesh know each other. */
+/**
+ * The certificate authority (CA) whose certificates authenticate the servers of a mesh to each
+ * other.
+ */
 import {
   createHash,
   createPrivateKey,
@@ -19,25 +22,25 @@ import {
 } from '../../coordinator/x509/certificate-form.ts';
 
 const DAY_MS = 24 * 3_600_000;
-/** Renewed at half of it. */
+/** The lifetime of a server certificate. It is renewed halfway through. */
 export const MACHINE_CERTIFICATE_MS = 30 * DAY_MS;
-/** Clocks of machines may differ. */
+/** The tolerated clock skew between servers. */
 const SKEW_MS = DAY_MS;
-/** RFC 5280 §4.1.2.5: there is no well-defined end. */
+/** The value for "no well-defined expiration date" (RFC 5280 §4.1.2.5). */
 const NEVER = new Date('9999-12-31T23:59:59Z');
 
-/** PEM. */
+/** The CA's certificate and private key, in PEM. */
 export interface Authority {
   readonly certificate: string;
   readonly key: string;
 }
 
-/** What a machine's certificate is to say. */
+/** The contents of a server certificate. */
 export interface MachineCertificateRequest {
   readonly mesh: string;
   readonly name: string;
   readonly address: string;
-  /** A further address. */
+  /** The local address, if it differs from `address`. */
   readonly listen?: string | undefined;
   readonly publicKey: KeyObject;
 }
@@ -45,19 +48,22 @@ export interface MachineCertificateRequest {
 const pem = (der: Uint8Array): string => new X509Certificate(der).toString();
 const seconds = (atMs: number): Date => new Date(Math.floor(atMs / 1_000) * 1_000);
 
-/** A positive number of 127 bits. */
+/** Turns random bytes into a positive 127-bit serial number. */
 function serialNumber(bytes: Buffer): Buffer {
   bytes[0] = ((bytes[0] ?? 0) & 0x3f) | 0x40;
   return bytes;
 }
 
-/** Follows from key and day: whoever knows the key of a machine can revoke its certificates. */
+/**
+ * Serial numbers are derived from the key and the day, so the key hash is enough to revoke all of a
+ * server's certificates.
+ */
 const serialOn = (keyHash: string, day: number): Buffer =>
   serialNumber(createHash('sha256').update(`${keyHash} ${day}`).digest().subarray(0, 16));
 
 const issuerOf = (mesh: string): string => `Mesh ${mesh} machines`;
 
-/** The authority of a new mesh. */
+/** Creates the CA of a new mesh. */
 export function createMachineAuthority(mesh: string, nowMs: number): Authority {
   const { privateKey, publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-384' });
   const certificate = signCertificate(
@@ -83,7 +89,7 @@ export function createMachineAuthority(mesh: string, nowMs: number): Authority {
   };
 }
 
-/** PEM. */
+/** Issues a server certificate, in PEM. */
 export function certifyMachine(
   authority: Authority,
   { mesh, name, address, listen, publicKey }: MachineCertificateRequest,
@@ -115,21 +121,21 @@ export function certifyMachine(
   return pem(certificate);
 }
 
-/** A machine that does not belong to the mesh any more. */
+/** A server that no longer belongs to the mesh. */
 export interface RemovedMachine {
   readonly name: string;
   readonly keyHash: string;
   readonly removedAtMs: number;
 }
 
-/** DER: the list of all certificates of these machines that may still be valid. */
+/** Builds a revocation list (DER) of every certificate of these servers that may still be valid. */
 export function revokeMachines(
   authority: Authority,
   removed: readonly RemovedMachine[],
   nowMs: number,
 ): Uint8Array {
   const { subject } = new X509Certificate(authority.certificate);
-  // Whoever issued the last one may have had another clock.
+  // Allow for clock skew on the server that issued the last certificate.
   const days = (MACHINE_CERTIFICATE_MS + 2 * SKEW_MS) / DAY_MS;
   return signRevocationList(
     {
@@ -151,14 +157,14 @@ const hashOf = (key: KeyObject): string =>
 
 const keyHashes = new WeakMap<X509Certificate, string>();
 
-/** SHA-256 of the public key, by which an invitation names the authority. */
+/** The SHA-256 hash of the public key. Invitations identify the CA by it. */
 export function keyHashOf(certificate: X509Certificate): string {
   const hash = keyHashes.get(certificate) ?? hashOf(certificate.publicKey);
   keyHashes.set(certificate, hash);
   return hash;
 }
 
-/** The machine that a verified certificate of this mesh names. */
+/** The server name in a verified certificate of this mesh. */
 export function machineIn(certificate: X509Certificate, mesh: string): string | undefined {
   const prefix = `URI:spiffe://${mesh}/machine/`;
   const names = (certificate.subjectAltName ?? '')

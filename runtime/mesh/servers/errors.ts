@@ -1,6 +1,6 @@
 import { errorsOf } from '../../../machines/kernel/coded-error.ts';
 
-/** What can go wrong between the machines of a mesh. */
+/** Errors of a multi-server mesh. */
 export const MACHINE_ERRORS = {
   MESH_ERR_MACHINE_JOIN: {
     hint: 'Print a new invitation with `mesh invite` on a machine of the mesh, and use that one.',
@@ -63,5 +63,5 @@ export const MACHINE_ERRORS = {
   },
 } as const;
 
-/** Makes an error between machines. */
+/** Creates an error from `MACHINE_ERRORS`. */
 export const machineError = errorsOf(MACHINE_ERRORS);

@@ -1,4 +1,7 @@
-/** The members of the etcd that a mesh runs itself. With an etcd that it was given, nothing of this does anything. */
+/**
+ * Manages the members of the etcd cluster that a mesh runs itself. With an external etcd,
+ * membership changes are no-ops.
+ */
 import { pause } from '../../../machines/kernel/clock.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
@@ -32,7 +35,7 @@ export class EtcdMembers {
     return (await etcd.admin<{ members: Member[] }>('cluster/member/list', {})).members;
   }
 
-  /** As another member, which has everything once this resolves. */
+  /** Joins the cluster as a learner, and resolves once it has caught up and been promoted. */
   async start(): Promise<void> {
     const { identity, etcd, process } = this.#parts;
     if (identity.store !== undefined) return;
@@ -44,14 +47,15 @@ export class EtcdMembers {
       own = undefined;
     }
     if (own === undefined) {
-      // What it has is of a member that is no more.
+      // Any local data belongs to a member that no longer exists.
       await process.remove();
       await etcd.admin('cluster/member/add', { peerURLs: [peerUrlOf(address)], isLearner: true });
     }
     const members = await this.#list();
     if (!process.isWanted)
       await process.start({
-        // Only the addresses count. A member keeps the name that its machine had, which another may have now.
+        // Only the addresses matter. Other members are named by ID, because a member keeps its
+        // server's old name, which another server may have now.
         members: members.map(
           (member) => `${isOwn(member) ? name : `_${member.ID}`}=${member.peerURLs[0]}`,
         ),
@@ -59,7 +63,7 @@ export class EtcdMembers {
       });
     const { ID } = members.find(isOwn) ?? { ID: '' };
     for (let tries = 0; (await this.#list()).find(isOwn)?.isLearner === true; tries++) {
-      // It is refused until it has what the others have.
+      // etcd refuses the promotion until the learner has caught up.
       await etcd.admin('cluster/member/promote', { ID }).catch(async (error: unknown) => {
         if (tries >= PROMOTION_TRIES) throw error;
         await pause(systemClock, PROMOTION_PAUSE_MS);
@@ -75,7 +79,9 @@ export class EtcdMembers {
     if (member !== undefined) await etcd.admin('cluster/member/remove', { ID: member.ID });
   }
 
-  /** This machine had that address before. False where it was no member there. */
+  /**
+   * Updates this server's member from its previous address. Returns false if no such member exists.
+   */
   async move(from: string): Promise<boolean> {
     const { identity, etcd } = this.#parts;
     if (identity.store !== undefined) return true;
@@ -88,7 +94,7 @@ export class EtcdMembers {
     return true;
   }
 
-  /** Asks those on these machines from now on. */
+  /** Points the client at the members on these addresses. */
   use(addresses: readonly string[]): void {
     const { identity, etcd } = this.#parts;
     etcd.setUrls(identity.etcdUrls(addresses));

@@ -20,11 +20,11 @@ import { machineError } from './errors.ts';
 import { freeBytesIn } from './heartbeats.ts';
 import { ETCD_PEER_PORT, ETCD_PORT, urlOf, type MachineIdentity } from './machine-identity.ts';
 
-/** A new one has written its first data by then, on a busy machine. */
+/** How long a new member may take to write its first data on a busy server. */
 const FIRST_DATA_MS = 30_000;
-/** With less it would end at once, and might damage what it has. */
+/** With less free space, etcd would exit immediately and might corrupt its data. */
 const FREE_BYTES_MIN = 4 * 1024 * 1024;
-/** How etcd ends over data that it cannot use. */
+/** Matches the log output of an etcd that exits because its data is unusable. */
 const DAMAGED =
   /^(?:panic:|.*"level":"(?:fatal|panic)").*(?:\bwal\b|walpb|snap|corrupt|crc|bolt|invalid database|tocommit|page \d|already been bootstrapped)|permanently removed|data-dir used by this member must be removed/im;
 const NOT_THE_DATA = /no space left|address already in use|permission denied|read-only/i;
@@ -34,21 +34,21 @@ const STOP_SIGNALS = [
   ['SIGKILL', 30_000],
 ] as const;
 const LOG_BYTES_MAX = 8 * 1024 * 1024;
-/** Certificates that etcd refuses. */
+/** The certificate revocation list that etcd checks. */
 const REVOKED = 'revoked.crl';
 
 export interface EtcdStart {
-  /** `name=https://address:port`, of all members. */
+  /** All members, as `name=https://address:port`. */
   readonly members: readonly string[];
   readonly isNew: boolean;
-  /** Its other members are gone for good, and it is to go on without them. */
+  /** The other members are permanently gone, so this one forms a new cluster from its data. */
   readonly isLast?: boolean;
 }
 
 export const peerUrlOf = (address: string): string => urlOf(address, ETCD_PEER_PORT);
 const etcdUrlOf = (address: string): string => urlOf(address, ETCD_PORT);
 
-/** MESH_ERR_MACHINE_STORE where it is missing or too old. */
+/** Locates the etcd binary. Throws MESH_ERR_MACHINE_STORE if it is missing or too old. */
 export async function findEtcd(): Promise<{ program: string; version: string }> {
   const program = programOnPath('etcd');
   if (program === null || program === undefined)
@@ -67,7 +67,10 @@ function isAtLeast(version: string, minorOf3: number): boolean {
   return major > 3 || (major === 3 && minor >= minorOf3);
 }
 
-/** MESH_ERR_MACHINE_STORE below 3.4, which has no JSON gateway of version 3 and no learners. */
+/**
+ * Throws MESH_ERR_MACHINE_STORE for versions before 3.4, which lack the v3 JSON gateway and
+ * learners.
+ */
 export function refuseOldEtcd(where: string, version: string): void {
   if (isAtLeast(version, 4)) return;
   throw machineError(
@@ -96,7 +99,7 @@ export function argumentsOf(
     'initial-cluster-token': mesh,
     'force-new-cluster': String(isLast),
     'client-cert-auth': 'true',
-    // Read for each connection.
+    // etcd rereads the list for each connection.
     'client-crl-file': file(REVOKED),
     'peer-crl-file': file(REVOKED),
     'trusted-ca-file': file('ca.crt'),
@@ -106,9 +109,9 @@ export function argumentsOf(
     'peer-trusted-ca-file': file('ca.crt'),
     'peer-cert-file': file('machine.crt'),
     'peer-key-file': file('machine.key'),
-    // Off by default in 3.4, where a member that comes back makes the others elect anew.
+    // Off by default in 3.4, where a returning member would force a new election.
     'pre-vote': 'true',
-    // 3.7 has no experimental flags, 3.5 no feature gates.
+    // 3.7 has no experimental flags, and 3.5 has no feature gates.
     ...(isAtLeast(version, 6)
       ? { 'feature-gates': 'InitialCorruptCheck=true' }
       : { 'experimental-initial-corrupt-check': 'true' }),
@@ -136,12 +139,12 @@ export class EtcdProcess implements EtcdPort {
   readonly #parts: EtcdProcessParts;
   readonly #inTurn = serialize();
   readonly #listeners = new Set<(isWanted: boolean) => void>();
-  /** How etcd is to be started, and since when; undefined if it should not run. */
+  /** How to start etcd, and since when it should be running. Undefined if it should not run. */
   #wanted: { start: EtcdStart; readonly sinceMs: number } | undefined;
   /** The latest process, which may have exited. `logFrom` is where its output begins in the log. */
   #latest: { readonly process: ProcessIdentity; logFrom: number; isRecorded: boolean } | undefined;
   #health: EtcdHealth = { isDown: false, isDamaged: false };
-  /** What the list on the disk was made of. */
+  /** The input from which the revocation list on disk was built. */
   #revoked = '';
 
   constructor(parts: EtcdProcessParts) {
@@ -153,19 +156,22 @@ export class EtcdProcess implements EtcdPort {
     return this.#wanted !== undefined;
   }
 
-  /** etcd should run, but keeps failing. */
+  /** True if etcd should be running but keeps failing. */
   get isDown(): boolean {
     return this.isWanted && this.#health.isDown;
   }
 
-  /** etcd has no usable data. A member that was just started for the first time has not lost any. */
+  /**
+   * True if etcd has no usable data. A member that has only just started for the first time has not
+   * lost any.
+   */
   get hasLostData(): boolean {
     if (this.#health.isDamaged) return true;
     const wantedForMs = this.#parts.clock.monotonicNow() - (this.#wanted?.sinceMs ?? -Infinity);
     return !this.hasData && wantedForMs >= FIRST_DATA_MS;
   }
 
-  /** It has been a member before. */
+  /** True if this server has been a member before. */
   get hasData(): boolean {
     const folder = join(this.#data, 'member', 'wal');
     return existsSync(folder) && readdirSync(folder).some((file) => file.endsWith('.wal'));
@@ -183,7 +189,10 @@ export class EtcdProcess implements EtcdPort {
     return join(this.#identity.folder, 'etcd.json');
   }
 
-  /** Starts or adopts etcd, and has the actor keep it running. MESH_ERR_MACHINE_STORE. */
+  /**
+   * Starts or adopts etcd, and tells the actor to keep it running. Rejects with
+   * MESH_ERR_MACHINE_STORE.
+   */
   async start(start: EtcdStart): Promise<void> {
     if (start.isLast === true) await this.stop();
     this.#wanted = { start, sinceMs: this.#parts.clock.monotonicNow() };
@@ -238,7 +247,7 @@ export class EtcdProcess implements EtcdPort {
     });
   }
 
-  /** Refuses the certificates of machines that were removed. */
+  /** Revokes the certificates of removed servers. */
   async revoke(removed: readonly RemovedMachine[]): Promise<void> {
     const { authority, folder } = this.#identity;
     const revoked = JSON.stringify(removed);
@@ -283,7 +292,9 @@ export class EtcdProcess implements EtcdPort {
     return 'running';
   }
 
-  /** On a full disk it runs all the same; this is tried again. */
+  /**
+   * Records the process on disk. If the disk is full, etcd keeps running and this is retried later.
+   */
   async #record(): Promise<void> {
     const latest = this.#latest;
     if (latest === undefined || latest.isRecorded) return;
@@ -295,7 +306,10 @@ export class EtcdProcess implements EtcdPort {
     }
   }
 
-  /** One that a runtime before could not write down has the ports and the data. */
+  /**
+   * Kills an etcd that a previous runtime failed to record, because it still holds the ports and
+   * the data.
+   */
   #endUnrecorded(): void {
     const holder = portHolder(this.#identity.listen, ETCD_PEER_PORT);
     if (holder === null) return;
@@ -319,7 +333,7 @@ export class EtcdProcess implements EtcdPort {
     return this.#inTurn.idle();
   }
 
-  /** Stops etcd and keeps its data. MESH_ERR_MACHINE_STORE if it does not exit. */
+  /** Stops etcd and keeps its data. Rejects with MESH_ERR_MACHINE_STORE if it does not exit. */
   stop(): Promise<void> {
     return this.#stopThen(async () => undefined);
   }
@@ -329,7 +343,9 @@ export class EtcdProcess implements EtcdPort {
     return this.#stopThen(() => this.#delete());
   }
 
-  /** Like `remove`, for data that no other server has: it is moved to `etcd.damaged`. */
+  /**
+   * Like `remove`, but quarantines the data as `etcd.damaged` because no other server has a copy.
+   */
   setAside(): Promise<void> {
     return this.#stopThen(async () => {
       if (existsSync(this.#data)) {
@@ -344,11 +360,11 @@ export class EtcdProcess implements EtcdPort {
     await rm(this.#data, { recursive: true, force: true });
     await rm(this.#file, { force: true });
     this.#latest = undefined;
-    // The verdict was about the old data, and the actor may be down just now.
+    // The health status referred to the old data, and the actor may be down right now.
     this.#health = { isDown: false, isDamaged: false };
   }
 
-  /** No start can come between the exit and `next`. */
+  /** Stops etcd and runs `next`, with no start possible in between. */
   #stopThen(next: () => Promise<void>): Promise<void> {
     void this.detach();
     return this.#inTurn(async () => {

@@ -1,6 +1,7 @@
 /**
- * A worker gets no requests that could be sent elsewhere: it takes its work by itself. The others start it anew when
- * its machine has been silent for 15 seconds, so a machine that has lost the majority ends it before.
+ * Fences workers during a network partition. A worker pulls its own work, so it cannot be routed
+ * around. The other servers restart it elsewhere after its server has been unreachable for 15
+ * seconds, so a server that has lost quorum must stop it before then.
  */
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
 import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
@@ -12,17 +13,20 @@ import { dataHomeOf } from '../../workload/data/names.ts';
 import { feedWatchdog } from './watchdog.ts';
 
 const FEED_MS = 2_000;
-/** From the end of the lease, after which the others wait five seconds. */
+/** Measured from the lease's expiry, after which the other servers wait five seconds. */
 const KILL_AFTER_MS = 4_000;
 
 export interface Fence {
-  /** For agents: without a majority, their assignments lack such workers. */
+  /** The ports for agents. Without a quorum, fenced workers are removed from their assignments. */
   readonly ports: WorkloadPorts;
-  /** Unless `isStopping`, workers go on until the lease ends, or the next runtime has renewed it. */
+  /**
+   * Unless `isStopping`, workers keep running until the lease expires or the next runtime renews
+   * it.
+   */
   close(isStopping: boolean): void;
 }
 
-/** `pipe` is that of the watchdog, which ends them where this runtime cannot. */
+/** `pipe` connects to the watchdog, which kills the workers if this runtime cannot. */
 export function fenceWorkers(
   ports: WorkloadPorts,
   repo: Pick<Repo, 'manifest'>,
@@ -31,19 +35,21 @@ export function fenceWorkers(
 ): Fence {
   const { fabric, processes, warn } = ports;
 
-  /** What stops first, or keeps data, is started nowhere else meanwhile. */
+  /**
+   * Apps that use `stop_first` or have a volume are not started elsewhere, so they need no fencing.
+   */
   const mustEnd = async ({ app, strategy, digest, restart }: Assignment): Promise<boolean> => {
     if (strategy === 'stop_first') return false;
     if ((await dataHomeOf(fabric, app)) !== undefined) return false;
     const manifest = await repo.manifest(digest).catch(() => {
-      // What cannot be read cannot be started either, and its agent says so.
+      // An unreadable package cannot be started either, and its agent reports that.
       return undefined;
     });
     const own = manifest && manifestFor(app, manifest, await fabric.ties(app, restart));
     return own?.type === 'worker' && own.withoutMajority !== 'run';
   };
 
-  /** By node. */
+  /** The assignments by agent. */
   const assigned = new Map<string, readonly Assignment[]>();
   let hasFailed = false;
   let isClosed = false;
@@ -58,7 +64,7 @@ export function fenceWorkers(
     hasFailed = false;
   };
   const feeding = setInterval(() => {
-    // Before the agents have begun, the workers of the runtime before are not known.
+    // Until the agents have started, the previous runtime's workers are unknown.
     if (assigned.size === 0) return;
     feed().catch((error: unknown) => {
       if (!hasFailed && !isClosed) warn('the watchdog of workers', error);

@@ -16,7 +16,10 @@ export interface FindMachines {
   readonly clock?: Clock;
 }
 
-/** As `openMachines`; a mesh on one machine loads nothing of what several need. */
+/**
+ * Calls `openMachines` through a lazy import, so that a single-server mesh never loads the
+ * multi-server code.
+ */
 export async function findMachines(given: FindMachines): Promise<Servers | undefined> {
   const { paths, warn, nodes, machine: wanted = {}, clock = systemClock } = given;
   const isOne = [wanted.address, wanted.advertise, wanted.invitation, wanted.isLast].every(

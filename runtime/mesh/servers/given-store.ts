@@ -1,4 +1,6 @@
-/** etcd that somebody else runs, as the user has named it; the mesh then starts none. */
+/**
+ * Support for an external etcd that the user has configured. The mesh then starts none of its own.
+ */
 import { randomUUID } from 'node:crypto';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { EtcdClient, EtcdError } from '../../system/etcd/etcd-client.ts';
@@ -7,14 +9,17 @@ import { machineError } from './errors.ts';
 import { refuseOldEtcd } from './etcd-process.ts';
 import type { GivenStore } from './machine-identity.ts';
 
-/** Paths of files in place of `ca`, `cert`, `key` and `password`. */
+/** Like `GivenStore`, but `ca`, `cert`, `key` and `password` are file paths. */
 export type StoreSettings = GivenStore;
 
 const TRIAL_SECONDS = 30;
 const TRIAL_WATCH_MS = 5_000;
 const CHECK_SETTINGS = 'Check etcd, etcd_ca, etcd_cert and etcd_key in mesh.toml.';
 
-/** What etcd says, what that means, and what helps. The mesh speaks to its JSON gateway, which is a client itself. */
+/**
+ * etcd error patterns, with their meaning and fix. The mesh talks to etcd's JSON gateway, which is
+ * itself an etcd client.
+ */
 const REFUSALS: readonly (readonly [RegExp, string, string])[] = [
   [
     /database space exceeded/,
@@ -49,7 +54,7 @@ const REFUSALS: readonly (readonly [RegExp, string, string])[] = [
   [/answered 404/, 'its JSON gateway is turned off', 'Start etcd with --enable-grpc-gateway=true.'],
 ];
 
-/** The content of the files. MESH_ERR_MACHINE_STORE. */
+/** Reads the configured files. Throws MESH_ERR_MACHINE_STORE. */
 export function readGivenStore({ urls, user, ...files }: StoreSettings): GivenStore {
   if ((user === undefined) !== (files.password === undefined))
     throw machineError('MESH_ERR_MACHINE_STORE', 'etcd_user and etcd_password_file go together.', {
@@ -64,7 +69,10 @@ export function readGivenStore({ urls, user, ...files }: StoreSettings): GivenSt
   return { urls, ...found, ...(user !== undefined && { user }) };
 }
 
-/** The same, once that etcd has done each kind of call that a mesh makes. MESH_ERR_MACHINE_STORE. */
+/**
+ * Reads the files and tests every kind of call that a mesh makes to etcd. Rejects with
+ * MESH_ERR_MACHINE_STORE.
+ */
 export async function openGivenStore(settings: StoreSettings): Promise<GivenStore> {
   const store = readGivenStore(settings);
   const where = store.urls.join();

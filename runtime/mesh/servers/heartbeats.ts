@@ -1,36 +1,39 @@
 /**
- * What this machine has heard of the others, by asking each of them. It needs no majority, which is when it matters
- * most. Nothing is decided by it.
+ * Tracks which servers are reachable by polling them directly. This works without a quorum, which
+ * is when it matters most. No cluster decision depends on it.
  */
 import { statfsSync } from 'node:fs';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { MachineLinks } from './machine-links.ts';
 
 const ANSWER_MS = 3_000;
-/** Two questions in a row. */
+/** Two consecutive heartbeats. */
 const UNHEARD_MS = 6_000;
-/** In one round; of more machines, others tell. */
+/** The number of servers polled per round. The rest are learned about second-hand. */
 const ASKED_MAX = 8;
 
-/** Of the etcd that a machine runs or uses: its data is gone, it does not start, or it has reached its quota. */
+/**
+ * A problem with the etcd that a server runs or uses: its data is lost, it does not start, or it
+ * has reached its quota.
+ */
 export type StoreTrouble = 'lost' | 'down' | 'full';
 
-/** What a machine says of itself. */
+/** A server's report on its own health. */
 export interface Condition {
   readonly hasMajority: boolean;
-  /** Where its state or the data of apps lie, whichever is less. */
+  /** The free space for the state directory or the volumes, whichever is less. */
   readonly freeBytes: number | null;
   readonly storeTrouble: StoreTrouble | null;
 }
 
 interface Answer extends Condition {
   readonly nowMs: number;
-  /** How long ago it has heard each of the others, and who told it. */
+  /** How long ago each other server was last seen, and by which server. */
   readonly heard: Readonly<Record<string, { readonly agoMs: number; readonly by: string }>>;
 }
 
 interface Known {
-  /** Monotonic, as is the next. */
+  /** Both times are monotonic. */
   heardMs?: number;
   askedMs?: number;
   heardBy?: string;
@@ -60,7 +63,7 @@ export class Heartbeats {
     this.#closing.abort();
   }
 
-  /** For that machine, which is heard by asking. */
+  /** Responds to a heartbeat, which also shows that the caller is alive. */
   answer(caller: string): Answer {
     const nowMs = performance.now();
     this.#hear(caller, nowMs, this.#parts.name);
@@ -70,17 +73,17 @@ export class Heartbeats {
     return { ...this.#parts.own(), nowMs: Date.now(), heard: Object.fromEntries(heard) };
   }
 
-  /** Somebody has heard it within the last seconds. */
+  /** Whether any server has seen this one in the last few seconds. */
   isHeard(machine: string): boolean {
     return performance.now() - (this.#known.get(machine)?.heardMs ?? -Infinity) < UNHEARD_MS;
   }
 
-  /** It was asked in vain, and nobody else has heard it. */
+  /** Whether the last heartbeat failed and no other server has seen this one recently. */
   isUnreachable(machine: string): boolean {
     return this.#known.get(machine)?.hasFailed === true && !this.isHeard(machine);
   }
 
-  /** Its condition is the last that it has told this machine. */
+  /** When a server was last seen, and the condition that it last reported. */
   of(machine: string) {
     const { name, own } = this.#parts;
     const known: Known =
@@ -108,7 +111,7 @@ export class Heartbeats {
     if (heardMs > (known.heardMs ?? -Infinity)) Object.assign(known, { heardMs, heardBy });
   }
 
-  /** Asks the other servers, without waiting for their answers. To be called every two seconds. */
+  /** Sends heartbeats without waiting for the responses. Call it every two seconds. */
   round(): void {
     const others = this.#parts.others();
     for (const machine of this.#known.keys())
@@ -138,11 +141,12 @@ export class Heartbeats {
       known.condition = { hasMajority, freeBytes, storeTrouble, clockOffsetMs };
       known.hasFailed = false;
       this.#hear(machine, nowMs, name);
-      // From when it was asked, so that what goes to and fro never gets younger.
+      // Count from when the request was sent, so that a sighting passed back and forth never
+      // appears more recent.
       for (const [other, { agoMs, by }] of Object.entries(heard))
         if (other !== name) this.#hear(other, askedMs - agoMs, by);
     } catch (error) {
-      // An earlier release does not know the question, and is there all the same.
+      // An older release rejects this route, which still shows that it is alive.
       known.hasFailed = codeOf(error) !== 'MESH_ERR_MACHINE_REFUSED';
       if (!known.hasFailed) this.#hear(machine, performance.now(), name);
     } finally {
@@ -153,14 +157,14 @@ export class Heartbeats {
 
 const UNKNOWN = { hasMajority: null, freeBytes: null, storeTrouble: null, clockOffsetMs: null };
 
-/** The least of those folders that are there. */
+/** The smallest free space among the directories that exist. */
 export function freeBytesIn(folders: readonly string[]): number | null {
   const found = folders.flatMap((folder) => {
     try {
       const { bavail, bsize } = statfsSync(folder);
       return [bavail * bsize];
     } catch {
-      // Where there is no data yet, none needs room.
+      // A directory that does not exist yet needs no space.
       return [];
     }
   });

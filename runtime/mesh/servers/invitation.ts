@@ -4,23 +4,23 @@ import { trimmed } from '../../system/saved-text.ts';
 import { machineError } from './errors.ts';
 
 const PREFIX = 'mesh1.';
-/** An invitation ends after this, timed by the store. */
+/** The lifetime of an invitation, enforced by an etcd lease. */
 export const INVITATION_SECONDS = 3_600;
 
 const schema = z.strictObject({
-  /** Addresses of machines that take in others. */
+  /** The addresses of servers that accept joins. */
   a: z.array(z.string()).min(1).max(16),
-  /** SHA-256 of the public key of the mesh's authority: nobody else is believed to be the mesh. */
+  /** The SHA-256 hash of the mesh CA's public key. The joining server trusts no other CA. */
   p: z.string().length(43),
-  /** Names the invitation. */
+  /** The invitation's ID. */
   i: z.string().length(16),
-  /** Proves that it was given. */
+  /** The secret that authorizes the join. */
   s: z.string().length(22),
-  /** The mesh uses an etcd of the user's, so that whoever joins needs none. */
+  /** Set if the mesh uses an external etcd, so the joining server need not install one. */
   e: z.literal(true).exactOptional(),
 });
 
-/** What `mesh invite` prints, taken apart. */
+/** The parsed output of `mesh invite`. */
 export interface Invitation {
   readonly addresses: readonly string[];
   readonly authorityHash: string;
@@ -29,11 +29,11 @@ export interface Invitation {
   readonly hasStore: boolean;
 }
 
-/** What the store keeps of an invitation: whoever reads it there cannot use it. */
+/** etcd stores only this hash, so read access to etcd is not enough to use an invitation. */
 export const secretHash = (secret: string): string =>
   createHash('sha256').update(secret).digest('hex');
 
-/** A new invitation, and the text that stands for it. */
+/** Creates an invitation and its token. */
 export function createInvitation(
   addresses: readonly string[],
   authorityHash: string,
@@ -47,7 +47,7 @@ export function createInvitation(
   return { addresses, authorityHash, id, secret, hasStore, token };
 }
 
-/** MESH_ERR_MACHINE_JOIN for what is no invitation. */
+/** Parses a token. Throws MESH_ERR_MACHINE_JOIN if it is invalid. */
 export function readInvitation(token: string): Invitation {
   const text = trimmed(token);
   const refuse = (found: string): Error =>
@@ -60,7 +60,7 @@ export function readInvitation(token: string): Invitation {
     const { a, p, i, s, e = false } = schema.parse(json);
     return { addresses: a, authorityHash: p, id: i, secret: s, hasStore: e };
   } catch {
-    // The parser would quote the secret.
+    // Drop the cause, because the parser's error would quote the secret.
     throw refuse('a part of it is missing or changed; copy the whole line');
   }
 }

@@ -1,18 +1,24 @@
-/** Each time of a job belongs to the one machine that has written it into `jobs/APP`, which takes a majority. */
+/**
+ * Each scheduled time of a job belongs to the one server that writes it to the etcd key `jobs/APP`,
+ * which requires a quorum.
+ */
 import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
 import type { Neighbours } from '../../workload/fabric/neighbours.ts';
 
-/** A claim that is further ahead was made by a wrong clock, and would stop the job for as long. */
+/**
+ * A claim further in the future came from a wrong clock, and would otherwise block the job until
+ * then.
+ */
 export const AHEAD_MS_MAX = 24 * 3_600_000;
 
 export interface JobClaim {
   readonly dueMs: number;
   readonly machine: string;
-  /** Of the run: a write without an answer may have been done. */
+  /** The run's name. It lets a server recognize its own write if the response was lost. */
   readonly instance: string;
 }
 
-/** Whether that time, or a later one, is taken. */
+/** Whether the claim covers this scheduled time or a later one. */
 export const covers = (claim: JobClaim | undefined, dueMs: number): boolean =>
   claim !== undefined && claim.dueMs >= dueMs && claim.dueMs - dueMs < AHEAD_MS_MAX;
 
@@ -27,13 +33,16 @@ export class JobClaims {
     this.#neighbours = neighbours;
   }
 
-  /** The newest that this machine has heard of. */
+  /** The newest claim that this server has seen. */
   last(app: string): JobClaim | undefined {
     const text = this.#neighbours.records.get(`jobs/${app}`);
     return text === undefined ? undefined : (JSON.parse(text) as JobClaim);
   }
 
-  /** False where another machine has that time. Rejects without a majority, and may be repeated. */
+  /**
+   * Claims a scheduled time. Resolves to false if another server has it, and rejects without a
+   * quorum. Safe to retry.
+   */
   async take(app: string, claim: JobClaim): Promise<boolean> {
     const key = this.#prefix + app;
     const found = (await this.#etcd.read(key)).records.find((one) => one.key === key);

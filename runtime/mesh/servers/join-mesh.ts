@@ -1,4 +1,7 @@
-/** How a machine becomes part of a mesh of several: as the first one, or by an invitation. */
+/**
+ * Makes a server part of a multi-server mesh, either by founding one or by joining with an
+ * invitation.
+ */
 import { createPrivateKey, createPublicKey, randomBytes, X509Certificate } from 'node:crypto';
 import { mkdirSync } from 'node:fs';
 import { request as httpsRequest } from 'node:https';
@@ -23,41 +26,44 @@ import { listenAt } from './machine-server.ts';
 const CONNECT_TIMEOUT_MS = 5_000;
 const JOIN_TIMEOUT_MS = 20_000;
 
-/** What a machine says to join. */
+/** The request of a joining server. */
 export interface JoinRequest {
   readonly id: string;
   readonly secret: string;
   readonly name: string;
   readonly address: string;
-  /** PEM. */
+  /** The server's public key, in PEM. */
   readonly publicKey: string;
 }
 
-/** What it is given. */
+/** The response to a successful join. */
 export interface JoinAnswer {
   readonly mesh: string;
   readonly ca: string;
   readonly certificate: string;
   readonly voters: readonly string[];
-  /** The key that seals secrets of apps, base64. */
+  /** The key that encrypts app secrets, in base64. */
   readonly secrets: string;
-  /** Where the mesh does not run etcd itself. */
+  /** Set if the mesh uses an external etcd. */
   readonly store?: GivenStore;
 }
 
-/** Of a machine that begins in a mesh. */
+/** The settings of a server that is founding or joining a mesh. */
 export interface NewMachine {
   readonly home: string;
-  /** Where the key is that seals secrets of apps. */
+  /** The path of the key that encrypts app secrets. */
   readonly secrets: string;
   readonly name: string | undefined;
-  /** Where the others reach it. Default: at its own address. */
+  /** The address at which other servers reach it. Default: its own address. */
   readonly advertise?: string | undefined;
-  /** Names of its nodes. */
+  /** Returns the names of its agents. */
   readonly nodesOf: (machine: string) => readonly string[];
 }
 
-/** As given, or the first part of the host's name; MESH_ERR_MACHINE_JOIN where that is none. */
+/**
+ * The given name, or the first label of the hostname. Throws MESH_ERR_MACHINE_JOIN if it is
+ * invalid.
+ */
 function nameOf(given: string | undefined): string {
   const name = given ?? hostname().toLowerCase().split('.')[0] ?? '';
   if (isName(name) && name !== 'local') return name;
@@ -68,7 +74,10 @@ function nameOf(given: string | undefined): string {
   );
 }
 
-/** MESH_ERR_MACHINE_ADDRESS where it is none of this machine. One whose cable is pulled is. */
+/**
+ * Throws MESH_ERR_MACHINE_ADDRESS unless the address belongs to this server. An address on an
+ * unplugged interface is accepted.
+ */
 export async function checkAddress(address: string, hint?: string): Promise<void> {
   const server = createServer();
   const isOwn =
@@ -94,7 +103,7 @@ export async function checkAddress(address: string, hint?: string): Promise<void
 
 const isUnicast = (address: string): boolean => isIP(address) !== 0 && !/^[0.:]+$/.test(address);
 
-/** The settings of a machine that listens at `own`. MESH_ERR_MACHINE_ADDRESS. */
+/** The address settings of a server that listens on `own`. Throws MESH_ERR_MACHINE_ADDRESS. */
 export function addressesOf(own: string, advertise = own) {
   if (!isUnicast(advertise))
     throw machineError('MESH_ERR_MACHINE_ADDRESS', `--advertise ${advertise} is no IP address.`, {
@@ -103,7 +112,7 @@ export function addressesOf(own: string, advertise = own) {
   return { address: advertise, ...(advertise !== own && { listen: own }) };
 }
 
-/** Begins a mesh that others can join. */
+/** Creates a mesh that other servers can join. */
 export async function foundMesh(
   machine: NewMachine,
   own: string,
@@ -127,7 +136,7 @@ export async function foundMesh(
   });
 }
 
-/** Joins the mesh of an invitation; MESH_ERR_MACHINE_JOIN says why it could not. */
+/** Joins the mesh of an invitation. Rejects with MESH_ERR_MACHINE_JOIN. */
 export async function joinMesh(
   machine: NewMachine,
   token: string,
@@ -143,8 +152,9 @@ export async function joinMesh(
     .export({ type: 'spki', format: 'pem' })
     .toString();
   mkdirSync(dirname(machine.secrets), { recursive: true, mode: 0o700 });
-  // The other end tries whether this machine can be reached. Machines that hear of this one call it, too: with
-  // what they send unread, a connection that is only ended would never close, nor would the server.
+  // The mesh probes this port to check that this server is reachable, and other servers may connect
+  // too. Destroy those connections: with unread data, `end()` would never close them or the
+  // listener.
   const probe = createServer((caller) => caller.destroy());
   try {
     const place = addressesOf(own, machine.advertise);
@@ -168,7 +178,7 @@ export async function joinMesh(
 const refusal = (found: string, cause?: unknown): Error =>
   machineError('MESH_ERR_MACHINE_JOIN', `Joining the mesh failed: ${found}.`, { cause });
 
-/** The first machine that answers and shows a certificate of the authority that the invitation names. */
+/** Connects to the first server that presents a certificate from the CA named in the invitation. */
 async function connectToMesh(
   invitation: Invitation,
 ): Promise<{ readonly socket: TLSSocket; readonly ca: string }> {
@@ -189,7 +199,7 @@ async function connectToMesh(
 
 function connectTo(host: string): Promise<TLSSocket> {
   return new Promise((resolve, reject) => {
-    // Who answers is checked by the key that the invitation names, and by nothing else.
+    // The peer is authenticated solely by the CA key hash in the invitation.
     const socket = connect({ host, port: MACHINE_PORT, rejectUnauthorized: false });
     const timer = setTimeout(
       () => socket.destroy(new Error(`no answer in ${CONNECT_TIMEOUT_MS / 1_000} s`)),
@@ -206,7 +216,10 @@ function connectTo(host: string): Promise<TLSSocket> {
   });
 }
 
-/** The certificate that signed what the other end shows; undefined where it shows none that did. */
+/**
+ * The CA certificate that signed the peer's certificate, or undefined if the peer presented none
+ * that did.
+ */
 function authorityOf(socket: TLSSocket): X509Certificate | undefined {
   const shown = socket.getPeerCertificate(true);
   const raw = shown.issuerCertificate?.raw as Buffer | undefined;
@@ -240,7 +253,7 @@ async function ask(socket: TLSSocket, request: JoinRequest): Promise<JoinAnswer>
   });
 }
 
-/** Tries the port of a machine that wants to join. */
+/** Probes a server's port. Resolves to undefined if it is reachable, or to the reason why not. */
 export async function isReachable(host: string): Promise<string | undefined> {
   const { connect: connectTcp } = await import('node:net');
   if (isIP(host) === 0) return `"${host}" is no IP address`;

@@ -1,4 +1,6 @@
-/** What a machine knows of the mesh that it belongs to, in `machine/` of its state folder. */
+/**
+ * A server's identity and membership in its mesh, stored under `machine/` in the state directory.
+ */
 import {
   createPrivateKey,
   createPublicKey,
@@ -13,38 +15,38 @@ import { writeFileAtomic } from '../../system/durable.ts';
 import { keyHashOf, type Authority } from './ca.ts';
 import type { Invitation } from './invitation.ts';
 
-/** Other machines connect here. */
+/** The port that other servers connect to. */
 export const MACHINE_PORT = 7_400;
-/** etcd, for machines and for its other members. */
+/** etcd's client port and peer port. */
 export const ETCD_PORT = 7_401;
 export const ETCD_PEER_PORT = 7_402;
 
-/** How this machine belongs to its mesh. */
+/** This server's membership settings. */
 export interface MachineSettings {
-  /** Random name of the mesh. */
+  /** The mesh's random name. */
   readonly mesh: string;
   readonly name: string;
-  /** Where the others reach it. */
+  /** The address at which other servers reach this one. */
   readonly address: string;
-  /** Its own address, where NAT leads `address` to it. */
+  /** The local address, if NAT forwards `address` to it. */
   readonly listen?: string | undefined;
   readonly nodes: readonly string[];
-  /** Addresses of the machines that run etcd. */
+  /** The addresses of the etcd members. */
   readonly voters: readonly string[];
-  /** Addresses of all machines: who was away for long asks them where etcd is now. */
+  /** The addresses of all servers. After a long outage, this server asks them where etcd is now. */
   readonly machines?: readonly string[];
-  /** By name, as they were known last: for a start without a majority. */
+  /** The last known servers by name, used when starting without a quorum. */
   readonly members?: Readonly<Record<string, MachineRecord>>;
-  /** What the next runtime is to call this machine. */
+  /** The name that the next runtime should give this server. */
   readonly nextName?: string | undefined;
 }
 
-/** `machines/NAME` in etcd. */
+/** The value of `machines/NAME` in etcd. */
 export interface MachineRecord {
   readonly address: string;
-  /** SHA-256 of the public key that has this name. */
+  /** The SHA-256 hash of the server's public key. */
   readonly keyHash: string;
-  /** In which they joined. */
+  /** The server's position in the join order. */
   readonly order: number;
   readonly vote?: 'promoted' | 'demoted' | 'leaving';
 }
@@ -52,7 +54,7 @@ export interface MachineRecord {
 export const urlOf = (address: string, port: number): string =>
   `https://${address.includes(':') ? `[${address}]` : address}:${port}`;
 
-/** An etcd that the mesh was given; PEM, absent without TLS. */
+/** An external etcd. The certificates and key are in PEM, and absent without TLS. */
 export interface GivenStore {
   readonly urls: readonly string[];
   readonly ca?: string;
@@ -62,13 +64,13 @@ export interface GivenStore {
   readonly password?: string;
 }
 
-/** A new key, PEM. */
+/** Generates a private key, in PEM. */
 export const createMachineKey = (): string =>
   generateKeyPairSync('ec', { namedCurve: 'P-256' })
     .privateKey.export({ type: 'pkcs8', format: 'pem' })
     .toString();
 
-/** The files of a machine; each is written whole or not at all. */
+/** A server's identity files. Each is written atomically. */
 export class MachineIdentity {
   readonly folder: string;
   #settings: MachineSettings;
@@ -80,13 +82,14 @@ export class MachineIdentity {
     this.#settings = settings;
     const read = (name: string): string => readFileSync(join(folder, name), 'utf8');
     const ca = read('ca.crt');
-    // Whoever joins knows the authority by its key only, and has to be shown its certificate.
+    // Send the CA certificate in the chain, because a joining server knows only the hash of its
+    // key.
     this.#tls = { ca, cert: read('machine.crt') + ca, key: read('machine.key') };
     if (existsSync(join(folder, 'store.json')))
       this.#store = JSON.parse(read('store.json')) as GivenStore;
   }
 
-  /** Undefined for a machine that belongs to no mesh of several. */
+  /** Returns undefined if the server is not part of a multi-server mesh. */
   static read(home: string): MachineIdentity | undefined {
     const folder = join(home, 'machine');
     const file = join(folder, 'machine.json');
@@ -94,7 +97,7 @@ export class MachineIdentity {
     return new MachineIdentity(folder, JSON.parse(readFileSync(file, 'utf8')) as MachineSettings);
   }
 
-  /** `machine.json` comes last: without it the others are nothing. */
+  /** Writes `machine.json` last, because the other files are ignored without it. */
   static async create(
     home: string,
     settings: MachineSettings,
@@ -121,12 +124,15 @@ export class MachineIdentity {
     return this.#settings;
   }
 
-  /** The address of this machine at which it listens for the others. */
+  /** The local address on which this server listens for the others. */
   get listen(): string {
     return this.#settings.listen ?? this.#settings.address;
   }
 
-  /** Where etcd is asked, if these machines run it. Not every NAT leads back to the machine behind it. */
+  /**
+   * The etcd client URLs for these members. The local member is reached by its local address,
+   * because not every NAT supports hairpinning.
+   */
   etcdUrls(voters: readonly string[] = this.#settings.voters): readonly string[] {
     const { address } = this.#settings;
     return (
@@ -135,7 +141,7 @@ export class MachineIdentity {
     );
   }
 
-  /** For both ends of connections between machines. */
+  /** The TLS credentials for both ends of connections between servers. */
   get tls(): { readonly ca: string; readonly cert: string; readonly key: string } {
     return this.#tls;
   }
@@ -148,7 +154,7 @@ export class MachineIdentity {
     return new X509Certificate(this.#tls.cert);
   }
 
-  /** Undefined where this machine does not issue certificates. */
+  /** The CA, or undefined if this server does not issue certificates. */
   get authority(): Authority | undefined {
     const file = join(this.folder, 'ca.key');
     return existsSync(file)
@@ -164,12 +170,12 @@ export class MachineIdentity {
     await write(this.folder, 'ca.key', key);
   }
 
-  /** etcd that the mesh does not run itself; undefined where it does. */
+  /** The external etcd, or undefined if the mesh runs its own. */
   get store(): GivenStore | undefined {
     return this.#store;
   }
 
-  /** Its certificates were renewed, or its members have changed. */
+  /** Saves changed settings of the external etcd, such as renewed certificates or new members. */
   async keepStore(store: GivenStore): Promise<void> {
     await write(this.folder, 'store.json', JSON.stringify(store));
     this.#store = store;

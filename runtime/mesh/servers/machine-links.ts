@@ -1,4 +1,4 @@
-/** Connections from this machine to the others of its mesh. */
+/** Outgoing connections from this server to the others in its mesh. */
 import { X509Certificate } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import { Agent, request as httpsRequest } from 'node:https';
@@ -16,14 +16,19 @@ import { machineIn } from './ca.ts';
 import { machineError } from './errors.ts';
 import { MACHINE_PORT, type MachineIdentity } from './machine-identity.ts';
 
-/** Protocol of a connection that leads to one instance (ALPN). */
+/** The ALPN protocol of a tunnel to one instance. */
 export const TUNNEL_PROTOCOL = 'mesh-tunnel/1';
-/** The same, where the caller is told by `NOBODY_LISTENS` that the instance got nothing. */
+/**
+ * Like `TUNNEL_PROTOCOL`, but `NOBODY_LISTENS` tells the caller that the instance received nothing.
+ */
 export const TOLD_TUNNEL_PROTOCOL = 'mesh-tunnel/2';
-/** A machine whose system does not accept a connection for so long is gone, however busy its programs are. */
+/**
+ * The kernel accepts connections however busy the programs are, so a server that takes longer than
+ * this is down.
+ */
 const REACH_TIMEOUT_MS = 2_000;
 const REACH_INTERVAL_MS = 1_000;
-/** A refusal is a sentence and a hint. */
+/** An error response is only a sentence and a hint. */
 const REASON_CHARACTERS_MAX = 10_000;
 
 export interface MachineCall {
@@ -31,26 +36,31 @@ export interface MachineCall {
   readonly body?: unknown;
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
-  /** It is asked every few seconds and changes nothing, so its connection is kept. Default false. */
+  /**
+   * Keeps the connection alive, for idempotent calls that repeat every few seconds. Default: false.
+   */
   readonly isRepeated?: boolean;
 }
 
-/** Calls and tunnels; both ends show the certificates of their machines. */
+/** Calls and tunnels to other servers, over mutual TLS with server certificates. */
 export class MachineLinks {
   readonly #identity: MachineIdentity;
   readonly #addressOf: (machine: string) => string | undefined;
   readonly #nameOf: (certificate: X509Certificate) => string | undefined;
   readonly #tunnels = new Map<string, Set<Socket>>();
-  /** By machine. */
+  /** The keep-alive HTTP agents, by server. */
   readonly #agents = new Map<string, Agent>();
   #context: { readonly of: MachineIdentity['tls']; readonly made: SecureContext } | undefined;
   readonly #checks = new Map<string, NodeJS.Timeout>();
-  /** Machines that did not accept a connection when they were last tried. */
+  /** The servers that did not accept a connection at the last probe. */
   readonly #silent = new Set<string>();
-  /** Told of each change of `isSilent`. */
+  /** Called whenever `isSilent` changes. */
   onSilence: ((machine: string, isSilent: boolean) => void) | null = null;
 
-  /** `nameOf`: by its key, as a machine that was just renamed still shows its old name. */
+  /**
+   * `nameOf` identifies a server by its key, because a just-renamed server still presents its old
+   * name.
+   */
   constructor(
     identity: MachineIdentity,
     addressOf: (machine: string) => string | undefined,
@@ -61,7 +71,7 @@ export class MachineLinks {
     this.#addressOf = addressOf;
   }
 
-  /** `machine` is a name, or the address of a machine whose name does not matter. */
+  /** `machine` is a server name, or an IP address if any server of the mesh will do. */
   #options(machine: string) {
     const { mesh } = this.#identity.settings;
     const isAddress = isIP(machine) !== 0;
@@ -74,7 +84,7 @@ export class MachineLinks {
       host: isAddress ? machine : (this.#addressOf(machine) ?? ''),
       port: MACHINE_PORT,
       secureContext: this.#context.made,
-      // Names of machines count, not their addresses.
+      // Verify the server's name, not its address.
       checkServerIdentity: (_: string, { raw }: PeerCertificate) => {
         const shown = new X509Certificate(raw);
         const found = machineIn(shown, mesh);
@@ -90,18 +100,23 @@ export class MachineLinks {
     };
   }
 
-  /** Connections of one that is replaced end when they are idle. */
+  /**
+   * The connection options for a call. Connections of a replaced agent close when they become idle.
+   */
   #wayTo(machine: string, isKept: boolean) {
     const { host, port, ...tls } = this.#options(machine);
     if (!isKept) return { host, port, ...tls, agent: false };
-    // A session that is resumed shows no certificate.
+    // Disable session resumption, because a resumed session presents no certificate.
     const agent =
       this.#agents.get(machine) ?? new Agent({ ...tls, keepAlive: true, maxCachedSessions: 0 });
     this.#agents.set(machine, agent);
     return { host, port, agent };
   }
 
-  /** The answer of another machine; MESH_ERR_MACHINE_SILENT where there is none, _REFUSED where it is no. */
+  /**
+   * Calls another server. Rejects with MESH_ERR_MACHINE_SILENT if it does not respond, or
+   * MESH_ERR_MACHINE_REFUSED if it returns an error.
+   */
   async call(machine: string, path: string, call: MachineCall = {}): Promise<IncomingMessage> {
     const { method = 'GET', body, timeoutMs = 1_000, signal, isRepeated = false } = call;
     const text = body === undefined ? undefined : JSON.stringify(body);
@@ -147,7 +162,7 @@ export class MachineLinks {
     return JSON.parse(Buffer.concat(chunks).toString()) as Answer;
   }
 
-  /** A connection to an instance on another machine; `secureConnect` says that it may be used. */
+  /** Opens a tunnel to an instance on another server. It is usable after `secureConnect`. */
   connect({ machine = '', instance }: Target, onread: OnReadOpts): Socket {
     return this.open(machine, instance, onread);
   }
@@ -157,10 +172,10 @@ export class MachineLinks {
       return new Socket().destroy(
         machineError('MESH_ERR_MACHINE_SILENT', `The address of ${machine} is not known.`),
       );
-    // Types leave `onread` out for TLS.
+    // Node's types omit `onread` for TLS.
     const options = {
       ...this.#options(machine),
-      // Only the edge reads by `onread`.
+      // Only the edge reads with `onread`.
       ALPNProtocols: onread ? [TOLD_TUNNEL_PROTOCOL, TUNNEL_PROTOCOL] : [TUNNEL_PROTOCOL],
       ...(onread ? { onread } : { allowHalfOpen: true }),
     };
@@ -177,10 +192,10 @@ export class MachineLinks {
     return socket;
   }
 
-  /** Whether requests had better go elsewhere; known for machines that were asked for something. */
+  /** Whether requests should avoid a server. Known only for servers that have been used. */
   readonly isSilent = (machine: string): boolean => this.#silent.has(machine);
 
-  /** All of which that is so. */
+  /** All servers for which `isSilent` is true. */
   silent(): readonly string[] {
     return [...this.#silent];
   }
@@ -192,7 +207,10 @@ export class MachineLinks {
     this.onSilence?.(machine, isSilent);
   }
 
-  /** A machine without power closes no connection: requests under way would wait for minutes. */
+  /**
+   * Probes a server periodically. One that loses power does not close its connections, so requests
+   * in flight would hang for minutes.
+   */
   #check(machine: string): void {
     const host = this.#addressOf(machine);
     if (host === undefined) return this.#stopChecking(machine);
@@ -217,11 +235,12 @@ export class MachineLinks {
       );
     };
     const timer = setTimeout(() => {
-      // This process may have stood still, with the answer waiting for it.
+      // This process may have been stalled while the response was already waiting.
       setImmediate(() => end(probe.connecting));
     }, REACH_TIMEOUT_MS);
     this.#checks.set(machine, timer);
-    // Whoever refuses is there; the connections of a program that has ended are closed by its system.
+    // A refused connection means that the host is up, and its kernel closes the connections of an
+    // exited program.
     probe
       .once('connect', () => end(false))
       .on('error', (error) => end(codeOf(error) !== 'ECONNREFUSED'));
@@ -233,7 +252,7 @@ export class MachineLinks {
     this.#setSilent(machine, false);
   }
 
-  /** Ends all requests that are under way to that machine. */
+  /** Aborts all requests in flight to a server. */
   disconnect(machine: string): void {
     for (const socket of this.#tunnels.get(machine) ?? [])
       socket.destroy(machineError('MESH_ERR_MACHINE_SILENT', `${machine} cannot be reached.`));
@@ -256,7 +275,7 @@ async function reasonIn(response: IncomingMessage, timeoutMs: number): Promise<s
     const { message } = JSON.parse(text) as { message?: unknown };
     if (typeof message === 'string') return message;
   } catch {
-    // It has refused all the same, and the status says how.
+    // Fall back to the status code.
   }
   return `it answered ${response.statusCode}.`;
 }

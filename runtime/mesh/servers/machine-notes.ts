@@ -1,41 +1,50 @@
-/** What somebody who looks at a mesh has to know of its machines, in sentences. */
+/** Describes the problems of a mesh's servers in sentences for the operator. */
 import type { DataHome } from '../../../machines/workload/plan.ts';
 import type { StoreTrouble } from './heartbeats.ts';
 
-/** A machine of the mesh, as `mesh node ls` shows it. */
+/** A server of the mesh, as shown by `mesh node ls`. */
 export interface MachineView {
   readonly name: string;
   readonly address: string;
-  /** Whether it is the one that answers. */
+  /** True for the server that produced this view. */
   readonly isHere: boolean;
-  /** `silent` when nobody has heard it for six seconds, or its lease has ended; `drained` gets no instances. */
+  /**
+   * `silent` means that no server has seen it for six seconds or its lease has expired. A `drained`
+   * server gets no instances.
+   */
   readonly state: 'alive' | 'silent' | 'drained';
   readonly nodes: readonly string[];
-  /** Apps that keep their data there. */
+  /** The apps whose volumes it stores. */
   readonly data: readonly Omit<DataHome, 'machine'>[];
-  /** Whether it issues certificates and, unless the mesh was given an etcd, keeps the plans with the others that do. */
+  /** Whether it issues certificates and, unless etcd is external, is an etcd member. */
   readonly isVoter: boolean;
-  /** Whether that is an etcd that the mesh was given. */
+  /** Whether the mesh uses an external etcd. */
   readonly hasStore: boolean;
   readonly isLeading: boolean;
-  /** Null while it is silent. */
+  /** Null while the server is unreachable. */
   readonly version: string | null;
-  /** What it was built from, in short; null where it does not say. */
+  /** The short hash of the commit that it was built from, or null if unknown. */
   readonly commit: string | null;
-  /** Keys in etcd that no machine of the mesh has written, and that none uses; empty for others than this one. */
+  /**
+   * Keys in etcd that no server of the mesh wrote, and that are ignored. Empty for servers other
+   * than this one.
+   */
   readonly foreignKeys: readonly string[];
-  /** Whether it was heard within the last six seconds. */
+  /** Whether it was seen within the last six seconds. */
   readonly isHeard: boolean;
-  /** When it was heard last, by the clock of this machine (RFC 3339), and by whom; null: not since this one started. */
+  /**
+   * When it was last seen (RFC 3339, by this server's clock). Null if not since this server
+   * started.
+   */
   readonly heardAt: string | null;
   readonly heardBy: string | null;
-  /** As it said last, as are the next three; null where it has not. */
+  /** This and the next three fields are from its last report, or null if there was none. */
   readonly hasMajority: boolean | null;
   readonly freeBytes: number | null;
   readonly storeTrouble: StoreTrouble | null;
-  /** Its clock, less that of this machine. */
+  /** Its clock minus this server's clock. */
   readonly clockOffsetMs: number | null;
-  /** What is wrong with it, in sentences. */
+  /** Its problems, as sentences. */
   readonly problems: readonly string[];
 }
 
@@ -43,9 +52,9 @@ type Seen = Omit<MachineView, 'nodes' | 'data' | 'problems'>;
 
 const MIB = 1024 * 1024;
 const FULL_BYTES = 8 * MIB;
-/** etcd takes 64 MiB at once for its log, and keeps as much ready. */
+/** etcd allocates its log 64 MiB at a time, and preallocates the next segment. */
 const NEARLY_FULL_BYTES = 128 * MIB;
-/** Far more than an answer is under way, and less than a job may be late. */
+/** Far more than a network round trip, and less than the delay allowed for a job. */
 const CLOCK_OFF_MS = 5_000;
 
 export const isDiskFull = (freeBytes: number | null): boolean =>
@@ -70,7 +79,7 @@ const STORE_TROUBLES: Readonly<Record<StoreTrouble, (name: string) => string>> =
     `etcd is full, as ${name} has found: nothing can be changed. See \`mesh explain MESH_ERR_MACHINE_STORE\`.`,
 };
 
-/** The offset that most clocks have; where that is undecided, that of this machine. */
+/** The clock offset that most servers share. In a tie, this server's clock wins. */
 function commonOffsetOf(all: readonly Seen[]): number {
   const offsets = all.flatMap(({ state, clockOffsetMs }) =>
     state === 'silent' || clockOffsetMs === null ? [] : [clockOffsetMs],
@@ -80,7 +89,9 @@ function commonOffsetOf(all: readonly Seen[]): number {
   return offsets.reduce((best, one) => (likeIt(one) > likeIt(best) ? one : best), 0);
 }
 
-/** Of one machine among `all`. Nothing is known of one that is silent. */
+/**
+ * Lists the problems of one server among `all`. An unreachable server reports no other problems.
+ */
 export function problemsOf(one: Seen, all: readonly Seen[]): readonly string[] {
   const { name, freeBytes, storeTrouble, clockOffsetMs, heardAt, heardBy, hasMajority } = one;
   if (one.state === 'silent' && !one.isHeard)
@@ -118,7 +129,7 @@ function isolationOf({ name, hasMajority, hasStore }: Seen, all: readonly Seen[]
   return [`${found}. It shows the plans as it knew them last, and nothing can be changed here.`];
 }
 
-/** Those of this machine first; rows of an earlier release have none. */
+/** The problems of all servers, starting with this one. Rows from older releases have none. */
 export const machineNotes = (
   machines: readonly Partial<Pick<MachineView, 'isHere' | 'problems'>>[],
 ): string[] =>

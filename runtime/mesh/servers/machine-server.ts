@@ -1,6 +1,6 @@
 /**
- * What a machine does for the others of its mesh, on one port: calls over HTTP, and connections to its
- * instances. Both ends show the certificates of their machines; only joining does without one.
+ * Serves the other servers of a mesh on one port: HTTP calls, and tunnels to local instances.
+ * Everything except joining requires mutual TLS.
  */
 import { X509Certificate } from 'node:crypto';
 import {
@@ -20,21 +20,29 @@ import { offerMachineSocket, openMachineSocket } from './machine-socket.ts';
 import { MACHINE_PORT, type MachineIdentity } from './machine-identity.ts';
 import { TOLD_TUNNEL_PROTOCOL, TUNNEL_PROTOCOL } from './machine-links.ts';
 
-/** Of somebody who wants to join, and of a member, whose question may have the settings of an app. */
+/** The body size limits. A member's request may include an app's variables. */
 const BODY_BYTES_MAX = { anybody: 64 * 1024, member: 4 * 1024 * 1024 };
 const CONNECTIONS_MAX = 10_000;
 const HANDSHAKE_TIMEOUT_MS = 10_000;
-/** Its name, and the end of the line. */
+/** The longest instance name plus a newline. */
 const INSTANCE_BYTES_MAX = 201;
-/** Others hear of a removed endpoint within this; until then their requests are still answered. */
+/**
+ * How long other servers take to learn that an endpoint was removed. Their requests are still
+ * served until then.
+ */
 const NEWS_MS = 500;
 const DRAIN_LOOK_MS = 20;
 const SWITCHED = 'HTTP/1.1 101';
 
-/** A question of another machine; undefined as `machine` only for a path that needs no membership. */
+/**
+ * A request from another server. `machine` is undefined only on routes that do not require
+ * membership.
+ */
 export interface MachineQuestion {
   readonly machine: string | undefined;
-  /** The key is the caller's; who signed it, and whether it has expired, was not asked. */
+  /**
+   * The caller has proven that it holds the key, but the issuer and expiry have not been checked.
+   */
   readonly certificate: X509Certificate | undefined;
   readonly method: string | undefined;
   readonly url: URL;
@@ -42,15 +50,15 @@ export interface MachineQuestion {
   readonly response: ServerResponse;
 }
 
-/** Resolves to what is answered as JSON; undefined where it has answered itself. */
+/** Resolves to the JSON response, or to undefined if the route has responded itself. */
 export type MachineRoute = (question: MachineQuestion) => Promise<unknown>;
 
 interface FoundInstance {
   readonly instance: string;
   readonly port: number;
-  /** Default 127.0.0.1. */
+  /** Default: 127.0.0.1. */
   readonly host?: string | undefined;
-  /** Path of a Unix socket, in place of the port. */
+  /** The path of a Unix socket, used instead of the port. */
   readonly socket?: string | undefined;
 }
 
@@ -58,19 +66,22 @@ export type FindInstance = (instance: string) => Promise<FoundInstance | undefin
 
 export interface MachineServerOptions {
   readonly identity: MachineIdentity;
-  /** By the first part of their path. */
+  /** The routes by their first path segment. */
   readonly routes: Readonly<Record<string, MachineRoute>>;
-  /** Those of `routes` that are not for members only. */
+  /** The routes that do not require membership. */
   readonly open: readonly string[];
-  /** The member that shows this verified certificate. */
+  /** Returns the member that owns a verified certificate. */
   readonly memberWith: (certificate: X509Certificate) => string | undefined;
-  /** An instance that runs here, or the one that serves in its place; undefined where there is none. */
+  /** Finds a local instance, or the one that has replaced it. */
   readonly find: FindInstance;
-  /** Tunnels that end in this process, by the name that stands in place of an instance. Default none. */
+  /**
+   * Tunnels that terminate in this process, by the name used instead of an instance name. Default:
+   * none.
+   */
   readonly ends?: ReadonlyMap<string, (socket: Socket) => void>;
 }
 
-/** Listens once `listen` has resolved. */
+/** Accepts connections once `listen` has resolved. */
 export class MachineServer {
   readonly #options: MachineServerOptions;
   readonly #tls: TlsServer;
@@ -78,9 +89,9 @@ export class MachineServer {
   #listener: Server | undefined;
   readonly #callers = new WeakMap<Socket, () => Pick<MachineQuestion, 'machine' | 'certificate'>>();
   readonly #sockets = new Set<Socket>();
-  /** Those of `#sockets` that are calls. */
+  /** The subset of `#sockets` that are HTTP calls. */
   readonly #calls = new Set<Socket>();
-  /** Those that are tunnels of an edge, and no WebSockets. */
+  /** The subset that are request tunnels from an edge, excluding WebSockets. */
   readonly #requests = new Set<Socket>();
   readonly #tunnels = new Map<string, number>();
 
@@ -91,7 +102,7 @@ export class MachineServer {
       ...options.identity.tls,
       minVersion: 'TLSv1.3',
       requestCert: true,
-      // Who joins has none yet; whatever else is asked needs one.
+      // A joining server has no certificate yet. Membership is checked per route.
       rejectUnauthorized: false,
       handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
       ALPNProtocols: ['http/1.1', TOLD_TUNNEL_PROTOCOL, TUNNEL_PROTOCOL],
@@ -103,7 +114,7 @@ export class MachineServer {
     this.#tls.on('secureConnection', (socket) => this.#accept(socket));
   }
 
-  /** MESH_ERR_MACHINE_ADDRESS. */
+  /** Rejects with MESH_ERR_MACHINE_ADDRESS. */
   async listen(): Promise<void> {
     const { listen } = this.#options.identity;
     this.#listener = await openMachineSocket(listen, MACHINE_PORT).catch((cause: Error) => {
@@ -115,7 +126,10 @@ export class MachineServer {
 
   readonly #take = (socket: Socket): void => void this.#tls.emit('connection', socket);
 
-  /** Leaves the socket to the next mesh in this process; this one answers until that listens. */
+  /**
+   * Hands the listening socket to the next mesh in this process. This one keeps serving until that
+   * one listens.
+   */
   keepSocket(): void {
     const listener = this.#listener;
     if (listener === undefined) return;
@@ -124,7 +138,7 @@ export class MachineServer {
     offerMachineSocket(listener);
   }
 
-  /** For a certificate that was renewed. */
+  /** Loads a renewed certificate. */
   renew(): void {
     this.#tls.setSecureContext(this.#options.identity.tls);
   }
@@ -133,7 +147,7 @@ export class MachineServer {
     socket.on('error', () => socket.destroy());
     const raw = socket.getPeerCertificate().raw as Buffer | undefined;
     const certificate = raw && new X509Certificate(raw);
-    // Asked for each call: a machine may be removed while its connection is kept.
+    // Checked on every call, because a server may be removed while its connection stays open.
     const member = (): string | undefined =>
       certificate && socket.authorized ? this.#options.memberWith(certificate) : undefined;
     if (socket.alpnProtocol === TUNNEL_PROTOCOL || socket.alpnProtocol === TOLD_TUNNEL_PROTOCOL) {
@@ -190,7 +204,7 @@ export class MachineServer {
     }
   }
 
-  /** The first line names the instance; all that follows is between it and the caller. */
+  /** The first line names the instance. Everything after it is passed through. */
   #readInstance(socket: TLSSocket): void {
     let head = Buffer.alloc(0);
     const timer = setTimeout(() => socket.destroy(), HANDSHAKE_TIMEOUT_MS);
@@ -214,7 +228,7 @@ export class MachineServer {
       return end(socket);
     }
     const found = await this.#options.find(wanted).catch(() => {
-      // Without an answer there is no instance to connect to, and the caller sees that.
+      // A failed lookup is treated as a missing instance, which the caller sees.
       return undefined;
     });
     if (found === undefined || socket.destroyed) {
@@ -247,7 +261,7 @@ export class MachineServer {
     });
   }
 
-  /** Resolves when no other machine is connected to that instance, at the latest after `timeoutMs`. */
+  /** Resolves when no other server is connected to the instance, or after `timeoutMs`. */
   async drained(instance: string, timeoutMs: number): Promise<void> {
     const beganMs = performance.now();
     const isOver = (): boolean => {
@@ -257,14 +271,17 @@ export class MachineServer {
     while (!isOver()) await pause(systemClock, DRAIN_LOOK_MS);
   }
 
-  /** Accepts no more, from this turn on. Requests get `deadlineMs` to end by themselves, other tunnels `othersMs`. */
+  /**
+   * Stops accepting connections immediately. Requests get `deadlineMs` to finish, and other tunnels
+   * get `othersMs`.
+   */
   async close(deadlineMs = 0, othersMs = deadlineMs): Promise<void> {
     this.#listener?.close();
     this.#listener = undefined;
     const beganMs = performance.now();
     const patienceMs = (): number => (this.#requests.size > 0 ? deadlineMs : othersMs);
     while (this.#sockets.size > 0 && performance.now() - beganMs < patienceMs()) {
-      // What goes on for longer, such as following logs, asks again.
+      // Long-running calls, such as following logs, reconnect by themselves.
       if (performance.now() - beganMs > NEWS_MS) for (const call of this.#calls) call.destroy();
       await pause(systemClock, DRAIN_LOOK_MS);
     }
@@ -272,7 +289,10 @@ export class MachineServer {
   }
 }
 
-/** Ends a tunnel that led to nobody. What the caller still sends is read: a reset could overtake the answer. */
+/**
+ * Closes a tunnel that reached no instance. Input is still drained, because a TCP reset could
+ * overtake the reply.
+ */
 function turnAway(socket: TLSSocket): void {
   if (socket.destroyed || socket.alpnProtocol !== TOLD_TUNNEL_PROTOCOL) {
     socket.destroy();
@@ -289,7 +309,7 @@ const cannotListen = (address: string, cause: Error): Error =>
     { cause },
   );
 
-/** Listens for other machines at `address`; MESH_ERR_MACHINE_ADDRESS. */
+/** Listens for other servers on `address`. Rejects with MESH_ERR_MACHINE_ADDRESS. */
 export async function listenAt(server: Server, address: string): Promise<void> {
   await new Promise<void>((resolve, reject) => {
     server.once('error', (cause) => reject(cannotListen(address, cause)));

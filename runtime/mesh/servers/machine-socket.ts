@@ -1,18 +1,23 @@
-/** The socket at which the other machines connect, on its way from one runtime to the next. */
+/** Passes the listening socket for other servers from one runtime to the next. */
 import { createServer, type Server } from 'node:net';
 
 let offered: Server | number | undefined;
 let address: { readonly host: string; readonly port: number } | undefined;
 
-/** For the next mesh in this process: a server that listens, or the descriptor that the runtime before has left. */
+/**
+ * Offers the next mesh in this process a listening server, or a descriptor inherited from the
+ * previous runtime.
+ */
 export function offerMachineSocket(socket: Server | number): void {
   offered = socket;
 }
 
-/** Where the mesh of this process listens for others; undefined on one machine. */
+/**
+ * The address on which this process listens for other servers. Undefined in a single-server mesh.
+ */
 export const machineSocketAddress = (): typeof address => address;
 
-/** Resolves when it listens. */
+/** Takes over the offered socket or opens a new one, and resolves when it is listening. */
 export async function openMachineSocket(host: string, port: number): Promise<Server> {
   const given = offered;
   offered = undefined;

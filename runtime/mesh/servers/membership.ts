@@ -1,6 +1,6 @@
 /**
- * Who belongs to the mesh, as keys in the shared store: `join/ID` an invitation, `machines/NAME` a machine,
- * `voters/NAME` one that runs etcd, `removed/KEY` one whose certificates are revoked.
+ * Mesh membership, stored in etcd: `join/ID` is an invitation, `machines/NAME` a server,
+ * `voters/NAME` an etcd member, and `removed/KEY` a server whose certificates are revoked.
  */
 import { X509Certificate, createPublicKey, timingSafeEqual } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -30,9 +30,9 @@ const HANDOVER_TIMEOUT_MS = 60_000;
 const HANDOVER_LOOK_MS = 100;
 
 export interface VotersAnswer {
-  /** Addresses of the machines that run etcd. */
+  /** The addresses of the etcd members. */
   readonly voters: readonly string[];
-  /** Whoever asks does not belong to the mesh any more. */
+  /** True if the caller no longer belongs to the mesh. */
   readonly wasRemoved?: boolean;
 }
 
@@ -45,9 +45,9 @@ interface MembershipParts {
   readonly agreement: EtcdControlPlane;
   readonly process: EtcdProcess;
   readonly links: MachineLinks;
-  /** The key that seals secrets of apps. */
+  /** The path of the key that encrypts app secrets. */
   readonly secretsFile: string;
-  /** Gives this machine a certificate for its addresses. */
+  /** Renews this server's certificate so that it covers its addresses. */
   readonly renew: () => Promise<void>;
 }
 
@@ -57,9 +57,15 @@ export class Membership {
   #isLeaving = false;
   #isJoiningEtcd = false;
   #wasRemoved = false;
-  /** It was one since the program began: if its record is missing now, somebody else has deleted it. */
+  /**
+   * True once this process has seen its own record. If the record is missing later, an outsider
+   * deleted it.
+   */
   #isMember = false;
-  /** Where machines say that they are, by name, while that is not what etcd said last. */
+  /**
+   * The addresses that servers report for themselves, by name, while they differ from those in
+   * etcd.
+   */
   readonly #moved = new Map<string, string>();
 
   constructor(parts: MembershipParts) {
@@ -67,16 +73,18 @@ export class Membership {
     this.#members = new EtcdMembers(parts);
   }
 
-  /** By name, in the order in which they joined. */
+  /** The servers by name, in the order in which they joined. */
   get machines(): ReadonlyMap<string, MachineRecord> {
     const found = [...this.#parts.agreement.neighbours.records]
       .filter(([key]) => key.startsWith('machines/'))
       .map(([key, value]) => [key.slice(9), JSON.parse(value) as MachineRecord] as const);
-    // Two that joined at once may have the same number.
+    // Two servers that joined simultaneously may have the same number.
     return new Map(found.toSorted(([x, a], [y, b]) => a.order - b.order || (x < y ? -1 : 1)));
   }
 
-  /** The same, or before the first contact those that were known last. */
+  /**
+   * Like `machines`, but falls back to the last known servers before the first contact with etcd.
+   */
   get known(): ReadonlyMap<string, MachineRecord> {
     const { machines } = this;
     if (machines.size > 0) return machines;
@@ -91,13 +99,16 @@ export class Membership {
     return this.#moved.get(name) ?? this.known.get(name)?.address;
   }
 
-  /** That machine says where it is. If it keeps the plans alone, nobody else could tell. */
+  /**
+   * Records the address that a server reports for itself. If it is the only etcd member, there is
+   * no other way to learn it.
+   */
   hear(name: string, address: string): void {
     if (isIP(address) === 0 || this.known.get(name)?.address === address) this.#moved.delete(name);
     else this.#moved.set(name, address);
   }
 
-  /** Addresses by name. */
+  /** The addresses of the etcd members, by name. */
   get voters(): ReadonlyMap<string, string> {
     const found = [...this.#parts.agreement.neighbours.records].filter(([key]) =>
       key.startsWith('voters/'),
@@ -110,13 +121,13 @@ export class Membership {
   }
 
   /**
-   * The first machine enters itself, with the others where its etcd was made anew. So does one whose record somebody
-   * else has deleted or overwritten.
+   * Registers this server if it is the first, along with the other known servers if etcd was
+   * recreated. Also restores this server's record if an outsider deleted or overwrote it.
    */
   async enter(): Promise<void> {
     const { identity, etcd, agreement } = this.#parts;
     const { name, address } = identity.settings;
-    // Before etcd has been read, it only seems to be empty.
+    // Until etcd has been read, it only appears to be empty.
     if (!agreement.standing.isGood) return;
     const isFirst = this.machines.size === 0 && identity.authority !== undefined;
     if (
@@ -145,12 +156,12 @@ export class Membership {
     });
   }
 
-  /** What the others call this machine. */
+  /** This server's name according to etcd. */
   get ownName(): string | undefined {
     return this.nameOf(this.#parts.identity.certificate);
   }
 
-  /** The machine with the key of that certificate. */
+  /** The name of the server that owns the certificate's key. */
   nameOf(certificate: X509Certificate): string | undefined {
     const keyHash = keyHashOf(certificate);
     return [...this.machines].find(([, record]) => record.keyHash === keyHash)?.[0];
@@ -160,7 +171,7 @@ export class Membership {
     return 1 + Math.max(-1, ...[...this.machines.values()].map(({ order }) => order));
   }
 
-  /** The line that lets one machine join, within an hour. */
+  /** Creates a token that lets one server join within an hour. */
   async invite(): Promise<string> {
     const { identity, etcd } = this.#parts;
     const authority = new X509Certificate(identity.tls.ca);
@@ -175,7 +186,7 @@ export class Membership {
     return invitation.token;
   }
 
-  /** MESH_ERR_MACHINE_JOIN. */
+  /** Handles a join request. Rejects with MESH_ERR_MACHINE_JOIN. */
   async admit(request: JoinRequest): Promise<JoinAnswer> {
     const { identity, etcd } = this.#parts;
     const { id, secret, name, address, publicKey } = request;
@@ -239,16 +250,19 @@ export class Membership {
     };
   }
 
-  /** The machine with the key of a verified certificate, which may be from before it was renamed. */
+  /** The member that owns a verified certificate's key. The certificate may predate a rename. */
   memberWith(certificate: X509Certificate): string | undefined {
     const { machines } = this;
     const name = machineIn(certificate, this.#parts.identity.settings.mesh);
-    // After a start none is known until there was contact with etcd.
+    // After a start, no members are known until etcd has been reached.
     if (name === undefined || machines.size === 0) return name;
     return this.nameOf(certificate);
   }
 
-  /** The machine that shows its key, however long ago its certificate expired. MESH_ERR_MACHINE_UNKNOWN. */
+  /**
+   * The server that owns a certificate's key, even if the certificate has expired. Throws
+   * MESH_ERR_MACHINE_UNKNOWN.
+   */
   #ownerOf(certificate: X509Certificate): readonly [string, MachineRecord] {
     const keyHash = keyHashOf(certificate);
     const found = [...this.machines].find(([, record]) => record.keyHash === keyHash);
@@ -256,7 +270,7 @@ export class Membership {
     throw machineError('MESH_ERR_MACHINE_UNKNOWN', 'No machine of the mesh has that key.');
   }
 
-  /** For a machine that has lost sight of etcd. */
+  /** Tells a server that has lost contact with etcd where the members are. */
   async findVoters(certificate: X509Certificate): Promise<VotersAnswer> {
     const keyHash = keyHashOf(certificate);
     const isKnown = [...this.machines.values()].some((record) => record.keyHash === keyHash);
@@ -264,7 +278,7 @@ export class Membership {
     return { voters: [], wasRemoved: this.machines.size > 0 };
   }
 
-  /** A new certificate for the key that somebody shows. */
+  /** Issues a new certificate for the key that the caller presented. */
   async renew(shown: X509Certificate): Promise<{ readonly certificate: string }> {
     const { authority, settings } = this.#parts.identity;
     const [name, { address }] = this.#ownerOf(shown);
@@ -277,7 +291,10 @@ export class Membership {
     };
   }
 
-  /** Makes this machine run etcd and issue certificates, or end that. Repeated until it has succeeded. */
+  /**
+   * Makes this server start or stop being an etcd member and certificate issuer, as needed. Called
+   * repeatedly until it succeeds.
+   */
   async vote(): Promise<void> {
     const { identity, process } = this.#parts;
     const { name } = identity.settings;
@@ -292,13 +309,13 @@ export class Membership {
       return;
     }
     if (!this.machines.has(name) || (!this.voters.has(name) && !process.hasData)) return;
-    // Whoever comes in its place has everything before it goes.
+    // Step down only once the replacement members have caught up.
     const alive = this.#parts.agreement.neighbours.alive.map(({ machine }) => machine);
     if (wanted.every((one) => this.voters.has(one) && alive.includes(one)))
       await this.#stopVoting();
   }
 
-  /** It is to keep the plans in an etcd of its own, and has none of them. */
+  /** True if this server should be an etcd member but has lost its data. */
   get hasLostPlans(): boolean {
     const { identity, process } = this.#parts;
     const { address, voters } = identity.settings;
@@ -306,7 +323,10 @@ export class Membership {
     return isVoter && !this.#isJoiningEtcd && !this.#isLeaving && process.hasLostData;
   }
 
-  /** A member that has forgotten what it voted for must not come back as the same one: it joins again. */
+  /**
+   * Leaves the cluster in order to rejoin. A member that has forgotten its votes must not return
+   * under the same identity.
+   */
   async #stepBack(): Promise<void> {
     const { identity, etcd, process } = this.#parts;
     const { name, address } = identity.settings;
@@ -317,7 +337,7 @@ export class Membership {
     await etcd.transact({ unchanged: {}, write });
   }
 
-  /** Tells the others of a new address. */
+  /** Publishes this server's new address. */
   async #move(record: MachineRecord): Promise<void> {
     const { identity, etcd, process } = this.#parts;
     const { name, address } = identity.settings;
@@ -358,16 +378,19 @@ export class Membership {
       unchanged: {},
       write: [{ key: this.#key(`voters/${name}`), value: null }],
     });
-    // Else its data would count as lost until the next round.
+    // Otherwise its data would be considered lost until the next round.
     await identity.change({ voters: others.map(([, one]) => one) });
-    // It ends when it hears of it.
+    // etcd exits when it learns of its removal, and must not be restarted.
     await process.detach();
     await this.#members.remove(address);
     await process.remove();
     await identity.dropAuthority();
   }
 
-  /** Whether a machine is to keep the plans; MESH_ERR_MACHINE_UNKNOWN, MESH_ERR_MACHINE_VOTERS. */
+  /**
+   * Sets whether a server should be an etcd member. Rejects with MESH_ERR_MACHINE_UNKNOWN or
+   * MESH_ERR_MACHINE_VOTERS.
+   */
   async setVote(name: string, vote: 'promoted' | 'demoted' | 'leaving'): Promise<void> {
     const record = this.machines.get(name);
     if (record === undefined) throw unknownMachine(name);
@@ -391,7 +414,7 @@ export class Membership {
     });
   }
 
-  /** The others have removed this machine, or it has left them. */
+  /** True if this server has left the mesh or was removed from it. */
   get isRemoved(): boolean {
     const { identity, agreement } = this.#parts;
     if (this.#wasRemoved || isRemoved(agreement.neighbours, keyHashOf(identity.certificate)))
@@ -400,7 +423,7 @@ export class Membership {
     return !this.#isMember && machines.size > 0 && this.ownName === undefined;
   }
 
-  /** Forgets a machine that is gone for good; MESH_ERR_MACHINE_UNKNOWN. */
+  /** Removes a server that is permanently gone. Rejects with MESH_ERR_MACHINE_UNKNOWN. */
   async remove(name: string): Promise<void> {
     const { agreement } = this.#parts;
     const record = this.machines.get(name);
@@ -413,14 +436,17 @@ export class Membership {
     await this.#forget(name);
   }
 
-  /** Hands over what this machine keeps for the others, then forgets it. MESH_ERR_MACHINE_VOTERS. */
+  /**
+   * Hands over this server's etcd membership, then removes it from the mesh. Rejects with
+   * MESH_ERR_MACHINE_VOTERS.
+   */
   async leave(): Promise<void> {
     const { name, address } = this.#parts.identity.settings;
     this.#isLeaving = true;
     try {
       await this.setVote(name, 'leaving');
       await this.#handOver(name);
-      // A member that is gone for good would count for the majority all the same.
+      // A member that is permanently gone would still count towards the quorum size.
       await this.#members.remove(address);
       await this.#forget(name);
     } finally {
@@ -452,7 +478,7 @@ export class Membership {
     });
   }
 
-  /** After each change: where etcd is, also for the next start. */
+  /** Applies membership changes, and saves the etcd addresses for the next start. */
   async follow(): Promise<void> {
     const { agreement, process, identity } = this.#parts;
     this.#isMember ||= this.machines.has(identity.settings.name);
@@ -467,18 +493,18 @@ export class Membership {
     await identity.change({ voters, machines, members: Object.fromEntries(this.machines) });
   }
 
-  /** Without contact: etcd may have moved while this machine was off. */
+  /** Asks other servers where etcd is, because it may have moved while this server was offline. */
   async lookForVoters(): Promise<void> {
     const { identity, links } = this.#parts;
     const { address, voters: last, machines = [] } = identity.settings;
     for (const one of new Set([...this.#moved.values(), ...last, ...machines])) {
       if (one === address) continue;
       const answer = links.json<VotersAnswer>(one, '/voters');
-      // The next one may know; that there is no contact was said before.
+      // Try the next server. The lost contact has already been reported.
       const { voters: said, wasRemoved = false } = await answer.catch((): VotersAnswer => NOBODY);
       if (wasRemoved) this.#wasRemoved = true;
       if (said.length === 0) continue;
-      // It may not have heard of the new address of this machine.
+      // The other server may not know this server's new address yet.
       const before = identity.settings.members?.[identity.settings.name]?.address;
       const voters = said.map((voter) => (voter === before ? address : voter));
       this.#members.use(voters);
@@ -496,9 +522,9 @@ const isSame = (known: string | undefined, given: string): boolean =>
   timingSafeEqual(Buffer.from(known), Buffer.from(given));
 
 /**
- * Who is to run etcd: those that were promoted, then the others in the order in which they joined, and those that
- * were demoted where there is nobody else. An odd number, since of two both would have to live, and of four no more
- * may fail than of three.
+ * Chooses the etcd members: promoted servers first, then the others in join order, and demoted ones
+ * only if there are no others. The count is odd, because two members tolerate no failure and four
+ * tolerate no more than three do.
  */
 export function votersOf(machines: ReadonlyMap<string, MachineRecord>): readonly string[] {
   const able = [...machines].filter(([, { vote }]) => vote !== 'leaving');
@@ -509,11 +535,14 @@ export function votersOf(machines: ReadonlyMap<string, MachineRecord>): readonly
   return [...promoted, ...others, ...demoted].slice(0, count).map(([name]) => name);
 }
 
-// Machines whose certificates are revoked, as keys `removed/KEY` in the shared store.
+// Servers whose certificates are revoked are stored in etcd as `removed/KEY`.
 
 const PREFIX = 'removed/';
 
-/** What is written for a machine that is removed now; it ends when no certificate of it is valid any more. */
+/**
+ * The etcd record for a server being removed. It expires once none of the server's certificates can
+ * be valid.
+ */
 function removalOf(name: string, keyHash: string) {
   const removed: RemovedMachine = { name, keyHash, removedAtMs: Date.now() };
   const seconds = (2 * MACHINE_CERTIFICATE_MS) / 1_000;
@@ -523,7 +552,10 @@ function removalOf(name: string, keyHash: string) {
 const isRemoved = ({ records }: Pick<Neighbours, 'records'>, keyHash: string): boolean =>
   records.has(PREFIX + keyHash);
 
-/** All but those that have left and are still ending: they need etcd until then. */
+/**
+ * The servers to revoke. Those that have left but are still shutting down are excluded, because
+ * they still need etcd.
+ */
 function revokedIn(
   { records, alive }: Pick<Neighbours, 'records' | 'alive'>,
   machines: ReadonlyMap<string, unknown>,

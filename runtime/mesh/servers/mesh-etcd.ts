@@ -4,13 +4,16 @@ import { MachineIdentity } from './machine-identity.ts';
 
 export interface MeshEtcd {
   readonly etcd: EtcdClient;
-  /** Of the keys of Coordinators, apart from those that machines sign. */
+  /** The key prefix for Coordinators, separate from the keys that servers sign. */
   readonly prefix: string;
-  /** Of this machine. */
+  /** This server's address. */
   readonly address: string;
 }
 
-/** The etcd of the mesh that the machine with this state folder belongs to. MESH_ERR_MACHINE_ALONE. */
+/**
+ * Connects to the etcd of the mesh that a state directory belongs to. Throws
+ * MESH_ERR_MACHINE_ALONE.
+ */
 export function etcdOfMesh(home: string): MeshEtcd {
   const read = (): MachineIdentity => {
     const identity = MachineIdentity.read(home);
@@ -20,7 +23,8 @@ export function etcdOfMesh(home: string): MeshEtcd {
   const first = read();
   const etcd: EtcdClient = new EtcdClient({
     urls: first.etcdUrls(),
-    // The running mesh renews its certificate, and writes down where etcd is.
+    // Reread each time, because the running mesh renews its certificate and updates the etcd
+    // addresses.
     tls: () => {
       const identity = read();
       etcd.setUrls(identity.etcdUrls());

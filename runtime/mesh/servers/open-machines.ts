@@ -17,19 +17,31 @@ import { Servers, etcdOf } from './servers.ts';
 import type { VotersAnswer } from './membership.ts';
 import { nodesNamed, renameMachine } from './rename-machine.ts';
 
-/** How a machine is to become one of several. What it is already counts more. */
+/** How a server becomes part of a multi-server mesh. An existing membership takes precedence. */
 export interface MachineOptions {
-  /** Where it listens for the others: begins a mesh that others can join, or is its new address in one. */
+  /**
+   * The address to listen on for other servers. It founds a mesh that others can join, or changes
+   * this server's address in an existing one.
+   */
   readonly address?: string;
-  /** Where the others reach it, if NAT leads that to `address`. Default: `address`. */
+  /**
+   * The address at which other servers reach this one, if NAT forwards it to `address`. Default:
+   * `address`.
+   */
   readonly advertise?: string;
-  /** What `mesh invite` printed: joins that mesh. */
+  /** The output of `mesh invite`. Joins that mesh. */
   readonly invitation?: string;
-  /** Default: the first part of the host's name. */
+  /** The server's name. Default: the first label of the hostname. */
   readonly name?: string;
-  /** The other machines that kept the plans are gone for good: it goes on with its copy. Default false. */
+  /**
+   * Continues from this server's copy of etcd, because the other members are permanently gone.
+   * Default: false.
+   */
   readonly isLast?: boolean;
-  /** An etcd that is there already; `ca`, `cert`, `key` and `password` are paths. Default: the mesh runs its own. */
+  /**
+   * An external etcd; `ca`, `cert`, `key` and `password` are file paths. Default: the mesh runs its
+   * own.
+   */
   readonly etcd?: StoreSettings;
 }
 
@@ -37,12 +49,15 @@ export interface OpenMachines {
   readonly paths: HomePaths;
   readonly clock: Clock;
   readonly wanted: MachineOptions;
-  /** Agents on this machine. Default: as many as it had, or one. */
+  /** The number of agents on this server. Default: unchanged, or one. */
   readonly nodes: number | undefined;
   readonly warn: (about: string, error: unknown) => void;
 }
 
-/** Undefined for a mesh on one machine. MESH_ERR_MACHINE_JOIN, _ADDRESS, _STORE. */
+/**
+ * Returns undefined for a single-server mesh. Rejects with MESH_ERR_MACHINE_JOIN,
+ * MESH_ERR_MACHINE_ADDRESS or MESH_ERR_MACHINE_STORE.
+ */
 export async function openMachines(given: OpenMachines): Promise<Servers | undefined> {
   const { paths, clock, warn } = given;
   const before = MachineIdentity.read(paths.home);
@@ -63,7 +78,7 @@ export async function openMachines(given: OpenMachines): Promise<Servers | undef
   return machines;
 }
 
-/** Of a machine that belongs to a mesh: what has changed since its last start. */
+/** Applies whatever has changed since the last start of a server that already belongs to a mesh. */
 async function goOn(identity: MachineIdentity, given: OpenMachines): Promise<MachineIdentity> {
   const { paths, clock, wanted, warn } = given;
   checkSame(identity, wanted);
@@ -71,7 +86,7 @@ async function goOn(identity: MachineIdentity, given: OpenMachines): Promise<Mac
   const anew = await joinAgain(identity, process, given);
   if (anew !== undefined) return anew;
   await takeAddress(identity, process, wanted);
-  // The same one may be away just now, and apps start without it.
+  // Test only changed settings: a known etcd may be down right now, and apps must start without it.
   if (wanted.etcd && !isDeepStrictEqual(readGivenStore(wanted.etcd), identity.store))
     await identity.keepStore(await openGivenStore(wanted.etcd));
   const { name, nextName } = identity.settings;
@@ -88,7 +103,7 @@ async function goOn(identity: MachineIdentity, given: OpenMachines): Promise<Mac
   return identity;
 }
 
-/** A machine that was removed, and comes with an invitation, is a new one. */
+/** A removed server that presents an invitation joins as a new server. */
 async function joinAgain(identity: MachineIdentity, process: EtcdProcess, given: OpenMachines) {
   const { paths, wanted, warn } = given;
   if (wanted.invitation === undefined) return undefined;
@@ -106,13 +121,16 @@ async function joinAgain(identity: MachineIdentity, process: EtcdProcess, given:
     for (const end of ['', '-wal', '-shm']) await rm(paths.fabric + end, { force: true });
     return anew;
   } catch (error) {
-    // As one that was removed it still has to end what it ran.
+    // Start anyway, because a removed server still has to stop its old instances.
     warn('joining again', error);
     return undefined;
   }
 }
 
-/** The others hear of a new one as soon as there is contact. MESH_ERR_MACHINE_ADDRESS. */
+/**
+ * Applies an address change, which the other servers learn on the next contact. Rejects with
+ * MESH_ERR_MACHINE_ADDRESS.
+ */
 async function takeAddress(
   identity: MachineIdentity,
   process: EtcdProcess,
@@ -128,7 +146,7 @@ async function takeAddress(
   );
   const place = addressesOf(own, wanted.advertise ?? (listen === undefined ? own : before));
   const { address } = place;
-  // All that it knows may have moved, too.
+  // All known servers may have moved too, so also try the invitation's addresses.
   const invited = wanted.invitation ? readInvitation(wanted.invitation).addresses : [];
   if (address === before && own === identity.listen) return;
   const [holder = name] = Object.entries(members).find(([, one]) => one.address === address) ?? [];
@@ -177,7 +195,7 @@ async function begin(given: OpenMachines): Promise<MachineIdentity | undefined> 
   if (store === undefined && !(invitation !== undefined && readInvitation(invitation).hasStore))
     await findEtcd();
   if (invitation === undefined) {
-    // All machines open the same secrets, so there has to be a key before the second one joins.
+    // All servers decrypt the same secrets, so the key must exist before the second one joins.
     await createSecrets(paths.secrets).seal('');
     return foundMesh(machine, address ?? '', store);
   }
@@ -190,7 +208,9 @@ async function begin(given: OpenMachines): Promise<MachineIdentity | undefined> 
   return joinMesh(machine, invitation, address);
 }
 
-/** The same command starts a machine again; another mesh is a mistake. */
+/**
+ * Repeating the original command restarts a server, but options for a different mesh are an error.
+ */
 function checkSame(identity: MachineIdentity, { invitation, etcd }: MachineOptions): void {
   const { mesh, name } = identity.settings;
   if (etcd !== undefined && identity.store === undefined)

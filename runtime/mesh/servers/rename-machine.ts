@@ -1,13 +1,13 @@
-/** A machine gets another name between two runtimes: first for all in etcd, then in its own files. */
+/** Renames a server between two runtimes: first in etcd, then in its own files. */
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { EtcdClient, EtcdPut, EtcdRecord } from '../../system/etcd/etcd-client.ts';
 import { Database } from '../../workload/fabric/database.ts';
 import { keyHashOf } from './ca.ts';
 import type { MachineIdentity } from './machine-identity.ts';
 
-/** Others may decide something at the same moment. */
+/** Other servers may be writing to etcd at the same time. */
 const TRIES = 10;
-/** What the machine has reported stays for so long, until it reports under its new name. */
+/** How long the server's existing reports are kept, until it reports under its new name. */
 const REPORTS_SECONDS = 10;
 const NODE_TABLES = ['nodes', 'lostNodes', 'slots', 'slotReports', 'endpoints', 'instances'];
 const MACHINE_COLUMNS = [
@@ -18,18 +18,21 @@ const MACHINE_COLUMNS = [
   ['homes', 'next'],
 ];
 
-/** The first node has the name of its machine. */
+/** The agent names of a server. The first agent has the server's own name. */
 export const nodesNamed = (machine: string, count: number): string[] =>
   Array.from({ length: count }, (_, at) => (at === 0 ? machine : `${machine}-${at + 1}`));
 
 interface Renaming {
   readonly from: string;
   readonly to: string;
-  /** New names by old ones. */
+  /** Maps old agent names to new ones. */
   readonly nodes: ReadonlyMap<string, string>;
 }
 
-/** Carries out `nextName` of its settings. Whatever is killed when, it can be repeated. Rejects without a majority. */
+/**
+ * Applies `nextName` from the settings. Safe to repeat after a crash at any point. Rejects without
+ * a quorum.
+ */
 export async function renameMachine(
   identity: MachineIdentity,
   etcd: EtcdClient,
@@ -78,7 +81,8 @@ async function renameInStore(identity: MachineIdentity, etcd: EtcdClient, renami
     const { isDone } = await etcd.transact({
       unchanged: { [fence]: records.find(({ key }) => key === fence)?.revision ?? 0, [taken]: 0 },
       write: [
-        // For the other machines an endpoint is one row under either name, so what goes comes first.
+        // Deletions come first, because other servers treat an endpoint as the same row under
+        // either name.
         ...changes.filter(({ value }) => value === null),
         ...changes.filter(({ value }) => value !== null),
         { key: fence, value: renaming.to },

@@ -1,4 +1,7 @@
-/** This machine among the others of its mesh: what it shares with them, and what it asks of them. */
+/**
+ * This server's part in a multi-server mesh: the state it shares with the others, and its calls to
+ * them.
+ */
 import type { X509Certificate } from 'node:crypto';
 import { createReadStream, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -49,22 +52,25 @@ const ATTEMPTS_MAX = 5;
 /** Short, because a revoked key or user must reach every server soon after an outage. */
 const BACKOFF_MAX_MS = 5_000;
 const CONTACT_TIMEOUT_MS = 10_000;
-/** A new runtime reads its settings first. */
+/** Allows time for the new runtime to read its configuration. */
 const RENAME_MS = 65_000;
-/** A new leader of etcd gives each lease its ten seconds anew. */
+/** A new etcd leader resets every lease to its full ten seconds. */
 const LEASE_END_MS = 15_000;
 const LEASE_LOOK_MS = 100;
 const LEAVING_MS = 5_000;
-/** As long as a decision waits: etcd may be choosing its leader. */
+/** Allows time for an etcd leader election, as fabric writes do. */
 const ELECTION_MS = 5_000;
 const AGAIN_MS = 250;
 
 export type { MachineView };
 
-/** For a step of the start that a child of `background/servers` repeats. That child reports a lasting failure. */
+/**
+ * Ignores the failure of a startup step that a child of `background/servers` retries. That child
+ * reports a lasting failure.
+ */
 const leaveToChildren = (): void => undefined;
 
-/** As a machine tells the others of itself. */
+/** Parses the version that a server publishes about itself. */
 function releaseOf(about = '{}'): Pick<MachineView, 'version' | 'commit'> {
   const { version = null, commit = null } = JSON.parse(about) as Partial<
     Pick<MachineView, 'version' | 'commit'>
@@ -72,23 +78,23 @@ function releaseOf(about = '{}'): Pick<MachineView, 'version' | 'commit'> {
   return { version, commit };
 }
 
-/** Somebody who was removed and added again is another entry. */
+/** A user who was removed and added again is a different entry. */
 export const PEOPLE: Identify<Pick<PersonRecord, 'name' | 'since'>> = {
   keyOf: ({ name, since }) => `${name} ${since}`,
   nameOf: ({ name }) => name,
 };
 
-/** What this machine has to offer, once it has been put together. */
+/** The services that the composed mesh offers to other servers. */
 export interface MachineServices {
   readonly find: FindInstance;
   readonly ends: NonNullable<MachineServerOptions['ends']>;
-  /** Called in each round while there is contact. */
+  /** Called in each round while etcd is reachable. */
   readonly look: () => Promise<void>;
-  /** From then on `find` has to do without the fabric. */
+  /** After this call, `find` must work without the fabric. */
   readonly detach: () => Promise<void>;
-  /** Has another runtime take the place of this one. */
+  /** Replaces this runtime with a new one. */
   readonly replace: () => Promise<unknown>;
-  /** Answers for the other machines, by the first part of their path. */
+  /** The routes for other servers, by their first path segment. */
   readonly routes: Readonly<Record<string, MachineRoute>>;
 }
 
@@ -99,11 +105,11 @@ export interface MachinesOptions {
   readonly warn: (about: string, error: unknown) => void;
   readonly trustFile: string;
   readonly trust: TrustStore;
-  /** The key that seals secrets of apps. */
+  /** The path of the key that encrypts app secrets. */
   readonly secretsFile: string;
 }
 
-/** The etcd of a machine's mesh, for what machines sign. */
+/** Creates the etcd client that signs and verifies this mesh's records. */
 export const etcdOf = (identity: MachineIdentity, secretsFile: string): EtcdClient =>
   new EtcdClient({
     urls: identity.etcdUrls(),
@@ -116,7 +122,7 @@ export class Servers {
   readonly agreement: EtcdControlPlane;
   readonly links: MachineLinks;
   readonly claims: JobClaims;
-  /** In a clone each question starts Git. */
+  /** Cached, because in a source checkout each lookup runs Git. */
   readonly #commit = commit();
   readonly #routes: Record<string, MachineRoute> = {};
   readonly #options: MachinesOptions;
@@ -130,7 +136,10 @@ export class Servers {
   #fence: Fence | undefined;
   readonly #roots: SharedList<KeptRoots>;
   #server: MachineServer | undefined;
-  /** The edge goes on while another runtime takes over, and needs the other machines as they need it. */
+  /**
+   * True while the edge outlives this runtime during a handover, and still needs its connections to
+   * and from other servers.
+   */
   #isLingering = false;
   #repo: Repo | undefined;
   /** The tasks that are in progress, by their id. */
@@ -207,8 +216,8 @@ export class Servers {
   }
 
   /**
-   * Starts etcd where it belongs to this machine; `isLast` where its other members are gone for good.
-   * MESH_ERR_MACHINE_VOTERS.
+   * Starts etcd if this server is a member. `isLast` means that the other members are permanently
+   * gone. Rejects with MESH_ERR_MACHINE_VOTERS.
    */
   async start(isLast = false): Promise<void> {
     await this.#renew().catch(leaveToChildren);
@@ -224,14 +233,17 @@ export class Servers {
     return this.#process.start({ members, isNew: !this.#process.hasData, isLast });
   }
 
-  /** An etcd without other members begins, and is made anew, from what this machine knows. */
+  /** Creates or recreates a single-member etcd from this server's local state. */
   async #beginAlone(): Promise<void> {
     if (this.identity.settings.voters.length > 1 || !this.#membership.hasLostPlans) return;
     await this.#process.setAside();
     await this.#startEtcd();
   }
 
-  /** Two halves that both decide would never come together again. */
+  /**
+   * Prepares to continue as the only member. Refuses if another member is reachable, because a
+   * split brain could never be merged.
+   */
   async #goOnAlone(): Promise<void> {
     const { name, address, voters } = this.identity.settings;
     const refuse = (found: string): Error => machineError('MESH_ERR_MACHINE_VOTERS', found);
@@ -244,7 +256,10 @@ export class Servers {
     await this.identity.change({ voters: [address] });
   }
 
-  /** Resolves once the plans were read, or after ten seconds without: then with what is known here. */
+  /**
+   * Resolves once the plans have been read from etcd, or after ten seconds, in which case the local
+   * state is used.
+   */
   async contact(): Promise<void> {
     const { clock } = this.#options;
     const { contact, standing } = this.agreement;
@@ -253,18 +268,19 @@ export class Servers {
     );
     for (let waitedMs = 0; waitedMs < CONTACT_TIMEOUT_MS; waitedMs += ROUND_MS) {
       if (await withTimeout(clock, ROUND_MS, ready)) break;
-      // etcd may have exited, and its actor does not run yet.
+      // etcd may have exited, and its actor is not running yet.
       void this.#once('etcd', async () => void (await this.#process.launch())).catch(
         leaveToChildren,
       );
-      // The members may have moved, or removed this server. With an expired certificate, etcd does not answer.
+      // The members may have moved, or removed this server. etcd also rejects an expired
+      // certificate.
       void this.#once('membership', () => this.#followMembership()).catch(leaveToChildren);
       void this.#once('machine-certificate', () => this.#renew()).catch(leaveToChildren);
     }
     await this.#membership.enter().catch(leaveToChildren);
   }
 
-  /** What is not there is taken from another machine. */
+  /** Wraps a repo so that missing packages are fetched from other servers. */
   share(repo: Repo): Repo {
     this.#repo = repo;
     const { links } = this;
@@ -272,19 +288,19 @@ export class Servers {
     return shareRepo({ repo, folder, links, trust: this.#trust, others: () => this.others() });
   }
 
-  /** For agents, which then run no workers without a majority. */
+  /** Wraps the agents' ports so that workers are stopped when quorum is lost. */
   fence(ports: WorkloadPorts, repo: Repo): WorkloadPorts {
     const pipe = join(this.identity.folder, 'watchdog');
     this.#fence = fenceWorkers(ports, repo, this.agreement.standing, pipe);
     return this.#fence.ports;
   }
 
-  /** Answers the other machines at `/name/…` from now on. */
+  /** Registers a route at `/name/…` for the other servers. */
   route(name: string, answer: MachineRoute): void {
     this.#routes[name] = answer;
   }
 
-  /** Other machines that are alive. */
+  /** The other servers that are alive. */
   others(): readonly string[] {
     const { name } = this.identity.settings;
     const leased = this.agreement.neighbours.alive.map(({ machine }) => machine);
@@ -296,7 +312,10 @@ export class Servers {
     return this.agreement.standing.isGood && !this.agreement.isAway;
   }
 
-  /** Whether what that machine has reported may be over. Without a majority no lease is seen to end. */
+  /**
+   * Whether a server's reports may be stale. Without a quorum, lease expiry is not visible, so
+   * heartbeats decide.
+   */
   isSilent(machine: string): boolean {
     if (machine === this.identity.settings.name) return false;
     if (!this.#hasMajority) return !this.#hearing.isHeard(machine);
@@ -367,7 +386,7 @@ export class Servers {
     await this.#server.listen();
   }
 
-  /** The machine of a node; undefined for this one. */
+  /** The server of an agent, or undefined if the agent is local. */
   machineOf(node: string): string | undefined {
     const { name, nodes } = this.identity.settings;
     if (nodes.includes(node)) return undefined;
@@ -375,17 +394,17 @@ export class Servers {
     return machine === name ? undefined : machine;
   }
 
-  /** Resolves when no other machine's edge uses that instance, at the latest after `timeoutMs`. */
+  /** Resolves when no other server's edge uses the instance, or after `timeoutMs`. */
   drained(instance: string, timeoutMs: number): Promise<void> {
     return this.#server?.drained(instance, timeoutMs) ?? Promise.resolve();
   }
 
-  /** Before others are asked to run what a new key has signed. */
+  /** Call this before other servers have to run a package signed by a new key. */
   syncTrust(): Promise<void> {
     return retryEtcd(() => this.#trust.sync(), ELECTION_MS);
   }
 
-  /** Of the built-in Coordinator. */
+  /** Shares the root certificates of the built-in Coordinator. */
   syncRoots(): Promise<void> {
     return retryEtcd(() => this.#roots.sync(), ELECTION_MS);
   }
@@ -395,7 +414,7 @@ export class Servers {
   }
 
   async remove(name: string): Promise<void> {
-    // It is called silent before its lease has ended.
+    // A server is reported as unreachable before its lease expires, so wait for the expiry.
     const { records } = this.agreement.neighbours;
     const deadlineMs = performance.now() + LEASE_END_MS;
     const isEnding = (): boolean =>
@@ -405,15 +424,18 @@ export class Servers {
     await retryEtcd(() => this.#membership.remove(name));
   }
 
-  /** MESH_ERR_MACHINE_UNKNOWN. */
+  /** Throws MESH_ERR_MACHINE_UNKNOWN if there is no such server. */
   check(name: string): void {
     if (!this.#membership.known.has(name)) throw unknownMachine(name);
   }
 
-  /** Resolves when that machine has begun to replace its runtime by one with the new name. MESH_ERR_MACHINE_NAME. */
+  /**
+   * Resolves once the server has begun to replace its runtime under the new name. Rejects with
+   * MESH_ERR_MACHINE_NAME.
+   */
   async rename(name: string, to: string): Promise<void> {
     this.check(name);
-    // With a majority, and by the newest state.
+    // An empty write ensures a quorum and the latest state.
     await this.agreement.decide(() => {});
     const { name: own, nodes } = this.identity.settings;
     const taken = nodesNamed(to, name === own ? nodes.length : 1).find(
@@ -438,12 +460,12 @@ export class Servers {
     }
   }
 
-  /** Whether a machine is to keep the plans. */
+  /** Sets whether a server should be an etcd member. */
   setVoter(name: string, isVoter: boolean): Promise<void> {
     return retryEtcd(() => this.#membership.setVote(name, isVoter ? 'promoted' : 'demoted'));
   }
 
-  /** Resolves when the others do not need this machine any more. */
+  /** Resolves when the other servers no longer need this one. */
   async leave(): Promise<void> {
     await retryEtcd(() => this.#membership.leave());
     this.#leave();
@@ -454,7 +476,7 @@ export class Servers {
     this.#removed.resolve();
   }
 
-  /** It does not belong to the mesh any more, and is to end. */
+  /** True if this server no longer belongs to the mesh and should stop. */
   get hasLeft(): boolean {
     return this.#hasLeft;
   }
@@ -463,7 +485,7 @@ export class Servers {
     return this.#membership.isRemoved;
   }
 
-  /** Resolves when this machine does not belong to the mesh any more. */
+  /** Resolves when this server no longer belongs to the mesh. */
   get removed(): Promise<void> {
     return this.#removed.promise;
   }
@@ -511,7 +533,7 @@ export class Servers {
       'disk-check': inContact(() =>
         Promise.all([
           this.#services?.look(),
-          // Only a write shows that etcd has room again.
+          // Only a write shows that etcd has free space again.
           this.#etcd.isFull && this.#etcd.grant(ROUND_MS / 1_000),
         ]),
       ),
@@ -547,7 +569,7 @@ export class Servers {
     if (this.isRemoved) return this.#leave();
     await this.#beginAlone();
     if (this.agreement.isAway) return;
-    // It was renamed in etcd, and the answer was lost.
+    // The rename succeeded in etcd, but the response was lost.
     const { ownName = this.identity.settings.name } = this.#membership;
     if (ownName !== this.identity.settings.name) return this.#takeName(ownName);
     await this.#membership.follow();
@@ -580,7 +602,7 @@ export class Servers {
     const { identity } = this;
     const { mesh, name, address, listen } = identity.settings;
     const { authority, certificate } = identity;
-    // Only etcd looks at addresses, and who runs it issues its own.
+    // Only etcd checks the addresses in a certificate, and etcd members issue their own.
     const addresses = authority === undefined ? [] : [address, identity.listen];
     const isTrue =
       machineIn(certificate, mesh) === name && addresses.every((one) => certificate.checkIP(one));
@@ -594,7 +616,10 @@ export class Servers {
     this.#server?.renew();
   }
 
-  /** Of any machine that runs etcd; by address, since after a long sleep no names are known. */
+  /**
+   * Requests a certificate from any etcd member. It uses addresses, because no names are known
+   * after a long outage.
+   */
   async #askForCertificate(): Promise<string> {
     const failures: Error[] = [];
     for (const address of this.identity.settings.voters)
@@ -611,7 +636,7 @@ export class Servers {
     );
   }
 
-  /** `isStopping` ends etcd, too; else it is left for the mesh that comes next. */
+  /** With `isStopping`, also stops etcd. Otherwise etcd keeps running for the next runtime. */
   async close(isStopping: boolean): Promise<void> {
     this.#fence?.close(isStopping);
     // A task waits for etcd, which may wait for other servers.
@@ -626,17 +651,22 @@ export class Servers {
     this.links.close();
   }
 
-  /** Their edges keep tunnels for the next request, and this process would have to cut one under a request. */
+  /**
+   * Tells the other edges to drop their idle tunnels. Otherwise this process might close one in the
+   * middle of a request.
+   */
   async #sayLeaving(): Promise<void> {
-    // One that does not answer, or is of an earlier release, keeps them until they are cut.
+    // A server that is unreachable or runs an older release keeps its tunnels until they are
+    // closed.
     await Promise.allSettled(
       this.others().map((one) => this.links.json(one, `/${LEAVING}`, { timeoutMs: LEAVING_MS })),
     );
   }
 
   /**
-   * Before `close`, where `edge` goes on while another runtime takes over: so do requests from and to other machines.
-   * Resolves to the same edge, whose end is theirs, too. Unless `isWaitedFor`, all tunnels get as long as its requests.
+   * Call this before `close` if `edge` keeps serving during a handover, so that requests to and
+   * from other servers continue too. Resolves to the same edge, whose `close` also closes those
+   * connections. Unless `isWaitedFor`, all tunnels get the same deadline as requests.
    */
   async linger(edge: Edge, isWaitedFor: boolean): Promise<Edge> {
     this.#isLingering = true;
@@ -658,7 +688,10 @@ export class Servers {
   }
 }
 
-/** Gives the failure of etcd the code that decisions have, after trying for `againMs`; MESH_ERR_FABRIC_UNAVAILABLE. */
+/**
+ * Retries etcd failures for `againMs`, then rejects with MESH_ERR_FABRIC_UNAVAILABLE, as fabric
+ * writes do.
+ */
 async function retryEtcd<Result>(work: () => Promise<Result>, againMs = 0): Promise<Result> {
   for (const deadlineMs = performance.now() + againMs; ; await pause(systemClock, AGAIN_MS))
     try {

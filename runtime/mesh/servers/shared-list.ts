@@ -1,7 +1,8 @@
 /**
- * A list that is the same on all machines: trusted keys, and people. The store has only the hash of the newest one, and
- * the list itself comes from a machine that shows its certificate, so whoever can write to the store can let nobody in.
- * Each machine also keeps the list that it last agreed on: what one machine removed does not come back from another.
+ * A list that is replicated to all servers, such as trusted keys or users. etcd holds only the hash
+ * of the newest version, and the list itself is fetched from an authenticated server, so write
+ * access to etcd is not enough to grant anyone access. Each server also stores the last agreed
+ * version, so that an item removed on one server is not restored by another.
  */
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
@@ -17,28 +18,28 @@ export interface SharedListParts<Item> {
   readonly etcd: Pick<EtcdClient, 'read' | 'transact' | 'foreign'>;
   readonly prefix: string;
   readonly links: Pick<MachineLinks, 'json'>;
-  /** The other machines that are alive. */
+  /** The other servers that are alive. */
   readonly others: () => readonly string[];
-  /** Of its key in the store, of the question for it, and of the file with what was agreed on. */
+  /** Names the etcd key, the route, and the file that holds the last agreed version. */
   readonly name: 'trust' | 'people' | 'roots';
   readonly read: () => Promise<readonly Item[]>;
   readonly change: (to: (now: readonly Item[]) => readonly Item[]) => Promise<unknown>;
-  /** Throws for what is no such list. */
+  /** Throws if the value is not a valid list. */
   readonly parse: (value: unknown) => readonly Item[];
   readonly identify: Identify<Item>;
 }
 
 export interface Identify<Item> {
-  /** The same for an item and what it is changed to. */
+  /** An item's identity, which stays the same when the item is changed. */
   readonly keyOf: (item: Item) => string;
-  /** What only one item may be called. Default: its key. */
+  /** A name that must be unique in the list. Default: the key. */
   readonly nameOf?: (item: Item) => string;
 }
 
 const hashOf = (list: readonly unknown[]): string =>
   createHash('sha256').update(JSON.stringify(list)).digest('hex');
 
-/** What changed here and there since both had `base`. What was removed on either side stays removed. */
+/** A three-way merge against `base`. An item removed on either side stays removed. */
 export function mergeLists<Item>(
   lists: Readonly<Record<'base' | 'own' | 'theirs', readonly Item[]>>,
   { keyOf, nameOf = keyOf }: Identify<Item>,
@@ -65,7 +66,7 @@ export class SharedList<Item> {
     this.#parts = parts;
   }
 
-  /** Brings what was changed here to the others, and the reverse. */
+  /** Publishes local changes and applies remote ones. */
   sync(): Promise<void> {
     return this.#inTurn(() => this.#sync());
   }
@@ -113,7 +114,7 @@ export class SharedList<Item> {
   #base(own: readonly Item[]): readonly Item[] {
     const { identity, name, parse } = this.#parts;
     if (existsSync(this.#file)) return parse(JSON.parse(readFileSync(this.#file, 'utf8')));
-    // An earlier release kept only its hash.
+    // Older releases stored only the hash.
     const former = join(identity.folder, `${name}.hash`);
     return existsSync(former) && readFileSync(former, 'utf8') === hashOf(own) ? own : [];
   }

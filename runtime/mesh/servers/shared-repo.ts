@@ -13,7 +13,7 @@ const ANSWER_TIMEOUT_MS = 10_000;
 
 export interface SharedRepoParts {
   readonly repo: Repo;
-  /** Of this machine, for what is under way. */
+  /** A local directory for downloads in progress. */
   readonly folder: string;
   readonly links: Pick<MachineLinks, 'call'>;
   readonly trust: { sync(): Promise<void> };
@@ -21,8 +21,8 @@ export interface SharedRepoParts {
 }
 
 /**
- * A repo that asks the other machines for what it does not have. What they send is verified as if somebody
- * published it here: digest, signature, and whether the key is trusted.
+ * Wraps a repo so that missing packages are fetched from other servers. They are verified like
+ * locally published ones: digest, signature and trust.
  */
 export function shareRepo({ repo, folder, links, trust, others }: SharedRepoParts): Repo {
   const pulls = new Map<Digest, Promise<boolean>>();
@@ -44,7 +44,7 @@ export function shareRepo({ repo, folder, links, trust, others }: SharedRepoPart
 
   const pull = async (digest: Digest): Promise<boolean> => {
     let failure: unknown;
-    // Its key may have been added a moment ago.
+    // The signing key may have been added a moment ago.
     await trust.sync().catch((error: unknown) => {
       failure = error;
     });
@@ -52,7 +52,7 @@ export function shareRepo({ repo, folder, links, trust, others }: SharedRepoPart
       try {
         if (await pullFrom(machine, digest)) return true;
       } catch (error) {
-        // The next one may have it; a refusal of the spore itself says more than a missing one.
+        // Try the next server. A rejected spore is a more useful error than a missing one.
         if (!codeOf(error)?.startsWith('MESH_ERR_MACHINE_')) failure = error;
       }
     if (failure !== undefined) throw failure;
@@ -74,9 +74,10 @@ export function shareRepo({ repo, folder, links, trust, others }: SharedRepoPart
   return {
     put: async (file, options) => {
       const digest = await repo.put(file, options);
-      // The others are asked to run it next.
+      // The other servers are about to run this package.
       await trust.sync().catch(() => {
-        // Without contact nothing is run there either; it is tried again when they ask for the spore.
+        // Without contact they cannot run it anyway, and the sync is retried when they fetch the
+        // spore.
       });
       return digest;
     },

@@ -1,12 +1,14 @@
 /**
- * A small process that kills others unless it is fed in time. It outlives the runtime, which may be killed or hang,
- * and is found by the next one through its named pipe.
+ * A small process that kills other processes unless it is fed in time. It outlives the runtime,
+ * which may hang or be killed, and the next runtime finds it through its named pipe.
  */
 import { execFileSync, spawn } from 'node:child_process';
 import { closeSync, constants, existsSync, openSync, writeSync } from 'node:fs';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 
-/** Each line is `SECONDS PID…`, and the last one counts. Without a pid it ends. */
+/**
+ * Each input line is `SECONDS PID…`, and the last one applies. A line without pids makes it exit.
+ */
 const SCRIPT = `
 while [ $# -gt 1 ]; do
   lines=$(timeout "$1" dd bs=65536 count=1)
@@ -14,12 +16,15 @@ while [ $# -gt 1 ]; do
   set -- $(echo "$lines" | tail -n 1)
 done`;
 
-/** These processes, and their groups, are killed in `ms` unless it is called again. None dismisses the watchdog. */
+/**
+ * Kills these processes and their groups in `ms`, unless it is called again first. An empty list
+ * dismisses the watchdog.
+ */
 export function feedWatchdog(pipe: string, pids: readonly number[], ms: number): void {
   const words = [Math.max(1, ms / 1_000).toFixed(1), ...pids.map(String)];
   if (tell(pipe, `${words.join(' ')}\n`) || pids.length === 0) return;
   if (!existsSync(pipe)) execFileSync('mkfifo', ['-m', '600', pipe]);
-  // For writing, too: it must not see the end of the pipe when a runtime closes it.
+  // Open for writing too, so that the watchdog does not see EOF when a runtime closes the pipe.
   const fd = openSync(pipe, 'r+');
   spawn('/bin/sh', ['-c', SCRIPT, 'mesh-watchdog', ...words], {
     stdio: [fd, 'ignore', 'ignore'],
@@ -27,13 +32,13 @@ export function feedWatchdog(pipe: string, pids: readonly number[], ms: number):
     cwd: '/',
     detached: true,
   })
-    // The next call finds none, and starts one.
+    // If the spawn fails, the next call finds no watchdog and starts one.
     .on('error', () => undefined)
     .unref();
   closeSync(fd);
 }
 
-/** False where none listens. */
+/** Writes to the pipe. Returns false if no watchdog is listening. */
 function tell(pipe: string, line: string): boolean {
   let fd: number | undefined;
   try {
