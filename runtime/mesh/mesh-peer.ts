@@ -82,12 +82,12 @@ export class MeshPeer {
     else if (existsSync(this.#paths.invited))
       await this.#kept()
         .then((kept) => kept && this.#open(kept))
-        .catch((error: unknown) => ports.warn('starting the peer that sends news', error));
+        .catch((error: unknown) => ports.warn('starting the gossip peer', error));
     try {
       if (this.#options.announce === true) writeFileSync(this.#paths.announcing, '');
       else rmSync(this.#paths.announcing, { force: true });
     } catch (error) {
-      ports.warn('noting whether news are public', error);
+      ports.warn('recording whether announcements are public', error);
     }
     if (!this.#options.announce) return;
     const spec = announcerSpec({
@@ -172,7 +172,7 @@ export class MeshPeer {
           'MESH_ERR_PEER_RELAY',
           `This mesh uses the relay ${[others].flat().join(', ')}.`,
           {
-            hint: 'Leave out --at.',
+            hint: 'Omit --at.',
           },
         );
       if (others !== undefined || (before && at === undefined)) {
@@ -243,7 +243,7 @@ async function addressOf(at: string | undefined): Promise<{ name: string; port?:
     /^([a-z\d.-]+|\[[\da-f:]+\])(?::([1-9]\d{0,4}))?$/.exec(at.toLowerCase()) ?? [];
   if (name === undefined || !URL.canParse(`http://${at}`))
     throw peerError('MESH_ERR_PEER_RELAY', `"${at}" is neither HOST nor HOST:PORT.`, {
-      hint: 'Give the name or address by which others reach this machine.',
+      hint: 'Specify the host name or address at which contacts reach this server.',
     });
   return { name, ...(port !== undefined && { port: Number(port) }) };
 }

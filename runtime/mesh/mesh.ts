@@ -72,7 +72,7 @@ export async function startMesh(options: MeshOptions): Promise<Mesh> {
   if (advice !== null)
     options.logger?.({
       level: 'warn',
-      message: `The mesh is process 1 of its container. ${advice}`,
+      message: `The mesh is running as PID 1 in its container. ${advice}`,
     });
   try {
     return await openMesh(options, stack);
@@ -80,7 +80,7 @@ export async function startMesh(options: MeshOptions): Promise<Mesh> {
     await stack.disposeAsync().catch((details: unknown) => {
       options.logger?.({
         level: 'warn',
-        message: 'Cleaning up after a failed start failed.',
+        message: 'Could not clean up after a failed start.',
         details,
       });
     });
@@ -196,15 +196,19 @@ const infoOf = ({ paths, nodes, clock }: MeshParts, addresses: MeshAddresses): M
  */
 const upgrade = (): Promise<never> =>
   Promise.reject(
-    controlError('MESH_ERR_CONTROL_INVALID_REQUEST', 'Only a mesh of `mesh up` can be replaced.', {
-      hint: 'Start the program again in which the mesh runs.',
-    }),
+    controlError(
+      'MESH_ERR_CONTROL_INVALID_REQUEST',
+      'Only a mesh started with `mesh up` can be upgraded in place.',
+      {
+        hint: 'Restart the program that embeds the mesh.',
+      },
+    ),
   );
 
 const withoutPeer = (): Promise<never> =>
   Promise.reject(
-    controlError('MESH_ERR_CONTROL_INVALID_REQUEST', 'This mesh has no peer.', {
-      hint: 'Give `startMesh` the option `peer`.',
+    controlError('MESH_ERR_CONTROL_INVALID_REQUEST', 'This mesh has no gossip peer.', {
+      hint: 'Pass the `peer` option to `startMesh`.',
     }),
   );
 

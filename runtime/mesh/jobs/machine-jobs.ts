@@ -58,11 +58,11 @@ export async function dataElsewhere(
 ): Promise<string | undefined> {
   const home = await dataHomeOf(fabric, app);
   if (home === undefined || home.machine === machine) return undefined;
-  if (home.machine === REMOVED_MACHINE) throw missingData(app, 'its machine was removed');
+  if (home.machine === REMOVED_MACHINE) throw missingData(app, 'its server was removed');
   if (machines?.isSilent(home.machine) !== true) return home.machine;
   throw machineError(
     'MESH_ERR_MACHINE_SILENT',
-    `${app} keeps its data on ${home.machine}, which is silent.`,
+    `The data of ${app} is on ${home.machine}, which is unreachable.`,
   );
 }
 
@@ -109,7 +109,7 @@ export class MachineJobs {
       await pause(clock, CLAIM_PAUSE_MS, signal);
     } while (clock.now() < untilMs && !signal.aborted);
     if (failure !== undefined && !signal.aborted)
-      ports.warn(`${app} does not start here without a majority of the machines`, failure);
+      ports.warn(`${app} was not started here because etcd has no quorum`, failure);
     return undefined;
   }
 
@@ -141,7 +141,7 @@ export class MachineJobs {
    * Runs the job now on another server. The steps between the first and the last carry its output.
    */
   async *runOn(machine: string, app: string, signal?: AbortSignal): AsyncGenerator<ExecStep> {
-    const silent = machineError('MESH_ERR_MACHINE_SILENT', `${machine} stopped answering.`);
+    const silent = machineError('MESH_ERR_MACHINE_SILENT', `${machine} stopped responding.`);
     const call = { method: 'POST', timeoutMs: SILENCE_MS_MAX, ...(signal && { signal }) } as const;
     const answer = await this.#machines.links.call(machine, `/run-job/${app}`, call);
     answer.setTimeout(SILENCE_MS_MAX, () => answer.destroy(silent));
@@ -200,7 +200,7 @@ export class MachineJobs {
 function appIn(url: URL): string {
   const app = url.pathname.split('/')[2] ?? '';
   if (isName(app)) return app;
-  throw machineError('MESH_ERR_MACHINE_REFUSED', 'That is no name of an app.');
+  throw machineError('MESH_ERR_MACHINE_REFUSED', 'The app name is invalid.');
 }
 
 /**

@@ -55,10 +55,10 @@ export async function release(
   const { exitCode, signal } = await runOnce(ports, one, instance, deadline);
   if (exitCode === 0) return;
   const logTail = await ports.logs.tail(app, instance, LOG_TAIL_LINES);
-  const how = signal === null ? `exited with code ${exitCode}` : `was ended by ${signal}`;
+  const how = signal === null ? `exited with code ${exitCode}` : `was terminated by ${signal}`;
   throw fabricError(
     'MESH_ERR_FABRIC_RELEASE',
-    `Releasing ${app} failed: ${command.join(' ')} ${how}.`,
+    `The release command of ${app} failed: ${command.join(' ')} ${how}.`,
     { details: { app, instance, exitCode, signal, logTail } },
   );
 }

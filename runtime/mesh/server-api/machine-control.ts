@@ -145,7 +145,7 @@ export const machineControl = (parts: MeshParts): MachineControl => ({
     machinesOf(parts).check(name);
     const home = await dataHomeOf(parts.fabric, app);
     if (home === undefined)
-      throw fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `${app} keeps no data.`);
+      throw fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `${app} has no persistent volume.`);
     const next = home.machine === name ? null : name;
     await parts.fabric.putDataHome(home, { ...home, next, ...(origin && { origin }) });
   },
@@ -160,7 +160,10 @@ export const machineControl = (parts: MeshParts): MachineControl => ({
     const homes = await parts.fabric.dataHomes();
     const apps = homes.filter(({ machine }) => machine === parts.machine).map(({ app }) => app);
     if (apps.length > 0)
-      throw machineError('MESH_ERR_MACHINE_DATA', `${apps.join(', ')} keep data on this machine.`);
+      throw machineError(
+        'MESH_ERR_MACHINE_DATA',
+        `This server stores the data of ${apps.join(', ')}.`,
+      );
     await machines.leave();
   },
   invite: async () => ({ invitation: await machinesOf(parts).invite() }),
@@ -195,6 +198,6 @@ function machinesOf({ machines, paths }: MeshParts): Servers {
   if (machines !== undefined) return machines;
   throw machineError(
     'MESH_ERR_MACHINE_ALONE',
-    `The mesh in ${paths.home} has no address for others.`,
+    `The mesh in ${paths.home} has no address for other servers to connect to.`,
   );
 }

@@ -49,7 +49,7 @@ export class MachineInspectors {
   readonly urlOf = async (machine: string): Promise<string> => {
     const { machines } = this.#parts;
     if (machines?.view().some(({ name }) => name === machine) !== true)
-      throw machineError('MESH_ERR_MACHINE_UNKNOWN', `There is no machine ${machine}.`);
+      throw machineError('MESH_ERR_MACHINE_UNKNOWN', `There is no server named ${machine}.`);
     const call = { timeoutMs: ANSWER_MS };
     const { url } = await machines.links.json<Invitation>(machine, '/inspector', call);
     const address = new URL(url);

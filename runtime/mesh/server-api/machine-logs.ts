@@ -67,7 +67,7 @@ async function* logsOf(
   const call = { method: 'POST', body, timeoutMs: SILENCE_MS, signal } as const;
   const response = (await links.call(machine, '/logs', call)).setEncoding('utf8');
   const listen = (): NodeJS.Timeout =>
-    setTimeout(() => response.destroy(new Error(`${machine} is silent.`)), SILENCE_MS);
+    setTimeout(() => response.destroy(new Error(`${machine} is unreachable.`)), SILENCE_MS);
   let timer = listen();
   let rest = '';
   let found: LogLine[] = [];
@@ -178,7 +178,7 @@ class MeshLogs {
       if (isSilent) await pause(RETRY_MS, undefined, { signal });
       source.looks ??= this.#open(name, rest);
       const { done, value: lines } = await source.looks.next();
-      if (done === true) throw new Error(`${name} has ended.`);
+      if (done === true) throw new Error(`The log stream of ${name} ended.`);
       source.isSilent = false;
       const last = lines.at(-1);
       if (last) source.rest = { ...rest, lines: TAIL_LINES_MAX, sinceMs: last.atMs + 1 };

@@ -89,8 +89,10 @@ export async function refuseFullDisks(
   const { machine } = needed;
   throw machineError(
     'MESH_ERR_MACHINE_REFUSED',
-    `Deploying ${app} was refused: the disk of ${machine} is full.`,
-    { hint: `Make room there${home ? '' : `, or do without it: mesh node drain ${machine}`}.` },
+    `Cannot deploy ${app}: the disk of ${machine} is full.`,
+    {
+      hint: `Free up space on that server${home ? '' : `, or drain it: mesh node drain ${machine}`}.`,
+    },
   );
 }
 

@@ -54,7 +54,7 @@ export async function findEtcd(): Promise<{ program: string; version: string }> 
   if (program === null || program === undefined)
     throw machineError(
       'MESH_ERR_MACHINE_STORE',
-      'Several machines need etcd, and it is not installed.',
+      'A multi-server mesh requires etcd, which is not installed.',
     );
   const { stdout } = await promisify(execFile)(program, ['--version'], { timeout: 10_000 });
   const version = /etcd Version: (\S+)/.exec(stdout)?.[1] ?? '';
@@ -75,7 +75,7 @@ export function refuseOldEtcd(where: string, version: string): void {
   if (isAtLeast(version, 4)) return;
   throw machineError(
     'MESH_ERR_MACHINE_STORE',
-    `${where} is etcd ${version || 'of an unknown version'}, and 3.4 is the oldest that can be used.`,
+    `${where} is etcd ${version || 'of an unknown version'}, but 3.4 or newer is required.`,
   );
 }
 
@@ -302,7 +302,7 @@ export class EtcdProcess implements EtcdPort {
       await writeFileAtomic(this.#file, JSON.stringify(latest.process), { mode: 0o600 });
       latest.isRecorded = true;
     } catch (error) {
-      this.#parts.warn('writing down the process of etcd', error);
+      this.#parts.warn('recording the etcd process', error);
     }
   }
 

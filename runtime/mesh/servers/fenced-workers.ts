@@ -67,7 +67,7 @@ export function fenceWorkers(
     // Until the agents have started, the previous runtime's workers are unknown.
     if (assigned.size === 0) return;
     feed().catch((error: unknown) => {
-      if (!hasFailed && !isClosed) warn('the watchdog of workers', error);
+      if (!hasFailed && !isClosed) warn('the worker watchdog', error);
       hasFailed = true;
     });
   }, FEED_MS).unref();
@@ -87,9 +87,9 @@ export function fenceWorkers(
       const apps = new Set(all.filter((_, at) => ends[at]).map(({ app }) => app));
       listener(all.filter(({ app }) => !apps.has(app)));
       if (apps.size === 0 || killing !== undefined) return;
-      warn([...apps].join(', '), 'a worker does not run without a majority of the machines');
+      warn([...apps].join(', '), 'workers are stopped while this server has no etcd quorum');
       killing = setTimeout(() => {
-        kill(node, apps).catch((error: unknown) => warn('ending workers', error));
+        kill(node, apps).catch((error: unknown) => warn('stopping workers', error));
       }, KILL_AFTER_MS);
     };
     const forget = (): void => {
@@ -101,7 +101,7 @@ export function fenceWorkers(
       if (standing.isGood) {
         forget();
         listener(all);
-      } else fence(mine).catch((error: unknown) => warn('ending workers', error));
+      } else fence(mine).catch((error: unknown) => warn('stopping workers', error));
     };
     const unwatch = fabric.watchAssignments(node, (assignments) => {
       all = assignments;

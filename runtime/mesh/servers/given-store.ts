@@ -24,11 +24,11 @@ const REFUSALS: readonly (readonly [RegExp, string, string])[] = [
   [
     /database space exceeded/,
     'it is full',
-    'Make room: etcdctl compact REVISION, etcdctl defrag, etcdctl alarm disarm.',
+    'Free up space: etcdctl compact REVISION, etcdctl defrag, etcdctl alarm disarm.',
   ],
   [
     /CommonName of client/,
-    'its JSON gateway knows no users by the common name of a certificate',
+    "its JSON gateway cannot authenticate users by a certificate's common name",
     'Give the mesh a certificate without a common name, and set etcd_user and etcd_password_file.',
   ],
   [
@@ -38,17 +38,17 @@ const REFUSALS: readonly (readonly [RegExp, string, string])[] = [
   ],
   [
     /authentication is not enabled/,
-    'it has no users',
+    'authentication is not enabled on it',
     'Remove etcd_user and etcd_password_file from mesh.toml.',
   ],
   [
     /permission denied|user name is empty/,
-    'it wants a user who may write below /mesh/',
-    'Set etcd_user and etcd_password_file in mesh.toml, and allow it: etcdctl role grant-permission ROLE --prefix=true readwrite /mesh/',
+    'it requires a user with write access to /mesh/',
+    'Set etcd_user and etcd_password_file in mesh.toml, and grant access: etcdctl role grant-permission ROLE --prefix=true readwrite /mesh/',
   ],
   [
     /answered 503: (?!etcdserver)/,
-    'its JSON gateway cannot connect to etcd itself, as with a certificate for servers only',
+    'its JSON gateway cannot connect to etcd itself, which happens with a server-only certificate',
     'Give etcd a certificate with the extended key usages serverAuth and clientAuth.',
   ],
   [/answered 404/, 'its JSON gateway is turned off', 'Start etcd with --enable-grpc-gateway=true.'],
@@ -57,9 +57,13 @@ const REFUSALS: readonly (readonly [RegExp, string, string])[] = [
 /** Reads the configured files. Throws MESH_ERR_MACHINE_STORE. */
 export function readGivenStore({ urls, user, ...files }: StoreSettings): GivenStore {
   if ((user === undefined) !== (files.password === undefined))
-    throw machineError('MESH_ERR_MACHINE_STORE', 'etcd_user and etcd_password_file go together.', {
-      hint: 'Set both in mesh.toml, or neither.',
-    });
+    throw machineError(
+      'MESH_ERR_MACHINE_STORE',
+      'etcd_user and etcd_password_file must be set together.',
+      {
+        hint: 'Set both in mesh.toml, or neither.',
+      },
+    );
   const found: { ca?: string; cert?: string; key?: string; password?: string } = {};
   for (const name of ['ca', 'cert', 'key', 'password'] as const) {
     const file = files[name];
@@ -94,7 +98,7 @@ async function tryCalls(client: EtcdClient): Promise<void> {
   const write = [{ key, value: '', lease }];
   const { revision } = await client.transact({ unchanged: { [key]: 0 }, write });
   await client.read(key);
-  if (!(await client.keepAlive(lease))) throw new EtcdError('it renews no lease');
+  if (!(await client.keepAlive(lease))) throw new EtcdError('it did not renew a lease');
   for await (const changes of client.watch(key, revision, AbortSignal.timeout(TRIAL_WATCH_MS)))
     if (changes.length > 0) break;
   await client.revoke(lease);

@@ -51,7 +51,7 @@ export function createInvitation(
 export function readInvitation(token: string): Invitation {
   const text = trimmed(token);
   const refuse = (found: string): Error =>
-    machineError('MESH_ERR_MACHINE_JOIN', `That is no invitation: ${found}.`);
+    machineError('MESH_ERR_MACHINE_JOIN', `The invitation is invalid: ${found}.`);
   if (!text.startsWith(PREFIX)) throw refuse(`it does not begin with "${PREFIX}"`);
   try {
     const json: unknown = JSON.parse(
@@ -61,6 +61,6 @@ export function readInvitation(token: string): Invitation {
     return { addresses: a, authorityHash: p, id: i, secret: s, hasStore: e };
   } catch {
     // Drop the cause, because the parser's error would quote the secret.
-    throw refuse('a part of it is missing or changed; copy the whole line');
+    throw refuse('part of it is missing or was changed; copy the whole line');
   }
 }

@@ -69,8 +69,8 @@ function nameOf(given: string | undefined): string {
   if (isName(name) && name !== 'local') return name;
   throw machineError(
     'MESH_ERR_MACHINE_JOIN',
-    `"${name}" cannot be the name of a machine: lower-case letters, digits and inner hyphens, and not "local".`,
-    { hint: 'Give it one with --name NAME.' },
+    `"${name}" is not a valid server name: use lower-case letters, digits and inner hyphens, and not "local".`,
+    { hint: 'Set a name with --name NAME.' },
   );
 }
 
@@ -92,11 +92,11 @@ export async function checkAddress(address: string, hint?: string): Promise<void
   );
   throw machineError(
     'MESH_ERR_MACHINE_ADDRESS',
-    `${address} is no IP address of this machine; it has ${own.join(', ')}.`,
+    `${address} is not an IP address of this server, which has ${own.join(', ')}.`,
     {
       hint:
         hint ??
-        'Choose one of these with --address. Behind NAT, add --advertise with the address that others reach.',
+        'Choose one of these with --address. Behind NAT, also set --advertise to the address that other servers can reach.',
     },
   );
 }
@@ -106,9 +106,13 @@ const isUnicast = (address: string): boolean => isIP(address) !== 0 && !/^[0.:]+
 /** The address settings of a server that listens on `own`. Throws MESH_ERR_MACHINE_ADDRESS. */
 export function addressesOf(own: string, advertise = own) {
   if (!isUnicast(advertise))
-    throw machineError('MESH_ERR_MACHINE_ADDRESS', `--advertise ${advertise} is no IP address.`, {
-      hint: 'Give the IP address at which the other machines reach this one.',
-    });
+    throw machineError(
+      'MESH_ERR_MACHINE_ADDRESS',
+      `--advertise ${advertise} is not an IP address.`,
+      {
+        hint: 'Specify the IP address at which the other servers reach this one.',
+      },
+    );
   return { address: advertise, ...(advertise !== own && { listen: own }) };
 }
 
@@ -161,7 +165,7 @@ export async function joinMesh(
     await listenAt(probe, own);
     const { id, secret } = invitation;
     const answer = await ask(socket, { id, secret, name, address: place.address, publicKey });
-    if (answer.ca !== ca) throw refusal('the answer names another authority');
+    if (answer.ca !== ca) throw refusal('the response names a different certificate authority');
     const { mesh, voters, certificate, secrets, store } = answer;
     const sealing = Buffer.from(secrets, 'base64');
     await writeFileAtomic(machine.secrets, sealing, { mode: 0o600 });
@@ -194,7 +198,7 @@ async function connectToMesh(
     } catch (error) {
       tried.push(`${host}:${MACHINE_PORT}: ${errorMessage(error)}`);
     }
-  throw refusal(`no machine of it answered (${tried.join('; ')})`);
+  throw refusal(`none of its servers responded (${tried.join('; ')})`);
 }
 
 function connectTo(host: string): Promise<TLSSocket> {
@@ -202,7 +206,7 @@ function connectTo(host: string): Promise<TLSSocket> {
     // The peer is authenticated solely by the CA key hash in the invitation.
     const socket = connect({ host, port: MACHINE_PORT, rejectUnauthorized: false });
     const timer = setTimeout(
-      () => socket.destroy(new Error(`no answer in ${CONNECT_TIMEOUT_MS / 1_000} s`)),
+      () => socket.destroy(new Error(`no response within ${CONNECT_TIMEOUT_MS / 1_000} s`)),
       CONNECT_TIMEOUT_MS,
     );
     socket.once('secureConnect', () => {
@@ -248,15 +252,19 @@ async function ask(socket: TLSSocket, request: JoinRequest): Promise<JoinAnswer>
   );
   const answer = JSON.parse(text) as JoinAnswer & { message?: string; hint?: string };
   if (status === 200) return answer;
-  throw machineError('MESH_ERR_MACHINE_JOIN', answer.message ?? `The mesh answered ${status}.`, {
-    ...(answer.hint !== undefined && { hint: answer.hint }),
-  });
+  throw machineError(
+    'MESH_ERR_MACHINE_JOIN',
+    answer.message ?? `The mesh responded with status ${status}.`,
+    {
+      ...(answer.hint !== undefined && { hint: answer.hint }),
+    },
+  );
 }
 
 /** Probes a server's port. Resolves to undefined if it is reachable, or to the reason why not. */
 export async function isReachable(host: string): Promise<string | undefined> {
   const { connect: connectTcp } = await import('node:net');
-  if (isIP(host) === 0) return `"${host}" is no IP address`;
+  if (isIP(host) === 0) return `"${host}" is not an IP address`;
   return new Promise((resolve) => {
     const socket = connectTcp({ host, port: MACHINE_PORT });
     const end = (found?: string): void => {
@@ -265,7 +273,7 @@ export async function isReachable(host: string): Promise<string | undefined> {
       resolve(found);
     };
     const timer = setTimeout(
-      () => end(`no answer in ${CONNECT_TIMEOUT_MS / 1_000} s`),
+      () => end(`no response within ${CONNECT_TIMEOUT_MS / 1_000} s`),
       CONNECT_TIMEOUT_MS,
     );
     socket.once('connect', () => end()).on('error', (error) => end(error.message));

@@ -94,7 +94,7 @@ export class MachineLinks {
           ? undefined
           : machineError(
               'MESH_ERR_MACHINE_SILENT',
-              `${found ?? 'Somebody'} answers for ${machine}.`,
+              `Expected the server ${machine}, but ${found ?? 'an unknown host'} responded.`,
             );
       },
     };
@@ -134,7 +134,7 @@ export class MachineLinks {
           },
         );
         const timer = setTimeout(
-          () => request.destroy(new Error(`no answer in ${timeoutMs} ms`)),
+          () => request.destroy(new Error(`no response within ${timeoutMs} ms`)),
           timeoutMs,
         );
         request.on('error', (error) => {
@@ -147,13 +147,20 @@ export class MachineLinks {
     } catch (cause) {
       if (wasClosed) return this.call(machine, path, { ...call, isRepeated: false });
       const found = errorMessage(cause);
-      throw machineError('MESH_ERR_MACHINE_SILENT', `Asking ${machine} for ${path}: ${found}.`, {
-        cause,
-      });
+      throw machineError(
+        'MESH_ERR_MACHINE_SILENT',
+        `The request to ${machine} for ${path} failed: ${found}.`,
+        {
+          cause,
+        },
+      );
     }
     if (response.statusCode === 200) return response;
     const reason = await reasonIn(response, timeoutMs);
-    throw machineError('MESH_ERR_MACHINE_REFUSED', `Asking ${machine} for ${path}: ${reason}`);
+    throw machineError(
+      'MESH_ERR_MACHINE_REFUSED',
+      `The request to ${machine} for ${path} failed: ${reason}`,
+    );
   }
 
   async json<Answer>(machine: string, path: string, call?: MachineCall): Promise<Answer> {
@@ -255,7 +262,7 @@ export class MachineLinks {
   /** Aborts all requests in flight to a server. */
   disconnect(machine: string): void {
     for (const socket of this.#tunnels.get(machine) ?? [])
-      socket.destroy(machineError('MESH_ERR_MACHINE_SILENT', `${machine} cannot be reached.`));
+      socket.destroy(machineError('MESH_ERR_MACHINE_SILENT', `${machine} is unreachable.`));
   }
 
   close(): void {
@@ -277,5 +284,5 @@ async function reasonIn(response: IncomingMessage, timeoutMs: number): Promise<s
   } catch {
     // Fall back to the status code.
   }
-  return `it answered ${response.statusCode}.`;
+  return `it responded with status ${response.statusCode}.`;
 }

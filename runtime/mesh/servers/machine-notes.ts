@@ -73,10 +73,10 @@ function spanOf(ms: number): string {
 
 const STORE_TROUBLES: Readonly<Record<StoreTrouble, (name: string) => string>> = {
   lost: (name) =>
-    `${name} has lost the data of its etcd. It gets it again as soon as a majority of the others answers.`,
-  down: (name) => `etcd does not start on ${name}: see machine/etcd.log in its state folder.`,
+    `${name} has lost its etcd data. It will recover the data as soon as a quorum of the other members is reachable.`,
+  down: (name) => `etcd does not start on ${name}: see machine/etcd.log in its state directory.`,
   full: (name) =>
-    `etcd is full, as ${name} has found: nothing can be changed. See \`mesh explain MESH_ERR_MACHINE_STORE\`.`,
+    `etcd is full (reported by ${name}), so nothing can be changed. See \`mesh explain MESH_ERR_MACHINE_STORE\`.`,
 };
 
 /** The clock offset that most servers share. In a tie, this server's clock wins. */
@@ -97,12 +97,12 @@ export function problemsOf(one: Seen, all: readonly Seen[]): readonly string[] {
   if (one.state === 'silent' && !one.isHeard)
     return [
       heardAt === null
-        ? `${name} has not been heard since the mesh was started here.`
-        : `${name} is silent. It was last heard by ${heardBy} at ${heardAt.replace(/\.\d+/, '')}.`,
+        ? `${name} has not been seen since the mesh started on this server.`
+        : `${name} is unreachable. It was last seen by ${heardBy} at ${heardAt.replace(/\.\d+/, '')}.`,
     ];
   const problems = one.isHere ? isolationOf(one, all) : [];
   if (!one.isHere && hasMajority === false && all.some((other) => other.hasMajority))
-    problems.push(`${name} answers, but has no contact with a majority of the machines.`);
+    problems.push(`${name} is reachable, but has no contact with the etcd quorum.`);
   if (freeBytes !== null && freeBytes < NEARLY_FULL_BYTES)
     problems.push(
       isDiskFull(freeBytes)
@@ -114,7 +114,7 @@ export function problemsOf(one: Seen, all: readonly Seen[]): readonly string[] {
   const offMs = clockOffsetMs === null ? 0 : clockOffsetMs - commonOffsetOf(all);
   if (Math.abs(offMs) > CLOCK_OFF_MS)
     problems.push(
-      `The clock of ${name} is ${spanOf(Math.abs(offMs))} ${offMs > 0 ? 'ahead of' : 'behind'} the others: set it, or jobs run at the wrong time.`,
+      `The clock of ${name} is ${spanOf(Math.abs(offMs))} ${offMs > 0 ? 'ahead of' : 'behind'} the other servers. Correct it, or jobs will run at the wrong time.`,
     );
   return problems;
 }
@@ -124,9 +124,9 @@ function isolationOf({ name, hasMajority, hasStore }: Seen, all: readonly Seen[]
   const heard = all.filter(({ isHere, isHeard }) => !isHere && isHeard).map((one) => one.name);
   const found =
     heard.length === 0 && all.length > 1
-      ? `${name} is alone: it hears no other machine`
-      : `${name} has no contact with ${hasStore ? 'etcd' : 'a majority of the machines that keep the plans'}`;
-  return [`${found}. It shows the plans as it knew them last, and nothing can be changed here.`];
+      ? `${name} is isolated: it cannot reach any other server`
+      : `${name} has no contact with ${hasStore ? 'etcd' : 'the etcd quorum'}`;
+  return [`${found}. It shows the last known state, and nothing can be changed from here.`];
 }
 
 /** The problems of all servers, starting with this one. Rows from older releases have none. */

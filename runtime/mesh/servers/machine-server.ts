@@ -176,11 +176,11 @@ export class MachineServer {
           .end(JSON.stringify(answer));
     };
     if (machine === undefined && !this.#options.open.includes(name)) {
-      say(403, { message: 'A certificate of this mesh is needed.' });
+      say(403, { message: 'A certificate issued by this mesh is required.' });
       return;
     }
     if (route === undefined) {
-      say(404, { message: `There is no ${name}.` });
+      say(404, { message: `There is no route named ${name}.` });
       return;
     }
     try {
@@ -200,7 +200,7 @@ export class MachineServer {
     } catch (error) {
       const isCoded = error instanceof CodedError;
       if (isCoded) say(409, { message: error.message, hint: error.hint });
-      else say(500, { message: 'It failed.' });
+      else say(500, { message: 'An internal error occurred.' });
     }
   }
 
@@ -305,7 +305,7 @@ function turnAway(socket: TLSSocket): void {
 const cannotListen = (address: string, cause: Error): Error =>
   machineError(
     'MESH_ERR_MACHINE_ADDRESS',
-    `Listening for other machines at ${address}:${MACHINE_PORT} failed: ${cause.message}.`,
+    `Could not listen for other servers on ${address}:${MACHINE_PORT}: ${cause.message}.`,
     { cause },
   );
 
@@ -323,7 +323,10 @@ async function bodyOf(request: IncomingMessage, bytesMax: number): Promise<unkno
   for await (const chunk of request) {
     length += (chunk as Buffer).length;
     if (length > bytesMax)
-      throw machineError('MESH_ERR_MACHINE_REFUSED', `A question has at most ${bytesMax} bytes.`);
+      throw machineError(
+        'MESH_ERR_MACHINE_REFUSED',
+        `The request body exceeds the limit of ${bytesMax} bytes.`,
+      );
     chunks.push(chunk as Buffer);
   }
   return length === 0 ? undefined : (JSON.parse(Buffer.concat(chunks).toString()) as unknown);

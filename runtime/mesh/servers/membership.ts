@@ -193,32 +193,33 @@ export class Membership {
     const refuse = (found: string, hint?: string): Error =>
       machineError('MESH_ERR_MACHINE_JOIN', found, hint === undefined ? {} : { hint });
     const { authority } = identity;
-    if (authority === undefined) throw refuse('This machine takes in no others.');
-    if (!isName(name) || isIP(address) === 0) throw refuse('Its name or address is malformed.');
+    if (authority === undefined) throw refuse('This server does not accept joins.');
+    if (!isName(name) || isIP(address) === 0)
+      throw refuse('The name or address of the joining server is malformed.');
     const key = createPublicKey(publicKey);
     const invitation = (await etcd.read(this.#key(`join/${id}`))).records[0];
     if (!isSame(invitation?.value, secretHash(secret)))
-      throw refuse('The invitation was used before, or is older than an hour.');
+      throw refuse('The invitation was already used or is more than an hour old.');
     if (this.machines.has(name))
       throw refuse(
-        `There is a machine called ${name} in the mesh already.`,
-        `Add --name and another name, or, if that machine is gone for good, call \`mesh node rm ${name}\` first.`,
+        `The mesh already has a server named ${name}.`,
+        `Choose another name with --name. If that server is permanently gone, run \`mesh node rm ${name}\` first.`,
       );
     const [holder] = [...this.machines].find(([, one]) => one.address === address) ?? [];
     if (holder !== undefined)
       throw refuse(
-        `${holder} has the address ${address}.`,
-        `If that machine is gone for good, call \`mesh node rm ${holder}\` first.`,
+        `${holder} already has the address ${address}.`,
+        `If that server is permanently gone, run \`mesh node rm ${holder}\` first.`,
       );
     const owner = this.#parts.agreement.machineOf(name);
     if (owner !== name)
-      throw refuse(`${owner} has a node called ${name}.`, 'Add --name and another name.');
+      throw refuse(`${owner} has an agent named ${name}.`, 'Choose another name with --name.');
     const failure = await isReachable(address);
     if (failure !== undefined)
       throw refuse(
         `${identity.settings.name} cannot connect to ${name} at ${address}:7400: ${failure}.`,
-        'Every machine must reach every other one at the TCP ports 7400 to 7402: open them, or name another ' +
-          'address of this machine with --address. Behind NAT, name its public address with --advertise.',
+        'Every server must be able to reach every other one on TCP ports 7400 to 7402. Open these ports, or choose another ' +
+          'address of this server with --address. Behind NAT, set --advertise to its public address.',
       );
     const { mesh } = identity.settings;
     const certificate = certifyMachine(
@@ -236,7 +237,8 @@ export class Membership {
         { key: joinKey, value: null },
       ],
     });
-    if (!isDone) throw refuse(`The invitation or the name ${name} was used just now.`);
+    if (!isDone)
+      throw refuse(`The invitation or the name ${name} was just used by another server.`);
     const voters = [...this.voters.values()];
     const secrets = readFileSync(this.#parts.secretsFile).toString('base64');
     const { store } = identity;
@@ -267,7 +269,7 @@ export class Membership {
     const keyHash = keyHashOf(certificate);
     const found = [...this.machines].find(([, record]) => record.keyHash === keyHash);
     if (found !== undefined) return found;
-    throw machineError('MESH_ERR_MACHINE_UNKNOWN', 'No machine of the mesh has that key.');
+    throw machineError('MESH_ERR_MACHINE_UNKNOWN', 'No server of the mesh has that key.');
   }
 
   /** Tells a server that has lost contact with etcd where the members are. */
@@ -283,7 +285,10 @@ export class Membership {
     const { authority, settings } = this.#parts.identity;
     const [name, { address }] = this.#ownerOf(shown);
     if (authority === undefined)
-      throw machineError('MESH_ERR_MACHINE_REFUSED', `${settings.name} issues no certificates.`);
+      throw machineError(
+        'MESH_ERR_MACHINE_REFUSED',
+        `${settings.name} does not issue certificates.`,
+      );
     const { publicKey } = shown;
     const { mesh } = settings;
     return {
@@ -399,14 +404,16 @@ export class Membership {
     if (vote === 'promoted' && !voters.includes(name))
       throw machineError(
         'MESH_ERR_MACHINE_VOTERS',
-        `${voters.join(', ')} were promoted before ${name}; an odd number of machines keeps the plans.`,
-        { hint: 'Demote one of them first, or add machines: of five, all can keep the plans.' },
+        `${voters.join(', ')} were promoted before ${name}, and the number of etcd members must be odd.`,
+        {
+          hint: 'Demote one of them first, or add servers: with five servers, all can be etcd members.',
+        },
       );
     if (voters.length === 0 || (vote === 'demoted' && voters.includes(name)))
       throw machineError(
         'MESH_ERR_MACHINE_VOTERS',
-        `No other machine can keep the plans in place of ${name}.`,
-        { hint: 'Add a machine first: mesh invite.' },
+        `No other server can replace ${name} as an etcd member.`,
+        { hint: 'Add a server first with `mesh invite`.' },
       );
     await this.#parts.etcd.transact({
       unchanged: {},
@@ -429,8 +436,8 @@ export class Membership {
     const record = this.machines.get(name);
     if (record === undefined) throw unknownMachine(name);
     if (agreement.neighbours.alive.some(({ machine }) => machine === name))
-      throw machineError('MESH_ERR_MACHINE_UNKNOWN', `${name} is alive.`, {
-        hint: `Call \`mesh leave\` on ${name}: only a machine that is gone can be removed from elsewhere.`,
+      throw machineError('MESH_ERR_MACHINE_UNKNOWN', `${name} is still running.`, {
+        hint: `Run \`mesh leave\` on ${name}. Only a server that is gone can be removed from another server.`,
       });
     await this.#members.remove(record.address);
     await this.#forget(name);
@@ -459,7 +466,10 @@ export class Membership {
     const deadlineMs = performance.now() + HANDOVER_TIMEOUT_MS;
     while (this.#isJoiningEtcd || this.voters.has(name) || process.hasData) {
       if (performance.now() > deadlineMs)
-        throw machineError('MESH_ERR_MACHINE_VOTERS', `No other machine has taken over the plans.`);
+        throw machineError(
+          'MESH_ERR_MACHINE_VOTERS',
+          'No other server has taken over as an etcd member.',
+        );
       await pause(systemClock, HANDOVER_LOOK_MS);
     }
   }
@@ -514,7 +524,7 @@ export class Membership {
 }
 
 export const unknownMachine = (name: string): Error =>
-  machineError('MESH_ERR_MACHINE_UNKNOWN', `There is no machine ${name} in this mesh.`);
+  machineError('MESH_ERR_MACHINE_UNKNOWN', `This mesh has no server named ${name}.`);
 
 const isSame = (known: string | undefined, given: string): boolean =>
   known !== undefined &&

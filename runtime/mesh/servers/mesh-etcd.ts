@@ -18,7 +18,10 @@ export function etcdOfMesh(home: string): MeshEtcd {
   const read = (): MachineIdentity => {
     const identity = MachineIdentity.read(home);
     if (identity !== undefined) return identity;
-    throw machineError('MESH_ERR_MACHINE_ALONE', `The mesh in ${home} has no address for others.`);
+    throw machineError(
+      'MESH_ERR_MACHINE_ALONE',
+      `The mesh in ${home} has no address for other servers to connect to.`,
+    );
   };
   const first = read();
   const etcd: EtcdClient = new EtcdClient({

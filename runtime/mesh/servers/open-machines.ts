@@ -99,7 +99,10 @@ async function goOn(identity: MachineIdentity, given: OpenMachines): Promise<Mac
       await identity.change({ nextName: undefined });
     }
   if (wanted.name !== undefined && wanted.name !== identity.settings.name)
-    warn('--name', `This machine is ${identity.settings.name}; \`mesh node rename\` changes that.`);
+    warn(
+      '--name',
+      `This server is already named ${identity.settings.name}. Use \`mesh node rename\` to change that.`,
+    );
   return identity;
 }
 
@@ -122,7 +125,7 @@ async function joinAgain(identity: MachineIdentity, process: EtcdProcess, given:
     return anew;
   } catch (error) {
     // Start anyway, because a removed server still has to stop its old instances.
-    warn('joining again', error);
+    warn('rejoining the mesh', error);
     return undefined;
   }
 }
@@ -141,7 +144,7 @@ async function takeAddress(
   await checkAddress(
     own,
     own === identity.listen
-      ? `If ${name} has another one now, start it with that: mesh up --address ADDRESS`
+      ? `If the address of ${name} has changed, start it with the new one: mesh up --address ADDRESS`
       : undefined,
   );
   const place = addressesOf(own, wanted.advertise ?? (listen === undefined ? own : before));
@@ -151,15 +154,19 @@ async function takeAddress(
   if (address === before && own === identity.listen) return;
   const [holder = name] = Object.entries(members).find(([, one]) => one.address === address) ?? [];
   if (holder !== name)
-    throw machineError('MESH_ERR_MACHINE_ADDRESS', `${holder} has the address ${address}.`, {
-      hint: `Start ${holder} at its new address first, or remove it with \`mesh node rm ${holder}\`.`,
-    });
+    throw machineError(
+      'MESH_ERR_MACHINE_ADDRESS',
+      `${holder} already has the address ${address}.`,
+      {
+        hint: `Start ${holder} at its new address first, or remove it with \`mesh node rm ${holder}\`.`,
+      },
+    );
   const [original] = await Promise.allSettled([
     new MachineLinks(identity, () => before).json(name, '/voters'),
   ]);
   if (original.status === 'fulfilled')
-    throw machineError('MESH_ERR_MACHINE_ADDRESS', `${name} still answers at ${before}.`, {
-      hint: 'Stop it there. A copy of its state folder cannot be another machine: join with an empty one.',
+    throw machineError('MESH_ERR_MACHINE_ADDRESS', `${name} is still running at ${before}.`, {
+      hint: 'Stop it there. To add another server, join with an empty state directory rather than a copy.',
     });
   await process.stop();
   await identity.change({
@@ -182,11 +189,11 @@ async function begin(given: OpenMachines): Promise<MachineIdentity | undefined> 
   const { paths, clock, wanted } = given;
   const { address, invitation } = wanted;
   if (wanted.isLast === true)
-    throw machineError('MESH_ERR_MACHINE_VOTERS', 'This machine has kept no plans with others.');
+    throw machineError('MESH_ERR_MACHINE_VOTERS', 'This server has never been an etcd member.');
   if (address === undefined && invitation === undefined) {
     if (wanted.advertise === undefined) return undefined;
-    throw machineError('MESH_ERR_MACHINE_ADDRESS', '--advertise needs --address or --join.', {
-      hint: 'Add --address with the address that this machine has itself.',
+    throw machineError('MESH_ERR_MACHINE_ADDRESS', '--advertise requires --address or --join.', {
+      hint: "Set --address to this server's local address.",
     });
   }
   const { nodes, apps } = lonelyState(paths.fabric, clock);
@@ -202,8 +209,8 @@ async function begin(given: OpenMachines): Promise<MachineIdentity | undefined> 
   if (apps.length > 0)
     throw machineError(
       'MESH_ERR_MACHINE_JOIN',
-      `The state folder ${paths.home} has apps of its own: ${apps.join(', ')}.`,
-      { hint: 'Remove them with `mesh rm`, or join with another state folder (--home).' },
+      `The state directory ${paths.home} already has apps: ${apps.join(', ')}.`,
+      { hint: 'Remove them with `mesh rm`, or join with another state directory (--home).' },
     );
   return joinMesh(machine, invitation, address);
 }
@@ -216,7 +223,7 @@ function checkSame(identity: MachineIdentity, { invitation, etcd }: MachineOptio
   if (etcd !== undefined && identity.store === undefined)
     throw machineError(
       'MESH_ERR_MACHINE_STORE',
-      `${mesh} runs etcd itself and keeps its plans there.`,
+      `${mesh} runs its own etcd and stores its state there.`,
       {
         hint: 'Start it without --etcd, and without etcd in mesh.toml.',
       },
@@ -224,9 +231,9 @@ function checkSame(identity: MachineIdentity, { invitation, etcd }: MachineOptio
   if (invitation !== undefined && !identity.isInvitedBy(readInvitation(invitation)))
     throw machineError(
       'MESH_ERR_MACHINE_JOIN',
-      `${name} belongs to ${mesh}, which is another mesh.`,
+      `${name} already belongs to another mesh, ${mesh}.`,
       {
-        hint: 'Use another state folder (--home) to join a second mesh.',
+        hint: 'Use another state directory (--home) to join a second mesh.',
       },
     );
 }

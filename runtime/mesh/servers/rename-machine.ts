@@ -75,7 +75,7 @@ async function renameInStore(identity: MachineIdentity, etcd: EtcdClient, renami
     const { records } = await etcd.read(prefix);
     const owner = records.find(({ key }) => key === taken);
     if (owner?.value.includes(keyHashOf(identity.certificate)) === true) return;
-    if (owner !== undefined) throw new Error(`Another machine is called ${renaming.to}.`);
+    if (owner !== undefined) throw new Error(`Another server is already named ${renaming.to}.`);
     const lease = await etcd.grant(REPORTS_SECONDS);
     const changes = records.flatMap((record) => changesOf(record, prefix, renaming, lease));
     const { isDone } = await etcd.transact({
@@ -90,7 +90,7 @@ async function renameInStore(identity: MachineIdentity, etcd: EtcdClient, renami
     });
     if (isDone) return;
   }
-  throw new Error('Others were always faster.');
+  throw new Error('Every attempt conflicted with another write.');
 }
 
 function changesOf(

@@ -163,10 +163,10 @@ export class Servers {
       about: JSON.stringify({ address, version: VERSION, commit: this.#commit }),
       onContact: (error) =>
         error === undefined
-          ? warn('the other machines', 'there is contact again')
-          : warn('no contact to a majority of the machines; what runs goes on', error),
+          ? warn('the other servers', 'contact is restored')
+          : warn('lost contact with the etcd quorum; running apps are not affected', error),
       onForeign: (key) =>
-        warn('etcd', `Somebody who is no machine of this mesh has changed ${key}; it is not used.`),
+        warn('etcd', `${key} was changed by a client outside this mesh and is ignored.`),
     });
     this.claims = new JobClaims(this.#etcd, prefix, this.agreement.neighbours);
     this.#process = new EtcdProcess(options);
@@ -247,11 +247,12 @@ export class Servers {
   async #goOnAlone(): Promise<void> {
     const { name, address, voters } = this.identity.settings;
     const refuse = (found: string): Error => machineError('MESH_ERR_MACHINE_VOTERS', found);
-    if (!this.#process.hasData) throw refuse(`${name} did not keep the plans.`);
+    if (!this.#process.hasData) throw refuse(`${name} was not an etcd member.`);
     const others = voters.filter((one) => one !== address);
     const answers = await Promise.all(others.map(isReachable));
     const alive = others.filter((_, at) => answers[at] === undefined);
-    if (alive.length > 0) throw refuse(`${alive.join(', ')} answers: it is not gone.`);
+    if (alive.length > 0)
+      throw refuse(`Other etcd members are still reachable: ${alive.join(', ')}.`);
     this.#etcd.setUrls(this.identity.etcdUrls([address]));
     await this.identity.change({ voters: [address] });
   }
@@ -366,7 +367,10 @@ export class Servers {
         authority: async ({ machine = '' }) => {
           const isVoter = votersOf(membership.machines).includes(machine);
           if (!isVoter || this.identity.authority === undefined)
-            throw machineError('MESH_ERR_MACHINE_REFUSED', `${machine} issues no certificates.`);
+            throw machineError(
+              'MESH_ERR_MACHINE_REFUSED',
+              `${machine} does not issue certificates.`,
+            );
           return { key: this.identity.authority.key };
         },
         trust: async () => this.#options.trust.list(),
@@ -375,7 +379,7 @@ export class Servers {
         spores: async ({ url, response }) => {
           const digest = url.pathname.split('/')[2] ?? '';
           if (!isDigest(digest) || this.#repo === undefined)
-            throw machineError('MESH_ERR_MACHINE_REFUSED', 'That is no digest.');
+            throw machineError('MESH_ERR_MACHINE_REFUSED', 'The digest is invalid.');
           const file = createReadStream(await this.#repo.path(digest));
           file.once('error', () => response.destroy());
           file.pipe(response);
@@ -444,7 +448,7 @@ export class Servers {
     if (taken !== undefined || !isName(to) || to === 'local')
       throw machineError(
         'MESH_ERR_MACHINE_NAME',
-        `Renaming ${name}: ${taken === undefined ? `a machine cannot be called "${to}"` : `the name ${taken} is taken`}.`,
+        `Cannot rename ${name}: ${taken === undefined ? `"${to}" is not a valid server name` : `the name ${taken} is taken`}.`,
       );
     if (name === own) return this.#takeName(to);
     await this.links.json(name, '/rename', { method: 'POST', body: to, timeoutMs: RENAME_MS });
@@ -632,7 +636,7 @@ export class Servers {
     const isRefused = failures.some((error) => codeOf(error) === 'MESH_ERR_MACHINE_REFUSED');
     throw machineError(
       isRefused ? 'MESH_ERR_MACHINE_REFUSED' : 'MESH_ERR_MACHINE_SILENT',
-      `Renewing the certificate of this machine: ${failures.map(({ message }) => message).join('; ')}`,
+      `Could not renew the certificate of this server: ${failures.map(({ message }) => message).join('; ')}`,
     );
   }
 
@@ -704,5 +708,5 @@ async function retryEtcd<Result>(work: () => Promise<Result>, againMs = 0): Prom
 
 function requireCertificate(certificate: X509Certificate | undefined): X509Certificate {
   if (certificate !== undefined) return certificate;
-  throw machineError('MESH_ERR_MACHINE_UNKNOWN', 'A certificate is needed.');
+  throw machineError('MESH_ERR_MACHINE_UNKNOWN', 'A client certificate is required.');
 }

@@ -96,7 +96,7 @@ export class SharedList<Item> {
 
   async #fetch(hash: string): Promise<readonly Item[]> {
     const { name, others, links, parse } = this.#parts;
-    let failure: unknown = new Error(`No other machine has the newest list (${name}).`);
+    let failure: unknown = new Error(`No other server has the latest version of the ${name} list.`);
     for (const machine of others())
       try {
         const list = parse(await links.json(machine, `/${name}`));
