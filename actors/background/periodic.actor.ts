@@ -19,7 +19,10 @@ export interface PeriodicTask {
   readonly backoffMaxMs?: number;
   /** Does the work, and throws if it fails. A returned number replaces `everyMs` for the next wait. */
   run(this: void, signal: AbortSignal): number | void | Promise<number | void>;
-  /** For a task that only sometimes has work: when it last did that work, if ever. Default: the end of the last run. */
+  /**
+   * For a task that only sometimes has work: when it last did that work, if ever. Default: the end
+   * of the last run.
+   */
   lastRunAtMs?(this: void): number | undefined;
   /** Subscribes to events that make the task run early. Returns the function that unsubscribes. */
   watch?(this: void, trigger: () => void): () => void;

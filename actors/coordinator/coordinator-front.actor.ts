@@ -1,4 +1,4 @@
-/** Binds the front of a Coordinator to its listener, its own certificate and the register of peers. */
+/** Binds the Coordinator's front machine to its listener, its certificate and the peer register. */
 import { fromCallback, fromPromise } from 'xstate';
 import {
   coordinatorFrontMachine,
@@ -22,12 +22,15 @@ export interface FrontActorPorts extends Services {
   readonly register: PeerRegister;
 }
 
-/** The manifest may not name this Coordinator yet; that is seen at the next state, or after this. */
+/**
+ * The manifest may not list this Coordinator yet. Retry on the next state change or after this
+ * delay.
+ */
 const RETRY_MS = 60_000;
-/** A timer's longest delay is less than 25 days; renewing each day is enough for any lifetime. */
+/** Timers cannot exceed about 25 days, and renewing daily is enough for any lifetime. */
 const RENEW_MS_MAX = 24 * 3_600_000;
 
-/** At half of what is left, as every holder of a leaf does. */
+/** Renews after half of the remaining validity, like every other certificate holder. */
 export const renewalDelayMs = (notAfterMs: number, nowMs: number): number =>
   Math.min(RENEW_MS_MAX, Math.max(0, Math.floor((notAfterMs - nowMs) / 2)));
 
@@ -46,7 +49,7 @@ const keepCertified = (ports: FrontActorPorts, opened: () => OpenFront) =>
         sendBack({ type: 'certificate.renewed', certificate: { spiffeId, notAfterMs } });
         timer = clock.setTimeout(certify, renewalDelayMs(notAfterMs, clock.now()));
       } catch (error) {
-        // The certificate before goes on being shown, and plain clients see it expire.
+        // The previous certificate stays in use, and may expire for clients without attestation.
         warn('certifying the front of the Coordinator', error);
         sendBack({ type: 'certificate.failed', message: messageOf(error) });
         timer = clock.setTimeout(certify, RETRY_MS);
@@ -85,7 +88,7 @@ const keepAnnounced = (
       isOver = true;
       stop();
       clock.clearTimeout(timer);
-      // After the announcement that is under way, which would bring the entry back.
+      // Wait for any announcement in flight, which would otherwise recreate the entry.
       onWithdrawing(last.then(() => register.withdraw()).catch(failed));
     };
   });
@@ -102,7 +105,7 @@ export function createCoordinatorFrontLogic(ports: FrontActorPorts) {
     crash,
     openFront: fromPromise(({ signal }) =>
       inTurn(async () => {
-        // A crashed incarnation could not close its port, and may have been opening it.
+        // A crashed incarnation may have left its port open.
         await front?.drain(0);
         signal.throwIfAborted();
         front = await ports.front.open();
@@ -125,7 +128,7 @@ export function createCoordinatorFrontLogic(ports: FrontActorPorts) {
       withdrawn = withdrawing;
     }),
     drainFront: fromPromise(async ({ input }) => {
-      // Peers stop asking before the calls that are under way have ended.
+      // Withdraw while draining, so that peers stop sending new calls.
       await Promise.all([withdrawn, front?.drain(input.deadlineMs)]);
     }),
   };

@@ -8,10 +8,13 @@ import { minimumOf, lookAtHistory } from './read-history.ts';
 
 type Ports = Pick<CoordinatorPorts, 'cell' | 'history' | 'minimum' | 'keys' | 'clock' | 'warn'>;
 
-/** An event of the history that was lost is made good within this time, and a failed watch renewed. */
+/** Polling makes up for lost history events and restarts a failed watch. */
 const POLL_MS = 5_000;
 
-/** A look, and the minimum raised to what is held, if an earlier attempt failed. */
+/**
+ * Reads the history, and raises the minimum generation to the held state in case an earlier attempt
+ * failed.
+ */
 async function look(ports: Ports): Promise<void> {
   await lookAtHistory(ports);
   const { held } = ports.cell;
@@ -51,7 +54,7 @@ export function createHistoryWatchLogic(ports: Ports) {
         fail(messageOf(error));
       }
     };
-    // Events that come during a look are answered by one more look, however many they are.
+    // Any number of events during a read trigger just one more read.
     const run = async (): Promise<void> => {
       isDue = true;
       if (isLooking) return;
@@ -70,7 +73,7 @@ export function createHistoryWatchLogic(ports: Ports) {
         wait();
       } catch (error) {
         const message = messageOf(error);
-        // Damage lasts until somebody repairs it; one line in the log is enough.
+        // Corruption persists until it is repaired, so log it only once.
         if (message !== cell.historyFailure) warn('looking at the history', error);
         fail(message);
       }

@@ -1,4 +1,4 @@
-/** From the history's latest record to a state: unverified first, then proved by a seed. */
+/** Builds a state from the history's latest record: first unverified, then verified with a seed. */
 import {
   bytesOfHex,
   hexOf,
@@ -29,9 +29,9 @@ interface Chain {
 }
 
 /**
- * What the history says now; `null` where it has no latest transition. MESH_ERR_HISTORY_ROLLED_BACK
- * where it is older than the minimum, MESH_ERR_HISTORY_CORRUPT where another seed signed it, and the
- * history's own errors.
+ * Reads the current state from the history; `null` if there is no latest transition. Rejects with
+ * MESH_ERR_HISTORY_ROLLED_BACK if it is older than the minimum, MESH_ERR_HISTORY_CORRUPT if another
+ * seed signed it, or the history's own errors.
  */
 export async function readUnverified(ports: Reading): Promise<UnverifiedState | null> {
   const record = await ports.history.latest();
@@ -50,13 +50,13 @@ export async function readUnverified(ports: Reading): Promise<UnverifiedState | 
   return { record, generation: chain.length, manifest, manifestBytes, manifests, chain };
 }
 
-/** MESH_ERR_HISTORY_ROLLED_BACK for a chain that is not the one behind the minimum. */
+/** Throws MESH_ERR_HISTORY_ROLLED_BACK if the chain does not contain the minimum generation. */
 export function checkMinimum(minimum: MinimumGeneration | null, chain: readonly Digest[]): void {
   if (minimum !== null && chain[minimum.generation - 1] !== minimum.transition)
     throw rolledBack(minimum);
 }
 
-/** From the latest transition back to the first; each id is checked against its bytes on reading. */
+/** Follows the chain from the latest transition back to the first, verifying each digest. */
 export async function readChain(
   { history }: Pick<Reading, 'history'>,
   record: LatestRecord,
@@ -81,7 +81,7 @@ export const knownSigningKey = (
   cell.held?.engine.signingKey ??
   (minimum?.signingKey === undefined ? undefined : bytesOfHex(minimum.signingKey));
 
-/** A mesh keeps its seed: what another one signed is damage, or an attack, and never news. */
+/** The seed never changes, so a record signed by another seed is corruption or an attack. */
 function checkSigner(
   ports: Pick<CoordinatorPorts, 'cell' | 'keys'>,
   minimum: MinimumGeneration | null,
@@ -95,7 +95,9 @@ function checkSigner(
   );
 }
 
-/** Proves a state by its seed; MESH_ERR_COORDINATOR_WRONG_SEED where the signature is another's. */
+/**
+ * Verifies a state's signature with the seed. Throws MESH_ERR_COORDINATOR_WRONG_SEED on a mismatch.
+ */
 export function verifyState(
   { keys, authorities }: Pick<CoordinatorPorts, 'keys' | 'authorities'>,
   unverified: UnverifiedState,
@@ -109,7 +111,7 @@ export function verifyState(
   return stateOf({ authorities }, unverified, { engine, meshKey });
 }
 
-/** Completes a state that is known to be sound. */
+/** Adds the keys and the CA to a state that is known to be valid. */
 export function stateOf(
   { authorities }: Pick<CoordinatorPorts, 'authorities'>,
   unverified: UnverifiedState,
@@ -119,7 +121,7 @@ export function stateOf(
   return { ...unverified, engine, meshKey, authority, ancestors: new Set(unverified.chain) };
 }
 
-/** What a state makes the minimum. */
+/** The minimum generation record for a state. */
 export const minimumOf = ({ record, generation, engine }: CoordinatorState): MinimumGeneration => ({
   generation,
   transition: record.transition,
@@ -127,8 +129,8 @@ export const minimumOf = ({ record, generation, engine }: CoordinatorState): Min
 });
 
 /**
- * Looks at the history and tells the cell. Rejects with the history's errors, the cell told; a record
- * that was judged before is not walked again.
+ * Reads the history and updates the cell. On a history error, notifies the cell and rejects. The
+ * chain of a record that was already checked is not read again.
  */
 export async function lookAtHistory(ports: Reading): Promise<void> {
   try {
@@ -141,7 +143,7 @@ export async function lookAtHistory(ports: Reading): Promise<void> {
 
 async function judgedLatest(ports: Reading): Promise<LatestRecord | null> {
   const { held, observed } = ports.cell;
-  // Without a state in memory nothing is compared with, so the minimum has to judge.
+  // With no state in memory to compare with, check against the minimum generation.
   if (held === null && !observed) return (await readUnverified(ports))?.record ?? null;
   const record = await ports.history.latest();
   const minimum = await ports.minimum.read();
@@ -153,7 +155,7 @@ async function judgedLatest(ports: Reading): Promise<LatestRecord | null> {
   return record;
 }
 
-/** An ancestor of what is held, older than the minimum. */
+/** Whether the record is an ancestor of the held state and older than the minimum. */
 const isBelow = (
   held: CoordinatorState,
   record: LatestRecord,
@@ -175,7 +177,7 @@ const chainTooLong = ({ transition }: LatestRecord): Error =>
     `Reading the history of transition ${transition}: it has over ${GENERATIONS_MAX} generations.`,
   );
 
-/** Reads a manifest's exact bytes; MESH_ERR_COORDINATOR_MANIFEST_INVALID with every finding. */
+/** Parses a manifest. Throws MESH_ERR_COORDINATOR_MANIFEST_INVALID, listing the violations. */
 export function readManifest(bytes: Uint8Array): MeshManifest {
   if (bytes.length > MESH_MANIFEST_BYTES_MAX)
     throw coordinatorError(

@@ -1,6 +1,6 @@
 /**
- * ResetState: from a state that is missing or stale to the verified newest one, in the order of the
- * Recover flow. Whatever fails on the way leaves what is in memory as it was.
+ * ResetState: replaces a missing or stale state with the newest verified one, following the Recover
+ * flow. A failure at any step leaves the in-memory state unchanged.
  */
 import { coordinatorError, historyError } from '../../machines/coordinator/errors.ts';
 import { policyFor, type MeshManifest } from '../../machines/coordinator/mesh-manifest.schema.ts';
@@ -16,7 +16,7 @@ import type { CoordinatorPorts } from './ports/services.ts';
 import { minimumOf, readUnverified, verifyState } from './read-history.ts';
 import type { Secret } from './secret.ts';
 
-/** Whether there is something to recover: memory is behind the history. */
+/** Whether the in-memory state is behind the history. */
 export const isRecoveryNeeded = ({ cell }: Pick<CoordinatorPorts, 'cell'>): boolean =>
   ['recovering', 'stale'].includes(cell.published.status);
 
@@ -41,22 +41,22 @@ export async function recoverFromPeer(
   });
 }
 
-/** What the owner of a seed share sends. */
+/** A recovery request from the owner of a seed share. */
 export interface UserRecovery {
   readonly seed: Secret;
   readonly salt: Secret;
   /** SubjectPublicKeyInfo of the key that the caller proved to hold. */
   readonly callerKey: Uint8Array | null;
-  /** A transition that the owner knows: a history without it is older, and refused. */
+  /** A transition that the owner knows of. A history without it is outdated and is rejected. */
   readonly known?: Digest;
-  /** Recovers although a peer is ready. */
+  /** Recover even if a peer is ready. */
   readonly isForced: boolean;
 }
 
 /**
- * Recovers by a seed share, with a new mesh key: certificates of before verify against the root only.
- * Rejects with MESH_ERR_COORDINATOR_RECOVERY_NEEDLESS, _NOT_SEED_OWNER, _PEER_AVAILABLE,
- * _SEED_MALFORMED, _WRONG_SEED, _STATE_CHANGED, or the history's errors.
+ * Recovers from a seed share. This creates a new mesh key, so earlier certificates verify only
+ * against the root. Rejects with MESH_ERR_COORDINATOR_RECOVERY_NEEDLESS, _NOT_SEED_OWNER,
+ * _PEER_AVAILABLE, _SEED_MALFORMED, _WRONG_SEED, _STATE_CHANGED, or the history's errors.
  */
 export async function recoverByUser(
   ports: CoordinatorPorts,
@@ -70,7 +70,7 @@ export async function recoverByUser(
       `Recovering by a seed share: the Coordinator is ${status}.`,
       status === 'ready' ? {} : { hint: RESTORE_HINT },
     );
-  // Before anything that takes time: whoever connects may ask.
+  // Check this before any expensive work, because anyone can connect.
   if (callerKey === null) throw notSeedOwner();
   const engine = ports.keys.engineOf(seed, salt);
   return resetState(ports, signal, async ({ manifest, chain }) => {
@@ -128,7 +128,7 @@ async function askPeer(
       ports.trace?.('attested', transition);
       authoriseCoordinator(manifest, proven);
       ports.trace?.('authorised', transition);
-      // The transport's next step, and no other's.
+      // The transport sends the request immediately after this callback.
       ports.trace?.('requested', transition);
     },
   };
@@ -145,7 +145,10 @@ async function askPeer(
   }
 }
 
-/** MESH_ERR_COORDINATOR_NOT_AUTHORISED unless the manifest gives the identity that role. */
+/**
+ * Throws MESH_ERR_COORDINATOR_NOT_AUTHORISED unless the manifest gives the identity the coordinator
+ * role.
+ */
 export function authoriseCoordinator(manifest: MeshManifest, proven: ProvenIdentity): void {
   const { identity, isHardware } = proven;
   const role = policyFor(manifest, proven)?.role;

@@ -24,7 +24,7 @@ export function createRecoveryLogic(ports: CoordinatorPorts) {
         return { type: 'recovered', state };
       } catch (error) {
         const reason = recoveryFailureOf(codeOf(error));
-        // A fault of the program is the supervisor's to answer.
+        // Unexpected errors are left to the supervisor.
         if (reason === undefined) throw error;
         ports.warn(`recovering from ${peer}`, error);
         return { type: 'failed', reason, message: messageOf(error) };
@@ -34,7 +34,7 @@ export function createRecoveryLogic(ports: CoordinatorPorts) {
   return recoveryMachine.provide({ actors });
 }
 
-/** Permanent: its rounds never end; a crash begins a new one. */
+/** Permanent: recovery rounds repeat forever, and a crash starts a new round. */
 export const recoveryChildSpec = (
   logic: ReturnType<typeof createRecoveryLogic>,
   { random, recoveryWaitMs }: Pick<CoordinatorPorts, 'random' | 'recoveryWaitMs'>,

@@ -1,7 +1,7 @@
 /**
- * RestoreHistory: puts a history back that was lost, damaged or replaced, from what its owner has kept.
- * Content is kept by its digest and harms nobody; the history counts with its latest transition, which
- * the seed has signed.
+ * RestoreHistory: restores a lost, damaged or replaced history from the owner's copy. Storing
+ * content is harmless, because it is addressed by digest. The history takes effect only when its
+ * seed-signed latest transition is set.
  */
 import {
   hexOf,
@@ -23,7 +23,7 @@ import {
 } from './read-history.ts';
 import type { Secret } from './secret.ts';
 
-/** Some manifests of a history, in their order. */
+/** A consecutive run of manifests from a history. */
 export interface HistoryPart {
   /** Exact bytes. */
   readonly manifests: readonly Uint8Array[];
@@ -31,24 +31,24 @@ export interface HistoryPart {
   readonly previous: Digest | null;
   /** The encoded latest record of the whole history. */
   readonly latest: Uint8Array;
-  /** What signed it. */
+  /** The seed and salt that signed `latest`. */
   readonly seed: Secret;
   readonly salt: Secret;
 }
 
-/** How far it came. */
+/** The progress of a restore. */
 export interface RestoredPart {
-  /** Of the last manifest of the part. */
+  /** The transition of the part's last manifest. */
   readonly transition: Digest;
-  /** The history counts. */
+  /** The whole history is restored and in effect. */
   readonly isComplete: boolean;
 }
 
 /**
- * Keeps one part; the one with the latest transition completes the history. Rejects with
- * MESH_ERR_COORDINATOR_WRONG_SEED, _SEED_MALFORMED, _MANIFEST_INVALID; with _RECOVERY_NEEDLESS where the
- * history that is there is whole; with _MANIFEST_CONFLICT where it changed meanwhile; with
- * MESH_ERR_HISTORY_ROLLED_BACK where this Coordinator knows a newer one.
+ * Stores one part. The part that contains the latest transition completes the history. Rejects with
+ * MESH_ERR_COORDINATOR_WRONG_SEED, _SEED_MALFORMED or _MANIFEST_INVALID; with _RECOVERY_NEEDLESS if
+ * the existing history must be kept; with _MANIFEST_CONFLICT if it changed in the meantime; or with
+ * MESH_ERR_HISTORY_ROLLED_BACK if this Coordinator has seen a newer one.
  */
 export async function restoreHistory(
   ports: CoordinatorPorts,
@@ -66,7 +66,7 @@ export async function restoreHistory(
     );
   const found = await latestOrDamage(ports);
   const isOwn = found !== null && found !== DAMAGED && ports.keys.isSignedBy(signingKey, found);
-  // Without a key that it knows, a Coordinator cannot tell damage from the history of somebody else.
+  // Without a known signing key, a Coordinator cannot tell corruption from another mesh's history.
   if (found !== null && !isOwn && !isKnown) throw needless('the history there is of another seed');
   const transition = await keepPart(ports, manifests, previous);
   if (transition !== record.transition) return { transition, isComplete: false };

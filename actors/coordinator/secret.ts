@@ -1,10 +1,10 @@
-/** Inspecting an object in Node asks it for this; a secret answers with a word. */
+/** Node's custom inspection hook. */
 const INSPECT = Symbol.for('nodejs.util.inspect.custom');
 const SHOWN = '[secret]';
 
 /**
- * Bytes that must not be seen: seeds, keys, shares before they are sealed. Logs, JSON, error details,
- * snapshots and inspection get a word instead; only `reveal` gives the bytes.
+ * Wraps secret bytes such as seeds, keys and unencrypted shares. Logs, JSON, error details,
+ * snapshots and inspection show `[secret]` instead. Only `reveal` returns the bytes.
  */
 export class Secret {
   readonly #bytes: Uint8Array<ArrayBuffer>;
@@ -18,7 +18,7 @@ export class Secret {
     return this.#bytes.length;
   }
 
-  /** The bytes themselves, not a copy: neither keep nor change them. */
+  /** Returns the bytes without copying. Do not keep or modify them. */
   reveal(): Uint8Array<ArrayBuffer> {
     return this.#bytes;
   }

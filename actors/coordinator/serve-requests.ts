@@ -1,4 +1,4 @@
-/** What a Coordinator answers from the one snapshot of the state that a request took. */
+/** Request handlers. Each one works from a single snapshot of the state. */
 import { summaryOf, type CoordinatorState } from './state-cell.ts';
 import type { ProvenIdentity } from './ports/attestation.ts';
 import type { RecoverResponse } from './ports/peers.ts';
@@ -6,9 +6,9 @@ import type { CoordinatorPorts } from './ports/services.ts';
 import { authoriseCoordinator } from './recover-state.ts';
 
 /**
- * Recover, on the serving side: the peer is authorised again, by the manifest in force. A Coordinator
- * that is not ready serves nothing. MESH_ERR_COORDINATOR_NO_MANIFEST, _NEEDS_RECOVERY,
- * _STORE_UNAVAILABLE, _NOT_AUTHORISED.
+ * The serving side of Recover. Authorises the peer against the current manifest, and serves nothing
+ * unless this Coordinator is ready. Throws MESH_ERR_COORDINATOR_NO_MANIFEST, _NEEDS_RECOVERY,
+ * _STORE_UNAVAILABLE or _NOT_AUTHORISED.
  */
 export function serveRecover(
   { cell, trace }: Pick<CoordinatorPorts, 'cell' | 'trace'>,
@@ -24,26 +24,29 @@ export function serveRecover(
   return { seed: engine.seed, salt: engine.salt, meshKey, ...summaryOf(state) };
 }
 
-/** A part of the history of the mesh, for whoever wants to check or to keep it. */
+/** One page of the mesh's history, for auditing or backup. */
 export interface ManifestHistory {
   /** Exact bytes, in the order in which they were set. */
   readonly manifests: readonly Uint8Array[];
   /** Transition ids in the same order. */
   readonly transitions: CoordinatorState['chain'];
-  /** Of the first manifest here; 1 for the first of the mesh. */
+  /** The generation of the first manifest on this page. Generations start at 1. */
   readonly firstGeneration: number;
-  /** Of the manifest in force. */
+  /** The generation of the current manifest. */
   readonly generation: number;
   readonly latest: CoordinatorState['record'];
   readonly rootCertificate: Uint8Array;
   readonly meshCertificate: Uint8Array;
 }
 
-/** Manifests given in one answer, and their bytes; at least one is given. */
+/** Count and size limits for one response. At least one manifest is always returned. */
 const MANIFESTS_ANSWERED_MAX = 256;
 const ANSWER_BYTES_MAX = 2 * 1024 * 1024;
 
-/** GetManifests from a generation on; 0 gives the newest. As `StateCell.take`, and the history's errors. */
+/**
+ * GetManifests: returns manifests starting at generation `from`, or the newest ones for 0. Rejects
+ * with the errors of `StateCell.take` and of the history.
+ */
 export async function getManifests(
   { cell, history }: Pick<CoordinatorPorts, 'cell' | 'history'>,
   from = 0,

@@ -1,6 +1,6 @@
 /**
- * SetManifest: everything is prepared before the one step that counts, the compare-and-swap of the
- * latest transition. What was kept before that step harms nobody if the step never comes.
+ * SetManifest. Everything is prepared first, and then committed by a compare-and-swap of the latest
+ * transition. Content stored before the commit is harmless if the commit never happens.
  */
 import {
   bytesOfHex,
@@ -24,20 +24,19 @@ import type { SealedShare } from './ports/keys.ts';
 import type { CoordinatorPorts } from './ports/services.ts';
 import { minimumOf, lookAtHistory, stateOf, readUnverified, readManifest } from './read-history.ts';
 
-/** What a caller sends. */
 export interface SetManifestRequest {
   readonly manifest: Uint8Array;
   /** Policy documents, each of which the manifest names by its SHA-256. */
   readonly policies: readonly Uint8Array[];
   /** The latest transition as the caller knows it; `null` for the first manifest. */
   readonly previous: Digest | null;
-  /** 32 to 128 hex digits of fresh randomness; the same for a repetition. */
+  /** 32 to 128 random hex digits. A retry must use the same key. */
   readonly idempotencyKey: string;
   /** SubjectPublicKeyInfo of the key that the caller proved to hold; `null` for none. */
   readonly callerKey: Uint8Array | null;
 }
 
-/** What it gets. Certificates are DER. */
+/** Certificates are DER. */
 export interface SetManifestResponse {
   readonly transition: Digest;
   readonly generation: number;
@@ -48,9 +47,10 @@ export interface SetManifestResponse {
 }
 
 /**
- * Sets the manifest of the mesh. Rejects with MESH_ERR_COORDINATOR_MANIFEST_INVALID, _NOT_OWNER,
- * _MANIFEST_CONFLICT or _IDEMPOTENCY_KEY having changed nothing; with _NEEDS_RECOVERY where the state
- * is not the latest; with _STORE_UNAVAILABLE where it may have been set: repeat the same request.
+ * Sets the mesh manifest. Rejects without changing anything with
+ * MESH_ERR_COORDINATOR_MANIFEST_INVALID, _NOT_OWNER, _MANIFEST_CONFLICT or _IDEMPOTENCY_KEY, or
+ * with _NEEDS_RECOVERY if the state is outdated. After _STORE_UNAVAILABLE the manifest may have
+ * been set, so repeat the same request.
  */
 export async function setManifest(
   ports: CoordinatorPorts,
@@ -74,7 +74,8 @@ export async function setManifest(
   if (request.previous !== previous) throw conflict(request.previous, previous);
   const engine = base?.engine ?? keys.createSeed();
 
-  // Keeps the content and makes keys and certificates; nothing of it counts yet.
+  // Store the content and create the keys and certificates. None of this takes effect until the
+  // commit.
   for (const policy of request.policies) await history.put('policies', policy);
   const manifestDigest = await history.put('manifests', request.manifest);
   const transition = await history.put(
@@ -96,7 +97,8 @@ export async function setManifest(
     await commit(ports, base, next);
     return response;
   } catch (error) {
-    // Where the set may have won, its shares stay. Those that cannot be dropped make room in their turn.
+    // Keep the shares unless the commit definitely lost. If dropping them fails, they are evicted
+    // later.
     if (codeOf(error) === 'MESH_ERR_COORDINATOR_MANIFEST_CONFLICT')
       await history.dropDelivery(delivery).catch((cause: unknown) => {
         ports.warn('dropping seed shares that lost', cause);
@@ -106,8 +108,8 @@ export async function setManifest(
 }
 
 /**
- * An earlier attempt whose answer was lost may have been done: then it is what there is to build on,
- * and its keys are nowhere but here.
+ * An earlier attempt whose response was lost may have committed. If so, this request must build on
+ * it, and its keys exist only in this process.
  */
 async function settlePending(ports: CoordinatorPorts): Promise<void> {
   if (!ports.cell.isPending) return;
@@ -150,7 +152,7 @@ function authorise(
   );
 }
 
-/** The request that made the present state comes again, because its answer was lost. */
+/** Whether this is a retry of the request that created the current state. */
 async function isRepeated(
   ports: CoordinatorPorts,
   base: CoordinatorState,
@@ -164,7 +166,7 @@ async function isRepeated(
   return true;
 }
 
-/** As `authorise`, by a manifest of the history. */
+/** Like `authorise`, against a manifest from the history. */
 async function authoriseBy(
   ports: CoordinatorPorts,
   manifest: Digest,
@@ -173,7 +175,9 @@ async function authoriseBy(
   authorise(ports, readManifest(await ports.history.get('manifests', manifest)), callerKey);
 }
 
-/** The step that counts, and what follows from it. */
+/**
+ * Commits the new state with a compare-and-swap, then updates memory and the minimum generation.
+ */
 async function commit(
   ports: CoordinatorPorts,
   base: CoordinatorState | null,
@@ -183,7 +187,7 @@ async function commit(
   const expected = base?.record.transition ?? null;
   cell.prepare(base, next);
   const result = await history.compareAndSwap(expected, next.record);
-  // An answer that was lost is looked up: the record says whose it is.
+  // If the response was lost, reread the record to see which writer won.
   const found =
     result.type === 'swapped'
       ? next.record
@@ -192,13 +196,13 @@ async function commit(
         : await reread(ports, expected, result.cause);
   if (!isSameRecord(found, next.record)) {
     cell.forget(next);
-    // Damage is reported as such; only a transition of this mesh is a conflict.
+    // Report corruption as corruption. Only a valid transition of this mesh is a conflict.
     await lookAtHistory(ports);
     throw conflict(expected, found?.transition ?? null);
   }
   cell.swap(base, next);
   await ports.minimum.raise(minimumOf(next)).catch((error: unknown) => {
-    // It is set all the same; the history's watch raises the minimum at its next look.
+    // The manifest is already set. The history watcher raises the minimum on its next read.
     ports.warn('raising the minimum generation', error);
   });
   await lookAtHistory(ports).catch((error: unknown) => {
@@ -206,7 +210,10 @@ async function commit(
   });
 }
 
-/** A lost answer: it counts as refused only once the latest transition is somebody else's. */
+/**
+ * After a lost response, the swap counts as failed only if another writer's transition is now the
+ * latest.
+ */
 async function reread(
   { history }: CoordinatorPorts,
   expected: Digest | null,
@@ -240,18 +247,18 @@ const conflict = (expected: Digest | null, found: Digest | null): Error =>
   );
 
 /*
- * Delivery of the seed shares, which each manifest has sealed for the owners that it names. They are
- * kept from before it counts until their reception is confirmed: without them a mesh whose Coordinators
- * all died is lost.
+ * Seed share delivery. Each manifest encrypts the seed for the owners that it lists. The shares are
+ * stored from before the commit until their receipt is confirmed, because without them a mesh that
+ * loses all its Coordinators cannot be recovered.
  */
 
-/** A kept delivery, as JSON. Nothing in it is secret. */
+/** A stored delivery, as JSON. It contains no secrets. */
 interface Delivery {
   /** SHA-256 of the idempotency key. */
   readonly key: Digest;
   /** SHA-256 over the idempotency key and the manifest. */
   readonly request: Digest;
-  /** Whose seed it is: SubjectPublicKeyInfo of the key that signs transitions, hex. */
+  /** Identifies the seed: the SubjectPublicKeyInfo of its transition signing key, in hex. */
   readonly signingKey: string;
   readonly transition: Digest;
   readonly rootCertificate: string;
@@ -259,16 +266,16 @@ interface Delivery {
   readonly shares: readonly SealedShare[];
 }
 
-/** A kept answer. */
+/** A stored response. */
 interface Redelivery {
   readonly response: SetManifestResponse;
-  /** The manifest that was replaced, whose owners may ask; `null` for the first set. */
+  /** The replaced manifest, whose owners may fetch the response; `null` for the first manifest. */
   readonly replaced: Digest | null;
 }
 
 const utf8 = new TextEncoder();
 
-/** MESH_ERR_COORDINATOR_IDEMPOTENCY_KEY for one that is too short to be unguessable, or malformed. */
+/** Throws MESH_ERR_COORDINATOR_IDEMPOTENCY_KEY if the key is malformed or short enough to guess. */
 function checkIdempotencyKey(key: string): void {
   if (/^[0-9a-f]{32,128}$/.test(key)) return;
   throw coordinatorError(
@@ -287,7 +294,7 @@ const requestDigest = (
   { idempotencyKey, manifest }: Pick<SetManifestRequest, 'idempotencyKey' | 'manifest'>,
 ): Digest => keys.digest(concatBytes(utf8.encode(`${idempotencyKey}\0`), manifest));
 
-/** Keeps what a set is going to answer; resolves to its id once that is durable. */
+/** Stores the response before the commit. Resolves to its ID once it is durable. */
 async function keepShares(
   ports: CoordinatorPorts,
   { record, engine }: CoordinatorState,
@@ -309,8 +316,8 @@ async function keepShares(
 }
 
 /**
- * The answer to a set that is repeated, also by a Coordinator that has since lost its memory;
- * `undefined` where this request never set anything, or was confirmed.
+ * Returns the stored response to a repeated request, even after the Coordinator has restarted.
+ * Returns `undefined` if the request never committed, or if its shares were confirmed.
  */
 async function redeliver(
   ports: CoordinatorPorts,
@@ -321,7 +328,7 @@ async function redeliver(
   if (candidates.length === 0) return undefined;
   const state = ports.cell.held ?? (await readUnverified(ports));
   if (state === null) return undefined;
-  // Repeated first sets made a seed each; the one that counts is the one that signs the history.
+  // Each attempt at the first manifest created its own seed. Use the one that signed the history.
   const own = candidates.find(
     ({ signingKey, transition }) =>
       state.chain.includes(transition) &&
@@ -339,7 +346,7 @@ async function redeliver(
   return { response, replaced: state.manifests[at - 1] ?? null };
 }
 
-/** The shares arrived: they are not given out again. Idempotent. */
+/** Confirms that the shares were received, so that they are not handed out again. Idempotent. */
 export async function confirmShares(
   ports: CoordinatorPorts,
   request: Pick<SetManifestRequest, 'idempotencyKey'>,
@@ -350,7 +357,7 @@ export async function confirmShares(
     if (key === wanted) await ports.history.dropDelivery(id);
 }
 
-/** What is damaged is nobody's share any more: it makes room when its turn comes. */
+/** Skips corrupt deliveries, which are evicted eventually. */
 async function keptDeliveries({ history }: Pick<CoordinatorPorts, 'history'>) {
   const kept = await history.deliveries();
   return kept.flatMap(({ id, bytes }) => {
@@ -387,7 +394,7 @@ function parseDelivery(bytes: Uint8Array): Delivery | undefined {
     const value: unknown = JSON.parse(new TextDecoder().decode(bytes));
     return isDelivery(value) ? value : undefined;
   } catch {
-    // What cannot be parsed is as damaged as what has the wrong form.
+    // Treat invalid JSON like any other corrupt delivery.
     return undefined;
   }
 }

@@ -1,9 +1,9 @@
 /**
- * Where a Coordinator keeps its state in memory, outside of every actor: an actor that is restarted
- * finds it as it was. Reading and swapping are synchronous, so there is never half a state.
+ * Holds a Coordinator's in-memory state outside any actor, so that it survives actor restarts.
+ * Reads and swaps are synchronous, so a partial state is never visible.
  *
- * The guard decides and publishes what requests get. Towards refusing, the cell does not wait for
- * it: a state that was seen to be superseded is not given out, whatever was published before.
+ * The stateguard publishes the status that requests see. The cell does not wait for it before
+ * refusing: a state known to be superseded is never handed out, whatever was last published.
  */
 import { coordinatorError } from '../../machines/coordinator/errors.ts';
 import type { MeshManifest } from '../../machines/coordinator/mesh-manifest.schema.ts';
@@ -20,20 +20,20 @@ import type { CertificateAuthority } from './ports/authority.ts';
 import type { SeedEngine } from './ports/keys.ts';
 import type { Secret } from './secret.ts';
 
-/** What the history says, before a seed proves it. */
+/** A state read from the history and not yet verified with a seed. */
 export interface UnverifiedState {
   readonly record: LatestRecord;
   readonly generation: number;
   readonly manifest: MeshManifest;
   /** The exact bytes, whose hash is in the transition. */
   readonly manifestBytes: Uint8Array;
-  /** Manifest digests, the first one first. */
+  /** Manifest digests, oldest first. */
   readonly manifests: readonly Digest[];
-  /** Transition ids, the first one first; the last is the record's. */
+  /** Transition IDs, oldest first. The last one is the record's. */
   readonly chain: readonly Digest[];
 }
 
-/** A state that its seed's signature proves, with all that a request needs. */
+/** A state verified with its seed, with everything that a request needs. */
 export interface CoordinatorState extends UnverifiedState {
   readonly engine: SeedEngine;
   readonly meshKey: Secret;
@@ -48,7 +48,7 @@ export const summaryOf = ({
   generation,
 }: Pick<UnverifiedState, 'record' | 'generation'>): StateSummary => ({ transition, generation });
 
-/** What was last published by the guard. */
+/** The status that the stateguard last published. */
 export interface PublishedStatus {
   readonly status: GuardStatus;
   readonly held: StateSummary | null;
@@ -74,14 +74,17 @@ interface Pending {
   readonly next: CoordinatorState;
 }
 
-/** Attempts whose answer was lost that are remembered; each repetition looks at the history first. */
+/** The number of unconfirmed commits to remember. Each retry reads the history first. */
 const PENDING_MAX = 8;
 
 export class StateCell {
-  /** Why the history could not be read last; empty while it can. */
+  /** The last error from reading the history; empty while it is readable. */
   historyFailure = '';
   #state: CoordinatorState | null = null;
-  /** Made and not yet known to be the latest: adopted as soon as the history says so. */
+  /**
+   * States whose commit is unconfirmed. One is adopted as soon as the history shows it as the
+   * latest.
+   */
   #pending: readonly Pending[] = [];
   /** `undefined` until the history was read once. */
   #observed: LatestRecord | null | undefined;
@@ -89,7 +92,7 @@ export class StateCell {
   readonly #factListeners = new Set<(fact: StateguardFact) => void>();
   readonly #statusListeners = new Set<(published: PublishedStatus) => void>();
 
-  /** What is in memory, whatever the guard says of it. */
+  /** The in-memory state, regardless of the published status. */
   get held(): CoordinatorState | null {
     return this.#state;
   }
@@ -98,7 +101,7 @@ export class StateCell {
     return this.#published;
   }
 
-  /** Both sides at this moment. */
+  /** The current in-memory state, compared with the history. */
   view(): GuardView {
     return {
       held: this.#state && summaryOf(this.#state),
@@ -125,7 +128,9 @@ export class StateCell {
     return state;
   }
 
-  /** What the history's latest record was found to be: one that the seed in memory signed. */
+  /**
+   * Records the history's latest record, which the caller has checked against the seed in memory.
+   */
   observe(record: LatestRecord | null): void {
     this.#observed = record;
     const pending = this.#pending.find(({ next }) => isSameRecord(record, next.record));
@@ -139,48 +144,49 @@ export class StateCell {
   }
 
   /**
-   * Announces what a compare-and-swap is about to make the latest: if its answer is lost, the state
-   * is adopted when the history shows it.
+   * Registers a state just before its compare-and-swap. If the response is lost, the state is
+   * adopted when the history shows it.
    */
   prepare(base: CoordinatorState | null, next: CoordinatorState): void {
     this.#pending = [...this.#pending, { base, next }].slice(-PENDING_MAX);
   }
 
-  /** Whether an announced state may yet turn out to be the latest. */
+  /** Whether a prepared state may still turn out to be the latest. */
   get isPending(): boolean {
     return this.#pending.length > 0;
   }
 
-  /** The announced state lost. */
+  /** Discards a prepared state whose commit failed. */
   forget(next: CoordinatorState): void {
     this.#pending = this.#pending.filter((one) => one.next !== next);
   }
 
-  /** Replaces the whole state if it still is `expected`; false when it is another one. */
+  /** Replaces the state if it is still `expected`. Returns false otherwise. */
   swap(expected: CoordinatorState | null, next: CoordinatorState): boolean {
     if (this.#state === next) return true;
     if (this.#state !== expected) return false;
     this.#state = next;
     this.#pending = [];
-    // What else was observed and is unknown to the new state is newer than it, and supersedes it.
+    // Keep an existing observation: if the new state does not contain it, it is newer and
+    // supersedes the state.
     this.#observed ??= next.record;
     this.#notify({ type: 'state.swapped', view: this.view() });
     return true;
   }
 
-  /** By the guard only. */
+  /** Called only by the stateguard. */
   publish(published: PublishedStatus): void {
     this.#published = published;
     for (const listener of this.#statusListeners) listener(published);
   }
 
-  /** Tells the guard what happens. A listener must not throw. */
+  /** Subscribes to events for the stateguard. The listener must not throw. */
   onFact(listener: (fact: StateguardFact) => void): () => void {
     this.#factListeners.add(listener);
     return () => this.#factListeners.delete(listener);
   }
 
-  /** Tells what requests get from now on. A listener must not throw. */
+  /** Subscribes to changes of the published status. The listener must not throw. */
   onStatus(listener: (published: PublishedStatus) => void): () => void {
     this.#statusListeners.add(listener);
     return () => this.#statusListeners.delete(listener);

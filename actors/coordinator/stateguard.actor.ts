@@ -24,7 +24,7 @@ export function createStateguardLogic(ports: Ports) {
     }),
     watchCell: fromCallback<StateguardFact, Record<string, never>>(({ sendBack }) => {
       const stop = cell.onFact(sendBack);
-      // A guard that was restarted finds what its predecessor knew.
+      // After a restart, replay the cell's last observation.
       if (cell.observed !== undefined) sendBack({ type: 'history.observed', view: cell.view() });
       return stop;
     }),
@@ -36,8 +36,9 @@ export function createStateguardLogic(ports: Ports) {
 }
 
 /**
- * Permanent: without it nothing is served. It never goes on as ready, because what it guards died
- * with the program; it begins anew, and knows only which state that was.
+ * Permanent, because nothing is served without it. It never resumes as `ready`, since the in-memory
+ * state dies with the process. It restarts from scratch and remembers only which state was last
+ * served.
  */
 export const stateguardChildSpec = (logic: ReturnType<typeof createStateguardLogic>) =>
   childSpec({

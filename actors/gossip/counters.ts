@@ -1,6 +1,6 @@
-/** What happened to messages, counted: each refusal by its code, in all and by the peer that caused it. */
+/** Gossip statistics, including rejections by error code and by delivering peer. */
 
-/** Things that are counted beside refusals. */
+/** Counters other than rejections. */
 export type GossipTally =
   | 'sessionsStarted'
   | 'sessionsDone'
@@ -17,19 +17,19 @@ export type GossipTally =
   | 'deadLetters'
   | 'pruned';
 
-/** A copy for whoever looks. */
+/** A snapshot of the counters. */
 export interface GossipCounts {
   readonly tallies: Readonly<Partial<Record<GossipTally, number>>>;
   /** By MESH_ERR_* code. */
   readonly refusals: Readonly<Record<string, number>>;
-  /** Refusals by the peer that delivered, those with the most. */
+  /** Rejections by delivering peer, for the peers with the most. */
   readonly byPeer: Readonly<Record<string, number>>;
 }
 
-/** Peers with a count of their own; one more takes the place of the one with the fewest. */
+/** The number of peers counted individually. A new peer evicts the one with the lowest count. */
 const COUNTED_DELIVERERS_MAX = 1024;
 
-/** Counts from the start of this program; only goes up. */
+/** Monotonic counters since the process started. */
 export class GossipCounters {
   readonly #tallies = new Map<GossipTally, number>();
   readonly #refusals = new Map<string, number>();
@@ -39,7 +39,7 @@ export class GossipCounters {
     if (by > 0) this.#tallies.set(what, (this.#tallies.get(what) ?? 0) + by);
   }
 
-  /** A refusal by its code; `from` is who delivered what was refused, where that is proven. */
+  /** Counts a rejection. `from` is the delivering peer, if its identity is verified. */
   refuse(code: string, from?: string, by = 1): void {
     if (by <= 0) return;
     this.#refusals.set(code, (this.#refusals.get(code) ?? 0) + by);

@@ -1,4 +1,7 @@
-/** Removes what has expired, verifies messages whose key has come, and dates anew what a wrong clock has dated. */
+/**
+ * Removes expired messages, verifies quarantined messages whose key has arrived, and re-dates
+ * messages written with a wrong clock.
+ */
 import { fromPromise } from 'xstate';
 import { pause } from '../../machines/kernel/clock.ts';
 import { PRUNE_BATCH_MAX, PRUNE_INTERVAL_MS } from '../../machines/gossip/session-limits.ts';
@@ -12,12 +15,13 @@ type Ports = Pick<GossipPorts, 'clock' | 'store' | 'signer' | 'verifier' | 'coun
 /** Messages that are signed again in one transaction. */
 const REDATED_MAX = 100;
 
-/** Runs until it is stopped: once a minute, and as soon as the time is known. */
+/** Sweeps once a minute, and whenever the time is confirmed, until stopped. */
 export const createExpiryLogic = (ports: Ports) =>
   fromPromise<void>(async ({ signal }) => {
     const { clock } = ports;
     let corrections = 0;
-    // Not `AbortSignal.any`: Node keeps such a signal, and with it a simulated peer that was killed.
+    // Avoid `AbortSignal.any`: Node retains such signals, which would leak killed peers in
+    // simulations.
     let woken = new AbortController();
     const wake = (): void => woken.abort();
     const stopListening = clock.onCorrected(wake);
@@ -36,19 +40,19 @@ export const createExpiryLogic = (ports: Ports) =>
     }
   });
 
-/** One batch, which is a transaction of its own; true where another one may follow at once. */
+/** Processes one batch in one transaction. Returns true if more work is ready. */
 async function sweep(ports: Ports, signal: AbortSignal): Promise<boolean> {
   const nowMs = ports.clock.provenNow();
-  // Nothing is removed because one clock has jumped.
+  // Prune only by a confirmed time, so that a clock jump never deletes messages.
   const pruned = nowMs === null ? 0 : await ports.store.prune(nowMs, PRUNE_BATCH_MAX);
   ports.counters.count('pruned', pruned);
-  // First what has expired goes: it would be looked at again and again.
+  // Finish pruning first, or backfill would keep rereading expired messages.
   return pruned >= PRUNE_BATCH_MAX || backfill(ports, signal);
 }
 
 /**
- * Signs messages again that this peer wrote while its clock was wrong. No honest peer has taken them: they were
- * expired, or of the future. Their ids change, as these cover the time.
+ * Re-signs the messages that this peer wrote while its clock was wrong. Other peers rejected them
+ * as expired or future-dated. Their IDs change, because an ID covers the timestamp.
  */
 async function redate({ store, signer }: Ports, nowMs: number): Promise<void> {
   const ids = new Map<string, string>();

@@ -1,6 +1,7 @@
 /**
- * How envelopes of others get into the store. `examine` judges each on its own: form and id, wanted, known, key,
- * signature. Its settlement is plain JSON, which `settle` can store at any later time.
+ * Admits other peers' envelopes to the store. `examine` checks each envelope separately: format and
+ * ID, whether it is wanted, whether it is a duplicate, key, and signature. It returns a plain JSON
+ * settlement that `settle` can store later.
  */
 import {
   expiresAt,
@@ -13,21 +14,21 @@ import type { StoredCounts } from '../../machines/gossip/requester.machine.ts';
 import type { Settlement, Tombstone, VerifiedItem } from './ports/peer-store.ts';
 import type { GossipPorts } from './ports/services.ts';
 
-/** What came, from whom, and which of it is wanted. */
+/** A batch of received envelopes. */
 export interface Delivered {
-  /** Who delivered it; proven. */
+  /** The verified ID of the delivering peer. */
   readonly from: string;
   readonly items: readonly unknown[];
-  /** By peer id; nothing of it is proven. */
+  /** Unverified keys, by peer ID. */
   readonly senderKeys: Readonly<Record<string, string>>;
-  /** Why an envelope is not wanted at all; null when it is. */
+  /** Returns the reason to reject an envelope, or null to accept it. */
   readonly refusalOf: (header: EnvelopeHeader) => GossipErrorCode | null;
 }
 
-/** What is to be stored, and what is known now. */
+/** The result of examining a batch. */
 export interface Examined {
   readonly settlement: Settlement;
-  /** Ids about which something is known now, good or bad. */
+  /** IDs that are now resolved, whether accepted or rejected. */
   readonly settled: readonly string[];
   readonly refused: number;
   readonly duplicates: number;
@@ -35,7 +36,7 @@ export interface Examined {
 
 type Ports = Pick<GossipPorts, 'clock' | 'store' | 'verifier' | 'counters'>;
 
-/** Rejects only where the store or the worker pool does; a bad item is a count. */
+/** Rejects only if the store or the worker pool fails. Invalid items are just counted. */
 export async function examine(
   ports: Ports,
   delivered: Delivered,
@@ -68,7 +69,7 @@ export async function examine(
     } else refuse(refusal);
   }
 
-  // Left out: what is stored, what has ended, and copies that were proven bad before.
+  // Skip messages that are stored or expired, and copies already known to be forged.
   const ids = new Set(copies.values().map(({ header }) => header.message_id));
   const missing = new Set(ids.size === 0 ? [] : await store.missingOf([...ids]));
   const fresh = [...copies.values()].filter(({ header }) => missing.has(header.message_id));
@@ -78,7 +79,7 @@ export async function examine(
   refuse('MESH_ERR_ENVELOPE_SIGNATURE', buried.size);
   const left = fresh.filter((_, at) => !buried.has(at));
 
-  // Known keys first, then those given along that prove themselves.
+  // Prefer known keys. Accept a supplied key only if it hashes to the author's ID.
   const authors = [...new Set(left.map(({ header }) => header.sender_id))];
   const known = { ...(await store.keysOf(authors)) };
   for (const author of authors) {
@@ -111,13 +112,13 @@ export async function examine(
 
 const pairOf = ({ header, signature }: Envelope) => ({ messageId: header.message_id, signature });
 
-/** Quarantined messages looked at in one transaction. */
+/** Quarantined messages verified per transaction. */
 const BACKFILL_BATCH = 64;
 
 const howMany = <Item>(items: readonly Item[], wanted: Item): number =>
   items.filter((item) => item === wanted).length;
 
-/** Stores a settlement as of now: what has expired since it was made is left out. Idempotent. */
+/** Stores a settlement, omitting messages that have expired since it was made. Idempotent. */
 export async function settle(
   { clock, store, counters }: Pick<Ports, 'clock' | 'store' | 'counters'>,
   settlement: Settlement,
@@ -145,8 +146,8 @@ export async function settle(
 }
 
 /**
- * Verifies quarantined messages whose author's key has come, one batch; true when another one may
- * follow at once.
+ * Verifies one batch of quarantined messages whose author's key has arrived. Returns true if more
+ * are ready.
  */
 export async function backfill(ports: Ports, signal?: AbortSignal): Promise<boolean> {
   const waiting = await ports.store.backfillable(BACKFILL_BATCH);

@@ -1,4 +1,4 @@
-/** Binds the outbox to the store, in which its messages wait, and to the relay. */
+/** Binds the outbox machine to the store and the relay. */
 import { fromCallback, fromPromise } from 'xstate';
 import { wantsReceipt } from '../../machines/gossip/envelope.ts';
 import {
@@ -19,7 +19,7 @@ type Provided = NonNullable<Parameters<typeof outboxMachine.provide>[0]>;
 type Bindings = Required<NonNullable<Provided['actors']>>;
 type Ports = Pick<GossipPorts, 'clock' | 'store' | 'relay' | 'counters'>;
 
-/** One attempt for each; a relay that cannot be reached costs each of them one. */
+/** Posts each item once. An unreachable relay counts as a failed attempt for every item. */
 async function attempt(
   { relay }: Ports,
   due: readonly OutboxItem[],
@@ -35,7 +35,7 @@ async function attempt(
   }
 }
 
-/** A relay that answers for fewer messages than it was given. */
+/** Used when the relay returns fewer results than it was sent messages. */
 const UNANSWERED: Attempt = {
   type: 'unreachable',
   code: 'MESH_ERR_RELAY_UNAVAILABLE',
@@ -69,7 +69,7 @@ async function sendDue(ports: Ports, signal: AbortSignal): Promise<void> {
 export function createOutboxLogic(ports: Ports) {
   const { clock, store } = ports;
   const actors: Bindings = {
-    // The store says so after the commit of a post: what is sent is on disk.
+    // The store notifies after the commit, so a message is on disk before it is sent.
     watchMail: fromCallback<OutboxEvent, Record<string, never>>(({ sendBack }) =>
       store.onOutgoing(() => sendBack({ type: 'mail.added' })),
     ),
@@ -82,7 +82,9 @@ export function createOutboxLogic(ports: Ports) {
   return outboxMachine.provide({ actors });
 }
 
-/** Permanent; posting is idempotent, so what was under way is posted again. */
+/**
+ * Permanent. Posting is idempotent, so in-flight messages are simply posted again after a crash.
+ */
 export const outboxChildSpec = (logic: ReturnType<typeof createOutboxLogic>) =>
   childSpec({
     id: OUTBOX_ID,

@@ -1,21 +1,22 @@
 /**
- * The time of a peer: its own clock, corrected by that of the relay. A machine may start in 1970, and jump when it
- * learns the time; peers that use one relay agree on the time, so no message is refused as old or as of the future.
+ * A peer's clock, corrected by the relay's. A computer may boot in 1970 and jump when it learns the
+ * time. Peers that share a relay agree on the time, so they do not reject each other's messages as
+ * expired or future-dated.
  */
 import type { Clock, TimerId } from '../../machines/kernel/clock.ts';
 
-/** Two clocks that differ by less count as equal; peers tolerate five times as much. */
+/** Smaller clock differences are not corrected. Peers tolerate five times as much. */
 const CORRECTED_FROM_MS = 60_000;
 
 export class PeerClock implements Clock {
   readonly #clock: Clock;
-  /** How far the relay was ahead at its last answer; null before the first. */
+  /** How far ahead the relay's clock was at its last response; null before the first. */
   #aheadMs: number | null = null;
   /** The wall clock minus the monotonic clock at that moment. It changes when the wall clock is set or the computer sleeps. */
   #leadMs = 0;
-  /** It has gone by a time that nobody has confirmed. */
+  /** The time in use has not been confirmed by the relay. */
   #isDoubtful = true;
-  /** Grows when the time becomes known that was not known before. */
+  /** Incremented whenever an unconfirmed time becomes confirmed. */
   corrections = 0;
   readonly #listeners = new Set<() => void>();
 
@@ -23,7 +24,7 @@ export class PeerClock implements Clock {
     this.#clock = clock;
   }
 
-  /** The relay has just said what time it is. */
+  /** Records the time that the relay just reported. */
   observe(relayNowMs: number): void {
     const before = this.#aheadMs;
     const wallMs = this.#clock.now();
@@ -33,7 +34,7 @@ export class PeerClock implements Clock {
     this.#known(wallMs);
   }
 
-  /** Calls `notify` each time that `corrections` grows, until what it returns is called. */
+  /** Calls `notify` whenever `corrections` increases. Returns an unsubscribe function. */
   onCorrected(notify: () => void): () => void {
     this.#listeners.add(notify);
     return () => this.#listeners.delete(notify);
@@ -46,8 +47,8 @@ export class PeerClock implements Clock {
   }
 
   /**
-   * The earlier of both clocks: what has expired by this may be removed. Null while only one of them is known, or
-   * the own one has jumped since.
+   * The earlier of the local and the relay's time, which is safe for deleting expired messages.
+   * Null if the relay's time is unknown or the local clock has jumped since.
    */
   provenNow(): number | null {
     const wallMs = this.#clock.now();
@@ -75,7 +76,7 @@ export class PeerClock implements Clock {
       this.#isDoubtful = true;
       return null;
     }
-    // A clock that was set wrong and right again comes by here, too.
+    // This also covers a clock that was set wrong and then set back.
     if (this.#isDoubtful) {
       this.#isDoubtful = false;
       this.corrections++;

@@ -1,4 +1,7 @@
-/** Public messages of this peer: signed, numbered, stored here first, then sent to every contact. */
+/**
+ * Publishes this peer's public messages: each is numbered, signed, stored locally, and then sent to
+ * every contact.
+ */
 import { EVERYBODY, type Envelope } from '../../machines/gossip/envelope.ts';
 import { TTL_SECONDS_MAX } from '../../machines/gossip/limits.ts';
 import type { Clock } from '../../machines/kernel/clock.ts';
@@ -32,7 +35,7 @@ export function createPublisher({
   };
 }
 
-/** What this peer has signed needs no proof. */
+/** Stores one of this peer's own messages, which needs no verification. */
 export async function storeOwn(
   store: GossipPorts['store'],
   envelope: Envelope,
@@ -45,8 +48,8 @@ export async function storeOwn(
 }
 
 /**
- * Whoever is added gets the post at once. Where the outbox is full they get it when they ask, as
- * everybody else does, so that is no failure of the post.
+ * Queues a post for every contact. A full outbox is not a failure, because contacts still get the
+ * post at their next sync.
  */
 export async function pushToContacts(
   store: GossipPorts['store'],

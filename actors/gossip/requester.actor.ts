@@ -1,4 +1,4 @@
-/** Binds the asking side of a session to the relay, the store, the verifier and the reconciler. */
+/** Binds the requester machine to the relay, the store, the verifier and the reconciler. */
 import { fromPromise } from 'xstate';
 import { CodedError, codeOf } from '../../machines/kernel/coded-error.ts';
 import { crash } from '../../machines/kernel/unbound.ts';
@@ -27,11 +27,11 @@ import { sendMeta } from './send-meta.ts';
 type Provided = NonNullable<Parameters<typeof requesterMachine.provide>[0]>;
 type Bindings = Required<NonNullable<Provided['actors']>>;
 
-/** A session that is to begin, or to go on. */
+/** A session to start or resume. */
 export interface SessionStart extends OpenSession {
   readonly peer: string;
   readonly spreadMs: number;
-  /** It was open when the program ended. */
+  /** The session was open when the program exited. */
   readonly isContinued: boolean;
 }
 
@@ -42,7 +42,7 @@ const TALLY_OF: Readonly<Record<SessionOutcome, GossipTally>> = {
   misbehaved: 'sessionsMisbehaved',
 };
 
-/** Nothing is known of a delivery that could not be looked at now: it is asked for again. */
+/** The result for a delivery that could not be verified now. Its messages are requested again. */
 const UNDECIDED: Accepted = { settlement: {}, settled: [], refused: 0, duplicates: 0 };
 
 async function findMissing(
@@ -161,16 +161,19 @@ export function createRequesterLogic(ports: GossipPorts) {
   return requesterMachine.provide({ actors });
 }
 
-/** A settlement is the binding's own, so only its absence is looked for. */
+/**
+ * This binding created the settlement, so it only needs to be told apart from the empty
+ * placeholder.
+ */
 const isSettlement = (settlement: object): settlement is Settlement => 'verified' in settlement;
 
-/** The pool has no room now; what a crash would ask again anyway is asked again at once. */
+/** A busy pool is not worth a crash, because a restart would only repeat the request anyway. */
 const isPoolBusy = (error: unknown): boolean =>
   error instanceof CodedError && error.retryable && error.code.startsWith('MESH_ERR_POOL_');
 
 /**
- * `transient`, and continued from the journal. What happens in half a second may be lost: then the session
- * asks a question twice, or closes as `timedOut`, and the store has lost nothing.
+ * Transient, and resumed from the journal. Up to half a second of progress may be lost. The session
+ * then repeats a request or closes as `timedOut`, but the store loses nothing.
  */
 export const requesterChildSpec = (
   logic: ReturnType<typeof createRequesterLogic>,
@@ -194,8 +197,8 @@ export const requesterChildSpec = (
       from: 'snapshot',
       remember: false,
       durability: { everyMs: 500, everyEvents: 64 },
-      // A record of another session, which had ended just before the program did, is none to go on from;
-      // versions that are no numbers match or do not.
+      // Do not resume from the snapshot of a different session that ended just before the program
+      // exited. Non-numeric versions must match exactly.
       version: `session-${sessionId}`,
       failuresMax: 1,
     },

@@ -1,4 +1,4 @@
-/** Binds the answering side of a session, and keeps responders: one for each session, a bounded number. */
+/** Binds the responder machine, and manages a bounded set of responders, one per session. */
 import { fromPromise } from 'xstate';
 import { AVAILABLE_IDS_MAX, DELIVERY_BYTES_MAX } from '../../machines/gossip/limits.ts';
 import type {
@@ -52,25 +52,27 @@ export function createResponderLogic(
   return responderMachine.provide({ actors });
 }
 
-/** One for each session. `temporary`: a responder that crashes is its requester's to ask again. */
+/** Responders are temporary: if one crashes, its requester retries. */
 export const respondersSpec = (logic: ReturnType<typeof createResponderLogic>): SupervisorSpec => ({
   id: RESPONDERS_ID,
   type: 'supervisor',
   strategy: 'simple_one_for_one',
-  // One that ends may stand there for a turn beside its successor.
+  // A stopping responder may briefly coexist with its replacement.
   maxChildren: 2 * RESPONDERS_MAX,
   children: [{ id: 'responder', logic, restart: 'temporary' }],
 });
 
-/** Gives what hands a question to the responder of its session, and starts that where there is none. */
+/**
+ * Returns a function that passes a request to its session's responder, starting one if necessary.
+ */
 export function createResponderKeeper({ tree, root, counters }: GossipPorts) {
   const supervisor = `${root}/${RESPONDERS_ID}`;
-  /** By peer: its sessions, oldest first, each with how to forget it. */
+  /** Each peer's sessions, oldest first, with their cleanup functions. */
   const running = new Map<string, Map<string, () => void>>();
   let total = 0;
   const start = async (peer: string, session: string): Promise<boolean> => {
     const own = running.get(peer) ?? new Map<string, () => void>();
-    // Another inbox is starting it, or it is just ending: its requester asks again.
+    // Another inbox is starting this responder, or it is stopping. The requester will retry.
     if (own.has(session)) return false;
     const [oldest] = own;
     if (oldest !== undefined && own.size >= RESPONDERS_PER_PEER_MAX) {
@@ -107,15 +109,15 @@ export function createResponderKeeper({ tree, root, counters }: GossipPorts) {
   };
 }
 
-/* What this peer tells another one: a page, a frame, or messages; verified, public and alive ones only. */
+/* Responses: a page, a frame or messages. Only verified, unexpired public messages are shared. */
 
-/** Faults of the one who asks: its question has no answer. */
+/** Errors caused by the requester. Such requests get no response. */
 const REFUSED: ReadonlySet<string> = new Set([
   'MESH_ERR_GOSSIP_CURSOR',
   'MESH_ERR_RECONCILE_FRAME',
 ]);
 
-/** Null for a question that has no answer, which is counted. Rejects as the store does. */
+/** Counts an invalid request and returns null. Rejects if the store fails. */
 async function answerQuestion(
   ports: GossipPorts,
   peer: string,
@@ -178,14 +180,14 @@ async function delivery(
   };
 }
 
-/* How many sessions each peer has begun of late: an honest one begins one in a query interval. */
+/* Per-peer session rate limiting. A normal peer starts one session per query interval. */
 
 interface Window {
   readonly beganAtMs: number;
   readonly sessions: Set<string>;
 }
 
-/** Held in memory: a restart forgives, and costs a peer that was refused nothing. */
+/** Kept in memory, so a restart resets the limits. */
 class SessionCounts {
   readonly #clock: Pick<Clock, 'monotonicNow'>;
   readonly #windows = new Map<string, Window>();
@@ -194,7 +196,7 @@ class SessionCounts {
     this.#clock = clock;
   }
 
-  /** True for a session that is known, and for a new one where there is room for it. */
+  /** Admits a known session, or a new one if the peer is below its limit. */
   admit(peer: string, session: string): boolean {
     const nowMs = this.#clock.monotonicNow();
     let window = this.#windows.get(peer);

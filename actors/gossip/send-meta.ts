@@ -1,4 +1,7 @@
-/** Sends one meta message: signed, to one peer, by the relay, at once. Whoever needs an answer asks again. */
+/**
+ * Signs a meta message and posts it to the relay directly, bypassing the outbox. Callers retry if
+ * they need a response.
+ */
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import type { MetaMessage } from '../../machines/gossip/meta-message.schema.ts';
 import { isFinalRefusal } from '../../machines/gossip/outbox.machine.ts';
@@ -35,7 +38,7 @@ function postedOf(result: PostResult | undefined): Posted {
   return { type: 'posted' };
 }
 
-/** The code of a relay that cannot be used now, whatever the reason; any other error is thrown on. */
+/** Returns the code of a relay error, and rethrows any other error. */
 export function relayCodeOf(error: unknown): string {
   const code = codeOf(error);
   if (code?.startsWith('MESH_ERR_RELAY_') !== true) throw error;

@@ -1,4 +1,7 @@
-/** Binds the sync loop: who is due is in the store and in the pacer, and each session gets an actor. */
+/**
+ * Binds the sync loop. The store and the pacer determine which peers are due, and each session gets
+ * its own actor.
+ */
 import { fromPromise } from 'xstate';
 import {
   QUERY_INTERVAL_MS,
@@ -33,25 +36,25 @@ import {
 type Provided = NonNullable<Parameters<typeof syncMachine.provide>[0]>;
 type Bindings = Required<NonNullable<Provided['actors']>>;
 
-/** 128 bits: nobody else's session can be meant. */
+/** 128 bits, so that session IDs do not collide. */
 const SESSION_ID_BYTES = 16;
 
 /*
- * When each peer may be asked again. The interval is measured on the monotonic clock; the store has the wall
- * clock's time of the last query, which counts only for peers that this program has not asked yet.
+ * Tracks when each peer may be queried again, on the monotonic clock. The stored wall-clock time of
+ * the last query is used only for peers that this process has not queried yet.
  */
 
 class QueryPacer {
   readonly #clock: Pick<Clock, 'now' | 'monotonicNow'>;
   readonly #dueAtMs = new Map<string, number>();
-  /** Queries in a row to a peer that had not answered the one before. */
+  /** Consecutive unanswered queries, by peer. */
   readonly #silences = new Map<string, number>();
 
   constructor(clock: Pick<Clock, 'now' | 'monotonicNow'>) {
     this.#clock = clock;
   }
 
-  /** Milliseconds until that peer may be asked; 0 when it may be now. */
+  /** Milliseconds until the peer is due; 0 if it is due now. */
   dueInMs({ peerId, queriedAtMs }: Pick<PeerRecord, 'peerId' | 'queriedAtMs'>): number {
     const nowMs = this.#clock.monotonicNow();
     let dueAtMs = this.#dueAtMs.get(peerId);
@@ -62,7 +65,7 @@ class QueryPacer {
     return Math.max(0, dueAtMs - nowMs);
   }
 
-  /** It is asked now; the interval doubles with each query that follows an unanswered one. */
+  /** Records a query. The interval doubles after each unanswered one. */
   asked(peerId: string, isSilent: boolean): void {
     const silences = isSilent ? (this.#silences.get(peerId) ?? 0) + 1 : 0;
     this.#silences.set(peerId, silences);
@@ -70,7 +73,7 @@ class QueryPacer {
     this.#dueAtMs.set(peerId, this.#clock.monotonicNow() + intervalMs);
   }
 
-  /** A silent peer is back, or a person wants to know: it may be asked now. */
+  /** Makes the peer due now, because it is responsive again or a user requested a sync. */
   heard(peerId: string): void {
     this.#silences.delete(peerId);
     this.#dueAtMs.set(peerId, this.#clock.monotonicNow());
@@ -103,7 +106,8 @@ export function createSyncLogic(
   const running: Running = new Map();
 
   const choosePeers = async (heard: readonly string[]): Promise<SyncChoice> => {
-    // Since when to ask depends on the time; the inbox says when the relay has told it.
+    // The query window depends on the time. The inbox triggers a sync once the relay has confirmed
+    // it.
     if (clock.provenNow() === null) return { starts: [], waitMs: QUERY_INTERVAL_MS };
     const records = await store.peers();
     pacer.keepOnly(new Set(records.map(({ peerId }) => peerId)));
@@ -146,7 +150,9 @@ export function createSyncLogic(
   return syncMachine.provide({ actors });
 }
 
-/** As many as there is room for: those that were asked longest ago first, new ones before all. */
+/**
+ * Picks as many due peers as there is room for: new peers first, then the least recently queried.
+ */
 function firstOf(due: readonly PeerRecord[], running: Running): readonly SyncStart[] {
   let places = REQUESTERS_MAX - running.size;
   let silentPlaces =
@@ -164,7 +170,10 @@ function firstOf(due: readonly PeerRecord[], running: Running): readonly SyncSta
   return starts;
 }
 
-/** Durable before the first question: a crash in between costs a query, and never asks twice. */
+/**
+ * Stores the session before its first request, so that a crash can skip a query but never repeat
+ * one.
+ */
 async function openSession(
   { clock, random, store, counters }: GossipPorts,
   { peer, completedAtMs, open }: SyncStart,
@@ -204,7 +213,7 @@ async function startRequester(
       .finally(() => tree.send(`${root}/${SYNC_ID}`, { type: 'session.ended', peer }));
   };
   const unwatchRequester = tree.watch(requesterPath(root, peer), ({ reason }) => {
-    // After a crash it is restarted.
+    // A crashed requester is restarted, so its session is still running.
     if (reason?.type === 'normal' || reason?.type === 'shutdown') ended();
   });
   // The session is still open in the store, so the sync loop continues it.
@@ -220,7 +229,7 @@ async function startRequester(
   }
 }
 
-/** Permanent; sessions live on without it. */
+/** Permanent. Running sessions survive its restart. */
 export const syncChildSpec = (logic: ReturnType<typeof createSyncLogic>) =>
   childSpec({
     id: SYNC_ID,

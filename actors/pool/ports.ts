@@ -1,7 +1,7 @@
 import type { Digest } from '../../machines/kernel/ids.ts';
 import type { WorkerPoolFact } from '../../machines/pool/worker-pool.machine.ts';
 
-/** One signature to check; all bytes raw. Leave them unchanged until the verdict is there. */
+/** One signature to verify, as raw bytes. Do not modify them until the result is available. */
 export interface SignatureCheck {
   /** 32 bytes. */
   readonly publicKey: Uint8Array;
@@ -10,48 +10,50 @@ export interface SignatureCheck {
   readonly message: Uint8Array;
 }
 
-/** How a caller follows and ends its work. */
+/** Options for cancelling a task and following its progress. */
 export interface TaskOptions {
   /**
-   * Aborting rejects with MESH_ERR_POOL_CANCELLED. A `bulk` task under way is really ended, with its
-   * worker; a batch of signatures under way (at most 64) runs out and its verdicts are dropped.
+   * Aborting rejects with MESH_ERR_POOL_CANCELLED. A running `bulk` task is stopped by terminating
+   * its worker. A running batch of signatures (at most 64) finishes, and its results are discarded.
    */
   readonly signal?: AbortSignal;
-  /** Units (bytes unless said) done so far; called at most every 50 ms. */
+  /** Reports progress, in bytes unless the task says otherwise, at most every 50 ms. */
   readonly onProgress?: (done: number, total: number) => void;
 }
 
-/** For a task of one's own. */
+/** Options for a custom task. */
 export interface RunOptions extends TaskOptions {
   /**
-   * Buffers of the payload that move to the worker instead of being copied; the caller's become
-   * empty. Such a task is not tried again when its worker dies.
+   * Payload buffers to transfer to the worker instead of copying. The caller's buffers become
+   * empty, so the task is not retried if its worker dies.
    */
   readonly transfer?: readonly ArrayBuffer[];
 }
 
-/** What a file's bytes are. */
 export interface FileHash {
   readonly digest: Digest;
   readonly bytes: number;
 }
 
 /**
- * A task that workers run. `module` is the URL of a worker module whose export `run(payload, progress)`
- * does the work; `idempotent` ones are tried again once when a worker dies under them.
+ * A task for worker threads. `module` is the URL of a module that exports `run(payload, progress)`.
+ * An `idempotent` task is retried once if its worker dies.
  */
 export interface WorkerTask<Payload, Result> {
   readonly name: string;
   readonly module: URL;
   readonly idempotent: boolean;
-  /** It takes less time than starting a thread, so a short-lived process may run it on the calling thread. Default false. */
+  /**
+   * The task is faster than starting a thread, so a short-lived process may run it on the calling
+   * thread. Default: false.
+   */
   readonly isSmall?: boolean;
-  /** Phantoms that carry the types; never read. */
+  /** Phantom fields that carry the types. Never read. */
   readonly payload?: Payload;
   readonly result?: Result;
 }
 
-/** What a pool has counted for one kind of task. */
+/** Statistics for one kind of task. */
 export interface TaskStats {
   readonly outcomes: Readonly<Record<'succeeded' | 'failed' | 'cancelled', number>>;
   /** The time until a task was given to a worker. `counts` has one more entry than `boundsMs`, for longer times. */
@@ -62,15 +64,15 @@ export interface TaskStats {
   };
 }
 
-/** How a pool stands now. All counters start with the pool and only go up. */
+/** Pool statistics. Counters are cumulative since the pool started. */
 export interface WorkerPoolStats {
-  /** `bulk` tasks that no worker has begun. */
+  /** Queued `bulk` tasks. */
   readonly waitingTasks: number;
-  /** Signatures that are in no batch yet. */
+  /** Signatures not yet assigned to a batch. */
   readonly waitingChecks: number;
-  /** Tasks and batches that workers have. */
+  /** Tasks and batches currently on workers. */
   readonly running: number;
-  /** Threads alive, also those still starting or ending. */
+  /** Live threads, including those starting or stopping. */
   readonly workers: number;
   readonly workerDeaths: number;
   readonly retries: number;
@@ -80,39 +82,41 @@ export interface WorkerPoolStats {
 }
 
 /**
- * CPU work off the main thread. Every method rejects with MESH_ERR_POOL_BUSY when the queue is full,
- * MESH_ERR_POOL_CLOSED after close, MESH_ERR_POOL_CANCELLED on abort, MESH_ERR_POOL_WORKER_DIED when
- * a worker died under the task more than once, MESH_ERR_POOL_UNAVAILABLE when there were no threads
- * for too long, and with the task's own coded error otherwise (MESH_ERR_POOL_TASK_FAILED when that
- * has no code). The handle stays good while its threads are restarted.
+ * Runs CPU-heavy work off the main thread. The handle stays valid while its threads restart. Every
+ * method can reject with:
+ * - MESH_ERR_POOL_BUSY if the queue is full.
+ * - MESH_ERR_POOL_CLOSED after `close`, or MESH_ERR_POOL_CANCELLED on abort.
+ * - MESH_ERR_POOL_WORKER_DIED if the task's worker died and no retry is left.
+ * - MESH_ERR_POOL_UNAVAILABLE if there were no threads for too long.
+ * - The task's own coded error, or MESH_ERR_POOL_TASK_FAILED if it has no code.
  */
 export interface WorkerPool {
   /** SHA-256 of a file's bytes. Idempotent. Rejects with MESH_ERR_POOL_FILE_UNREADABLE. */
   hashFile(path: string, options?: TaskOptions): Promise<FileHash>;
   /** One verdict per check, in order. Malformed keys and signatures are `false`, never an error. */
   verifySignatures(checks: readonly SignatureCheck[], options?: TaskOptions): Promise<boolean[]>;
-  /** Any task of the `bulk` kind: one a worker at a time, ended by ending its worker. */
+  /** Runs a `bulk` task. A worker runs one at a time, and cancelling it terminates the worker. */
   run<Payload, Result>(
     task: WorkerTask<Payload, Result>,
     payload: Payload,
     options?: RunOptions,
   ): Promise<Result>;
   stats(): WorkerPoolStats;
-  /** Refuses new tasks, waits for those accepted, then ends the workers. Idempotent. */
+  /** Rejects new tasks, waits for accepted ones, and then stops the workers. Idempotent. */
   close(): Promise<void>;
 }
 
-/** The threads behind a pool's handle, as the supervised actor starts and ends them. */
+/** The threads behind a pool's handle, which the supervised actor starts and stops. */
 export interface WorkerPoolThreads {
   /**
-   * Attaches a fresh set of threads after ending any older set. From the second time on it resolves
-   * when a first task has come back; before that threads start with the first work.
+   * Replaces the current threads with a fresh set. On the first call, threads start lazily with the
+   * first task. Later calls resolve once a first task has completed.
    */
   start(signal: AbortSignal): Promise<void>;
   /** Calls `report` with each fact until the returned function is called. */
   watch(report: (fact: WorkerPoolFact) => void): () => void;
   /** Resolves when all accepted work is done and the threads are gone; the handle stays open. */
   drain(signal: AbortSignal): Promise<void>;
-  /** Ends the threads at once: what they had begun fails over to the next set. */
+  /** Terminates the threads immediately. Their running tasks fail over to the next set. */
   end(): Promise<void>;
 }

@@ -1,4 +1,4 @@
-/** Binds the pool's machine to its threads, and says how a supervisor keeps it. */
+/** Binds the worker pool machine to its threads, and defines its child spec. */
 import { fromCallback, fromPromise, type SnapshotFrom } from 'xstate';
 import {
   DRAIN_TIMEOUT_MS,
@@ -10,7 +10,7 @@ import type { WorkerPoolThreads } from './ports.ts';
 
 type Bindings = Required<NonNullable<Parameters<typeof workerPoolMachine.provide>[0]['actors']>>;
 
-/** Beyond the machine's own drain deadline, for ending the threads. */
+/** Extra time after the machine's drain timeout for terminating the threads. */
 const SHUTDOWN_MARGIN_MS = 1000;
 
 /** The machine with its effects bound to `threads`. */
@@ -23,7 +23,7 @@ export function createWorkerPoolLogic(threads: WorkerPoolThreads) {
   return workerPoolMachine.provide({ actors });
 }
 
-/** Threads are attached: tasks run. */
+/** Whether the pool has threads and is running tasks. */
 export const isServing = (snapshot: SnapshotFrom<typeof workerPoolMachine>): boolean =>
   snapshot.matches('serving');
 

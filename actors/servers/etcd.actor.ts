@@ -42,7 +42,7 @@ export function etcdChildSpec(
     actions: {
       publishHealth: (_, health) => etcd.setHealth(health),
       reportFailure: (_, { failures, lastFailure }) => {
-        // From then on, `mesh node ls` reports the problem.
+        // After FAILURES_MAX, `mesh node ls` reports the problem instead.
         if (failures <= FAILURES_MAX) warn('etcd', lastFailure);
       },
     },

@@ -3,15 +3,15 @@ import type { ReferenceValues } from '../../../machines/coordinator/mesh-manifes
 
 export type { Evidence } from '../../../machines/coordinator/evidence.ts';
 
-/** What sound evidence proves. */
+/** The identity proved by valid evidence. */
 export interface ProvenIdentity {
   /** 64 hex digits, looked up among the manifest's policies. */
   readonly identity: string;
   /** False for evidence of software only. */
   readonly isHardware: boolean;
-  /** Names of the reference values that evidence of hardware has met. */
+  /** Names of the reference values that hardware evidence matched. */
   readonly measurements?: readonly string[];
-  /** What the evidence claimed, for the record; JSON. */
+  /** The evidence's claims, as plain JSON. */
   readonly attested?: AttestedClaims;
 }
 
@@ -20,9 +20,9 @@ export interface Issuer {
   /** Object identifier of the evidence that it makes. */
   readonly type: string;
   /**
-   * Evidence over 64 bytes of report data, which bind it to key, nonce and session. Each is fresh.
-   * `accepted` are the types that the verifier reads, where that is known. Rejects with what the key or
-   * the hardware says.
+   * Creates fresh evidence over 64 bytes of report data, which bind it to the key, nonce and
+   * session. `accepted` lists the types that the verifier supports, if known. Rejects with the
+   * key's or hardware's error.
    */
   issue(
     reportData: Uint8Array,
@@ -36,9 +36,9 @@ export interface Validator {
   /** Object identifiers of the evidence that the manifest has reference values for. */
   readonly accepts?: readonly string[];
   /**
-   * Resolves to what the evidence proves; rejects with MESH_ERR_ATTEST_* where it is malformed,
-   * expired, not of a trusted root, short of the reference values, or over other report data. Any
-   * bytes at all give one of these, never a crash.
+   * Resolves to the proven identity. Rejects with MESH_ERR_ATTEST_* if the evidence is malformed,
+   * expired, not from a trusted root, does not match the reference values, or covers different
+   * report data. Arbitrary input never causes any other error.
    */
   validate(
     evidence: Evidence,

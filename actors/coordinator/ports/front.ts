@@ -5,35 +5,44 @@ import type {
 import type { GuardStatus } from '../../../machines/coordinator/stateguard.machine.ts';
 import type { CoordinatorState } from '../state-cell.ts';
 
-/** An open front: it accepts connections and hands them on. */
+/** A Coordinator's open listener. */
 export interface OpenFront extends FrontAddress {
-  /** Resolves when it has ended, whoever ended it. */
+  /** Resolves when the listener has closed, for any reason. */
   readonly ended: Promise<void>;
-  /** From the next connection on it shows a certificate of this state. MESH_ERR_COORDINATOR_NOT_AUTHORISED. */
+  /**
+   * Presents a certificate issued from `state` to new connections. Throws
+   * MESH_ERR_COORDINATOR_NOT_AUTHORISED.
+   */
   certify(state: CoordinatorState): FrontCertificate;
-  /** Takes no more connections, lets calls in flight end for that long, and closes. Idempotent. */
+  /**
+   * Stops accepting connections, waits up to `deadlineMs` for in-flight calls, and closes.
+   * Idempotent.
+   */
   drain(deadlineMs: number): Promise<void>;
 }
 
 export interface Front {
-  /** On the wanted address, or on the port that an earlier one was given. MESH_ERR_TRANSPORT_LISTEN. */
+  /**
+   * Listens on the configured address, or on the port assigned at an earlier open. Rejects with
+   * MESH_ERR_TRANSPORT_LISTEN.
+   */
   open(): Promise<OpenFront>;
 }
 
-/** What a Coordinator says of itself to those that share its history. */
+/** The address and status that a Coordinator announces to peers that share its history. */
 interface Announcement extends FrontAddress {
   readonly state: GuardStatus;
 }
 
-/** Where peers look for each other. */
+/** The registry through which Coordinators discover each other. */
 export interface PeerRegister {
-  /** Replaces what this Coordinator said before; it counts for `ANNOUNCEMENT_LIFETIME_MS`. */
+  /** Replaces this Coordinator's announcement, which is valid for `ANNOUNCEMENT_LIFETIME_MS`. */
   announce(announcement: Announcement): Promise<void>;
-  /** It is not to be asked any more. Idempotent. */
+  /** Removes this Coordinator's announcement. Idempotent. */
   withdraw(): Promise<void>;
 }
 
-/** An announcement that is not renewed for so long is of one that is gone. */
+/** A Coordinator is considered gone if it does not renew its announcement within this time. */
 export const ANNOUNCEMENT_LIFETIME_MS = 6_000;
-/** Two may be lost, or late. */
+/** Allows for two lost or late announcements. */
 export const ANNOUNCE_EVERY_MS = 2_000;

@@ -1,62 +1,68 @@
 import type { Digest } from '../../../machines/kernel/ids.ts';
 import type { LatestRecord } from '../../../machines/coordinator/transition.ts';
 
-/** What lies in the history under the SHA-256 of its bytes. */
+/** The kinds of content that the history stores by SHA-256. */
 export type ContentKind = 'manifests' | 'policies' | 'transitions';
 
-/** How moving `latest` went. `unavailable` leaves open whether it was done: read again. */
+/**
+ * The result of updating `latest`. After `unavailable` the outcome is unknown, so read it again.
+ */
 export type SwapResult =
   | { readonly type: 'swapped' }
   | { readonly type: 'mismatch'; readonly found: LatestRecord | null }
   | { readonly type: 'unavailable'; readonly cause: unknown };
 
-/** In place of a transition: a latest record that is there and cannot be read. */
+/** Used in place of a transition when the latest record exists but is unreadable. */
 export const DAMAGED = 'damaged';
 
-/** Look again, or: this watch has ended. */
+/** `changed`: read the history again. `failed`: the watch has stopped. */
 export type HistoryEvent =
   | { readonly type: 'changed' }
   | { readonly type: 'failed'; readonly message: string };
 
-/** Sealed seed shares that were not confirmed yet. Its bytes are no secret. */
+/** Encrypted seed shares whose receipt is not confirmed yet. The bytes are not secret. */
 export interface StoredDelivery {
   readonly id: Digest;
   readonly bytes: Uint8Array;
 }
 
-/** Content of the history is at most this long. */
+/** Size limit for one history entry. */
 export const CONTENT_BYTES_MAX = 1024 * 1024;
-/** Deliveries kept; the oldest go first. */
+/** Number of deliveries kept. The oldest are dropped first. */
 export const DELIVERIES_MAX = 64;
 
 /**
- * Manifests, policies and transitions by their SHA-256, and which transition is the latest. Several
- * Coordinators, in several processes, share one. Every write is durable when its promise resolves;
- * every method rejects with MESH_ERR_HISTORY_UNAVAILABLE when the store cannot be used, within
+ * Stores manifests, policies and transitions by SHA-256, plus a pointer to the latest transition.
+ * Coordinators in several processes can share one history. Every write is durable when its promise
+ * resolves. If the store is unusable, every method rejects with MESH_ERR_HISTORY_UNAVAILABLE within
  * seconds.
  */
 export interface History {
   /**
-   * Keeps content and resolves to its digest. Idempotent. MESH_ERR_HISTORY_TOO_LARGE beyond
-   * `CONTENT_BYTES_MAX`.
+   * Stores content and resolves to its digest. Idempotent. Rejects with MESH_ERR_HISTORY_TOO_LARGE
+   * above `CONTENT_BYTES_MAX`.
    */
   put(kind: ContentKind, bytes: Uint8Array): Promise<Digest>;
   /**
-   * The content of that digest, hashed again on every read: MESH_ERR_HISTORY_CORRUPT when it is
-   * another, MESH_ERR_HISTORY_MISSING when there is none.
+   * Reads content and verifies its digest. Rejects with MESH_ERR_HISTORY_CORRUPT on a mismatch, and
+   * with MESH_ERR_HISTORY_MISSING if there is no such entry.
    */
   get(kind: ContentKind, digest: Digest): Promise<Uint8Array>;
-  /** `null` before the first; MESH_ERR_HISTORY_CORRUPT for a record of the wrong form. */
+  /**
+   * `null` before the first transition. Rejects with MESH_ERR_HISTORY_CORRUPT for a malformed
+   * record.
+   */
   latest(): Promise<LatestRecord | null>;
   /**
-   * Moves `latest` to `next` if its transition is `expected` (`null`: if there is none), in one step
-   * among all processes; with `DAMAGED`, if there is a record of the wrong form. Never rejects for a
-   * store that fails.
+   * Sets `latest` to `next` if its current transition is `expected`, atomically across processes.
+   * `null` expects no record, and `DAMAGED` a malformed one. A store failure resolves to
+   * `unavailable` instead of rejecting.
    */
   compareAndSwap(expected: Digest | typeof DAMAGED | null, next: LatestRecord): Promise<SwapResult>;
   /**
-   * Tells when `latest` may have changed; events may be lost, so ask as well. After `failed` nothing
-   * follows: watch again. A listener must not throw. Returns how to stop; idempotent.
+   * Notifies the listener when `latest` may have changed. Events can be lost, so poll as well.
+   * After `failed`, call `watch` again. The listener must not throw. Returns an idempotent
+   * unsubscribe function.
    */
   watch(listener: (event: HistoryEvent) => void): () => void;
   /** Idempotent upsert. */
@@ -65,22 +71,23 @@ export interface History {
   deliveries(): Promise<readonly StoredDelivery[]>;
   /** Idempotent. */
   dropDelivery(id: Digest): Promise<void>;
-  /** Watches end, later calls reject. Idempotent. */
+  /** Stops all watches and makes later calls reject. Idempotent. */
   close(): Promise<void>;
 }
 
-/** How far this Coordinator has seen the history. */
+/** The newest point in the history that this Coordinator has seen. */
 export interface MinimumGeneration {
   readonly generation: number;
   readonly transition: Digest;
   /**
-   * SubjectPublicKeyInfo of the key that signs the transitions of this mesh, hex. A mesh keeps its seed,
-   * so a latest transition that another key signed is damage. Absent in files of earlier builds.
+   * SubjectPublicKeyInfo of the mesh's transition signing key, in hex. The seed never changes, so a
+   * latest transition signed by another key is corruption. Absent in files written by earlier
+   * releases.
    */
   readonly signingKey?: string;
 }
 
-/** Whether `next` says more than `kept`: a newer generation, or the signing key that was missing. */
+/** Whether `next` has a newer generation than `kept`, or adds the missing signing key. */
 export const isRaised = (kept: MinimumGeneration | null, next: MinimumGeneration): boolean =>
   kept === null ||
   kept.generation < next.generation ||
@@ -89,12 +96,14 @@ export const isRaised = (kept: MinimumGeneration | null, next: MinimumGeneration
     kept.transition === next.transition);
 
 /**
- * The newest state that this Coordinator has verified, kept outside of the history: whoever replaces
- * the history by an older copy does not reach it.
+ * Records the newest state that this Coordinator has verified. It is stored outside the history, so
+ * that replacing the history with an older copy is detected.
  */
 export interface MinimumGenerationStore {
-  /** `null` before the first; MESH_ERR_HISTORY_CORRUPT for a file of the wrong form. */
+  /**
+   * `null` if nothing is stored yet. Rejects with MESH_ERR_HISTORY_CORRUPT for a malformed file.
+   */
   read(): Promise<MinimumGeneration | null>;
-  /** Durable when it resolves. It changes nothing unless `isRaised` says so of the kept one. */
+  /** Durable when it resolves. Does nothing unless `isRaised` is true for the new value. */
   raise(minimum: MinimumGeneration): Promise<void>;
 }

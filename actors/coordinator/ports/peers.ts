@@ -2,16 +2,16 @@ import type { Digest } from '../../../machines/kernel/ids.ts';
 import type { Secret } from '../secret.ts';
 import type { ProvenIdentity, Validator } from './attestation.ts';
 
-/** Which other Coordinators there are. */
+/** Lists the other Coordinators. */
 export interface PeerDirectory {
   /**
-   * Names of peers that say they are ready, without this one. An empty list is an answer; it rejects
-   * when the directory cannot be asked.
+   * Names of the other Coordinators that report being ready. Rejects if the directory is
+   * unavailable.
    */
   peers(signal: AbortSignal): Promise<readonly string[]>;
 }
 
-/** What a peer hands over. */
+/** The state that a peer hands over. */
 export interface RecoverResponse {
   readonly seed: Secret;
   readonly salt: Secret;
@@ -25,15 +25,19 @@ export interface RecoverResponse {
 interface PeerAppraisal {
   /** From the manifest of the unverified state. */
   readonly validator: Validator;
-  /** Throws MESH_ERR_COORDINATOR_NOT_AUTHORISED unless the manifest gives it the coordinator role. */
+  /**
+   * Throws MESH_ERR_COORDINATOR_NOT_AUTHORISED unless the manifest gives the peer the coordinator
+   * role.
+   */
   authorise(proven: ProvenIdentity): void;
 }
 
 /** Asks a peer for its state. */
 export interface RecoveryTransport {
   /**
-   * Attested handshake both ways, `authorise` on what the peer's evidence proved, RecoverRequest,
-   * RecoverResponse. Rejects with the peer's or the handshake's coded error; obeys the signal.
+   * Performs the mutual attested handshake, calls `authorise` with the peer's identity, and
+   * exchanges RecoverRequest and RecoverResponse. Rejects with the peer's or the handshake's coded
+   * error. Honours the signal.
    */
   recover(peer: string, appraisal: PeerAppraisal, signal: AbortSignal): Promise<RecoverResponse>;
 }

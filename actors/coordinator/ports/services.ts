@@ -8,9 +8,10 @@ import type { Keyring } from './keys.ts';
 import type { PeerDirectory, RecoveryTransport } from './peers.ts';
 
 /**
- * The steps of the Recover flow, in their order: of the side that asks, and of the one that serves.
- * ResetState, the history's unverified state, the handshake with evidence on both sides, the peer's
- * role, RecoverRequest, RecoverResponse, seed engine, the history again, its proof by the seed, swap.
+ * The steps of the Recover flow in order, first for the requesting side and then for the serving
+ * side: ResetState, read the unverified state, mutual attestation, check the peer's role,
+ * RecoverRequest, RecoverResponse, build the seed engine, reread the history, verify it with the
+ * seed, swap.
  */
 type RecoverStep =
   | 'reset'
@@ -27,7 +28,7 @@ type RecoverStep =
   | 'serving.authorised'
   | 'serving.answered';
 
-/** What the services of one Coordinator work with. */
+/** The dependencies of a Coordinator's services. */
 export interface CoordinatorPorts {
   readonly cell: StateCell;
   readonly history: History;
@@ -39,10 +40,10 @@ export interface CoordinatorPorts {
   readonly transport: RecoveryTransport;
   readonly clock: Clock;
   readonly random: Random;
-  /** How long a Coordinator in need waits before each round of asking peers; default 15 s. */
+  /** Delay before each round of peer recovery. Default: 15 s. */
   readonly recoveryWaitMs?: number;
-  /** Tells each step of a recovery, for logs. Must not throw. */
+  /** Called for each recovery step, for logging. Must not throw. */
   readonly trace?: (step: RecoverStep, transition: string) => void;
-  /** Tells the operator of something that was survived. Must not throw. */
+  /** Reports a non-fatal error to the operator. Must not throw. */
   readonly warn: (what: string, error: unknown) => void;
 }

@@ -1,43 +1,40 @@
-/** What a peer must not forget. Adapters: `runtime/gossip/store/peer-store.sqlite.ts`. */
+/** A peer's durable state. Adapter: `runtime/gossip/store/peer-store.sqlite.ts`. */
 import type { Envelope } from '../../../machines/gossip/envelope.ts';
 
 /**
- * A peer's messages, keys, sessions and mail. Every write is one transaction, durable when its promise
- * resolves; a crash leaves all of it or nothing. One program writes. Every method rejects with
- * MESH_ERR_DATABASE_UNAVAILABLE when the database cannot be used; MESH_ERR_DATABASE_CORRUPT when it
- * is damaged.
+ * Stores a peer's messages, keys, sessions and outbox. Every write is one atomic transaction,
+ * durable when its promise resolves. Only one process may write. Every method rejects with
+ * MESH_ERR_DATABASE_UNAVAILABLE if the database is unusable, or MESH_ERR_DATABASE_CORRUPT if it is
+ * damaged.
  */
 export interface PeerStore {
   /**
-   * Of these ids, those that are neither stored nor known to have ended, in order. A quarantined message is
-   * missing as well: whoever announces it has the key of its author.
+   * Returns the IDs that are neither stored nor known to have expired, in order. Quarantined
+   * messages count as missing, because a peer that announces one also has its author's key.
    */
   missingOf(ids: readonly string[]): Promise<readonly string[]>;
-  /** Of these ids, those that are stored and verified, in order. */
+  /** Returns the IDs that are stored and verified, in order. */
   heldAmong(ids: readonly string[]): Promise<readonly string[]>;
-  /** Of these pairs, the indices of those with a tombstone. */
+  /** Returns the indices of the pairs that have a tombstone. */
   tombstonesAmong(
     pairs: readonly { readonly messageId: string; readonly signature: string }[],
   ): Promise<readonly number[]>;
   /**
-   * Applies a batch; idempotent. A verified item leaves the quarantine, as does a rejected pair; keys stay. Expired
-   * ones are the caller's to leave out. Only public, direct and group messages.
+   * Applies a batch of public, direct and group messages. Idempotent. Verified and rejected items
+   * leave the quarantine, and keys are kept. The caller must omit expired messages.
    */
   settle(settlement: Settlement): Promise<SettlementResult>;
-  /** Keys by peer id, of those that are known. */
+  /** Returns the known keys, by peer ID. */
   keysOf(peerIds: readonly string[]): Promise<Readonly<Record<string, string>>>;
-  /** Keeps a key that its owner's id was checked against. Idempotent. */
+  /** Stores a key that the caller has checked against the peer ID. Idempotent. */
   addKey(peerId: string, publicKey: string): Promise<void>;
-  /**
-   * Quarantined messages whose author's key is known by now, at most `limit`, oldest first: to be verified
-   * and settled, or rejected.
-   */
+  /** Returns up to `limit` quarantined messages whose author's key is now known, oldest first. */
   backfillable(limit: number): Promise<readonly VerifiedItem[]>;
 
   /**
-   * Ids of verified, public messages that live at `nowMs` and were stored or made at `sinceMs` or later, in
-   * the order in which they were stored. What is stored while pages are read comes on a later page.
-   * MESH_ERR_GOSSIP_CURSOR for a cursor that is not this store's.
+   * Returns the IDs of verified, unexpired public messages that were stored or created at or after
+   * `sinceMs`, in storage order. Messages stored during paging appear on a later page. Rejects with
+   * MESH_ERR_GOSSIP_CURSOR for a cursor from another store.
    */
   publicSince(query: {
     readonly sinceMs: number;
@@ -45,95 +42,117 @@ export interface PeerStore {
     readonly limit: number;
     readonly nowMs: number;
   }): Promise<PublicPage>;
-  /** Only verified, public messages that live at `nowMs`; at most `bytesMax` octets when encoded, or one. */
+  /**
+   * Returns verified, unexpired public messages, up to `bytesMax` encoded bytes but at least one.
+   */
   publicEnvelopes(
     ids: readonly string[],
     options: { readonly nowMs: number; readonly bytesMax: number },
   ): Promise<PublicEnvelopes>;
-  /** `[id, created_at]` of all verified, public messages that live at `nowMs`, for reconciliation. */
+  /**
+   * Returns `[id, created_at]` for every verified, unexpired public message, for reconciliation.
+   */
   publicSet(nowMs: number): Promise<readonly (readonly [id: string, createdAtMs: number])[]>;
 
-  /** Messages of the feed after that row, oldest first, unverified ones as well; none of the authors in `notOf`. */
+  /**
+   * Returns feed messages after `afterRow`, oldest first, including unverified ones but excluding
+   * the authors in `notOf`.
+   */
   feed(
     afterRow: number,
     limit: number,
     notOf?: readonly string[],
     kind?: FeedKind,
   ): Promise<readonly FeedItem[]>;
-  /** The newest messages of the feed, or before that row; at most `limit`, oldest first: where a reader begins. */
+  /** Returns the newest `limit` feed messages (before `beforeRow`, if given), oldest first. */
   feedTail(limit: number, beforeRow?: number, kind?: FeedKind): Promise<readonly FeedItem[]>;
   /**
-   * Tells, after its commit, the newest row of the feed; several commits may be told once. Returns how to
-   * stop. A listener must not throw.
+   * Notifies the listener of the newest feed row after a commit. Notifications may be coalesced.
+   * The listener must not throw. Returns an unsubscribe function.
    */
   onFeed(listener: (row: number) => void): () => void;
 
   /**
-   * Messages of this author, this peer itself, that nobody took because its clock was wrong when it made them: they
-   * are of the future at `nowMs`, or have expired and are younger than they say. Oldest first.
+   * Returns this peer's own messages that were written with a wrong clock, oldest first. They are
+   * future-dated at `nowMs`, or look expired although they are newer than their timestamp.
    */
   misdated(ownId: string, nowMs: number, limit: number): Promise<readonly Envelope[]>;
-  /** Puts each envelope in the place of the message with that id, in the feed and in the outbox. */
+  /** Replaces the message with each `id` by its new envelope, in the feed and the outbox. */
   replaceOwn(
     items: readonly { readonly id: string; readonly envelope: Envelope }[],
     nowMs: number,
   ): Promise<void>;
 
-  /** Those that were added, in the order of their ids. */
+  /** Returns the contacts, ordered by ID. */
   peers(): Promise<readonly PeerRecord[]>;
-  /** Adds a peer with its key, or names it anew. Idempotent. */
+  /** Adds a contact with its key, or renames it. Idempotent. */
   addPeer(peer: {
     readonly peerId: string;
     readonly publicKey: string;
     readonly name: string | null;
   }): Promise<void>;
-  /** Its messages and its key stay. Idempotent. */
+  /** Removes a contact but keeps its messages and key. Idempotent. */
   removePeer(peerId: string): Promise<void>;
-  /** Durable before the first question goes out: `queriedAtMs` and the open session. */
+  /**
+   * Records `queriedAtMs` and the open session. Must be durable before the first request is sent.
+   */
   openSession(peerId: string, session: OpenSession): Promise<void>;
   /**
-   * Ends that session, if it is the open one: `done` moves `completedAtMs` to its start, `misbehaved` counts.
-   * Idempotent.
+   * Closes the session if it is the open one. `done` sets `completedAtMs` to the session's start,
+   * and `misbehaved` increments the peer's count. Idempotent.
    */
   closeSession(peerId: string, sessionId: string, outcome: string): Promise<void>;
 
-  /**
-   * Notes ids of messages that were handled, until they expire; gives those that were not noted before, in
-   * order.
-   */
+  /** Remembers handled message IDs until they expire. Returns the IDs not seen before, in order. */
   markSeen(
     entries: readonly { readonly messageId: string; readonly expiresAtMs: number }[],
   ): Promise<readonly string[]>;
 
-  /** The next number of this peer's own messages; durable, never given twice. */
+  /**
+   * Returns the next sequence number for this peer's own messages. Numbers are durable and never
+   * reused.
+   */
   nextSeq(): Promise<number>;
   /**
-   * Keeps it for each of these recipients. Idempotent. MESH_ERR_GOSSIP_OUTBOX_FULL, and then for none; for a receipt
-   * already when the outbox is half full, as anybody can cause one.
+   * Queues an envelope for all recipients or none. Idempotent. Rejects with
+   * MESH_ERR_GOSSIP_OUTBOX_FULL; receipts are rejected when the outbox is half full, because anyone
+   * can trigger one.
    */
   addOutgoing(envelope: Envelope, recipients: readonly string[]): Promise<void>;
-  /** What waits for the relay or for a receipt, due at `nowMs` and alive; at most `limit`, longest due first. */
+  /**
+   * Returns up to `limit` unexpired outbox items that are due at `nowMs`, most overdue first.
+   * Includes items awaiting a receipt.
+   */
   dueOutgoing(nowMs: number, limit: number): Promise<readonly OutboxItem[]>;
-  /** When the next one that lives at `nowMs` is due; null when nothing waits. */
+  /** Returns when the next unexpired outbox item is due; null if there is none. */
   nextOutgoingAtMs(nowMs: number): Promise<number | null>;
-  /** One transaction. What the relay has taken once stays `sent`, whatever becomes of later attempts. */
+  /**
+   * Records send results in one transaction. An item that the relay once accepted stays `sent`,
+   * even if later attempts fail.
+   */
   settleOutgoing(results: readonly OutboxResult[]): Promise<void>;
-  /** A receipt: those of these messages that were for this peer, or for a former key of it, go no more. Idempotent. */
+  /**
+   * Records a receipt, so that these messages are not resent to this recipient or its former keys.
+   * Idempotent.
+   */
   markArrived(recipient: string, messageIds: readonly string[], nowMs: number): Promise<void>;
-  /** All of these messages, or without `messageIds` the newest that were refused, at most 1,000. */
+  /**
+   * Returns the deliveries of these messages, or without `messageIds`, the newest 1,000 refused
+   * deliveries.
+   */
   deliveries(messageIds?: readonly string[]): Promise<readonly Delivery[]>;
   /**
-   * Makes this message due at once where it was refused, or waits for the relay or for a receipt; without an id, all
-   * that waits. Gives for how many recipients.
+   * Makes a refused or pending message due immediately; without an ID, all pending messages.
+   * Returns the number of deliveries affected.
    */
   resend(messageId?: string): Promise<number>;
-  /** Tells, after its commit, that something waits to be sent. Returns how to stop. */
+  /** Notifies the listener after a commit adds outbox work. Returns an unsubscribe function. */
   onOutgoing(listener: () => void): () => void;
 
   /**
-   * Removes what has expired: messages, quarantined ones, tombstones, seen ids, mail; at most `limit` rows.
-   * Gives how many; less than `limit` says that nothing expired is left. An id of a removed message is known
-   * as ended until no honest clock takes it for alive.
+   * Removes up to `limit` expired rows: messages, quarantined messages, tombstones, seen IDs and
+   * outbox items. Returns the count; less than `limit` means that none are left. A removed
+   * message's ID is remembered until clock skew can no longer make it look unexpired.
    */
   prune(nowMs: number, limit: number): Promise<number>;
   counts(): Promise<PeerStoreCounts>;
@@ -141,44 +160,46 @@ export interface PeerStore {
   close(): Promise<void>;
 }
 
-/** Why a message is not stored as verified; `duplicate` is no fault. */
+/** The result of storing one item. `duplicate` is not an error. */
 export type ItemResult =
-  /** Now in the store, verified. */
+  /** Stored as verified. */
   | 'stored'
-  /** It was already; nothing changed. */
+  /** Already stored; nothing changed. */
   | 'duplicate'
-  /** Kept apart until its author's key arrives. */
+  /** Held until its author's key arrives. */
   | 'quarantined'
-  /** The quarantine has no room for one more of this author, or of anybody. */
+  /** The per-author or total quarantine limit was reached. */
   | 'quarantineFull'
-  /** Its author is blocked, or has as many messages here as one may have. */
+  /** Its author is blocked or has reached the message limit. */
   | 'unwanted';
 
-/** A proven envelope that is to be stored. The caller has checked id, lifetime, key and signature. */
+/** An envelope to store. The caller has checked its ID, lifetime, key and signature. */
 export interface VerifiedItem {
   readonly envelope: Envelope;
-  /** Who delivered it; this peer's own id for its own. */
+  /** The delivering peer, or this peer's ID for its own messages. */
   readonly from: string;
 }
 
-/** A pair that was proven bad: the id does not cover the signature, so only the pair is refused. */
+/**
+ * A forged ID and signature pair. The ID does not cover the signature, so only this pair is
+ * rejected.
+ */
 export interface Tombstone {
   readonly messageId: string;
-  /** As in the envelope. */
   readonly signature: string;
-  /** Who delivered it. */
+  /** The delivering peer. */
   readonly from: string;
-  /** Wall clock, at the end of the message's life. */
+  /** The message's expiry, in wall-clock time. */
   readonly expiresAtMs: number;
 }
 
-/** All that one batch of envelopes comes to: one transaction. */
+/** The outcome of one batch of envelopes, stored in one transaction. */
 export interface Settlement {
   readonly nowMs: number;
   /** Self-authenticating: the caller has checked that each key hashes to its peer id. */
   readonly keys: Readonly<Record<string, string>>;
   readonly verified: readonly VerifiedItem[];
-  /** Authors without a key. */
+  /** Messages whose author's key is unknown. */
   readonly quarantined: readonly VerifiedItem[];
   readonly rejected: readonly Tombstone[];
 }
@@ -189,10 +210,10 @@ export interface SettlementResult {
   readonly quarantined: readonly ItemResult[];
 }
 
-/** One page of what may be told to others. */
+/** One page of public message IDs. */
 export interface PublicPage {
   readonly ids: readonly string[];
-  /** Where the next page begins; null at the end. */
+  /** The cursor of the next page; null on the last page. */
   readonly next: string | null;
 }
 
@@ -204,24 +225,24 @@ export interface PublicEnvelopes {
   readonly senderKeys: Readonly<Record<string, string>>;
   /** Not held, expired, not public, or not verified. */
   readonly gone: readonly string[];
-  /** Those that did not fit. */
+  /** IDs that did not fit into the size limit. */
   readonly left: readonly string[];
 }
 
-/** What the sync loop knows of a peer. */
+/** A contact and its sync state. */
 export interface PeerRecord {
   readonly peerId: string;
-  /** What its owner calls it. */
+  /** The contact's display name. */
   readonly name: string | null;
   /** Wall clock of the last query; null before the first. */
   readonly queriedAtMs: number | null;
-  /** Wall clock of the START of the last session that came to its end; null before the first. */
+  /** The wall-clock time at which the last completed session started; null before the first. */
   readonly completedAtMs: number | null;
-  /** The session that has begun and not ended; null when there is none. */
+  /** The session in progress, if any. */
   readonly open: OpenSession | null;
   /** How the last session ended: `done`, or the name of another final state, or a code. */
   readonly outcome: string | null;
-  /** Sessions that ended in `misbehaved` since it was added. */
+  /** The number of sessions that ended as `misbehaved` since the contact was added. */
   readonly misbehaved: number;
 }
 
@@ -233,7 +254,7 @@ export interface OpenSession {
 }
 
 export interface FeedItem {
-  /** Grows by at least one with each message that becomes visible or verified; never used again. */
+  /** Increases whenever a message becomes visible or verified. Never reused. */
   readonly row: number;
   readonly envelope: Envelope;
   readonly isVerified: boolean;
@@ -249,7 +270,7 @@ export interface OutboxItem {
   readonly dueAtMs: number;
 }
 
-/** What became of an attempt. */
+/** The result of one send attempt. */
 export type OutboxResult = Pick<Delivery, 'messageId' | 'recipient'> &
   (
     | { readonly type: 'sent'; readonly dueAtMs?: number }
@@ -262,22 +283,25 @@ export type OutboxResult = Pick<Delivery, 'messageId' | 'recipient'> &
     | { readonly type: 'dead'; readonly code: string; readonly reason: string }
   );
 
-/** One of this peer's messages on its way to one recipient; known until the message expires. */
+/**
+ * The delivery status of one of this peer's messages for one recipient. Kept until the message
+ * expires.
+ */
 export interface Delivery {
   readonly messageId: string;
   /** Peer id. */
   readonly recipient: string;
   /** `sent`: the relay has it. `refused`: no further attempt is made. */
   readonly state: 'waiting' | 'sent' | 'refused';
-  /** When its receipt came. Null before, and for a public message. */
+  /** When the receipt arrived. Null until then, and always for a public message. */
   readonly arrivedAtMs: number | null;
   readonly attempts: number;
-  /** Why the last attempt failed; null after none did. */
+  /** Why the last attempt failed; null if it did not. */
   readonly code: string | null;
   readonly reason: string | null;
 }
 
-/** Rows of each table, for the operator and for bounds. */
+/** Row counts per table, for status output and limits. */
 interface PeerStoreCounts {
   readonly messages: number;
   readonly quarantined: number;
@@ -287,9 +311,9 @@ interface PeerStoreCounts {
   readonly peers: number;
   /** Messages that wait for the relay, one per recipient. */
   readonly outbox: number;
-  /** Messages that the relay refused for good, one per recipient. */
+  /** Messages that the relay rejected permanently, one per recipient. */
   readonly deadLetters: number;
 }
 
-/** Of the messages that a reader wants; without it, all. */
+/** Filters the feed by message kind. */
 export type FeedKind = 'public' | 'direct' | 'group';

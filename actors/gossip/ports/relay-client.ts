@@ -1,19 +1,21 @@
 import type { Envelope } from '../../../machines/gossip/envelope.ts';
 
-/** One envelope for one inbox: of the recipient that it names, or, where it is public, of anybody. */
+/**
+ * An envelope and its destination inbox: the header's recipient, or any peer for a public message.
+ */
 export interface Outgoing {
   readonly envelope: Envelope;
   /** Peer id. */
   readonly recipient: string;
 }
 
-/** What the relay did with one envelope of a batch. */
+/** The relay's result for one envelope of a batch. */
 export type PostResult =
   /** Durably in the recipient's inbox. */
   | { readonly type: 'accepted' }
-  /** It has had this (recipient, id) before; as good as accepted. */
+  /** The relay already had this recipient and ID. Equivalent to `accepted`. */
   | { readonly type: 'duplicate' }
-  /** Not taken. Another attempt helps only where `retryable`. */
+  /** Rejected. Retrying helps only if `retryable` is set. */
   | {
       readonly type: 'refused';
       readonly code: string;
@@ -21,15 +23,15 @@ export type PostResult =
       readonly retryable: boolean;
     };
 
-/** One leased message: until it is acknowledged it comes back when the lease has ended. */
+/** A leased message. Unless it is acknowledged, it is redelivered when the lease expires. */
 export interface InboxItem {
-  /** To acknowledge it with. */
+  /** The token for acknowledging the message. */
   readonly lease: string;
-  /** As the relay gave it; nothing of it is proven. */
+  /** Unverified data from the relay. */
   readonly envelope: unknown;
   /**
-   * Raw public key of the sender in lower-case hex, where the relay knows it; worth only as much as its hash
-   * says.
+   * The sender's raw public key in lower-case hex, if the relay knows it. Trust it only if it
+   * hashes to the sender's ID.
    */
   readonly senderKey?: string;
 }
@@ -38,17 +40,20 @@ export interface InboxItem {
 export type Inbox = Omit<RelayClient, 'post'>;
 
 /**
- * This peer's way to one relay. The relay is not trusted: it may lose, repeat, reorder and invent. Every method
- * obeys its signal and rejects with MESH_ERR_RELAY_UNAVAILABLE (retryable) when the relay cannot be reached or
- * does not answer in time; then a post may have been taken or not.
+ * A client for one relay. The relay is untrusted: it may lose, repeat, reorder and forge messages.
+ * Every method honours its signal, and rejects with the retryable MESH_ERR_RELAY_UNAVAILABLE if the
+ * relay is unreachable or times out. In that case a post may or may not have been accepted.
  */
 export interface RelayClient {
   /** One result per item, in order. Idempotent by (recipient, id). */
   post(mail: readonly Outgoing[], signal: AbortSignal): Promise<readonly PostResult[]>;
   /** Oldest first, at most `max`; empty when there is nothing. */
   lease(max: number, signal: AbortSignal): Promise<readonly InboxItem[]>;
-  /** Idempotent; an ended lease is no error. */
+  /** Idempotent. An expired lease is not an error. */
   ack(leases: readonly string[], signal: AbortSignal): Promise<void>;
-  /** Tells that something may be in the inbox. Not reliable: poll as well. Returns how to stop. */
+  /**
+   * Notifies the listener that the inbox may have messages. Unreliable, so poll as well. Returns an
+   * unsubscribe function.
+   */
   onWake(listener: () => void): () => void;
 }

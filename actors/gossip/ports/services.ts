@@ -14,7 +14,7 @@ export interface Supervision extends Pick<
   send(path: string, event: { readonly type: string; readonly [key: string]: unknown }): boolean;
 }
 
-/** Octets of a meta body to its JSON and back; strict (RFC 8259, one reading only). */
+/** Encodes and decodes meta message bodies as strict, unambiguous JSON (RFC 8259). */
 export interface MetaCodec {
   /** Canonical JSON (RFC 8785). */
   encode(message: unknown): Uint8Array;
@@ -22,45 +22,49 @@ export interface MetaCodec {
   decode(body: string): unknown;
 }
 
-/** Everything that the actors of one peer work with. */
+/** The dependencies of a peer's actors. */
 export interface GossipPorts {
   readonly clock: PeerClock;
   readonly random: Random;
   readonly store: PeerStore;
-  /** Posts to one of its relays. */
+  /** Posts to one of the peer's relays. */
   readonly relay: Pick<RelayClient, 'post'>;
-  /** One at each of its relays; all are read. */
+  /** One inbox per relay. All of them are read. */
   readonly inboxes: readonly Inbox[];
   readonly signer: Signer;
   readonly verifier: EnvelopeVerifier;
   readonly meta: MetaCodec;
-  /** Without one, pages are exchanged instead. */
+  /** Without a reconciler, peers exchange pages of IDs instead. */
   readonly reconciler: Reconciler | null;
   readonly tree: Supervision;
   /** Path of the supervisor that `gossipTree` describes. */
   readonly root: string;
   readonly counters: GossipCounters;
-  /** Told of what went wrong and had no other way to be heard. */
+  /** Reports errors that have no caller to receive them. */
   readonly warn: (what: string, error: unknown) => void;
 }
 
 /**
- * Set reconciliation (capability `negentropy/1`) over all public, verified messages of this peer that are alive.
- * Frames are lower-case hex of at most FRAME_BYTES_MAX octets. No method keeps anything that a later call needs, so
- * either side may be restarted between two rounds; `session` only says what may be cached.
+ * Set reconciliation (capability `negentropy/1`) over this peer's verified, unexpired public
+ * messages. Frames are lower-case hex of at most FRAME_BYTES_MAX bytes. The methods are stateless,
+ * so either side may restart between rounds; `session` is only a cache key.
  */
 export interface Reconciler {
   /** The first frame of a session. */
   initiate(session: string): Promise<string>;
   /**
-   * For the requester: what the answer tells to be missing here, at most FRAME_IDS_MAX ids, and the next frame;
-   * null when both sets are known to be equal but for these. MESH_ERR_RECONCILE_FRAME for a malformed frame.
+   * Requester side: returns up to FRAME_IDS_MAX IDs that are missing locally, and the next frame,
+   * which is null if the sets are otherwise equal. Rejects with MESH_ERR_RECONCILE_FRAME for a
+   * malformed frame.
    */
   reconcile(
     session: string,
     frame: string,
   ): Promise<{ readonly need: readonly string[]; readonly next: string | null }>;
-  /** For the responder: the answer to a frame. MESH_ERR_RECONCILE_FRAME for a malformed one. */
+  /**
+   * Responder side: returns the response to a frame. Rejects with MESH_ERR_RECONCILE_FRAME for a
+   * malformed frame.
+   */
   respond(session: string, frame: string): Promise<string>;
   /** Drops what is cached for the session. Idempotent. */
   forget(session: string): void;
