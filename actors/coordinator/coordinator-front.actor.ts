@@ -50,7 +50,7 @@ const keepCertified = (ports: FrontActorPorts, opened: () => OpenFront) =>
         timer = clock.setTimeout(certify, renewalDelayMs(notAfterMs, clock.now()));
       } catch (error) {
         // The previous certificate stays in use, and may expire for clients without attestation.
-        warn('certifying the front of the Coordinator', error);
+        warn("renewing the Coordinator's certificate", error);
         sendBack({ type: 'certificate.failed', message: messageOf(error) });
         timer = clock.setTimeout(certify, RETRY_MS);
       }
@@ -98,7 +98,7 @@ export function createCoordinatorFrontLogic(ports: FrontActorPorts) {
   const inTurn = serialize();
   let withdrawn: Promise<void> = Promise.resolve();
   const opened = (): OpenFront => {
-    if (front === undefined) throw new Error('A front that listens was opened.');
+    if (front === undefined) throw new Error('The Coordinator listener is not open.');
     return front;
   };
   const actors: Bindings = {

@@ -74,7 +74,7 @@ export function createHistoryWatchLogic(ports: Ports) {
       } catch (error) {
         const message = messageOf(error);
         // Corruption persists until it is repaired, so log it only once.
-        if (message !== cell.historyFailure) warn('looking at the history', error);
+        if (message !== cell.historyFailure) warn('reading the history', error);
         fail(message);
       }
     };

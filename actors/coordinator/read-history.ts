@@ -91,7 +91,7 @@ function checkSigner(
   if (key === undefined || ports.keys.isSignedBy(key, record)) return;
   throw historyError(
     'MESH_ERR_HISTORY_CORRUPT',
-    `Reading the history: its latest transition ${record.transition} is not signed by the seed of this mesh.`,
+    `The history's latest transition ${record.transition} is not signed by the seed of this mesh.`,
   );
 }
 
@@ -106,7 +106,7 @@ export function verifyState(
   if (!keys.isSignedBy(engine.signingKey, unverified.record))
     throw coordinatorError(
       'MESH_ERR_COORDINATOR_WRONG_SEED',
-      `Verifying transition ${unverified.record.transition}: its signature is not of this seed.`,
+      `Transition ${unverified.record.transition} was not signed with this seed.`,
     );
   return stateOf({ authorities }, unverified, { engine, meshKey });
 }
@@ -167,14 +167,14 @@ const isBelow = (
 const rolledBack = ({ generation, transition }: MinimumGeneration): Error =>
   historyError(
     'MESH_ERR_HISTORY_ROLLED_BACK',
-    `Reading the history: generation ${generation}, transition ${transition}, is not in it.`,
+    `The history was rolled back: it does not contain generation ${generation} (transition ${transition}).`,
     { details: { generation, transition } },
   );
 
 const chainTooLong = ({ transition }: LatestRecord): Error =>
   historyError(
     'MESH_ERR_HISTORY_CORRUPT',
-    `Reading the history of transition ${transition}: it has over ${GENERATIONS_MAX} generations.`,
+    `The history of transition ${transition} has more than ${GENERATIONS_MAX} generations.`,
   );
 
 /** Parses a manifest. Throws MESH_ERR_COORDINATOR_MANIFEST_INVALID, listing the violations. */
@@ -182,7 +182,7 @@ export function readManifest(bytes: Uint8Array): MeshManifest {
   if (bytes.length > MESH_MANIFEST_BYTES_MAX)
     throw coordinatorError(
       'MESH_ERR_COORDINATOR_MANIFEST_INVALID',
-      `Reading a mesh manifest: it has ${bytes.length} bytes, at most ${MESH_MANIFEST_BYTES_MAX}.`,
+      `The mesh manifest is ${bytes.length} bytes; the limit is ${MESH_MANIFEST_BYTES_MAX}.`,
     );
   return parseMeshManifest(jsonOf(bytes));
 }
@@ -193,7 +193,7 @@ function jsonOf(bytes: Uint8Array): unknown {
   } catch (cause) {
     throw coordinatorError(
       'MESH_ERR_COORDINATOR_MANIFEST_INVALID',
-      'Reading a mesh manifest: it is not strict JSON.',
+      'The mesh manifest is not strict JSON.',
       { cause },
     );
   }

@@ -67,7 +67,7 @@ export async function recoverByUser(
   if (!isRecoveryNeeded(ports))
     throw coordinatorError(
       'MESH_ERR_COORDINATOR_RECOVERY_NEEDLESS',
-      `Recovering by a seed share: the Coordinator is ${status}.`,
+      `Cannot recover from a seed share: the Coordinator is ${status}.`,
       status === 'ready' ? {} : { hint: RESTORE_HINT },
     );
   // Check this before any expensive work, because anyone can connect.
@@ -97,7 +97,7 @@ async function resetState(
   if (unverified === null)
     throw historyError(
       'MESH_ERR_HISTORY_MISSING',
-      'Recovering the state: the history has no latest transition.',
+      'Cannot recover: the history has no latest transition.',
     );
   const { transition } = unverified.record;
   ports.trace?.('unverified', transition);
@@ -111,7 +111,7 @@ async function resetState(
   signal.throwIfAborted();
   await ports.minimum.raise(minimumOf(verified));
   signal.throwIfAborted();
-  if (!cell.swap(held, verified)) throw changed('another recovery came first', unverified);
+  if (!cell.swap(held, verified)) throw changed('another recovery finished first', unverified);
   ports.trace?.('swapped', transition);
   return summaryOf(verified);
 }
@@ -139,7 +139,7 @@ async function askPeer(
     if (!(cause instanceof CodedError)) throw cause;
     throw coordinatorError(
       'MESH_ERR_COORDINATOR_PEER_REFUSED',
-      `Recovering from ${peer}: it refused with ${codeOf(cause)}.`,
+      `Recovery from ${peer} failed with ${codeOf(cause)}.`,
       { cause },
     );
   }
@@ -157,8 +157,8 @@ export function authoriseCoordinator(manifest: MeshManifest, proven: ProvenIdent
   throw coordinatorError(
     'MESH_ERR_COORDINATOR_NOT_AUTHORISED',
     isSufficient
-      ? `Authorising ${identity} as a coordinator: the manifest gives it ${role ?? 'no policy'}.`
-      : `Authorising ${identity}: its evidence is of software, the manifest requires hardware.`,
+      ? `${identity} is not authorised as a Coordinator: the manifest gives it ${role ?? 'no policy'}.`
+      : `${identity} is not authorised: it has software evidence, but the manifest requires hardware.`,
   );
 }
 
@@ -173,13 +173,13 @@ const RESTORE_HINT =
 const notSeedOwner = (): Error =>
   coordinatorError(
     'MESH_ERR_COORDINATOR_NOT_SEED_OWNER',
-    'Recovering by a seed share: the manifest does not name the key of the caller.',
+    "Cannot recover from a seed share: the manifest does not list the caller's key.",
   );
 
 const olderThan = (known: Digest): Error =>
   historyError(
     'MESH_ERR_HISTORY_ROLLED_BACK',
-    `Recovering by a seed share: the history does not have transition ${known}, which its owner knows.`,
+    `Cannot recover from a seed share: the history does not contain transition ${known}, which the share's owner has seen.`,
     { details: { transition: known } },
   );
 
@@ -190,7 +190,7 @@ async function refuseWithPeers({ directory }: CoordinatorPorts, signal: AbortSig
   if (peer === undefined) return;
   throw coordinatorError(
     'MESH_ERR_COORDINATOR_PEER_AVAILABLE',
-    `Recovering by a seed share: the peer ${peer} is ready.`,
+    `Cannot recover from a seed share: the peer ${peer} is ready.`,
     { details: { peer } },
   );
 }
@@ -198,5 +198,5 @@ async function refuseWithPeers({ directory }: CoordinatorPorts, signal: AbortSig
 const changed = (found: string, { record: { transition } }: UnverifiedState): Error =>
   coordinatorError(
     'MESH_ERR_COORDINATOR_STATE_CHANGED',
-    `Recovering transition ${transition}: ${found}.`,
+    `Could not recover transition ${transition}: ${found}.`,
   );

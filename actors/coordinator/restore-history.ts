@@ -62,17 +62,18 @@ export async function restoreHistory(
   if ((known !== undefined && !isKnown) || !ports.keys.isSignedBy(signingKey, record))
     throw coordinatorError(
       'MESH_ERR_COORDINATOR_WRONG_SEED',
-      `Restoring the history of transition ${record.transition}: it is not of this seed.`,
+      `Cannot restore the history: transition ${record.transition} does not belong to this seed.`,
     );
   const found = await latestOrDamage(ports);
   const isOwn = found !== null && found !== DAMAGED && ports.keys.isSignedBy(signingKey, found);
   // Without a known signing key, a Coordinator cannot tell corruption from another mesh's history.
-  if (found !== null && !isOwn && !isKnown) throw needless('the history there is of another seed');
+  if (found !== null && !isOwn && !isKnown)
+    throw needless('the existing history belongs to a different seed');
   const transition = await keepPart(ports, manifests, previous);
   if (transition !== record.transition) return { transition, isComplete: false };
   const { chain } = await readChain(ports, record);
   checkMinimum(minimum, chain);
-  if (isOwn && !chain.includes(found.transition)) throw needless('the history there is newer');
+  if (isOwn && !chain.includes(found.transition)) throw needless('the existing history is newer');
   const expected = found === null || found === DAMAGED ? found : found.transition;
   await complete(ports, expected, record);
   return { transition, isComplete: true };
@@ -103,7 +104,10 @@ async function keepPart(
     transition = await history.put('transitions', step);
   }
   if (transition !== null) return transition;
-  throw historyError('MESH_ERR_HISTORY_MISSING', 'Restoring the history: no manifest was given.');
+  throw historyError(
+    'MESH_ERR_HISTORY_MISSING',
+    'Cannot restore the history: no manifest was given.',
+  );
 }
 
 async function complete(
@@ -116,12 +120,16 @@ async function complete(
   if (result.type === 'mismatch')
     throw coordinatorError(
       'MESH_ERR_COORDINATOR_MANIFEST_CONFLICT',
-      `Restoring the history of transition ${record.transition}: the latest one changed meanwhile.`,
+      `Cannot restore the history to transition ${record.transition}: the latest transition changed in the meantime.`,
     );
   await lookAtHistory(ports);
 }
 
 const needless = (found: string): Error =>
-  coordinatorError('MESH_ERR_COORDINATOR_RECOVERY_NEEDLESS', `Restoring the history: ${found}.`, {
-    hint: 'Recover without --history, or give the newest history that you have.',
-  });
+  coordinatorError(
+    'MESH_ERR_COORDINATOR_RECOVERY_NEEDLESS',
+    `Cannot restore the history: ${found}.`,
+    {
+      hint: 'Recover without --history, or give the newest history that you have.',
+    },
+  );

@@ -101,7 +101,7 @@ export async function setManifest(
     // later.
     if (codeOf(error) === 'MESH_ERR_COORDINATOR_MANIFEST_CONFLICT')
       await history.dropDelivery(delivery).catch((cause: unknown) => {
-        ports.warn('dropping seed shares that lost', cause);
+        ports.warn('dropping the seed shares of a conflicting request', cause);
       });
     throw error;
   }
@@ -116,7 +116,7 @@ async function settlePending(ports: CoordinatorPorts): Promise<void> {
   await lookAtHistory(ports).catch((cause: unknown) => {
     throw coordinatorError(
       'MESH_ERR_COORDINATOR_STORE_UNAVAILABLE',
-      'Setting a manifest: the history did not say what became of the attempt before.',
+      'Cannot set the manifest: the history is unavailable, so the result of the previous attempt is unknown.',
       { cause },
     );
   });
@@ -133,8 +133,8 @@ function checkPolicies(
       throw coordinatorError(
         'MESH_ERR_COORDINATOR_MANIFEST_INVALID',
         policy.length > POLICY_BYTES_MAX
-          ? `Reading policy ${digest}: it has ${policy.length} bytes, at most ${POLICY_BYTES_MAX}.`
-          : `Reading policy ${digest}: the manifest does not name it.`,
+          ? `Policy ${digest} is ${policy.length} bytes; the limit is ${POLICY_BYTES_MAX}.`
+          : `Policy ${digest} is not listed in the manifest.`,
       );
   }
 }
@@ -148,7 +148,7 @@ function authorise(
   const found = callerKey === null ? 'no key' : `key ${keys.digest(callerKey)}`;
   throw coordinatorError(
     'MESH_ERR_COORDINATOR_NOT_OWNER',
-    `Setting a manifest: the caller has ${found}, which is no workload owner of the present one.`,
+    `Cannot set the manifest: a workload owner key of the current manifest is required, but the caller has ${found}.`,
   );
 }
 
@@ -206,7 +206,7 @@ async function commit(
     ports.warn('raising the minimum generation', error);
   });
   await lookAtHistory(ports).catch((error: unknown) => {
-    ports.warn('looking at the history after a manifest was set', error);
+    ports.warn('reading the history after setting a manifest', error);
   });
 }
 
@@ -222,7 +222,7 @@ async function reread(
   const unsure = (cause: unknown): Error =>
     coordinatorError(
       'MESH_ERR_COORDINATOR_STORE_UNAVAILABLE',
-      'Setting a manifest: the history did not say whether it was set.',
+      'The history did not confirm whether the manifest was set.',
       { cause },
     );
   const found = await history.latest().catch((error: unknown) => {
@@ -242,7 +242,7 @@ const responseOf = ({ keys }: CoordinatorPorts, state: CoordinatorState): SetMan
 const conflict = (expected: Digest | null, found: Digest | null): Error =>
   coordinatorError(
     'MESH_ERR_COORDINATOR_MANIFEST_CONFLICT',
-    `Setting a manifest on transition ${expected ?? 'none'}: the latest is ${found ?? 'none'}.`,
+    `Cannot set the manifest on top of transition ${expected ?? 'none'}: the latest is ${found ?? 'none'}.`,
     { details: { expected, found } },
   );
 
@@ -280,7 +280,7 @@ function checkIdempotencyKey(key: string): void {
   if (/^[0-9a-f]{32,128}$/.test(key)) return;
   throw coordinatorError(
     'MESH_ERR_COORDINATOR_IDEMPOTENCY_KEY',
-    `Setting a manifest: an idempotency key of ${key.length} characters is not 32 to 128 hex digits.`,
+    `The idempotency key must be 32 to 128 lower-case hex digits, got ${key.length} characters.`,
   );
 }
 

@@ -56,18 +56,21 @@ export interface PublishedStatus {
 
 const REFUSALS: Readonly<Record<Exclude<GuardStatus, 'ready'>, () => CodedError>> = {
   empty: () =>
-    coordinatorError('MESH_ERR_COORDINATOR_NO_MANIFEST', 'Serving a request: no manifest is set.'),
-  recovering: () => needsRecovery('it was restarted and has no state in memory'),
-  stale: () => needsRecovery('its state is older than the history'),
+    coordinatorError(
+      'MESH_ERR_COORDINATOR_NO_MANIFEST',
+      'Cannot serve the request: no manifest is set.',
+    ),
+  recovering: () => needsRecovery('the Coordinator was restarted and has no state in memory'),
+  stale: () => needsRecovery("the Coordinator's state is older than the history"),
   storeUnavailable: () =>
     coordinatorError(
       'MESH_ERR_COORDINATOR_STORE_UNAVAILABLE',
-      'Serving a request: the history cannot be read.',
+      'Cannot serve the request: the history cannot be read.',
     ),
 };
 
 const needsRecovery = (found: string): CodedError =>
-  coordinatorError('MESH_ERR_COORDINATOR_NEEDS_RECOVERY', `Serving a request: ${found}.`);
+  coordinatorError('MESH_ERR_COORDINATOR_NEEDS_RECOVERY', `Cannot serve the request: ${found}.`);
 
 interface Pending {
   readonly base: CoordinatorState | null;

@@ -107,7 +107,7 @@ async function verifyDelivery(
     return await examine(ports, delivered, signal);
   } catch (error) {
     if (!isPoolBusy(error)) throw error;
-    ports.warn(`verifying a delivery of ${peer}`, error);
+    ports.warn(`verifying a delivery from ${peer}`, error);
     return UNDECIDED;
   }
 }
