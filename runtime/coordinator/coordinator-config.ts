@@ -1,6 +1,6 @@
 /**
- * `coordinator.json`, what a Coordinator's folder says of it, version 1. Paths are relative to the
- * folder. Version history: 1 is the first.
+ * Reads and writes `coordinator.json` (version 1), the configuration in a Coordinator's directory.
+ * Paths are relative to that directory.
  */
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -20,17 +20,17 @@ const PEERS_MAX = 32;
 
 const configSchema = z.strictObject({
   version: z.literal(1),
-  /** Unique among peers; default one from its key. */
+  /** Must be unique among peers. Default: derived from the node key. */
   name: z.string().refine(isName, 'is not a DNS label in lower case').exactOptional(),
   host: z.string().min(1).max(253),
-  /** 0 takes a free one. */
+  /** Use 0 for any free port. */
   port: z.int().min(0).max(65_535),
   history: z.strictObject({
-    /** `fs`, files, is what earlier releases wrote; they are taken into the database when it is opened. */
+    /** Earlier releases wrote `fs`. Their files are imported when the database is opened. */
     store: z.enum(['sqlite', 'etcd']).or(z.literal('fs').transform(() => 'sqlite' as const)),
     folder: z.string().min(1),
   }),
-  /** Peers on other machines; those on the same history are found without. */
+  /** Peers on other servers. Peers that share the history are discovered automatically. */
   peers: z
     .array(
       z.strictObject({
@@ -40,13 +40,13 @@ const configSchema = z.strictObject({
       }),
     )
     .max(PEERS_MAX),
-  /** `files`: revocation lists of AMD and Intel are put into `collateral/`, not fetched. */
+  /** With `files`, AMD's and Intel's collateral is read from `collateral/` and never downloaded. */
   collateral: z.enum(['fetch', 'files']).exactOptional(),
 });
 
 export type CoordinatorConfig = z.output<typeof configSchema>;
 
-/** What a folder without a file says. */
+/** The configuration of a directory that has no `coordinator.json`. */
 export const CONFIG_DEFAULTS: CoordinatorConfig = {
   version: 1,
   host: '127.0.0.1',
@@ -55,7 +55,7 @@ export const CONFIG_DEFAULTS: CoordinatorConfig = {
   peers: [],
 };
 
-/** Writes it for the first time. MESH_ERR_COORDINATOR_INITIALISED where the folder has one. */
+/** Creates the file. Rejects with MESH_ERR_COORDINATOR_INITIALISED if it already exists. */
 export async function writeCoordinatorConfig(
   folder: string,
   config: CoordinatorConfig,
@@ -70,7 +70,7 @@ export async function writeCoordinatorConfig(
   await writeFileAtomic(path, text, { mode: 0o600 });
 }
 
-/** What the folder says. MESH_ERR_COORDINATOR_CONFIG for a file that is missing or malformed. */
+/** Reads the file. Throws MESH_ERR_COORDINATOR_CONFIG if it is missing or malformed. */
 export function readCoordinatorConfig(folder: string): CoordinatorConfig {
   const { config: path } = coordinatorPaths(folder);
   const invalid = (found: string, cause?: unknown): Error =>
@@ -88,7 +88,10 @@ export function readCoordinatorConfig(folder: string): CoordinatorConfig {
   throw invalid(found.join('; '));
 }
 
-/** What `startCoordinator` is given for a folder; `etcd` is asked for where the history is kept there. */
+/**
+ * Builds the options for `startCoordinator`. `etcd` is called only if the history is stored in
+ * etcd.
+ */
 export function optionsOf(
   folder: string,
   config: CoordinatorConfig,
@@ -103,7 +106,7 @@ export function optionsOf(
   return { ...options, folder, history };
 }
 
-/** Where its history is, seen from anywhere. */
+/** Returns the history settings with an absolute path. */
 export const historyOf = (
   folder: string,
   { history }: CoordinatorConfig,
@@ -113,13 +116,14 @@ export const historyOf = (
 });
 
 /**
- * Where the Coordinator of a folder said that it listens; undefined while none runs there. A folder
- * without a file is that of a mesh's own Coordinator. MESH_ERR_COORDINATOR_CONFIG, MESH_ERR_KEY_*.
+ * Returns the address that a directory's Coordinator has announced, or undefined if it is not
+ * running. A directory without `coordinator.json` belongs to a mesh's own Coordinator. Rejects with
+ * MESH_ERR_COORDINATOR_CONFIG or MESH_ERR_KEY_*.
  */
 export async function runningIn(folder: string): Promise<KnownPeer | undefined> {
   const paths = coordinatorPaths(folder);
   const hasConfig = existsSync(paths.config);
-  // A folder that is nobody's is told as such.
+  // If there is no key either, let `readCoordinatorConfig` report that there is no Coordinator.
   const config =
     hasConfig || !existsSync(paths.nodeKey) ? readCoordinatorConfig(folder) : CONFIG_DEFAULTS;
   const name = config.name ?? coordinatorName(readKey(paths.nodeKey));

@@ -1,4 +1,4 @@
-/** The files that a Coordinator proves itself with, and what it says of itself. */
+/** A Coordinator's files, its node key and the facts in its evidence. */
 import { createHash } from 'node:crypto';
 import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,24 +8,24 @@ import { generateKey, readKey } from '../workload/spore/keys.fs.ts';
 import type { KeyFile } from '../workload/spore/signing.ts';
 import type { ProcessFacts } from './attest/process-evidence.ts';
 
-/** Where the files of one Coordinator are. */
+/** The paths of one Coordinator's files. */
 export interface CoordinatorPaths {
   readonly folder: string;
-  /** Private keys, 0600 in a folder of 0700. */
+  /** The directory (0700) of private keys (0600). */
   readonly keys: string;
   readonly nodeKey: string;
-  /** How far it has seen the history; must not be beside it. */
+  /** The highest generation seen. This file must be stored separately from the history. */
   readonly minimum: string;
   readonly config: string;
-  /** The history, unless the configuration has another place for it. */
+  /** The default location of the history. */
   readonly history: string;
-  /** What AMD and Intel publish, fetched or put there. */
+  /** AMD's and Intel's collateral, downloaded or copied in. */
   readonly collateral: string;
-  /** What its actors remember over a crash of the program: hashes and counters. */
+  /** The actors' persisted state, which contains only hashes and counters. */
   readonly journal: string;
 }
 
-/** The paths of a Coordinator's folder; makes nothing. */
+/** Returns the paths inside a Coordinator's directory without creating them. */
 export const coordinatorPaths = (folder: string): CoordinatorPaths => ({
   folder,
   keys: join(folder, 'keys'),
@@ -38,7 +38,8 @@ export const coordinatorPaths = (folder: string): CoordinatorPaths => ({
 });
 
 /**
- * The node key that is in that folder, made where there is none. Throws as `generateKey` and `readKey`.
+ * Reads the node key in a directory, and creates it if it is missing. Rejects with the errors of
+ * `generateKey` and `readKey`.
  */
 export async function ensureNodeKey(keys: string): Promise<KeyFile> {
   mkdirSync(keys, { recursive: true, mode: 0o700 });
@@ -51,22 +52,24 @@ export async function ensureNodeKey(keys: string): Promise<KeyFile> {
   return readKey(path);
 }
 
-/** The package's own description stands for its binary: an interpreted program has no other one file. */
+/**
+ * package.json is hashed as the binary, because an interpreted program has no single executable.
+ */
 const PROGRAM = new URL(import.meta.resolve('mycelium-mesh/package.json'));
 
-/** What its node key signs of a Coordinator. */
+/** The facts about a Coordinator that its node key signs. */
 export const coordinatorFacts = (name: string): ProcessFacts => ({
   spore: COORDINATOR_IDENTITY,
   binary: createHash('sha256').update(readFileSync(PROGRAM)).digest('hex'),
   instance: name,
 });
 
-/** Beside a history, where those who share it find each other. */
+/** The directory next to a history in which its Coordinators discover each other. */
 export const PEERS_FOLDER = 'peers';
 
-/** Of a key's id in a name. */
+/** How many characters of the key id appear in a default name. */
 const NAME_CHARS = 10;
 
-/** The name of a Coordinator that was given none. */
+/** Returns a Coordinator's default name. */
 export const coordinatorName = ({ id }: Pick<KeyFile, 'id'>): string =>
   `c-${id.slice(0, NAME_CHARS)}`;

@@ -4,7 +4,7 @@ import type { CoordinatorView } from './coordinator-view.ts';
 type Read = () => Promise<CoordinatorView>;
 type Labels = Readonly<Record<string, string>>;
 
-/** A metric that is read from the view whenever it is asked for. */
+/** Creates a metric that is read from the view on every scrape. */
 const read = (
   Kind: typeof Counter | typeof Gauge,
   name: string,
@@ -24,7 +24,9 @@ const read = (
     },
   });
 
-/** The metrics of a Coordinator. Labels are states, error codes and names of vendors' documents. */
+/**
+ * Creates a Coordinator's metrics. The labels are states, error codes and collateral file names.
+ */
 export const coordinatorMetrics = (view: Read): Metric[] => [
   read(
     Gauge,

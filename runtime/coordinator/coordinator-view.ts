@@ -1,30 +1,39 @@
-/** What may be shown of a Coordinator, as plain data: nothing of it is secret. */
+/** A Coordinator's status as plain data. It contains no secrets. */
 import type { RecoveryFailure } from '../../machines/coordinator/errors.ts';
 import type { MeshPolicy } from '../../machines/coordinator/mesh-manifest.schema.ts';
 import type { GuardStatus } from '../../machines/coordinator/stateguard.machine.ts';
 
-/** One document of AMD or Intel, by which hardware is judged. */
+/** The state of one AMD or Intel document that is used to verify hardware. */
 export interface CollateralState {
-  /** Of its file. */
+  /** The file name. */
   readonly name: string;
-  /** When it was fetched or put there, in milliseconds since the epoch; null for one that is missing. */
+  /**
+   * When the file was downloaded or copied in, in milliseconds since the epoch. Null if it is
+   * missing.
+   */
   readonly fetchedAtMs: number | null;
-  /** Why the last try to renew it failed; null when it did not. */
+  /** Why the last refresh failed, or null if it succeeded. */
   readonly failure: string | null;
 }
 
-/** One manifest of the history. Digests are 64 lower-case hex digits. */
+/** One manifest in the history. Digests are 64 lower-case hex digits. */
 export interface ManifestEntry {
   readonly generation: number;
   readonly transition: string;
   readonly manifest: string;
-  /** RFC 3339, when this process first saw it; null for what was there before. */
+  /**
+   * When this process first saw the manifest, in RFC 3339. Null if the manifest predates the
+   * process.
+   */
   readonly seenAt: string | null;
 }
 
 export interface AuthorityCertificate {
   readonly subject: string;
-  /** SHA-256 of its SubjectPublicKeyInfo, lower-case hex: of the root, the same on all Coordinators. */
+  /**
+   * The SHA-256 of the SubjectPublicKeyInfo, in lower-case hex. The root's is the same on all
+   * Coordinators.
+   */
   readonly fingerprint: string;
   /** RFC 3339. */
   readonly notBefore: string;
@@ -32,106 +41,112 @@ export interface AuthorityCertificate {
   readonly notAfter: string;
 }
 
-/** Another Coordinator on the same history, or one that the configuration names. */
+/** Another Coordinator that shares the history or is listed in the configuration. */
 interface PeerEntry {
   readonly name: string;
   readonly host: string;
   readonly port: number;
-  /** What it last said of itself; null for one that is only configured. */
+  /** The state that the peer last announced, or null if it is only configured. */
   readonly state: GuardStatus | null;
-  /** False once it has not renewed its entry in time. */
+  /** False if the peer has not renewed its announcement in time. */
   readonly isLive: boolean;
 }
 
-/** Who may get a certificate of the mesh, and what that says: one policy of the manifest in force. */
+/**
+ * One policy of the current manifest: who may get a mesh certificate, and what the certificate
+ * contains.
+ */
 export interface PolicyEntry {
-  /** What evidence has to prove: the digest of a spore, or the host data of a guest. */
+  /** The identity that the evidence must prove, such as a spore's digest or a guest's host data. */
   readonly identity: string;
   readonly name: string;
   readonly role: MeshPolicy['role'];
   readonly spiffeId: string;
-  /** Host names and addresses of the certificate. */
+  /** The certificate's host names and IP addresses. */
   readonly san: readonly string[];
-  /** Node keys whose evidence of software counts; null: every one that the manifest knows. */
+  /**
+   * The number of node keys whose software evidence is accepted. Null means all keys in the
+   * manifest.
+   */
   readonly nodeKeys: number | null;
 }
 
-/** How many keys the manifest in force gives a say. */
+/** The number of owner keys in the current manifest. */
 export interface OwnerKeys {
-  /** Each may set the next manifest. */
+  /** Keys that may set the next manifest. */
   readonly workload: number;
-  /** Each may bring the state back with its share of the seed. */
+  /** Keys that may recover the state with a seed share. */
   readonly seedShare: number;
 }
 
-/** A root that is trusted now. */
+/** A currently trusted root. */
 export interface RootEntry {
   /** Lower-case hex. */
   readonly serialNumber: string;
-  /** RFC 3339; null where it has always issued. */
+  /** When the root starts issuing, in RFC 3339. Null if it has issued from the start. */
   readonly issuesFrom: string | null;
-  /** RFC 3339; null where nothing replaces it. */
+  /** When the root stops being trusted, in RFC 3339. Null if it has no replacement. */
   readonly trustedUntil: string | null;
 }
 
-/** Of the Coordinator that `mesh up` runs by itself. */
+/** The name of the Coordinator that is built into `mesh up`. */
 export const BUILT_IN_NAME = 'built-in';
 
-/** One Coordinator at one moment. */
+/** A snapshot of one Coordinator's status. */
 export interface CoordinatorView {
   readonly name: string;
-  /** Where it listens; null while it does not. */
+  /** The listening address, or null while the Coordinator is not listening. */
   readonly address: { readonly host: string; readonly port: number } | null;
   readonly state: GuardStatus;
-  /** Why it is not `ready`, in one sentence; null when it is. */
+  /** Why the Coordinator is not `ready`, or null if it is. */
   readonly reason: string | null;
-  /** What needs an operator although requests may still be served, such as a damaged history. */
+  /** Problems that need attention even if requests are still served, such as a damaged history. */
   readonly warnings: readonly string[];
-  /** Of the SPIFFE IDs that it issues; null without a state in memory. */
+  /** The trust domain of the issued SPIFFE IDs. Null if no state is loaded. */
   readonly trustDomain: string | null;
-  /** 1 for the first manifest; null without a state in memory. */
+  /** The manifest's generation, starting at 1. Null if no state is loaded. */
   readonly generation: number | null;
-  /** Of the state in memory. */
+  /** The transition of the loaded state. */
   readonly transition: string | null;
-  /** Newest first, at most `MANIFESTS_SHOWN_MAX`; empty without a state in memory. */
+  /** Newest first, at most `MANIFESTS_SHOWN_MAX`. Empty if no state is loaded. */
   readonly manifests: readonly ManifestEntry[];
-  /** By role, then by name, at most `POLICIES_SHOWN_MAX`; empty without a state in memory. */
+  /** Sorted by role and name, at most `POLICIES_SHOWN_MAX`. Empty if no state is loaded. */
   readonly policies: readonly PolicyEntry[];
-  /** All of them, also those that are not shown. */
+  /** The total number of policies, including those omitted from `policies`. */
   readonly policyCount: number;
-  /** Null without a state in memory. */
+  /** Null if no state is loaded. */
   readonly owners: OwnerKeys | null;
   readonly authority: {
     readonly root: AuthorityCertificate;
     readonly mesh: AuthorityCertificate;
   } | null;
-  /** First the one that issues; empty without a state in memory. */
+  /** The trusted roots, starting with the one that issues. Empty if no state is loaded. */
   readonly roots?: readonly RootEntry[];
-  /** The certificate that it shows to plain clients; null while that is self-signed. */
+  /** The certificate presented to unattested clients. Null while it is self-signed. */
   readonly certificate: { readonly spiffeId: string; readonly notAfter: string } | null;
   readonly peers: readonly PeerEntry[];
   readonly connections: {
-    /** Not attested yet. */
+    /** Connections that are not attested yet. */
     readonly pending: number;
     readonly open: number;
-    /** Refused since the start: connections and calls. */
+    /** Connections and calls refused since startup. */
     readonly refused: number;
-    /** Certificates since the start. */
+    /** Certificates issued since startup. */
     readonly issued: number;
-    /** Connections that got none, by error code or deadline. */
+    /** Connections that received no certificate, by error code or timeout. */
     readonly refusals: Readonly<Record<string, number>>;
   };
-  /** What AMD and Intel publish, as far as it was needed. */
+  /** The AMD and Intel collateral that has been needed so far. */
   readonly collateral: readonly CollateralState[];
   readonly lastRecoveryFailure: {
     readonly reason: RecoveryFailure;
     readonly message: string;
   } | null;
-  /** RFC 3339. */
+  /** When the Coordinator started, in RFC 3339. */
   readonly startedAt: string;
 }
 
 export const MANIFESTS_SHOWN_MAX = 64;
 
-/** Policies of a view: it is asked for every second while somebody looks. */
+/** Limits the size of a view, which is polled every second while the dashboard is open. */
 export const POLICIES_SHOWN_MAX = 256;

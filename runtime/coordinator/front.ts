@@ -41,44 +41,53 @@ import {
 
 export interface FrontOptions extends Pick<ListenOptions, 'host' | 'port' | 'issuer' | 'limits'> {
   readonly ports: CoordinatorPorts;
-  /** What this Coordinator proves to be; its own policy is looked up by it. */
+  /** This Coordinator's own identity, which selects its policy. */
   readonly proven: ProvenIdentity;
   readonly userApi: UserApiHandlers;
   readonly rpcLimits?: Partial<RpcLimits>;
-  /** Told of each certificate that a peer is given. Must not throw. */
+  /** Called for each certificate issued to a peer. Must not throw. */
   readonly onIssued?: (issued: ReturnType<typeof issueMeshCert>, to: ProvenIdentity) => void;
-  /** Told of connections and calls that were refused. Must not throw. */
+  /** Called for each refused connection or call. Must not throw. */
   readonly onRefused: (what: string, error: unknown) => void;
 }
 
-/** What attestation leaves on a connection. */
+/** The state that attestation attaches to a connection. */
 interface Connection {
   readonly state: CoordinatorState;
   readonly session: RpcSession;
-  /** Aborts with the reason that `end` was given. */
+  /** Aborts with the reason passed to `end`. */
   readonly ended: AbortSignal;
   /** Starts the deadline of the next step. */
   readonly expect: (step: string) => void;
-  /** `reason`: an error code, `slow_STEP`, `state_changed`, or `closed`. Only the first one counts. */
+  /**
+   * Closes the connection. `reason` is an error code, `slow_STEP`, `state_changed` or `closed`.
+   * Later calls are ignored.
+   */
   readonly end: (reason: string) => void;
   issued?: IssuedIdentity;
 }
 
-/** A port that is not open yet. */
+/** A front whose port is not open yet. */
 export interface CoordinatorFront extends Front {
-  /** For a caller in this process, which has nothing to prove over a connection. What `issueMeshCert` throws. */
+  /**
+   * Issues a certificate to an in-process caller, without a connection. Throws the errors of
+   * `issueMeshCert`.
+   */
   readonly issue: (state: CoordinatorState, to: ProvenIdentity, key: Uint8Array) => IssuedIdentity;
   counts(): CoordinatorView['connections'];
-  /** Closes the port, which is still open if its actor crashed and was not restarted. Idempotent. */
+  /** Closes the port, which stays open if its actor crashed and was not restarted. Idempotent. */
   close(): Promise<void>;
 }
 
-/** For the handshake, the request and the reply each: ten round trips, and a slow verifier. */
+/**
+ * The timeout for each of the handshake, request and reply. It allows ten round trips and a slow
+ * verifier.
+ */
 const STEP_TIMEOUT_MS = 10_000;
-/** Reasons that are counted by name. */
+/** The reasons that get their own counter. */
 const REASON = /^(?:MESH_ERR_[A-Z0-9_]{1,64}|slow_[a-z]{1,16}|state_changed)$/;
 
-/** Opens nothing yet. The TLS key is this process's own; a certificate is shown for it later. */
+/** Creates the front without opening its port. The TLS key is generated now and certified later. */
 export function createFront(options: FrontOptions): CoordinatorFront {
   const { ports, issuer, userApi, proven } = options;
   const { cell, clock, validators } = ports;
@@ -99,7 +108,7 @@ export function createFront(options: FrontOptions): CoordinatorFront {
   async function open(): Promise<OpenFront> {
     const opened = await listenTls({
       ...options,
-      // A front that is opened again keeps the port that it was given.
+      // A reopened front keeps the port that it was assigned.
       port: listener?.port ?? options.port,
       identity,
       clock,
@@ -127,7 +136,7 @@ export function createFront(options: FrontOptions): CoordinatorFront {
     };
   }
 
-  /** Never rejects: a refused peer is told the code. */
+  /** Never rejects. A refused peer receives the error code. */
   async function attest(accepted: AcceptedConnection): Promise<void> {
     const { socket } = accepted;
     const over = new AbortController();
@@ -169,7 +178,7 @@ export function createFront(options: FrontOptions): CoordinatorFront {
     }
   }
 
-  /** A connection gets one certificate, and ends when that has left. */
+  /** Each connection gets one certificate, and is closed once that is sent. */
   function newMeshCert(peer: AttestedPeer) {
     const connection = connections.get(peer);
     if (connection === undefined) throw new Error('An attested call has its connection.');
@@ -209,7 +218,7 @@ export function createFront(options: FrontOptions): CoordinatorFront {
     };
   }
 
-  /** The peer closes the connection when it has its answer. */
+  /** The peer closes the connection after it receives the response. */
   function recover(peer: AttestedPeer) {
     const { seed, salt, meshKey, transition, generation } = serveRecover(ports, peer);
     return {
@@ -221,7 +230,10 @@ export function createFront(options: FrontOptions): CoordinatorFront {
     };
   }
 
-  /** Whoever attests nothing can open any number of connections: they keep out only one another. */
+  /**
+   * Anyone can open unattested connections, so they have a separate limit and only evict each
+   * other.
+   */
   function servePlain({ socket, publicKey }: PlainConnection): void {
     const all = plain.size < limits.plainConnectionsMax ? [] : [...plain];
     const oldest = all.find(({ calls }) => calls === 0) ?? all[0];
@@ -253,8 +265,8 @@ export function createFront(options: FrontOptions): CoordinatorFront {
 }
 
 /**
- * A leaf for the TLS key of a peer whose evidence proved an identity.
- * MESH_ERR_COORDINATOR_NOT_AUTHORISED, _CERTIFICATE_REFUSED.
+ * Issues a leaf for an attested peer's TLS key. Throws MESH_ERR_COORDINATOR_NOT_AUTHORISED or
+ * _CERTIFICATE_REFUSED.
  */
 export function issueMeshCert(
   { manifest, authority, engine }: CoordinatorState,
@@ -285,7 +297,7 @@ export function issueMeshCert(
 const reasonOf = (error: unknown): string =>
   error instanceof CodedError ? error.code : messageOf(error);
 
-/** What the peer is told: the reason, and nothing of the manifest. */
+/** Builds the error for the peer. It includes the reason but no details of the manifest. */
 function refusalOf(error: unknown): CodedError {
   const reason = reasonOf(error);
   const message = `Serving a mesh certificate: ${reason}.`;

@@ -1,7 +1,7 @@
 /**
- * The owner of a mesh that is at home on one machine: all keys are in its folder, so it sets the
- * manifest by itself and recovers the Coordinator after each restart with its own seed share. That is
- * as safe as the folder; a mesh whose owners are elsewhere does without it.
+ * Acts as the owner of a single-server mesh. All keys are in the Coordinator's directory, so the
+ * mesh sets its own manifest and recovers with its own seed share after each restart. This is only
+ * as secure as that directory. A mesh with external owners does not use it.
  */
 import { randomBytes, type KeyObject } from 'node:crypto';
 import { existsSync } from 'node:fs';
@@ -41,28 +41,34 @@ import {
   type Owner,
 } from './owner-keys.ts';
 
-/** What the manifest of a home names beside the owner and its one Coordinator. */
+/** The entries of the manifest, other than the owner and the Coordinator. */
 export interface HomeOwnerOptions extends Pick<
   ManifestTemplate,
   'trustDomain' | 'nodeKeys' | 'workloads'
 > {
-  /** Of its Coordinator. */
+  /** The Coordinator's directory. */
   readonly folder: string;
 }
 
-/** A spore that is to get certificates, and the app that it runs as. */
+/** A spore that needs certificates, and the app that it runs as. */
 export type Workload = ManifestTemplate['workloads'][number];
 
-/** The nodes of a home say what they run, and its owner believes them: no manifest for each version. */
+/**
+ * Identifies a workload by app. The owner trusts its own agents, so a new version needs no new
+ * manifest.
+ */
 const ofAnyVersion = ({ app }: Workload): Workload => ({ digest: appIdentity(app), app });
 
 const SHARE_FILE = 'seed-share';
 const FIRST_SET_FILE = 'first-set.json';
 const IDEMPOTENCY_BYTES = 32;
-/** The guard reads the history once before it says anything. */
+/** The state guard must read the history once before it reports a status. */
 const STATUS_TIMEOUT_MS = 2_000;
 
-/** Makes the keys that are missing; MESH_ERR_KEY_*, MESH_ERR_COORDINATOR_MANIFEST_INVALID. */
+/**
+ * Creates the owner and any missing keys. Rejects with MESH_ERR_KEY_* or
+ * MESH_ERR_COORDINATOR_MANIFEST_INVALID.
+ */
 export async function createHomeOwner({ folder, ...named }: HomeOwnerOptions): Promise<HomeOwner> {
   const { keys } = coordinatorPaths(folder);
   const { publicKey } = await ensureNodeKey(keys);
@@ -77,12 +83,12 @@ export async function createHomeOwner({ folder, ...named }: HomeOwnerOptions): P
   return new HomeOwner(folder, template, seedShareOwner);
 }
 
-/** Brings a Coordinator to `ready`, and keeps its manifest up with what runs here. */
+/** Brings a Coordinator to `ready`, and keeps its manifest in sync with the local apps. */
 class HomeOwner {
   readonly #folder: string;
   readonly #template: ManifestTemplate;
   readonly #seedShareOwner: KeyObject;
-  /** One amendment builds on the one before. */
+  /** Serializes changes, so that each builds on the previous one. */
   #last: Promise<unknown> = Promise.resolve();
 
   constructor(folder: string, template: ManifestTemplate, seedShareOwner: KeyObject) {
@@ -91,10 +97,11 @@ class HomeOwner {
     this.#seedShareOwner = seedShareOwner;
   }
 
-  /** From whatever it finds: sets the first manifest, or recovers, and adds what is missing. */
+  /** Sets the first manifest or recovers, as needed, and then adds any missing entries. */
   async bring(ports: CoordinatorPorts): Promise<void> {
     let status = await statusOf(ports, (now) => now !== 'storeUnavailable');
-    // A first set whose shares never arrived is set again, which gives them out again.
+    // If the seed shares of the first manifest were never saved, repeating the request returns them
+    // again.
     if (status === 'empty' || (status !== 'ready' && !existsSync(this.#share)))
       await this.#begin(ports);
     status = await statusOf(ports, (now) => now !== 'empty');
@@ -103,12 +110,12 @@ class HomeOwner {
     await this.#amend(ports, this.#template.workloads);
   }
 
-  /** Lets a spore have certificates, if the manifest does not name it. What `setManifest` throws. */
+  /** Adds a workload to the manifest if it is missing. Rejects with the errors of `setManifest`. */
   admit(ports: CoordinatorPorts, workload: Workload): Promise<void> {
     return this.#inTurn(() => this.#amend(ports, [ofAnyVersion(workload)]));
   }
 
-  /** Resolves to the roots, oldest first. What `setManifest` throws. */
+  /** Resolves with the roots, oldest first. Rejects with the errors of `setManifest`. */
   replaceRoot(ports: CoordinatorPorts, replacement: Replacement): Promise<readonly Root[]> {
     return this.#inTurn(async () => {
       const { record, manifest } = ports.cell.take();
@@ -121,7 +128,7 @@ class HomeOwner {
 
   #inTurn<Value>(change: () => Promise<Value>): Promise<Value> {
     const mine = this.#last.then(change);
-    // Whoever waits for it hears of a failure; the next one begins all the same.
+    // The caller receives any error, and the next change still runs.
     this.#last = mine.catch(() => undefined);
     return mine;
   }
@@ -152,7 +159,7 @@ class HomeOwner {
     await recoverByUser(ports, { seed, salt, callerKey, isForced: true }, signal);
   }
 
-  /** What else is in the manifest stays: somebody may have set one by hand. */
+  /** Keeps all other entries, because a user may have set a manifest by hand. */
   async #amend(ports: CoordinatorPorts, workloads: readonly Workload[]): Promise<void> {
     const { record, manifest } = ports.cell.take();
     const next = amended(manifest, { ...this.#template, workloads });
@@ -168,7 +175,10 @@ class HomeOwner {
 const bytesOf = (manifest: MeshManifest): Uint8Array =>
   new TextEncoder().encode(manifestText(manifest));
 
-/** Both keys, made where they are missing: the workload owner's and the seed share owner's. */
+/**
+ * Returns the keys of the workload owner and the seed share owner, and creates any that are
+ * missing.
+ */
 export const ensureOwnerKeys = (keys: string) =>
   Promise.all([ensureOwnerKey(keys, 'workload-owner'), ensureOwnerKey(keys, 'seed-share-owner')]);
 
@@ -178,13 +188,16 @@ async function ensureOwnerKey(keys: string, owner: Owner) {
   return readOwnerKey(path, owner);
 }
 
-/** What has to be the same when a first set is repeated. */
+/** The fields that must be identical when the first SetManifest is repeated. */
 type FirstSet = Pick<SetManifestRequest, 'manifest' | 'idempotencyKey'>;
 
 const firstSetSchema = z.strictObject({ manifest: z.string(), idempotencyKey: z.string() });
 const newKey = (): string => randomBytes(IDEMPOTENCY_BYTES).toString('hex');
 
-/** Kept from before the first set: only the same request again is given the same shares. */
+/**
+ * Saves the request before it is first sent, because only an identical request gets the same shares
+ * again.
+ */
 async function firstSet(folder: string, bytes: Uint8Array): Promise<FirstSet> {
   const path = join(folder, FIRST_SET_FILE);
   if (!existsSync(path)) {
@@ -196,7 +209,9 @@ async function firstSet(folder: string, bytes: Uint8Array): Promise<FirstSet> {
   return { ...kept, manifest: new TextEncoder().encode(kept.manifest) };
 }
 
-/** The guard's status once it is one of those that are waited for, or as it is at the deadline. */
+/**
+ * Waits for a status that satisfies `isAwaited`, and returns the current status after a timeout.
+ */
 async function statusOf(
   { cell, clock }: CoordinatorPorts,
   isAwaited: (status: GuardStatus) => boolean,

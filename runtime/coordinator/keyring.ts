@@ -22,20 +22,23 @@ import { latestMessage, type LatestRecord } from '../../machines/coordinator/tra
 import type { Digest } from '../../machines/kernel/ids.ts';
 import { createSeedEngine } from './seed-engine.ts';
 
-/** Bits of a seed-share owner's key: RSA below is weak, above it is slow enough to harm. */
+/**
+ * The allowed RSA sizes for a seed share owner. Smaller keys are weak, and larger ones are slow
+ * enough for a denial of service.
+ */
 const RSA_BITS = { least: 2048, most: 8192 };
-/** A ciphertext of another purpose under the same key is not a share. */
+/** The OAEP label, so that no other ciphertext for the same key can pass as a share. */
 const SHARE_LABEL = Buffer.from('mycelium-mesh/seed-share/v1');
 const P384 = 'secp384r1';
 
-/** What RSA-OAEP needs to open a share: the owner's side of `sealShares`. */
+/** The RSA-OAEP options for sealing and opening a share. */
 export const SHARE_SEALING = {
   padding: constants.RSA_PKCS1_OAEP_PADDING,
   oaepHash: 'sha256',
   oaepLabel: SHARE_LABEL,
 } as const;
 
-/** The keyring on Node's OpenSSL. */
+/** The `Keyring` implementation that uses Node's OpenSSL. */
 export const nodeKeyring: Keyring = {
   digest: (bytes) => hash('sha256', bytes) as Digest,
   createSeed: () =>
@@ -64,7 +67,7 @@ function publicKeyOf(spki: Uint8Array): KeyObject | undefined {
   try {
     return createPublicKey({ key: Buffer.from(spki), type: 'spki', format: 'der' });
   } catch {
-    // Bytes that are no key have signed nothing and can seal nothing; both callers say so.
+    // Both callers treat an invalid key as a failure.
     return undefined;
   }
 }
@@ -90,15 +93,15 @@ function seal(owner: string, index: number, plain: Buffer): string {
   return publicEncrypt({ key, ...SHARE_SEALING }, plain).toString('base64');
 }
 
-/** What is inside of a share. */
+/** The decrypted contents of a share. */
 export interface OpenedShare {
   readonly seed: Secret;
   readonly salt: Secret;
 }
 
 /**
- * Opens a sealed share with the RSA key of its owner; MESH_ERR_COORDINATOR_SEED_MALFORMED where it is
- * sealed for another key, or is no share.
+ * Decrypts a share with its owner's RSA key. Throws MESH_ERR_COORDINATOR_SEED_MALFORMED if the key
+ * is wrong or the data is not a share.
  */
 export function openShare(ciphertext: Uint8Array, ownerKey: KeyObject): OpenedShare {
   const plain = decrypted(ciphertext, ownerKey);
@@ -116,7 +119,7 @@ function decrypted(ciphertext: Uint8Array, ownerKey: KeyObject): Buffer {
   try {
     return privateDecrypt({ key: ownerKey, ...SHARE_SEALING }, ciphertext);
   } catch {
-    // OpenSSL says no more than that it failed, which is all there is to say.
+    // OpenSSL's error has no further detail.
     throw shareError('it does not open with that key');
   }
 }

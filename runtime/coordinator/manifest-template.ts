@@ -7,27 +7,30 @@ import {
   type MeshManifest,
 } from '../../machines/coordinator/mesh-manifest.schema.ts';
 
-/** Whom a first manifest names. Keys are 64 hex digits, or SubjectPublicKeyInfo where that is said. */
+/** The entries of a first manifest. Keys are 64 hex digits unless stated otherwise. */
 export interface ManifestTemplate {
   readonly trustDomain: string;
-  /** Node keys of Coordinators; nobody else may prove to be one. */
+  /** The node keys of the Coordinators. No other key may prove that identity. */
   readonly coordinatorKeys: readonly string[];
-  /** Node keys of the agents. */
+  /** The node keys of the agents. */
   readonly nodeKeys: readonly string[];
-  /** Spores that get certificates: their digest, and the name of their app. */
+  /** The spores that get certificates, each with its digest and app name. */
   readonly workloads: readonly { readonly digest: string; readonly app: string }[];
-  /** SubjectPublicKeyInfo, DER. */
+  /** The workload owner's key, as a DER SubjectPublicKeyInfo. */
   readonly workloadOwner: Uint8Array;
-  /** SubjectPublicKeyInfo, DER. Default: nobody. */
+  /** The seed share owner's key, as a DER SubjectPublicKeyInfo. Default: none. */
   readonly seedShareOwner?: Uint8Array;
 }
 
-/** Names that any server of the machine has: certificates of Coordinators only, for their owners. */
+/**
+ * These names match any local process, so only Coordinators get them, for their owners to connect
+ * to.
+ */
 const LOCAL = ['localhost', '127.0.0.1'];
 
 /**
- * A manifest for one machine: its Coordinators, its edge and its spores, all by process evidence.
- * MESH_ERR_COORDINATOR_MANIFEST_INVALID for a part that cannot be in one.
+ * Builds a single-server manifest in which the Coordinators, the edge and the spores all use
+ * process evidence. Throws MESH_ERR_COORDINATOR_MANIFEST_INVALID for an invalid entry.
  */
 export function manifestOf(template: ManifestTemplate): MeshManifest {
   const { trustDomain, coordinatorKeys, nodeKeys, workloads, seedShareOwner } = template;
@@ -58,10 +61,13 @@ export function manifestOf(template: ManifestTemplate): MeshManifest {
   });
 }
 
-/** Versions of one app that a manifest of a home names: what runs, what replaces it, what it replaced. */
+/**
+ * The number of versions of one app that the manifest keeps, which covers the running, next and
+ * previous versions.
+ */
 const VERSIONS_MAX = 8;
 
-/** Without the oldest versions of an app that has more; a deployment of one of them names it again. */
+/** Drops an app's oldest versions above the limit. Deploying one of them adds it again. */
 function newestVersions<Policy extends Named>(
   policies: Readonly<Record<string, Policy>>,
 ): Record<string, Policy> {
@@ -85,8 +91,8 @@ interface Named {
 }
 
 /**
- * Policies in which each name stands for one workload only: who comes later does without what others
- * have, as an app that is called `edge`.
+ * Makes each subject alternative name unique to one workload. A later policy loses the names that
+ * are already taken, for example by the edge if an app is called `edge`.
  */
 function withOwnNames<Policy extends Named>(
   trustDomain: string,
@@ -104,7 +110,7 @@ function withOwnNames<Policy extends Named>(
   );
 }
 
-/** What a spore may be called, and by whose evidence; `agents` empty: by that of any node. */
+/** Builds a spore's policy. If `agents` is empty, evidence from any node key is accepted. */
 const policyFor = (
   { app }: ManifestTemplate['workloads'][number],
   trustDomain: string,
@@ -112,15 +118,16 @@ const policyFor = (
 ) => ({
   name: app,
   role: 'workload' as const,
-  // A name of digits alone would read as an address.
+  // A name of only digits would be parsed as an IP address.
   san: [app, `${app}.${trustDomain}`].filter(isUsableSan),
   workloadSecretId: app,
   ...(agents.length > 0 && { nodeKeys: [...agents] }),
 });
 
 /**
- * The manifest with a policy for that spore, by evidence of the nodes that its edge may be on;
- * `undefined` where it has one. MESH_ERR_COORDINATOR_MANIFEST_INVALID when it becomes too large.
+ * Adds a policy for a spore, accepting the same node keys as the edge's policy. Returns `undefined`
+ * if the spore already has one. Throws MESH_ERR_COORDINATOR_MANIFEST_INVALID if the manifest
+ * becomes too large.
  */
 export function allowing(
   manifest: MeshManifest,
@@ -138,7 +145,9 @@ export function allowing(
   });
 }
 
-/** The manifest with one more Coordinator, by its node key; `undefined` where it names that one. */
+/**
+ * Adds a Coordinator's node key to the manifest. Returns `undefined` if the key is already listed.
+ */
 export function withCoordinator(manifest: MeshManifest, nodeKey: string): MeshManifest | undefined {
   const policy = policyOf(manifest, COORDINATOR_IDENTITY);
   const { process } = manifest.referenceValues;
@@ -153,8 +162,8 @@ export function withCoordinator(manifest: MeshManifest, nodeKey: string): MeshMa
 }
 
 /**
- * The manifest in force, with what a template names and it does not: identities and node keys.
- * `undefined` where it has all of it, or asks for hardware, which no template does.
+ * Adds a template's missing identities and node keys to the current manifest. Returns `undefined`
+ * if nothing is missing, or if the manifest requires hardware, which templates do not support.
  */
 export function amended(
   inForce: MeshManifest,
@@ -181,6 +190,6 @@ export function amended(
 
 const unique = (keys: readonly string[]): string[] => [...new Set(keys)];
 
-/** The bytes of a manifest as people read and change it; what is set counts byte by byte. */
+/** Formats a manifest for reading and editing. These exact bytes are what is stored and hashed. */
 export const manifestText = (manifest: MeshManifest): string =>
   `${JSON.stringify(manifest, null, 2)}\n`;

@@ -1,4 +1,4 @@
-/** A Coordinator as part of a mesh: its subtree, and the owner that keeps it in order. */
+/** Runs a Coordinator inside a mesh, optionally with an automatic owner. */
 import { COORDINATOR_ID } from '../../actors/coordinator/paths.ts';
 import { ROOT } from '../../actors/workload/paths.ts';
 import type { Supervision } from '../../actors/workload/ports/supervision.ts';
@@ -10,26 +10,30 @@ import {
 } from './compose-coordinator.ts';
 import { createHomeOwner, type HomeOwnerOptions, type Workload } from './home-owner.ts';
 
-/** `startMesh({ ownCoordinator })`: runs a Coordinator in the tree of the mesh. */
+/**
+ * The `ownCoordinator` option of `startMesh`, which runs a Coordinator in the mesh's supervision
+ * tree.
+ */
 export interface OwnCoordinatorOptions extends CoordinatorOptions {
   /**
-   * Lets the mesh be its own owner: it sets this manifest, and recovers the Coordinator after each
-   * start, with keys that it makes in the Coordinator's folder. Default: owners do that.
+   * Makes the mesh its own owner. It sets this manifest and recovers the Coordinator after each
+   * start, with keys that it creates in the Coordinator's directory. Default: external owners do
+   * both.
    */
   readonly owner?: Omit<HomeOwnerOptions, 'folder'>;
 }
 
 export interface MeshCoordinator extends CoordinatorParts {
   /**
-   * Lets a spore that is about to run have certificates, where the mesh is its own owner. It never
-   * rejects: a spore that stays unknown is refused a certificate, and its deployment says so.
+   * Adds a spore to the manifest before it runs, if the mesh is its own owner. Never rejects: if
+   * this fails, the spore is refused a certificate and its deployment reports that.
    */
   admit(workload: Workload): Promise<void>;
-  /** Only where the mesh is its own owner. Resolves to the roots, oldest first. */
+  /** Present only if the mesh is its own owner. Resolves with the roots, oldest first. */
   readonly replaceRoot?: (replacement: Replacement) => Promise<readonly Root[]>;
 }
 
-/** What `composeCoordinator` and `createHomeOwner` throw. */
+/** Rejects with the errors of `composeCoordinator` and `createHomeOwner`. */
 export async function composeMeshCoordinator(
   options: OwnCoordinatorOptions,
   supervision: Supervision,

@@ -1,6 +1,6 @@
 /**
- * Keys of the people who own a mesh, as PEM files in the formats of OpenSSL: whoever holds the workload
- * owner's (P-384) sets manifests, whoever holds the seed share owner's (RSA) can recover a Coordinator.
+ * The keys of a mesh's owners, as PEM files in OpenSSL's formats. The workload owner's key (P-384)
+ * sets manifests. The seed share owner's key (RSA) can recover a Coordinator.
  */
 import {
   createPrivateKey,
@@ -18,10 +18,10 @@ import { coordinatorError } from '../../machines/coordinator/errors.ts';
 import { sporeError } from '../../machines/workload/spore-errors.ts';
 import { readKeyText, writeKeyText } from '../workload/spore/keys.fs.ts';
 
-/** Each owner, and the kind of key that it has. */
+/** The two owner roles. */
 export type Owner = 'workload-owner' | 'seed-share-owner';
 
-/** A key pair in files. */
+/** A key pair stored in files. */
 export interface OwnerKey {
   readonly keyPath: string;
   readonly publicKeyPath: string;
@@ -29,7 +29,7 @@ export interface OwnerKey {
   readonly publicKey: Uint8Array;
 }
 
-/** 128 bits of security (SP 800-57 part 1, table 2), and a third of a second to make. */
+/** Provides 128 bits of security (SP 800-57 part 1, table 2) and takes about 0.3 s to generate. */
 const RSA_BITS = 3072;
 
 const generate = promisify(generateKeyPair);
@@ -44,7 +44,10 @@ const KINDS: Readonly<Record<Owner, string>> = {
 
 export const ownerKeyPath = (folder: string, owner: Owner): string => join(folder, `${owner}.key`);
 
-/** Makes `OWNER.key` (0600) and `OWNER.pub` in the folder (0700). MESH_ERR_KEY_EXISTS. */
+/**
+ * Creates `OWNER.key` (0600) and `OWNER.pub` in the directory (0700). Rejects with
+ * MESH_ERR_KEY_EXISTS.
+ */
 export async function generateOwnerKey(folder: string, owner: Owner): Promise<OwnerKey> {
   const { privateKey } = await GENERATE[owner]();
   const keyPath = ownerKeyPath(folder, owner);
@@ -58,8 +61,8 @@ export async function generateOwnerKey(folder: string, owner: Owner): Promise<Ow
 }
 
 /**
- * The private key of an owner from its file. MESH_ERR_KEY_UNREADABLE, _EXPOSED, and _MALFORMED for a
- * key of another kind.
+ * Reads an owner's private key. Throws MESH_ERR_KEY_UNREADABLE, _EXPOSED, or _MALFORMED for the
+ * wrong key type.
  */
 export function readOwnerKey(path: string, owner: Owner): KeyObject {
   if (!existsSync(path))
@@ -82,12 +85,12 @@ function tryKey(pem: string): KeyObject | undefined {
   try {
     return createPrivateKey(pem);
   } catch {
-    // Without OpenSSL's message, which could quote what is in the file.
+    // Drop OpenSSL's message, which could quote the file.
     return undefined;
   }
 }
 
-/** SubjectPublicKeyInfo of a private key. */
+/** Returns the SubjectPublicKeyInfo for a private key. */
 export const publicBytesOf = (key: KeyObject): Uint8Array =>
   createPublicKey(key).export({ type: 'spki', format: 'der' });
 
@@ -101,14 +104,14 @@ export const publicBytesOf = (key: KeyObject): Uint8Array =>
 const DOMAIN = Buffer.from('mycelium-mesh/set-manifest/v1\0');
 const DIGEST_BYTES = 32;
 
-/** What a signature is over. */
+/** The data that an owner signs. */
 export interface SignedSet {
   readonly manifest: Uint8Array;
-  /** 32 bytes; empty for the first manifest. */
+  /** The previous transition's 32 bytes, or empty for the first manifest. */
   readonly previous: Uint8Array;
 }
 
-/** Who signed, and that he did. */
+/** An owner's public key and signature. */
 export interface OwnerSignature {
   /** SubjectPublicKeyInfo, DER. */
   readonly ownerKey: Uint8Array;
@@ -122,24 +125,27 @@ const messageOf = ({ manifest, previous }: SignedSet): Buffer =>
     createHash('sha256').update(manifest).digest(),
   ]);
 
-/** Ed25519 hashes by itself; the owners' keys that `init` makes are P-384. */
+/** Ed25519 does its own hashing. The owner keys that `init` creates are P-384. */
 const hashFor = ({ asymmetricKeyType }: KeyObject): string | null =>
   asymmetricKeyType === 'ed25519' ? null : 'sha384';
 
-/** Signs a set with the private key of a workload owner. */
+/** Signs a manifest update with a workload owner's private key. */
 export const signSet = (key: KeyObject, set: SignedSet): OwnerSignature => ({
   ownerKey: publicBytesOf(key),
   ownerSignature: sign(hashFor(key), messageOf(set), key),
 });
 
-/** The key that signed. MESH_ERR_COORDINATOR_NOT_OWNER where it did not sign this very set. */
+/**
+ * Verifies the signature and returns the signer's key. Throws MESH_ERR_COORDINATOR_NOT_OWNER if it
+ * does not match.
+ */
 export function signerOf(set: SignedSet, { ownerKey, ownerSignature }: OwnerSignature): Uint8Array {
   try {
     const key = createPublicKey({ key: Buffer.from(ownerKey), type: 'spki', format: 'der' });
     const isKnown = key.asymmetricKeyType === 'ed25519' || key.asymmetricKeyType === 'ec';
     if (isKnown && verify(hashFor(key), messageOf(set), key, ownerSignature)) return ownerKey;
   } catch {
-    // Bytes that are no key have signed nothing, which is what is said below.
+    // An invalid key is reported below as an invalid signature.
   }
   throw coordinatorError(
     'MESH_ERR_COORDINATOR_NOT_OWNER',

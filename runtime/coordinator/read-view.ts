@@ -1,4 +1,4 @@
-/** Collects the view of one Coordinator from where its parts are. */
+/** Builds a Coordinator's view from its components. */
 import { X509Certificate, createHash } from 'node:crypto';
 import type { CoordinatorState } from '../../actors/coordinator/state-cell.ts';
 import { FRONT_ID, RECOVERY_ID, STATEGUARD_ID } from '../../actors/coordinator/paths.ts';
@@ -31,7 +31,7 @@ export interface ViewSources {
   readonly name: string;
   readonly ports: Pick<CoordinatorPorts, 'cell' | 'clock'>;
   readonly supervision: Pick<Supervision, 'snapshotOf'>;
-  /** Of the Coordinator's supervisor. */
+  /** The path of the Coordinator's supervisor. */
   readonly path: string;
   readonly peers: () => Promise<readonly KnownPeer[]>;
   readonly connections: () => CoordinatorView['connections'];
@@ -46,17 +46,20 @@ const REASONS: Readonly<Record<Exclude<GuardStatus, 'ready'>, string>> = {
   storeUnavailable: 'The history cannot be read.',
 };
 
-/** Transitions whose first sight is remembered. */
+/** The maximum number of transitions whose first-seen time is recorded. */
 const SEEN_MAX = 1024;
 
-/** Gives the view of any moment. It remembers when it first saw a transition, and nothing else. */
+/**
+ * Returns a function that reads the current view. Its only state is when each transition was first
+ * seen.
+ */
 export function createViewReader(sources: ViewSources): () => Promise<CoordinatorView> {
   const { cell, clock } = sources.ports;
   const seenAt = new Map<string, string>();
   const timeOf = (atMs: number): string => new Date(atMs).toISOString();
   cell.onStatus(({ held }) => {
     if (held === null || seenAt.has(held.transition) || seenAt.size >= SEEN_MAX) return;
-    // What is there at the first look was set at some time before.
+    // A manifest that already existed at startup has no known time.
     const isFirst = seenAt.size === 0 && held.generation > 1;
     seenAt.set(held.transition, isFirst ? '' : timeOf(clock.now()));
   });
@@ -114,10 +117,10 @@ export function createViewReader(sources: ViewSources): () => Promise<Coordinato
   };
 }
 
-/** Vendors publish new lists every few weeks; a week without any is time to look. */
+/** Vendors publish new lists every few weeks, so a week without a refresh needs attention. */
 const COLLATERAL_OLD_MS = 7 * 24 * 3_600_000;
 
-/** What hardware is judged by, where it is missing or old. */
+/** Returns warnings for missing or old collateral. */
 export const collateralWarnings = (
   states: readonly CollateralState[],
   nowMs: number,
@@ -144,7 +147,7 @@ const entriesOf = (
     .slice(-MANIFESTS_SHOWN_MAX)
     .toReversed();
 
-/** By role, then by name, then by identity: two spores of one app have the same name. */
+/** Sorts by role, name and then identity, because two spores of one app have the same name. */
 export const policiesOf = (manifest: MeshManifest): readonly PolicyEntry[] =>
   Object.entries(manifest.policies)
     .map(([identity, policy]): PolicyEntry => ({
@@ -183,7 +186,9 @@ export const rootsOf = (
     trustedUntil: trustedUntil ?? null,
   }));
 
-/** A new root comes with a new authority. */
+/**
+ * Warns of CA certificates that expire soon. Rotating the root also replaces the mesh authority.
+ */
 export const endWarnings = (
   { root, mesh }: NonNullable<CoordinatorView['authority']>,
   nowMs: number,

@@ -1,4 +1,7 @@
-/** All keys and secrets that follow from a seed: the same on every Coordinator. */
+/**
+ * Derives keys and secrets from a seed. Every Coordinator with the same seed derives the same
+ * values.
+ */
 import {
   createPublicKey,
   hkdfSync,
@@ -13,13 +16,13 @@ import { Secret } from '../../actors/coordinator/secret.ts';
 import { coordinatorError } from '../../machines/coordinator/errors.ts';
 import { latestMessage } from '../../machines/coordinator/transition.ts';
 
-/** As much as the curve's order has, and half again, for the seed of a key. */
+/** The size of a key's seed: 1.5 times the size of the curve's order. */
 const KEY_SEED_BYTES = 72;
 const WORKLOAD_SECRET_BYTES = 32;
-/** RFC 5280 §4.1.2.2: at most 20 octets, positive. */
+/** A serial number must be positive and at most 20 octets (RFC 5280 §4.1.2.2). */
 const SERIAL_BYTES = 16;
 
-/** HKDF-SHA-256 (RFC 5869) for one purpose of a seed. */
+/** Derives bytes for one purpose with HKDF-SHA-256 (RFC 5869). */
 const derive = (
   { seed, salt }: { readonly seed: Secret; readonly salt: Secret },
   bytes: number,
@@ -29,8 +32,8 @@ const derive = (
   Buffer.from(hkdfSync('sha256', seed.reveal(), salt.reveal(), seedLabel(purpose, id), bytes));
 
 /**
- * The engine of a seed and its salt; MESH_ERR_COORDINATOR_SEED_MALFORMED for other lengths than 64
- * and 32 bytes.
+ * Creates the engine for a 64-byte seed and a 32-byte salt. Throws
+ * MESH_ERR_COORDINATOR_SEED_MALFORMED for other lengths.
  */
 export function createSeedEngine(seed: Secret, salt: Secret): SeedEngine {
   if (seed.length !== SEED_BYTES || salt.length !== SALT_BYTES)
@@ -58,7 +61,10 @@ export function createSeedEngine(seed: Secret, salt: Secret): SeedEngine {
   };
 }
 
-/** The serial number of the root certificate: the same on every Coordinator of one seed. */
+/**
+ * Derives the root certificate's serial number, which is the same on every Coordinator with this
+ * seed.
+ */
 export const rootSerialOf = ({ seed, salt }: Pick<SeedEngine, 'seed' | 'salt'>, id = ''): Buffer =>
   derive({ seed, salt }, SERIAL_BYTES, 'root-ca-serial', id);
 
@@ -73,7 +79,7 @@ export const rootSerialOf = ({ seed, salt }: Pick<SeedEngine, 'seed' | 'salt'>, 
  * Both lengths are written, so no purpose with one id is ever another purpose with another id.
  */
 
-/** What keys and secrets are derived for. */
+/** The purposes for which keys and secrets are derived. */
 export const SEED_PURPOSES = [
   'root-ca-key',
   'root-ca-serial',
@@ -84,12 +90,14 @@ export const SEED_PURPOSES = [
 
 export type SeedPurpose = (typeof SEED_PURPOSES)[number];
 
-/** UTF-8 bytes of an id; the manifest allows 128 characters. */
+/** The maximum size of an id in UTF-8 bytes. The manifest allows 128 characters. */
 const LABEL_ID_BYTES_MAX = 1024;
 
 const DOMAIN = Buffer.from('mycelium-mesh/seed/v1\0');
 
-/** The info parameter of HKDF for one purpose and id. Throws a plain error for an id too long. */
+/**
+ * Builds the HKDF info parameter for a purpose and id. Throws a RangeError if the id is too long.
+ */
 export function seedLabel(purpose: SeedPurpose, id = ''): Buffer {
   const name = Buffer.from(purpose);
   const text = Buffer.from(id);
@@ -100,12 +108,12 @@ export function seedLabel(purpose: SeedPurpose, id = ''): Buffer {
 }
 
 /*
- * Deterministic P-384 keys from a seed, by c2sp.org/det-keygen (ECDSA): HMAC_DRBG with SHA-256 (SP
- * 800-90A §10.1.2) gives 48 bytes, which are the private scalar (FIPS 186-5 A.2.2). For this curve a
- * draw at or above the order comes once in 2^194 and is an error, not drawn again.
+ * Derives deterministic P-384 keys as in c2sp.org/det-keygen (ECDSA). HMAC_DRBG with SHA-256 (SP
+ * 800-90A §10.1.2) yields 48 bytes, which are the private scalar (FIPS 186-5 A.2.2). A value at or
+ * above the curve's order has a probability of 2^-194, and causes an error instead of a retry.
  */
 
-/** A shorter seed cannot hold the security of the curve. */
+/** A shorter seed would weaken the key. */
 const KEYGEN_SEED_BYTES_MIN = 16;
 
 const PERSONALIZATION = Buffer.from('det ECDSA key gen P-384');
@@ -118,7 +126,7 @@ const hmac = (key: Buffer, ...parts: readonly Uint8Array[]): Buffer => {
   return mac.digest();
 };
 
-/** The private scalar that belongs to a seed. Throws a plain error for a seed that is too short. */
+/** Derives the private scalar from a seed. Throws a RangeError if the seed is too short. */
 export function scalarOf(seed: Uint8Array): Buffer {
   if (seed.length < KEYGEN_SEED_BYTES_MIN)
     throw new RangeError(`A key needs a seed of ${KEYGEN_SEED_BYTES_MIN} bytes or more.`);
@@ -132,11 +140,11 @@ export function scalarOf(seed: Uint8Array): Buffer {
   return Buffer.concat([first, hmac(key, first)]).subarray(0, SCALAR_BYTES);
 }
 
-/** The key pair that belongs to a seed. The same seed gives the same key, on every machine. */
+/** Derives a key pair from a seed. The same seed always yields the same key. */
 export function deterministicKey(seed: Uint8Array): KeyObject {
   const scalar = scalarOf(seed);
   const curve = createECDH('secp384r1');
-  // OpenSSL refuses zero and what is not below the order.
+  // OpenSSL rejects zero and any value at or above the order.
   curve.setPrivateKey(scalar);
   const point = curve.getPublicKey();
   if (point.length !== POINT_BYTES) throw new RangeError('The point of the key is not whole.');

@@ -14,15 +14,22 @@ export interface Coordinator extends AsyncDisposable {
   readonly name: string;
   readonly host: string;
   readonly port: number;
-  /** Ed25519 public key that signs its evidence, 64 hex digits: for `nodeKeys` of a manifest. */
+  /**
+   * The Ed25519 public key that signs the Coordinator's evidence, as 64 hex digits. List it in a
+   * manifest's `nodeKeys`.
+   */
   readonly nodeKey: string;
   readonly tree: Tree;
-  /** Resolves when its tree has ended, also when that gave up. Never rejects. */
+  /**
+   * Resolves when the supervision tree has stopped, even if it gave up restarting. Never rejects.
+   */
   readonly ended: Promise<ExitReason>;
   view(): Promise<CoordinatorView>;
-  /** Tells what requests get from now on. Returns how to stop; the listener must not throw. */
+  /**
+   * Subscribes to status changes and returns an unsubscribe function. The listener must not throw.
+   */
   onStatus(listener: (published: PublishedStatus) => void): () => void;
-  /** Lets calls in flight end, then ends. Idempotent. */
+  /** Stops the Coordinator after in-flight calls finish. Idempotent. */
   stop(): Promise<void>;
 }
 

@@ -1,4 +1,7 @@
-/** UserAPI of one Coordinator: messages in, the services of `actors/coordinator`, messages out. */
+/**
+ * Implements UserAPI by translating between protobuf messages and the services in
+ * `actors/coordinator`.
+ */
 import { recoverByUser } from '../../actors/coordinator/recover-state.ts';
 import { restoreHistory } from '../../actors/coordinator/restore-history.ts';
 import { Secret } from '../../actors/coordinator/secret.ts';
@@ -19,12 +22,18 @@ const bytesOf = (bytes: Uint8Array): Uint8Array<ArrayBuffer> => new Uint8Array(b
 const fromHex = (hex: string): Uint8Array<ArrayBuffer> => bytesOf(Buffer.from(hex, 'hex'));
 const fromBase64 = (text: string): Uint8Array<ArrayBuffer> => bytesOf(Buffer.from(text, 'base64'));
 
-/** Bytes that are no digest are compared and reported as one: they are the latest of nobody. */
+/**
+ * Input of the wrong length is still treated as a digest. A shorter value never matches, and a
+ * longer one is truncated.
+ */
 const DIGEST_BYTES = 32;
 const digestIn = (bytes: Uint8Array): Digest =>
   Buffer.from(bytes.subarray(0, DIGEST_BYTES)).toString('hex') as Digest;
 
-/** Takes both out of a message, which may outlive the call. */
+/**
+ * Moves the seed and salt out of a message and zeroes them there, because the message may outlive
+ * the call.
+ */
 function secretsIn({ seed, salt }: { readonly seed: Uint8Array; readonly salt: Uint8Array }) {
   const taken = { seed: new Secret(seed), salt: new Secret(salt) };
   seed.fill(0);
@@ -32,7 +41,7 @@ function secretsIn({ seed, salt }: { readonly seed: Uint8Array; readonly salt: U
   return taken;
 }
 
-/** The handlers; each takes the caller's key as its TLS connection has proved it. */
+/** Creates the handlers. The caller's key comes from its TLS connection. */
 export const createUserApi = (
   ports: CoordinatorPorts,
   view: () => Promise<CoordinatorView>,

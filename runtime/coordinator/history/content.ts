@@ -1,4 +1,4 @@
-/** What every store of a history does with content, whatever it lies in. */
+/** Helpers shared by all history stores. */
 import { hash } from 'node:crypto';
 import {
   CONTENT_BYTES_MAX,
@@ -11,7 +11,10 @@ import { decodeLatest, type LatestRecord } from '../../../machines/coordinator/t
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
 
-/** The name of content; MESH_ERR_HISTORY_TOO_LARGE beyond the limit. */
+/**
+ * Returns the digest that content is stored under. Throws MESH_ERR_HISTORY_TOO_LARGE above the size
+ * limit.
+ */
 export function digestOf(kind: string, bytes: Uint8Array): Digest {
   if (bytes.length > CONTENT_BYTES_MAX)
     throw historyError(
@@ -21,7 +24,7 @@ export function digestOf(kind: string, bytes: Uint8Array): Digest {
   return hash('sha256', bytes) as Digest;
 }
 
-/** Content as it was read, if it is what its name says; MESH_ERR_HISTORY_CORRUPT, _MISSING. */
+/** Verifies stored content against its digest. Throws MESH_ERR_HISTORY_CORRUPT or _MISSING. */
 export function checkedContent(
   kind: ContentKind,
   digest: Digest,
@@ -37,8 +40,8 @@ export function checkedContent(
 }
 
 /**
- * Whether a latest record is what a compare-and-swap expects; `found` is given back where it is not.
- * MESH_ERR_HISTORY_CORRUPT for a record of the wrong form, unless that is expected.
+ * Compares the stored latest record with what a compare-and-swap expects. Throws
+ * MESH_ERR_HISTORY_CORRUPT for a malformed record, unless `expected` is `DAMAGED`.
  */
 export function compareLatest(
   expected: Digest | typeof DAMAGED | null,
@@ -53,13 +56,13 @@ export function compareLatest(
   }
 }
 
-/** MESH_ERR_HISTORY_UNAVAILABLE for a failure of the system; coded errors pass unchanged. */
+/** Wraps a system error as MESH_ERR_HISTORY_UNAVAILABLE. History errors pass through unchanged. */
 export function unavailable(attempted: string, cause: unknown): CodedError {
   if (cause instanceof CodedError && cause.code.startsWith('MESH_ERR_HISTORY_')) return cause;
   return historyError('MESH_ERR_HISTORY_UNAVAILABLE', `${attempted} failed.`, { cause });
 }
 
-/** The listeners of one store, and a regular look for what others did to it. */
+/** The change listeners of one store. */
 export class Watchers {
   readonly #listeners = new Set<(event: HistoryEvent) => void>();
 
@@ -76,7 +79,7 @@ export class Watchers {
     for (const listener of this.#listeners) listener({ type: 'changed' });
   }
 
-  /** All of them end. */
+  /** Notifies all listeners of a failure and removes them. */
   fail(message: string): void {
     const ended = [...this.#listeners];
     this.#listeners.clear();

@@ -28,11 +28,11 @@ import { Watchers, checkedContent, compareLatest, digestOf, unavailable } from '
 
 export interface EtcdHistoryOptions {
   readonly etcd: EtcdClient;
-  /** Of all keys, without a slash at its end. */
+  /** The prefix of all keys, without a trailing slash. */
   readonly prefix: string;
 }
 
-/** Members of etcd may be elected anew between two looks. */
+/** Retries cover an etcd leader election. */
 const RETRIES_MAX = 5;
 const RETRY_MS = 200;
 
@@ -40,7 +40,10 @@ const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base6
 const bytesOf = ({ value }: EtcdRecord): Uint8Array =>
   Uint8Array.from(Buffer.from(value, 'base64'));
 
-/** Makes no call yet; each one rejects with MESH_ERR_HISTORY_UNAVAILABLE where no majority answers. */
+/**
+ * Creates the store without contacting etcd. Calls reject with MESH_ERR_HISTORY_UNAVAILABLE if
+ * there is no quorum.
+ */
 export const createEtcdHistory = ({ etcd, prefix }: EtcdHistoryOptions): History =>
   new EtcdHistory(etcd, prefix);
 
@@ -148,13 +151,13 @@ class EtcdHistory implements History {
     await this.#attempt(() => this.#etcd.transact({ unchanged: {}, write }));
   }
 
-  /** Begins anew where a member of etcd is lost, and gives up where none is left. */
+  /** Watches `latest`. Reconnects if an etcd member is lost, and gives up if none responds. */
   async #follow(signal: AbortSignal): Promise<void> {
     const key = `${this.#prefix}/latest`;
     for (let failures = 0; !signal.aborted; failures++)
       try {
         const { revision } = await this.#etcd.read(key);
-        // It may have changed before.
+        // The key may have changed before the watch started.
         if (!signal.aborted) this.#watchers.changed();
         for await (const changes of this.#etcd.watch(key, revision + 1, signal)) {
           failures = 0;

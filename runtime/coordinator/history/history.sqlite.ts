@@ -1,6 +1,6 @@
 /**
- * The history of a Coordinator in SQLite: one file that several processes share. A compare-and-swap
- * is one UPDATE or INSERT in one transaction; what is acknowledged is on disk (WAL, FULL).
+ * Stores a Coordinator's history in one SQLite file that several processes can share. A
+ * compare-and-swap is one transaction. Acknowledged writes are on disk (WAL, synchronous FULL).
  */
 import { existsSync, readFileSync, readdirSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -14,11 +14,11 @@ import { isDigest, type Digest } from '../../../machines/kernel/ids.ts';
 import { Database, SQLITE, isCorruption, sqliteCodeOf } from '../../system/sqlite/database.ts';
 import { Watchers, checkedContent, compareLatest, digestOf, unavailable } from './content.ts';
 
-/** How long a writer waits for another's transaction, which takes milliseconds. */
+/** How long a writer waits for another writer's transaction, which normally takes milliseconds. */
 const BUSY_TIMEOUT_MS = 5_000;
-/** Commits of other processes are looked for this often. */
+/** How often the store polls for commits by other processes. */
 const POLL_MS = 100;
-/** "MeHi", so that no other program's database is taken for a history. */
+/** "MeHi", so that another program's database is not mistaken for a history. */
 const APPLICATION_ID = 0x4d654869;
 const SCHEMA = `
   CREATE TABLE IF NOT EXISTS content (
@@ -38,14 +38,14 @@ export interface SqliteHistoryOptions {
   readonly clock: Clock;
 }
 
-/** Opens or makes the file (0600); MESH_ERR_HISTORY_UNAVAILABLE. */
+/** Opens or creates the file (0600). Throws MESH_ERR_HISTORY_UNAVAILABLE. */
 export function createSqliteHistory({ path, clock }: SqliteHistoryOptions): History {
   let database = openHistory(path);
   let identity = identityOf(path);
   let [opened, isClosed] = [1, false];
   /**
-   * A file that was removed, or replaced by a copy, stays open under SQLite, and what is
-   * written to it is lost: before each use the open one is compared with the one at the path.
+   * Runs `work` after checking that the open file is still the one at the path. SQLite keeps a
+   * deleted or replaced file open, and writes to it would be lost.
    */
   const use = <Result>(work: () => Result): Result => {
     try {
@@ -60,7 +60,8 @@ export function createSqliteHistory({ path, clock }: SqliteHistoryOptions): Hist
       return work();
     } catch (error) {
       const cause = error instanceof CodedError ? error.cause : error;
-      // SQLite keeps pages in memory, also damaged ones, after the file was repaired.
+      // Reopen next time, because SQLite would keep damaged pages cached after the file is
+      // repaired.
       if (isCorruption(cause) || sqliteCodeOf(cause) === SQLITE.ioError) database.close();
       throw unavailable(`Using the history ${path}`, error);
     }
@@ -73,7 +74,7 @@ export function createSqliteHistory({ path, clock }: SqliteHistoryOptions): Hist
 
   const look = (): void => {
     try {
-      // SQLite counts the commits of others for each connection by itself.
+      // `data_version` is per connection, so include the number of the connection.
       const version = use(() => `${opened}:${String(database.pragma('data_version'))}`);
       if (version !== seen) watchers.changed();
       seen = version;
@@ -91,7 +92,7 @@ export function createSqliteHistory({ path, clock }: SqliteHistoryOptions): Hist
   return {
     put: async (kind, bytes) => {
       const digest = digestOf(kind, bytes);
-      // Content that is damaged is replaced by who has it whole.
+      // Writing intact content repairs a damaged row.
       const sql =
         'INSERT INTO content (kind, digest, bytes) VALUES (?, ?, ?) ' +
         'ON CONFLICT DO UPDATE SET bytes = excluded.bytes WHERE bytes <> excluded.bytes';
@@ -153,7 +154,7 @@ export function createSqliteHistory({ path, clock }: SqliteHistoryOptions): Hist
   };
 }
 
-/** Throws ENOENT for a file that was removed: another one in its place would be empty. */
+/** Throws ENOENT for a deleted file, because recreating it would yield an empty history. */
 function identityOf(path: string): string {
   const { dev, ino } = statSync(path, { bigint: true });
   return `${dev}:${ino}`;
@@ -166,7 +167,8 @@ function openHistory(path: string): Database {
       applicationId: APPLICATION_ID,
       migrations: [SCHEMA],
       shared: { timeoutMs: BUSY_TIMEOUT_MS },
-      // Its content is signed, and what is damaged is restored row by row.
+      // Skip the integrity check. The content is signed, and damaged rows are restored
+      // individually.
       isChecked: false,
       error: (fault, message, { cause }) =>
         fault === 'foreign' || fault === 'newer'
@@ -183,8 +185,9 @@ function openHistory(path: string): Database {
 }
 
 /**
- * What an earlier release kept as files in the same folder, once: `manifests/SHA256`, `policies/SHA256`,
- * `transitions/SHA256`, `transitions/latest` and `deliveries/ID`. The files stay as they are.
+ * Imports, once, the files that an earlier release stored in the same directory:
+ * `manifests/SHA256`, `policies/SHA256`, `transitions/SHA256`, `transitions/latest` and
+ * `deliveries/ID`. The files are left in place.
  */
 function takeFiles(database: Database, folder: string): void {
   const latest = join(folder, 'transitions', 'latest');

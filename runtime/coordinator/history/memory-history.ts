@@ -1,4 +1,4 @@
-/** A history in memory, for a Coordinator that begins anew with each start. */
+/** An in-memory history, for a Coordinator that starts from scratch each time. */
 import {
   DELIVERIES_MAX,
   isRaised,
@@ -11,7 +11,7 @@ import { historyError } from '../../../machines/coordinator/errors.ts';
 import { decodeLatest, encodeLatest } from '../../../machines/coordinator/transition.ts';
 import { Watchers, checkedContent, compareLatest, digestOf } from './content.ts';
 
-/** What all handles of one history share. */
+/** The storage shared by all handles of one history. */
 export interface HistoryDisk {
   readonly content: Map<string, Uint8Array>;
   latest: Uint8Array | null;
@@ -26,7 +26,10 @@ export const createDisk = (): HistoryDisk => ({
   handles: new Set(),
 });
 
-/** One handle of a history; `hears: false` loses every event, as a network may. */
+/**
+ * Opens a handle on a history. With `hears: false` it misses all change events, as can happen on a
+ * network.
+ */
 export function createMemoryHistory(
   disk: HistoryDisk = createDisk(),
   { hears = true }: { readonly hears?: boolean } = {},
@@ -80,7 +83,7 @@ export function createMemoryHistory(
   };
 }
 
-/** A minimum in memory; it outlives the Coordinator that raised it, as a file does. */
+/** An in-memory minimum generation. Like a file, it can outlive the Coordinator that raised it. */
 export function createMemoryMinimum(): MinimumGenerationStore {
   let kept: MinimumGeneration | null = null;
   return {

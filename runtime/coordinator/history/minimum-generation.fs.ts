@@ -22,7 +22,7 @@ import { writeFileAtomic } from '../../system/durable.ts';
 import { withFileLock } from '../../system/sqlite/file-lock.sqlite.ts';
 import { unavailable } from './content.ts';
 
-/** Writing one small file. */
+/** The lock is held only while one small file is written. */
 const LOCK_TIMEOUT_MS = 5_000;
 
 const FORMER_NAME = 'floor.json';
@@ -36,7 +36,7 @@ const minimumSchema = z.strictObject({
     .exactOptional(),
 });
 
-/** The minimum in the file at `path`; its folder must exist. */
+/** Stores the minimum generation at `path`, whose directory must exist. */
 export const createMinimumGenerationFile = (path: string): MinimumGenerationStore => ({
   read: () => readMinimum(path),
   raise: async (minimum) => {
@@ -56,7 +56,7 @@ export const createMinimumGenerationFile = (path: string): MinimumGenerationStor
   },
 });
 
-/** The higher of the two that may be there. */
+/** Returns the higher of the values in the current file and the legacy file. */
 async function readMinimum(path: string): Promise<MinimumGeneration | null> {
   const paths = [path, join(dirname(path), FORMER_NAME)];
   const [own = null, former = null] = await Promise.all(paths.map(readFileOf));

@@ -1,14 +1,15 @@
 /**
- * Coordinators on several machines find each other in etcd: `PREFIX/peers/NAME` is what one says of itself, and ends
- * with its lease. Who answers there has to attest itself, as one that is found in a folder.
+ * Peer discovery through etcd, for Coordinators on several servers. Each announces itself at
+ * `PREFIX/peers/NAME`, which expires with its lease. An announcement is only an address, so the
+ * peer must still attest itself.
  */
 import { askable, type PeerFolder, type KnownPeer } from './peers.fs.ts';
 import type { EtcdHistoryOptions } from './history.etcd.ts';
 
-/** Renewed every two seconds. */
+/** The lease is renewed every two seconds. */
 const LEASE_SECONDS = 10;
 
-/** `local` finds those of this machine, and commands on it find this one there. */
+/** `local` discovers the peers on this server, and lets local commands find this Coordinator. */
 export function createEtcdPeers(
   { etcd, prefix }: EtcdHistoryOptions,
   name: string,

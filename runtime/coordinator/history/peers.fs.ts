@@ -20,43 +20,48 @@ import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
 import { jsonIn } from '../../../machines/kernel/json.ts';
 
-/** Another Coordinator, by name and address. */
+/** The name and address of another Coordinator. */
 export interface PeerAddress {
   readonly name: string;
   readonly host: string;
   readonly port: number;
 }
 
-/** One that was found, and what it last said of itself. */
+/** A known peer and its last announced state. */
 export interface KnownPeer extends PeerAddress {
-  /** `null` for one that is only configured. */
+  /** `null` if the peer is only configured. */
   readonly state: GuardStatus | null;
-  /** False once it has not renewed its file in time. */
+  /** False if the peer has not renewed its file in time. */
   readonly isLive: boolean;
 }
 
 export interface PeerFolderOptions {
-  /** Made if it is missing; its parent must be. */
+  /** The directory of announcements, which is created if it is missing. */
   readonly folder: string;
-  /** Of this Coordinator. */
+  /** This Coordinator's name. */
   readonly name: string;
-  /** Peers on other machines, which cannot be found here; they are always asked. */
+  /** Peers on other servers, which cannot be discovered here. They are always tried. */
   readonly configured?: readonly PeerAddress[];
   readonly clock: Pick<Clock, 'now'>;
 }
 
-/** The register of one Coordinator, and what it finds there. */
+/** Announces one Coordinator and discovers its peers. */
 export interface PeerFolder extends PeerDirectory, PeerRegister {
-  /** All others, by name. */
+  /** Returns all other Coordinators, sorted by name. */
   list(): Promise<readonly KnownPeer[]>;
-  /** MESH_ERR_COORDINATOR_PEER_REFUSED for a peer that was never found. */
+  /** Throws MESH_ERR_COORDINATOR_PEER_REFUSED for an unknown peer. */
   addressOf(name: string): PeerAddress;
 }
 
-/** Files that are looked at; more Coordinators on one history than this are a mistake. */
+/**
+ * The maximum number of files read. More Coordinators than this on one history indicate a mistake.
+ */
 const PEERS_READ_MAX = 64;
 const FILE_BYTES_MAX = 1024;
-/** A file of a Coordinator that ended without taking it away is removed by the next one to start. */
+/**
+ * A file left behind by a crashed Coordinator is removed after this time, when another Coordinator
+ * starts.
+ */
 const FORGET_MS = 3_600_000;
 const SUFFIX = '.json';
 
@@ -70,7 +75,7 @@ const entrySchema = z.strictObject({
 });
 type Entry = z.output<typeof entrySchema>;
 
-/** Makes the register of one Coordinator; touches nothing yet. */
+/** Creates the register without touching the disk. */
 export function createPeerFolder(options: PeerFolderOptions): PeerFolder {
   const { folder, name, configured = [], clock } = options;
   const known = new Map<string, PeerAddress>(configured.map((one) => [one.name, one]));
@@ -104,7 +109,7 @@ export function createPeerFolder(options: PeerFolderOptions): PeerFolder {
       );
     },
     announce: async ({ host, port, state }) => {
-      // It may have been removed together with a damaged history.
+      // The directory may have been deleted along with a damaged history.
       await mkdir(folder, { recursive: true, mode: 0o700 });
       if (!isSwept) {
         await sweep(folder, clock.now());
@@ -112,7 +117,7 @@ export function createPeerFolder(options: PeerFolderOptions): PeerFolder {
       }
       const entry: Entry = { name, host, port, state, announcedAtMs: clock.now() };
       const temp = join(folder, `.${name}.tmp`);
-      // Nothing is synced: after a loss of power nobody of them runs.
+      // No fsync is needed, because no Coordinator survives a power loss.
       await writeFile(temp, JSON.stringify(entry), { mode: 0o600 });
       await rename(temp, join(folder, `${name}${SUFFIX}`));
     },
@@ -131,7 +136,7 @@ async function readEntries(folder: string): Promise<Entry[]> {
   return entries.filter((entry) => entry !== undefined);
 }
 
-/** What cannot be read, or is no entry, is nobody: it says nothing of the others. */
+/** An unreadable or invalid file is skipped, so that it does not hide the other peers. */
 async function readEntry(folder: string, file: string): Promise<Entry | undefined> {
   const text = await readStart(join(folder, file));
   if (text === undefined) return undefined;
@@ -145,7 +150,7 @@ async function readStart(path: string): Promise<string | undefined> {
     const { buffer, bytesRead } = await file.read(Buffer.alloc(FILE_BYTES_MAX + 1));
     return bytesRead > FILE_BYTES_MAX ? undefined : buffer.toString('utf8', 0, bytesRead);
   } catch {
-    // It may have been withdrawn since the folder was listed; see above.
+    // The file may have been removed since the directory was listed.
     return undefined;
   }
 }
@@ -156,7 +161,7 @@ async function sweep(folder: string, nowMs: number): Promise<void> {
       await rm(join(folder, `${name}${SUFFIX}`), { force: true });
 }
 
-/** The names of those that can be asked for their state. */
+/** Returns the names of the peers that can be asked for their state. */
 export const askable = (peers: readonly KnownPeer[]): string[] =>
   peers
     .filter(({ isLive, state }) => isLive && (state === null || state === 'ready'))

@@ -1,6 +1,6 @@
 /**
- * Evidence as an answer: a client that attests nothing itself asks a Coordinator to prove what it is,
- * over the TLS session that both are on.
+ * One-way attestation: an unattested client asks a Coordinator for evidence that is bound to their
+ * TLS session.
  */
 import { randomBytes } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
@@ -14,19 +14,22 @@ import { NONCE_BYTES } from '../attested-tls/limits.ts';
 import { answererKeysOf, reportDataOf } from '../attested-tls/exchange.ts';
 import { transportError } from '../attested-tls/errors.ts';
 
-/** Evidence, and the nonce that its maker added. */
+/** Evidence and the nonce that its issuer added. */
 interface EvidenceAnswer extends Evidence {
   readonly nonce: Uint8Array;
 }
 
-/** Answers for one connection. MESH_ERR_TRANSPORT_NONCE for a nonce of another length. */
+/**
+ * Issues evidence for one connection. Rejects with MESH_ERR_TRANSPORT_NONCE if the nonce has the
+ * wrong length.
+ */
 export type Answerer = (
   nonce: Uint8Array,
   signal: AbortSignal,
   accepted?: readonly string[],
 ) => Promise<EvidenceAnswer>;
 
-/** To be made before HTTP/2 takes the socket over. */
+/** Call this before HTTP/2 takes over the socket. */
 export function createAnswerer(
   socket: TLSSocket,
   { issuer, publicKey }: { readonly issuer: Issuer; readonly publicKey: Uint8Array },
@@ -44,7 +47,10 @@ export function createAnswerer(
 /** The client's side of one connection. */
 export interface EvidenceQuestion {
   readonly nonce: Uint8Array;
-  /** What the answer proves; rejects as `Validator.validate` does, and with MESH_ERR_TRANSPORT_NONCE. */
+  /**
+   * Returns the identity that the answer proves. Rejects like `Validator.validate`, or with
+   * MESH_ERR_TRANSPORT_NONCE.
+   */
   appraise(
     answer: EvidenceAnswer,
     validator: Validator,
@@ -52,7 +58,7 @@ export interface EvidenceQuestion {
   ): Promise<ProvenIdentity>;
 }
 
-/** To be made before HTTP/2 takes the socket over; `publicKey` is the server's. */
+/** Call this before HTTP/2 takes over the socket. `publicKey` is the server's key. */
 export function createEvidenceQuestion(socket: TLSSocket, publicKey: Uint8Array): EvidenceQuestion {
   const exported = answererKeysOf(socket);
   const nonce = randomBytes(NONCE_BYTES);

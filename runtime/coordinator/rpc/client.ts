@@ -1,4 +1,6 @@
-/** Clients of a Coordinator: MeshAPI over an attested connection, UserAPI over either kind. */
+/**
+ * Coordinator clients. MeshAPI needs an attested connection, and UserAPI also works on a plain one.
+ */
 import http2, { type ClientHttp2Session } from 'node:http2';
 import { connect, type PeerCertificate, type TLSSocket } from 'node:tls';
 import type { DescService, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
@@ -31,14 +33,14 @@ import { UserAPI } from './generated/user-api.ts';
 import { RPC_LIMITS } from './limits.ts';
 import { fromStatus } from './status.ts';
 
-/** How long a call may take, and what gives it up. */
+/** The timeout and abort signal of a call. */
 interface CallLimits {
-  /** Default 30 s. */
+  /** The timeout in milliseconds. Default: 30 s. */
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
 }
 
-/** One function for each method; it rejects with the coded error that the server threw. */
+/** One function per RPC method. Each rejects with the coded error that the server threw. */
 type Calls<Service extends DescService> = {
   readonly [Name in keyof Service['method']]: (
     request: MessageInitShape<Service['method'][Name]['input']>,
@@ -46,44 +48,45 @@ type Calls<Service extends DescService> = {
   ) => Promise<MessageShape<Service['method'][Name]['output']>>;
 };
 
-/** A connection and the services on it. Close it after use. */
+/** An attested connection and its services. Close it after use. */
 export interface MeshApiClient extends AsyncDisposable {
   readonly peer: AttestedPeer;
   readonly meshApi: Calls<typeof MeshAPI>;
-  /** The same service as on plain connections, of a Coordinator that has proved itself. */
+  /** UserAPI on this connection, on which the Coordinator is attested. */
   readonly userApi: Calls<typeof UserAPI>;
-  /** Idempotent. */
+  /** Closes the connection. Idempotent. */
   close(): void;
 }
 
-/** A plain connection, on which only UserAPI is served. */
+/** A plain TLS connection, which serves only UserAPI. */
 export interface UserApiClient extends AsyncDisposable {
   readonly userApi: Calls<typeof UserAPI>;
   /**
-   * Has the Coordinator prove what it is, over this TLS session. Rejects as `Validator.validate` and
-   * as a call does. Nothing that was sent before was sent to somebody who is known.
+   * Asks the Coordinator for evidence bound to this TLS session, and validates it. Rejects like
+   * `Validator.validate` or like any call. Anything sent before this succeeds went to an unattested
+   * server.
    */
   attest(validator: Validator, limits?: CallLimits): Promise<ProvenIdentity>;
-  /** Certificate that the Coordinator showed, DER. */
+  /** The DER certificate that the Coordinator presented. */
   readonly certificate: Uint8Array;
-  /** Idempotent. */
+  /** Closes the connection. Idempotent. */
   close(): void;
 }
 
-/** Where a plain connection goes, and whom it trusts. */
+/** The address and trust settings of a plain connection. */
 export interface UserApiConnectOptions {
   readonly host: string;
   readonly port: number;
   readonly clock: Clock;
-  /** The owner's key, for calls that ask for one. */
+  /** The owner's key, for calls that require one. */
   readonly identity?: TlsIdentity;
   /**
-   * PEM of the root of the mesh: only who shows the certificate of one of its Coordinators is talked to,
-   * whatever its address. Without it, whoever answers is: do so only for what is checked by other
-   * means, as a history against a manifest that is known.
+   * The mesh's root certificates as PEM. If set, the server must present the certificate of one of
+   * that mesh's Coordinators, at any address. If omitted, the server is not authenticated, so
+   * verify its responses in another way, such as by comparing a history with a known manifest.
    */
   readonly roots?: string;
-  /** Default 10 s. */
+  /** The connection timeout in milliseconds. Default: 10 s. */
   readonly timeoutMs?: number;
 }
 
@@ -108,7 +111,7 @@ export async function connectMeshApi(options: AttestedConnectOptions): Promise<M
   };
 }
 
-/** Connects without attestation. MESH_ERR_TRANSPORT_CONNECT, _TLS, _DEADLINE. */
+/** Connects without attestation. Rejects with MESH_ERR_TRANSPORT_CONNECT, _TLS or _DEADLINE. */
 export async function connectUserApi(options: UserApiConnectOptions): Promise<UserApiClient> {
   const socket = await plainSocket(options);
   const certificate = peerCertificateOf(socket) ?? Buffer.of();
@@ -130,7 +133,10 @@ export async function connectUserApi(options: UserApiConnectOptions): Promise<Us
   };
 }
 
-/** Every workload has a certificate below the same root: its SPIFFE ID says which is a Coordinator's. */
+/**
+ * Every workload's certificate chains to the same root, so only the SPIFFE ID identifies a
+ * Coordinator.
+ */
 function roleFault(certificate: PeerCertificate): Error | undefined {
   const id = spiffeIdIn(certificate);
   if (id !== undefined && /^spiffe:\/\/[^/]+\/coordinator\//.test(id)) return undefined;
@@ -154,7 +160,8 @@ async function plainSocket(options: UserApiConnectOptions): Promise<TLSSocket> {
     port,
     ALPNProtocols: [PLAIN_PROTOCOL],
   });
-  // Stays for the socket's life: an error without a listener would end the process.
+  // Keep this listener for the socket's lifetime, because an unhandled error would crash the
+  // process.
   socket.on('error', (cause) => {
     const isNetwork = 'syscall' in cause;
     const code = isNetwork ? 'MESH_ERR_TRANSPORT_CONNECT' : 'MESH_ERR_TRANSPORT_TLS';
@@ -176,10 +183,10 @@ async function plainSocket(options: UserApiConnectOptions): Promise<TLSSocket> {
   }
 }
 
-/** gRPC over the one session of a socket. It does not reconnect: what was attested is that socket. */
+/** Runs gRPC over one socket. It never reconnects, because only that socket was attested. */
 function speak(socket: TLSSocket) {
   const session = http2.connect('https://coordinator', { createConnection: () => socket });
-  // The calls in flight get the error; a session without any just ends.
+  // In-flight calls receive the error. An idle session just closes.
   session.on('error', () => session.destroy());
   const transport = createGrpcTransport({
     baseUrl: 'https://coordinator',
@@ -227,22 +234,22 @@ function callsOf<Service extends DescService>(
     };
     return [localName, call];
   });
-  // One entry for each method, by its name: what the mapped type says, built from the descriptor.
+  // The entries are built from the descriptor, so they match the mapped type.
   return Object.fromEntries(calls) as Calls<Service>;
 }
 
-/** As whom peers are asked, and where they are. */
+/** This Coordinator's identity, and how it finds its peers' addresses. */
 export interface RecoveryTransportOptions extends Pick<
   AttestedConnectOptions,
   'identity' | 'issuer' | 'clock' | 'timeoutMs'
 > {
-  /** Where the peer of that name listens; throws for one that is not known. */
+  /** Returns a peer's address. Throws for an unknown peer. */
   readonly addressOf: (peer: string) => { readonly host: string; readonly port: number };
 }
 
 /**
- * Asks a peer for its state over an attested connection. Nothing is sent before the peer is
- * authorised by what it proved.
+ * Requests a peer's state over an attested connection. The request is sent only after the peer's
+ * identity is authorised.
  */
 export const createRecoveryTransport = (options: RecoveryTransportOptions): RecoveryTransport => ({
   recover: async (peer, { validator, authorise }, signal) => {
@@ -258,7 +265,9 @@ export const createRecoveryTransport = (options: RecoveryTransportOptions): Reco
   },
 });
 
-/** Lengths of seed and salt are judged by who builds the engine; here only what has no other form. */
+/**
+ * Validates the transition and generation. The seed engine checks the lengths of the seed and salt.
+ */
 function responseOf(peer: string, message: RecoverMessage): RecoverResponse {
   const transition = Buffer.from(message.transitionHash).toString('hex');
   const generation = Number(message.generation);

@@ -1,6 +1,6 @@
 import { errorsOf, type ErrorTable } from '../../../machines/kernel/coded-error.ts';
 
-/** Why a call came to nothing before, or beside, what it asked for. */
+/** Errors of the RPC layer, as opposed to errors of the called method. */
 export const RPC_ERRORS = {
   MESH_ERR_RPC_UNATTESTED: {
     hint: 'Call it on an attested connection, as MeshApiClient of this package does.',
@@ -36,5 +36,5 @@ export const RPC_ERRORS = {
   },
 } as const satisfies ErrorTable;
 
-/** Makes an error of this table. */
+/** Creates an RPC error. */
 export const rpcError = errorsOf(RPC_ERRORS);

@@ -1,20 +1,23 @@
-/** How much a call, and a connection, may take. */
+/** Limits for calls and connections. */
 export interface RpcLimits {
-  /** Bytes of one answer, and of a request whose method has no lower limit. */
+  /** The maximum size of a response in bytes, and of a request whose method has no lower limit. */
   readonly messageBytesMax: number;
-  /** Bytes of all requests that are being read. */
+  /** The maximum total size in bytes of all requests being read. */
   readonly readingBytesMax: number;
-  /** Longest a call may take, whatever deadline its client gives, in milliseconds. */
+  /** The maximum duration of a call in milliseconds, regardless of the client's deadline. */
   readonly callTimeoutMs: number;
-  /** Calls at once on one connection. */
+  /** The maximum number of concurrent calls per connection. */
   readonly concurrentCallsMax: number;
-  /** A connection without a call for that long is closed, in milliseconds. */
+  /** The time in milliseconds after which an idle connection is closed. */
   readonly idleTimeoutMs: number;
-  /** Connections of clients that attest nothing; one more closes the oldest one without a call. */
+  /** The maximum number of unattested connections. One more closes the oldest idle one. */
   readonly plainConnectionsMax: number;
 }
 
-/** GetManifests gives at most 256 manifests, most of which have a few KiB. */
+/**
+ * The message limit allows for GetManifests, which returns up to 256 manifests of typically a few
+ * KiB each.
+ */
 export const RPC_LIMITS: RpcLimits = {
   messageBytesMax: 16 * 1024 * 1024,
   readingBytesMax: 32 * 1024 * 1024,
@@ -24,26 +27,26 @@ export const RPC_LIMITS: RpcLimits = {
   plainConnectionsMax: 256,
 };
 
-/** Bytes and fields of one request's headers. */
+/** The maximum size and number of a request's headers. */
 export const HEADER_BYTES_MAX = 8 * 1024;
 export const HEADER_FIELDS_MAX = 64;
 
-/** What one request may have before it is decoded. */
+/** The limits that a request must meet before it is decoded. */
 export interface RequestLimits {
   readonly bytesMax: number;
   readonly fieldsMax: number;
 }
 
-/** A seed, a key or a nonce with some room; whoever calls may be anybody. */
+/** Enough for a seed, a key or a nonce. The limit is low because callers are unauthenticated. */
 const SMALL: RequestLimits = { bytesMax: 4 * 1024, fieldsMax: 16 };
 
-/** By service and method; the default is `SMALL`. */
+/** Limits by service and method. The default is `SMALL`. */
 const REQUEST_LIMITS: Readonly<Record<string, RequestLimits>> = {
-  // A manifest of 256 KiB, and some of its policy documents.
+  // A 256 KiB manifest and some policy documents.
   'userapi.UserAPI/SetManifest': { bytesMax: 2 * 1024 * 1024, fieldsMax: 64 },
-  // As many manifests as GetManifests gives at once.
+  // As many manifests as one GetManifests call returns.
   'userapi.UserAPI/RestoreHistory': { bytesMax: 3 * 1024 * 1024, fieldsMax: 300 },
 };
 
-/** The limits of a method, as in `userapi.UserAPI/SetManifest`. */
+/** Returns the limits for a method name such as `userapi.UserAPI/SetManifest`. */
 export const requestLimitsOf = (method: string): RequestLimits => REQUEST_LIMITS[method] ?? SMALL;

@@ -1,4 +1,4 @@
-/** Serves MeshAPI and UserAPI as gRPC on HTTP/2 connections that somebody else accepted. */
+/** Serves MeshAPI and UserAPI over gRPC, on connections that were accepted elsewhere. */
 import http2, { type Http2Session } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
 import type { DescMethod, DescService, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
@@ -29,27 +29,30 @@ import {
 } from './limits.ts';
 import { toStatus } from './status.ts';
 
-/** Who calls. */
+/** The caller. */
 interface RpcPeer {
-  /** What it proved; `undefined` on a plain connection. */
+  /** The attested identity, or `undefined` on a plain connection. */
   readonly attested?: AttestedPeer;
-  /** SubjectPublicKeyInfo of the TLS key that it proved to hold, if it showed one. */
+  /** The SubjectPublicKeyInfo of the caller's TLS key, if it presented one. */
   readonly publicKey?: Uint8Array;
-  /** Makes evidence for this connection. */
+  /** Issues evidence for this connection. */
   readonly answer?: Answerer;
 }
 
-/** One call, beside its request. */
+/** The context of one call. */
 interface RpcCall<Peer = RpcPeer> {
   readonly peer: Peer;
-  /** Ends with the client's deadline, the server's, or the connection. */
+  /** Aborts at the client's or the server's deadline, or when the connection closes. */
   readonly signal: AbortSignal;
 }
 
-/** A peer that has proved itself, as all are that reach MeshAPI. */
+/** An attested caller, which MeshAPI requires. */
 type AttestedRpcPeer = RpcPeer & { readonly attested: AttestedPeer };
 
-/** One function for each method; a coded error that it throws reaches the client as that code. */
+/**
+ * One handler per method. A coded error that a handler throws reaches the client with the same
+ * code.
+ */
 type Handlers<Service extends DescService, Peer> = {
   readonly [Name in keyof Service['method']]: (
     request: MessageShape<Service['method'][Name]['input']>,
@@ -57,46 +60,46 @@ type Handlers<Service extends DescService, Peer> = {
   ) => Promise<MessageInitShape<Service['method'][Name]['output']>>;
 };
 export type MeshApiHandlers = Handlers<typeof MeshAPI, AttestedRpcPeer>;
-/** Evidence is answered by the server itself, as it belongs to the connection. */
+/** The server handles `getEvidence` itself, because evidence is bound to the connection. */
 export type UserApiHandlers = Omit<Handlers<typeof UserAPI, RpcPeer>, 'getEvidence'>;
 
-/** What is served, and within which limits. */
+/** The server's handlers and limits. */
 export interface RpcServerOptions {
   readonly meshApi: MeshApiHandlers;
   readonly userApi: UserApiHandlers;
   readonly clock: Clock;
   readonly limits?: Partial<RpcLimits>;
-  /** Told of every refused call; for logs and counters. */
+  /** Called for every refused call, for logs and metrics. */
   readonly onRefused?: (method: string, error: unknown) => void;
 }
 
 /** One served connection. */
 export interface RpcSession {
-  /** Calls under way. */
+  /** The number of in-flight calls. */
   readonly calls: number;
-  /** Lets calls in flight end, takes no more, and closes. Idempotent. */
+  /** Refuses new calls and closes once in-flight calls finish. Idempotent. */
   close(): void;
-  /** Closes at once. Idempotent. */
+  /** Closes immediately. Idempotent. */
   destroy(): void;
 }
 
-/** Serves connections. */
+/** A gRPC server for existing connections. */
 export interface RpcServer {
-  /** Takes the socket over; nobody else may read from it or write to it any more. */
+  /** Takes over the socket. The caller must not read from it or write to it afterwards. */
   serve(socket: TLSSocket, peer: RpcPeer): RpcSession;
-  /** Connections that are served now. */
+  /** The number of open connections. */
   readonly sessions: number;
-  /** Lets calls in flight end; every connection takes no more and closes. Idempotent. */
+  /** Closes every connection once its in-flight calls finish. Idempotent. */
   drain(): void;
-  /** Closes every connection at once. Idempotent. */
+  /** Closes every connection immediately. Idempotent. */
   close(): void;
 }
 
 const PEER = createContextKey<RpcPeer | undefined>(undefined);
-/** After the answer was due, for it to leave; then the stream is reset. */
+/** The extra time after a call's deadline for sending the response. The stream is then reset. */
 const GRACE_MS = 1_000;
 
-/** Makes the server. It listens to nothing by itself. */
+/** Creates the server. It does not listen on any port. */
 export function createRpcServer(options: RpcServerOptions): RpcServer {
   const limits = { ...RPC_LIMITS, ...options.limits };
   const peers = new WeakMap<Http2Session, RpcPeer>();
@@ -124,7 +127,7 @@ export function createRpcServer(options: RpcServerOptions): RpcServer {
     },
     serve: (socket, peer) => {
       let session: Http2Session | undefined;
-      // The event comes before `emit` returns.
+      // The `session` event fires synchronously inside `emit`.
       server.once('session', (one) => (session = one));
       server.emit('connection', socket);
       if (session === undefined) throw new Error('HTTP/2 took no session over the socket.');
@@ -132,7 +135,7 @@ export function createRpcServer(options: RpcServerOptions): RpcServer {
       const served = session;
       sessions.add(served);
       served.once('close', () => sessions.delete(served));
-      // A client that breaks the protocol or goes away ends its own connection, which is all there is to do.
+      // A protocol error or a disconnect only affects this client's connection.
       served.on('error', () => served.destroy());
       served.setTimeout(limits.idleTimeoutMs, () => served.close());
       let calls = 0;
@@ -162,7 +165,9 @@ type Http2Listener = (
   response: http2.Http2ServerResponse,
 ) => void;
 
-/** Serves calls of both services; each request is read within its limits before it is decoded. */
+/**
+ * Handles calls to both services. Each request is checked against its limits before it is decoded.
+ */
 function createRequestListener(
   options: RpcServerOptions,
   limits: RpcLimits,
@@ -172,7 +177,7 @@ function createRequestListener(
     grpc: true,
     grpcWeb: false,
     connect: false,
-    // What is compressed says nothing of how large it will be.
+    // Refuse compression, because the decompressed size cannot be checked in advance.
     acceptCompression: [],
     binaryOptions: { readUnknownFields: false },
     readMaxBytes: limits.messageBytesMax,
@@ -192,11 +197,12 @@ function createRequestListener(
     }
     const { stream } = request;
     const { session } = stream;
-    // RFC 9113 §8.1: an answer that did not need the whole request asks the client to stop sending.
+    // If the response did not need the whole request, tell the client to stop sending (RFC 9113
+    // §8.1).
     const endUpload = (): void => {
       if (!stream.readableEnded) stream.close(http2.constants.NGHTTP2_NO_ERROR);
     };
-    // The trailers, which have the status, are written in the turn of this event.
+    // Wait one turn, because the trailers with the status are written during this event.
     stream.once('wantTrailers', () => setImmediate(endUpload));
     const values = createContextValues().set(PEER, session && peers.get(session));
     const { body, ...call } = universalRequestFromNodeRequest(request, response, undefined, values);
@@ -208,7 +214,7 @@ function createRequestListener(
     handle({ ...call, body: guarded })
       .then((answer) => universalResponseToNodeResponse(answer, response))
       .catch((error: unknown) => {
-        // The client went away, or the stream was reset: nobody is left to be told.
+        // The client disconnected or reset the stream, so no response can be sent.
         options.onRefused?.(request.url.slice(1), error);
         stream.close(http2.constants.NGHTTP2_CANCEL);
       });
@@ -250,11 +256,11 @@ function implement<Service extends DescService, Peer>(
     };
     return [method.localName, serve];
   });
-  // One entry for each method, by its name: what the mapped type says, built from the descriptor.
+  // The entries are built from the descriptor, so they match the mapped type.
   return Object.fromEntries(implementation) as ServiceImpl<Service>;
 }
 
-/** Also a client that gives no deadline gets one. */
+/** Applies the server's deadline, even if the client set none. */
 async function withDeadline<Answer>(
   { signal }: HandlerContext,
   { clock, limits }: Within,
@@ -288,10 +294,10 @@ function attestedPeerOf(context: HandlerContext): AttestedRpcPeer {
   throw rpcError('MESH_ERR_RPC_UNATTESTED', `Serving ${context.service.typeName}: not attested.`);
 }
 
-/** Compressed flag and length (gRPC over HTTP/2, "Length-Prefixed-Message"). */
+/** The compressed flag and the length (gRPC over HTTP/2, "Length-Prefixed-Message"). */
 const PREFIX_BYTES = 5;
 
-/** Bytes of requests that are being read, over all connections. */
+/** Tracks the total size of the requests being read on all connections. */
 export class RequestMemory {
   readonly #bytesMax: number;
   #held = 0;
@@ -300,7 +306,7 @@ export class RequestMemory {
     this.#bytesMax = bytesMax;
   }
 
-  /** False where there is no room. */
+  /** Reserves `bytes`. Returns false if that would exceed the limit. */
   take(bytes: number): boolean {
     if (this.#held + bytes > this.#bytesMax) return false;
     this.#held += bytes;
@@ -313,9 +319,9 @@ export class RequestMemory {
 }
 
 /**
- * Reads the message of a unary gRPC call within the limits of its method, before anything decodes it:
- * decoding makes an object of every field, and an empty field has two bytes.
- * Throws the status of MESH_ERR_RPC_TOO_LARGE or _UNAVAILABLE.
+ * Reads a unary gRPC request and checks its size and field count before it is decoded. Decoding
+ * creates an object per field, and an empty field takes only two bytes. Throws the status for
+ * MESH_ERR_RPC_TOO_LARGE or _UNAVAILABLE.
  */
 export async function* guardedBody(
   body: AsyncIterable<Uint8Array>,
@@ -349,7 +355,10 @@ export async function* guardedBody(
 const tooLarge = (found: string): Error =>
   toStatus(rpcError('MESH_ERR_RPC_TOO_LARGE', `Reading a request: ${found}.`));
 
-/** Walks the fields of a protobuf message without keeping any. False for what is no message. */
+/**
+ * Counts the fields of a protobuf message without decoding them. Also returns false for a malformed
+ * message.
+ */
 export function hasFewFields(message: Uint8Array, fieldsMax: number): boolean {
   let at = 0;
   const varint = (): number => {

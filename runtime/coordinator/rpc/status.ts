@@ -1,12 +1,15 @@
-/** Coded errors as gRPC statuses and back. The code crosses in the details, and never changes. */
+/**
+ * Converts between coded errors and gRPC statuses. The error code is sent unchanged in the status
+ * details.
+ */
 import { Code, ConnectError } from '@connectrpc/connect';
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { rpcError } from './errors.ts';
 import { ErrorDetailSchema } from './generated/error-detail.ts';
 
 /**
- * Statuses by code, for clients that know nothing but gRPC. A code that is not here is `unavailable`
- * if a retry may help, and `failed_precondition` if not.
+ * The status for each code, for generic gRPC clients. Other codes map to `unavailable` if they are
+ * retryable, and to `failed_precondition` otherwise.
  */
 const STATUS: Readonly<Record<string, Code>> = {
   MESH_ERR_RPC_UNATTESTED: Code.Unauthenticated,
@@ -25,7 +28,7 @@ const STATUS: Readonly<Record<string, Code>> = {
   MESH_ERR_COORDINATOR_NEEDS_RECOVERY: Code.FailedPrecondition,
 };
 
-/** Statuses that come without details: the library's own, and the network's. */
+/** The codes for statuses without details, which come from the gRPC library or the network. */
 const CODES = {
   [Code.DeadlineExceeded]: 'MESH_ERR_RPC_DEADLINE',
   [Code.ResourceExhausted]: 'MESH_ERR_RPC_TOO_LARGE',
@@ -35,10 +38,13 @@ const CODES = {
   [Code.Internal]: 'MESH_ERR_RPC_INTERNAL',
 } as const;
 
-/** Longest error text that is sent. */
+/** The maximum length of an error message sent to a client. */
 const MESSAGE_CHARS_MAX = 2048;
 
-/** What the client is told. An error without a code is told as MESH_ERR_RPC_INTERNAL, no more. */
+/**
+ * Converts an error for the client. An uncoded error becomes MESH_ERR_RPC_INTERNAL, without its
+ * details.
+ */
 export function toStatus(error: unknown): ConnectError {
   if (error instanceof ConnectError) return error;
   const coded =
@@ -58,7 +64,7 @@ export function toStatus(error: unknown): ConnectError {
   );
 }
 
-/** What the server said, as the error it was; MESH_ERR_RPC_* where it said nothing of its own. */
+/** Restores the server's coded error, or returns MESH_ERR_RPC_* if the status has no details. */
 export function fromStatus(thrown: unknown, method: string): CodedError {
   if (thrown instanceof CodedError) return thrown;
   const status = ConnectError.from(thrown);
