@@ -21,7 +21,7 @@ const PEERS_MAX = 32;
 const configSchema = z.strictObject({
   version: z.literal(1),
   /** Must be unique among peers. Default: derived from the node key. */
-  name: z.string().refine(isName, 'is not a DNS label in lower case').exactOptional(),
+  name: z.string().refine(isName, 'must be a lower-case DNS label').exactOptional(),
   host: z.string().min(1).max(253),
   /** Use 0 for any free port. */
   port: z.int().min(0).max(65_535),
@@ -64,7 +64,7 @@ export async function writeCoordinatorConfig(
   if (existsSync(path))
     throw coordinatorError(
       'MESH_ERR_COORDINATOR_INITIALISED',
-      `Making a Coordinator in ${folder}: there is one already.`,
+      `${folder} already contains a Coordinator.`,
     );
   const text = `${JSON.stringify(config, null, 2)}\n`;
   await writeFileAtomic(path, text, { mode: 0o600 });
@@ -74,13 +74,13 @@ export async function writeCoordinatorConfig(
 export function readCoordinatorConfig(folder: string): CoordinatorConfig {
   const { config: path } = coordinatorPaths(folder);
   const invalid = (found: string, cause?: unknown): Error =>
-    coordinatorError('MESH_ERR_COORDINATOR_CONFIG', `Reading ${path}: ${found}.`, { cause });
+    coordinatorError('MESH_ERR_COORDINATOR_CONFIG', `Cannot load ${path}: ${found}.`, { cause });
   if (!existsSync(path)) throw invalid('there is no Coordinator in this folder');
   let value: unknown;
   try {
     value = JSON.parse(plainJson(readSavedText(path)));
   } catch (cause) {
-    throw invalid('it cannot be read as JSON', cause);
+    throw invalid('the file is not valid JSON', cause);
   }
   const parsed = configSchema.safeParse(value);
   if (parsed.success) return parsed.data;

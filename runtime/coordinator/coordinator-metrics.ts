@@ -31,7 +31,7 @@ export const coordinatorMetrics = (view: Read): Metric[] => [
   read(
     Gauge,
     'state',
-    'Always 1; the label is the state.',
+    'Always 1. The label is the current state.',
     ['state'],
     ({ state }) => [[{ state }, 1]],
     view,
@@ -39,7 +39,7 @@ export const coordinatorMetrics = (view: Read): Metric[] => [
   read(
     Gauge,
     'generation',
-    'Generation of the manifest in memory; 0 without one.',
+    'Generation of the manifest in memory, or 0 if there is none.',
     [],
     ({ generation }) => [[{}, generation ?? 0]],
     view,
@@ -47,7 +47,7 @@ export const coordinatorMetrics = (view: Read): Metric[] => [
   read(
     Gauge,
     'warnings',
-    'Things that need an operator; `mesh coordinator status` says which.',
+    'Number of warnings that need attention. `mesh coordinator status` lists them.',
     [],
     ({ warnings }) => [[{}, warnings.length]],
     view,
@@ -55,7 +55,7 @@ export const coordinatorMetrics = (view: Read): Metric[] => [
   read(
     Counter,
     'certificates_issued_total',
-    'Certificates issued since the start.',
+    'Certificates issued since startup.',
     [],
     ({ connections }) => [[{}, connections.issued]],
     view,
@@ -63,7 +63,7 @@ export const coordinatorMetrics = (view: Read): Metric[] => [
   read(
     Counter,
     'refusals_total',
-    'Connections that got no certificate, by reason.',
+    'Connections that received no certificate, by reason.',
     ['reason'],
     ({ connections }) =>
       Object.entries(connections.refusals).map(([reason, count]) => [{ reason }, count]),
@@ -72,7 +72,7 @@ export const coordinatorMetrics = (view: Read): Metric[] => [
   read(
     Gauge,
     'collateral_timestamp_seconds',
-    'When a document of AMD or Intel was fetched; 0 where it is missing.',
+    'When each AMD or Intel collateral file was downloaded, or 0 if it is missing.',
     ['document'],
     ({ collateral }) =>
       collateral.map(({ name, fetchedAtMs }) => [{ document: name }, (fetchedAtMs ?? 0) / 1_000]),

@@ -181,7 +181,7 @@ export function createFront(options: FrontOptions): CoordinatorFront {
   /** Each connection gets one certificate, and is closed once that is sent. */
   function newMeshCert(peer: AttestedPeer) {
     const connection = connections.get(peer);
-    if (connection === undefined) throw new Error('An attested call has its connection.');
+    if (connection === undefined) throw new Error('An attested call has no connection.');
     const { state, session, ended, expect, end } = connection;
     try {
       ended.throwIfAborted();
@@ -279,8 +279,8 @@ export function issueMeshCert(
     throw coordinatorError(
       'MESH_ERR_COORDINATOR_NOT_AUTHORISED',
       policy
-        ? `Certifying ${identity}: its evidence is of software, the manifest requires hardware.`
-        : `Certifying ${identity}: the manifest has no policy for it.`,
+        ? `Cannot issue a certificate to ${identity}: it presented software evidence, but the manifest requires hardware.`
+        : `Cannot issue a certificate to ${identity}: the manifest has no policy for it.`,
     );
   const spiffeId = spiffeIdOf(manifest, policy);
   const leaf = authority.issue({ publicKey, commonName: policy.name, san: policy.san, spiffeId });
@@ -300,7 +300,7 @@ const reasonOf = (error: unknown): string =>
 /** Builds the error for the peer. It includes the reason but no details of the manifest. */
 function refusalOf(error: unknown): CodedError {
   const reason = reasonOf(error);
-  const message = `Serving a mesh certificate: ${reason}.`;
+  const message = `The Coordinator did not issue a certificate: ${reason}.`;
   return reason.startsWith('MESH_ERR_')
     ? CodedError.fromJSON({ code: reason, message, hint: '' })
     : rpcError('MESH_ERR_RPC_UNAVAILABLE', message);

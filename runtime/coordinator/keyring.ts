@@ -87,8 +87,7 @@ function seal(owner: string, index: number, plain: Buffer): string {
   if (key?.asymmetricKeyType !== 'rsa' || bits < RSA_BITS.least || bits > RSA_BITS.most)
     throw coordinatorError(
       'MESH_ERR_COORDINATOR_MANIFEST_INVALID',
-      `Reading seedShareOwnerKeys.${index}: it is no RSA key of ${RSA_BITS.least} to ` +
-        `${RSA_BITS.most} bits.`,
+      `seedShareOwnerKeys.${index} must be an RSA key of ${RSA_BITS.least} to ${RSA_BITS.most} bits.`,
     );
   return publicEncrypt({ key, ...SHARE_SEALING }, plain).toString('base64');
 }
@@ -106,7 +105,7 @@ export interface OpenedShare {
 export function openShare(ciphertext: Uint8Array, ownerKey: KeyObject): OpenedShare {
   const plain = decrypted(ciphertext, ownerKey);
   if (plain.length !== SEED_BYTES + SALT_BYTES)
-    throw shareError(`what is inside has ${plain.length} bytes`);
+    throw shareError(`expected ${SEED_BYTES + SALT_BYTES} decrypted bytes, got ${plain.length}`);
   const opened = {
     seed: new Secret(plain.subarray(0, SEED_BYTES)),
     salt: new Secret(plain.subarray(SEED_BYTES)),
@@ -120,11 +119,11 @@ function decrypted(ciphertext: Uint8Array, ownerKey: KeyObject): Buffer {
     return privateDecrypt({ key: ownerKey, ...SHARE_SEALING }, ciphertext);
   } catch {
     // OpenSSL's error has no further detail.
-    throw shareError('it does not open with that key');
+    throw shareError('it cannot be decrypted with this key');
   }
 }
 
 const shareError = (found: string): Error =>
-  coordinatorError('MESH_ERR_COORDINATOR_SEED_MALFORMED', `Opening a seed share: ${found}.`, {
-    hint: 'Give the share and the key of the same owner, as they were made for this mesh.',
+  coordinatorError('MESH_ERR_COORDINATOR_SEED_MALFORMED', `Cannot open the seed share: ${found}.`, {
+    hint: 'Use a share and a key that belong to the same owner of this mesh.',
   });

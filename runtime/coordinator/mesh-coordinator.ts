@@ -48,7 +48,7 @@ export async function composeMeshCoordinator(
   const { ports } = parts;
   const admit = async (workload: Workload): Promise<void> => {
     await owner?.admit(ports, workload).catch((error: unknown) => {
-      ports.warn(`naming ${workload.app} in the mesh manifest`, error);
+      ports.warn(`adding ${workload.app} to the mesh manifest`, error);
     });
   };
   if (owner === undefined) return { ...parts, admit };

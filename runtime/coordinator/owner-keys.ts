@@ -66,18 +66,18 @@ export async function generateOwnerKey(folder: string, owner: Owner): Promise<Ow
  */
 export function readOwnerKey(path: string, owner: Owner): KeyObject {
   if (!existsSync(path))
-    throw sporeError('MESH_ERR_KEY_UNREADABLE', `There is no key ${path}.`, {
+    throw sporeError('MESH_ERR_KEY_UNREADABLE', `The key file ${path} does not exist.`, {
       hint:
         owner === 'seed-share-owner'
-          ? 'Name it with --key. If it is lost, make another while a Coordinator is ready: `mesh coordinator add-owner seed-share --set`.'
-          : 'Name the key of a workload owner with --key.',
+          ? 'Specify the key with --key. If it is lost, create a new one while a Coordinator is ready: `mesh coordinator add-owner seed-share --set`.'
+          : "Specify a workload owner's key with --key.",
     });
   const key = tryKey(readKeyText(path, true));
   if (key?.asymmetricKeyType === KINDS[owner]) return key;
   throw sporeError(
     'MESH_ERR_KEY_MALFORMED',
-    `Reading ${path}: it is no PEM file with one ${KINDS[owner].toUpperCase()} private key.`,
-    { hint: `Give the key of the ${owner.replaceAll('-', ' ')}, as \`init\` made it.` },
+    `${path} is not a PEM file with one ${KINDS[owner].toUpperCase()} private key.`,
+    { hint: `Use the ${owner.replaceAll('-', ' ')}'s key that \`init\` created.` },
   );
 }
 
@@ -149,7 +149,7 @@ export function signerOf(set: SignedSet, { ownerKey, ownerSignature }: OwnerSign
   }
   throw coordinatorError(
     'MESH_ERR_COORDINATOR_NOT_OWNER',
-    'Setting a signed manifest: the signature is not over this manifest and this transition.',
+    'The signature does not match this manifest and transition.',
     { hint: 'Sign it again: `mesh coordinator set-manifest FILE --prepare`, then `sign`.' },
   );
 }

@@ -41,8 +41,8 @@ export interface ViewSources {
 
 const REASONS: Readonly<Record<Exclude<GuardStatus, 'ready'>, string>> = {
   empty: 'No manifest is set.',
-  recovering: 'The history has a state that is not in memory.',
-  stale: 'The history has a newer state than is in memory.',
+  recovering: 'The state in the history has not been recovered yet.',
+  stale: 'The history has a newer state than this Coordinator.',
   storeUnavailable: 'The history cannot be read.',
 };
 
@@ -80,7 +80,7 @@ export function createViewReader(sources: ViewSources): () => Promise<Coordinato
     const detail = state === 'storeUnavailable' ? guard?.failure : isBehind ? failure?.message : '';
     const served = state === 'recovering' ? guard?.served : null;
     const authority = held && authorityOf(held, clock.now());
-    const lost = served ? `Generation ${served.generation} was served before this start.` : '';
+    const lost = served ? `Generation ${served.generation} was served before the restart.` : '';
     return {
       name: sources.name,
       address: front && front.port > 0 ? { host: front.host, port: front.port } : null,
@@ -126,7 +126,8 @@ export const collateralWarnings = (
   nowMs: number,
 ): readonly string[] =>
   states.flatMap(({ name, fetchedAtMs, failure }) => {
-    if (fetchedAtMs === null) return [`${name} is missing, so its hardware is refused: ${failure}`];
+    if (fetchedAtMs === null)
+      return [`${name} is missing, so hardware that needs it is rejected: ${failure}`];
     const ageMs = nowMs - fetchedAtMs;
     if (ageMs < COLLATERAL_OLD_MS) return [];
     const days = Math.floor(ageMs / (24 * 3_600_000));
@@ -197,7 +198,7 @@ export const endWarnings = (
     .filter(([, { notAfter }]) => Date.parse(notAfter) - nowMs < AUTHORITY_LEFT_MS)
     .map(
       ([name, { notAfter }]) =>
-        `The ${name} ends on ${notAfter.slice(0, 10)}. Replace it: mesh cert rotate`,
+        `The ${name} expires on ${notAfter.slice(0, 10)}. Replace it: mesh cert rotate`,
     );
 
 function certificateOf(der: Uint8Array): AuthorityCertificate {

@@ -39,7 +39,7 @@ export function createSeedEngine(seed: Secret, salt: Secret): SeedEngine {
   if (seed.length !== SEED_BYTES || salt.length !== SALT_BYTES)
     throw coordinatorError(
       'MESH_ERR_COORDINATOR_SEED_MALFORMED',
-      `Reading a seed: it has ${seed.length} bytes and its salt ${salt.length}.`,
+      `Expected a seed of ${SEED_BYTES} bytes and a salt of ${SALT_BYTES}, got ${seed.length} and ${salt.length}.`,
     );
   const keyFor = (purpose: SeedPurpose, id = ''): KeyObject =>
     deterministicKey(derive({ seed, salt }, KEY_SEED_BYTES, purpose, id));
@@ -129,7 +129,7 @@ const hmac = (key: Buffer, ...parts: readonly Uint8Array[]): Buffer => {
 /** Derives the private scalar from a seed. Throws a RangeError if the seed is too short. */
 export function scalarOf(seed: Uint8Array): Buffer {
   if (seed.length < KEYGEN_SEED_BYTES_MIN)
-    throw new RangeError(`A key needs a seed of ${KEYGEN_SEED_BYTES_MIN} bytes or more.`);
+    throw new RangeError(`A key needs a seed of at least ${KEYGEN_SEED_BYTES_MIN} bytes.`);
   let key: Buffer = Buffer.alloc(32, 0);
   let value: Buffer = Buffer.alloc(32, 1);
   for (const round of [0, 1]) {
@@ -147,7 +147,8 @@ export function deterministicKey(seed: Uint8Array): KeyObject {
   // OpenSSL rejects zero and any value at or above the order.
   curve.setPrivateKey(scalar);
   const point = curve.getPublicKey();
-  if (point.length !== POINT_BYTES) throw new RangeError('The point of the key is not whole.');
+  if (point.length !== POINT_BYTES)
+    throw new RangeError('The public key point has the wrong length.');
   const [x, y] = [point.subarray(1, 1 + SCALAR_BYTES), point.subarray(1 + SCALAR_BYTES)];
   return createPrivateKey({
     format: 'jwk',

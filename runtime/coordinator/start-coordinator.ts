@@ -50,7 +50,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
   const journal = openJournal({
     path: coordinatorPaths(options.folder).journal,
     clock,
-    onCorrupt: (error) => parts.ports.warn('the journal of actors', error),
+    onCorrupt: (error) => parts.ports.warn('the actor journal', error),
   });
   const tree = createTree(parts.spec, {
     journal,
@@ -71,7 +71,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     throw error;
   }
   const { address } = await parts.view();
-  if (address === null) throw new Error('A Coordinator that has started has an address.');
+  if (address === null) throw new Error('The Coordinator started without an address.');
   let stopping: Promise<void> | undefined;
   const stop = async (): Promise<void> => {
     await tree.stop();

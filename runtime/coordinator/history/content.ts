@@ -19,7 +19,7 @@ export function digestOf(kind: string, bytes: Uint8Array): Digest {
   if (bytes.length > CONTENT_BYTES_MAX)
     throw historyError(
       'MESH_ERR_HISTORY_TOO_LARGE',
-      `Writing to ${kind}: ${bytes.length} bytes, at most ${CONTENT_BYTES_MAX}.`,
+      `Cannot write ${bytes.length} bytes to ${kind}: the limit is ${CONTENT_BYTES_MAX}.`,
     );
   return hash('sha256', bytes) as Digest;
 }
@@ -31,11 +31,14 @@ export function checkedContent(
   bytes: Uint8Array | undefined,
 ): Uint8Array {
   if (bytes === undefined)
-    throw historyError('MESH_ERR_HISTORY_MISSING', `Reading ${kind}/${digest}: there is none.`);
+    throw historyError(
+      'MESH_ERR_HISTORY_MISSING',
+      `${kind}/${digest} is missing from the history.`,
+    );
   if (hash('sha256', bytes) === digest) return bytes;
   throw historyError(
     'MESH_ERR_HISTORY_CORRUPT',
-    `Reading ${kind}/${digest}: the content has another SHA-256.`,
+    `The content of ${kind}/${digest} does not match its SHA-256.`,
   );
 }
 

@@ -136,7 +136,7 @@ class EtcdHistory implements History {
       this.#closing.signal.throwIfAborted();
       return await call();
     } catch (cause) {
-      throw unavailable('Using the history in etcd', cause);
+      throw unavailable('Accessing the history in etcd', cause);
     }
   }
 

@@ -49,7 +49,7 @@ export function createSqliteHistory({ path, clock }: SqliteHistoryOptions): Hist
    */
   const use = <Result>(work: () => Result): Result => {
     try {
-      if (isClosed) throw new Error('It is closed.');
+      if (isClosed) throw new Error('The history is closed.');
       const found = identityOf(path);
       if (!database.isOpen || found !== identity) {
         database.close();
@@ -63,7 +63,7 @@ export function createSqliteHistory({ path, clock }: SqliteHistoryOptions): Hist
       // Reopen next time, because SQLite would keep damaged pages cached after the file is
       // repaired.
       if (isCorruption(cause) || sqliteCodeOf(cause) === SQLITE.ioError) database.close();
-      throw unavailable(`Using the history ${path}`, error);
+      throw unavailable(`Accessing the history ${path}`, error);
     }
   };
   const write = <Result>(work: () => Result): Result => use(() => database.transaction(work));
@@ -132,7 +132,10 @@ export function createSqliteHistory({ path, clock }: SqliteHistoryOptions): Hist
         });
         if (!isExpected) return { type: 'mismatch', found };
       } catch (cause) {
-        return { type: 'unavailable', cause: unavailable(`Swapping the latest of ${path}`, cause) };
+        return {
+          type: 'unavailable',
+          cause: unavailable(`Updating the latest transition in ${path}`, cause),
+        };
       }
       watchers.changed();
       return { type: 'swapped' };
@@ -173,7 +176,7 @@ function openHistory(path: string): Database {
       error: (fault, message, { cause }) =>
         fault === 'foreign' || fault === 'newer'
           ? historyError('MESH_ERR_HISTORY_UNAVAILABLE', message, {
-              hint: 'Name another file, or use a program of at least that version.',
+              hint: 'Specify another file, or upgrade to the version that wrote this one.',
             })
           : historyError('MESH_ERR_HISTORY_UNAVAILABLE', message, { cause }),
     });

@@ -46,12 +46,12 @@ export const createMinimumGenerationFile = (path: string): MinimumGenerationStor
       const text = JSON.stringify(minimumSchema.parse(minimum));
       await writeFileAtomic(path, text, { mode: 0o600 });
     }).catch((cause: unknown) => {
-      throw unavailable(`Raising the minimum generation ${path}`, cause);
+      throw unavailable(`Raising the minimum generation in ${path}`, cause);
     });
     if (!done)
       throw historyError(
         'MESH_ERR_HISTORY_UNAVAILABLE',
-        `Raising the minimum generation ${path}: it stayed locked.`,
+        `Cannot raise the minimum generation: ${path} is locked by another process.`,
       );
   },
 });
@@ -66,14 +66,14 @@ async function readMinimum(path: string): Promise<MinimumGeneration | null> {
 async function readFileOf(path: string): Promise<MinimumGeneration | null> {
   const text = await readFile(path, 'utf8').catch((error: unknown) => {
     if (codeOf(error) === 'ENOENT') return undefined;
-    throw unavailable(`Reading the minimum generation ${path}`, error);
+    throw unavailable(`Reading the minimum generation from ${path}`, error);
   });
   if (text === undefined) return null;
   const parsed = minimumSchema.safeParse(jsonIn(text));
   if (parsed.success) return parsed.data;
   throw historyError(
     'MESH_ERR_HISTORY_CORRUPT',
-    `Reading the minimum generation ${path}: it is malformed.`,
-    { hint: 'Restore the file; without it a history that was rolled back would be believed.' },
+    `The minimum generation file ${path} is malformed.`,
+    { hint: 'Restore the file. Without it, the Coordinator cannot detect a rolled-back history.' },
   );
 }

@@ -105,7 +105,7 @@ export function createPeerFolder(options: PeerFolderOptions): PeerFolder {
       if (address !== undefined) return address;
       throw coordinatorError(
         'MESH_ERR_COORDINATOR_PEER_REFUSED',
-        `Recovering from ${peer}: nobody of that name was found.`,
+        `Cannot recover from ${peer}: no peer has that name.`,
       );
     },
     announce: async ({ host, port, state }) => {

@@ -81,7 +81,7 @@ function checkNonce({ length }: Uint8Array): void {
   if (length === NONCE_BYTES) return;
   throw transportError(
     'MESH_ERR_TRANSPORT_NONCE',
-    `Asking for evidence: a nonce has ${length} bytes, ${NONCE_BYTES} are due.`,
-    { hint: 'Send 32 bytes of fresh randomness.' },
+    `Invalid nonce: expected ${NONCE_BYTES} bytes, got ${length}.`,
+    { hint: 'Send 32 fresh random bytes.' },
   );
 }

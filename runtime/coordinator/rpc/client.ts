@@ -140,7 +140,7 @@ export async function connectUserApi(options: UserApiConnectOptions): Promise<Us
 function roleFault(certificate: PeerCertificate): Error | undefined {
   const id = spiffeIdIn(certificate);
   if (id !== undefined && /^spiffe:\/\/[^/]+\/coordinator\//.test(id)) return undefined;
-  return new Error(`The server shows ${id ?? 'no SPIFFE ID'}, which is not that of a Coordinator.`);
+  return new Error(`The server is not a Coordinator: it presented ${id ?? 'no SPIFFE ID'}.`);
 }
 
 async function plainSocket(options: UserApiConnectOptions): Promise<TLSSocket> {
@@ -165,11 +165,11 @@ async function plainSocket(options: UserApiConnectOptions): Promise<TLSSocket> {
   socket.on('error', (cause) => {
     const isNetwork = 'syscall' in cause;
     const code = isNetwork ? 'MESH_ERR_TRANSPORT_CONNECT' : 'MESH_ERR_TRANSPORT_TLS';
-    reject(transportError(code, `Connecting to ${where} failed.`, { cause }));
+    reject(transportError(code, `Cannot connect to ${where}.`, { cause }));
   });
   socket.once('secureConnect', () => resolve());
   const timer = clock.setTimeout(() => {
-    const found = `Connecting to ${where}: not done within ${timeoutMs} ms.`;
+    const found = `Connecting to ${where} timed out after ${timeoutMs} ms.`;
     reject(transportError('MESH_ERR_TRANSPORT_DEADLINE', found));
   }, timeoutMs);
   try {
@@ -194,7 +194,7 @@ function speak(socket: TLSSocket) {
       authority: 'https://coordinator',
       request: async (method, path, headers, options) => {
         if (session.closed || session.destroyed)
-          throw new ConnectError('the connection has ended', Code.Unavailable);
+          throw new ConnectError('the connection is closed', Code.Unavailable);
         return session.request({ ...headers, ':method': method, ':path': path }, options);
       },
       notifyResponseByteRead: () => undefined,
@@ -272,7 +272,10 @@ function responseOf(peer: string, message: RecoverMessage): RecoverResponse {
   const transition = Buffer.from(message.transitionHash).toString('hex');
   const generation = Number(message.generation);
   if (!isDigest(transition) || !Number.isSafeInteger(generation))
-    throw rpcError('MESH_ERR_RPC_PROTOCOL', `Recovering from ${peer}: it answered with no state.`);
+    throw rpcError(
+      'MESH_ERR_RPC_PROTOCOL',
+      `Cannot recover from ${peer}: its response contains no valid state.`,
+    );
   return {
     seed: new Secret(message.seed),
     salt: new Secret(message.salt),

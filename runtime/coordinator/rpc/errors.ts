@@ -3,14 +3,14 @@ import { errorsOf, type ErrorTable } from '../../../machines/kernel/coded-error.
 /** Errors of the RPC layer, as opposed to errors of the called method. */
 export const RPC_ERRORS = {
   MESH_ERR_RPC_UNATTESTED: {
-    hint: 'Call it on an attested connection, as MeshApiClient of this package does.',
+    hint: 'Call the method on an attested connection, as `MeshApiClient` does.',
     explain:
-      'MeshAPI answers depending on what the client has proved about itself, so it needs an ' +
-      'attested connection. Plain TLS connections can use UserAPI only.',
+      "MeshAPI responses depend on the client's attested identity, so MeshAPI needs an attested " +
+      'connection. Plain TLS connections can only use UserAPI.',
   },
   MESH_ERR_RPC_TOO_LARGE: {
-    hint: 'Send less data; the documentation of the service has the limits.',
-    explain: 'A request or an answer is larger than this service allows.',
+    hint: "Send less data. The service's documentation lists the limits.",
+    explain: 'A request or response is larger than this service allows.',
   },
   MESH_ERR_RPC_DEADLINE: {
     retryable: true,
@@ -19,19 +19,18 @@ export const RPC_ERRORS = {
   },
   MESH_ERR_RPC_UNAVAILABLE: {
     retryable: true,
-    hint: 'Connect again.',
+    hint: 'Reconnect and try again.',
     explain:
-      'The connection ended before the answer: the server is stopping, or its state changed ' +
+      'The connection closed before the response arrived. The server is stopping, or its state changed ' +
       'and it closed all earlier connections.',
   },
   MESH_ERR_RPC_PROTOCOL: {
     hint: 'Use the same version of this program on both sides.',
     explain:
-      'The other side does not speak gRPC, does not know the method, or could not read the ' +
-      'message.',
+      'The peer does not support gRPC, does not know the method, or could not parse the message.',
   },
   MESH_ERR_RPC_INTERNAL: {
-    hint: 'Look at the log of the server, and report it.',
+    hint: "Check the server's log and report the error.",
     explain: 'The call failed on the server with an unexpected error. Its log has the details.',
   },
 } as const satisfies ErrorTable;

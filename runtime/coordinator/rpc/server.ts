@@ -130,7 +130,7 @@ export function createRpcServer(options: RpcServerOptions): RpcServer {
       // The `session` event fires synchronously inside `emit`.
       server.once('session', (one) => (session = one));
       server.emit('connection', socket);
-      if (session === undefined) throw new Error('HTTP/2 took no session over the socket.');
+      if (session === undefined) throw new Error('HTTP/2 did not create a session for the socket.');
       peers.set(session, peer);
       const served = session;
       sessions.add(served);
@@ -226,7 +226,7 @@ const getEvidence: Handlers<typeof UserAPI, RpcPeer>['getEvidence'] = async (
   { peer: { answer }, signal },
 ) => {
   if (answer === undefined)
-    throw rpcError('MESH_ERR_RPC_UNATTESTED', 'Asking for evidence: this server makes none.');
+    throw rpcError('MESH_ERR_RPC_UNATTESTED', 'This server does not issue evidence.');
   const { type, bytes, nonce: own } = await answer(nonce, signal, types);
   return { type, evidence: new Uint8Array(bytes), nonce: new Uint8Array(own) };
 };
@@ -269,7 +269,7 @@ async function withDeadline<Answer>(
   const { promise: late, reject } = Promise.withResolvers<never>();
   const deadline = new AbortController();
   const end = (): void => {
-    const found = `Serving a call: no answer within ${limits.callTimeoutMs} ms.`;
+    const found = `The call timed out after ${limits.callTimeoutMs} ms.`;
     const error = rpcError('MESH_ERR_RPC_DEADLINE', found);
     deadline.abort(error);
     reject(error);
@@ -284,14 +284,17 @@ async function withDeadline<Answer>(
 
 function peerOf(context: HandlerContext): RpcPeer {
   const peer = context.values.get(PEER);
-  if (peer === undefined) throw new Error('Every served connection has a peer.');
+  if (peer === undefined) throw new Error('A served connection has no peer.');
   return peer;
 }
 
 function attestedPeerOf(context: HandlerContext): AttestedRpcPeer {
   const { attested, ...peer } = peerOf(context);
   if (attested !== undefined) return { ...peer, attested };
-  throw rpcError('MESH_ERR_RPC_UNATTESTED', `Serving ${context.service.typeName}: not attested.`);
+  throw rpcError(
+    'MESH_ERR_RPC_UNATTESTED',
+    `${context.service.typeName} requires an attested connection.`,
+  );
 }
 
 /** The compressed flag and the length (gRPC over HTTP/2, "Length-Prefixed-Message"). */
@@ -333,10 +336,10 @@ export async function* guardedBody(
   try {
     for await (const piece of body) {
       if (held + piece.length > bytesMax + PREFIX_BYTES)
-        throw tooLarge(`it has over ${bytesMax} bytes`);
+        throw tooLarge(`it is larger than ${bytesMax} bytes`);
       if (!memory.take(piece.length))
         throw toStatus(
-          rpcError('MESH_ERR_RPC_UNAVAILABLE', 'Reading a request: too many are being read.', {
+          rpcError('MESH_ERR_RPC_UNAVAILABLE', 'The server is reading too many requests at once.', {
             hint: 'Try again.',
           }),
         );
@@ -345,7 +348,7 @@ export async function* guardedBody(
     }
     const whole = Buffer.concat(pieces);
     if (!hasFewFields(whole.subarray(PREFIX_BYTES), fieldsMax))
-      throw tooLarge(`it has over ${fieldsMax} fields, or none that can be read`);
+      throw tooLarge(`it is malformed or has more than ${fieldsMax} fields`);
     yield whole;
   } finally {
     memory.free(held);
@@ -353,7 +356,7 @@ export async function* guardedBody(
 }
 
 const tooLarge = (found: string): Error =>
-  toStatus(rpcError('MESH_ERR_RPC_TOO_LARGE', `Reading a request: ${found}.`));
+  toStatus(rpcError('MESH_ERR_RPC_TOO_LARGE', `Request rejected: ${found}.`));
 
 /**
  * Counts the fields of a protobuf message without decoding them. Also returns false for a malformed

@@ -50,7 +50,7 @@ export function toStatus(error: unknown): ConnectError {
   const coded =
     error instanceof CodedError
       ? error
-      : rpcError('MESH_ERR_RPC_INTERNAL', 'Serving a call: the server failed.');
+      : rpcError('MESH_ERR_RPC_INTERNAL', 'The call failed with an internal server error.');
   const status =
     STATUS[coded.code] ?? (coded.retryable ? Code.Unavailable : Code.FailedPrecondition);
   const { code, hint, retryable, retryAfterMs } = coded;
@@ -78,5 +78,5 @@ export function fromStatus(thrown: unknown, method: string): CodedError {
       ...(detail.retryAfterMs !== undefined && { retryAfterMs: detail.retryAfterMs }),
     });
   const code = CODES[status.code as keyof typeof CODES] ?? 'MESH_ERR_RPC_PROTOCOL';
-  return rpcError(code, `Calling ${method}: ${Code[status.code]}.`, { cause: thrown });
+  return rpcError(code, `The call to ${method} failed: ${Code[status.code]}.`, { cause: thrown });
 }
