@@ -1,12 +1,12 @@
 /**
- * The port of a Coordinator, and its MeshAPI. NewMeshCert reads from top to bottom:
+ * A Coordinator's listener and its MeshAPI. NewMeshCert has two steps:
  *
- * 1. `attest` takes the state in force, judges the peer's evidence by its manifest, and leaves that state
- *    on the connection.
- * 2. `newMeshCert` issues from that state, for the identity and the TLS key that were proved.
+ * 1. `attest` takes the current state, validates the peer's evidence against its manifest, and attaches
+ *    that state to the connection.
+ * 2. `newMeshCert` issues a certificate from that state, for the attested identity and TLS key.
  *
- * Each step has a deadline. A connection ends as soon as its state is no longer the latest. Clients that
- * attest nothing reach only the UserAPI.
+ * Each step has a deadline. A connection is closed as soon as its state is outdated. Unattested clients
+ * can only use UserAPI.
  */
 import type { CoordinatorState } from '../../actors/coordinator/state-cell.ts';
 import type { ProvenIdentity } from '../../actors/coordinator/ports/attestation.ts';

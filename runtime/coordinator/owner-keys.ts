@@ -95,8 +95,8 @@ export const publicBytesOf = (key: KeyObject): Uint8Array =>
   createPublicKey(key).export({ type: 'spki', format: 'der' });
 
 /*
- * A manifest that its owner signed on another machine. What is signed binds the manifest to the transition
- * that it replaces, so a signature is good for one set:
+ * Offline signing of a manifest. The signature binds the manifest to the transition that it replaces,
+ * so it is valid for only one update:
  *
  *     "mycelium-mesh/set-manifest/v1\0" ‖ previous transition, 32 bytes, zeros for none ‖ SHA-256(manifest)
  */

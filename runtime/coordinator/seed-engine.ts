@@ -76,7 +76,7 @@ export const rootSerialOf = ({ seed, salt }: Pick<SeedEngine, 'seed' | 'salt'>, 
  *     then       2 bytes    length of the id, big-endian
  *     then       id         UTF-8
  *
- * Both lengths are written, so no purpose with one id is ever another purpose with another id.
+ * Both lengths are included, so different purposes and ids never produce the same label.
  */
 
 /** The purposes for which keys and secrets are derived. */

@@ -34,9 +34,10 @@ export interface Coordinator extends AsyncDisposable {
 }
 
 /**
- * Starts one Coordinator in this process, on the history of its folder. Resolves when it listens: it
- * may be in need of a manifest or of recovery by then, which `view()` says. Rejects as
- * `composeCoordinator`, and with MESH_ERR_SUPERVISOR_START_FAILED where the port is taken.
+ * Starts a Coordinator in this process and resolves once it is listening. It may still need a manifest
+ * or recovery, which `view()` reports. Rejects with MESH_ERR_CONTROL_ALREADY_RUNNING if its directory
+ * is in use, MESH_ERR_KEY_* for an unusable node key, MESH_ERR_HISTORY_UNAVAILABLE, or
+ * MESH_ERR_SUPERVISOR_START_FAILED if the port is in use.
  *
  * @example
  * const coordinator = await startCoordinator({ folder: '.mesh/coordinator', port: 7443 });

@@ -1,10 +1,10 @@
 /**
- * The history of a Coordinator in etcd, for Coordinators on several machines:
+ * Stores the history in etcd, for Coordinators on several servers:
  *
  *     PREFIX/content/KIND/SHA256   PREFIX/latest   PREFIX/deliveries/ID
  *
- * Values are base64. A compare-and-swap is one transaction on the revision of `latest`; etcd has written to the
- * disks of most members before it answers.
+ * Values are base64. A compare-and-swap is one transaction on the revision of `latest`. etcd responds only
+ * after a quorum has written it to disk.
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import {

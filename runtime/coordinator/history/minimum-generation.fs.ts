@@ -1,9 +1,9 @@
 /**
- * The minimum generation as a file of its own, outside of the history. It only ever rises.
+ * Stores the minimum generation in a file outside the history, to detect rollbacks. It only increases.
  *
  *     {"generation":3,"transition":"<64 hex>","signingKey":"<SubjectPublicKeyInfo, hex>"}
  *
- * Earlier releases called it `floor.json`, without a signing key. That file still counts, and is not written.
+ * Earlier releases used `floor.json`, without a signing key. That file is still read but never written.
  */
 import { readFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';

@@ -1,7 +1,7 @@
 /**
- * Coordinators that share a history find each other beside it: each keeps a small file there, renewed
- * every two seconds, and believes those of the others for six. A file only says where to ask: who
- * answers there has to attest itself.
+ * Peer discovery for Coordinators that share a history. Each writes a small file next to the history
+ * every two seconds, which is valid for six. A file only provides an address, so the peer must still
+ * attest itself.
  *
  *     <name>.json   {"name","host","port","state","announcedAtMs"}
  */

@@ -91,8 +91,8 @@ export interface UserApiConnectOptions {
 }
 
 /**
- * Connects to a Coordinator, attests both ends, and speaks gRPC on what came out.
- * Throws what `attestedConnect` throws.
+ * Connects to a Coordinator, attests both sides, and returns gRPC clients for that connection.
+ * Rejects with the errors of `attestedConnect`.
  *
  * @example
  * ```ts
