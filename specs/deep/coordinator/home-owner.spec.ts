@@ -114,7 +114,7 @@ describe('createHomeOwner', () => {
     mkdirSync(share, { recursive: true });
     const first = await stateAfterStart(folder);
     expect(first).toMatchObject({ state: 'ready', generation: 1 });
-    expect(first.warnings.join()).toContain('putting the Coordinator in order');
+    expect(first.warnings.join()).toContain('preparing the Coordinator');
     rmdirSync(share);
     expect(await stateAfterStart(folder)).toEqual({ ...first, warnings: [] });
   });
@@ -126,7 +126,7 @@ describe('createHomeOwner', () => {
     rmSync(join(folder, 'seed-share'));
     const lost = await stateAfterStart(folder);
     expect(lost).toMatchObject({ state: 'recovering', generation: null });
-    expect(lost.warnings.join()).toContain('putting the Coordinator in order');
+    expect(lost.warnings.join()).toContain('preparing the Coordinator');
   });
 });
 

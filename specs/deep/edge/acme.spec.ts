@@ -178,7 +178,7 @@ describe('AcmeOrders', { ...needs('pebble', 'openssl'), tags: ['slow'] }, () => 
       nextTryAt: null,
     });
     expect(orders.certificateOf('*.shop.test').problem).toMatch(
-      /wildcard needs a certificate from/,
+      /wildcard host needs a certificate file/,
     );
     expect(readdirSync(world.kept).toSorted()).toEqual(['account.key', 'shop.test.pem']);
     expect(statSync(`${world.kept}/shop.test.pem`).mode & 0o777).toBe(0o600);
@@ -235,8 +235,8 @@ describe('AcmeOrders', { ...needs('pebble', 'openssl'), tags: ['slow'] }, () => 
     world.claim('shop.test');
     const binding = { keyId: 'kid', keyFile: world.keyFile };
     for (const [text, options, problem] of [
-      ['', {}, /customers only: set `acme_eab_kid`/],
-      ['hmac = hunter2', { binding }, /^(?!.*hunter2).*eab\.key has to hold the HMAC key alone/],
+      ['', {}, /external account binding: set `acme_eab_kid`/],
+      ['hmac = hunter2', { binding }, /^(?!.*hunter2).*eab\.key must contain only the HMAC key/],
       ['A'.repeat(64), { binding }, /no account: check `acme_eab_kid`/],
     ] as const) {
       writeFileSync(world.keyFile, text);

@@ -87,7 +87,7 @@ describe('an error of the edge', () => {
     const json = await world.ask(getAt('a', '/x/', 'Accept: application/json, text/html\r\n'));
     expect(json).toContain('Content-Type: application/json');
     const unclaimed = getAt('shop.example', '/', accept);
-    expect(await world.ask(unclaimed)).toContain('no app has been given this name yet');
+    expect(await world.ask(unclaimed)).toContain('has not been assigned to an app yet');
   });
 
   it('is a page of the operator where there is one, for as long as it is there', async () => {
