@@ -49,7 +49,7 @@ export type World = Awaited<ReturnType<typeof openWorld>>;
 
 /** Only root can make the image, and it takes a minute or two: it is kept between runs. */
 const CACHE = '/var/cache/mycelium-mesh-specs';
-/** Before a release other systems are tried: docs/releasing.md. */
+/** Other systems are tested before a release: see CONTRIBUTING.md. */
 const {
   MESH_SPEC_SUITE: SUITE = 'bookworm',
   MESH_SPEC_MIRROR: MIRROR = 'http://deb.debian.org/debian',
