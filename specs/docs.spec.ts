@@ -170,7 +170,7 @@ describe('the reference', () => {
     } catch (thrown) {
       error = String(thrown);
     }
-    const known = /known are ([^)]+)/.exec(error)?.[1]?.split(', ') ?? [];
+    const known = /valid keys: ([^)]+)/.exec(error)?.[1]?.split(', ') ?? [];
     const listed = [...page.matchAll(/^\| ((?:`[a-z_]+`(?:, )?)+) \|/gm)].flatMap(([, cell = '']) =>
       cell.replaceAll('`', '').split(', '),
     );

@@ -53,22 +53,13 @@ export const GROUPS: Readonly<Record<string, string>> = {
 /** Top-level commands by topic. The help shows the topics in this order. */
 export const TOPICS: Readonly<Record<string, readonly string[]>> = {
   Apps: ['run', 'status', 'ps', 'logs', 'history', 'rollback', 'restart', 'scale', 'stop', 'rm'],
-  'Manage apps': [
-    'exec',
-    'env',
-    'secret',
-    'data',
-    'backup',
-    'restore',
-    'job',
-    'init',
-  ],
+  'Manage apps': ['exec', 'env', 'secret', 'data', 'backup', 'restore', 'job', 'init', 'git'],
   Projects: ['apply', 'export', 'convert'],
   Servers: ['up', 'dev', 'upgrade', 'service', 'setup', 'invite', 'node', 'leave'],
-  Users: ['access', 'git', 'notify'],
-  Monitoring: ['inspect', 'top', 'traffic', 'tree', 'machine', 'journal', 'cluster', 'send'],
+  Monitoring: ['inspect', 'top', 'traffic', 'notify'],
+  Actors: ['tree', 'machine', 'journal', 'cluster', 'send'],
   Packages: ['build', 'verify', 'publish', 'keygen', 'trust'],
-  Identity: ['coordinator', 'cert'],
+  Security: ['access', 'coordinator', 'cert'],
   Gossip: ['msg', 'peer', 'relay', 'group', 'sync'],
   Help: ['help', 'explain', 'doctor', 'completion'],
 };

@@ -67,10 +67,10 @@ const certificatePair = (text: string): object => {
 
 /** Every setting by its key in `mesh.toml`. The matching flag is the key in kebab-case. */
 const projectSchema = z.strictObject({
-  /** The server that runs commands over SSH, in the format of `mesh --host`: `USER@MACHINE`. */
+  /** The server that runs commands over SSH, in the format of `mesh --host`: `USER@SERVER`. */
   host: z
     .string()
-    .regex(/^[^-\s]\S*$/, 'is not USER@MACHINE')
+    .regex(/^[^-\s]\S*$/, 'is not USER@SERVER')
     .optional(),
   /** State directory, relative to this file. */
   home: z.string().min(1).optional(),

@@ -36,16 +36,16 @@ export const CLI_ERRORS = {
       'trust, policy. Each failed check has its own code, which `mesh explain` describes.',
   },
   MESH_ERR_CLI_HOST: {
-    hint: 'Try `ssh USER@MACHINE mesh --version`.',
+    hint: 'Try `ssh USER@SERVER mesh --version`.',
     explain:
-      '`mesh --host USER@MACHINE COMMAND` runs `mesh COMMAND` on that server over SSH. It needs ' +
+      '`mesh --host USER@SERVER COMMAND` runs `mesh COMMAND` on that server over SSH. It needs ' +
       'a local `ssh`, a login that requires no prompts other than those of `ssh`, and ' +
       "`mesh` on the PATH of the server's non-interactive shells, for example in /usr/local/bin.",
   },
   MESH_ERR_CLI_SETUP: {
-    hint: 'Preview the changes with `mesh --host USER@MACHINE setup --plan`.',
+    hint: 'Preview the changes with `mesh --host USER@SERVER setup --plan`.',
     explain:
-      '`mesh --host USER@MACHINE setup` needs a Linux server (x64 or arm64) with glibc 2.28 or newer, SSH, about 512 MiB of free space, and ' +
+      '`mesh --host USER@SERVER setup` needs a Linux server (x64 or arm64) with glibc 2.28 or newer, SSH, about 512 MiB of free space, and ' +
       'a login as root or as a user with sudo. Ports 80 and 443 must be free, unless the mesh runs behind another web server ' +
       '(--behind-proxy). The message says which requirement is not met. Either nothing was changed, or the next `setup` completes the work.',
   },

@@ -20,5 +20,5 @@ export function overview(): string {
     (topic) =>
       `  ${topic.padEnd(12)}${[...names].filter((name = '') => topicOf(name) === topic).join(', ')}`,
   );
-  return `${['Run your apps on your own Linux servers. Start with these commands:', '', ...FIRST.map(([command, does]) => `  ${command.padEnd(24)}${does}`), '', 'All commands:', '', ...topics, '', 'Help for one command: mesh help COMMAND. For all commands: mesh --help.', 'On a remote server, over SSH: mesh --host USER@MACHINE COMMAND.'].join('\n')}\n`;
+  return `${['Run your apps on your own Linux servers. Start with these commands:', '', ...FIRST.map(([command, does]) => `  ${command.padEnd(24)}${does}`), '', 'All commands:', '', ...topics, '', 'Help for one command: mesh help COMMAND. For all commands: mesh --help.', 'On a remote server, over SSH: mesh --host USER@SERVER COMMAND.'].join('\n')}\n`;
 }

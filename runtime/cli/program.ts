@@ -125,7 +125,7 @@ export function buildProgram(options: ProgramOptions): Command {
     error
       ? ''
       : '\nHelp for a command: mesh help COMMAND. Help for an error: mesh explain CODE.' +
-        '\nOn a remote server, over SSH: mesh --host USER@MACHINE COMMAND.',
+        '\nOn a remote server, over SSH: mesh --host USER@SERVER COMMAND.',
   );
   const all = program.helpInformation.bind(program);
   // `mesh` without arguments prints the overview.

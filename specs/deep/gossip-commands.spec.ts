@@ -85,7 +85,7 @@ describe('news of a mesh', () => {
     await at.data('peer', 'join', line, '--name', 'web', '--timeout', '600', '--home', 'alice');
     expect(await at.data('peer', 'ls', '--home', 'server')).toMatchObject([{ name: 'alice' }]);
     for (const [said, why] of [
-      [line, 'the invitation was used already'],
+      [line, 'the invitation has already been used'],
       [line.slice(0, -9), 'no whole line'],
     ])
       await until(async () => {

@@ -165,7 +165,7 @@ describe('mesh', () => {
     const id = (await at.mesh('trust', 'add', 'me.pub')).stdout.trim();
     fake.apps = async () => [{ ...(await fake.status('hello')), signedBy: id }];
     const removed = await at.mesh('trust', 'rm', id.slice(0, 12));
-    expect(removed.stdout).toBe(`${id}\nhello: still runs by this key\n`);
+    expect(removed.stdout).toBe(`${id}\nhello: still running, signed by this key\n`);
     expect(removed.stderr).toContain('mesh stop hello');
     await at.mesh('trust', 'add', 'me.pub');
     expect((await at.mesh('trust', 'rm', 'me', '--stop')).stdout).toBe(`${id}\nhello: stopped\n`);
@@ -210,7 +210,10 @@ describe('mesh', () => {
     };
     await using at = await world({ ...fake, ps: async () => rows, instanceUsage });
     const { exitCode, stdout, stderr } = await at.mesh('top', '--json');
-    expect([exitCode, stderr]).toEqual([0, 'gamma does not answer: its part is missing.\n']);
+    expect([exitCode, stderr]).toEqual([
+      0,
+      'gamma is unreachable, so its data is missing from this output.\n',
+    ]);
     expect(json(stdout)).toMatchObject([
       { instance: 'hello-3', cpuPercent: 150, memoryBytes: 2 ** 20 },
       { app: 'hello', instance: 'hello-1', cpuPercent: 50 },

@@ -124,7 +124,7 @@ describe('one of two machines', need, () => {
     using following = alpha.follow('logs', '-f', 'hello', '--lines', '1');
     await following.says(await ask(alpha, 'beta', 'fourth'));
     beta.plug(false);
-    await following.says('beta does not answer');
+    await following.says('beta is unreachable');
     // Soon enough: its instances are not replaced yet.
     beta.plug(true);
     await following.says(await ask(alpha, 'beta', 'fifth'));
@@ -183,7 +183,7 @@ describe('one of two machines', need, () => {
     expect(linesOn(alpha)).toContain(sixth);
     for (const command of ['ps', 'status', 'top', 'tree', 'inspect']) {
       using listing = alpha.follow(command);
-      await listing.says('beta does not answer');
+      await listing.says('beta is unreachable');
       await listing.says({ tree: 'alpha:', inspect: 'token=' }[command] ?? 'hello');
     }
   });

@@ -1,5 +1,5 @@
-// The sample service of `mesh dev`: a page that says which instance answered. It needs nothing but
-// Node, and stops when it is told to, after the requests that it has begun.
+// The sample app of `mesh dev`: a page that shows which instance answered. It has no dependencies,
+// and on SIGTERM it finishes its in-flight requests before it exits.
 import { createServer } from 'node:http';
 
 const { PORT, MESH_NODE = '?', MESH_INSTANCE = '?', VERSION = '?', COLOUR = 'gray' } = process.env;
@@ -31,7 +31,7 @@ ${Object.entries(facts())
   .map(([name, value]) => `  <dt>${name}</dt><dd>${value}</dd>`)
   .join('\n')}
 </dl>
-<p>Reload, and the edge asks the next instance.</p>
+<p>Reload the page to reach the next instance.</p>
 </html>
 `;
 

@@ -38,7 +38,7 @@ export async function targetOf(argv: readonly string[]): Promise<Target | undefi
   // do.
   if (!existsSync(file) || !/^\s*host\s*=/m.test(readSavedText(file, { isLenient: true })))
     return undefined;
-  checkIsOurs(file, 'The project file');
+  checkIsOurs(file, 'The configuration file');
   const { readProjectFile } = await import('../config.schema.ts');
   const { host } = readProjectFile(file);
   return host === undefined ? undefined : checked({ host, from: file, args: argv });

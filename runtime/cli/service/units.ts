@@ -107,26 +107,26 @@ export function serviceUnit(settings: ServiceSettings): string {
   );
   return `[Unit]
 Description=Mycelium Mesh
-# Also when the service alone is started.
+# Starting the service also starts the socket.
 Requires=${SOCKET_UNIT}
 After=${SOCKET_UNIT}
-${isSystem ? 'Wants=network-online.target\nAfter=network-online.target\n' : ''}# Also after many failed starts.
+${isSystem ? 'Wants=network-online.target\nAfter=network-online.target\n' : ''}# Keep restarting, even after many failed starts.
 StartLimitIntervalSec=0
 
 [Service]
 Type=notify
 NotifyAccess=all
-# Else each start makes the sockets blocking, also for a runtime that still uses them.
+# Otherwise each start makes the sockets blocking, even for a runtime that still uses them.
 NonBlocking=yes
 ExecStart=${command.map(word).join(' ')}
-# Replaces the runtime while the old one goes on.
+# Starts a new runtime while the old one keeps serving.
 ExecReload=${reload.map(word).join(' ')}
 WorkingDirectory=${folder.replaceAll('%', '%%')}
 ${variables.join('\n')}
 ${runAs === undefined ? '' : ownSlice(runAs)}Restart=always
 RestartSec=1
 TimeoutStartSec=300
-# Apps go on while the runtime restarts, and one that runs out of memory ends alone.
+# Apps keep running while the runtime restarts, and an app that runs out of memory stops alone.
 KillMode=process
 OOMPolicy=continue
 Delegate=yes

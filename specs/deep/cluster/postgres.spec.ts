@@ -199,7 +199,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     for (const item of [1, 2]) await faulty.sendDurably(ORDER, add(item), { timeoutMs: HOUR });
     await until(async () => (await sql('SELECT FROM @.mesh_mail WHERE seq < 0')).length === 2);
     const { stdout } = await mesh(['cluster', 'ls', server.url, '--schema', schema], {});
-    expect(stdout).toMatch(/Held actors: 1[^]*shop\/order\/42 .*a bug in migrate/);
+    expect(stdout).toMatch(/Suspended actors: 1[^]*shop\/order\/42 .*a bug in migrate/);
     await faulty.stop();
     await (await start({ owns: false })).sendDurably(ORDER, add(3), { timeoutMs: HOUR });
     const mail = await sql('SELECT event::json FROM @.mesh_mail WHERE slot > 0 ORDER BY seq');

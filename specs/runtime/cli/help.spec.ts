@@ -97,8 +97,8 @@ Arguments:
   app                  name of the app
 
 Options:
-  -d, --detach         do not wait for the deployment to end
-  --timeout <seconds>  wait at most this long (default 600)
+  -d, --detach         do not wait for the deployment to finish
+  --timeout <seconds>  maximum time to wait (default 600)
   -h, --help           display help for command
 `);
   });

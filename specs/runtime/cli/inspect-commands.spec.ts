@@ -37,9 +37,14 @@ async function world(problem = null) {
 
 describe('mesh access link', () => {
   it.each([
-    [['link'], {}, { operator }, 'It logs in you once, within 15 minutes, with all rights.'],
-    [['link', 'bob'], {}, { person: 'bob' }, 'It logs in bob once, within 15 minutes.'],
-    [['link'], ALICE, { person: 'alice' }, 'It logs in alice once, within 15 minutes.'],
+    [
+      ['link'],
+      {},
+      { operator },
+      'This link logs you in once, within 15 minutes, with full access.',
+    ],
+    [['link', 'bob'], {}, { person: 'bob' }, 'This link logs bob in once, within 15 minutes.'],
+    [['link'], ALICE, { person: 'alice' }, 'This link logs alice in once, within 15 minutes.'],
   ])('%j prints the link alone on stdout', async (args, env, request, note) => {
     await using at = await world();
     const { exitCode, stdout, stderr } = await at.run(args, env);

@@ -31,7 +31,10 @@ describe('mesh secret set', () => {
     const child = spawn('script', ['-qec', command, '/dev/null'], { cwd: folder.path });
     let screen = '';
     child.stdout.setEncoding('utf8').on('data', (piece) => {
-      if (!screen.includes('Type or paste KEY') && (screen + piece).includes('Type or paste KEY'))
+      if (
+        !screen.includes('Enter the value of KEY') &&
+        (screen + piece).includes('Enter the value of KEY')
+      )
         setImmediate(() => child.stdin.write('swordfish\r'));
       screen += piece;
     });

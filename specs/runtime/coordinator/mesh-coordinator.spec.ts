@@ -36,7 +36,7 @@ describe('startMesh({ ownCoordinator })', () => {
 
       // As its owner it revokes, by a manifest with another root.
       const rotated = await command(['cert', 'rotate', '--home', home], { cwd: dir.path });
-      expect(rotated.stdout, rotated.stderr).toContain('A new root is trusted');
+      expect(rotated.stdout, rotated.stderr).toContain('The new root is trusted');
       await mesh.replaceRoot({ overlapMs: 240_000, revoked: ['shop-1'] });
       const { generation, roots } = await mesh.coordinator();
       expect([generation, roots.length]).toEqual([3, 2]);

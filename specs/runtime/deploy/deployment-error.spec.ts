@@ -85,7 +85,7 @@ describe('deploymentError', () => {
 describe('evidence', () => {
   it.each([
     ['reverted', ['1'.repeat(64)], 'still serving: 111111111111'],
-    ['reverted', [], 'the version before takes over again'],
+    ['reverted', [], 'rolling back to the previous version'],
     ['failed', [], 'no instance is serving'],
   ] as const)('of a deployment that was %s with %j says: %s', (outcome, servingDigests, text) => {
     const last = { deployment: { outcome }, servingDigests } as unknown as DeploymentProgress;

@@ -161,7 +161,7 @@ const { clients } = new (require('ws').WebSocketServer)({ server, path: '/ws' })
       });
     },
     answers: { '/': 'chat VERSION' },
-    note: 'chat listens at all addresses',
+    note: 'chat listens on all interfaces',
     check: chat,
   },
   // Both listen on Unix sockets.

@@ -5,7 +5,7 @@ import { ALIASES } from '../../../runtime/cli/other-words.ts';
 
 /** The text above this marker is written by hand and is preserved. */
 const MARK =
-  '<!-- From here on made from the table of commands: vitest run specs/docs.spec.ts -u -->';
+  '<!-- The rest is generated from the command table: vitest run specs/docs.spec.ts --update -->';
 
 const isShown = ({ isHidden }: { readonly isHidden?: true }): boolean => isHidden !== true;
 const cell = (text: string): string => text.replaceAll('|', String.raw`\|`);
@@ -35,9 +35,13 @@ function entry({ name, args = [], summary, options = [], examples = [] }: Comman
   return [
     `### mesh ${name}`,
     `\`${['mesh', name, ...words].join(' ')}\`: ${summary}.`,
-    ...(table.length > 0 ? [['| | |', '|---|---|', ...table].join('\n')] : []),
+    ...(table.length > 0
+      ? [['| Argument or option | Description |', '|---|---|', ...table].join('\n')]
+      : []),
     ...(examples.length > 0 ? [['```text', ...examples, '```'].join('\n')] : []),
-    ...(others.length > 0 ? [`Also: ${others.map((word) => `\`mesh ${word}\``).join(', ')}.`] : []),
+    ...(others.length > 0
+      ? [`Aliases: ${others.map((word) => `\`mesh ${word}\``).join(', ')}.`]
+      : []),
   ].join('\n\n');
 }
 
@@ -52,9 +56,17 @@ export function commandsPage(before: string): string {
     );
     return entries.length === 0
       ? []
-      : [`## ${topic}`, ['| | |', '|---|---|', ...index].join('\n'), ...entries.map(entry)];
+      : [
+          `## ${topic}`,
+          ['| Command | Description |', '|---|---|', ...index].join('\n'),
+          ...entries.map(entry),
+        ];
   });
-  const everywhere = ['| | |', '|---|---|', ...rows(GLOBAL_OPTIONS.filter(isShown).map(optionRow))];
+  const everywhere = [
+    '| Option | Description |',
+    '|---|---|',
+    ...rows(GLOBAL_OPTIONS.filter(isShown).map(optionRow)),
+  ];
   const head = before.split(MARK)[0]?.trimEnd() ?? '';
-  return `${[head, MARK, '## Options of all commands', everywhere.join('\n'), ...topics].join('\n\n')}\n`;
+  return `${[head, MARK, '## Global options', everywhere.join('\n'), ...topics].join('\n\n')}\n`;
 }

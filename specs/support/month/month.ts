@@ -206,8 +206,7 @@ export function monthOf(office: Office, seed: number) {
         await powerOff(old);
         await eventually(async () => expect(await other.ok('mesh node ls')).toMatch(/silent/));
         const printed = await office.mesh(other, `node replace ${name} 2>&1`);
-        if (books.keeper === old)
-          expect(printed).toContain('No other machine that answers makes backups.');
+        if (books.keeper === old) expect(printed).toContain('No reachable server makes backups.');
         for (const set of [starting, away]) set.add(successor);
         members.set(name, successor);
         office.spare = old;

@@ -39,7 +39,7 @@ function targetOf(said: string): string {
   if (/^\w[\w.@-]*:(?!\/\/)./.test(said)) return `sftp:${said}`;
   if (said.includes('/') && !said.includes('://')) return resolve(said);
   throw cliError('MESH_ERR_CLI_USAGE', `"${targetText(said)}" is not a valid backup target.`, {
-    hint: 'Specify a folder such as /mnt/backup or ./backup, USER@HOST:FOLDER, or s3:HOST/BUCKET.',
+    hint: 'Specify a folder such as /mnt/backup or ./backup, USER@SERVER:FOLDER, or s3:HOST/BUCKET.',
   });
 }
 

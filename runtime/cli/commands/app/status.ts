@@ -118,8 +118,9 @@ function adviceFor({ app, state, why, plan, slots, deployments }: AppStatus): st
   // If the app's data is unavailable, the reason already includes the commands to run.
   if (!TROUBLED.includes(state) || why?.startsWith('Its data ')) return undefined;
   // A deployed job: either a run has failed, or the job cannot run and the reason says what to do.
+  // An older runtime writes "The run of".
   if (state === 'failed' && plan.intent === 'run')
-    return why?.includes(' run of ')
+    return /^The run (?:at|of) /.test(why ?? '')
       ? `Check its logs: mesh logs ${app}. Run it again: mesh job run ${app}`
       : undefined;
   const reason = slots.find((slot) => slot.reason !== null)?.reason ?? deployments[0]?.reason;

@@ -17,7 +17,7 @@ export const VARIABLE: OptionSpec = {
 const TARGET = {
   name: '[target]',
   summary:
-    'folder, USER@HOST:FOLDER or s3:HOST/BUCKET (default: the last target); the passphrase is prompted for or read from stdin',
+    'folder, USER@SERVER:FOLDER or s3:HOST/BUCKET (default: the last target); the passphrase is prompted for or read from stdin',
 };
 
 export const APP_COMMANDS: readonly CommandSpec[] = [

@@ -72,7 +72,7 @@ async function serve(
   const view = await coordinator.view();
   if (out.json) out.data(view, () => '');
   out.note(
-    `Coordinator ${name} is listening on https://${host}:${String(port)}, with its state in ${folder}.`,
+    `Coordinator ${name} listens on https://${host}:${String(port)}, with its state in ${folder}.`,
   );
   if (!out.json) out.note(`Node key: ${coordinator.nodeKey}`);
   let said = '';

@@ -25,7 +25,7 @@ export const run: Run = async (invocation) => {
     const info = await peer.info();
     out.data({ ...info, feedUrl: feed?.url ?? null }, () => info.publicKey);
     out.note(
-      `Peer ${info.peerId} is running in the mesh "${meshId}", with the relay ${info.relays.map(({ url }) => url).join(', ')}.`,
+      `Peer ${info.peerId} runs in the mesh "${meshId}", with the relay ${info.relays.map(({ url }) => url).join(', ')}.`,
     );
     if (feed !== undefined) out.note(`Message feed: ${feed.url} (this link works once)`);
     out.note(`To sync with it from another computer: mesh peer add ${info.publicKey}`);

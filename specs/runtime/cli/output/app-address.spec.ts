@@ -59,8 +59,8 @@ describe('addressLines', () => {
 
   it('says that a host is reached by nobody while the mesh listens on its machine only', () => {
     const [here, others] = addressLines({ edgeUrl }, plain([shop]), false);
-    expect(here).toBe('On this machine it answers at http://shop.localhost:8080/');
-    expect(others).toMatch(/listens on this machine only.*shop\.test.*--listen :80/);
+    expect(here).toBe('On this server it answers at http://shop.localhost:8080/');
+    expect(others).toMatch(/listens on localhost only.*shop\.test.*--listen :80/);
     expect(addressLines({ edgeUrl, httpPort: 80 }, plain([shop]), false)).toEqual([
       'It answers at http://shop.test/',
     ]);
@@ -74,7 +74,7 @@ describe('addressLines', () => {
   it('says why there is no certificate', () => {
     const info = { edgeUrl, httpPort: 80, httpsPort: 443 };
     const [, why] = addressLines(info, statusOf(null, 'the authority refused'), false);
-    expect(why).toContain('no certificate for HTTPS yet: the authority refused.');
+    expect(why).toContain('no HTTPS certificate yet: the authority refused.');
   });
 });
 

@@ -104,9 +104,9 @@ describe('checkRoot', () => {
     expect(() => checkRoot(answerOf(['a'], authority), path)).not.toThrow();
     writeFileSync(path, pemOf(authority.rootCertificate));
     expect(() => checkRoot(answerOf(['a', 'b'], authority), path)).not.toThrow();
-    expect(() => checkRoot(answerOf(['a']), path)).toThrow('has another key');
+    expect(() => checkRoot(answerOf(['a']), path)).toThrow('key differs');
     writeFileSync(path, createTlsIdentity(Date.now()).certificates);
-    expect(() => checkRoot(answerOf(['a'], authority), path)).toThrow('has another key');
+    expect(() => checkRoot(answerOf(['a'], authority), path)).toThrow('key differs');
   });
 });
 
