@@ -342,7 +342,7 @@ class KeyedTree extends RootedTree {
         this.scope.asks.fail(
           letter.path.slice(0, -REFUSAL_SUFFIX.length),
           isFinished ? 'UNREACHABLE' : 'UNANSWERED',
-          isFinished ? 'and it has finished' : 'and the request became a dead letter',
+          isFinished ? 'the actor has finished' : 'it became a dead letter',
         );
       }
     }
