@@ -1,6 +1,6 @@
 import { errorsOf, type CodedError } from '../machines/kernel/coded-error.ts';
 
-/** Every error of the supervisor, by code. */
+/** The supervisor's errors, by code. */
 export const SUPERVISOR_ERRORS = {
   MESH_ERR_SUPERVISOR_SPEC_INVALID: {
     hint: 'Correct the field that the message names.',
@@ -170,10 +170,10 @@ export const SUPERVISOR_ERRORS = {
   },
 } as const;
 
-/** Makes an error of the supervisor; family and hint come from its row. */
+/** Creates a supervisor error, with the family and hint from `SUPERVISOR_ERRORS`. */
 export const supervisorError = errorsOf(SUPERVISOR_ERRORS);
 
-/** `field` of the spec of `path` cannot be meant: it must be `wanted`. */
+/** The error for an invalid `field` in the spec at `path`. `wanted` describes the valid values. */
 export const invalidSpec = (
   path: string,
   field: string,

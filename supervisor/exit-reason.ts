@@ -1,16 +1,16 @@
-/** Why an incarnation ended, in OTP's words. */
+/** Exit reasons, named as in OTP. */
 import { CodedError, codeOf, type ErrorJson } from '../machines/kernel/coded-error.ts';
 import { supervisorError } from './errors.ts';
 
-/** Why an incarnation ended. */
+/** The reason why an incarnation exited. */
 export type ExitReason =
-  /** It reached a final state. */
+  /** The actor reached a final state. */
   | { readonly type: 'normal'; readonly output?: unknown }
-  /** Its supervisor stopped it, or a supervisor gave up; then `cause` says over what. */
+  /** The actor's supervisor stopped it, or a supervisor gave up because of `cause`. */
   | { readonly type: 'shutdown'; readonly cause?: unknown }
-  /** It did not stop in time, or was to be killed at once. */
+  /** The actor did not stop in time, or was killed outright. */
   | { readonly type: 'killed' }
-  /** It threw, rejected, or did not become ready. */
+  /** The actor threw, rejected, or did not become ready. */
   | { readonly type: 'error'; readonly cause: unknown };
 
 /** An exit reason as plain JSON, for reports and watchers. */
@@ -19,23 +19,26 @@ export interface ExitReasonJson {
   readonly cause?: ErrorJson;
 }
 
-/** Abnormal: neither `normal` nor `shutdown`. */
+/** Whether the reason is neither `normal` nor `shutdown`. */
 export const isAbnormal = (reason: ExitReason): boolean =>
   reason.type === 'error' || reason.type === 'killed';
 
-/** Its state could not be written or read, as on a full disk: no fault of the actor. */
+/**
+ * Whether the actor exited because the journal failed, for example on a full disk. That is not the
+ * actor's fault.
+ */
 export const isJournalDown = (reason: ExitReason): boolean =>
   reason.type === 'error' && codeOf(reason.cause) === 'MESH_ERR_JOURNAL_UNAVAILABLE';
 
-/** It did not start, because its stored state does not fit its machine. */
+/** Whether the actor failed to start because its saved state is incompatible with its machine. */
 export const isHeld = (reason: ExitReason): boolean =>
   reason.type === 'error' && codeOf(reason.cause) === 'MESH_ERR_JOURNAL_SNAPSHOT_HELD';
 
-/** What was thrown, or what a supervisor gave up over. */
+/** Returns the thrown error, or the error that made a supervisor give up. */
 export const causeOf = (reason: ExitReason): unknown =>
   reason.type === 'error' || reason.type === 'shutdown' ? reason.cause : undefined;
 
-/** What was thrown, as an error with a code. */
+/** Wraps a thrown value in a coded error. */
 export function codedCause(path: string, thrown: unknown): CodedError {
   if (thrown instanceof CodedError) return thrown;
   const found = thrown instanceof Error ? `${thrown.name}: ${thrown.message}` : String(thrown);
@@ -46,7 +49,7 @@ export function codedCause(path: string, thrown: unknown): CodedError {
   });
 }
 
-/** The reason as it goes into reports. */
+/** Converts an exit reason to the form used in reports. */
 export function exitReasonJson(path: string, reason: ExitReason): ExitReasonJson {
   const cause = causeOf(reason);
   return cause === undefined

@@ -1,4 +1,4 @@
-/** The calls of OTP's `supervisor` on a running one, with its answers as typed results. */
+/** The OTP `supervisor` operations on a running supervisor, with typed results. */
 import type { ErrorJson } from '../machines/kernel/coded-error.ts';
 import {
   checkChildSpec,
@@ -19,37 +19,37 @@ import {
 import { invalidSpec, supervisorError } from './errors.ts';
 import { NOT_FOUND, type Supervisor } from './supervisor.ts';
 
-/** The child is ready. */
+/** The result of a successful start: the child is ready. */
 export interface ChildStarted {
   readonly ok: true;
   readonly path: string;
   readonly incarnation: number;
 }
 
-/** The operation changed nothing. */
+/** The result of an operation that failed and changed nothing. */
 export interface Refused<Reason extends string> {
   readonly ok: false;
   readonly reason: Reason;
-  /** With `start_error`: what the child met. */
+  /** For `start_error`, the child's error. */
   readonly cause?: unknown;
 }
 
-/** Answers of `startChild`. */
+/** The result of `startChild`. */
 export type StartChildResult =
   | ChildStarted
   | Refused<'already_started' | 'already_present' | 'max_children' | 'not_found' | 'start_error'>;
-/** Answers of `terminateChild`. */
+/** The result of `terminateChild`. */
 export type TerminateChildResult = { readonly ok: true } | Refused<'not_found'>;
-/** Answers of `restartChild`. */
+/** The result of `restartChild`. */
 export type RestartChildResult =
   | ChildStarted
   | Refused<'not_found' | 'running' | 'restarting' | 'start_error'>;
-/** Answers of `deleteChild`. */
+/** The result of `deleteChild`. */
 export type DeleteChildResult =
   | { readonly ok: true }
   | Refused<'not_found' | 'running' | 'restarting'>;
 
-/** A child as it is at this moment. */
+/** A child's current status, as returned by `whichChildren`. */
 export interface ChildInfo {
   readonly id: string;
   readonly path: string;
@@ -58,15 +58,21 @@ export interface ChildInfo {
   readonly significant: boolean;
   readonly status: ChildStatus;
   readonly incarnation: number;
-  /** Restarts since it was added. */
+  /** The number of restarts since the child was added. */
   readonly restarts: number;
-  /** When it took its status, in milliseconds since the epoch. */
+  /** When the status last changed, in milliseconds since the epoch. */
   readonly sinceMs: number;
-  /** Why a durable child does not run: it kept failing, or its state does not fit its machine. */
+  /**
+   * The reason why a durable child is suspended: it kept failing, or its saved state is
+   * incompatible with its machine.
+   */
   readonly setAside?: ErrorJson;
 }
 
-/** As OTP's `count_children`: the last two count specs, whether alive or not. */
+/**
+ * The result of `countChildren`, as in OTP. `supervisors` and `workers` count specs, whether
+ * running or not.
+ */
 export interface ChildCounts {
   readonly specs: number;
   readonly active: number;
@@ -74,15 +80,15 @@ export interface ChildCounts {
   readonly workers: number;
 }
 
-/** Flags of a supervisor that can change. */
+/** The supervisor flags that `changeFlags` can change. */
 export type ChangedFlags = Partial<
   Pick<SupervisorSpec, 'strategy' | 'intensity' | 'periodMs' | 'autoShutdown' | 'maxChildren'>
 >;
 
 /**
- * Fields of a child spec that can change. `restart`, `shutdown` and `significant` count at once, so does
- * the `logic` of a durable child, and the others when the child starts next; a supervisor has only
- * those three.
+ * The child spec fields that `changeChild` can change. `restart`, `shutdown`, `significant` and a
+ * durable child's `logic` apply immediately. The others apply from the child's next start. For a
+ * supervisor, only the first three can change.
  */
 export type ChangedChild = Partial<
   Pick<
@@ -98,18 +104,18 @@ export type ChangedChild = Partial<
   >
 >;
 
-/** Answers of `changeFlags` and `changeChild`. */
+/** The result of `changeFlags` and `changeChild`. */
 export type ChangeResult =
   | {
       readonly ok: true;
-      /** Only where the logic was changed: it runs now, or from the next start of the child on. */
+      /** When the new logic takes effect. Present only if the logic was changed. */
       readonly logic?: 'now' | 'next_start';
     }
   | Refused<'not_found'>;
 
 const refused = <Reason extends string>(reason: Reason): Refused<Reason> => ({ ok: false, reason });
 
-/** Runs an operation when its supervisor is free. */
+/** Runs an operation once its supervisor is idle. */
 const whenFree = <Result>(
   supervisor: Supervisor | undefined,
   operation: (supervisor: Supervisor, answer: (result: Result) => void) => void,
@@ -126,8 +132,8 @@ const whenFree = <Result>(
   });
 
 /**
- * Adds a child and starts it; resolves when it is ready. Under `simple_one_for_one` the spec is
- * `{ id?, input? }`, the rest comes from the template. Rejects with `MESH_ERR_SUPERVISOR_SPEC_INVALID`.
+ * Adds and starts a child, and resolves when it is ready. Under `simple_one_for_one`, pass `{ id?,
+ * input? }`, and the template provides the rest. Rejects with `MESH_ERR_SUPERVISOR_SPEC_INVALID`.
  */
 export const startChild = (
   supervisor: Supervisor | undefined,
@@ -165,7 +171,9 @@ export const startChild = (
     }, answer);
   });
 
-/** Stops a child and keeps its spec, unless it is temporary; resolves when it is gone. */
+/**
+ * Stops a child and resolves when it has exited. Its spec is kept unless the child is temporary.
+ */
 export const terminateChild = (at: Supervisor | undefined, id: string) =>
   whenFree<TerminateChildResult>(at, (supervisor, answer) => {
     const child = supervisor.table.get(id);
@@ -179,7 +187,7 @@ export const terminateChild = (at: Supervisor | undefined, id: string) =>
     }
   });
 
-/** Starts a child that was terminated or has ended; resolves when it is ready. */
+/** Starts a child that was terminated or has exited, and resolves when it is ready. */
 export const restartChild = (at: Supervisor | undefined, id: string) =>
   whenFree<RestartChildResult>(at, ({ table }, answer) => {
     const child = table.get(id);
@@ -187,12 +195,12 @@ export const restartChild = (at: Supervisor | undefined, id: string) =>
     else answer(notStopped(child));
   });
 
-/** Forgets a child that is not running. */
+/** Removes a child that is not running. */
 export const deleteChild = (at: Supervisor | undefined, id: string) =>
   whenFree<DeleteChildResult>(at, (supervisor, answer) => {
     const child = supervisor.table.get(id);
     if (child?.status === 'stopped') {
-      // The next child of this id is a new one, also for the ids of events.
+      // A later child with this ID is a new one, and does not inherit the applied event IDs.
       if (child.member) child.member.isFinished = false;
       supervisor.remove(child);
       answer({ ok: true });
@@ -203,8 +211,9 @@ const notStopped = (child: Child | undefined) =>
   child ? refused(child.isAlive ? 'running' : 'restarting') : NOT_FOUND;
 
 /**
- * As OTP's `code_change`: nothing is stopped or started, and the change lasts as long as this incarnation
- * of the supervisor. Rejects with `MESH_ERR_SUPERVISOR_SPEC_INVALID`, also where flags and children disagree.
+ * Like OTP's `code_change`: nothing is stopped or started, and the change lasts for this
+ * incarnation of the supervisor. Rejects with `MESH_ERR_SUPERVISOR_SPEC_INVALID`, including when
+ * the flags conflict with the children.
  */
 export const changeFlags = (at: Supervisor | undefined, flags: ChangedFlags) =>
   whenFree<ChangeResult>(at, (supervisor, answer) => {
@@ -220,8 +229,9 @@ export const changeFlags = (at: Supervisor | undefined, flags: ChangedFlags) =>
   });
 
 /**
- * Like `changeFlags`, but a durable actor goes on with a new logic at once. Under `simple_one_for_one`
- * the id of the template changes the template: those that run stay as they are.
+ * Like `changeFlags`, but a durable actor switches to new logic immediately. Under
+ * `simple_one_for_one`, the template's ID changes the template and leaves running children
+ * unchanged.
  */
 export const changeChild = (at: Supervisor | undefined, id: string, fields: ChangedChild) =>
   whenFree<ChangeResult>(at, (supervisor, answer) => {
@@ -234,9 +244,9 @@ export const changeChild = (at: Supervisor | undefined, id: string, fields: Chan
       });
       answer(fields.logic ? { ok: true, logic: 'next_start' } : { ok: true });
     } else if (child) {
-      // Under `simple_one_for_one` the spec may be the template's, with its id.
+      // Under `simple_one_for_one`, the spec may be the template, which has a different ID.
       child.become(changedSpec(supervisor, { ...child.spec, id }, fields));
-      // The start fails if its state does not fit the new logic.
+      // The start fails if the saved state is incompatible with the new logic.
       const runs = fields.logic && child.reload() && child.cell?.exit?.type !== 'error';
       answer(fields.logic ? { ok: true, logic: runs ? 'now' : 'next_start' } : { ok: true });
     } else answer(NOT_FOUND);
@@ -258,7 +268,7 @@ function changedSpec(
   return changed;
 }
 
-/** All children in start order, as they are at this moment. */
+/** Lists all children in start order. */
 export const whichChildren = (supervisor: Supervisor | undefined): ChildInfo[] =>
   [...(supervisor?.table.values() ?? [])].map((child) => ({
     id: child.id,
@@ -273,7 +283,7 @@ export const whichChildren = (supervisor: Supervisor | undefined): ChildInfo[] =
     ...(child.member?.setAside ? { setAside: child.member.setAside.toJSON() } : {}),
   }));
 
-/** Counts, kept up to date rather than taken. */
+/** Returns the counts, which the supervisor maintains incrementally. */
 export function countChildren(supervisor: Supervisor | undefined): ChildCounts {
   const specs = supervisor?.table.size ?? 0;
   const { active = 0, supervisors = 0 } = supervisor?.counts ?? {};
@@ -282,19 +292,22 @@ export function countChildren(supervisor: Supervisor | undefined): ChildCounts {
 
 type AnswerStart = (result: ChildStarted | Refused<'start_error'>) => void;
 
-/** The first `startChild` of a child that came back succeeds, and its spec counts from now on. */
+/** The first `startChild` for a restored child succeeds, and its spec replaces the restored one. */
 function claim(child: Child, spec: AnyChildSpec, answer: AnswerStart): void {
   const { member, supervisor, path } = child;
   const hasNewLogic = (child.spec as ChildSpec).logic !== (spec as ChildSpec).logic;
   if (member) member.isUnclaimed = false;
-  // Without an input of its own, a member of a pool keeps the one that it had.
+  // If no input is given, a pool member keeps its previous input.
   if (spec !== supervisor.spec.children?.[0]) child.become(spec);
   if (hasNewLogic) child.reload();
   if (child.status === 'running') answer({ ok: true, path, incarnation: child.incarnation });
   else begin(child, answer, false);
 }
 
-/** Starts it, unless it is starting. The answer says that it is ready, and that a durable one will come back. */
+/**
+ * Starts the child unless it is already starting. Answers once the child is ready and, if durable,
+ * recorded in the journal.
+ */
 function begin(child: Child, answer: AnswerStart, isNew: boolean): void {
   const waiter = (outcome: ChildOutcome): void => {
     const { path, incarnation, supervisor } = child;
@@ -316,14 +329,14 @@ function begin(child: Child, answer: AnswerStart, isNew: boolean): void {
 }
 
 function startError(child: Child, isNew: boolean, cause: unknown): Refused<'start_error'> {
-  // A held child stays, so that its mail waits, and the next `startChild` tries again.
+  // Keep a suspended child, so that its messages wait and the next `startChild` tries again.
   if (child.isAdded && child.member?.setAside) child.member.isUnclaimed = true;
   // As in OTP, the spec of a child that never started is not kept.
   else if (isNew && child.status === 'stopped') child.supervisor.remove(child, true);
   return { ok: false, reason: 'start_error', cause };
 }
 
-/** Its start could not be committed. */
+/** Rolls back a start that could not be committed. */
 async function takeBack(child: Child, cause: unknown, answer: AnswerStart): Promise<void> {
   if (child.member) child.member.hasFailed = true;
   await terminateChild(child.supervisor, child.id);
@@ -337,7 +350,10 @@ const aborted = (path: string): Error =>
     { details: { path } },
   );
 
-/** A template was checked with its supervisor; children that differ in nothing but the id share it. */
+/**
+ * A template was already validated with its supervisor. Children that differ only in their ID share
+ * it.
+ */
 function checkedSpec(
   { path, isSimple, spec: { children, autoShutdown = 'never' } }: Supervisor,
   given: AnyChildSpec | TemplateChild,

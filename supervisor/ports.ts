@@ -1,4 +1,4 @@
-/** What the supervisor needs from the world and is given by whoever creates a tree. */
+/** The supervisor's external dependencies, which the creator of a tree provides. */
 import type { EventObject, InspectionEvent, Observer, Snapshot } from 'xstate';
 import type { Clock } from '../machines/kernel/clock.ts';
 import type { Random } from '../machines/kernel/random.ts';
@@ -9,10 +9,10 @@ import type { ExitReason } from './exit-reason.ts';
 
 export type { LogLine, Logger } from './reports.ts';
 
-/** Runs `slice` later, in a turn of its own. */
+/** Schedules `slice` to run later, in its own turn. */
 export type Defer = (slice: () => void) => void;
 
-/** An asynchronous context to call functions in, such as an `AsyncResource` of Node. */
+/** An asynchronous context to call functions in, such as Node's `AsyncResource`. */
 export interface AsyncScope {
   runInAsyncScope<This, Args extends unknown[], Result>(
     fn: (this: This, ...args: Args) => Result,
@@ -24,135 +24,165 @@ export interface AsyncScope {
 /** Finds the actor that an asynchronous error belongs to. */
 export interface AsyncAttribution {
   /**
-   * The context of now, but whatever a function schedules that is called in it, and throws later,
-   * belongs to `owner`.
+   * Returns a copy of the current context in which scheduled work, and any error it throws later,
+   * is attributed to `owner`.
    */
   scope(owner: object): AsyncScope;
   /**
-   * A value that is the same for as long as the asynchronous context is. Without this and `capture`, events are handled in
-   * the context of whoever woke the tree.
+   * Returns a value that identifies the current asynchronous context. Without this and `capture`,
+   * events are handled in the context of whichever caller woke the tree.
    */
   current?(): unknown;
-  /** The context of now, unchanged. */
+  /** Captures the current context unchanged. */
   capture?(): AsyncScope;
-  /** A context that belongs to no caller, for work that nobody in particular asked for, such as a restart. */
+  /** A context that belongs to no caller, for background work such as a restart. */
   readonly detached?: AsyncScope;
-  /** The same function, except that what it throws later belongs to whoever runs now, or to nobody. */
+  /**
+   * Wraps a function so that its later errors are attributed to the current owner, if there is one.
+   */
   bind<Args extends unknown[]>(fn: (...args: Args) => void): (...args: Args) => void;
   /**
-   * Calls `listener` with each error that nobody caught and that has an owner. The listener answers
-   * whether it knows that owner. Returns how to stop listening.
+   * Calls `listener` with each uncaught error that has an owner. The listener returns whether it
+   * recognizes that owner. Returns an unsubscribe function.
    */
   onError(listener: (owner: object, error: unknown) => boolean): () => void;
 }
 
-/** What a tree works with. */
+/** Options for `createTree`. */
 export interface TreeOptions {
   readonly clock: Clock;
   readonly random: Random;
-  /** Starts the next slice when one has used up its events; default: a microtask. */
+  /** Schedules the next batch of events when one has used up its budget. Default: a microtask. */
   readonly defer?: Defer;
-  /** Without it, an asynchronous throw is nobody's and ends the process, as in plain XState. */
+  /**
+   * Attributes asynchronous errors to actors. Without it, such an error crashes the process, as in
+   * plain XState.
+   */
   readonly attribute?: AsyncAttribution;
   /**
-   * What an event does to a machine in one of its states is worked out once and then repeated from a
-   * plan, wherever that is proved to be the same. False lets XState work it out each time. Default
-   * true.
+   * Caches what each event does in each state and replays it, wherever that is proved equivalent.
+   * Set to false to let XState compute every step. Default: true.
    */
   readonly plans?: boolean;
   /**
-   * Gets what machines `log`; of reports those that somebody should look at, in words: crashes and
-   * failed starts, supervisors that give up, saved state that was set aside; and errors of listeners.
-   * Default: nobody.
+   * Receives the output of `log` actions, errors from listeners, and the reports that need
+   * attention: crashes, failed starts, supervisors that give up, suspended actors and quarantined
+   * state. Default: no logging.
    */
   readonly logger?: Logger;
   /**
-   * Warns the logger of events for a path where no actor runs, with the nearest path. Default: true
-   * with `startTree`, false with `createTree`.
+   * Logs a warning, with the most similar path, when an event is sent to a path where no actor is
+   * running. Default: true with `startTree`, false with `createTree`.
    */
   readonly warnsOfDeadLetters?: boolean;
   /**
-   * For machines that were written before the `mesh.` prefix existed. Supervisors then also send `stop` to a machine that
-   * has a final state and does not name `mesh.stop`, and `resume` to one that handles it at its root. Default false.
+   * Supports machines written before the `mesh.` prefix existed. Supervisors then also send `stop`
+   * to a machine that has a final state and does not handle `mesh.stop`, and `resume` to a machine
+   * that handles it at its root. Default: false.
    */
   readonly legacyStopAndResume?: boolean;
-  /** Gets each report from the first start on; `tree.onReport` adds listeners to a tree that runs. */
+  /**
+   * Receives every report, including those from start-up. Use `tree.onReport` to add listeners to a
+   * running tree.
+   */
   readonly onReport?: (report: SupervisorReport) => void;
   /**
-   * Where children with `resume: 'snapshot'` are kept; its owner closes it, after the tree has ended.
-   * Without it such a child starts fresh.
+   * Stores the children that have `resume: 'snapshot'`. Without a journal, they start fresh. The
+   * caller must close it after the tree has stopped.
    */
   readonly journal?: Journal;
-  /** As the option of `createActor`: gets XState's own inspection events, from the first start on. */
+  /**
+   * Receives XState's inspection events, including those from start-up, like the `inspect` option
+   * of `createActor`.
+   */
   readonly inspect?: Observer<InspectionEvent> | ((event: InspectionEvent) => void);
-  /** Where children with `placement: 'thread'` run. Without it their start fails by code. */
+  /**
+   * Runs the children that have `placement: 'thread'`. Without it, they fail with
+   * `MESH_ERR_SUPERVISOR_THREADS_MISSING`.
+   */
   readonly threads?: Threads;
 }
 
-/** Starts threads for actors, one for each incarnation. */
+/** Starts worker threads for actors, one per incarnation. */
 export interface Threads {
   /**
-   * Starts a thread and in it the actor. What becomes of it is told to `listener`, never before this
-   * has returned. A thread of the same path that still ends is waited for. Throws
+   * Starts a thread that runs the actor. `listener` receives its updates, never before this call
+   * returns. The start waits for any earlier thread with the same path to exit. Throws
    * `MESH_ERR_SUPERVISOR_THREADS_EXHAUSTED`.
    */
   open(order: ThreadOrder, listener: (fact: ThreadFact) => void): ThreadLink;
-  /** Resolves when each thread whose link was ended is gone, or will not go within seconds. */
+  /**
+   * Resolves when all terminated threads have exited, or have failed to exit within a few seconds.
+   */
   settled(): Promise<void>;
 }
 
-/** What a thread is to run; it crosses by structured clone. */
+/** Describes the actor that a thread must run. It is passed by structured clone. */
 export interface ThreadOrder {
   readonly path: string;
   readonly incarnation: number;
   readonly place: ThreadPlace;
   readonly input: unknown;
-  /** To continue from. */
+  /** The snapshot to resume from. */
   readonly snapshot: Snapshot<unknown> | undefined;
-  /** Set if the snapshot comes from the journal. Only the thread has the machine to fit it to. */
+  /**
+   * Set if the snapshot comes from the journal. Only the thread has the machine that is needed to
+   * adapt it.
+   */
   readonly onMisfit?: 'hold' | 'fresh' | undefined;
 }
 
-/** The way to one thread. */
+/** A connection to one thread. */
 export interface ThreadLink {
-  /** Mail for the actor, in order; it waits while the thread is starting. */
+  /** Sends events to the actor in order. They are queued while the thread is starting. */
   post(events: readonly EventObject[]): void;
-  /** Asks the actor to stop: by `mesh.stop` if it names that event, else at once. */
+  /**
+   * Asks the actor to stop: with `mesh.stop` if it handles that event, and otherwise immediately.
+   */
   stop(): void;
-  /** Ends the thread, whatever it is doing; after this nothing more is told. Idempotent. */
+  /**
+   * Terminates the thread, whatever it is doing. The listener receives nothing afterwards.
+   * Idempotent.
+   */
   end(): void;
-  /** Letters of `post` that the actor has begun to handle; right also when the thread has died. */
+  /**
+   * The number of posted events that the actor has begun to handle. It stays accurate after the
+   * thread dies.
+   */
   readonly begun: number;
 }
 
-/** What a thread tells. */
+/** A message from a thread to its tree. */
 export type ThreadFact =
-  /** The actor is up, or has a new snapshot; several changes at once may tell only the last. */
+  /**
+   * The actor has started or has a new snapshot. Of several rapid changes, only the last may be
+   * reported.
+   */
   | { readonly type: 'thread.seen'; readonly snapshot: ThreadSnapshot }
-  /** The actor reached its end, orderly or not; the thread may be gone already. */
+  /** The actor exited, normally or not. The thread may already be gone. */
   | {
       readonly type: 'thread.ended';
       readonly reason: ExitReason;
       readonly snapshot?: ThreadSnapshot | undefined;
     }
-  /** An actor in the thread sent mail to a path of the tree. */
+  /** An actor in the thread sent an event to a path in the tree. */
   | { readonly type: 'mail.sent'; readonly path: string; readonly event: EventObject }
   /** The actor emitted an event. */
   | { readonly type: 'event.emitted'; readonly event: EventObject }
-  /** Mail inside the thread that reached nobody. */
+  /** An event inside the thread could not be delivered. */
   | { readonly type: 'mail.lost'; readonly path: string; readonly event: EventObject }
-  /** An error in the thread that ended nobody. */
+  /** An error in the thread that did not crash any actor. */
   | { readonly type: 'error.stray'; readonly path: string; readonly error: unknown }
   | { readonly type: 'line.logged'; readonly line: LogLine };
 
-/** A persisted snapshot, and what is lost by persisting it. */
+/** A persisted snapshot, plus the data that persisting drops. */
 export interface ThreadSnapshot {
   readonly persisted: Snapshot<unknown>;
-  /** Only of a machine. */
+  /** Present only for machines. */
   readonly tags?: readonly string[];
   /**
-   * For whoever looks at the actor, and passed on unread; each field counts until the thread tells
-   * another.
+   * Data for the inspector, which the tree passes on without reading it. Each field stays valid
+   * until the thread replaces it.
    */
   readonly shown?: Readonly<Record<string, unknown>>;
 }

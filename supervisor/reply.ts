@@ -1,8 +1,8 @@
-/** How a machine answers what it was asked, in an action of its own. */
+/** The action with which a machine replies to a request. */
 import type { EventObject } from 'xstate';
 import type { AnswerTo, Asked } from './delivery/asks.ts';
 
-/** As much of an action's arguments as an answer needs. */
+/** The action arguments that a reply needs. */
 interface ReplyArgs {
   readonly event: EventObject;
   readonly system: unknown;
@@ -13,9 +13,9 @@ interface Directory {
 }
 
 /**
- * An action that answers the event it is called with, if that was asked with `tree.ask`; for one that
- * was only sent it does nothing. An answer that comes too late is a dead letter. The compiler takes the
- * answers that the events of the machine declare with `Asked`.
+ * Creates an action that replies to the current event if it came from `tree.ask`. For an event from
+ * `send`, the action does nothing. A late reply becomes a dead letter. The reply is type-checked
+ * against those that the machine's events declare with `Asked`.
  *
  * @example
  * actions: { tellCount: reply(({ context }) => ({ type: 'count.told', count: context.count })) }
@@ -30,8 +30,10 @@ export const reply = <Args extends ReplyArgs>(answer: (args: Args) => AnswerTo<A
   return action;
 };
 
-/** The answer of each `reply` action, for a journal that commits it with the state. */
+/**
+ * The reply function of each `reply` action, so that a journal can commit the reply with the state.
+ */
 export const ANSWERS = new WeakMap<object, (args: never) => EventObject>();
 
-/** A function takes the name of its variable, and charts would show that name. */
+/** Keeps a function from taking its variable's name, which statecharts would display. */
 const anonymous = <Action>(action: Action): Action => action;

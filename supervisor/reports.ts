@@ -1,104 +1,109 @@
 /**
- * What a supervisor tells the log, the metrics and the visualizer: one typed report for each thing
- * that happens to a child, as OTP's SASL reports. Plain JSON.
+ * Supervisor reports for logs, metrics and the inspector. Like OTP's SASL reports, there is one
+ * typed report for each thing that happens to a child. Reports are plain JSON.
  */
 import type { Clock } from '../machines/kernel/clock.ts';
 import { causeOf, type ErrorCause, type ErrorJson } from '../machines/kernel/coded-error.ts';
 import type { ExitReasonJson } from './exit-reason.ts';
 
-/** One line for the operator; structured, never formatted here. */
+/** A structured log entry. Formatting is up to the logger. */
 export interface LogLine {
   readonly level: 'debug' | 'info' | 'warn' | 'error';
   readonly message: string;
   readonly details?: unknown;
 }
 
-/** Where lines go. */
+/** Receives log entries. */
 export type Logger = (line: LogLine) => void;
 
 interface ChildReport {
   /** Wall-clock time in milliseconds since the epoch. */
   readonly atMs: number;
-  /** Path of the child, or of the supervisor for reports about itself. */
+  /** The child's path, or the supervisor's for a report about the supervisor itself. */
   readonly path: string;
   readonly incarnation: number;
 }
 
-/** One thing that happened to a child or to a supervisor. */
+/** A lifecycle event of a child or a supervisor. */
 export type SupervisorReport =
-  /** A child is ready that its supervisor's start, or an operation, has started. */
+  /** A child is ready after being started by its supervisor's start-up or by an operation. */
   | (ChildReport & { readonly type: 'start' })
-  /** A child is ready that was restarted; `restarts` counts them since it was added. */
+  /** A restarted child is ready. `restarts` counts its restarts since it was added. */
   | (ChildReport & { readonly type: 'restart'; readonly restarts: number })
   /** A child could not be started. */
   | (ChildReport & { readonly type: 'start_error'; readonly cause: ErrorJson })
-  /** A child ended by itself with an error. */
+  /** A child crashed. */
   | (ChildReport & {
       readonly type: 'crash';
       readonly reason: ExitReasonJson;
       readonly willRestart: boolean;
-      /** Where it threw, if it threw an Error. */
+      /** The stack trace, if the child threw an `Error`. */
       readonly stack?: string;
     })
-  /** A child ended by itself without an error. */
+  /** A child exited on its own without an error. */
   | (ChildReport & {
       readonly type: 'exit';
       readonly reason: ExitReasonJson;
       readonly willRestart: boolean;
     })
-  /** A restart waits for its back-off. */
+  /** A restart is waiting for its backoff. */
   | (ChildReport & { readonly type: 'backoff'; readonly delayMs: number; readonly attempt: number })
-  /** A child was stopped as it was asked to. */
+  /** A child stopped as requested. */
   | (ChildReport & { readonly type: 'shutdown'; readonly reason: ExitReasonJson })
-  /** A child was asked to stop and ended in another way: killed at its deadline, or with an error. */
+  /** A child that was asked to stop was killed at its deadline, or failed with an error. */
   | (ChildReport & { readonly type: 'shutdown_error'; readonly reason: ExitReasonJson })
-  /** More restarts than `intensity` in `periodMs`: this supervisor ends. */
+  /** The supervisor exceeded `intensity` restarts within `periodMs` and is shutting down. */
   | (ChildReport & {
       readonly type: 'intensity';
       readonly intensity: number;
       readonly periodMs: number;
       readonly child: string;
     })
-  /** A durable child kept failing and is not restarted; its siblings go on. */
+  /** A durable child was suspended. Its siblings keep running. */
   | (ChildReport & { readonly type: 'set_aside'; readonly cause: ErrorJson })
-  /** This supervisor hands its end to the next one up; at the root there is none. */
+  /** The supervisor gave up and escalated to its parent. `to` is undefined for the root. */
   | (ChildReport & {
       readonly type: 'escalation';
       readonly to: string | undefined;
       readonly cause: ErrorJson;
     })
-  /** A significant child ended, so this supervisor ends too. */
+  /** A significant child exited, so the supervisor is shutting down. */
   | (ChildReport & { readonly type: 'auto_shutdown'; readonly child: string })
-  /** A snapshot in the journal was not continued from, and is kept aside; the cause says why. */
+  /** A snapshot in the journal was quarantined instead of resumed. The cause says why. */
   | (ChildReport & { readonly type: 'quarantine'; readonly cause: ErrorJson })
-  /** Trouble of keyed actors that ends nobody: the database is away, a lease is lost, a limit is reached. */
+  /**
+   * A keyed actor problem that crashes no actor, such as an unreachable database, a lost lease or
+   * an exceeded limit.
+   */
   | (ChildReport & { readonly type: 'cluster_error'; readonly cause: ErrorJson })
-  /** An error whose owner was gone already, or that arose while cleaning up. */
+  /** An error from an actor that had already exited, or from its cleanup. */
   | (ChildReport & { readonly type: 'stray_error'; readonly cause: ErrorJson });
 
-/** The kinds of reports. */
+/** The `type` of a report. */
 export type SupervisorReportType = SupervisorReport['type'];
 
 type BodyOf<Report> = Report extends SupervisorReport
   ? Omit<Report, 'atMs' | 'path' | 'incarnation' | 'type'>
   : never;
 
-/** What a child failed with last: with code, hint and details if its error had them. */
+/** A child's most recent error, with its code, hint and details if it had them. */
 export type LastError = ErrorCause & { readonly atMs: number };
 
-/** The last errors of at least so many children are kept, and of at most twice as many. */
+/** The last error is kept for at least this many children, and at most twice as many. */
 const LAST_ERRORS = 1000;
 
-/** Characters of a stack that a report carries. */
+/** The maximum length of a stack trace in a report. */
 const STACK_CHARS_MAX = 4096;
 
-/** The stack of what was thrown, cut to its bound. */
+/** Returns the truncated stack trace of a thrown value. */
 export const stackOf = (cause: unknown): { readonly stack?: string } =>
   cause instanceof Error && cause.stack !== undefined
     ? { stack: cause.stack.slice(0, STACK_CHARS_MAX) }
     : {};
 
-/** Hands events to listeners; one that throws disturbs neither the others nor the supervisor. */
+/**
+ * Passes events to listeners. A listener that throws affects neither the others nor the supervisor.
+ */
 export class Listeners<Event> {
   readonly #listeners = new Set<(event: Event) => void>();
   readonly #logger: Logger | undefined;
@@ -107,13 +112,13 @@ export class Listeners<Event> {
     this.#logger = logger;
   }
 
-  /** Nobody listens: the event need not be built. */
+  /** Whether there are no listeners, so that the event need not be built. */
   get isEmpty(): boolean {
     return this.#listeners.size === 0;
   }
 
   add(listener: (event: Event) => void): () => void {
-    // A wrapper of its own, so that a function added twice is removed once per removal.
+    // Wrap the listener, so that a function added twice must also be removed twice.
     const own = (event: Event): void => listener(event);
     this.#listeners.add(own);
     return () => {
@@ -132,12 +137,15 @@ export class Listeners<Event> {
   }
 }
 
-/** Crashes that one tree logs within a second; a storm is told by its first and by their number. */
+/** The maximum number of crashes that a tree logs per second. Further crashes are only counted. */
 export const CRASHES_LOGGED_MAX = 20;
 
-/** The reports of one tree. What somebody should look at also goes to its log. */
+/** A tree's reports. Those that need attention are also logged. */
 export class Reports extends Listeners<SupervisorReport> {
-  /** By path. The older half goes at once: to find the oldest entry, a Map walks over all that were deleted. */
+  /**
+   * Keyed by path, in two generations. The older one is dropped whole, because finding a Map's
+   * oldest entry scans all deleted ones.
+   */
   #newerErrors = new Map<string, LastError>();
   #olderErrors = new Map<string, LastError>();
   readonly #logger: Logger | undefined;
@@ -163,7 +171,7 @@ export class Reports extends Listeners<SupervisorReport> {
     return this.#newerErrors.get(path) ?? this.#olderErrors.get(path);
   }
 
-  /** Builds the report only if somebody gets it. */
+  /** Emits a report, but builds it only if a listener or the logger needs it. */
   tell<Subject extends Omit<ChildReport, 'atMs'>, Type extends SupervisorReportType>(
     subject: Subject,
     type: Type,
@@ -217,7 +225,7 @@ export class Reports extends Listeners<SupervisorReport> {
   }
 }
 
-/** Reports that somebody should look at, by level; all others are `debug`. */
+/** The log levels of reports that need attention. All others are `debug`. */
 const LEVELS: Readonly<Partial<Record<SupervisorReportType, 'warn' | 'error'>>> = {
   crash: 'warn',
   start_error: 'error',
@@ -231,7 +239,7 @@ const LEVELS: Readonly<Partial<Record<SupervisorReportType, 'warn' | 'error'>>> 
 
 const levelOf = (type: SupervisorReportType): LogLine['level'] => LEVELS[type] ?? 'debug';
 
-/** The line of a report; its `details` are the report. */
+/** Converts a report to a log entry, with the report itself in `details`. */
 export const lineOf = (report: SupervisorReport): LogLine => ({
   level: levelOf(report.type),
   message: textOf(report),
@@ -265,7 +273,7 @@ function textOf(report: SupervisorReport): string {
 const endText = (path: string, { type, cause }: ExitReasonJson): string =>
   cause ? causeText(path, cause) : `${type}.`;
 
-/** The error, the first of its causes if that says more, what to do, and the code to look up. */
+/** Formats an error: its message, its root cause if that adds anything, the hint and the code. */
 function causeText(path: string, { code, message, hint, cause }: ErrorJson): string {
   let first = cause;
   while (first && 'cause' in first && first.cause) first = first.cause;

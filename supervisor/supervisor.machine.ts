@@ -1,24 +1,27 @@
 /**
- * The states that a supervisor goes through, drawn as a chart. It decides nothing: `supervisor.ts`
- * is an object so that breadth costs nothing, and a spec holds every change of its status against
- * this chart. The visualizer shows it.
+ * A supervisor's lifecycle as a statechart, shown in the inspector. It only documents the
+ * behaviour: `supervisor.ts` is a class so that it scales to many children, and a spec checks its
+ * every status change against this chart.
  */
 import { setup } from 'xstate';
 
-/** What moves a supervisor from state to state. */
+/** The events of `supervisorMachine`. */
 export type SupervisorEvent =
   | { type: 'start' }
-  /** All children of the start, or of a group restart, are ready. */
+  /** All children are ready after start-up or a group restart. */
   | { type: 'children.started' }
-  /** A child ended and its strategy restarts a group. */
+  /** A child exited, and the strategy restarts a group. */
   | { type: 'group.ended' }
-  /** Asked to stop, given up, a significant child ended, or a child failed to start. */
+  /**
+   * The supervisor was asked to stop or gave up, a significant child exited, or a child failed to
+   * start.
+   */
   | { type: 'stop' }
   | { type: 'children.stopped' }
-  /** Its own time to stop is over. */
+  /** The supervisor's own shutdown timeout expired. */
   | { type: 'kill' };
 
-/** The chart. */
+/** The statechart of a supervisor's lifecycle, for display and testing. */
 export const supervisorMachine = setup({
   types: {} as { events: SupervisorEvent },
 }).createMachine({

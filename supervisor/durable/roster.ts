@@ -1,7 +1,7 @@
 /**
- * Which durable children each supervisor has, over its restarts and those of the program. Two kinds of
- * notes in the journal say what a record does not: `child` how one was added with `startChild`, and
- * `ended` which ids one had applied before it was removed.
+ * Tracks each supervisor's durable children across supervisor and program restarts. Two kinds of
+ * journal notes supplement the records: `child` says how a child was added with `startChild`, and
+ * `ended` lists the event IDs that a removed child had applied.
  */
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import type { Child } from '../child.ts';
@@ -18,11 +18,11 @@ import { tagOf } from '../xstate/xstate-durable.ts';
 import type { Ledger } from './ledger.ts';
 import { plainJsonOf } from './plain-json.ts';
 
-/** How long the ids of a child that was removed are kept: HTTP clients and webhooks retry for days. */
+/** How long a removed child's event IDs are kept. HTTP clients and webhooks retry for days. */
 export const ENDED_KEPT_MS = 7 * 24 * 3_600_000;
-/** Old `ended` notes that are deleted at once; each new one makes room for so many. */
+/** The maximum number of expired `ended` notes deleted each time a new one is written. */
 const EXPIRED_AT_ONCE = 64;
-/** What of a spec is data. The rest is code, and comes from a template. */
+/** The spec fields that are plain data. The others are code, and come from a template. */
 const DATA_FIELDS = [
   'input',
   'restart',
@@ -35,34 +35,40 @@ const DATA_FIELDS = [
 ] as const;
 
 interface ChildNote {
-  /** Id of the spec that has its code. */
+  /** The ID of the spec that provides the child's code. */
   readonly template?: string | undefined;
-  /** Where its spec differs from that one; null for a field that it does not have. */
+  /** The fields that differ from the template. Null marks a field that the child does not have. */
   readonly fields?: Readonly<Record<string, unknown>>;
-  /** Its input was no plain data. */
+  /** The child's input was not plain data, so it was not saved. */
   readonly lacksInput?: true;
-  /** `failed`: `startChild` has answered `start_error`, so it is no child, whatever it had written. */
+  /**
+   * `failed`: `startChild` returned `start_error`, so the child is not restored even if it wrote a
+   * record.
+   */
   readonly status?: 'stopped' | 'failed' | undefined;
 }
 
 interface EndedNote {
   readonly atMs: number;
   readonly ids: readonly string[];
-  /** It reached its final state, and was not removed by an operation or a crash. */
+  /**
+   * Whether the child reached its final state, as opposed to being removed by an operation or a
+   * crash.
+   */
   readonly isFinished: boolean;
 }
 
-/** A durable child, or an added supervisor with one below it. */
+/** A durable child, or an added supervisor with a durable descendant. */
 export interface Member {
-  /** Of one that was added: as this program knows it, and as the journal does. */
+  /** For an added child, its spec in memory and its note in the journal. */
   spec?: AnyChildSpec;
   note?: ChildNote | undefined;
-  /** It came back, and no `startChild` has asked for it since. */
+  /** The child was restored, and `startChild` has not been called for it since. */
   isUnclaimed?: boolean;
   isFinished?: boolean;
-  /** Its start could not be committed, and is being taken back. */
+  /** The child's start could not be committed and is being rolled back. */
   hasFailed?: boolean;
-  /** Its own restarts, and why there are no more. */
+  /** The child's own restart count. `setAside` is the reason why it is suspended. */
   window?: RestartWindow | undefined;
   setAside?: CodedError | undefined;
 }
@@ -73,26 +79,28 @@ interface Returning {
   readonly spec: AnyChildSpec;
 }
 
-/** A durable worker that the tree brings back, and sets aside when it keeps failing. */
+/** Whether this is a durable worker that the tree restores, and suspends if it keeps failing. */
 export function isRemembered(spec: AnyChildSpec): boolean {
   const options = isSupervisorSpec(spec) ? undefined : resumeOf(spec);
   return options !== undefined && options.remember !== false;
 }
 
-/** See the head of this file. */
 export class Roster {
-  /** Paths that came back and finished before `startChild` asked for them: it must not begin them anew. */
+  /**
+   * Restored children that finished before `startChild` was called for them. That call must not
+   * start them from scratch.
+   */
   readonly finishedUnclaimed = new Set<string>();
   readonly #ledger: Ledger;
-  /** By the path of their supervisor, then by id, in start order. */
+  /** Keyed by supervisor path and then by ID, in start order. */
   readonly #members = new Map<string, Map<string, Member>>();
   /** Paths with an `ended` note, oldest first. */
   readonly #ended: Set<string>;
-  /** Children that come back and have not been added yet, in start order. */
+  /** Restored children that have not been added yet, in start order. */
   readonly #returning = new WeakMap<Supervisor, Fifo<Returning>>();
   #nextExpiryMs = 0;
 
-  /** A record without a note is of a static child, or was written by an earlier release. */
+  /** A record without a note belongs to a static child, or was written by an older release. */
   constructor(ledger: Ledger, recorded: readonly string[]) {
     this.#ledger = ledger;
     for (const path of ledger.notes('child'))
@@ -112,15 +120,15 @@ export class Roster {
     return member;
   }
 
-  /** Whether the supervisor at `above` has such a durable child, running or not. */
+  /** Whether the supervisor at `above` has a durable child with this ID, running or not. */
   has(above: string, id: string): boolean {
     const member = this.#members.get(above)?.get(id);
     return member !== undefined && member.note?.status !== 'failed';
   }
 
   /**
-   * A supervisor starts: gives it back the children that were added to it. Returns those that ran.
-   * A record without a note waits for `startChild`, as it did in the release that wrote it.
+   * Restores the added children of a starting supervisor, and returns those that were running. A
+   * record without a note waits for `startChild`, as it did in the release that wrote it.
    */
   recall(supervisor: Supervisor): Child[] {
     const returning = new Fifo<Returning>();
@@ -152,7 +160,7 @@ export class Roster {
     return children;
   }
 
-  /** Adds as many of the children that come back as `maxChildren` allows. Returns those that ran. */
+  /** Adds as many restored children as `maxChildren` allows. Returns those that were running. */
   admit(supervisor: Supervisor): Child[] {
     const children: Child[] = [];
     const returning = this.#returning.get(supervisor);
@@ -186,7 +194,7 @@ export class Roster {
       template = templates.find((one) => machine !== undefined && machineOf(one) === machine);
     }
     if (!template || !(isSupervisorSpec(template) || isRemembered(template))) return undefined;
-    // One that begins anew needs its input; any other goes on from its snapshot.
+    // A child with `beginAnew` needs its input. Any other resumes from its snapshot.
     if (note.lacksInput && resumeOf(template as ChildSpec)?.beginAnew) return undefined;
     if (isSimple && !note.fields) return template;
     const fields = Object.entries(note.fields ?? {}).map(([key, value]) => [
@@ -196,7 +204,9 @@ export class Roster {
     return { ...template, ...Object.fromEntries(fields), id } as AnyChildSpec;
   }
 
-  /** A child is about to start. With a durable one, the added supervisors above it are noted too. */
+  /**
+   * Called before a child starts. For a durable child, also records the added supervisors above it.
+   */
   starting(child: Child): void {
     const { spec } = child;
     if (isSupervisorSpec(spec) ? !child.member : !resumeOf(spec)) return;
@@ -220,26 +230,26 @@ export class Roster {
     this.#ledger.writeNote('child', child.path, member.note);
   }
 
-  /** A durable child has reached its final state, in this run or an earlier one. */
+  /** Records that a durable child has reached its final state, in this run or an earlier one. */
   finished(child: Child): void {
     const member = (child.member ??= this.#memberAt(child.path));
     member.isFinished = true;
     if (member.isUnclaimed && child.durable) this.finishedUnclaimed.add(child.path);
   }
 
-  /** It stays a child of its supervisor, and does not run until `restartChild`. */
+  /** Records that the child stays in its supervisor but does not run until `restartChild`. */
   stopped(child: Child): void {
     if (child.isAdded && child.member?.note) this.#note(child, 'stopped');
   }
 
-  /** Its first start has failed. What it had written stays, for the next `startChild`. */
+  /** Records that the child's first start failed. Its data is kept for the next `startChild`. */
   failed(child: Child): void {
     if (!child.member?.note) return;
     if (this.#ledger.isAbsent(child.path)) this.removed(child, []);
     else this.#note(child, 'failed');
   }
 
-  /** It is no child any more; `ids` are those that it had applied. */
+  /** Records that the child was removed. `ids` are the event IDs that it had applied. */
   removed({ id, path, spec, member, supervisor }: Child, ids: readonly string[]): void {
     const members = this.#members.get(supervisor.path);
     members?.delete(id);
@@ -262,14 +272,14 @@ export class Roster {
     return this.#ended.has(path);
   }
 
-  /** What is left of a child that was removed. Throws as `Journal.load`. */
+  /** Returns the note for a removed child. Throws the same errors as `Journal.load`. */
   endOf(path: string): EndedNote | undefined {
     if (!this.#ended.has(path)) return undefined;
     const note = this.#ledger.readNote('ended', path) as EndedNote | undefined;
     return note && note.atMs + ENDED_KEPT_MS > this.#ledger.clock.now() ? note : undefined;
   }
 
-  /** Needs no timer, which would keep a program alive that has nothing to do. */
+  /** Deletes expired notes. It uses no timer, which would keep an idle program alive. */
   #expire(): void {
     if (this.#ledger.clock.now() < this.#nextExpiryMs) return;
     for (const path of this.#ended.values().take(EXPIRED_AT_ONCE)) {
@@ -284,7 +294,7 @@ export class Roster {
   }
 }
 
-/** The id of its machine; undefined where that would not tell it from others. */
+/** Returns the machine's ID, or undefined if it is too generic to identify the machine. */
 function machineOf(spec: AnyChildSpec): string | undefined {
   const machine = isSupervisorSpec(spec) ? undefined : tagOf(spec.logic, undefined).machine;
   return machine === 'logic' || machine === '(machine)' ? undefined : machine;

@@ -4,7 +4,9 @@ import { cellOf, internals, srcOf } from '../xstate/xstate-shape.ts';
 import { timersOf } from './inspection.ts';
 import type { InspectedActor } from './inspection.types.ts';
 
-/** Every running actor below a supervisor, also those that machines made themselves. */
+/**
+ * Lists every running actor below a supervisor, including those that machines spawned or invoked.
+ */
 export function actorsOf(root: Supervisor): InspectedActor[] {
   const found: InspectedActor[] = [];
   const look = (supervisor: Supervisor): void => {

@@ -1,6 +1,6 @@
 /**
- * What happens in a tree, for whoever looks. Its parts ask `isEmpty`, or a hook that is unset while
- * nobody looks: that one comparison is what it costs then.
+ * Streams a tree's activity to observers. Callers check `isEmpty`, or a hook that is unset without
+ * observers, so an uninspected tree pays for only one comparison.
  */
 import type { EventObject, Snapshot } from 'xstate';
 import type { Clock } from '../../machines/kernel/clock.ts';
@@ -19,39 +19,44 @@ import type {
   TreeInspection,
 } from './inspection.types.ts';
 
-/** An actor, by what entries say of it. */
+/** The fields of an actor that appear in entries. */
 export interface Inspected {
   readonly path: string;
   readonly incarnation: number;
   readonly timers?: ReadonlyMap<string, PendingTimer> | undefined;
 }
 
-/** Without the handles of the clock. */
+/** Lists an actor's timers, without their clock handles. */
 export const timersOf = ({ timers }: Inspected): PendingTimer[] =>
   [...(timers?.values() ?? [])].map(({ event, dueAtMs }) => ({ event, dueAtMs }));
 
-/** Transitions of one event that are told; a machine that takes more of them by itself is in a loop. */
+/**
+ * The maximum number of transitions reported for one event. A machine that takes more is in a loop.
+ */
 const TRANSITIONS_MAX = 100;
-/** A slice of the run queue makes fewer entries than this, so an observer that keeps up loses none. */
+/** A run queue slice produces fewer entries than this, so an observer that keeps up loses none. */
 const ENTRIES_MAX_DEFAULT = 4096;
 
-/** What it needs of its tree. */
+/** The parts of the tree that inspection uses. */
 export interface InspectionOptions {
   readonly clock: Clock;
   readonly defer: Defer;
-  /** The tree as it is, for an observer that comes late. */
+  /** Returns the current tree, for a new observer. */
   readonly describe: () => { readonly tree: TreeNode; readonly actors: readonly InspectedActor[] };
-  /** Somebody began to look, or the last one ceased to. */
+  /** Called when the first observer is added or the last one is removed. */
   readonly switched: (isOn: boolean) => void;
-  /** An observer threw and was removed. */
+  /** Called after an observer threw and was removed. */
   readonly failed: (error: unknown) => void;
 }
 
-/** One for each tree. */
+/** Each tree has one instance. */
 export class Inspection {
   readonly #options: InspectionOptions;
   readonly #observations = new Set<(entry: TreeInspection) => void>();
-  /** Of actors that are handling an event. An entry stays: to delete it costs as much as the event. */
+  /**
+   * The transitions taken so far for each actor's current event. Entries are never deleted, because
+   * that costs as much as the event.
+   */
   readonly #taken = new WeakMap<Inspected, readonly TransitionDefinition[] | undefined>();
   #seq = 0;
 
@@ -59,14 +64,14 @@ export class Inspection {
     this.#options = options;
   }
 
-  /** Nobody looks: nothing need be recorded. */
+  /** Whether there are no observers, so that nothing needs to be recorded. */
   get isEmpty(): boolean {
     return this.#observations.size === 0;
   }
 
   /**
-   * Begins with the tree as it is; what happens from now on follows without a gap. Entries wait in a ring,
-   * at a constant cost for each: the observer runs in a turn of its own, never on an actor's stack.
+   * Sends the current tree first, and then all later activity without a gap. Entries are buffered
+   * in a ring at constant cost. The observer runs in its own turn, never on an actor's stack.
    */
   observe(observer: (seen: TreeInspection) => void, options: InspectOptions): () => void {
     const { clock, defer, describe, switched, failed } = this.#options;
@@ -107,19 +112,19 @@ export class Inspection {
     return end;
   }
 
-  /** An incarnation began. */
+  /** Records that an incarnation started. */
   started({ path, incarnation }: Inspected, type: ActorStarted['type'], src?: string): void {
     const entry = { type, ...this.#next(), path, incarnation };
     this.#add(src === undefined ? entry : { ...entry, src });
   }
 
-  /** An incarnation ended; a machine's own actor has no reason that anybody decides about. */
+  /** Records that an incarnation exited. Only supervised children have a reason. */
   stopped({ path, incarnation }: Inspected, reason: ExitReasonJson | undefined): void {
     const entry = { type: 'actor.stopped', ...this.#next(), path, incarnation } as const;
     this.#add(reason ? { ...entry, reason } : entry);
   }
 
-  /** An event is being handled. */
+  /** Records that an event is being handled. */
   delivered(
     { path, incarnation }: Inspected,
     event: EventObject,
@@ -139,7 +144,7 @@ export class Inspection {
     this.#add({ type: 'event.emitted', ...this.#next(), path, incarnation, event });
   }
 
-  /** A machine took transitions on the way to its next snapshot. */
+  /** Records the transitions of one microstep. */
   stepped(at: Inspected, transitions: readonly TransitionDefinition[]): void {
     const before = this.#taken.get(at);
     if (before === undefined || before.length === 0) this.#taken.set(at, transitions);
@@ -147,7 +152,7 @@ export class Inspection {
       this.#taken.set(at, [...before, ...transitions]);
   }
 
-  /** An event was handled. */
+  /** Records that an event was handled. */
   changed(at: Inspected, event: EventObject, snapshot: Snapshot<unknown>): void {
     const { seq, atMs } = this.#next();
     const transitions = this.#taken.get(at);
@@ -155,12 +160,12 @@ export class Inspection {
     this.#add(new Transition(seq, atMs, at, event, snapshot, transitions));
   }
 
-  /** An event reached nobody. */
+  /** Records a dead letter. */
   lost({ path, event, reason }: DeadLetter): void {
     this.#add({ type: 'mail.lost', ...this.#next(), path, event, reason });
   }
 
-  /** Something happened to a timer. */
+  /** Records that a timer was set, fired or cancelled. */
   timed(
     { path, incarnation }: Inspected,
     type: TimerMoved['type'],
@@ -180,7 +185,7 @@ export class Inspection {
   }
 }
 
-/** Text of its state only for those who read it. */
+/** A class, so that `state` is formatted only when it is read. */
 class Transition implements TransitionTaken {
   readonly type = 'transition.taken';
   readonly seq: number;

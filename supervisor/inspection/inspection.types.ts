@@ -1,23 +1,31 @@
 /**
- * What an observer of a tree is told. An entry is plain data but for snapshots, which are XState's own
- * objects and never change; what costs more than a reference is made when it is read.
+ * The entries that `tree.inspect` delivers. They are plain data, except for snapshots, which are
+ * XState's immutable objects. Expensive fields are computed when they are read.
  */
 import type { EventObject, Snapshot } from 'xstate';
 import type { DeadLetterReason } from '../delivery/dead-letters.ts';
 import type { TreeNode } from '../describe.ts';
 import type { ExitReasonJson } from '../exit-reason.ts';
 
-/** Common to all entries. */
+/** The fields common to all entries. */
 interface Entry {
-  /** Counts up by one for each entry of the tree, the same for all observers; a gap is a loss. */
+  /**
+   * The entry's sequence number in the tree, the same for all observers. A gap means that entries
+   * were lost.
+   */
   readonly seq: number;
   /** Wall-clock time in milliseconds since the epoch. */
   readonly atMs: number;
 }
 
-/** About one actor: a supervised child, a supervisor, or an actor that a machine made itself. */
+/**
+ * An entry about one actor: a supervised child, a supervisor, or an actor that a machine spawned or
+ * invoked.
+ */
 interface ActorEntry extends Entry {
-  /** A machine's own actors follow it after a slash. */
+  /**
+   * The actor's path. A spawned or invoked actor has its machine's path, a slash and its own ID.
+   */
   readonly path: string;
   readonly incarnation: number;
 }
@@ -29,36 +37,36 @@ export interface PendingTimer {
   readonly dueAtMs: number;
 }
 
-/** An actor as it was when the observer came. */
+/** An actor's state at the time the observer was added. */
 export interface InspectedActor {
   readonly path: string;
   readonly incarnation: number;
   readonly snapshot: Snapshot<unknown>;
-  /** Name of the effect, where a machine made the actor of one. */
+  /** The name of the actor's logic, if a machine spawned or invoked it by name. */
   readonly src?: string;
-  /** The timers of this incarnation at the time of the call. */
+  /** Returns the incarnation's current timers. */
   timers?(): PendingTimer[];
 }
 
-/** The first entry of each observer: everything that is there already. */
+/** The first entry that each observer receives. It describes the existing tree. */
 export interface TreeDescribed extends Entry {
   readonly type: 'tree.described';
   readonly tree: TreeNode;
-  /** Every running actor, also those that machines made themselves. */
+  /** Every running actor, including those that machines spawned or invoked. */
   readonly actors: readonly InspectedActor[];
 }
 
-/** An incarnation has begun; it need not be ready yet. */
+/** An incarnation has started. It may not be ready yet. */
 export interface ActorStarted extends ActorEntry {
   readonly type: 'actor.started' | 'actor.restarted';
-  /** Name of the effect, where a machine made the actor of one. */
+  /** The name of the actor's logic, if a machine spawned or invoked it by name. */
   readonly src?: string;
 }
 
-/** An incarnation has ended. */
+/** An incarnation has exited. */
 export interface ActorStopped extends ActorEntry {
   readonly type: 'actor.stopped';
-  /** Only of supervised children. */
+  /** Present only for supervised children. */
   readonly reason?: ExitReasonJson;
 }
 
@@ -66,41 +74,44 @@ export interface ActorStopped extends ActorEntry {
 export interface EventDelivered extends ActorEntry {
   readonly type: 'event.delivered';
   readonly event: EventObject;
-  /** Path of the sender, if it is an actor of this tree. */
+  /** The sender's path, if it is an actor in this tree. */
   readonly source?: string;
 }
 
-/** An actor emitted an event, whether anybody listens or not. */
+/** An actor emitted an event, whether or not it has listeners. */
 export interface EventEmitted extends ActorEntry {
   readonly type: 'event.emitted';
   readonly event: EventObject;
 }
 
-/** As much of XState's definition of a transition as tells which one it is. */
+/** The fields of XState's transition definition that identify a transition. */
 export interface TransitionDefinition {
-  /** Descriptor of the event; empty where the transition needs none. */
+  /** The event descriptor, or '' for an eventless transition. */
   readonly eventType: string;
   readonly source: { readonly path: readonly string[] };
 }
 
-/** An actor has a new snapshot; one in a thread tells the last of several. */
+/** An actor has a new snapshot. An actor in a thread may report only the last of several. */
 export interface TransitionTaken extends ActorEntry {
   readonly type: 'transition.taken';
   readonly event: EventObject;
   readonly snapshot: Snapshot<unknown>;
   /**
-   * The transitions that led here, in their order, as XState's own definitions: also those that a raised
-   * event or no event brought. Empty where the event changed nothing; undefined of what is no
-   * machine, or runs in a thread.
+   * XState's definitions of the transitions taken, in order, including eventless ones and those
+   * caused by raised events. Empty if the event changed nothing. Undefined if the actor is not a
+   * machine or runs in a thread.
    */
   readonly transitions: readonly TransitionDefinition[] | undefined;
-  /** The state as text, made when it is read: `serving.idle`, or a status where there is no chart. */
+  /**
+   * The state as text, such as `serving.idle`, or the snapshot's status for non-machine logic.
+   * Computed when read.
+   */
   readonly state: string;
-  /** The timers of this incarnation at the time of the call. */
+  /** Returns the incarnation's current timers. */
   timers?(): PendingTimer[];
 }
 
-/** An event reached nobody. */
+/** An event became a dead letter. */
 export interface MailLost extends Entry {
   readonly type: 'mail.lost';
   readonly path: string;
@@ -112,19 +123,19 @@ export interface MailLost extends Entry {
 export interface TimerMoved extends ActorEntry {
   readonly type: 'timer.set' | 'timer.fired' | 'timer.cancelled';
   readonly timer: string;
-  /** Only of `timer.set`, in milliseconds. */
+  /** The delay in milliseconds. Present only for `timer.set`. */
   readonly delayMs?: number;
 }
 
-/** The observer was slower than the tree: this many entries before the next one were dropped. */
+/** The observer fell behind, and `lost` entries before the next one were dropped. */
 export interface EntriesLost extends Entry {
   readonly type: 'entries.lost';
   readonly lost: number;
-  /** Of this observer since it came. */
+  /** The total number of entries that this observer has lost. */
   readonly lostInAll: number;
 }
 
-/** One thing that happened in a tree. */
+/** Any entry that `tree.inspect` delivers. */
 export type TreeInspection =
   | TreeDescribed
   | ActorStarted
@@ -136,8 +147,10 @@ export type TreeInspection =
   | TimerMoved
   | EntriesLost;
 
-/** How an observer is served. */
+/** Options for `tree.inspect`. */
 export interface InspectOptions {
-  /** Entries that may wait for the observer; default 4096. The oldest give way. */
+  /**
+   * The number of entries buffered for the observer. The oldest are dropped first. Default: 4096.
+   */
   readonly entriesMax?: number;
 }

@@ -1,7 +1,7 @@
 /**
- * One incarnation of a child in a thread, seen from its tree: an XState actor that passes each event
- * on and shows the snapshots that come back. Paths, readiness, reports, watchers and dead letters
- * therefore work as for any other child. It is ended for good by ending its thread.
+ * The tree's proxy for one incarnation of a child in a thread. It is an XState actor that forwards
+ * each event and mirrors the snapshots that come back, so paths, readiness, reports, watchers and
+ * dead letters work as for any other child. Stopping it terminates the thread.
  */
 import {
   matchesState,
@@ -22,10 +22,13 @@ import type { ThreadFact, ThreadLink, ThreadSnapshot } from '../ports.ts';
 import { STOP_SIGNAL } from '../xstate/xstate-shape.ts';
 import { assertClonable, type ThreadPlace } from './thread-logic.ts';
 
-/** Events that a thread may have before it: further ones are dead letters. */
+/** The maximum number of events queued for a thread. Further events become dead letters. */
 const THREAD_BACKLOG_MAX = 10_000;
 
-/** What a thread told, as mail to the actor that stands for it; nobody else can make one. */
+/**
+ * Wraps a message from the thread as an event for its proxy. The class is private, so it cannot be
+ * forged.
+ */
 class Told implements EventObject {
   readonly type = 'xstate.thread';
   readonly fact: ThreadFact;
@@ -34,10 +37,9 @@ class Told implements EventObject {
   }
 }
 
-/** Whether the event is between a thread and the actor that stands for it, and nobody's mail. */
+/** Whether the event is an internal message from a thread to its proxy. */
 export const isTold = (event: EventObject): boolean => event instanceof Told;
 
-/** See the head of this file. */
 export class ThreadActor {
   readonly logic: ActorLogic<Snapshot<unknown>, EventObject>;
   readonly #child: Child;
@@ -46,7 +48,10 @@ export class ThreadActor {
   #input: unknown;
   #snapshot: Snapshot<unknown> | undefined;
   #link: ThreadLink | undefined;
-  /** Given to the thread, from the first that its actor has not begun to handle. */
+  /**
+   * The events passed to the thread, starting with the first that its actor has not begun to
+   * handle.
+   */
   readonly #given = new Fifo<EventObject>();
   #givenCount = 0;
   #begunCount = 0;
@@ -71,13 +76,13 @@ export class ThreadActor {
     };
   }
 
-  /** Letters that the thread was given and has not begun to handle. */
+  /** The number of events passed to the thread that it has not begun to handle. */
   get backlog(): number {
     this.#trim();
     return this.#givenCount - this.#begunCount;
   }
 
-  /** Mail that was given to the thread and that its actor never began to handle, oldest first. */
+  /** Removes and returns the events that the thread never began to handle, oldest first. */
   takeUnhandled(): EventObject[] {
     this.#trim();
     const unhandled: EventObject[] = [];
@@ -106,7 +111,10 @@ export class ThreadActor {
     this.#link = threads.open(order, (fact) => this.#onMessage(fact, self));
   }
 
-  /** What concerns the actor goes through the run queue; from itself, so that it ends with it. */
+  /**
+   * Posts actor updates through the run queue. The proxy is their sender, so they are discarded
+   * when it exits.
+   */
   #onMessage(fact: ThreadFact, self: AnyActorRef): void {
     const { scope } = this.#child.supervisor;
     const cell = this.#cellOf(self);
@@ -128,7 +136,7 @@ export class ThreadActor {
     }
   }
 
-  /** While it is this incarnation's; a later one has another actor. */
+  /** Returns the cell only while it belongs to this incarnation. */
   #cellOf(self: AnyActorRef): Cell | undefined {
     const { cell } = this.#child;
     return cell?.actor === self ? cell : undefined;
@@ -176,7 +184,7 @@ export class ThreadActor {
     this.#link?.post(events);
   }
 
-  /** Forgets what the thread has begun to handle. */
+  /** Drops the events that the thread has begun to handle. */
   #trim(): void {
     const begun = this.#link?.begun ?? 0;
     for (; this.#begunCount < begun; this.#begunCount++) this.#given.shift();
@@ -186,7 +194,7 @@ export class ThreadActor {
 const PERSISTED = Symbol('persisted');
 const SHOWN = Symbol('shown');
 
-/** What a machine's snapshot can be asked without its machine. */
+/** The snapshot methods that work without the machine. */
 const asked = {
   matches(this: { readonly value: StateValue }, partial: StateValue): boolean {
     return matchesState(partial, this.value);
@@ -197,31 +205,34 @@ const asked = {
 };
 
 type Shown = NonNullable<ThreadSnapshot['shown']>;
-/** The snapshot of an actor in a thread, as it is seen from outside: a copy that can be asked. */
+/** A queryable copy of the snapshot of an actor in a thread. */
 type Mirror = Snapshot<unknown> & {
   readonly [PERSISTED]?: Snapshot<unknown>;
   readonly [SHOWN]?: Shown;
 };
 
-/** Stands for an actor whose thread has not told of it yet. */
+/** The placeholder until the thread sends its first snapshot. */
 export const NOT_YET: Snapshot<unknown> = Object.freeze({
   status: 'active',
   output: undefined,
   error: undefined,
 });
 
-/** The copy of what a thread has told; `before` is the one that it replaces. */
+/** Builds the mirror of a thread's snapshot. `before` is the mirror that it replaces. */
 function mirrorOf(
   { persisted, tags, shown }: ThreadSnapshot,
   before: Snapshot<unknown>,
 ): Snapshot<unknown> {
   const copy = { ...NOT_YET, ...persisted };
   const mirror = tags ? { ...asked, ...copy, tags: new Set(tags) } : copy;
-  // Not enumerable: whoever prints or compares a snapshot sees it once.
+  // Non-enumerable, so that printing or comparing a snapshot does not show its data twice.
   Object.defineProperty(mirror, PERSISTED, { value: persisted });
   return Object.defineProperty(mirror, SHOWN, { value: { ...shownByThread(before), ...shown } });
 }
 
-/** What the thread of an actor shows beside its snapshot; nothing of an actor without a thread. */
+/**
+ * Returns the inspector data that a thread sent with a snapshot, or undefined for an actor without
+ * a thread.
+ */
 export const shownByThread = (mirror: Snapshot<unknown>): Shown | undefined =>
   (mirror as Mirror)[SHOWN];

@@ -1,6 +1,7 @@
 /**
- * Logic for `placement: 'thread'`, named by module and export: a function cannot cross to a thread,
- * so the thread loads the logic itself. Here is what may cross; `thread-actor.ts` runs it.
+ * Logic for `placement: 'thread'`, identified by module and export. Functions cannot be passed to a
+ * thread, so the thread loads the logic itself. This file defines what can be passed, and
+ * `thread-actor.ts` runs it.
  */
 import type {
   ActorLogic,
@@ -16,7 +17,10 @@ import type {
 
 import { supervisorError } from '../errors.ts';
 
-/** Bounds of a thread's memory, in MiB; what is left out is Node's own. Beyond them the thread ends. */
+/**
+ * A thread's memory limits in MiB. Omitted limits use Node's defaults. A thread that exceeds a
+ * limit is terminated.
+ */
 export interface ThreadLimits {
   readonly maxOldGenerationSizeMb?: number;
   readonly maxYoungGenerationSizeMb?: number;
@@ -24,21 +28,21 @@ export interface ThreadLimits {
   readonly stackSizeMb?: number;
 }
 
-/** Where the logic is, and what its thread may do. */
+/** Options for `threadLogic`: where to find the logic, and the thread's limits. */
 export interface ThreadLogicOptions {
-  /** URL of the module, as in `new URL('./mixer.ts', import.meta.url)`. */
+  /** The module's URL, such as `new URL('./mixer.ts', import.meta.url)`. */
   readonly module: string | URL;
-  /** Name under which the module exports the logic; default `default`. */
+  /** The name of the export. Default: `default`. */
   readonly export?: string;
   /**
-   * How long the thread may stay away from its event loop, in milliseconds, before it counts as
-   * blocked and is ended with `MESH_ERR_SUPERVISOR_THREAD_BLOCKED`. Default 5000; `Infinity`: never.
+   * How long the thread may block its event loop, in milliseconds, before it is terminated with
+   * `MESH_ERR_SUPERVISOR_THREAD_BLOCKED`. `Infinity` disables the check. Default: 5000.
    */
   readonly heartbeatTimeoutMs?: number;
   readonly resourceLimits?: ThreadLimits;
 }
 
-/** The same, with its defaults. */
+/** `ThreadLogicOptions` with the defaults applied. */
 export interface ThreadPlace {
   readonly module: string;
   readonly export: string;
@@ -46,18 +50,21 @@ export interface ThreadPlace {
   readonly resourceLimits: ThreadLimits;
 }
 
-/** A thread that computes longer than this without a pause is taken for hung. */
+/** A thread that blocks for longer than this is considered hung. */
 const HEARTBEAT_TIMEOUT_MS_DEFAULT = 5000;
 
-/** Members of a machine's snapshot that would need the machine itself and so stay in the thread. */
+/** Snapshot members that need the machine itself, and so are available only in the thread. */
 type Unmirrored = 'can' | 'getMeta' | 'machine' | '_nodes' | 'children' | 'toJSON';
 
-/** What is seen of a snapshot from outside its thread: a copy, with `matches` and `hasTag`. */
+/** A snapshot as seen from outside its thread: a copy of the data, with `matches` and `hasTag`. */
 export type MirrorOf<Seen> = Seen extends { readonly value: unknown }
   ? Omit<Seen, Unmirrored>
   : Seen;
 
-/** Events, input and snapshots of `Logic`, which another thread has. */
+/**
+ * A reference to logic that runs in another thread, with the event, input and snapshot types of
+ * `Logic`.
+ */
 export interface ThreadLogic<Logic extends AnyActorLogic> extends ActorLogic<
   MirrorOf<SnapshotFrom<Logic>> & Snapshot<unknown>,
   EventFromLogic<Logic>,
@@ -76,7 +83,8 @@ const unplaced = (place: ThreadPlace): Error =>
   );
 
 /**
- * Names the logic of a child with `placement: 'thread'`. `Logic` is its type, for events and input:
+ * Refers to the logic of a child with `placement: 'thread'`. Pass the logic's type as `Logic` to
+ * type-check its events and input.
  *
  * @example
  * import type { mixerMachine } from './mixer.ts';
@@ -105,18 +113,18 @@ export function threadLogic<
   };
 }
 
-/** Whether the logic is only a name for one that a thread loads. */
+/** Whether the logic came from `threadLogic`. */
 export const isThreadLogic = (logic: unknown): logic is ThreadLogic<AnyActorLogic> => {
   const place = (logic as Partial<ThreadLogic<AnyActorLogic>> | null)?.thread;
   return typeof place === 'object' && 'heartbeatTimeoutMs' in place;
 };
 
-/** Deeper values are left to the structured clone itself, which also knows circles. */
+/** Deeper values are checked by `structuredClone` itself, which handles cycles. */
 const DEPTH_MAX = 16;
 
 /**
- * Throws `MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE` for a value that the structured clone refuses:
- * functions, symbols, promises, and whatever holds one. `what` begins the message.
+ * Throws `MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE` if the value is or contains something that cannot
+ * be structured-cloned, such as a function, symbol or promise. `what` starts the message.
  */
 export function assertClonable(what: string, path: string, value: unknown): void {
   const at = unclonableIn(value, '', 0);
@@ -128,7 +136,7 @@ export function assertClonable(what: string, path: string, value: unknown): void
   );
 }
 
-/** Where and what the value holds that cannot be cloned; plain data is not copied to find out. */
+/** Describes the first unclonable part of the value. Plain data is checked without copying it. */
 function unclonableIn(value: unknown, at: string, depth: number): string | undefined {
   if (typeof value === 'function' || typeof value === 'symbol')
     return `${at === '' ? 'this' : at} is a ${typeof value}`;

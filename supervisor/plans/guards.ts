@@ -1,4 +1,4 @@
-/** Which transition an event selects: guards are asked each time, in XState's order. */
+/** Selects the transition for an event. Guards are evaluated every time, in XState's order. */
 import type { EventObject } from 'xstate';
 import type {
   BuiltinGuard,
@@ -10,7 +10,7 @@ import type {
   Transition,
 } from './machine-shape.ts';
 
-/** A transition that is taken if its guard holds. */
+/** A transition that is taken if its guard passes. */
 export interface Candidate {
   readonly source: StateNode;
   readonly transition: Transition;
@@ -24,9 +24,9 @@ interface Guard {
 }
 
 /**
- * What may be taken from a configuration that is one chain of nodes, best first: the innermost node
- * before the outer ones, the exact event before longer wildcards before shorter ones. Undefined where
- * only XState knows how to ask a guard.
+ * Lists the candidate transitions of a non-parallel configuration in priority order: inner nodes
+ * before outer ones, and the exact event before longer and then shorter wildcards. Returns
+ * undefined if only XState can evaluate one of the guards.
  */
 export function candidatesOf(
   machine: Machine,
@@ -39,13 +39,13 @@ export function candidatesOf(
       const guard = transition.guard ? guardOf(machine, transition.guard) : undefined;
       if (transition.guard && !guard) return undefined;
       candidates.push({ source, transition, guard });
-      // What comes after a transition without a guard is never asked.
+      // Transitions after an unguarded one are unreachable.
       if (!guard) return candidates;
     }
   return candidates;
 }
 
-/** The transitions of one node that name the event, in the order in which they are asked. */
+/** Returns a node's transitions that match the event, in evaluation order. */
 export function transitionsOf({ transitions }: StateNode, eventType: string): Transition[] {
   const wildcards = [...transitions.keys()]
     .filter((descriptor) => descriptor !== eventType && matches(descriptor, eventType))
@@ -76,7 +76,7 @@ function guardOf(machine: Machine, reference: ActionReference): Guard | undefine
   return { implementation: implementation as Callable, params, name: isInline ? undefined : name };
 }
 
-/** Whether the candidate is taken; an error of its guard is told as XState tells it. */
+/** Evaluates the candidate's guard. Guard errors have the same message as in XState. */
 export function isTaken(
   { source, guard }: Candidate,
   snapshot: MachineSnapshot,

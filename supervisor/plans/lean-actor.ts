@@ -1,7 +1,7 @@
 /**
- * An XState actor without what an idle machine does not use. XState's constructor makes two
- * collections, five closures, a scope and a set of options for each actor, three quarters of its
- * heap; this makes them when they are first asked for. All methods are those of XState's `Actor`.
+ * An XState actor that omits what an idle machine does not use. XState's constructor allocates two
+ * collections, five closures, a scope and an options object per actor, three quarters of its
+ * memory. This class creates them on first use, and inherits from XState's `Actor`.
  */
 import {
   Actor,
@@ -46,14 +46,14 @@ type System = SystemInternals & {
 const NO_OBSERVERS: ReadonlySet<unknown> = new Set();
 const NO_LISTENERS: ReadonlyMap<string, Set<Handler>> = new Map();
 
-/** Makes the actor of a machine that has plans; it is not started. */
+/** Creates the actor for a machine with plans, without starting it. */
 export const createLeanActor = (logic: AnyActorLogic, options: LeanOptions): AnyActorRef =>
   new LeanActor(logic, options) as unknown as AnyActorRef;
 
-/** Whether it makes what it needs, its system too, when it needs it. */
+/** Whether the actor creates its parts, including its system, lazily. */
 export const isLean = (actor: object): boolean => actor instanceof LeanActor;
 
-/** Calls a method of XState's own. */
+/** XState's original methods. */
 const inherited = Actor.prototype as unknown as {
   subscribe(this: LeanActor, ...args: readonly unknown[]): unknown;
   on(this: LeanActor, ...args: readonly unknown[]): unknown;
@@ -68,7 +68,7 @@ const inherited = Actor.prototype as unknown as {
   start(this: LeanActor): unknown;
 };
 
-/** What an actor has come to use. */
+/** The lazily created parts of an actor. */
 class Used {
   observers: Set<unknown> | undefined = undefined;
   listeners: Map<string, Set<Handler>> | undefined = undefined;
@@ -101,7 +101,7 @@ class LeanActor {
     this._initState(snapshot);
   }
 
-  /** Its own as soon as anybody can have asked it for an id: whoever does has the scope. */
+  /** The actor gets its own system together with its scope, before any code can look up an ID. */
   get system(): System {
     return this.used?.system ?? (this._parent.system as System);
   }
@@ -122,7 +122,7 @@ class LeanActor {
     return this;
   }
 
-  /** What the logic was before it got plans. */
+  /** The original logic, without plans. */
   get src(): unknown {
     return Object.getPrototypeOf(this.logic);
   }
@@ -140,12 +140,12 @@ class LeanActor {
     return this.used?.listeners ?? NO_LISTENERS;
   }
 
-  /** `update` leaves nothing of it to XState's own. */
+  /** Always empty, because `update` runs deferred tasks itself. */
   get _deferred(): (() => void)[] {
     return [];
   }
 
-  /** Bound, as XState's is, to the actor that it is first read from. */
+  /** Bound to the actor as in XState, but only on first access. */
   get send(): (event: EventObject) => void {
     const send = inherited.send.bind(this);
     Object.defineProperty(this, 'send', { value: send, writable: true, configurable: true });
@@ -166,30 +166,30 @@ class LeanActor {
     return inherited.on.call(this, ...args);
   }
 
-  /** One that is made while the actor runs is open from the beginning. */
+  /** A mailbox created while the actor is running starts out active. */
   get mailbox(): LeanMailbox {
     return (this.#mailbox ??= new LeanMailbox(this, this._processingStatus === RUNNING));
   }
 
-  /** It runs and nobody inspects it, so its effects need not be shown. */
+  /** Whether the actor is running uninspected, so that its effects need no inspection events. */
   get isQuiet(): boolean {
     return this._processingStatus === RUNNING && this.system._isInspected === false;
   }
 
-  /** Nobody to tell, and nothing that the first snapshot has left to do. */
+  /** Whether the actor has no observers, no listeners and no deferred tasks. */
   get #isAlone(): boolean {
     const { used } = this;
     return !used?.observers?.size && !used?.listeners?.size && (used?.tasks?.isEmpty ?? true);
   }
 
-  /** Does what was deferred; for whoever follows the actor, and for its end, there is XState's own. */
+  /** Runs the deferred tasks. Delegates to XState if the actor has observers or has finished. */
   update(snapshot: Snapshot<unknown>, event: EventObject): void {
     this._snapshot = snapshot;
     try {
       const tasks = this.used?.tasks;
       if (tasks) for (let task = tasks.shift(); task; task = tasks.shift()) task();
     } catch (error) {
-      // As in XState: the actor fails, and the rest is left undone.
+      // As in XState, the actor fails and the remaining tasks are dropped.
       usedOf(this).tasks = undefined;
       this._snapshot = { ...snapshot, status: 'error', error } as never;
       inherited._error.call(this, error);
@@ -214,7 +214,7 @@ class LeanActor {
     if (!this.#isAlone) inherited._reportError.call(this, error);
   }
 
-  /** While it waits and nobody follows it, only its snapshot changes. */
+  /** An idle actor without observers only needs its snapshot changed. */
   _stop(): void {
     const isIdle = this._processingStatus === RUNNING && !this.#mailbox?._current && this.#isAlone;
     const snapshot = isIdle ? plainlyStopped(this.logic, this._snapshot) : undefined;
@@ -232,7 +232,7 @@ class LeanActor {
     this._stopProcedure();
   }
 
-  /** XState's own, with a lean mailbox. */
+  /** XState's procedure, adapted to the lean mailbox. */
   _stopProcedure(): this {
     if (this._processingStatus !== RUNNING) return this;
     const self = this as unknown as ActorInternals;
@@ -250,12 +250,12 @@ class LeanActor {
     else inherited._initState.call(this, snapshot);
   }
 
-  /** Of one that shares its start, and that nobody has touched, only the status changes. */
+  /** An untouched actor with a shared initial snapshot only needs its status changed. */
   start(): this {
     const { used, _snapshot: snapshot, system, input } = this;
     const isUntouched = this._processingStatus === NOT_STARTED && !used && !this.#mailbox;
     if (!isUntouched || !snapshot || !isSharedStart(this.logic, snapshot)) {
-      // What comes while it starts waits until it has started.
+      // Queue events that arrive during the start until it completes.
       this.#mailbox ??= new LeanMailbox(this, false);
       inherited.start.call(this);
       return this;
@@ -272,7 +272,7 @@ class LeanActor {
 
 Object.setPrototypeOf(LeanActor.prototype, Actor.prototype);
 
-/** What XState's constructor gives an actor's logic. */
+/** Builds the actor scope that XState's constructor would pass to the logic. */
 function scopeOf(actor: LeanActor): object {
   const system = createOwnSystem(actor._parent.system as System) as System;
   usedOf(actor).system = system;
@@ -317,7 +317,7 @@ function emit(listeners: ReadonlyMap<string, Set<Handler>>, event: EventObject):
     try {
       handler(event);
     } catch (error) {
-      // A listener's error is not the actor's; it is the process's, a moment later.
+      // A listener's error must not fail the actor, so rethrow it asynchronously.
       queueMicrotask(() => {
         throw error;
       });
@@ -330,7 +330,10 @@ interface Waiting {
   next: Waiting | null;
 }
 
-/** XState's mailbox, without a closure; it is itself the place of an event that has not to wait. */
+/**
+ * XState's mailbox without a closure. It acts as its own first list node, so an event that need not
+ * wait allocates nothing.
+ */
 class LeanMailbox implements Waiting {
   readonly #actor: LeanActor;
   value: EventObject = STOP_SIGNAL;

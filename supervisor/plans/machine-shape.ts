@@ -1,22 +1,25 @@
 /**
- * As much of XState's machines, state nodes, snapshots and actions as plans count on, beyond what
- * their types say. `self-test.ts` checks it against the installed XState.
+ * The internals of XState's machines, state nodes, snapshots and actions that plans rely on.
+ * `self-test.ts` checks them against the installed XState.
  */
 import type { EventObject } from 'xstate';
 
-/** An action or a guard as it stands in a node or a transition: named, with parameters, or in place. */
+/**
+ * An action or guard as it appears in a node or transition: a name, a name with parameters, or an
+ * inline function.
+ */
 export type ActionReference =
   | string
   | { readonly type: string; readonly params?: unknown }
   | Callable;
 
-/** A function, perhaps one of XState's own actions or guards. */
+/** A function, which may be a built-in XState action or guard. */
 export interface Callable {
   (...args: readonly unknown[]): unknown;
   readonly type?: string;
 }
 
-/** One of XState's own actions. */
+/** A built-in XState action. */
 export interface BuiltinAction extends Callable {
   readonly type: string;
   resolve(
@@ -28,16 +31,16 @@ export interface BuiltinAction extends Callable {
     extra: { readonly internalQueue: EventObject[]; readonly deferredActorIds: undefined },
   ): readonly [MachineSnapshot, unknown, readonly unknown[] | undefined];
   readonly execute?: (scope: Scope, params: unknown) => void;
-  /** Of `assign`. */
+  /** Present on `assign`. */
   readonly assignment?: unknown;
-  /** Of `raise`. */
+  /** Present on `raise`. */
   readonly event?: unknown;
   readonly delay?: unknown;
-  /** Of `sendTo`. */
+  /** Present on `sendTo`. */
   readonly to?: unknown;
 }
 
-/** What an action is called with. */
+/** The first argument of an action. */
 export interface ActionInfo {
   readonly context: Context;
   readonly event: EventObject;
@@ -45,27 +48,27 @@ export interface ActionInfo {
   readonly system: unknown;
 }
 
-/** A machine's memory. */
+/** A machine's context. */
 export type Context = Readonly<Record<string, unknown>>;
 
-/** What an actor offers its logic. */
+/** The actor scope that logic receives. */
 export interface Scope {
   readonly self: {
-    /** It runs and nobody inspects it, so its effects need not be shown. XState's own do not say. */
+    /** Whether the actor is running uninspected. Undefined on XState's own actors. */
     readonly isQuiet?: boolean;
   };
   readonly system: {
-    /** False while nobody is told of inspection events. XState's own does not say. */
+    /** False while inspection events have no observer. Undefined on XState's own system. */
     readonly _isInspected?: boolean;
     _sendInspectionEvent(this: void, seen: unknown): void;
     _relay(this: void, source: unknown, target: unknown, event: EventObject): void;
   };
-  /** Runs it when the actor has the snapshot to which the step leads. */
+  /** Runs the task once the actor has the step's resulting snapshot. */
   defer(this: void, task: () => void): void;
   actionExecutor(this: void, action: ExecutableAction): void;
 }
 
-/** An action on its way to be carried out. */
+/** A resolved action that is ready to execute. */
 interface ExecutableAction {
   readonly type: string;
   readonly info: ActionInfo;
@@ -73,7 +76,6 @@ interface ExecutableAction {
   readonly exec: unknown;
 }
 
-/** A way out of a state node. */
 export interface Transition {
   readonly source: StateNode;
   readonly target: readonly StateNode[] | undefined;
@@ -82,16 +84,16 @@ export interface Transition {
   readonly actions: readonly ActionReference[];
 }
 
-/** One of XState's own guards. */
+/** A built-in XState guard. */
 export interface BuiltinGuard extends Callable {
   check(snapshot: MachineSnapshot, args: unknown, guard: BuiltinGuard): boolean;
 }
 
-/** A node of a machine's tree of states. */
+/** A node in a machine's state tree. */
 export interface StateNode {
   readonly id: string;
   readonly key: string;
-  /** Its place among all nodes of its machine. */
+  /** The node's position in document order. */
   readonly order: number;
   readonly type: 'atomic' | 'compound' | 'parallel' | 'final' | 'history';
   readonly path: readonly string[];
@@ -107,7 +109,6 @@ export interface StateNode {
   readonly exit: readonly ActionReference[];
 }
 
-/** A machine. */
 export interface Machine {
   readonly id: string;
   readonly root: StateNode;
@@ -127,11 +128,13 @@ export interface Machine {
     scope: Scope,
   ) => MachineSnapshot;
   readonly getInitialSnapshot: (scope: Scope, input: unknown) => MachineSnapshot;
-  /** Before anything was entered; looks at its arguments only where the context is computed. */
+  /**
+   * Returns the snapshot before any state is entered. It uses arguments only if the context is a
+   * function.
+   */
   _getPreInitialState(): MachineSnapshot;
 }
 
-/** What a machine is at a moment. */
 export interface MachineSnapshot {
   readonly status: string;
   readonly output: unknown;

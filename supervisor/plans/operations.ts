@@ -1,6 +1,6 @@
 /**
- * The actions of a planned step, carried out as XState carries them out: each gets the context that
- * those before it left, XState's own resolve themselves, and all go through the actor's executor.
+ * Executes the actions of a planned step as XState would. Each action sees the context left by the
+ * previous ones, built-in actions resolve themselves, and all go through the actor's executor.
  */
 import type { EventObject } from 'xstate';
 import type {
@@ -19,13 +19,13 @@ export interface Operation {
   readonly kind: 'custom' | 'assign' | 'send' | 'builtin';
   readonly type: string;
   readonly implementation: unknown;
-  /** A value, or what makes it of context and event. */
+  /** A value, or a function that computes it from the context and event. */
   readonly params: unknown;
-  /** Of an assignment by property; undefined when it is one function. */
+  /** The keys of a per-property assignment. Undefined if the assignment is a single function. */
   readonly keys: readonly string[] | undefined;
 }
 
-/** XState's own actions that neither change the children nor decide at run time what follows. */
+/** Built-in actions that neither change the children nor choose further actions at run time. */
 const PLANNED_BUILTINS: ReadonlySet<string> = new Set([
   'xstate.raise',
   'xstate.sendTo',
@@ -34,7 +34,7 @@ const PLANNED_BUILTINS: ReadonlySet<string> = new Set([
   'xstate.cancel',
 ]);
 
-/** Undefined for an action that only XState may carry out. */
+/** Returns undefined for an action that only XState can execute. */
 export function operationOf(machine: Machine, action: ActionReference): Operation | undefined {
   const isInline = typeof action === 'function';
   const name = typeof action === 'string' ? action : action.type;
@@ -56,13 +56,13 @@ export function operationOf(machine: Machine, action: ActionReference): Operatio
   return { kind, type, implementation, params, keys: undefined };
 }
 
-/** XState has an error for an event that is only a name. */
+/** A string event is left to XState, which throws an error for it. */
 const sendsAtOnce = ({ delay, event }: BuiltinAction): boolean =>
   delay === undefined && typeof event !== 'string';
 
 /**
- * Whether these actions may follow each other in a plan: at most `raisesMax` events, one or none, are
- * raised to be taken in the same macrostep, and it is known that they are none of XState's own.
+ * Whether these actions can be planned: they raise at most `raisesMax` events in the same
+ * macrostep, and those are known not to be internal XState events.
  */
 export function isPlainSequence(
   machine: Machine,
@@ -76,7 +76,7 @@ export function isPlainSequence(
   return raises.length <= raisesMax && raises.every(raisesPlainly);
 }
 
-/** Its delay is a number whatever happens; a function may give none. */
+/** Whether the delay is a fixed number. A delay function might return no delay. */
 const isDelayed = ({ implementations }: Machine, { delay }: BuiltinAction): boolean =>
   typeof (typeof delay === 'string' ? implementations.delays[delay] : delay) === 'number';
 
@@ -86,15 +86,15 @@ function raisesPlainly({ implementation }: Operation): boolean {
   return typeof event === 'object' && typeof type === 'string' && !isXstateOwn(type);
 }
 
-/** Lifecycle signals have rules of their own; delayed transitions do not. */
+/** XState's lifecycle events follow special rules, but delayed transitions do not. */
 export const isXstateOwn = (type: string): boolean =>
   typeof type !== 'string' || (type.startsWith('xstate.') && !type.startsWith('xstate.after.'));
 
-/** What a step works on and leaves behind. */
+/** The mutable state of one step. */
 export class Run {
   context: Context;
   children: Readonly<Record<string, unknown>>;
-  /** Events raised without a delay, to be taken next. */
+  /** Events raised without a delay, which are processed next. */
   raised: EventObject[] | undefined = undefined;
   readonly #before: MachineSnapshot;
   readonly #event: EventObject;
@@ -108,12 +108,12 @@ export class Run {
     this.#scope = scope;
   }
 
-  /** Of what XState's own actions are given: no actor is made in a planned step. */
+  /** Required by built-in actions. A planned step defers no actors. */
   get deferredActorIds(): undefined {
     return undefined;
   }
 
-  /** Where XState's own actions put what they raise. */
+  /** The queue to which built-in actions add raised events. */
   get internalQueue(): EventObject[] {
     return (this.raised ??= []);
   }
@@ -139,7 +139,7 @@ export class Run {
     else this.#resolve(implementation as BuiltinAction, info, params);
   }
 
-  /** Sends an event to an actor as `sendTo` does; whatever else is asked for, XState resolves. */
+  /** A fast path for `sendTo` with an actor ref. XState resolves all other cases. */
   #send(action: BuiltinAction, info: ActionInfo, given: unknown): void {
     const { self, system, defer } = this.#scope;
     const { event, to } = action;
@@ -161,7 +161,7 @@ export class Run {
     }
   }
 
-  /** Between the actions of a step a machine is where it was, with what was assigned so far. */
+  /** Returns the snapshot between actions: the old state, with the assignments made so far. */
   #between(): MachineSnapshot {
     const { context, children } = this.#before;
     if (this.context === context && this.children === children) return this.#before;
@@ -190,7 +190,9 @@ export class Run {
     this.context = Object.assign({}, context, update);
   }
 
-  /** XState's own spawn is to be had only inside of an assignment, so it gets one that spawns. */
+  /**
+   * XState exposes `spawn` only inside an assignment, so this runs a dummy assignment that spawns.
+   */
   #spawn(context: Context, assign: BuiltinAction, src: unknown, options: unknown): unknown {
     let actor: unknown;
     const spawning = {
@@ -207,7 +209,7 @@ export class Run {
   }
 }
 
-/** The snapshot that XState makes of `before`, in its order of properties. */
+/** Builds the successor of `before`, with the same property order as XState. */
 export const snapshotAfter = (
   before: MachineSnapshot,
   context: Context,

@@ -1,9 +1,9 @@
 /**
- * XState's machines, faster: what an event does to a configuration is worked out once by XState and
- * then carried out from a plan. Guards are asked and actions run each time. Where a step is not
- * proved to be the same (final states, invokes, history, eventless transitions, actions that decide
- * what follows, XState's own events), XState itself takes it. `specs/supervisor/plans` shows that
- * snapshots, actions, emitted events and inspection are the same.
+ * Speeds up XState machines. XState computes once what an event does in a configuration, and later
+ * steps replay that plan. Guards and actions still run every time. XState itself takes any step
+ * that is not proved equivalent: final states, invocations, history, eventless transitions, actions
+ * that choose further actions, and internal events. `specs/supervisor/plans` verifies that
+ * snapshots, actions, emitted events and inspection events are identical.
  */
 import { StateMachine, type AnyActorLogic, type EventObject, type Snapshot } from 'xstate';
 import { isCommand } from '../delivery/commands.ts';
@@ -28,62 +28,65 @@ import {
 } from './operations.ts';
 import { Skeleton, type Trace } from './skeleton.ts';
 
-/** Configurations of one machine that plans are kept for; in others XState takes each step. */
+/**
+ * The maximum number of planned configurations per machine. XState takes the steps in any others.
+ */
 const CONFIGURATIONS_MAX = 1024;
-/** Event types of one configuration that plans are kept for; wildcards take any. */
+/**
+ * The maximum number of planned event types per configuration. Wildcards could match any number.
+ */
 const EVENT_TYPES_MAX = 128;
 
-/** Where a machine is, and what its events do there. */
+/** A set of active states, and the plans for its events. */
 interface Configuration {
   readonly _nodes: readonly StateNode[];
   readonly value: unknown;
   readonly tags: ReadonlySet<string>;
-  /** Undefined: XState takes it. */
+  /** Undefined means that XState takes the step. */
   readonly byType: Map<string, Choice | undefined>;
 }
 
-/** One of these is taken, or none. */
+/** The options for an event. At most one is taken. */
 type Choice = readonly Option[];
 
 interface Option {
-  /** Undefined when there is nothing to ask. */
+  /** Undefined if there is no guard. */
   readonly candidate: Candidate | undefined;
   readonly transitions: readonly Transition[];
   readonly operations: readonly Operation[];
-  /** Undefined: it stays where it is. */
+  /** Undefined if the configuration does not change. */
   readonly target: Configuration | undefined;
 }
 
-/** How a machine comes to its first snapshot. */
+/** The plan for a machine's initial snapshot. */
 interface StartPlan {
-  /** Before anything was entered, with the context if it is the same for all. */
+  /** The snapshot before any state is entered. It includes the context if that is constant. */
   readonly base: MachineSnapshot;
-  /** Makes the context of the input. */
+  /** Computes the context from the input. */
   readonly compute: Operation | undefined;
   readonly operations: readonly Operation[];
   readonly target: Pick<MachineSnapshot, '_nodes' | 'value' | 'tags'>;
-  /** All there is to it when nothing has to be computed or done: one for all actors. */
+  /** The initial snapshot that all actors share if there is no computed context and no action. */
   readonly entered: MachineSnapshot;
 }
 
-/** XState copies it to change it; frozen, because actors share it. */
+/** Frozen because actors share it. XState copies it before making changes. */
 const NO_CHILDREN = Object.freeze({});
 
-/** XState's event for stopping at once. */
+/** XState's event for stopping immediately. */
 const STOP_TYPE = 'xstate.stop';
 
 const plannedMachines = new WeakMap<AnyActorLogic, AnyActorLogic>();
 
-/** Where logic with plans has them: to look there is cheaper than a WeakMap. */
+/** The property that holds a logic's plans. It is faster than a WeakMap lookup. */
 const PLANS = Symbol('plans');
 
 const plansOf = (logic: AnyActorLogic): MachinePlans | undefined =>
   (logic as { readonly [PLANS]?: MachinePlans })[PLANS];
 
-/** Whether it is such logic. */
 export const hasPlans = (logic: AnyActorLogic): boolean => plansOf(logic) !== undefined;
 
-/** The same logic with plans if it is a machine that they are possible for, else the logic itself. */
+/** Returns the logic with plans if it is a machine that supports them, and otherwise unchanged. */
 export function planned(logic: AnyActorLogic): AnyActorLogic {
   if (hasPlans(logic)) return logic;
   let found = plannedMachines.get(logic);
@@ -94,22 +97,27 @@ export function planned(logic: AnyActorLogic): AnyActorLogic {
   return found;
 }
 
-/** The first snapshot of all actors of logic with plans, if there is nothing to compute or do. */
+/**
+ * Returns the initial snapshot that all actors of this logic share, if starting involves no work.
+ */
 export const sharedStartOf = (logic: AnyActorLogic): Snapshot<unknown> | undefined =>
   plansOf(logic)?.sharedStart as Snapshot<unknown> | undefined;
 
-/** Whether the snapshot is that one. */
+/** Whether the snapshot is the shared initial snapshot. */
 export const isSharedStart = (logic: AnyActorLogic, snapshot: Snapshot<unknown>): boolean =>
   plansOf(logic)?.isEntered(snapshot as unknown as MachineSnapshot) === true;
 
-/** The snapshot of an actor that XState stops, if that is all that changes. */
+/** Returns the stopped snapshot, if stopping changes nothing but the status. */
 export const plainlyStopped = (
   logic: AnyActorLogic,
   snapshot: Snapshot<unknown> | undefined,
 ): Snapshot<unknown> | undefined =>
   plansOf(logic)?.stopped(snapshot as unknown as MachineSnapshot) as Snapshot<unknown> | undefined;
 
-/** A subclass or a patched machine may step in its own way; plans know a node by its id. */
+/**
+ * Rules out subclasses and patched machines, which may step differently. Node IDs must be unique,
+ * because plans rely on them.
+ */
 const isPlannable = (logic: AnyActorLogic): boolean =>
   Object.getPrototypeOf(logic) === StateMachine.prototype &&
   (logic as unknown as Machine).options.maxIterations === Infinity &&
@@ -117,7 +125,7 @@ const isPlannable = (logic: AnyActorLogic): boolean =>
     (node) =>
       (logic as unknown as Machine).idMap.get(node.id) === node &&
       (node.type === 'history' || !node.initial.target?.some(isHistory)) &&
-      // XState warns of a wildcard that is not the last token.
+      // XState warns about a wildcard that is not the last token.
       ![...node.transitions.keys()].some((descriptor) => /\*./.test(descriptor)),
   );
 
@@ -143,7 +151,7 @@ class MachinePlans {
   readonly #byKey = new Map<string, Configuration>();
   readonly #skeleton: Skeleton;
   #start: StartPlan | 'unknown' | undefined = 'unknown';
-  /** The implementations that the plans are made from. */
+  /** The implementations that the plans were built from. */
   #known: Pick<Machine['implementations'], 'actions' | 'guards'>;
 
   constructor(machine: Machine) {
@@ -175,14 +183,14 @@ class MachinePlans {
     return plan ? startFrom(plan, scope, input) : this.#machine.getInitialSnapshot(scope, input);
   };
 
-  /** Asked for each actor that starts. */
+  /** Read whenever an actor starts. */
   get #startPlan(): StartPlan | undefined {
     if (!this.#isCurrent()) this.#forget();
     if (this.#start === 'unknown') this.#start = unlessItFails(() => this.#learnStart());
     return this.#start;
   }
 
-  /** A test may have put a spy in the place of an action or a guard. */
+  /** A test may have replaced an action or guard with a spy. */
   #isCurrent(): boolean {
     const { actions, guards } = this.#machine.implementations;
     const known = this.#known;
@@ -218,7 +226,7 @@ class MachinePlans {
     const atFirst = (!isComputed && context ? context : {}) as Context;
     const base = snapshotAfter(before, atFirst, NO_CHILDREN, before);
     const entered = snapshotAfter(base, base.context, NO_CHILDREN, target);
-    // What XState does with a context that is a function: it assigns what that returns.
+    // XState handles a context function by assigning its result, so do the same.
     const ofInput = ({ spawn, event, self }: Record<string, unknown>): unknown =>
       (context as Callable)({ spawn, input: (event as { input?: unknown }).input, self });
     const computing = isComputed && (assign(ofInput as never) as unknown as Callable);
@@ -226,7 +234,10 @@ class MachinePlans {
     return { base, compute, operations, target, entered };
   }
 
-  /** Undefined with children: XState has something to stop. Exit actions do not run in either case. */
+  /**
+   * Returns undefined if there are children, which XState must stop. Exit actions do not run in
+   * either case.
+   */
   stopped(snapshot: MachineSnapshot): MachineSnapshot | undefined {
     const { machine, context, children } = snapshot;
     const isPlain = machine === this.#machine && context && Object.keys(children).length === 0;
@@ -319,7 +330,10 @@ class MachinePlans {
     return alternatives && choice;
   }
 
-  /** Which sets of transitions may be taken, best first; undefined where that is not known. */
+  /**
+   * Returns the possible sets of transitions in priority order, or undefined if they cannot be
+   * determined.
+   */
   #alternatives(
     nodes: readonly StateNode[],
     snapshot: MachineSnapshot,
@@ -370,7 +384,7 @@ class MachinePlans {
   }
 }
 
-/** Computes and does what the plan says; what fails is in the snapshot, as in XState's. */
+/** Runs a start plan. As in XState, a failure is returned as an error snapshot. */
 function startFrom(plan: StartPlan, scope: Scope, input: unknown): MachineSnapshot {
   const { base, compute, operations, target, entered } = plan;
   if (!compute && operations.length === 0) return entered;
@@ -394,7 +408,7 @@ const knownTo = ({ implementations: { actions, guards } }: Machine) => ({
   guards: { ...guards },
 });
 
-/** What cannot be planned, for whatever reason, is XState's to run. */
+/** If planning fails for any reason, XState runs the step. */
 function unlessItFails<Plan>(learn: () => Plan): Plan | undefined {
   try {
     return learn();
@@ -403,7 +417,10 @@ function unlessItFails<Plan>(learn: () => Plan): Plan | undefined {
   }
 }
 
-/** One atomic node and its ancestors, so at most one transition is taken at a time. */
+/**
+ * Whether the nodes are one atomic state and its ancestors, so that at most one transition is taken
+ * at a time.
+ */
 const isChain = (nodes: readonly StateNode[]): boolean =>
   nodes.every(({ type }, at) => type === (at === nodes.length - 1 ? 'atomic' : 'compound')) &&
   nodes.every(({ path }, at) => path.length === at);

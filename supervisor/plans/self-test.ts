@@ -1,7 +1,7 @@
 /**
- * Whether plans and the lean actor fit the installed XState, whatever its version. They fit if XState's
- * objects have no field that they do not know, which would be a feature that they skip, and if a
- * sample machine does the same with them as without.
+ * Checks whether plans and the lean actor are compatible with the installed XState, whatever its
+ * version. XState's objects must have no unknown fields, which could be features that plans would
+ * skip, and a sample machine must behave the same with and without plans.
  */
 import { createActor, createMachine, type AnyActorRef, type AnyStateMachine } from 'xstate';
 import {
@@ -25,16 +25,22 @@ const KNOWN_FIELDS = {
     'description tags transitions always',
   transition: 'target actions guard source reenter eventType toJSON',
   action: 'type assignment to event id delay resolve retryResolve execute',
-  /** Beside those that a lean actor has. */
+  /** In addition to the fields of a lean actor. */
   actor: '_doneEvent _syncSnapshot systemId',
 };
 
-/** The specs run the test on this version. Its users are spared the time, and call sites that have seen a second machine. */
+/**
+ * The specs run the self-test on this version, so it is skipped at run time. That saves time and
+ * keeps call sites monomorphic.
+ */
 export const XSTATE_PROVED = '5.33.4';
 
 let tested: { readonly obstacle: string | undefined } | undefined;
 
-/** What speaks against plans, as the end of a sentence about XState. Tested once in a process. */
+/**
+ * Returns the reason why plans cannot be used, worded to follow "XState VERSION". The test runs
+ * once per process.
+ */
 export function obstacleToPlans(): string | undefined {
   if (XSTATE_VERSION === XSTATE_PROVED) return undefined;
   try {
@@ -80,7 +86,7 @@ export function compare(): string | undefined {
   const options = { id: 'sample', parent, input: undefined, snapshot: undefined };
   const plain = createActor(machine, options as never);
   const expected = run(plain);
-  // XState must not step in for a plan that cannot be made.
+  // Prevent a fallback to XState from hiding a plan that could not be built.
   machine.transition = (snapshot: never) => snapshot;
   const lean = createLeanActor(planned(machine), options);
   const unknown = [

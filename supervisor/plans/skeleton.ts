@@ -1,7 +1,8 @@
 /**
- * A machine's structure without its behaviour. XState itself walks it, so that what a step leaves,
- * enters and carries out, and in which order, is XState's answer and not an imitation of it. It is
- * built from ids and kinds of nodes alone: no function of the original machine can be called here.
+ * A copy of a machine's structure without its behaviour. XState itself steps through the copy, so
+ * the order of exits, entries and actions comes from XState and not from a reimplementation. The
+ * copy is built only from node IDs and types, so none of the original machine's functions can be
+ * called.
  */
 import type {
   ActionReference,
@@ -12,18 +13,18 @@ import type {
   Transition,
 } from './machine-shape.ts';
 
-/** What one microstep does to a configuration. */
+/** The effect of one microstep on a configuration. */
 export interface Trace {
-  /** Exit, transition and entry actions in the order in which XState carries them out. */
+  /** The exit, transition and entry actions, in XState's execution order. */
   readonly actions: readonly ActionReference[];
-  /** The configuration after it, in XState's order; undefined when it is the one before. */
+  /** The resulting configuration in XState's order, or undefined if it is unchanged. */
   readonly nodes: readonly StateNode[] | undefined;
   readonly value: unknown;
-  /** It invokes or stops actors. */
+  /** Whether the step invokes or stops actors. */
   readonly hasInvokes: boolean;
-  /** The machine remembers where it was. */
+  /** Whether the step records history. */
   readonly hasHistory: boolean;
-  /** Still `active` after it. */
+  /** Whether the machine is still `active` afterwards. */
   readonly isActive: boolean;
 }
 
@@ -33,7 +34,7 @@ type Mutable<T> = { -readonly [Key in keyof T]: T[Key] };
 const INVOKES = Symbol('invokes');
 const PLAN_EVENT = Object.freeze({ type: 'plan' });
 
-/** One for each machine. */
+/** Each machine has one skeleton. */
 export class Skeleton {
   readonly #machine: Machine;
   readonly #original: Machine;
@@ -41,7 +42,7 @@ export class Skeleton {
 
   constructor(original: Machine) {
     this.#original = original;
-    // The class of the machine at hand: there may be more than one copy of XState.
+    // Use this machine's own class, because several copies of XState may be loaded.
     const { constructor: StateMachine } = original as unknown as {
       constructor: new (config: object) => Machine;
     };
@@ -49,7 +50,10 @@ export class Skeleton {
     for (const node of original.idMap.values()) this.#mark(node);
   }
 
-  /** What XState does with `transitions`, taken together, in the configuration of `snapshot`. */
+  /**
+   * Traces what XState does when it takes `transitions` together from the configuration of
+   * `snapshot`.
+   */
   trace(snapshot: MachineSnapshot, transitions: readonly Transition[]): Trace {
     const skeleton = this.#machine;
     const start: MachineSnapshot = {
@@ -58,7 +62,7 @@ export class Skeleton {
       _nodes: snapshot._nodes.map((node) => this.#nodeOf(node)),
     };
     const taken = transitions.map((transition) => this.#transitionOf(transition));
-    // Nothing follows by itself, such as the end of a state that ends as it is entered.
+    // Suppress follow-up transitions, such as `onDone` for a state that completes on entry.
     skeleton.getTransitionData = (_snapshot, event) => (event === PLAN_EVENT ? taken : []);
     return this.#walk((scope) => {
       const end = skeleton.transition(start, PLAN_EVENT, scope);
@@ -66,7 +70,7 @@ export class Skeleton {
     });
   }
 
-  /** What XState does when the machine starts. */
+  /** Traces what XState does when the machine starts. */
   traceStart(): Trace & { readonly before: MachineSnapshot } {
     const skeleton = this.#machine;
     skeleton.getTransitionData = () => [];
@@ -120,7 +124,7 @@ export class Skeleton {
     };
   }
 
-  /** Entry, exit and initial actions, as they are in the original now. */
+  /** Adds markers for the original node's current entry, exit and initial actions. */
   #mark(original: StateNode): void {
     const node = this.#nodeOf(original);
     const invokes = original.invoke.length > 0 ? [this.#markOf(INVOKES)] : [];
@@ -138,7 +142,7 @@ export class Skeleton {
   }
 }
 
-/** A config that says where the nodes are, and nothing else. */
+/** Returns a machine config that contains only the node structure. */
 function structureOf({ id, type, history, initial, states }: StateNode): object {
   const children = Object.entries(states).map(([key, node]) => [key, structureOf(node)]);
   return {

@@ -4,7 +4,7 @@ import { isMachine } from './xstate-shape.ts';
 
 export type StateNode = AnyStateMachine['root'];
 
-/** A delayed transition or an invocation. Entering its state begins it. */
+/** A delayed transition or an invocation. It starts when its state is entered. */
 export interface Wait {
   readonly kind: 'timer' | 'invocation';
   readonly id: string;
@@ -21,7 +21,7 @@ export const nodesOf = (machine: AnyStateMachine): StateNode[] => [
   ...(machine as unknown as { readonly idMap: ReadonlyMap<string, StateNode> }).idMap.values(),
 ];
 
-/** The state at a dotted path such as `billing.collecting`; the root's path is empty. */
+/** Returns the state at a dotted path such as `billing.collecting`. The root's path is empty. */
 export const nodeAt = (machine: AnyStateMachine, path: string): StateNode | undefined =>
   tablesOf(machine).byPath.get(path);
 
@@ -55,7 +55,7 @@ export function leavesOf(value: StateValue | undefined, above?: string): string[
 export const withAncestors = (path: string): string[] =>
   path.split('.').map((_, at, keys) => keys.slice(0, keys.length - at).join('.'));
 
-/** Completes the given states with the initial states of everything that they leave open. */
+/** Completes a partial set of states by adding initial states where needed. */
 export function configurationOf(machine: AnyStateMachine, states: readonly StateNode[]) {
   type Tree = { [key: string]: Tree };
   const partial: Tree = {};
@@ -64,7 +64,10 @@ export function configurationOf(machine: AnyStateMachine, states: readonly State
   return { value: value as StateValue, isDone: status === 'done', nodes: _nodes };
 }
 
-/** Whether no actor can rest in these states: the machine is done, or an `onDone` leads on for certain. */
+/**
+ * Whether an actor cannot stay in these states, because the machine is done or an unguarded
+ * `onDone` leaves them.
+ */
 export function isFinished({ nodes, isDone }: ReturnType<typeof configurationOf>): boolean {
   const activeIn = (node: StateNode) => nodes.filter(({ parent }) => parent === node);
   const isComplete = (node: StateNode): boolean =>
@@ -89,11 +92,13 @@ export const waitsIn = (node: StateNode): Wait[] => [
   ),
 ];
 
-/** What a generated id has before the id of its state: the delay of a timer, the index of an invocation. */
+/**
+ * Returns the part of a generated ID before the state ID: a timer's delay or an invocation's index.
+ */
 export const localName = (id: string, stateId: string): string =>
   (id.endsWith(`.${stateId}`) ? id.slice(0, -stateId.length - 1) : id).replace(TIMER_PREFIX, '');
 
-/** The logic that the machine knows by this name. */
+/** Returns the logic that the machine has under this name. */
 export function logicOf(machine: AnyStateMachine, src: string): object | undefined {
   const [, index, stateId] = INLINE.exec(src) ?? [];
   const logic: unknown =

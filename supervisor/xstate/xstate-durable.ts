@@ -1,7 +1,7 @@
 /**
- * XState's shape as far as durable actors need it, beside `xstate-shape.ts`: what of an actor and of
- * all that its machine owns can be written, how it is brought back, and where its effects pass.
- * XState's own persistence leaves out deadlines and mail under way, and turns errors into `{}`.
+ * The XState internals that durable actors need, in addition to `xstate-shape.ts`: saving an actor
+ * and its descendants, restoring them, and intercepting their effects. XState's own persistence
+ * omits timers and in-flight events, and turns errors into `{}`.
  */
 import { createActor, type AnyActorLogic, type EventObject, type Snapshot } from 'xstate';
 import { CodedError } from '../../machines/kernel/coded-error.ts';
@@ -36,7 +36,7 @@ interface ScopeInternals {
   emit: (event: EventObject) => void;
 }
 
-/** How a logic is known again: a machine by its id and version, other logic by its kind. */
+/** Identifies logic in a record: a machine by its ID and version, and other logic by its kind. */
 export function tagOf(logic: unknown, version: string | undefined): MachineTag {
   if (isThreadLogic(logic)) return { machine: `thread ${logic.thread.export}`, version };
   if (!isMachine(logic)) return { machine: 'logic', version };
@@ -45,9 +45,9 @@ export function tagOf(logic: unknown, version: string | undefined): MachineTag {
 }
 
 /**
- * Holds the effects of a durable actor that is being constructed, where they are held at all: its
- * custom actions, what it emits, and the start of what is no machine. A machine's start is a change of
- * state; its effects pass here too.
+ * Makes a new durable actor defer its effects, if its durability requires that. The effects are
+ * custom actions, emitted events and the start of non-machine actors. Starting a machine is a state
+ * change, and that machine's effects are intercepted too.
  */
 export function holdEffects(cell: Cell, actor: ActorInternals): void {
   const { durability } = cell;
@@ -74,7 +74,9 @@ export function holdEffects(cell: Cell, actor: ActorInternals): void {
   };
 }
 
-/** An answer to another process is a letter in the commit of the state that gave it. */
+/**
+ * A reply to another process is committed as a message, together with the state that produced it.
+ */
 function isAnswerMailed(cell: Cell, { exec, info }: CustomAction): boolean {
   const actor = cell.durability as DurableActor;
   const answer = exec && ANSWERS.get(exec);
@@ -88,8 +90,8 @@ function isAnswerMailed(cell: Cell, { exec, info }: CustomAction): boolean {
 }
 
 /**
- * Whether a turn of the actor changes what is written. A promise's result counts when its machine
- * gets it; before that it is still to come, so whoever continues runs it again.
+ * Whether a turn of this actor changes the saved state. A promise's result counts only when its
+ * machine receives it. Until then, a resumed actor runs the promise again.
  */
 export const hasState = ({ actor, keeper }: Cell): boolean =>
   !keeper || isMachine(internals(actor).logic) || 'context' in snapshotOf(actor);
@@ -98,33 +100,39 @@ const snapshotOf = (actor: unknown): object => internals(actor)._snapshot;
 
 const PROMISE_START = String(fromPromise(async () => {}).start);
 
-/** Whether a promise of the actor's family is running, or its result has not been handled yet. */
+/**
+ * Whether the actor or a descendant has a running promise, or a result that has not been handled
+ * yet.
+ */
 export function hasRunningPromise({ actor, exit, size, owned, host }: Cell): boolean {
   if (!actor || exit) return false;
-  // XState does not mark promise logic, but all of it comes from the same code.
+  // XState does not tag promise logic, but its `start` method always has the same source.
   if (size > 0 || String(internals(actor).logic.start) === PROMISE_START) return true;
   return (
     owned?.values().some((child) => hasRunningPromise(cellOf(host, internals(child)))) ?? false
   );
 }
 
-/** The path of a ref to a supervised child of this host; undefined of any other value. */
+/**
+ * Returns the path of a ref to one of this host's supervised children, and undefined for any other
+ * value.
+ */
 export function pathOfRef(value: unknown, host: CellHost): string | undefined {
   if (value instanceof PathRef) return value.id;
   const cell = (value as ActorInternals | null | undefined)?.[CELL];
   return cell?.host === host ? cell.owner?.path : undefined;
 }
 
-/** What can be written of an actor. */
+/** The part of an actor's state that is saved. */
 export interface DurableState extends Pick<
   DurableRecord,
   'snapshot' | 'release' | 'waits' | 'deadlines' | 'mail'
 > {
-  /** Ids of the actors that its machine owns, however deep. */
+  /** The IDs of all the actor's descendants. */
   readonly actorIds: ReadonlySet<string>;
 }
 
-/** Throws MESH_ERR_JOURNAL_SNAPSHOT_UNSERIALISABLE for what XState itself refuses to persist. */
+/** Throws MESH_ERR_JOURNAL_SNAPSHOT_UNSERIALISABLE if XState cannot persist the actor. */
 export function stateOf(
   cell: Cell,
   path: string,
@@ -160,11 +168,12 @@ export function stateOf(
   };
 }
 
-/** A crashed actor's last state is the one before the crash. */
+/** For a crashed actor, returns the state before the crash. */
 function persistedOf(actor: ActorInternals, path: string): unknown {
   const { _snapshot: last, logic } = actor;
   try {
-    // Without the option only XState's build for development finds inline logic, and refuses it in its own words.
+    // Without this option, only XState's development build would reject inline logic, and with a
+    // different error.
     return logic.getPersistedSnapshot(beforeCrash(last), { __unsafeAllowInlineActors: true });
   } catch (cause) {
     const found = cause instanceof RangeError ? 'part of a cycle' : 'or holds what XState refuses';
@@ -173,7 +182,10 @@ function persistedOf(actor: ActorInternals, path: string): unknown {
   }
 }
 
-/** As an actor shows it that has ended; undefined where its logic, which may be newer, does not know it. */
+/**
+ * Restores a finished actor's snapshot. Returns undefined if the current logic does not recognize
+ * it.
+ */
 export function finishedFrom(logic: AnyActorLogic, saved: unknown): Snapshot<unknown> | undefined {
   if (isThreadLogic(logic)) return undefined;
   const snapshot = createActor(logic, { snapshot: saved as Snapshot<unknown> }).getSnapshot();
@@ -186,7 +198,10 @@ interface PersistedChildren {
   >;
 }
 
-/** Collects the ids, and writes the errors of failed children as JSON that has its code. */
+/**
+ * Collects the children's IDs, and converts the errors of failed children to JSON that keeps their
+ * code.
+ */
 function collectIds(snapshot: unknown, ids: Set<string>, path: string): void {
   const { children } = snapshot as PersistedChildren;
   for (const id in children) {
@@ -205,7 +220,7 @@ function collectIds(snapshot: unknown, ids: Set<string>, path: string): void {
   }
 }
 
-/** Ids from `root` down to `actor`; undefined when it is not part of it. */
+/** Returns the IDs from `root` down to `actor`, or undefined if `actor` is not a descendant. */
 function addressOf(actor: unknown, root: ActorInternals): string[] | undefined {
   const address: string[] = [];
   for (let at = actor; at; at = internals(at)._parent) {
@@ -224,7 +239,10 @@ const actorAt = (root: ActorInternals, address: readonly string[]): ActorInterna
     root,
   );
 
-/** Letters between the actor and what it owns; a promise's own result is not one: it runs again. */
+/**
+ * Collects the unread events between the actor and its descendants. A promise's internal result is
+ * omitted, because the promise runs again.
+ */
 function unreadMail(root: ActorInternals, path: string): SavedLetter[] {
   const mail: SavedLetter[] = [];
   const collect = (actor: ActorInternals, to: readonly string[]): void => {
@@ -259,15 +277,18 @@ function readError(event: EventObject): EventObject {
   return read;
 }
 
-/** Milliseconds until a deadline, 0 when overdue; never longer than was left when it was written. */
+/**
+ * Returns the milliseconds until a deadline, or 0 if it is overdue. Never exceeds the time that was
+ * left when it was saved.
+ */
 export const waitMsOf = (
   { dueAtMs, leftMs }: Pick<SavedDeadline, 'dueAtMs' | 'leftMs'>,
   nowMs: number,
 ): number => Math.max(0, Math.min(leftMs, dueAtMs - nowMs));
 
 /**
- * Arms the deadlines of a record again and hands out its mail. An overdue deadline keeps its due time. A
- * wall clock that was set back makes no wait longer than it was.
+ * Restores a record's timers and unread events. An overdue timer keeps its due time. Setting the
+ * wall clock back never makes a wait longer than it was.
  */
 export function restoreFamily(
   host: CellHost & { readonly system: unknown },

@@ -1,8 +1,8 @@
 /**
- * Maps a stored record onto the present machine, or says why it does not fit. It is pure: no actor runs
- * and nothing is written. Nothing of the old machine is needed, because a record lists its waits (timers
- * and invocations, running or spent). Each old wait is paired with at most one wait of the new states, in
- * child machines too, so that none is begun twice and none is lost.
+ * Maps a stored record onto the current machine, or explains why it is incompatible. No actor runs
+ * and nothing is written. The old machine is not needed, because a record lists its waits (timers
+ * and invocations, whether running or completed). Each old wait is paired with at most one wait of
+ * the new states, including in child machines, so that none is started twice or lost.
  */
 import type { AnyStateMachine, StateValue } from 'xstate';
 import { errorMessage } from '../../machines/kernel/coded-error.ts';
@@ -27,18 +27,24 @@ import { releaseOf } from './xstate-release.ts';
 import { entryOf, renamedOf, type Renamed } from './xstate-renamed.ts';
 import { isMachine } from './xstate-shape.ts';
 
-/** What continuing does to an actor beyond renaming. An actor that sleeps must be woken for it. */
+/**
+ * A change, other than a rename, that resuming makes to an actor. A sleeping actor must be woken to
+ * apply it.
+ */
 interface FitChange {
   /** `evaluates`: an active state has an `always`, which may be new. */
   readonly type: 'begins' | 'ends' | 'shifts' | 'evaluates';
-  /** Such as `timer xstate.after.500.plan.open of plan`. */
+  /** For example, `timer xstate.after.500.plan.open of plan`. */
   readonly what: string;
 }
 
 export interface Fitted {
   readonly record: DurableRecord;
   readonly changes: readonly FitChange[];
-  /** The ids that lead to each child that goes on, by its old ids joined with `/`. Absent if nothing was fitted. */
+  /**
+   * The new ID path of each surviving child, keyed by its old IDs joined with `/`. Absent if
+   * nothing was fitted.
+   */
   readonly addresses?: ReadonlyMap<string, readonly string[]>;
 }
 
@@ -63,34 +69,34 @@ interface OldWait {
   readonly id: string;
   /** See `localName`. */
   readonly local: string;
-  /** Whether the id was generated from the id of a state. */
+  /** Whether the ID was generated from a state's ID. */
   readonly isGenerated: boolean;
   /** That state, if the new machine has it. */
   readonly node: StateNode | undefined;
-  /** The present name of its logic, if the record has its child. */
+  /** The current name of the wait's logic, if the record contains its child. */
   readonly src: string | undefined;
   readonly isLive: boolean;
 }
 
-/** What the machines of one record collect. */
+/** The results collected from all machines in one record. */
 interface Result {
   readonly stored: DurableRecord;
   readonly changes: FitChange[];
   readonly waits: string[];
-  /** What becomes of each stored deadline that goes on. */
+  /** The new form of each surviving deadline. */
   readonly deadlines: Map<SavedDeadline, SavedDeadline>;
   readonly mail: SavedLetter[];
-  /** The new address of each actor that goes on, by its old one. */
+  /** The new address of each surviving actor, keyed by its old address. */
   readonly addresses: Map<string, readonly string[]>;
 }
 
-/** One machine of a record. */
+/** One machine within a record. */
 interface Place {
   readonly machine: AnyStateMachine;
-  /** As it was stored, and as `migrate` has left it. */
+  /** `before` is the stored snapshot, and `saved` is the result of `migrate`. */
   readonly before: SavedMachine;
   readonly saved: SavedMachine;
-  /** Its old and its new address: the ids that lead to it. */
+  /** The machine's old and new ID paths. */
   readonly from: readonly string[];
   readonly to: readonly string[];
   readonly input: () => unknown;
@@ -99,12 +105,14 @@ interface Place {
 /** XState evaluates only eventless transitions for this event; not even `*` matches it. */
 const INIT = { type: 'xstate.init' };
 const CHILD_EVENT = /^(xstate\.(?:done\.actor|error\.actor|snapshot)\.)(.*)/s;
-/** Stands for `self` and for children where an input or a delay is computed without an actor. */
+/**
+ * A placeholder for `self` and for children when an input or delay is computed without an actor.
+ */
 const NO_ACTOR = { id: '', getSnapshot: () => ({ context: {} }), system: { get: () => undefined } };
 
 /**
- * `migrated` is what `resume.migrate` made of the record's snapshot, or that snapshot itself. Throws an
- * error whose message is the reason for a misfit.
+ * `migrated` is the result of `resume.migrate`, or the record's own snapshot. If the record is
+ * incompatible, throws an error whose message gives the reason.
  */
 export function fit(
   machine: AnyStateMachine,
@@ -124,7 +132,7 @@ export function fit(
   const [before, saved] = [stored.snapshot, migrated] as [SavedMachine, SavedMachine];
   const place = { machine, before, saved, from: [], to: [], input };
   const snapshot = new MachineFit(result, place).run();
-  // In their stored order, which decides between timers that are due at the same time.
+  // Keep the stored order, which breaks ties between timers that are due at the same time.
   const deadlines = (stored.deadlines ?? []).flatMap((old) => {
     const deadline = result.deadlines.get(old);
     if (!deadline) return [];
@@ -141,11 +149,11 @@ class MachineFit {
   readonly #place: Place;
   readonly #machine: AnyStateMachine;
   readonly #renamed: Renamed;
-  /** By their old ids. */
+  /** Keyed by old ID. */
   readonly #children: Map<string, SavedChild>;
-  /** New ids by old ones; null for what ends. */
+  /** Maps old IDs to new ones, or to null for a wait or child that is stopped. */
   readonly #ids: Map<string, string | null>;
-  /** New waits by the ids of the old ones that they continue. */
+  /** New waits, keyed by the ID of the old wait that they continue. */
   readonly #pairs = new Map<string, { readonly old?: OldWait; readonly wait: Wait }>();
   readonly #deadlines: readonly SavedDeadline[];
   readonly #mail: readonly SavedLetter[];
@@ -203,7 +211,7 @@ class MachineFit {
     return entryOf(this.#renamed.actors, src) ?? src;
   }
 
-  /** The longest entry applies, so renaming a parent moves its substates along. */
+  /** The longest matching entry applies, so renaming a parent also moves its substates. */
   #nodeAt(path: string): StateNode | undefined {
     for (const old of withAncestors(path)) {
       const now = entryOf(this.#renamed.states, old);
@@ -274,7 +282,8 @@ class MachineFit {
       this.#children.set(old, child);
       this.#ids.set(old, id);
     }
-    // An invocation whose running child `migrate` removed begins again; it must not count as spent.
+    // If `migrate` removed an invocation's running child, the invocation restarts instead of
+    // counting as completed.
     for (const id of gone)
       if (!this.#children.has(id) && before[id]?.snapshot.status === 'active')
         this.#ids.set(id, null);
@@ -285,7 +294,7 @@ class MachineFit {
     const { release, waits = [] } = this.#result.stored;
     const children = Object.keys(before.children ?? {});
     const prefix = from.map((id) => `${id}/`).join('');
-    // The first records listed no waits, and show only those that still run.
+    // The oldest records have no list of waits, so only the running ones are known.
     const ids =
       release === undefined
         ? [...this.#deadlines.map(({ id = '' }) => id), ...children].filter(isGenerated)
@@ -320,7 +329,7 @@ class MachineFit {
     });
   }
 
-  /** The ways in which an old wait can be recognized as a new one, the most certain first. */
+  /** The rules for matching an old wait to a new one, most reliable first. */
   #rules(nodes: readonly StateNode[]): ((old: OldWait, wait: Wait) => boolean)[] {
     const nameOf = ({ kind, local }: OldWait): string =>
       (kind === 'timer' ? entryOf(this.#renamed.delays, local) : undefined) ?? local;
@@ -335,18 +344,21 @@ class MachineFit {
     return [
       (old, wait) => this.#ids.get(old.id) === wait.id,
       (old, wait) => samePlace(old, wait) && sameLogic(old, wait),
-      // It was reordered, or moved to another state.
+      // The invocation was reordered, or moved to another state.
       (old, { invocation }) =>
         old.src !== undefined && old.src === invocation?.src && (old.isLive || !isLeft(old, nodes)),
-      // The state invokes other logic now; this call ends on the logic that it began with.
+      // The state now invokes different logic. The running call finishes on its original logic.
       (old, wait) => samePlace(old, wait) && logicOf(this.#machine, old.src ?? '') !== undefined,
-      // `migrate` renamed its state.
+      // `migrate` renamed the wait's state.
       (old, wait) => old.isGenerated && !old.node && sameName(old, wait) && sameLogic(old, wait),
       (old, wait) => old.node === wait.node && !Number.isNaN(shiftMsOf(old, wait)),
     ];
   }
 
-  /** Pairs what can be paired, ends the other old waits, and returns the new waits that have to begin. */
+  /**
+   * Pairs old and new waits, stops the unmatched old ones, and returns the new ones that must
+   * start.
+   */
   #pairWaits(nodes: readonly StateNode[]): Wait[] {
     const all = this.#oldWaits();
     const old = new Set(all.filter(({ id }) => this.#ids.get(id) !== null));
@@ -361,7 +373,8 @@ class MachineFit {
         old.delete(one);
         fresh.delete(wait);
       }
-    // A child that was spawned, or added by `migrate`, can stand for the invocation with its id.
+    // A child that was spawned, or added by `migrate`, can take the place of the invocation with
+    // the same ID.
     const listsWaits = this.#result.stored.release !== undefined;
     for (const [id, child] of this.#children) {
       const wait = [...fresh].find((one) => one.id === this.#idOf(id));
@@ -391,7 +404,8 @@ class MachineFit {
       this.#refuse(
         `${describe(lastWay, lastWay.src)} is gone, and was the only way out of its state`,
       );
-    // A record without a list of waits cannot tell a new wait from a spent one, so none begins.
+    // Without a list of waits, a new wait cannot be distinguished from a completed one, so none is
+    // started.
     const spent = listsWaits ? [] : [...fresh];
     for (const { id } of [...pairs.map(({ wait }) => wait), ...spent])
       this.#result.waits.push([...this.#place.to, id].join('/'));
@@ -408,7 +422,7 @@ class MachineFit {
     return nodes.some(leaves) || nodes.length === nodesOf(this.#machine).length;
   }
 
-  /** `beginNewWaits` begins it. This makes sure that it can, without the event that entered its state. */
+  /** Checks that `beginNewWaits` can start the wait without the event that entered its state. */
   #begin(wait: Wait, context: object): void {
     const { id, node, invocation } = wait;
     const what = describe(wait, invocation?.src);
@@ -423,14 +437,15 @@ class MachineFit {
     this.#note('begins', what);
   }
 
-  /** The initial values of the fields that the context has gained. */
+  /** Returns the initial values for new context fields. */
   #defaults(): object {
     const { context } = this.#machine.config as { readonly context?: unknown };
-    // The input of a child is not stored. Without it, the fields that do not depend on it are still known.
+    // A child's input is not stored, but an empty input still yields the fields that do not depend
+    // on it.
     const inputs = [this.#place.input, ...(this.#place.to.length > 0 ? [() => ({})] : [])];
     for (const input of inputs)
       try {
-        // Nothing is spawned for a field that is only looked at.
+        // Do not spawn actors just to read the defaults.
         const initial: unknown =
           typeof context === 'function' ? context({ input: input(), spawn: () => {} }) : context;
         return Object.fromEntries(
@@ -439,7 +454,7 @@ class MachineFit {
           ),
         );
       } catch {
-        // The context needs more than this input; the actor goes on with the fields that it has.
+        // The context needs more than this input, so the actor keeps only its existing fields.
       }
     return {};
   }
@@ -518,7 +533,7 @@ class MachineFit {
 
 const isGenerated = (id: string): boolean => id.startsWith(TIMER_PREFIX) || /^\d+\./.test(id);
 
-/** Its state still exists, and the actor was moved out of it. */
+/** Whether the wait's state still exists but the actor was moved out of it. */
 const isLeft = ({ node }: OldWait, nodes: readonly StateNode[]): boolean =>
   node !== undefined && !nodes.includes(node);
 

@@ -1,6 +1,6 @@
 /**
- * What XState 6 no longer exports. A named import of these would fail before any code could say why,
- * so whatever a program loads with this library takes them from here.
+ * Re-exports the functions that XState 6 no longer has. A named import of them would fail before
+ * any code could explain why, so every module that loads with this library imports them from here.
  */
 import * as xstate from 'xstate';
 import xstatePackage from 'xstate/package.json' with { type: 'json' };
@@ -8,7 +8,10 @@ import { supervisorError } from '../errors.ts';
 
 export const XSTATE_VERSION: string = xstatePackage.version;
 
-/** Throws `MESH_ERR_SUPERVISOR_XSTATE_UNSUPPORTED` unless this part of XState has all these names. */
+/**
+ * Throws `MESH_ERR_SUPERVISOR_XSTATE_UNSUPPORTED` unless `part` has all of the space-separated
+ * `names`.
+ */
 export function assertXstateHas(part: object, names: string): void {
   const missing = names.split(' ').filter((name) => !(name in part));
   if (missing.length === 0) return;

@@ -1,6 +1,7 @@
 /**
- * What a record says about the release of its machine, and how a resumed actor begins the timers and
- * invocations that its states have gained. XState itself begins them only when it enters a state.
+ * Fingerprints the release of a machine for its records, and starts the timers and invocations that
+ * a new release adds to a resumed actor's states. XState itself starts them only on entering a
+ * state.
  */
 import type { AnyActorLogic, AnyStateMachine } from 'xstate';
 import type { DurableRecord } from '../durable/record.ts';
@@ -23,7 +24,7 @@ interface Node {
   readonly config: { readonly after?: object };
 }
 
-/** Sets the timer of a delayed transition. */
+/** The action that sets a delayed transition's timer. */
 type Timer = BuiltinAction & { readonly id: string };
 
 const isTimer = (action: Node['entry'][number]): action is Timer =>
@@ -45,7 +46,7 @@ function namesOf(node: Node): readonly string[] {
   return names;
 }
 
-/** Calls `visit` for the actor and each machine below it, with the ids that lead there. */
+/** Calls `visit` for the actor and each descendant machine, with its ID path. */
 function visitMachines(
   actor: ActorInternals,
   visit: (machine: ActorInternals, address: string) => void,
@@ -65,7 +66,9 @@ function visitMachines(
 const activeNodesOf = ({ _snapshot }: ActorInternals): readonly Node[] =>
   (_snapshot as unknown as { readonly _nodes: readonly Node[] })._nodes;
 
-/** What the states have begun in which the actor, and each machine that it owns, stands. */
+/**
+ * Lists the timers and invocations of the active states of the actor and its descendant machines.
+ */
 export function waitsOf(actor: ActorInternals): string[] {
   const waits: string[] = [];
   visitMachines(actor, (machine, address) => {
@@ -77,7 +80,10 @@ export function waitsOf(actor: ActorInternals): string[] {
 
 const releases = new WeakMap<object, string>();
 
-/** A fingerprint of all that `fit` looks at, in child machines too; undefined for other logic. */
+/**
+ * Returns a fingerprint of everything that `fit` examines, including child machines. Undefined for
+ * non-machine logic.
+ */
 export function releaseOf(logic: AnyActorLogic): string | undefined {
   let release = releases.get(logic);
   if (release === undefined && isMachine(logic))
@@ -110,7 +116,7 @@ function outlineOf(machine: AnyStateMachine): unknown {
   ];
 }
 
-/** 32 bits tell releases of one machine apart (FNV-1a). */
+/** FNV-1a. 32 bits are enough to distinguish the releases of one machine. */
 function checksum(text: string): string {
   let sum = 0x811c9dc5;
   for (let at = 0; at < text.length; at++)
@@ -118,7 +124,10 @@ function checksum(text: string): string {
   return sum.toString(36);
 }
 
-/** Begins what the states, in which a continued actor stands, have got since its record was written. */
+/**
+ * Starts the timers and invocations that were added to a resumed actor's active states after its
+ * record was written.
+ */
 export function beginNewWaits(actor: unknown, { release, waits = [] }: DurableRecord): void {
   const root = internals(actor);
   if (release === undefined) return;
@@ -143,7 +152,7 @@ function invoke(machine: ActorInternals, { onSnapshot, ...invocation }: Invocati
   resolve(machine, action, ({ actorRef }) => (actorRef as { start(): void } | undefined)?.start());
 }
 
-/** Lets XState work out one of its own actions, and does what it asks for. */
+/** Lets XState resolve a built-in action, and passes the result to `perform`. */
 function resolve(
   machine: ActorInternals,
   action: BuiltinAction,

@@ -1,4 +1,7 @@
-/** `meta.renamed` of a machine: what its states, actors, delays and ids were called in earlier releases. */
+/**
+ * Handles a machine's `meta.renamed`, which lists the former names of its states, actors, delays
+ * and IDs.
+ */
 import type { AnyStateMachine } from 'xstate';
 import { invalidSpec } from '../errors.ts';
 import {
@@ -13,8 +16,9 @@ import {
 } from './xstate-chart.ts';
 
 /**
- * Maps old names to new ones. An old name must no longer exist in the machine, and a new one must, so the
- * table needs no version and can stay.
+ * Maps old names to new ones, so that saved actors survive a rename. An old name must no longer
+ * exist in the machine and a new name must exist, so the table needs no version and can stay
+ * indefinitely.
  *
  * @example
  * createMachine({ id: 'plan', meta: { renamed: { states: { trial: 'trialing' } } }, … });
@@ -26,14 +30,14 @@ export interface Renamed {
   readonly actors?: Readonly<Record<string, string>>;
   /** Names in `setup({ delays })`. */
   readonly delays?: Readonly<Record<string, string>>;
-  /** Ids of timers and of invoked or spawned actors; null ends one on purpose. */
+  /** IDs of timers and of invoked or spawned actors. Map an ID to null to stop it deliberately. */
   readonly ids?: Readonly<Record<string, string | null>>;
 }
 
 export const renamedOf = (machine: AnyStateMachine): Renamed | undefined =>
   (machine.config.meta as { readonly renamed?: Renamed } | undefined)?.renamed;
 
-/** The entry for an old name; undefined if there is none. */
+/** Returns the entry for an old name, if there is one. */
 export const entryOf = <Name>(
   table: Readonly<Record<string, Name>> | undefined,
   old: string,
@@ -41,7 +45,10 @@ export const entryOf = <Name>(
 
 const checked = new WeakSet<object>();
 
-/** Checks the tables of a machine and its child machines; throws `MESH_ERR_SUPERVISOR_SPEC_INVALID`. */
+/**
+ * Validates the rename tables of a machine and its child machines. Throws
+ * `MESH_ERR_SUPERVISOR_SPEC_INVALID`.
+ */
 export function checkRenamed(path: string, logic: AnyStateMachine): void {
   if (checked.has(logic)) return;
   for (const machine of familyOf(logic)) checkTable(path, machine);

@@ -1,8 +1,8 @@
 /**
- * XState's semi-internal shape, as far as the adapter counts on it: an actor's parent is any object
- * with `system` and `_send`; `system._relay`, `_unregister`, `_sendInspectionEvent` and `scheduler`
- * are replaceable; `Actor._stop`, `_error`, `_processingStatus`, `_parent`, `_actorScope`, `mailbox`.
- * A spec pins each of these to XState's behaviour.
+ * The XState internals that the adapter relies on. An actor's parent can be any object with
+ * `system` and `_send`. `system._relay`, `_unregister`, `_sendInspectionEvent` and `scheduler` can
+ * be replaced. `Actor` has `_stop`, `_error`, `_processingStatus`, `_parent`, `_actorScope` and
+ * `mailbox`. A spec checks each of these against XState.
  */
 import {
   createActor,
@@ -22,21 +22,21 @@ import { Cell, type CellHost } from '../delivery/cell.ts';
 import type { TransitionDefinition } from '../inspection/inspection.types.ts';
 import { assign, fromCallback } from './xstate-five.ts';
 
-/** Where an actor keeps its cell. */
+/** The property that holds an actor's cell. */
 export const CELL = Symbol('cell');
-/** XState's own event for stopping at once. */
+/** XState's event for stopping immediately. */
 export const STOP_SIGNAL = { type: 'xstate.stop' };
-/** Of `_processingStatus`. */
+/** A value of `_processingStatus`. */
 export const NOT_STARTED = 0;
-/** Of `_processingStatus`. */
+/** A value of `_processingStatus`. */
 export const RUNNING = 1;
-/** Of `_processingStatus`. */
+/** A value of `_processingStatus`. */
 export const STOPPED = 2;
 
-/** What an actor is, beyond what its type says. */
+/** The internal fields of an XState actor. */
 export interface ActorInternals {
   readonly id: string;
-  /** Name of the effect, or the logic itself. */
+  /** The name of the actor's logic, or the logic itself. */
   readonly src: unknown;
   logic: AnyActorLogic;
   readonly _parent: ActorInternals | ParentPort | undefined;
@@ -52,18 +52,18 @@ export interface ActorInternals {
   [CELL]?: Cell;
 }
 
-/** As much of XState's inspection events as is looked at. */
+/** The fields of XState's inspection events that the adapter reads. */
 export interface InspectionSeen {
   readonly type: string;
   readonly actorRef: ActorInternals;
   readonly sourceRef?: ActorInternals | undefined;
   readonly event: EventObject;
   readonly snapshot?: Snapshot<unknown>;
-  /** Of `@xstate.microstep`. */
+  /** Present on `@xstate.microstep`. */
   readonly _transitions?: readonly TransitionDefinition[];
 }
 
-/** What an actor system is, beyond what its type says. */
+/** The internal fields of an XState actor system. */
 export interface SystemInternals {
   get(this: void, id: string): unknown;
   _relay(this: void, source: ActorInternals | undefined, target: Target, event: EventObject): void;
@@ -71,7 +71,7 @@ export interface SystemInternals {
   _unregister(this: void, actor: ActorInternals): void;
   _sendInspectionEvent(this: void, seen: InspectionSeen): void;
   inspect(this: void, observer: unknown): unknown;
-  /** False while nobody is told of inspection events; a system of XState's own does not say. */
+  /** False while inspection events have no observer. Undefined on an unmodified XState system. */
   _isInspected?: boolean;
   scheduler: {
     schedule(
@@ -86,17 +86,19 @@ export interface SystemInternals {
   };
 }
 
-/** Whatever mail can be addressed to. */
+/** Any recipient of an event. */
 export type Target = ActorInternals | ParentPort | PathRef;
 
-/** The effect of which a machine made the actor; XState makes names of its own for those in place. */
+/**
+ * Returns the name of an actor's logic, ignoring the names that XState generates for inline logic.
+ */
 export const srcOf = ({ src }: ActorInternals): string | undefined =>
   typeof src === 'string' && !src.startsWith('xstate.') ? src : undefined;
 
-/** An actor as it is inside. */
+/** Exposes an actor's internal fields. */
 export const internals = (actor: unknown): ActorInternals => actor as ActorInternals;
 
-/** An action as XState hands it over to be done. */
+/** An action as XState passes it to the executor. */
 export interface CustomAction {
   readonly type: string;
   readonly params: unknown;
@@ -107,8 +109,8 @@ export interface CustomAction {
 type Perform = (action: CustomAction) => void;
 
 /**
- * Does an action. XState's build for development warns of `assign` and its like inside of one, as long as
- * an actor of its own does it.
+ * Executes an action. XState's development build warns about calling `assign` and similar functions
+ * inside an action, but only if one of its own actors executes it.
  */
 export const perform: Perform = String(assign).includes('console.warn')
   ? (
@@ -118,7 +120,7 @@ export const perform: Perform = String(assign).includes('console.warn')
     ).actionExecutor
   : ({ exec, info, params }) => exec?.(info, params);
 
-/** What an actor has for a parent: the place of its supervisor, as far as XState looks. */
+/** The parent that XState sees for a supervised actor. It represents the supervisor. */
 export class ParentPort {
   readonly id: string;
   readonly sessionId: string;
@@ -130,11 +132,14 @@ export class ParentPort {
     this.system = system;
   }
 
-  /** Everything comes through `_relay`, which knows the sender. */
+  /** Unused, because all events arrive through `_relay`, which knows the sender. */
   _send(): void {}
 }
 
-/** What `system.get(path)` gives for a path of the tree: whoever has it when the mail arrives. */
+/**
+ * The ref that `system.get(path)` returns for a tree path. It resolves the recipient each time an
+ * event is sent.
+ */
 export class PathRef {
   readonly id: string;
   readonly sessionId: string;
@@ -150,7 +155,7 @@ export class PathRef {
     this.#host.mail(this.id, event);
   }
 
-  /** How an actor outside of any tree hands over an event. */
+  /** Called when an actor outside any tree sends an event. */
   _send(event: EventObject): void {
     this.send(event);
   }
@@ -164,12 +169,12 @@ export class PathRef {
 type Registered = ActorInternals & { readonly systemId?: string };
 type SystemClass = new () => SystemInternals;
 
-/** One class for each tree, so that a system costs no more than its object until an id is used. */
+/** One class per tree, so that a system costs only one object until an ID is registered. */
 const classes = new WeakMap<SystemInternals, SystemClass>();
 
 /**
- * XState's system as one supervised actor and all that it owns see it: the ids that they register
- * (`systemId`) are theirs alone, as with a `createActor` each; everything else is the tree's.
+ * Creates the XState system seen by one supervised actor and its descendants. Their `systemId`s are
+ * private, as with separate `createActor` calls. Everything else is shared with the tree.
  */
 export function createOwnSystem(tree: SystemInternals): SystemInternals {
   let OwnSystem = classes.get(tree);
@@ -208,22 +213,29 @@ function classFor(tree: SystemInternals): SystemClass {
   return OwnSystem as unknown as SystemClass;
 }
 
-/** Whether logic is a machine; no class tells, because a program may hold several copies of XState. */
+/**
+ * Whether logic is a machine. It avoids `instanceof`, because a program may load several copies of
+ * XState.
+ */
 export const isMachine = (logic: unknown): logic is AnyStateMachine =>
   typeof logic === 'object' && logic !== null && 'idMap' in logic && 'getTransitionData' in logic;
 
-/** Whether a machine names the event somewhere; a wildcard is no name. Other logic names none. */
+/**
+ * Whether a machine explicitly handles the event in any state. Wildcards do not count, and other
+ * logic handles none.
+ */
 export const declares = (logic: AnyActorLogic, { type }: EventObject): boolean =>
   isMachine(logic) && (logic.events as readonly string[]).includes(type);
 
 const stopCommands = new WeakMap<AnyActorLogic, EventObject | null>();
 
-/** What asks logic to stop; null: nothing does, and it is ended at once. */
+/** Returns the event that asks this logic to stop, or null if it must be stopped immediately. */
 export function stopCommandOf(logic: AnyActorLogic): EventObject | null {
   let command = stopCommands.get(logic);
   if (command === undefined) {
     const named = [STOP_COMMAND, OLD_STOP_COMMAND].find((one) => declares(logic, one)) ?? null;
-    // An event `stop` of a machine without an end is its own, and nothing would come of waiting for it.
+    // In a machine without a final state, `stop` is an ordinary event, and waiting for an exit
+    // would be pointless.
     command = named === OLD_STOP_COMMAND && !hasEnd(logic) ? null : named;
     stopCommands.set(logic, command);
   }
@@ -233,15 +245,15 @@ export function stopCommandOf(logic: AnyActorLogic): EventObject | null {
 const hasEnd = (logic: AnyActorLogic): boolean =>
   isMachine(logic) && Object.values(logic.root.states).some(({ type }) => type === 'final');
 
-/** What tells logic that it continues from a snapshot. */
+/** Returns the event that tells this logic it has resumed from a snapshot. */
 export function resumeCommandOf(logic: AnyActorLogic): EventObject | undefined {
   if (declares(logic, RESUME_COMMAND)) return RESUME_COMMAND;
-  // An event `resume` of one state is the machine's own: a player that is paused stays so.
+  // A `resume` handled by just one state is an ordinary event. A paused player must stay paused.
   const isForAll = isMachine(logic) && logic.root.transitions.has(OLD_RESUME_COMMAND.type);
   return isForAll ? OLD_RESUME_COMMAND : undefined;
 }
 
-/** The cell of an actor; a machine's own child gets one when it first needs it. */
+/** Returns an actor's cell. A spawned or invoked actor gets one on first use. */
 export function cellOf(host: CellHost, actor: ActorInternals): Cell {
   let cell = actor[CELL];
   if (!cell) {
@@ -254,12 +266,12 @@ export function cellOf(host: CellHost, actor: ActorInternals): Cell {
   return cell;
 }
 
-/** Whether `source` is the actor itself or one that it owns, however deep. */
+/** Whether `source` is the actor itself or one of its descendants. */
 export function isOwn(source: unknown, actor: unknown): boolean {
   for (let at = source; at; at = internals(at)._parent) if (at === actor) return true;
   return false;
 }
 
-/** XState keeps the state before a crash beside the error. */
+/** Recovers the snapshot from before a crash, which XState keeps alongside the error. */
 export const beforeCrash = (last: Snapshot<unknown> | undefined): Snapshot<unknown> | undefined =>
   last?.status === 'error' ? ({ ...last, status: 'active', error: undefined } as never) : last;
