@@ -3,164 +3,161 @@ import { errorsOf, type CodedError } from '../machines/kernel/coded-error.ts';
 /** The supervisor's errors, by code. */
 export const SUPERVISOR_ERRORS = {
   MESH_ERR_SUPERVISOR_SPEC_INVALID: {
-    hint: 'Correct the field that the message names.',
+    hint: 'Correct the field named in the message.',
     explain:
-      'A child spec or a supervisor spec was refused before anything was started: an id is missing, ' +
-      'empty, holds a slash or occurs twice; a number is negative or not finite; a literal is not one ' +
-      'of those listed; or two fields contradict each other, such as `significant` with a permanent ' +
-      'child. `details.field` and `details.found` say which and what.',
+      'A child spec or supervisor spec is invalid, so nothing was started. An id is missing, empty, ' +
+      'duplicated or contains a slash; a number is negative or not finite; a value is not one of the ' +
+      'allowed options; or two fields conflict, such as `significant` on a permanent child. ' +
+      '`details.field` and `details.found` give the field and its value.',
   },
   MESH_ERR_SUPERVISOR_START_FAILED: {
-    hint: 'Look at the cause: it is the error of the child that did not start.',
+    hint: 'See the cause, which is the error of the child that failed to start.',
     explain:
-      'A supervisor starts its children in order, each ready before the next. One of them crashed or ' +
-      'was not ready in time, so those already started were stopped in reverse order and the ' +
-      'supervisor itself failed. The cause names the child and what it met.',
+      'A supervisor starts its children in order and waits for each to be ready. One of them crashed or ' +
+      'was not ready in time, so the supervisor stopped the others in reverse order and failed. The ' +
+      'cause identifies the child and its error.',
   },
   MESH_ERR_SUPERVISOR_START_TIMED_OUT: {
     retryable: true,
-    hint: 'Check what the child waits for, or raise its startTimeoutMs.',
+    hint: 'Check what the child is waiting for, or raise its startTimeoutMs.',
     explain:
-      'The child was started, but its `ready` predicate did not hold within `startTimeoutMs`. It was ' +
-      'stopped, and this counts as a failed start.',
+      'The child started, but its `ready` predicate did not return true within `startTimeoutMs`. It was ' +
+      'stopped, which counts as a failed start.',
   },
   MESH_ERR_SUPERVISOR_START_ABORTED: {
-    hint: 'Start the tree again if the stop was not meant.',
+    hint: 'If the stop was unintended, start the tree again.',
     explain:
-      'The child or the tree was asked to stop, or its supervisor ended, before it was ready.',
+      'The child or the tree was asked to stop, or its supervisor exited, before it was ready.',
   },
   MESH_ERR_SUPERVISOR_ENDED_BEFORE_READY: {
     hint: 'Check the ready predicate: the child reached its final state without ever satisfying it.',
     explain:
-      'The child has a `ready` predicate and ended normally before the predicate held. Its siblings ' +
-      'count on it, so this is a failed start.',
+      'The child exited normally before its `ready` predicate returned true. Its siblings may depend ' +
+      'on it, so this counts as a failed start.',
   },
   MESH_ERR_SUPERVISOR_INTENSITY_REACHED: {
-    hint: 'Fix the crash in the cause; raise intensity only if such bursts are expected.',
+    hint: 'Fix the crash shown in the cause. Raise intensity only if such bursts are expected.',
     explain:
-      'More than `intensity` restarts were needed within `periodMs`. The supervisor stopped ' +
-      'its children and ended with `shutdown`, and its own supervisor decides what happens ' +
-      'next. If it was the root, the tree has ended.',
+      'The supervisor needed more than `intensity` restarts within `periodMs`. It stopped its children ' +
+      'and exited with `shutdown`, and its parent supervisor decides what happens next. If it was the ' +
+      'root, the whole tree has stopped.',
   },
   MESH_ERR_SUPERVISOR_CHILD_SET_ASIDE: {
-    hint: 'Fix the error in the cause; then call `restartChild`, or start the program again.',
+    hint: 'Fix the error shown in the cause, then call `restartChild` or restart the program.',
     explain:
-      'A durable child needed more than `intensity` restarts within `periodMs`, crashed each time ' +
-      'that it resumed, or has a stored state that does not fit its machine. Only this child was ' +
-      'stopped. Its state and its messages from other durable actors stay in the journal. A child ' +
+      'A durable child needed more than `intensity` restarts within `periodMs`, crashed every time it ' +
+      'resumed, or has a saved state that is incompatible with its machine. Only this child was ' +
+      'suspended. Its state and its messages from other durable actors stay in the journal. A child ' +
       "that is listed in its supervisor's `children` is retried with a backoff of up to a minute.",
   },
   MESH_ERR_SUPERVISOR_CHILD_CRASHED: {
-    hint: 'Fix the error where its stack points.',
+    hint: 'Use the stack trace to find and fix the error.',
     explain:
-      'An actor threw, rejected or failed in a way that carries no code of its own. The cause is what ' +
-      'it threw; the supervisor applies the restart type of the child.',
+      'An actor threw or rejected with an error that has no Mesh error code. The cause is the original ' +
+      "error. The supervisor applies the child's restart type.",
   },
   MESH_ERR_SUPERVISOR_EVENT_INVALID: {
     hint: 'Send an object whose type is a string that does not begin with "xstate.".',
     explain:
-      'An event was refused before it was sent: it is not an object with a `type`, or its type is one ' +
-      'that XState keeps for itself, with which an actor would be stopped or taken for ended without ' +
-      'its supervisor.',
+      'The event was not sent. Either it is not an object with a `type`, or its type is reserved by ' +
+      "XState and could stop an actor, or fake its exit, behind the supervisor's back.",
   },
   MESH_ERR_SUPERVISOR_ASK_INVALID: {
-    hint: 'Give a finite timeoutMs above 0, and no `replyTo` in the event.',
+    hint: 'Pass a positive, finite timeoutMs, and remove `replyTo` from the event.',
     explain:
-      'A question was refused before it was asked. Its time to wait is not a finite number above 0, ' +
-      'or its event has a field `replyTo`, in which the asked actor would get the address for its ' +
-      'answer.',
+      'The request was not sent. Either its timeout is not a positive, finite number, or its event ' +
+      'already has a `replyTo` field, which is reserved for the reply address.',
   },
   MESH_ERR_SUPERVISOR_ASK_UNREACHABLE: {
     retryable: true,
-    hint: 'Check the path; if the child restarts, ask again when it is up.',
+    hint: 'Check the path. If the child is restarting, try again once it is up.',
     explain:
-      'No actor received the question: the path does not exist, or names a supervisor or a ' +
-      'child that is not running; its mailbox was full, or was lost in a restart; or too many ' +
-      'questions are waiting in this tree.',
+      'No actor received the request. The path does not exist, is a supervisor or is a child that is ' +
+      'not running; the mailbox was full or was discarded in a restart; or the tree has too many ' +
+      'pending requests.',
   },
   MESH_ERR_SUPERVISOR_ASK_UNANSWERED: {
-    hint: 'Look at the reports of that actor: it may have crashed while handling the question.',
+    hint: "Check the actor's reports. It may have crashed while handling the request.",
     explain:
-      'The actor received the question and ended before it answered. Whether it did what it ' +
-      'was asked is unknown, so the question is not repeated automatically.',
+      'The actor received the request but exited before it replied. It may or may not have acted on ' +
+      'the request, so the request is not retried automatically.',
   },
   MESH_ERR_SUPERVISOR_ASK_TIMED_OUT: {
     retryable: true,
-    hint: 'Check that the actor answers this event in its current state, or raise timeoutMs.',
+    hint: 'Check that the actor replies to this event in its current state, or raise timeoutMs.',
     explain:
-      'The actor is running and did not answer within `timeoutMs`. A later answer becomes a ' +
-      'dead letter with the reason `late_answer`.',
+      'The actor is running but did not reply within `timeoutMs`. A later reply becomes a dead letter ' +
+      'with the reason `late_answer`.',
   },
   MESH_ERR_SUPERVISOR_XSTATE_UNSUPPORTED: {
-    hint: 'Install a version of XState that this package names in its peerDependencies.',
+    hint: "Install a version of XState that matches this package's peerDependencies.",
     explain:
-      'The supervisor drives actors through parts of XState that are stable in shape but not public. ' +
-      'The installed version does not have them, so nothing was started.',
+      'The supervisor relies on XState internals that are stable but not public. The installed version ' +
+      'does not have them, so nothing was started.',
   },
   MESH_ERR_SUPERVISOR_THREAD_LOGIC_INLINE: {
-    hint: 'Export the logic from a module and name it with threadLogic({ module, export }).',
+    hint: 'Export the logic from a module, and refer to it with threadLogic({ module, export }).',
     explain:
-      "A child with `placement: 'thread'` was given its logic as an object. Logic holds functions, and " +
-      'functions cannot cross to another thread. The thread has to load the logic itself, so it is ' +
-      'named by the URL of its module and by its export.',
+      "A child with `placement: 'thread'` was given its logic as an object. Logic contains functions, " +
+      'which cannot be passed to another thread. The thread must load the logic itself, from a module ' +
+      'URL and an export name.',
   },
   MESH_ERR_SUPERVISOR_THREAD_UNPLACED: {
-    hint: "Give it to a child spec with placement: 'thread'; elsewhere, use the logic itself.",
+    hint: "Use threadLogic only in a child spec with placement: 'thread'. Elsewhere, use the logic itself.",
     explain:
-      'What `threadLogic` returns only names logic that a thread is to load. It was used where XState ' +
-      'itself starts an actor: by `createActor`, `invoke` or `spawn`.',
+      'The result of `threadLogic` is only a reference to logic that a thread loads. It was passed to ' +
+      "XState's `createActor`, `invoke` or `spawn`, which cannot run it.",
   },
   MESH_ERR_SUPERVISOR_THREADS_MISSING: {
-    hint: 'Use startTree, or give createTree its `threads` option.',
+    hint: 'Use startTree, or pass the `threads` option to createTree.',
     explain:
-      "The tree has a child with `placement: 'thread'`, but was created without the port that " +
-      'starts threads. `startTree` provides it.',
+      "The tree has a child with `placement: 'thread'`, but was created without the `threads` option. " +
+      '`startTree` sets it automatically.',
   },
   MESH_ERR_SUPERVISOR_THREADS_EXHAUSTED: {
     retryable: true,
-    hint: 'Place fewer children in threads, or give createThreads a larger threadsMax.',
+    hint: 'Run fewer children in threads, or pass a larger threadsMax to createThreads.',
     explain:
       'Each child with `placement: thread` has its own thread, which takes several MiB of ' +
       'memory. `threadsMax` threads were already running, so this child could not start.',
   },
   MESH_ERR_SUPERVISOR_THREAD_MODULE_FAILED: {
-    hint: 'Look at the cause; give the URL as new URL(path, import.meta.url).',
+    hint: 'See the cause. Specify the module as new URL(path, import.meta.url).',
     explain:
-      'A thread could not load the module that its child names: there is no such file, it does not ' +
-      'parse, one of its imports is missing, or it threw while it was evaluated.',
+      "The thread could not load the child's module. The file does not exist, has a syntax error or a " +
+      'missing import, or threw while it was evaluated.',
   },
   MESH_ERR_SUPERVISOR_THREAD_EXPORT_MISSING: {
     hint: 'Correct the name of the export, or export the logic from the module.',
     explain:
-      'The module was loaded in the thread, and exports no XState logic under the name that the child ' +
-      'spec gives. `details.exports` lists what it does export.',
+      'The thread loaded the module, but it exports no XState logic under the name in the child spec. ' +
+      '`details.exports` lists its exports.',
   },
   MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE: {
     hint: 'Send plain data: no functions, promises, sockets or actor references.',
     explain:
-      'Events, input, output and snapshots of a child in a thread are copied by structured ' +
-      'clone. One of them holds something that cannot be copied; the message says what and ' +
-      'where. Such an event is refused when it is sent; such an input or snapshot fails the ' +
-      'child.',
+      'The events, input, output and snapshots of a child in a thread are copied by structured clone. ' +
+      'One of them contains a value that cannot be copied, which the message identifies. Such an event ' +
+      'is rejected when it is sent. Such an input or snapshot crashes the child.',
   },
   MESH_ERR_SUPERVISOR_THREAD_BLOCKED: {
-    hint: 'Break the computation up, or raise heartbeatTimeoutMs if it is meant to take so long.',
+    hint: 'Split up the computation, or raise heartbeatTimeoutMs if it is expected to take this long.',
     explain:
-      'The thread of this child did not come back to its event loop for `heartbeatTimeoutMs`: an ' +
-      'endless or very long computation. The thread was ended, which also ends the computation, and ' +
-      'the restart type of the child decides what comes next.',
+      "The child's thread blocked its event loop for `heartbeatTimeoutMs`, because of an infinite loop " +
+      "or a very long computation. The thread was terminated, and the child's restart type decides " +
+      'what happens next.',
   },
   MESH_ERR_SUPERVISOR_THREAD_OUT_OF_MEMORY: {
-    hint: 'Find what the child keeps, or raise its resourceLimits.',
+    hint: 'Look for a memory leak in the child, or raise its resourceLimits.',
     explain:
-      'The thread of this child reached its memory limit (`resourceLimits`, or that of Node) and was ' +
-      'ended by the runtime. No other child is affected.',
+      "The child's thread reached its memory limit (`resourceLimits`, or Node's default) and was " +
+      'terminated. Other children are not affected.',
   },
   MESH_ERR_SUPERVISOR_THREAD_EXITED: {
-    hint: 'Remove process.exit from what the child runs.',
+    hint: "Remove the call to process.exit from the child's code.",
     explain:
-      'The thread of this child ended although its actor had not: something in it called ' +
-      '`process.exit`, which in a thread ends that thread only.',
+      "The child's thread exited while its actor was still running. Code in the thread called " +
+      '`process.exit`, which stops only that thread.',
   },
   MESH_ERR_SUPERVISOR_OBSERVER_FAILED: {
     hint: 'Fix the observer; the cause is the error that it threw.',
@@ -182,7 +179,7 @@ export const invalidSpec = (
 ): CodedError =>
   supervisorError(
     'MESH_ERR_SUPERVISOR_SPEC_INVALID',
-    `The spec of ${path} was refused: ${field} must be ${wanted}, found ${show(found)}.`,
+    `Invalid spec for ${path}: ${field} must be ${wanted}, got ${show(found)}.`,
     { details: { path, field, found: show(found) } },
   );
 

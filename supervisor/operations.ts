@@ -220,7 +220,12 @@ export const changeFlags = (at: Supervisor | undefined, flags: ChangedFlags) =>
     const { path, spec, table, isSimple } = supervisor;
     const changed: SupervisorSpec = { ...spec, ...flags };
     if ((changed.strategy === 'simple_one_for_one') !== isSimple)
-      throw invalidSpec(path, 'strategy', flags.strategy, 'as simple as it was');
+      throw invalidSpec(
+        path,
+        'strategy',
+        flags.strategy,
+        'changed neither to nor from simple_one_for_one',
+      );
     const children = isSimple ? spec.children : [...table.values()].map((child) => child.spec);
     const above = path.slice(0, Math.max(0, path.lastIndexOf('/')));
     checkSupervisorSpec({ ...changed, children: children ?? [] }, above);
@@ -262,7 +267,7 @@ function changedSpec(
   const { path, spec: flags } = supervisor;
   const foreign = Object.keys(fields).find((field) => !OF_SUPERVISORS.includes(field));
   if (isSupervisorSpec(spec) && foreign !== undefined)
-    throw invalidSpec(`${path}/${spec.id}`, foreign, 'a change', 'as it was for a supervisor');
+    throw invalidSpec(`${path}/${spec.id}`, foreign, 'a change', 'left unchanged for a supervisor');
   const changed = { ...spec, ...fields } as AnyChildSpec;
   checkChildSpec(changed, path, flags.autoShutdown ?? 'never');
   return changed;

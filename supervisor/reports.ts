@@ -131,7 +131,7 @@ export class Listeners<Event> {
       try {
         listener(event);
       } catch (error) {
-        this.#logger?.({ level: 'error', message: 'A listener threw.', details: error });
+        this.#logger?.({ level: 'error', message: 'A listener threw an error.', details: error });
       }
     }
   }
@@ -250,21 +250,21 @@ function textOf(report: SupervisorReport): string {
   const { path } = report;
   switch (report.type) {
     case 'crash':
-      return `${path} crashed and is ${report.willRestart ? '' : 'not '}restarted: ${endText(path, report.reason)}`;
+      return `${path} crashed and will ${report.willRestart ? '' : 'not '}be restarted: ${endText(path, report.reason)}`;
     case 'start_error':
       return `${path} did not start: ${causeText(path, report.cause)}`;
     case 'shutdown_error':
-      return `${path} did not stop in order: ${endText(path, report.reason)}`;
+      return `${path} did not stop cleanly: ${endText(path, report.reason)}`;
     case 'escalation':
-      return `${path} has ended: ${causeText(path, report.cause)}`;
+      return `${path} has exited: ${causeText(path, report.cause)}`;
     case 'set_aside':
       return causeText(path, report.cause);
     case 'quarantine':
-      return `${path} starts fresh: ${causeText(path, report.cause)}`;
+      return `${path} is starting from scratch: ${causeText(path, report.cause)}`;
     case 'cluster_error':
       return causeText(path, report.cause);
     case 'stray_error':
-      return `${path} caused an error that ended nothing: ${causeText(path, report.cause)}`;
+      return `${path} caused an error that did not crash any actor: ${causeText(path, report.cause)}`;
     default:
       return `${path}: ${report.type}`;
   }

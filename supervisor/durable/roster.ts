@@ -147,15 +147,15 @@ export class Roster {
         level: 'warn',
         message:
           `${supervisor.path} has more durable children in the journal than \`maxChildren\` allows. ` +
-          `${returning.size} of them wait, and start as others end.`,
+          `${returning.size} of them will start as others exit.`,
       });
     if (unknown.length > 0)
       supervisor.scope.logger?.({
         level: 'warn',
         message:
-          `${supervisor.path} has durable children in the journal that it cannot start by itself: ` +
-          `${unknown.slice(0, 3).join(', ')} (${unknown.length} in all). They wait for \`startChild\`. ` +
-          'They come back without it if the supervisor names their logic in `templates`, and their input is plain data.',
+          `${supervisor.path} has durable children in the journal that it cannot restore: ` +
+          `${unknown.slice(0, 3).join(', ')} (${unknown.length} in total). They are waiting for \`startChild\`. ` +
+          "To restore them automatically, list their logic in the supervisor's `templates` and use plain data as their input.",
       });
     return children;
   }

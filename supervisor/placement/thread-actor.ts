@@ -96,7 +96,7 @@ export class ThreadActor {
     if (!threads)
       throw supervisorError(
         'MESH_ERR_SUPERVISOR_THREADS_MISSING',
-        `Starting ${path} in a thread, in a tree that has none.`,
+        `Cannot start ${path} in a thread: this tree was created without thread support.`,
         { details: { path } },
       );
     assertClonable('The input for', path, this.#input);

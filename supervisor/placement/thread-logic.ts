@@ -78,7 +78,7 @@ export interface ThreadLogic<Logic extends AnyActorLogic> extends ActorLogic<
 const unplaced = (place: ThreadPlace): Error =>
   supervisorError(
     'MESH_ERR_SUPERVISOR_THREAD_UNPLACED',
-    `${place.export} of ${place.module} was started as a common actor.`,
+    `${place.export} of ${place.module} is thread logic, but was started as an ordinary actor.`,
     { details: { module: place.module, export: place.export } },
   );
 
@@ -131,7 +131,7 @@ export function assertClonable(what: string, path: string, value: unknown): void
   if (at === undefined) return;
   throw supervisorError(
     'MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE',
-    `${what} ${path} was refused: that is a thread's, and ${at}.`,
+    `${what} ${path} cannot be sent to its thread: ${at}.`,
     { details: { path, found: at } },
   );
 }
@@ -139,7 +139,7 @@ export function assertClonable(what: string, path: string, value: unknown): void
 /** Describes the first unclonable part of the value. Plain data is checked without copying it. */
 function unclonableIn(value: unknown, at: string, depth: number): string | undefined {
   if (typeof value === 'function' || typeof value === 'symbol')
-    return `${at === '' ? 'this' : at} is a ${typeof value}`;
+    return `${at === '' ? 'the value' : at} is a ${typeof value}`;
   if (typeof value !== 'object' || value === null) return undefined;
   const isPlain = Array.isArray(value) || Object.getPrototypeOf(value) === Object.prototype;
   if (!isPlain || depth === DEPTH_MAX) return refusedByClone(value, at);
@@ -155,6 +155,6 @@ function refusedByClone(value: object, at: string): string | undefined {
     structuredClone(value);
     return undefined;
   } catch (cause) {
-    return `${at === '' ? 'this' : at} cannot be cloned (${String(cause)})`;
+    return `${at === '' ? 'the value' : at} cannot be cloned (${String(cause)})`;
   }
 }

@@ -46,7 +46,7 @@ export function obstacleToPlans(): string | undefined {
   try {
     tested ??= { obstacle: compare() };
   } catch (error) {
-    tested = { obstacle: `fails on them with ${String(error)}` };
+    tested = { obstacle: `fails the self-test with ${String(error)}` };
   }
   return tested.obstacle;
 }
@@ -99,7 +99,7 @@ export function compare(): string | undefined {
       Object.keys(plain).filter((field) => !(field in lean)),
     ),
   ];
-  if (unknown.length > 0) return `has fields that they do not know (${unknown.join(', ')})`;
+  if (unknown.length > 0) return `has unknown fields (${unknown.join(', ')})`;
   return run(lean) === expected ? undefined : 'runs a sample machine differently';
 }
 

@@ -152,7 +152,7 @@ export function stateOf(
     const to =
       target instanceof PathRef && target.isOf(cell.host) ? target.id : addressOf(target, root);
     if (!of || !to)
-      throw unserialisable(path, 'deadlines', 'a delayed event for an actor outside of it');
+      throw unserialisable(path, 'deadlines', 'a delayed event for an external actor');
     const leftMs = Math.max(0, Math.min(delayMs, dueAtMs - nowMs));
     saved.push({ of, to, ...(id === undefined ? {} : { id }), event, dueAtMs, leftMs });
   }
@@ -176,7 +176,8 @@ function persistedOf(actor: ActorInternals, path: string): unknown {
     // different error.
     return logic.getPersistedSnapshot(beforeCrash(last), { __unsafeAllowInlineActors: true });
   } catch (cause) {
-    const found = cause instanceof RangeError ? 'part of a cycle' : 'or holds what XState refuses';
+    const found =
+      cause instanceof RangeError ? 'part of a cycle' : 'a value that XState cannot persist';
     const at = cause instanceof RangeError ? 'context' : '';
     throw unserialisable(path, at, found, { cause });
   }
@@ -208,9 +209,14 @@ function collectIds(snapshot: unknown, ids: Set<string>, path: string): void {
     const child = children[id];
     if (!child) continue;
     if (typeof child.src !== 'string')
-      throw unserialisable(path, 'children', 'an actor of inline logic, which has no name', {
-        hint: "Name its logic in `setup({ actors: { name: logic } })`, and write `spawn('name')`.",
-      });
+      throw unserialisable(
+        path,
+        'children',
+        'an actor spawned from inline logic, which has no name',
+        {
+          hint: "Name its logic in `setup({ actors: { name: logic } })`, and write `spawn('name')`.",
+        },
+      );
     ids.add(id);
     if (child.snapshot.error !== undefined) {
       const error = codedCause(id, child.snapshot.error).toJSON();

@@ -81,7 +81,7 @@ function checkTable(path: string, machine: AnyStateMachine): void {
     for (const [old, now] of Object.entries(table)) {
       const entry = `.${section}[${JSON.stringify(old)}]`;
       if (old === '' || old === now || exists(old))
-        throw invalid(entry, old, 'for an old name that the machine no longer has');
+        throw invalid(entry, old, 'keyed by an old name that the machine no longer has');
       const isValid =
         typeof now === 'string'
           ? exists(now) || (section === 'ids' && maySpawn(machine, now))
