@@ -64,7 +64,7 @@ function sourceOf(file: string, app: string, project: Project): Source {
     parseManifestSource(manifest, 'folder');
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
-    throw refusal(error.message.replaceAll(/^Reading a manifest: |\.$/g, ''));
+    throw refusal(error.message.replaceAll(/^Invalid manifest: |\.$/g, ''));
   }
   return { app, path, start: { ...found, manifest } };
 }

@@ -74,7 +74,10 @@ function inFile<Value>(path: string, read: () => Value): Value {
     return read();
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
-    const message = error.message.replace(/^Reading (?:a manifest|JSON)/, `Reading ${path}`);
+    const message = error.message.replace(
+      /^Invalid (?:manifest|JSON)/,
+      (start) => `${start} in ${path}`,
+    );
     throw sporeError(error.code as SporeErrorCode, message, { details: error.details ?? {} });
   }
 }
