@@ -116,7 +116,7 @@ describe('git push', needs('git', 'sshd'), () => {
     await at.git('branch', 'next', first);
     const kept = await at.git('push', 'mesh', 'next', 'v1');
     expect(kept.exitCode).toBe(0);
-    expect(kept.text).toContain('next is kept, and not deployed: only main is.');
+    expect(kept.text).toContain('next was stored but not deployed: only main is deployed.');
     const before = await at.control.history('shop');
 
     await at.git('reset', '-q', '--hard', first);
@@ -148,9 +148,7 @@ describe('git push', needs('git', 'sshd'), () => {
     const pointer = 'version https://git-lfs.github.com/spec/v1\noid sha256:0\nsize 1\n';
     at.write('logo.psd', pointer.padEnd(120, '\n'));
     const commit = await at.commit('Add the logo', 'one');
-    expect((await at.git('push', 'mesh', 'main')).text).toContain(
-      'Git LFS keeps elsewhere: logo.psd',
-    );
+    expect((await at.git('push', 'mesh', 'main')).text).toContain('stored in Git LFS: logo.psd');
 
     rmSync(join(at.clone, 'logo.psd'));
     await at.git('update-index', '--add', '--cacheinfo', `160000,${commit},lib`);
@@ -161,7 +159,7 @@ describe('git push', needs('git', 'sshd'), () => {
     await at.git('rm', '-rqf', '--cached', '.');
     await at.git('commit', '-q', '-m', 'Remove everything');
     const { text } = await at.git('push', 'mesh', 'main');
-    expect(text).toContain('Finding out how to start what was pushed');
+    expect(text).toContain('Cannot start the pushed code');
   });
 
   it('lets one of two pushes wait, and refuses it when the branch has moved', async () => {
@@ -178,7 +176,7 @@ describe('git push', needs('git', 'sshd'), () => {
     ]);
     const [won, lost] = both.toSorted((a, b) => a.exitCode - b.exitCode);
     expect([won?.exitCode, lost?.exitCode]).toEqual([0, 1]);
-    expect(lost?.text).toMatch(/Somebody else has pushed|\(fetch first\)|non-fast-forward/);
+    expect(lost?.text).toMatch(/Someone else pushed|\(fetch first\)|non-fast-forward/);
     expect(await at.get()).toBe(both[0] === won ? 'one' : 'two');
     expect(await at.control.history('shop')).toHaveLength(2);
   });

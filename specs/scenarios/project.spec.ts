@@ -43,7 +43,7 @@ describe('mesh apply', needsSshd, () => {
     const failed = await server.typeThere('apply', file);
     expect([failed.exitCode, failed.stdout]).toEqual([1, expect.stringMatching(/^db: unchanged/)]);
     expect(failed.stderr).toMatch(
-      /broken failed. All apps are as they were[^]*MESH_ERR_CLI_PROJECT_FAILED/,
+      /broken failed. All apps are in their previous state[^]*MESH_ERR_CLI_PROJECT_FAILED/,
     );
     expect(await answer()).toBe('one,swordfish,true');
     expect(await control.settings('broken')).toEqual({ env: {}, secrets: ['KEY'] });

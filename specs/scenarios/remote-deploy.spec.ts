@@ -46,7 +46,7 @@ describe('mesh --host', needsSshd, () => {
     );
     const first = await ok('--host', 'server', 'run', 'shop', './shop');
     expect(first.stdout).toMatch(/^shop generation 1 succeeded: 1\.0\.0 /);
-    expect(first.stderr).toContain('is trusted for shop from now on');
+    expect(first.stderr).toContain('is now trusted for shop');
     expect(await answerOf('shop')).toBe('first');
 
     put('shop/server.js', SERVICE('second'));

@@ -10,10 +10,10 @@ describe('parseProject', () => {
   it.each([
     [/"shpo".*shop\?/, app('shop') + app('a', 'after = ["shpo"]')],
     [
-      'circle: b after c after b',
+      'circular dependency: b after c after b',
       app('a', 'after = ["b"]') + app('b', 'after = ["c"]') + app('c', 'after = ["b"]'),
     ],
-    ['circle: a after a', app('a', 'after = ["a"]')],
+    ['circular dependency: a after a', app('a', 'after = ["a"]')],
     [
       /x\.example.* a .* b\b/,
       app('a', 'hosts = ["x.example"]') + app('b', 'hosts = ["X.example./"]'),
@@ -23,7 +23,7 @@ describe('parseProject', () => {
     ['apps.Shop: ', app('Shop')],
     ['apps.a.source: ', '[apps.a]'],
     ['env.PORT: ', app('a', 'env.PORT = 1')],
-    [/env\.V: .*quotes/, app('a', 'env.V = 1.10')],
+    [/env\.V: .*quoted/, app('a', 'env.V = 1.10')],
     ['without a value', app('a', 'secrets = ["A=b"]')],
     [/\bA .*env.*secrets/, app('a', 'secrets = ["A"]\nenv.A = "b"')],
     ['max', app('a', 'instances = { min = 2, max = 1 }')],

@@ -39,7 +39,7 @@ describe('draftOf', () => {
       'main-db': { type: 'tcp', data: true, env: { OPTIONS: 'a=b' } },
     });
     expect(text).not.toContain('swordfish');
-    for (const note of ['cap_add', 'postgres:17', 'DB_URL names main_db', 'variable PORT'])
+    for (const note of ['cap_add', 'postgres:17', 'DB_URL refers to main_db', 'variable PORT'])
       expect(text).toContain(note);
   });
 

@@ -25,27 +25,24 @@ describe('deploymentError', () => {
     [`Error: Cannot find module '/srv/shop/a.js'`, /Fix the error above/],
     [
       `EROFS: read-only file system, open '/a/files/node_modules/x/y'`,
-      /^Installed packages are read/,
+      /installed packages are read/,
     ],
-    [
-      `[Errno 30] Read-only file system: '/var/log/shop'`,
-      /^\/var\/log\/shop is outside of the app/,
-    ],
+    [`[Errno 30] Read-only file system: '/var/log/shop'`, /^\/var\/log\/shop is outside the app/],
     [`EROFS: read-only file system, open '/a/shop-0123abcd/files/a.db'`, /"read_only_fs"/],
     ['sh: 1: ./tool: Permission denied', /chmod \+x/],
-    [String.raw`lib.sh: line 2: $'\r': command not found`, /line ends/],
+    [String.raw`lib.sh: line 2: $'\r': command not found`, /line endings/],
     ['error: permission denied for table orders', /Fix the error above/],
     ['NODE_MODULE_VERSION 127. This version of Node.js requires', /"engines"/],
     ['2026/01/01 Error loading .env file', /touch \.env/],
     [`KeyError: 'SECRET_KEY'`, /mesh secret set shop SECRET_KEY$/],
     ['Error: JWT_SECRET is not set', /mesh secret set shop JWT_SECRET$/],
     ['Missing `secret_key_base` for production', /mesh secret set shop SECRET_KEY_BASE$/],
-    ['Error: connect ECONNREFUSED 127.0.0.1:5432', /finds no database/],
+    ['Error: connect ECONNREFUSED 127.0.0.1:5432', /cannot connect to its database/],
     ['sqlite3.OperationalError: no such table: notes', /no tables/],
-    [`Error: Cannot find module './config.json'`, /misses a file/],
+    [`Error: Cannot find module './config.json'`, /cannot find a file/],
     [`Error: Cannot find module '../build/a.node'`, /npm rebuild/],
     ['Connected to mongodb://db:27017', /Fix the error above/],
-    ['Usage: shop [command]', /ended instead of serving/],
+    ['Usage: shop [command]', /exited instead of serving/],
     ['TypeError: cannot read process.env.A', /Fix the error above/],
     ['no database', /Fix the error above/],
   ])('says what to do about %s', (line, hint) => {
@@ -55,16 +52,20 @@ describe('deploymentError', () => {
   it.each([
     ['HTTP 301', /redirects.*health\.headers/],
     ['HTTP 400', /host.*health\.headers/],
-    ['HTTP 404', /no such health path/],
-    ['HTTP 200, and the body did not end within 2000 ms', /does not end.*"type": "tcp"/],
-    ['no valid answer (HPE_INVALID_CONSTANT)', /no plain HTTP.*"type": "tcp"/],
+    ['HTTP 404', /does not serve the health path/],
+    ['HTTP 200, but the body was not complete within 2000 ms', /never finishes.*"type": "tcp"/],
+    ['no valid response (HPE_INVALID_CONSTANT)', /not speak plain HTTP.*"type": "tcp"/],
+    ['connection reset before a response', /not speak plain HTTP/],
+    // A running mesh may be an earlier release, which uses this wording.
+    ['HTTP 200, and the body did not end within 2000 ms', /never finishes.*"type": "tcp"/],
+    ['no valid answer (HPE_INVALID_CONSTANT)', /not speak plain HTTP.*"type": "tcp"/],
   ])('says what to do about a health path that answers %s', (lastProbe, hint) => {
     const reason = { code: 'MESH_ERR_INSTANCE_NOT_HEALTHY', message: '', lastProbe };
     expect(hintFor(reason).hint).toMatch(hint);
   });
 
   it('names no newer deployment where the app was removed', () => {
-    expect(hintAfter('stopped')).toContain('removed meanwhile');
+    expect(hintAfter('stopped')).toContain('removed during the deployment');
     expect(hintAfter('superseded')).toContain('mesh history');
   });
 

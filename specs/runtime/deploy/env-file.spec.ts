@@ -35,22 +35,22 @@ describe('parseEnvFile', () => {
   });
 
   it.each([
-    ['A=pa$hush', 'pa$hush', 'A has a $ that names no variable'],
+    ['A=pa$hush', 'pa$hush', 'A has a $ that does not refer to'],
     ['A=pa$$hush', 'pa$$hush', 'A has $$'],
     ['A=$(hush)', '$(hush)', 'A has $('],
-    ['A=${NONE}hush', '${NONE}hush', 'A names NONE'],
-    ['A=${USER/hush/b}', '${USER/hush/b}', 'A has a ${…}'],
+    ['A=${NONE}hush', '${NONE}hush', 'A refers to NONE'],
+    ['A=${USER/hush/b}', '${USER/hush/b}', 'A has an unsupported ${…}'],
     ['A=b B=hush', 'b B=hush', 'A has another NAME='],
     ['A=b #hush', 'b', 'A ends before " #"'],
-    ['A={\n"hush": 1', '{', 'A ends with its line'],
+    ['A={\n"hush": 1', '{', 'A ends at the end of the line'],
     ['A=“hush”', '“hush”', 'A has curly quotes'],
-    [raw`A="C:\temp\hush"`, 'C:\temp\\hush', 'Put a path in single quotes'],
+    [raw`A="C:\temp\hush"`, 'C:\temp\\hush', 'Put paths in single quotes'],
     ['A="hush\nDB_PORT=1"', 'hush\nDB_PORT=1', 'closing " may be missing'],
     ['A=hush\nA=b', 'b', 'line 4: A is set again'],
-    ['A', undefined, 'line 3 is left out: A has no value'],
-    ['hush', undefined, 'line 3 is left out'],
+    ['A', undefined, 'line 3 is skipped: A has no value'],
+    ['hush', undefined, 'line 3 is skipped'],
     ['set A=hush', undefined, 'not of the form A=VALUE'],
-    ['A-B=hush', undefined, 'A-B is left out'],
+    ['A-B=hush', undefined, 'A-B is skipped'],
   ])('tells of %j by name, without its value', (lines, value, told) => {
     const { variables, notes } = read(lines);
     expect(variables['A']).toBe(value);
@@ -61,7 +61,7 @@ describe('parseEnvFile', () => {
   it.each([
     ['A="hush', 'line 3: A has no closing "'],
     ['A="hush\nB="c"', 'line 3: A has no closing "'],
-    ['A="{"hush":1}"', 'A goes on behind its closing "'],
+    ['A="{"hush":1}"', 'A has text after its closing "'],
     ['A=${NONE:?hush}', 'A needs NONE'],
     [`A=hush\n${'A=$A$A\n'.repeat(40)}`, 'A is too long'],
   ])('refuses a value whose end or content is not clear: %#', (lines, told) => {

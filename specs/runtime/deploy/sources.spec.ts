@@ -8,7 +8,7 @@ describe('publishProject', () => {
   it.each([
     ['/absent', 'source = "absent"'],
     ['apps.toml: data: ', 'source = ".", command = "true", data = "yes"'],
-    [/signed.* data/, `source = "${'a'.repeat(64)}", data = true`],
+    [/data.* signed/, `source = "${'a'.repeat(64)}", data = true`],
   ])('packs nothing where a later app is refused with: %s', async (message, fields) => {
     using dir = scratch();
     const project = parseProject(

@@ -51,7 +51,7 @@ describe('withPrograms', () => {
   it('names the tool of the project where its script start lacks a program', () => {
     put('app/package.json', '{"scripts":{"start":"no-such-tool -v"}}');
     put('app/yarn.lock', '');
-    const hint = expect.stringMatching(/has no-such-tool .*yarn add/);
+    const hint = expect.stringMatching(/provides no-such-tool .*yarn add/);
     expect(() => start()).toThrow(expect.objectContaining({ hint }));
   });
 
@@ -142,7 +142,7 @@ describe('the Node of an app', () => {
       withNodes(99, 98);
       packageWith({ engines: { node: '97.x' } });
       expect(found().from).toContain(folder.file('v98'));
-      expect(found().notes).toEqual([expect.stringMatching(/Node 97\.x.*v98\.1\.0 is tried/)]);
+      expect(found().notes).toEqual([expect.stringMatching(/Node 97\.x.*Trying v98\.1\.0/)]);
       packageWith({ engines: { node: '100' } });
       expect(found).toThrow(errorWith('MESH_ERR_PROCESS_NOT_EXECUTABLE', 'Node 100'));
     },

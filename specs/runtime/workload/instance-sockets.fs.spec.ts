@@ -35,7 +35,7 @@ describe('createInstanceSockets', () => {
     expect(() => createInstanceSockets(deep).prepare('shop-1', null)).toThrow(
       expect.objectContaining({
         code: 'MESH_ERR_PROCESS_SOCKET_PATH',
-        message: expect.stringMatching(/at most 107 bytes.*MESH_APPS_DIR/),
+        message: expect.stringMatching(/the limit is 107.*MESH_APPS_DIR/),
       }),
     );
   });

@@ -33,13 +33,13 @@ describe('nextRunMs', () => {
 
 describe('faultOf', () => {
   it.each([
-    ['* * * *', 'UTC', 'five fields'],
-    ['* * * * * *', 'UTC', 'five fields'],
-    ['61 * * * *', 'UTC', 'five fields'],
+    ['* * * *', 'UTC', 'five-field'],
+    ['* * * * * *', 'UTC', 'five-field'],
+    ['61 * * * *', 'UTC', 'five-field'],
     ['0 9:30 * * *', 'UTC', 'colon'],
-    ['CRON_TZ=CET 0 9 * * *', 'UTC', 'setting of its own'],
-    ['0 0 30 2 */2', 'UTC', 'never comes'],
-    ['0 0 30 2 *', 'UTC', 'never comes'],
+    ['CRON_TZ=CET 0 9 * * *', 'UTC', 'separate setting'],
+    ['0 0 30 2 */2', 'UTC', 'never matches'],
+    ['0 0 30 2 *', 'UTC', 'never matches'],
     ['0 0 * * *', 'Mars/Base', 'time zone'],
   ])('refuses %s in %s', (schedule, timeZone, message) => {
     expect(faultOf({ schedule, timeZone })).toContain(message);

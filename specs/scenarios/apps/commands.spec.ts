@@ -115,7 +115,9 @@ describe('mesh exec', () => {
     const script = 'console.log(process.env.LOG, fs.existsSync("server.js")); process.exit(7)';
     const done = await world.run('exec', 'shop', '--', 'node', '-e', script);
     expect(done).toEqual({ exitCode: 7, stdout: 'debug true\n', stderr: '' });
-    expect((await world.run('exec', 'shop', '--', 'nope')).stderr).toContain('no program "nope"');
+    expect((await world.run('exec', 'shop', '--', 'nope')).stderr).toContain(
+      'program "nope" was not found',
+    );
 
     const cat = startMeshCommand(['exec', 'shop', '--', 'cat'], {
       cwd: world.file('.'),
@@ -181,7 +183,7 @@ describe('the variables of a .env file', () => {
     world.put('shop', files);
     const set = await world.run('secret', 'set', 'shop', '--env-file', 'shop/.env');
     expect(set.exitCode, set.stderr).toBe(0);
-    expect((await world.run('run', 'shop', 'shop')).stderr).toContain('.env stays here');
+    expect((await world.run('run', 'shop', 'shop')).stderr).toContain('.env is not packed');
     expect(await world.ask('shop')).toBe('hi mesh.json,server.js');
     expect((await world.run('env', 'ls', 'shop')).stdout).not.toContain('hi');
     expect((await world.run('secret', 'set', 'shop')).exitCode).toBe(2);

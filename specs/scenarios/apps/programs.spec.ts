@@ -333,7 +333,7 @@ describe('a checkout from Windows, installed by Yarn', () => {
     });
     const { exitCode, stderr } = await world.run('run', 'shop', 'shop');
     expect(exitCode, stderr).toBe(0);
-    expect(stderr).toContain('Windows line ends');
+    expect(stderr).toContain('Windows line endings');
     expect(await world.ask('shop', '/')).toBe('loaded production');
   });
 });

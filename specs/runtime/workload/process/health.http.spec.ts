@@ -99,22 +99,22 @@ describe('HealthProbe', () => {
     ['HTTP/1.1 302 Found\r\nLocation: /health2\r\n\r\n', 302, 'HTTP 302'],
     ['HTTP/1.1 500 Oh\r\n\r\n', 500, 'HTTP 500'],
     ['HTTP/1.1 101 Up\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n', 101, 'HTTP 101'],
-    ['HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nok', 200, 'HTTP 200, and the body was cut off'],
-    ['hello\r\n', null, 'no valid answer (HPE_INVALID_CONSTANT)'],
+    ['HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nok', 200, 'HTTP 200, but the body was truncated'],
+    ['hello\r\n', null, 'no valid response (HPE_INVALID_CONSTANT)'],
     [
       `HTTP/1.1 200 OK\r\nx: ${'x'.repeat(20_000)}\r\n\r\n`,
       null,
-      'no valid answer (HPE_HEADER_OVERFLOW)',
+      'no valid response (HPE_HEADER_OVERFLOW)',
     ],
-    ['', null, 'connection reset before an answer'],
+    ['', null, 'connection reset before a response'],
   ])('fails for %j', async (answer, status, message) => {
     expect(await probeOf((socket) => socket.end(answer))).toEqual({ ok: false, status, message });
   });
 
   it.each([
-    ['', null, 'no answer within 30 ms'],
-    ['HTTP/1.1 200 OK\r\n', null, 'no answer within 30 ms'],
-    ['HTTP/1.1 200 OK\r\n\r\nx', 200, 'HTTP 200, and the body did not end within 30 ms'],
+    ['', null, 'no response within 30 ms'],
+    ['HTTP/1.1 200 OK\r\n', null, 'no response within 30 ms'],
+    ['HTTP/1.1 200 OK\r\n\r\nx', 200, 'HTTP 200, but the body was not complete within 30 ms'],
   ])('fails in time when %j is all that comes', async (answer, status, message) => {
     const result = await probeOf((socket) => socket.write(answer), { timeoutMs: 30 });
     expect(result).toEqual({ ok: false, status, message });

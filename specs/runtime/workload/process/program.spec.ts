@@ -53,12 +53,12 @@ describe('resolveProgram', () => {
 
   it.each([
     ['a folder', () => folder.path, 'regular file'],
-    ['no permission', () => write('a', '#!/bin/sh\n', 0o644), 'may not be executed'],
+    ['no permission', () => write('a', '#!/bin/sh\n', 0o644), 'is not executable'],
     ['plain text', () => write('b', 'echo hello\n'), 'ELF'],
     ['an empty file', () => write('c', ''), 'ELF'],
     ['a missing interpreter', () => write('d', '#!/missing/sh -e\n'), '"/missing/sh"'],
     ['an interpreter without permission', () => write('e', '#! /etc/passwd\n'), '"/etc/passwd"'],
-    ['no interpreter', () => write('f', '#!\n'), 'no interpreter'],
+    ['no interpreter', () => write('f', '#!\n'), 'without an interpreter'],
     ['another machine', () => write('g', elfFor(EM_SPARC)), '(2)'],
     ['a link to itself', () => looping(folder), 'ELOOP'],
   ])('refuses %s', (_, make, message) => {

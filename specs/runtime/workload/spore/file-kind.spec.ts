@@ -25,9 +25,9 @@ describe('notASpore', () => {
     ['extension.zip', zip('manifest.json', `${'x'.repeat(30)}icon.png`), `a zip archive${UNPACK}`],
     ['app.tar', tar, `a tar archive${UNPACK}`],
     ['app.tgz', gzipSync('x'), `a gzip archive${UNPACK}`],
-    ['empty', '', 'an empty file; a spore is what `mesh build` makes.'],
-    ['notes', 'déjà vu', 'a text file; a spore is what `mesh build` makes.'],
-    ['data.json', ' [1]', 'a JSON file; a spore is what `mesh build` makes.'],
+    ['empty', '', 'an empty file; `mesh build` creates a spore.'],
+    ['notes', 'déjà vu', 'a text file; `mesh build` creates a spore.'],
+    ['data.json', ' [1]', 'a JSON file; `mesh build` creates a spore.'],
     [
       'manifest.json',
       '{"name":"a","version":"1.0.0","runtime":{}}',
@@ -46,7 +46,7 @@ describe('notASpore', () => {
     [
       'noise',
       Buffer.from([0, 1, 2, 255]),
-      'a file of an unknown kind; a spore is what `mesh build` makes.',
+      'a file of an unknown kind; `mesh build` creates a spore.',
     ],
   ])('names %s by what it is', (name, content, expected) => {
     const start = typeof content === 'string' ? Buffer.from(content) : content;

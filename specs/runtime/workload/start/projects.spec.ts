@@ -238,9 +238,12 @@ describe('findStart', () => {
     [/a\.js is not built.*npm run build/, scripts({ start: 'node dist/a.js', build: 'tsc' })],
     [/not built.*go build/, { 'go.mod': '', 'main.go': '', 'index.html': '' }],
     [/not built.*jekyll build/, { '_config.yml': '', 'index.html': '---\n---' }],
-    [/but in api, web\. .*mesh run shop \S+\/api$/, { 'api/app.py': '', 'web/index.html': '' }],
     [
-      /but in apps\/web\. /,
+      /it contains api, web\. .*mesh run shop \S+\/api$/,
+      { 'api/app.py': '', 'web/index.html': '' },
+    ],
+    [
+      /it contains apps\/web\. /,
       {
         Makefile: '',
         'pnpm-workspace.yaml': 'packages: [apps/*]',
@@ -259,9 +262,9 @@ describe('findStart', () => {
     [/go build -o server \*\.go/, { 'main.go': '' }],
     [/cp 'my page\.html' index\.html/, { 'my page.html': '' }],
     [/web: tool serve 'a b'$/, { Dockerfile: 'ENTRYPOINT ["tool"]\nCMD ["serve", \\\n "a b"]' }],
-    [/line 1\); the line has a code fence/, { 'package.json': '```json\n{}\n```' }],
+    [/line 1\); the line has a Markdown code fence/, { 'package.json': '```json\n{}\n```' }],
     [/it is empty/, { 'package.json': '' }],
-    [/arguments go into "args"/, { 'mesh.json': '{"runtime": {"command": "node a.js"}}' }],
+    [/arguments belong in "args"/, { 'mesh.json': '{"runtime": {"command": "node a.js"}}' }],
     [/UTF-16/, { Procfile: 'web: sh a.sh', 'a.sh': Buffer.from('\uFEFFecho', 'utf16le') }],
   ])('refuses with %s', (words, files) => {
     expect(refusalOf(files)).toMatch(words);
@@ -269,7 +272,7 @@ describe('findStart', () => {
 
   it('says that a development server runs, and does not tell it otherwise', () => {
     const { notes, manifest } = found(scripts({ start: 'ng serve', build: 'ng build' }));
-    expect(notes).toEqual([expect.stringMatching(/for development.*npm run build/)]);
+    expect(notes).toEqual([expect.stringMatching(/development server.*npm run build/)]);
     expect(manifest.runtime?.env).not.toHaveProperty('NODE_ENV');
   });
 
