@@ -1,32 +1,31 @@
 /**
- * The supervision tree of a mesh, as data. Read it top to bottom: that is the order of starting, and
- * upwards the order of stopping.
+ * The supervision tree of a mesh, as data. Children start from top to bottom and stop in reverse.
  *
- *     mesh                       rest_for_one: what stands below needs what stands above
- *     ├─ worker-pool             hashing, verifying, packing in threads
+ *     mesh                       rest_for_one: each child depends on those above it
+ *     ├─ worker-pool             threads for hashing, verifying and packing
  *     ├─ coordinator             the built-in one, or the mesh's own; see coordinator/
  *     ├─ edge
- *     │  ├─ certificate          the edge's own; as @certificates, only with a Coordinator
- *     │  └─ listener             the port, and the routes behind it
+ *     │  ├─ certificate          the edge's own; like @certificates, only with a Coordinator
+ *     │  └─ listener             the port and its routes
  *     ├─ agents
- *     │  └─ node-1 …             one per node
+ *     │  └─ node-1 …             one supervisor per agent
  *     │     ├─ @certificates     one actor per mesh certificate of an instance
  *     │     ├─ @instances        one actor per OS process
- *     │     ├─ @agent            follows the node's assignments
+ *     │     ├─ @agent            follows the agent's assignments
  *     │     └─ hello …           one agent/app pair per slot
  *     ├─ background              one_for_one: jobs, alerts, backups and more; see background.ts
  *     ├─ rollouts                one actor per pending deployment
- *     └─ deployment-controller   starts rollouts, ends leases
+ *     └─ deployment-controller   starts rollouts, expires leases
  */
 import type { ChildSpec, SupervisorSpec } from '../../supervisor/index.ts';
 import { CERTIFICATES_ID, INSTANCES_ID, ROOT } from '../../actors/workload/paths.ts';
 
 export interface MeshChildren {
   readonly pool: ChildSpec;
-  /** Of a mesh that runs a Coordinator itself. */
+  /** Set if the mesh runs a Coordinator itself. */
   readonly coordinator: SupervisorSpec | undefined;
   readonly listener: ChildSpec;
-  /** Of a mesh with a Coordinator, whose instances have certificates, too. */
+  /** Set if the mesh has a Coordinator, in which case instances get certificates too. */
   readonly edgeCertificate?: ChildSpec;
   readonly agents: readonly { readonly node: string; readonly agent: ChildSpec }[];
   readonly background: SupervisorSpec;
@@ -35,8 +34,8 @@ export interface MeshChildren {
 }
 
 /**
- * Restarts within five seconds that a node's supervisor allows: a dozen apps whose actors each
- * restart a few times over the same outage are no reason to give up the node.
+ * The restarts allowed within five seconds under one agent. A dozen apps whose actors each restart
+ * a few times during one outage must not take the agent down.
  */
 const NODE_INTENSITY = 50;
 
@@ -46,7 +45,7 @@ const supervisorOf = (id: string): SupervisorSpec => ({
   intensity: NODE_INTENSITY,
 });
 
-/** What stands below `agents` for one node. */
+/** The subtree of one agent under `agents`. */
 export const nodeSpec = (
   node: string,
   agent: ChildSpec,

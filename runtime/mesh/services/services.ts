@@ -1,7 +1,8 @@
 /**
- * How apps find each other. Each app with a port has an address on each machine, which stays: MESH_SERVICE_NAME. The
- * mesh listens there, and hands HTTP to the edge and all else to `Relays`. Only a TCP service with one instance
- * listens there itself, on its machine, so that its connections outlive the mesh.
+ * Service discovery. Each app with a port gets a stable address on every server, published as
+ * MESH_SERVICE_NAME. The mesh listens on that address and passes HTTP to the edge and everything
+ * else to `Relays`. The exception is a single-instance TCP service, which listens on the address
+ * itself on its own server, so that its connections survive a restart of the mesh.
  */
 import { once } from 'node:events';
 import { unwatchFile, watchFile } from 'node:fs';
@@ -27,16 +28,19 @@ import { listeningPorts } from '../../workload/process/tcp-listeners.ts';
 import { KeptPorts, inCapitals } from '../../workload/services.fs.ts';
 import { Relays, type RelayOptions } from './tcp-proxy.ts';
 
-/** An address that an instance has yet to give up is tried again after this. */
+/** The retry interval for an address that an instance has not released yet. */
 const RETRY_MS = 250;
-/** A package that no machine gave is asked for again after this. */
+/** The retry interval for a package that no server could provide. */
 const PACKAGE_RETRY_MS = 10_000;
-/** An instance does not wait for longer until the packages of other apps are here. */
+/** How long a starting instance waits for the packages of other apps. */
 const PACKAGES_WAIT_MS = 10_000;
-/** Nor the start of the mesh for longer than this. */
+/** How long the mesh's own start waits for those packages. */
 const OPEN_WAIT_MS = 2_000;
 const CONNECTIONS_MAX = 4_096;
-/** For connections to an instance on another machine, which ends them itself at the deadline of its app. */
+/**
+ * The drain limit for connections to a remote instance, whose server closes them at the app's own
+ * deadline.
+ */
 const DRAIN_MS = 3_600_000;
 
 export interface ServicesOptions extends Pick<RelayOptions, 'machines'> {
@@ -47,13 +51,15 @@ export interface ServicesOptions extends Pick<RelayOptions, 'machines'> {
   readonly picker: PortPicker;
   readonly clock: Clock;
   readonly warn: Warn;
-  /** Whether an earlier runtime may still listen at the addresses. */
+  /** Whether a previous runtime may still be listening on the addresses. */
   readonly hasPredecessor: boolean;
-  /** Speaks TLS for a caller or an app that does not; absent without a Coordinator. */
+  /**
+   * Adds TLS on behalf of a caller or an app that does not use it. Absent without a Coordinator.
+   */
   readonly tls?: AddressTls | undefined;
 }
 
-/** `direct`: its instance listens at the address itself. */
+/** With `direct`, the instance listens on the address itself. */
 type RoutingMode = 'edge' | 'relay' | 'direct';
 
 function wayOf({ strategy, max }: Plan, { type, port, serve }: SporeManifest): RoutingMode {
@@ -61,11 +67,11 @@ function wayOf({ strategy, max }: Plan, { type, port, serve }: SporeManifest): R
   return port === undefined && strategy === 'stop_first' && max <= 1 ? 'direct' : 'relay';
 }
 
-/** Under which a further port of an app is found, as if it were an app. */
+/** The service name of an app's additional port, which is routed like a separate app. */
 const portService = (app: string, port: string): string => `${app}-${port}`;
-/** What the edge and other machines call that port of one instance. */
+/** The name by which the edge and other servers refer to that port of one instance. */
 const portOfInstance = (instance: string, port: string): string => `${instance}+${port}`;
-/** The instance of such a name; that of an instance is itself. */
+/** Strips the port suffix, if any, from an instance name. */
 export const instanceIn = (name: string): string => name.split('+')[0] ?? name;
 
 export class Services implements PortPicker, Routes {
@@ -73,15 +79,15 @@ export class Services implements PortPicker, Routes {
   readonly #ports: KeptPorts;
   readonly #relays: Relays;
   readonly #listeners = new Map<string, Server>();
-  /** Of the plans, by digest. */
+  /** The manifests of the current plans, by digest. */
   readonly #manifests = new Map<string, SporeManifest>();
   readonly #reading = new Map<string, Promise<void>>();
-  /** What the edge was last told of each app, and the further ports that it has routes for. */
+  /** The last routes published for each app, and the additional ports that have routes. */
   readonly #published = new Map<string, { said: Parameters<Routes['publish']>; ports: string[] }>();
-  /** Called when the edge closes. */
+  /** Clean-up functions that run when the edge closes. */
   readonly #ends: (() => void)[] = [];
   #adopt: ((socket: Socket, app: string) => void) | undefined;
-  /** Both by app. */
+  /** Plans and endpoints are both keyed by app. */
   #plans: ReadonlyMap<string, Plan> = new Map();
   #endpoints: ReadonlyMap<string, readonly Endpoint[]> = new Map();
   #ways = new Map<string, { readonly plan: Plan; readonly way: RoutingMode }>();
@@ -99,7 +105,10 @@ export class Services implements PortPicker, Routes {
     });
   }
 
-  /** When the edge listens; `adopt` gives it a connection. Resolves when the addresses listen, too. */
+  /**
+   * Called once the edge listens; `adopt` hands it a connection. Resolves when the service
+   * addresses are listening too.
+   */
   async open(adopt: (socket: Socket, app: string) => void): Promise<void> {
     const { fabric, machines } = this.#options;
     this.#adopt = adopt;
@@ -126,14 +135,17 @@ export class Services implements PortPicker, Routes {
     await this.#settleAll(OPEN_WAIT_MS);
   }
 
-  /** As `#settle`, once the packages of all plans are read, or that time has passed. */
+  /** Runs `#settle` once the packages of all plans have been read, or after `waitMs`. */
   async #settleAll(waitMs: number): Promise<void> {
     const read = Promise.all(this.#plans.values().map((plan) => this.#read(plan)));
     await withTimeout(this.#options.clock, waitMs, read);
     await this.#settle();
   }
 
-  /** When the edge closes. Resolves when all connections have ended; the edge ends those that it has adopted. */
+  /**
+   * Called when the edge closes. Resolves when all connections have closed; the edge closes those
+   * that it adopted.
+   */
   async close(deadlineMs: number): Promise<void> {
     this.#adopt = undefined;
     for (const end of this.#ends.splice(0)) end();
@@ -145,7 +157,7 @@ export class Services implements PortPicker, Routes {
     await Promise.all([...closed, this.#relays.drain(deadlineMs)]);
   }
 
-  /** MESH_SERVICE_NAME for each, such as `127.0.0.1:10300`. */
+  /** The MESH_SERVICE_NAME variables, with values such as `127.0.0.1:10300`. */
   async environment(): Promise<Record<string, string>> {
     await this.#settleAll(PACKAGES_WAIT_MS);
     return Object.fromEntries(
@@ -167,7 +179,8 @@ export class Services implements PortPicker, Routes {
       const { app } = plan;
       const port = this.#ports.get(app);
       if (port === undefined || this.#ways.get(app)?.way !== 'direct') return this.#ports.free();
-      // Others that it had before are on their way out, and the door opens when they have gone.
+      // A previous instance still holds the port. The mesh listens on it once that instance has
+      // exited.
       if (await this.#isHeld(app, port)) return this.#ports.free();
       this.#shut(app);
       return listeningPorts().has(port) ? this.#move(app) : port;
@@ -185,7 +198,7 @@ export class Services implements PortPicker, Routes {
     const { ports = {} } = manifestFor(app, await repo.manifest(digest), ties);
     const wanted = Object.entries(ports);
     if (wanted.length === 0) return {};
-    // A command that runs once has no record, and serves nothing.
+    // A one-off command has no instance record and serves nothing.
     if (!(await fabric.instances({ app })).some((one) => one.instance === instance)) return {};
     const given: Record<string, number> = {};
     for (const [name, port] of wanted)
@@ -196,12 +209,15 @@ export class Services implements PortPicker, Routes {
     return given;
   }
 
-  /** Of a name that another machine asks for; undefined where it is no further port of an instance here. */
+  /**
+   * Resolves a name requested by another server. Undefined unless it is an additional port of a
+   * local instance.
+   */
   furtherPort(name: string): number | undefined {
     return name === instanceIn(name) ? undefined : this.#ports.get(name);
   }
 
-  /** As `Routes.publish`; each further port of the app is a route of its own. */
+  /** Implements `Routes.publish`, adding a separate route for each additional port of the app. */
   publish(...said: Parameters<Routes['publish']>): void {
     const { routes } = this.#options;
     const [app, targets, settings] = said;
@@ -235,7 +251,9 @@ export class Services implements PortPicker, Routes {
     return port === undefined ? [] : [{ ...target, port }];
   }
 
-  /** Lets the connections and requests end that the edge does not know by the name of that instance. */
+  /**
+   * Drains the connections and requests that the edge does not track under the instance's own name.
+   */
   async drain(instance: string, deadlineMs: number): Promise<void> {
     const { routes, clock } = this.#options;
     const further = this.#ports.names().filter((name) => name.startsWith(`${instance}+`));
@@ -245,7 +263,10 @@ export class Services implements PortPicker, Routes {
     ]);
   }
 
-  /** MESH_ERR_FABRIC_INVALID where a host names a port that is not there, or a port and an app would have one name. */
+  /**
+   * Throws MESH_ERR_FABRIC_INVALID if a host refers to an undeclared port, or if a port's service
+   * name collides with an app name.
+   */
   async refuseClashes(
     { app, hosts }: Pick<PlanRequest, 'app' | 'hosts'>,
     { ports = {} }: SporeManifest,
@@ -270,7 +291,10 @@ export class Services implements PortPicker, Routes {
     }
   }
 
-  /** Frees the addresses of an app that was removed, and resolves to the names of its further ports. Idempotent. */
+  /**
+   * Frees the addresses of a removed app, and resolves to the names of its additional ports.
+   * Idempotent.
+   */
   async forget(app: string): Promise<readonly string[]> {
     await this.#settle();
     const isLeft = (name: string): boolean => !this.#ways.has(name) && !this.#plans.has(name);
@@ -281,7 +305,7 @@ export class Services implements PortPicker, Routes {
     return further;
   }
 
-  /** Never rejects. Apps wait for it only the first time. */
+  /** Reads and caches a plan's manifest. Never rejects. Apps wait only for the first attempt. */
   #read({ app, digest }: Plan): Promise<void> {
     if (this.#manifests.has(digest)) return Promise.resolve();
     const { repo, warn, clock } = this.#options;
@@ -303,7 +327,7 @@ export class Services implements PortPicker, Routes {
     return reading;
   }
 
-  /** Resolves when addresses, routes and names are as the plans of this moment want them. Never rejects. */
+  /** Reconciles addresses, routes and host names with the current plans. Never rejects. */
   #settle(): Promise<void> {
     this.#next ??= this.#inTurn(async () => {
       this.#next = undefined;
@@ -314,10 +338,12 @@ export class Services implements PortPicker, Routes {
       };
       this.#findWays();
       let seen: ReadonlySet<number> | undefined;
-      // One look does for all that are free. One that was taken may have been given up since.
+      // One scan is enough for all free ports. A port that was taken is checked again, because it
+      // may have been released.
       const isTaken = (port: number): boolean =>
         (seen ??= listeningPorts()).has(port) && listeningPorts().has(port);
-      // All at once: each new one waits for the disk, and every instance that starts waits for the last.
+      // In parallel, because each new address waits for a disk write and every starting instance
+      // waits for the last one.
       await Promise.all(
         [...this.#ways].map(([name, { plan, way }]) =>
           this.#settleDoor(name, plan, way, isTaken).catch(failed(`giving ${name} its address`)),
@@ -351,7 +377,7 @@ export class Services implements PortPicker, Routes {
       void this.#read(plan);
       const manifest = this.#manifests.get(plan.digest);
       if (manifest === undefined) {
-        // Until the package of a new version is here, all stays as it was.
+        // Keep the existing routing until the new version's package is available.
         for (const [name, one] of before)
           if (one.plan.app === plan.app) this.#ways.set(name, { ...one, plan });
         continue;
@@ -384,12 +410,13 @@ export class Services implements PortPicker, Routes {
       this.#retry = clock.setTimeout(() => void this.#settle(), RETRY_MS);
       return;
     }
-    // The mesh of a copy of the state folder would share the port without an error.
+    // Check explicitly: with `reusePort`, a mesh running from a copy of the state directory would
+    // share the port without an error.
     if ((!hasPredecessor && isTaken(port)) || !(await this.#listen(name, port)))
       await this.#listen(name, await this.#move(name));
   }
 
-  /** Whether an instance of the app on this machine has that port. */
+  /** Whether a local instance of the app holds the port. */
   async #isHeld(app: string, port: number): Promise<boolean> {
     return (await this.#options.fabric.instances({ app })).some((one) => one.port === port);
   }
@@ -402,7 +429,7 @@ export class Services implements PortPicker, Routes {
     return this.#ports.assign(name);
   }
 
-  /** False where the port is taken. */
+  /** Resolves to false if the port is in use. */
   async #listen(name: string, port: number): Promise<boolean> {
     const door = createServer({ pauseOnConnect: true, noDelay: true }, (socket) => {
       // `close` follows.
@@ -414,14 +441,15 @@ export class Services implements PortPicker, Routes {
       };
       const { plan: { app = name } = {}, way } = this.#ways.get(name) ?? {};
       const { type, serve } = this.#manifestOf(app) ?? {};
-      // What is no HTTP may wait for the server's first byte, or begin with any.
+      // Do not sniff other protocols for TLS: they may wait for the server to speak first, or start
+      // with any byte.
       const speaksTls = way === 'relay' && type !== 'tcp' && serve?.tls === 'mesh';
       if (this.#options.tls === undefined || !(speaksTls || way === 'edge')) return pass();
       return this.#options.tls.accept(socket, { app, port, speaksTls }, pass);
     });
     door.maxConnections = CONNECTIONS_MAX;
     try {
-      // The runtime that replaces this one listens before this one stops.
+      // `reusePort` lets the next runtime listen before this one stops.
       await once(door.listen({ host: '127.0.0.1', port, reusePort: true }), 'listening');
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'EADDRINUSE') return false;
@@ -432,7 +460,7 @@ export class Services implements PortPicker, Routes {
     return true;
   }
 
-  /** Connections that it has accepted go on. */
+  /** Stops listening. Accepted connections stay open. */
   #shut(name: string): void {
     this.#listeners.get(name)?.close();
     this.#listeners.delete(name);

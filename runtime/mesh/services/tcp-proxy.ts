@@ -1,28 +1,28 @@
-/** Connections whose bytes go untouched between an app and an instance of another, here or on another machine. */
+/** A TCP proxy from one app to an instance of another, on this server or a remote one. */
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { pause, type Clock } from '../../../machines/kernel/clock.ts';
 import type { Endpoint } from '../../../machines/workload/plan.ts';
 import type { Servers } from '../servers/servers.ts';
 
-/** For an instance, as while one is replaced. */
+/** How long a connection waits for an instance, for example during a replacement. */
 const WAIT_MS = 30_000;
 const CONNECT_TIMEOUT_MS = 3_000;
 const POLL_MS = 50;
-/** For so long nothing has followed an answer, and it counts as complete. */
+/** A response counts as complete after this much silence. */
 const QUIET_MS = 250;
 
 export interface RelayOptions {
   readonly clock: Clock;
   readonly machines: Pick<Servers, 'machineOf' | 'links'> | undefined;
-  /** Those that serve an app now; undefined where none is to be waited for. */
+  /** The endpoints that serve an app now, or undefined if it is not worth waiting for one. */
   readonly endpointsOf: (app: string) => readonly Endpoint[] | undefined;
 }
 
 interface Relay {
   readonly client: Socket;
   instance?: string;
-  /** Whether the last bytes were the client's. */
+  /** Whether the client sent the most recent bytes. */
   isAsking: boolean;
   lastMs: number;
 }
@@ -36,7 +36,10 @@ export class Relays {
     this.#options = options;
   }
 
-  /** `client` is paused. It waits while no instance takes it, and is reset after WAIT_MS. Never rejects. */
+  /**
+   * Proxies `client`, which must be paused. It waits until an instance accepts, and is reset after
+   * WAIT_MS. Never rejects.
+   */
   async pass(client: Socket, app: string): Promise<void> {
     const { clock, endpointsOf } = this.#options;
     const relay: Relay = { client, isAsking: true, lastMs: clock.monotonicNow() };
@@ -56,7 +59,7 @@ export class Relays {
     if (!client.destroyed) client.resetAndDestroy();
   }
 
-  /** Those on a silent machine come last. */
+  /** Round-robin order, with endpoints on unreachable servers last. */
   #inTurn(endpoints: readonly Endpoint[]): readonly Endpoint[] {
     const { machines } = this.#options;
     const first = this.#turn++ % endpoints.length;
@@ -72,20 +75,21 @@ export class Relays {
     const machine = machines?.machineOf(node);
     const host = url.includes('[::1]') ? '::1' : '127.0.0.1';
     const port = Number(url.slice(url.lastIndexOf(':') + 1));
-    // An endpoint without a port is of an earlier version that was no such service.
+    // An endpoint without a port belongs to an earlier version of the app that was not a TCP
+    // service.
     if (!(port > 0)) return undefined;
     const socket =
       machines && machine !== undefined
         ? machines.links.open(machine, instance)
         : connect({ host, port, noDelay: true, allowHalfOpen: true });
-    // `close` follows, and tells the other end.
+    // `close` follows and notifies the other end.
     socket.on('error', () => undefined);
     try {
       const signal = AbortSignal.timeout(CONNECT_TIMEOUT_MS);
       await once(socket, machine === undefined ? 'connect' : 'secureConnect', { signal });
       return socket;
     } catch {
-      // Nothing was sent, so the next one is tried.
+      // Nothing was sent, so it is safe to try the next endpoint.
       socket.destroy();
       return undefined;
     }
@@ -105,14 +109,14 @@ export class Relays {
         relay.isAsking = from === client;
         relay.lastMs = this.#options.clock.monotonicNow();
       });
-      // What came before a proper end is still delivered.
+      // After a clean close, buffered data is still delivered.
       from.once('close', () => (from.readableEnded ? to.destroySoon() : to.destroy()));
     }
   }
 
   /**
-   * Ends the connections to one instance, by default to all: each once it has had its answer, and the rest after
-   * `deadlineMs`. Their clients connect again, to an instance that serves.
+   * Closes the connections to one instance (by default, to all): each after its response is
+   * complete, and the rest after `deadlineMs`. Clients then reconnect to a healthy instance.
    */
   async drain(deadlineMs: number, instance?: string): Promise<void> {
     const { clock } = this.#options;

@@ -1,7 +1,7 @@
 /**
- * Who is logged in to the page of a team, and by what he can log in again: links, sessions and passkeys, in one file.
- * Of links and sessions only hashes are kept. The thread of the page has it; whatever changes is on the disk before
- * anybody is told.
+ * The team dashboard's login links, sessions and passkeys, stored in one file. Links and sessions
+ * are stored only as hashes. The dashboard's thread owns the file, and every change is on disk
+ * before it is acknowledged.
  */
 import { hash, randomBytes } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
@@ -12,28 +12,28 @@ import { inspectError } from '../../inspector/errors.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { type Person } from '../access/rights.ts';
 
-/** Long enough to send it to somebody who sits at his desk. */
+/** Long enough to send the link to a colleague who is at their desk. */
 const LINK_MS = 15 * 60_000;
 export const SESSION_MS = 7 * 24 * 3_600_000;
-/** The oldest give way. */
+/** Beyond these limits, the oldest entries are dropped. */
 const LINKS_MAX = 1_000;
 const SESSIONS_MAX = 10_000;
 const PASSKEYS_OF_ONE_MAX = 20;
 
-/** Whose login it is. */
+/** The owner of a login. */
 const ownerSchema = z.object({
-  /** As the history names him. */
+  /** The name shown in the deployment history. */
   name: z.string(),
-  /** Whether he may do everything, and is none of the people of `mesh access`. */
+  /** True for an unrestricted operator, as opposed to a user of `mesh access`. */
   isOperator: z.boolean(),
-  /** Since when he is one of them: somebody else may have his name later. */
+  /** When the user was added. Distinguishes them from a later user with the same name. */
   since: z.string().optional(),
 });
 export type Owner = z.output<typeof ownerSchema>;
 
 const timed = ownerSchema.extend({ hash: z.string(), untilMs: z.number() });
 const passkeySchema = ownerSchema.extend({
-  /** Base64url, as are the next one and what browsers send. */
+  /** The ID and the public key are base64url, as browsers send them. */
   id: z.string(),
   publicKey: z.string(),
   counter: z.number(),
@@ -79,7 +79,10 @@ export class Logins {
     this.#now = now;
   }
 
-  /** Of a file that need not be there. MESH_ERR_INSPECT_LOGIN for one that was damaged, or is newer. */
+  /**
+   * Loads the file, which need not exist. Rejects with MESH_ERR_INSPECT_LOGIN if it is damaged or
+   * from a newer release.
+   */
   static async open(path: string, now = Date.now): Promise<Logins> {
     let text: string;
     try {
@@ -99,21 +102,21 @@ export class Logins {
   }
 
   /**
-   * Those that have access now. Whoever has none any more is logged out, and his passkeys are forgotten. Null: it is not
-   * known; nobody of them is let in, and nothing forgotten.
+   * Sets the current users. Removed users are logged out and their passkeys are deleted. Null means
+   * that the list is unknown: no user is admitted, and nothing is deleted.
    */
   async setPeople(people: readonly Person[] | null): Promise<void> {
     this.#people = people ?? [];
     if (people !== null) await this.#keepOnly((one) => this.personOf(one) !== undefined);
   }
 
-  /** The rights of whoever logged in; null: all. Undefined: he has none any more. */
+  /** The permissions of a login's owner: null if unrestricted, undefined if access was revoked. */
   personOf({ name, isOperator, since }: Owner): Person | null | undefined {
     if (isOperator) return null;
     return this.#people.find((one) => one.name === name && one.since === since);
   }
 
-  /** A secret that logs in once. */
+  /** Creates a single-use login secret. */
   async invite(owner: Owner): Promise<Secret> {
     const [link, entry] = this.#issue(owner, LINK_MS);
     await this.#change(({ links, ...rest }) => ({
@@ -123,11 +126,14 @@ export class Logins {
     return link;
   }
 
-  /** A session for the first who brings a link in time; undefined for all others. */
+  /**
+   * Exchanges a login link for a session. Resolves to undefined if the link is unknown, used or
+   * expired.
+   */
   async redeem(link: string): Promise<{ owner: Owner; session: Secret } | undefined> {
     const digest = hashOf(link);
     const found = this.#kept.links.find(({ hash: one }) => one === digest);
-    // Taken out at once: two requests may come together.
+    // Remove the link synchronously, because two requests may race.
     this.#kept = { ...this.#kept, links: this.#kept.links.filter((one) => one !== found) };
     if (found === undefined || found.untilMs < this.#now()) return undefined;
     if (this.personOf(found) === undefined) return undefined;
@@ -135,7 +141,7 @@ export class Logins {
     try {
       return { owner, session: await this.begin(owner) };
     } catch (error) {
-      // He can use it again once the disk takes something.
+      // Restore the link, so that it can be used once the disk is writable again.
       this.#kept = { ...this.#kept, links: [...this.#kept.links, found] };
       throw error;
     }
@@ -150,7 +156,9 @@ export class Logins {
     return session;
   }
 
-  /** Whose session it is, while it lasts. `id` names it without opening it. */
+  /**
+   * The owner of an unexpired session. `id` identifies the session but cannot be used to log in.
+   */
   ownerOf(session: string): (Owner & { readonly id: string }) | undefined {
     const digest = hashOf(session);
     const found = this.#kept.sessions.find(({ hash: one }) => one === digest);
@@ -170,7 +178,10 @@ export class Logins {
     }));
   }
 
-  /** Ends all that leads in by that name. Resolves with how many sessions and passkeys that were. */
+  /**
+   * Deletes an owner's links, sessions and passkeys. Resolves to the number of sessions and
+   * passkeys.
+   */
   async forget(owner: Owner): Promise<number> {
     const { sessions, passkeys } = this.#kept;
     const count = [...sessions, ...passkeys].filter((one) => isSame(one, owner)).length;
@@ -182,18 +193,18 @@ export class Logins {
     return this.#kept.passkeys.filter((one) => isSame(one, owner));
   }
 
-  /** Whether there is one with that id, whosoever it is. */
+  /** Whether any owner has a passkey with this ID. */
   hasPasskey(id: string): boolean {
     return this.#kept.passkeys.some((one) => one.id === id);
   }
 
-  /** Undefined also for one of somebody who has no access any more. */
+  /** Returns undefined if the passkey is unknown or its owner's access was revoked. */
   passkey(id: string): Passkey | undefined {
     const found = this.#kept.passkeys.find((one) => one.id === id);
     return found !== undefined && this.personOf(found) !== undefined ? found : undefined;
   }
 
-  /** Adds it, or puts it in the place of the one with the same id. */
+  /** Adds a passkey, or replaces the one with the same ID. */
   putPasskey(passkey: Passkey): Promise<void> {
     return this.#change(({ passkeys, ...rest }) => {
       const others = passkeys.filter(({ id }) => id !== passkey.id);
@@ -230,7 +241,10 @@ export class Logins {
     }));
   }
 
-  /** It holds at once; whoever waits knows that it is on the disk, too. MESH_ERR_INSPECT_FAILED where it is not. */
+  /**
+   * Applies a change immediately, and resolves once it is on disk. Rejects with
+   * MESH_ERR_INSPECT_FAILED if the write fails.
+   */
   async #change(change: (kept: Kept) => Kept): Promise<void> {
     const nowMs = this.#now();
     const { links, sessions, ...rest } = change(this.#kept);
@@ -241,10 +255,11 @@ export class Logins {
       await writeFileAtomic(this.#path, text, { mode: 0o600 });
     };
     try {
-      // After a failure the next one writes all.
+      // After a failure, the next write saves everything.
       await this.#inTurn(write);
     } catch (error) {
-      // Where the file is, is for the log of the mesh: strangers are told of a login that fails.
+      // The file path goes only to the mesh log, because unauthenticated visitors see the error
+      // below.
       process.emitWarning(error instanceof Error ? error : String(error));
       const why = codeOf(error) === 'MESH_ERR_FILE_NO_SPACE' ? 'has no room' : 'failed';
       throw inspectError('MESH_ERR_INSPECT_FAILED', `The login was not kept: the disk ${why}.`);

@@ -1,32 +1,35 @@
-/** What can be asked of the page that a team opens at a host of its own. */
+/** The control API for the team dashboard, which is served on its own host name. */
 import type * as zod from 'zod';
 import { isName } from '../../../machines/kernel/ids.ts';
 import type { Operation } from '../../system/socket/operation.ts';
 
 export interface PageLinkRequest {
-  /** One of the people of `mesh access`. Default: somebody who may do everything. */
+  /** A user added with `mesh access`. Default: an unrestricted operator. */
   readonly person?: string;
-  /** How the history names somebody who may do everything. */
+  /** The operator's name in the deployment history. */
   readonly operator?: string;
 }
 
 interface PageLink {
-  /** Logs in the first who opens it. */
+  /** A single-use login URL. */
   readonly url: string;
-  /** RFC 3339. */
+  /** When the link expires (RFC 3339). */
   readonly validUntil: string;
-  /** Why the page cannot be opened yet, in whole sentences; null where nothing is known to be wrong. */
+  /** Why the dashboard cannot be opened yet, or null if no problem is known. */
   readonly problem: string | null;
 }
 
 export interface PageControl {
-  /** MESH_ERR_INSPECT_NO_HOST, MESH_ERR_INSPECT_LOGIN for somebody who has no access. */
+  /**
+   * Creates a login link. Rejects with MESH_ERR_INSPECT_NO_HOST, or MESH_ERR_INSPECT_LOGIN for an
+   * unknown user.
+   */
   pageLink(request: PageLinkRequest): Promise<PageLink>;
-  /** Ends all sessions, links and passkeys of whoever the same request gives a link. */
+  /** Revokes all sessions, links and passkeys of the user or operator in the request. */
   pageLogOut(request: PageLinkRequest): Promise<{ readonly ended: number }>;
 }
 
-/** In a clone the page is built before its first use. */
+/** In a source checkout, the web UI is built before its first use. */
 const TIMEOUT_MS = 60_000;
 
 const who = (z: typeof zod) =>

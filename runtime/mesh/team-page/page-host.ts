@@ -1,4 +1,4 @@
-/** The host of the page belongs to the mesh, and to no app. */
+/** Reserves the dashboard's host name, so that no app can use it. */
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
 import type { HostClaim, Plan } from '../../../machines/workload/plan.ts';
 import type { RoutingTable } from '../../edge/routing-table.ts';
@@ -6,8 +6,8 @@ import { inspectError } from '../../inspector/errors.ts';
 import { RECORDING_BYTES_MAX } from '../../inspector/recording/bounds.ts';
 
 /**
- * To be called before an app is given hosts. `pageHost`: undefined where the page has none.
- * MESH_ERR_INSPECT_HOST_TAKEN.
+ * Call this before assigning hosts to an app. Throws MESH_ERR_INSPECT_HOST_TAKEN if one of them is
+ * `pageHost`.
  */
 export function refusePageHost(
   { pageHost }: { readonly pageHost?: string | undefined },
@@ -21,10 +21,10 @@ export function refusePageHost(
     );
 }
 
-/** No app can be named so. */
+/** Cannot collide with an app name. */
 const PAGE = '@page';
 
-/** Leads the host to the page. Without a socket nobody serves it yet: visitors are told to come back in a moment. */
+/** Routes the host to the dashboard. Without a socket, visitors are told to try again shortly. */
 export function publishPage(
   routes: Pick<RoutingTable, 'publish'>,
   host: string,
@@ -38,10 +38,10 @@ export function publishPage(
   });
 }
 
-/** The app that has the host already; undefined where none has. */
+/** The app that already uses the host, if any. */
 export function appAt(fabric: Pick<Fabric, 'watchPlans'>, pageHost: string): string | undefined {
   let plans: readonly Plan[] = [];
-  // It is called before this returns.
+  // The listener is called synchronously.
   fabric.watchPlans((found) => (plans = found))();
   return plans.find(({ hosts = [] }) => hosts.some(({ host }) => host === pageHost))?.app;
 }

@@ -1,4 +1,7 @@
-/** The thread of the page that a team opens at a host of its own. It has the logins; the runtime says who has access. */
+/**
+ * The team dashboard's worker thread. It owns the logins, and the runtime tells it which users have
+ * access.
+ */
 import { rmSync } from 'node:fs';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
@@ -11,21 +14,24 @@ import { TeamDoor } from './team-door.ts';
 
 export interface PageThreadOptions extends ServerOptions {
   readonly host: string;
-  /** Unix socket that the edge sends requests to. */
+  /** The Unix socket that the edge sends requests to. */
   readonly socket: string;
-  /** File of the logins. */
+  /** The path of the logins file. */
   readonly logins: string;
   readonly people: readonly Person[] | null;
   readonly port: MessagePort;
 }
 
-/** What the runtime asks of it. */
+/** The calls from the runtime to the thread. */
 export interface PageThread {
-  /** Null: it is not known who has access. */
+  /** Null means that the user list is unknown. */
   setPeople(people: readonly Person[] | null): Promise<void>;
-  /** A secret that logs in once. */
+  /** Creates a single-use login secret. */
   invite(owner: Owner): Promise<Secret>;
-  /** Ends all sessions, links and passkeys of that name; how many. */
+  /**
+   * Revokes an owner's sessions, links and passkeys, and resolves to the number of sessions and
+   * passkeys.
+   */
   logOut(owner: Owner): Promise<number>;
 }
 
@@ -46,7 +52,7 @@ async function serve({ port, ...options }: PageThreadOptions): Promise<void> {
       return saved;
     },
   });
-  // What an earlier runtime left that was killed.
+  // Remove a stale socket left by a killed runtime.
   rmSync(options.socket, { force: true });
   await serveInspector({ ...options, door, listen: { path: options.socket } });
 }

@@ -1,27 +1,27 @@
-/** Passkeys (WebAuthn level 2): adding one to a login, and logging in by one. */
+/** Passkey registration and authentication (WebAuthn level 2). */
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import type { AuthenticationResponseJSON, RegistrationResponseJSON } from '@simplewebauthn/server';
 import { type Logins, type Owner, ownerOf } from './logins.ts';
 
-/** The page at its own host. */
+/** The dashboard as a WebAuthn relying party. */
 export interface Site {
   readonly host: string;
-  /** As browsers name it: `https://mesh.example.com`. */
+  /** The origin as browsers send it, such as `https://mesh.example.com`. */
   readonly origin: string;
 }
 
-/** Time to find the security key. */
+/** Allows time to find a security key. */
 const CHALLENGE_MS = 5 * 60_000;
 const TIME_BYTES = 6;
 const NONCE_BYTES = 16;
 
 /**
- * Challenges that need no memory until they have come back, so that nobody can use it up by asking for many: each says
- * until when it counts, and is sealed by a key of this process.
+ * Stateless challenges, so that requesting many cannot exhaust memory. Each carries its expiry and
+ * an HMAC under a per-process key.
  */
 class Challenges {
   readonly #key = randomBytes(32);
-  /** Those that were used, until they would be over anyway. */
+  /** Used challenges, kept until they expire to prevent replay. */
   readonly #used = new Map<string, number>();
 
   next(): Buffer {
@@ -31,7 +31,7 @@ class Challenges {
     return Buffer.concat([body, this.#sealOf(body)]);
   }
 
-  /** True once. */
+  /** Returns true only for the first use of a valid challenge. */
   readonly use = (challenge: string): boolean => {
     const bytes = Buffer.from(challenge, 'base64url');
     const body = bytes.subarray(0, TIME_BYTES + NONCE_BYTES);
@@ -52,10 +52,13 @@ class Challenges {
   }
 }
 
-/** EdDSA, ES256 and RS256 (IANA COSE algorithms). The library's own list tries what Node warns of as experimental. */
+/**
+ * EdDSA, ES256 and RS256 (IANA COSE algorithms). The library's default list triggers an
+ * experimental-feature warning in Node.
+ */
 const ALGORITHMS = [-8, -7, -257];
 
-/** Loaded by the first who has a passkey. */
+/** Imported lazily, on the first use of a passkey. */
 const library = () => import('@simplewebauthn/server');
 
 export class Passkeys {
@@ -66,7 +69,7 @@ export class Passkeys {
     this.#logins = logins;
   }
 
-  /** What a browser is asked to make one from. */
+  /** The options that a browser needs to create a passkey. */
   async optionsToAdd(owner: Owner, { host }: Site) {
     const { generateRegistrationOptions } = await library();
     return generateRegistrationOptions({
@@ -74,7 +77,7 @@ export class Passkeys {
       rpID: host,
       userName: owner.name,
       userDisplayName: owner.name,
-      // The same each time, so that a device keeps one passkey for each login and not many.
+      // A stable user ID, so that a device keeps only one passkey per login.
       userID: new Uint8Array(
         createHmac('sha256', host).update(`${owner.isOperator} ${owner.name}`).digest(),
       ),
@@ -85,7 +88,10 @@ export class Passkeys {
     });
   }
 
-  /** False for what no browser has made for this page, or what is known already. */
+  /**
+   * Registers a passkey. Resolves to false if the response does not verify for this site or the
+   * passkey already exists.
+   */
   async add(
     owner: Owner,
     response: RegistrationResponseJSON,
@@ -113,7 +119,7 @@ export class Passkeys {
     return true;
   }
 
-  /** What a browser is asked to prove; it finds the passkey of this host by itself. */
+  /** The options for a passkey login. The browser finds this host's passkey by itself. */
   async optionsToLogIn({ host }: Site) {
     const { generateAuthenticationOptions } = await library();
     return generateAuthenticationOptions({
@@ -123,7 +129,10 @@ export class Passkeys {
     });
   }
 
-  /** Whose passkey it is; undefined for one that is not known, or proves nothing. */
+  /**
+   * Verifies a passkey login and returns its owner. Undefined if the passkey is unknown or does not
+   * verify.
+   */
   async ownerOf(
     response: AuthenticationResponseJSON,
     { host, origin }: Site,

@@ -1,10 +1,13 @@
-/** `callsOver` between two threads. */
+/** Adapts `callsOver` to a message port between two threads. */
 import type { MessagePort } from 'node:worker_threads';
 import { callsOver, type Remote } from '../../system/process-calls.ts';
 
 type Methods<Api> = { readonly [Name in keyof Api]: (...args: never[]) => unknown };
 
-/** The other thread's methods, which reject once it has ended. `own`: what it may call. */
+/**
+ * Returns the other thread's methods, which reject once it has exited. `own` holds the methods that
+ * it can call.
+ */
 export function callsOverPort<Other extends Methods<Other>, Own extends Methods<Own>>(
   port: MessagePort,
   own: Own,

@@ -1,17 +1,18 @@
 /**
- * Who is let in to the page at its own host: whoever brought a login link, or proves a passkey, has a session for some
- * days. It is a cookie, which only this host gets (`__Host-`), only by HTTPS (`Secure`), and no script reads.
+ * Authentication for the team dashboard. A login link or a passkey starts a session that lasts
+ * several days. The session cookie is sent only to this host (`__Host-`), only over HTTPS
+ * (`Secure`), and cannot be read by scripts.
  *
  *     GET    /api/session             LoggedIn, or null
  *     POST   /api/session             {"link"} or {"passkey"} → LoggedIn, with the cookie
  *     DELETE /api/session             logs out
- *     POST   /api/session/challenge   what a passkey has to sign
- *     POST   /api/passkeys/challenge  what a new passkey is made from
+ *     POST   /api/session/challenge   the challenge for a passkey login
+ *     POST   /api/passkeys/challenge  the options for creating a passkey
  *     POST   /api/passkeys            {"passkey"}: adds it → LoggedIn
  *     DELETE /api/passkeys/:id        removes it → LoggedIn
  *
- * Whatever changes something, also a login, comes from the page itself: other hosts of the same domain are of the same
- * site for a browser, which sends them the cookie along.
+ * Every request that changes state, including a login, must be same-origin. Browsers treat other
+ * hosts of the same domain as same-site, and would send the cookie with their requests.
  */
 import type { Context, Hono } from 'hono';
 import type { WebSocket } from 'ws';
@@ -27,16 +28,19 @@ import { SESSION_MS, type Logins, type Owner, type Secret } from './logins.ts';
 import { Passkeys, type Site } from './passkeys.ts';
 
 const COOKIE = '__Host-mesh';
-/** Close code of a WebSocket whose session is over. */
+/** The WebSocket close code for an expired or revoked session. */
 const LOGGED_OUT = 4_401;
-/** Close code of one whose rights are others now: the page connects again, and is told. */
+/**
+ * The WebSocket close code for changed permissions. The dashboard reconnects and receives the new
+ * ones.
+ */
 const OTHER_RIGHTS = 4_403;
-/** A passkey that was just made comes with its certificate. */
+/** Large enough for a new passkey with its attestation certificate. */
 const BODY_BYTES_MAX = 32_768;
-/** How often is looked for sessions that are over. */
+/** How often to check for expired sessions. */
 const POLL_MS = 30_000;
 
-/** Of what browsers send for a passkey; the library checks the rest. */
+/** A minimal check of a browser's passkey response. The library validates the rest. */
 const credential = z.looseObject({ id: z.string().min(1).max(2_048) }).pipe(z.custom<never>());
 const loginBody = z.union([
   z.strictObject({ link: z.string().min(1).max(200) }),
@@ -44,7 +48,7 @@ const loginBody = z.union([
 ]);
 const passkeyBody = z.strictObject({ passkey: credential });
 
-/** Names a session without opening it. */
+/** Identifies a session, but cannot be used to log in. */
 interface Id {
   readonly id: string;
 }
@@ -55,10 +59,10 @@ export class TeamDoor implements Door {
   readonly #host: string;
   readonly #logins: Logins;
   readonly #passkeys: Passkeys;
-  /** Open WebSockets, each with whose it is and the rights that he had then. */
+  /** The open WebSockets, each with its owner and their permissions at connection time. */
   readonly #sockets = new Map<WebSocket, { readonly owner: Owner & Id; readonly rights: string }>();
 
-  /** `host`: where the page answers, in lower case and without a port. */
+  /** `host` is the dashboard's host name, in lower case and without a port. */
   constructor(host: string, logins: Logins) {
     this.#host = host;
     this.#logins = logins;
@@ -74,7 +78,7 @@ export class TeamDoor implements Door {
     return headers.origin === this.#siteOf(headers).origin;
   }
 
-  /** The edge says by what it was asked. */
+  /** The edge reports the scheme of the original request. */
   #siteOf({ host = '', 'x-forwarded-proto': scheme }: DoorHeaders): Site {
     return { host: this.#host, origin: `${scheme === 'https' ? 'https' : 'http'}://${host}` };
   }
@@ -111,7 +115,7 @@ export class TeamDoor implements Door {
     };
   }
 
-  /** Closes the pages of those whose session is over, or who have other rights now. */
+  /** Closes the WebSockets of sessions that have expired or whose permissions have changed. */
   closeOver(): void {
     for (const [socket, { owner, rights }] of this.#sockets)
       if (!this.#logins.isOpen(owner.id)) socket.close(LOGGED_OUT);
@@ -209,18 +213,18 @@ export class TeamDoor implements Door {
 const notLoggedIn = (context: Context<Env>): Response =>
   refuse(context, 'MESH_ERR_INSPECT_LOGIN', 'You are not logged in.');
 
-/** The library throws at whatever proves nothing. */
+/** Maps the library's verification errors to undefined. */
 async function proved<Value>(prove: () => Promise<Value>): Promise<Value | undefined> {
   try {
     return await prove();
   } catch (error) {
-    // Of the disk, and of this program.
+    // Errors with a code come from the disk or from this program.
     if (error instanceof Error && 'code' in error) throw error;
     return undefined;
   }
 }
 
-/** Undefined where there is no session any more: the browser forgets it. */
+/** Without a session, returns a cookie that makes the browser delete it. */
 const cookieOf = (session: Secret | undefined): string =>
   `${COOKIE}=${session?.secret ?? ''}; Path=/; Secure; HttpOnly; SameSite=Strict; ` +
   `Max-Age=${session === undefined ? 0 : SESSION_MS / 1_000}`;

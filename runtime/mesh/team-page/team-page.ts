@@ -1,6 +1,6 @@
 /**
- * The page at a host of its own: a thread that serves it on a Unix socket, and a route of the edge that leads there.
- * The thread belongs to a child of the tree, so its supervisor restarts it.
+ * The team dashboard: a worker thread that serves it on a Unix socket, and an edge route to that
+ * socket. The thread belongs to a supervised child, so it is restarted after a failure.
  */
 import { once } from 'node:events';
 import { join } from 'node:path';
@@ -26,9 +26,9 @@ import { publishPage } from './page-host.ts';
 import type { PageThread, PageThreadOptions } from './page.worker.ts';
 import { callsOverPort } from './port-calls.ts';
 
-/** Megabytes of heap of its thread; beyond that it ends, and nothing else does. */
+/** The thread's heap limit in MiB. Exceeding it terminates only the thread. */
 const HEAP_MB_MAX = 1_024;
-/** Between two checks of who has access. */
+/** How often the user list is reloaded. */
 const PEOPLE_MS = 1_000;
 
 interface Served {
@@ -43,7 +43,7 @@ export interface TeamPage extends PageControl {
   close(): Promise<void>;
 }
 
-/** `info`: of the running mesh, for the addresses of links. */
+/** `info` provides the mesh's addresses for login links. */
 export function openTeamPage(
   parts: MeshParts,
   sources: InspectorSources,
@@ -59,7 +59,7 @@ const noHost = (): Promise<never> =>
     inspectError('MESH_ERR_INSPECT_NO_HOST', 'The page of this mesh has no host of its own.'),
   );
 
-/** The thread says in one sentence what went wrong, mostly with the file of the logins. MESH_ERR_INSPECT_FAILED. */
+/** Wraps an error from the thread, usually about the logins file, as MESH_ERR_INSPECT_FAILED. */
 async function answered<Answer>(call: Promise<Answer>): Promise<Answer> {
   try {
     return await call;
@@ -79,9 +79,9 @@ class ServedPage implements TeamPage {
   readonly #inTurn = serialize();
   readonly #socket: { readonly path: string; close(): void };
   #served: Promise<Served> | undefined;
-  /** As the thread was told them last. */
+  /** The user list as last sent to the thread. */
   #people = '';
-  /** Whether the list of people could not be read the last time. */
+  /** Whether the last attempt to read the user list failed. */
   #isListBad = false;
 
   constructor(
@@ -95,7 +95,7 @@ class ServedPage implements TeamPage {
     this.#sources = { ...sources, recordsAtOnce: false };
     this.#info = info;
     const { path, close } = openSocketPath(join(parts.paths.home, 'page.sock'));
-    // Other processes of the edge reach it, too.
+    // Use the pid, so that other edge processes can resolve the path too.
     this.#socket = { path: path.replace('/proc/self/', `/proc/${process.pid}/`), close };
     this.children = [
       {
@@ -137,13 +137,13 @@ class ServedPage implements TeamPage {
     return { ended: await answered(calls.logOut(await this.#ownerOf(request))) };
   }
 
-  /** To be called after the children have stopped. */
+  /** Call this after the children have stopped. */
   async close(): Promise<void> {
     await this.#inTurn.idle();
     this.#socket.close();
   }
 
-  /** MESH_ERR_INSPECT_LOGIN for somebody who has no access. */
+  /** Rejects with MESH_ERR_INSPECT_LOGIN for an unknown user. */
   async #ownerOf({ person, operator = 'operator' }: PageLinkRequest): Promise<Owner> {
     if (person === undefined) return { name: operator, isOperator: true };
     const found = (await readPeople(this.#parts.paths.home)).find(({ name }) => name === person);
@@ -155,7 +155,7 @@ class ServedPage implements TeamPage {
     return { name, isOperator: false, ...(since !== undefined && { since }) };
   }
 
-  /** Where browsers find the page, and why they do not yet. */
+  /** The dashboard's URL, and the reason if it is not reachable yet. */
   async #address(): Promise<{ readonly address: string; readonly problem: string | null }> {
     const { edgeUrl, httpsPort } = await this.#info();
     const host = this.#host;
@@ -177,7 +177,9 @@ class ServedPage implements TeamPage {
     return { address, problem: why };
   }
 
-  /** Serves the page until `signal` is aborted. Rejects if the thread does not start, or exits. */
+  /**
+   * Serves the dashboard until `signal` is aborted. Rejects if the thread fails to start or exits.
+   */
   async #run(signal: AbortSignal): Promise<void> {
     if (signal.aborted) return;
     const { routes } = this.#parts;
@@ -241,7 +243,7 @@ class ServedPage implements TeamPage {
       await (await this.#calls()).setPeople(people);
       this.#people = text;
     } catch {
-      // The thread has ended, which is logged where another one is started; that one is told.
+      // The thread has exited. Its supervisor logs that, and the next thread receives the list.
     }
   }
 }

@@ -4,11 +4,11 @@ import { isAllowedHost } from '../../system/allowed-hosts.ts';
 import { closeServer } from '../../system/close-server.ts';
 import { controlError } from '../../system/socket/errors.ts';
 
-/** What the admin port shows. */
+/** The data served on the admin port. */
 export interface AdminSource {
-  /** Prometheus text exposition format. */
+  /** Returns the metrics in the Prometheus text exposition format. */
   metrics(): Promise<string>;
-  /** Why no traffic should come here yet or any more; null when it may. */
+  /** Why this server should not receive traffic, or null if it is ready. */
   notReady(): Promise<string | null>;
 }
 
@@ -19,13 +19,14 @@ export interface AdminServer {
   close(): Promise<void>;
 }
 
-/** A scrape that takes longer than this shows a mesh that is stuck. */
+/** A scrape that takes longer than this indicates a stuck mesh. */
 const ANSWER_TIMEOUT_MS = 5_000;
 const CONNECTIONS_MAX = 32;
 
 /**
- * Serves /metrics, /livez (this process answers) and /readyz (its mesh serves) on the loopback, for
- * the hosts that `isAllowedHost` allows. Rejects with MESH_ERR_CONTROL_ADMIN_PORT where the port cannot be had.
+ * Serves /metrics, /livez (the process responds) and /readyz (the mesh is serving) on loopback, for
+ * the hosts that `isAllowedHost` accepts. Rejects with MESH_ERR_CONTROL_ADMIN_PORT if it cannot
+ * listen on the port.
  */
 export async function serveAdmin(
   source: AdminSource,

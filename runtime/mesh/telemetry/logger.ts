@@ -7,26 +7,26 @@ import { stderrOutput, type LogOutput, type OutputFailure } from '../../system/l
 
 export type LogLevel = 'trace' | 'debug' | 'info' | 'warn' | 'error' | 'fatal' | 'silent';
 
-/** Where the lines of a mesh go. */
+/** The log sinks of a mesh. */
 export interface MeshLogger {
-  /** What `startMesh` takes as its logger. */
+  /** Pass this to `startMesh` as its `logger`. */
   readonly line: Logger;
-  /** Starts, ends and restarts, at debug; what is worse a tree logs by itself. */
+  /** Logs starts, exits and restarts at debug level. The tree logs more severe reports itself. */
   readonly report: (report: SupervisorReport) => void;
-  /** An error without a code, which is a defect of the program. */
+  /** Logs an error without a code, which indicates a bug. */
   readonly defect: (error: unknown) => void;
-  /** Why its lines are being lost at the moment, or null. */
+  /** Why log lines are currently being lost, or null. */
   readonly failure: () => OutputFailure | null;
 }
 
 export interface LoggerOptions {
-  /** Default `info`. */
+  /** Default: `info`. */
   readonly level?: LogLevel;
-  /** Default: stderr, for people where that is a terminal, else one JSON object a line. */
+  /** Default: stderr, human-readable on a terminal and otherwise one JSON object per line. */
   readonly destination?: Pick<LogOutput, 'write' | 'failure'>;
 }
 
-/** Names of fields whose values never reach a log. */
+/** Fields whose values are always redacted. */
 const SECRET_FIELDS = [
   'token',
   'secretKey',
@@ -39,7 +39,7 @@ const SECRET_FIELDS = [
 ];
 const SECRET_PATHS = SECRET_FIELDS.flatMap((field) => [field, `*.${field}`, `*.*.${field}`]);
 
-/** Makes the logger of a mesh. */
+/** Creates the logger of a mesh. */
 export function createLogger(options: LoggerOptions = {}): MeshLogger {
   const output = options.destination ?? stderrOutput();
   const isForPeople = options.destination === undefined && process.stderr.isTTY;
@@ -78,7 +78,7 @@ export function createLogger(options: LoggerOptions = {}): MeshLogger {
 
 const COLOURS = { warn: 'yellow', error: 'red', fatal: 'red' } as const;
 
-/** A line of JSON for a terminal: time, level and message, with the other fields below. */
+/** Formats a JSON log line for a terminal: time, level and message, with the other fields below. */
 function readable(line: string): string {
   const { level, time, message, ...fields } = JSON.parse(line) as Record<string, string>;
   const at = new Date(time ?? 0).toTimeString().slice(0, 8);
@@ -90,7 +90,7 @@ function readable(line: string): string {
   return `${first}  ${styleText('dim', rest, { stream: process.stderr })}\n`;
 }
 
-/** Errors have their facts in fields that are not enumerable. */
+/** Copies an error's fields, which are not enumerable, into a plain object. */
 function plain(details: unknown): unknown {
   if (!(details instanceof Error)) return details;
   return 'toJSON' in details && typeof details.toJSON === 'function'

@@ -12,39 +12,47 @@ import type { MeshParts } from '../compose.ts';
 import { instanceRows, isHeard } from '../apps/mesh-view.ts';
 import type { NoticesView } from '../notices/notice-control.ts';
 
-/** What the metrics are read from, each time that they are asked for. */
+/** The data that metrics are read from on every scrape. */
 export interface MetricsSource {
   readonly version: string;
   describe(): TreeNode;
   instances(): Promise<readonly InstanceView[]>;
-  /** Of each app that is to run all the time, how many instances serve. */
+  /** The number of healthy instances of each long-running app. */
   serving?(): Promise<ReadonlyMap<string, number>>;
-  /** All that are known, in any order. */
+  /** All known deployments, in any order. */
   deployments(): Promise<readonly Deployment[]>;
-  /** When this mesh started, on the wall clock: what ended before is not observed again. */
+  /**
+   * When this mesh started (wall clock). Deployments that finished earlier are not counted again.
+   */
   readonly startedAtMs: number;
-  /** Counters of the edge by app, or undefined while it has none. */
+  /** The edge's counters by app, or undefined until it is listening. */
   edge(): Readonly<Record<string, AppCountersSnapshot>> | undefined;
   pool?(): WorkerPoolStats;
-  /** What the node's peer counts, where it has one. */
+  /** The gossip peer's counters, if there is a peer. */
   peer?(): Promise<PeerCounts | undefined>;
-  /** Where the mesh has a Coordinator. */
+  /** Present if the mesh has a Coordinator. */
   certificates?(): Promise<readonly CertificateView[]>;
-  /** Where one runs in the mesh itself. */
+  /** Present if the Coordinator runs inside the mesh. */
   coordinator?(): Promise<CoordinatorView>;
-  /** What fails, and who cannot be told; undefined while that is not looked at. */
+  /** The open incidents and alert channels, or undefined while they are not monitored. */
   notices?(): NoticesView | undefined;
 }
 
-/** The metrics of one mesh. Labels are bounded: machines, roles, apps, outcomes, never paths. */
+/**
+ * The metrics of one mesh. Label cardinality is bounded: state machines, roles, apps and outcomes,
+ * but never actor paths.
+ */
 export interface MeshMetrics {
-  /** To be told of each report of the tree. */
+  /** Call this with every supervisor report. */
   report(report: SupervisorReport): void;
   /** Prometheus text exposition format 0.0.4. */
   text(): Promise<string>;
 }
 
-/** The metrics of a composed mesh: told of its reports, and reading the rest when they are asked. */
+/**
+ * Creates the metrics of a composed mesh. They subscribe to its reports, and read everything else
+ * on each scrape.
+ */
 export function meshMetrics(
   parts: MeshParts,
   peer?: () => Promise<PeerCounts | undefined>,
@@ -72,7 +80,7 @@ export function meshMetrics(
   return metrics;
 }
 
-/** Most meshes are never asked for them, so the registry is loaded by the first question. */
+/** Most meshes are never scraped, so the registry is imported on the first scrape. */
 export function createMetrics(source: MetricsSource): MeshMetrics {
   const restarts = new Map<string, number>();
   let registry: Registry | undefined;
@@ -100,10 +108,13 @@ async function servingOf(parts: MeshParts): Promise<ReadonlyMap<string, number>>
   return serving;
 }
 
-/** What is read of a peer, where there is one. */
+/** The gossip peer's data used for metrics. */
 export type PeerCounts = Pick<PeerInfo, 'counts' | 'tallies' | 'refusals'>;
 
-/** Which machine runs at a path of the mesh's tree: paths name apps and instances, so no label has them. */
+/**
+ * Maps actor paths to state machine names. Paths contain app and instance names, so they are not
+ * used as labels.
+ */
 const ROWS: readonly (readonly [RegExp, string])[] = [
   [/^mesh\/worker-pool$/, 'worker-pool'],
   [/^mesh\/edge\/listener$/, 'edge'],
@@ -123,7 +134,10 @@ const ROWS: readonly (readonly [RegExp, string])[] = [
   [/^mesh\/gossip\/sync$/, 'sync'],
 ];
 
-/** The machine of a worker at that path; `other` for what a script added, `supervisor` for those. */
+/**
+ * The state machine label for a path: `supervisor` for supervisors, and `other` for children added
+ * by a script.
+ */
 export function machineOf(path: string, kind: 'supervisor' | 'worker'): string {
   if (kind === 'supervisor') return 'supervisor';
   return ROWS.find(([pattern]) => pattern.test(path))?.[1] ?? 'other';

@@ -1,4 +1,4 @@
-/** The metrics of a mesh as Prometheus has them. */
+/** The Prometheus metric definitions of a mesh. */
 import { Counter, Gauge, Histogram, Registry, type Metric } from 'prom-client';
 import type { TaskStats, WorkerPoolStats } from '../../../actors/pool/ports.ts';
 import type { TreeNode } from '../../../supervisor/index.ts';
@@ -10,13 +10,13 @@ import type { MetricsSource, PeerCounts } from './metrics.ts';
 
 type MachineOf = (path: string, kind: TreeNode['kind']) => string;
 
-/** From a switch of a small service to a large one that starts slowly, in seconds. */
+/** In seconds, from a small service to a large one that starts slowly. */
 const DEPLOY_BUCKETS_S = [0.5, 1, 2.5, 5, 10, 30, 60, 120, 300];
 
-/** States of an instance in which it answers requests. */
+/** The instance states in which it handles requests. */
 const UP_STATES = new Set(['healthy', 'serving', 'ready']);
 
-/** `restarts`: so far, by machine. */
+/** `restarts` holds the restart counts by state machine. */
 export function registryOf(
   source: MetricsSource,
   restarts: ReadonlyMap<string, number>,
@@ -89,7 +89,7 @@ const workloadGauge = (source: MetricsSource): Metric =>
     },
   });
 
-/** An app without a process is missing in `mesh_workload_up`; here it is 0. */
+/** An app without a process is absent from `mesh_workload_up`, but is reported here as 0. */
 const servingGauge = (serving: () => Promise<ReadonlyMap<string, number>>): Metric =>
   new Gauge({
     name: 'mesh_app_serving',
@@ -122,7 +122,10 @@ const latencyHistogram = (source: MetricsSource): Metric =>
     () => Object.entries(source.edge() ?? {}).map(([app, { latency }]) => [{ app }, latency]),
   );
 
-/** For times that are already counted into buckets, which a histogram of this library cannot take. Its registry only calls `get`. */
+/**
+ * A histogram for data that is already bucketed, which the library's own histogram cannot accept.
+ * The registry only calls `get`.
+ */
 function countedHistogram(
   name: string,
   help: string,
@@ -186,7 +189,7 @@ const poolMetrics = (pool: () => WorkerPoolStats): Metric[] => [
   }),
 ];
 
-/** Observes each deployment once, at the first reading after its end. */
+/** Observes each deployment once, at the first scrape after it finished. */
 function deploySeconds(source: MetricsSource): Metric {
   let observedToMs = source.startedAtMs;
   return new Histogram({
@@ -206,7 +209,7 @@ function deploySeconds(source: MetricsSource): Metric {
   });
 }
 
-/** The metrics of a node's peer; none of their labels names a peer or a message. */
+/** The gossip peer's metrics. No label identifies a peer or a message. */
 const peerMetrics = (peer: () => Promise<PeerCounts | undefined>): Metric[] => [
   new Gauge({
     name: 'mesh_peer_rows',
@@ -266,10 +269,10 @@ const noticeMetrics = (notices: () => NoticesView | undefined): Metric[] => [
   }),
 ];
 
-/** The edge among the apps: no app can be named so. */
+/** The edge's value for the `app` label. It cannot collide with an app name. */
 const EDGE = '@edge';
 
-/** The metrics of mesh certificates; an instance is in no label. */
+/** The metrics of mesh certificates. No label identifies an instance. */
 const certificateMetrics = (certificates: () => Promise<readonly CertificateView[]>): Metric[] => [
   new Gauge({
     name: 'mesh_certificates',

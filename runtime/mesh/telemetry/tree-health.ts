@@ -1,4 +1,7 @@
-/** The tree as `mesh tree` and `mesh doctor` get it: with each task's last run, and the parts that keep crashing. */
+/**
+ * Adds health data to the tree for `mesh tree` and `mesh doctor`: each task's last run, and which
+ * children are crash-looping.
+ */
 import { lastRunOf } from '../../../machines/background/periodic.machine.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { LastError, Tree, TreeNode } from '../../../supervisor/index.ts';
@@ -10,7 +13,10 @@ const RECOVERY_MS = 60_000;
 /** Paths contain the names of instances and peers, so there is no natural limit to their number. */
 const PATHS_MAX = 1_000;
 
-/** Starts to count crashes, and returns the function that describes the tree. `failureAt` adds errors that are not crashes. */
+/**
+ * Starts counting crashes, and returns a function that describes the tree. `failureAt` adds errors
+ * that are not crashes.
+ */
 export function watchTreeHealth(
   tree: Tree,
   clock: Clock,

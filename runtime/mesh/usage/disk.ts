@@ -1,4 +1,7 @@
-/** What apps take of the disk. It is measured when somebody asks, by `du`, so that no request waits for it. */
+/**
+ * Measures the disk usage of apps on demand. It runs `du` in a child process, so that no request is
+ * delayed.
+ */
 import { execFile } from 'node:child_process';
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -13,21 +16,24 @@ import type { MeshParts } from '../compose.ts';
 import { broadcast } from '../servers/broadcast.ts';
 import type { DiskUsage } from './usage-control.ts';
 
-/** Who asks is given the last figures rather than waits longer. */
+/** After this long, a caller gets the previous figures instead of waiting. */
 const PATIENCE_MS = 1_000;
-/** Figures stand this many times as long as it took to get them, unless something was deployed. */
+/**
+ * Figures are cached for this multiple of the time they took to measure, unless something is
+ * deployed.
+ */
 const REST_TIMES = 20;
-/** Millions of files on a slow disk. */
+/** Allows for millions of files on a slow disk. */
 const MEASURE_TIMEOUT_MS = 600_000;
-/** Of one call: far below what a command line holds. */
+/** The number of paths per `du` call, far below the command line limit. */
 const PATHS_MAX = 500;
-/** It has a line for each folder that it may not read. */
+/** `du` prints a line for each directory that it cannot read. */
 const DU_BYTES_MAX = 100_000_000;
 
 export class Disk {
   readonly #parts: MeshParts;
   readonly #ending = new AbortController();
-  /** Bytes of packages and of their unpacked files, which never change, by path. */
+  /** Cached sizes by path of packages and their unpacked files, which never change. */
   #fixed = new Map<string, number>();
   #last: { apps: readonly AppDisk[]; changes: number; untilMs: number } | undefined;
   #measuring: Promise<void> | undefined;
@@ -36,7 +42,7 @@ export class Disk {
     this.#parts = parts;
   }
 
-  /** Of this machine; null until it was measured once. */
+  /** The usage on this server. Null until the first measurement has finished. */
   async own(): Promise<readonly AppDisk[] | null> {
     const last = this.#last;
     if (last?.changes === this.#parts.packages.changes && performance.now() < last.untilMs)
@@ -76,7 +82,7 @@ export class Disk {
     const places = versions.map(({ plan, plan: { app }, versions: own }) => ({
       app,
       isProcess: plan.ties?.partOf !== undefined,
-      // It may be a link to another disk.
+      // The trailing `/.` follows a symbolic link to another disk.
       data: `${join(paths.data, dataNameOf(plan))}/.`,
       logs: [join(paths.logs, app), ...partsOf(join(paths.access, `${app}.log`))],
       versions: [...own].map(([digest, version]) => ({
@@ -100,7 +106,7 @@ export class Disk {
     const apps = places.map(({ app, isProcess, data, logs, versions }) =>
       withTotal({
         app,
-        // Data and packages of a line of a Procfile are those of its app.
+        // A Procfile process shares its app's volume and packages, so they are counted there.
         dataBytes: isProcess ? 0 : bytes(data),
         logsBytes: bytes(...logs),
         versions: versions.map(({ digest, version, packed, unpacked, copies }) => ({
@@ -125,7 +131,7 @@ export class Disk {
     return this.#fixed;
   }
 
-  /** What is not there is left out, and so is what may not be read. */
+  /** Missing and unreadable paths are omitted. */
   async #bytesOf(wanted: readonly string[]): Promise<ReadonlyMap<string, number>> {
     const bytes = new Map<string, number>();
     const paths = [...new Set(wanted)];
@@ -138,7 +144,7 @@ export class Disk {
   }
 }
 
-/** What it says, also where it could not read some of them. */
+/** Resolves to the output of `du`, even if some paths were unreadable. */
 const du = (paths: readonly string[], signal: AbortSignal): Promise<string> =>
   new Promise((resolve, reject) => {
     const options = { signal, timeout: MEASURE_TIMEOUT_MS, maxBuffer: DU_BYTES_MAX };
@@ -168,7 +174,7 @@ const withTotal = (disk: Omit<AppDisk, 'totalBytes'>): AppDisk => ({
     sum(disk.versions, (one) => one.packageBytes + one.filesBytes),
 });
 
-/** Of several machines. */
+/** Sums an app's usage across servers. */
 function together(app: string, all: readonly AppDisk[]): AppDisk {
   const versions = new Map<string, VersionDisk>();
   for (const one of all.flatMap((disk) => disk.versions)) {

@@ -1,4 +1,4 @@
-/** What apps, their instances and the machines take, now and before. */
+/** Current and historical resource usage of apps, instances and servers. */
 import { statfs } from 'node:fs/promises';
 import { freemem, hostname, totalmem, uptime } from 'node:os';
 import type { Plan } from '../../../machines/workload/plan.ts';
@@ -24,28 +24,28 @@ import type { TrafficRequest, UsageControl } from './usage-control.ts';
 
 type UsageByName = Readonly<Record<string, UsageLine>>;
 
-/** Of one machine, as plain JSON. */
+/** One server's measurements, as plain JSON. */
 export interface Measured {
   readonly load: MachineLoad;
   readonly apps: UsageByName;
   readonly instances: UsageByName;
-  /** What became of instances lately. */
+  /** Recent instance events. */
   readonly events: readonly InstanceEvent[];
-  /** What fails there, and who cannot be told; absent from an earlier release. */
+  /** The server's incidents and alert channels. Absent from older releases. */
   readonly notices?: NoticesView;
 }
 
-/** Whoever asks sooner gets the last answer. */
+/** Calls within this interval share the previous result. */
 const SPACING_MS = 500;
-/** So long the last answer of another machine stands for the next one. */
+/** How long a busy server's last response is used in place of a new one. */
 const BUSY_MS = 15_000;
-/** Rates are told over this time, which holds two samples. */
+/** Rates are computed over this window, which holds two samples. */
 const WINDOW_MS = 1.3 * SAMPLE_MS;
 
-/** An open page has the disk measured this often. */
+/** How often disk usage is measured while a dashboard is open. */
 const DISK_MS = 30_000;
 
-/** One question at a time, and its answer for whoever asks soon after. */
+/** Shares the result of one query among callers that arrive within `SPACING_MS`. */
 class Answer<Value> {
   readonly #ask: () => Promise<Value>;
   #last: Promise<Value> | undefined;
@@ -69,7 +69,7 @@ export class Measurements {
   readonly #history = new UsageHistory();
   readonly #cpu = new CpuLoad();
   readonly #cpuHistory = new SampleRing();
-  /** On the other machines. */
+  /** The instance events of the other servers. */
   #events: readonly InstanceEvent[] = [];
   readonly #answers = new Map<string, { readonly measured: Measured; readonly atMs: number }>();
   readonly #lostSinceMs = new Map<string, number>();
@@ -79,7 +79,7 @@ export class Measurements {
   readonly #past: TrafficHistory;
   #disks: ReadonlyMap<string, AppDisk> = new Map();
   #diskAsked = { atMs: -Infinity, changes: -1 };
-  /** The generation of each app that there is. */
+  /** The current generation of each app. */
   #generations: ReadonlyMap<string, number> = new Map();
   readonly #unwatch: () => void;
 
@@ -88,14 +88,14 @@ export class Measurements {
     traffic: (request) => this.#past.traffic(request),
   };
 
-  /** What other machines may ask. */
+  /** The routes that other servers can call. */
   readonly routes: Readonly<Record<string, MachineRoute>> = {
     measured: () => this.own(),
     disk: () => this.#disk.own(),
     tallies: ({ body }) => this.#past.own(body as TrafficRequest),
   };
 
-  /** What this machine says of its notices. */
+  /** Returns this server's alert state. */
   notices: (() => NoticesView) | undefined;
 
   constructor(parts: MeshParts) {
@@ -105,7 +105,7 @@ export class Measurements {
     this.#unwatch = parts.fabric.watchPlans((plans) => this.#forgetRemoved(plans));
   }
 
-  /** What the other machines have said last, by their names. */
+  /** The latest alert state reported by each other server. */
   readonly noticesElsewhere = (): ReadonlyMap<string, NoticesView> =>
     new Map(
       [...this.#answers].flatMap(([name, { measured }]) =>
@@ -119,22 +119,25 @@ export class Measurements {
     await this.#past.close();
   }
 
-  /** Of this machine. */
+  /** This server's measurements. */
   own(): Promise<Measured> {
     return this.#own.get();
   }
 
-  /** Of all machines that answer within a second. */
+  /** The measurements of all servers that respond within a second. */
   all(): Promise<MeshUsage> {
     return this.#all.get();
   }
 
-  /** Null for an app that was not there at the last sample. */
+  /** Null for an app that did not exist at the last sample. */
   trendOf(app: string): Trend | null {
     return this.#history.of(app);
   }
 
-  /** As it was measured last, so that no page waits for it. */
+  /**
+   * Returns the cached disk usage and refreshes it in the background, so that the dashboard never
+   * waits.
+   */
   diskOf(app: string): AppDisk | undefined {
     const { packages, ports } = this.#parts;
     const [nowMs, { atMs, changes }] = [performance.now(), this.#diskAsked];
@@ -151,13 +154,16 @@ export class Measurements {
     return this.#disks.get(app);
   }
 
-  /** On all machines, oldest first. */
+  /** An app's instance events on all servers, oldest first. */
   eventsOf(app: string): readonly InstanceEvent[] {
     const others = this.#events.filter((one) => one.app === app);
     return [...this.#parts.instanceEvents.of(app), ...others].toSorted((a, b) => a.atMs - b.atMs);
   }
 
-  /** An app that is made anew has no past. A machine that was cut off sees only that its generation went back. */
+  /**
+   * Drops the history of removed and recreated apps. A server that was cut off sees only that the
+   * generation went down.
+   */
   #forgetRemoved(plans: readonly Plan[]): void {
     const before = this.#generations;
     this.#generations = new Map(plans.map(({ app, generation }) => [app, generation]));
@@ -175,7 +181,7 @@ export class Measurements {
     }
   }
 
-  /** Adds one sample to the histories. To be called every `SAMPLE_MS`. */
+  /** Adds one sample to the histories. Call it every `SAMPLE_MS`. */
   async sample(): Promise<void> {
     const atMs = performance.now();
     const own = await this.own();
@@ -216,7 +222,7 @@ export class Measurements {
     };
   }
 
-  /** A machine that is alive and busy is told of as it was a moment ago. */
+  /** If a live server is too busy to respond, its recent measurements are reused. */
   async #measureOther({
     name,
     state,
@@ -247,7 +253,7 @@ export class Measurements {
   async #measureOwn(): Promise<Measured> {
     const atMs = performance.now();
     const { apps, instances } = await this.#poll();
-    // No name of an app has a sign like that.
+    // The `#` prefix cannot collide with an app name.
     const keyed = [...instances].map(([name, sample]) => [`#${name}`, sample] as const);
     const usage = this.#usage.since(atMs, new Map([...apps, ...keyed]));
     const of = (names: Iterable<string>, sign = ''): UsageByName =>
@@ -269,7 +275,7 @@ export class Measurements {
     };
   }
 
-  /** Only what runs here: a pid means nothing elsewhere. */
+  /** Samples only local instances, because a pid is meaningless on another server. */
   async #poll() {
     const { fabric, nodes, edge } = this.#parts;
     const records = (await fabric.instances()).filter(({ node }) => nodes.includes(node));
@@ -293,7 +299,7 @@ export class Measurements {
   }
 
   async #load(atMs: number): Promise<MachineLoad> {
-    // A file system that does not say so is no reason to say nothing else.
+    // If the file system cannot report its usage, still report everything else.
     const disk = await statfs(this.#parts.paths.home).catch(() => undefined);
     const totalBytes = totalmem();
     return {

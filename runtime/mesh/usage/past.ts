@@ -1,4 +1,7 @@
-/** The last weeks of apps: this machine keeps what it has seen itself, and asks the others for theirs. */
+/**
+ * Several weeks of traffic and usage history per app. Each server stores what it has observed and
+ * queries the others for theirs.
+ */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { setImmediate as turn } from 'node:timers/promises';
@@ -12,14 +15,14 @@ import { FINE_MS, HOUR_MS, Tallies, tallyStartOf } from './tallies.sqlite.ts';
 import { NOTHING, answeredSince, beside, periodOf, sumOf, visitsIn, type Tally } from './tally.ts';
 import type { TrafficRequest } from './usage-control.ts';
 
-/** A longer time between two samples is one in which the machine slept. */
+/** A longer gap between samples means that the server was suspended. */
 const GAP_MS_MAX = 6 * SAMPLE_MS;
 
 export class TrafficHistory {
   readonly #parts: MeshParts;
   readonly #path: string;
   readonly #isApp: (app: string) => boolean;
-  /** By app; all are of the five minutes in which `#sampledAtMs` lies. */
+  /** Unsaved tallies by app, all for the five-minute period that contains `#sampledAtMs`. */
   readonly #unsaved = new Map<string, Tally>();
   #counted: Readonly<Record<string, AppCountersSnapshot>> = {};
   #sampledAtMs: number;
@@ -37,7 +40,7 @@ export class TrafficHistory {
     parts.instanceEvents.onFailure = (app) => this.#add(app, { restarts: 1 });
   }
 
-  /** Takes in what apps have taken here since the last sample. */
+  /** Records the local resource usage of apps since the last sample. */
   async sample(apps: Readonly<Record<string, UsageLine>>): Promise<void> {
     const nowMs = this.#parts.clock.now();
     const measuredMs = Math.max(0, Math.min(nowMs - this.#sampledAtMs, GAP_MS_MAX));
@@ -47,7 +50,8 @@ export class TrafficHistory {
         cpuMs: Math.round(((cpuPercent ?? 0) * measuredMs) / 100),
         memoryByteSeconds: Math.round(((memoryBytes ?? 0) * measuredMs) / 1_000),
       });
-    // Of an idle app a crash may lose five minutes, which spares the disk of a mesh with hundreds.
+    // Idle apps are saved only every five minutes. A crash may lose that period, but it avoids
+    // constant writes with hundreds of apps.
     const isOver = Math.floor(nowMs / FINE_MS) !== Math.floor(this.#sampledAtMs / FINE_MS);
     this.#save((_, { requests, restarts }) => isOver || requests + restarts > 0);
     this.#sampledAtMs = nowMs;
@@ -56,7 +60,7 @@ export class TrafficHistory {
     await this.#tidy(nowMs);
   }
 
-  /** Of this machine, one for each period. */
+  /** This server's tallies, one per period. */
   async own({ app, startsMs }: TrafficRequest): Promise<readonly Tally[]> {
     await this.#parts.accessLog?.flush();
     this.#save((one) => one === app);
@@ -86,7 +90,7 @@ export class TrafficHistory {
     };
   }
 
-  /** The app was removed. */
+  /** Deletes the history of a removed app. */
   forget(app: string): void {
     this.#unsaved.delete(app);
     if (existsSync(this.#path)) this.#write((tallies) => tallies.forget(app));
@@ -106,21 +110,24 @@ export class TrafficHistory {
   #save(isDue: (app: string, tally: Tally) => boolean): void {
     const counted = this.#parts.edge()?.counters().apps ?? {};
     for (const [app, now] of Object.entries(counted)) {
-      // An app can be called `constructor`.
+      // Use `hasOwn`, because an app can be named `constructor`.
       const before = Object.hasOwn(this.#counted, app) ? this.#counted[app] : undefined;
       if (now.requests !== (before?.requests ?? 0)) this.#add(app, answeredSince(before, now));
     }
     this.#counted = counted;
     const due = [...this.#unsaved].filter(([app, tally]) => isDue(app, tally));
     if (due.length === 0) return;
-    // What the disk does not take now is added to the next tally.
+    // If the write fails, the data is added to the next tally.
     this.#write((tallies) => {
       tallies.add(this.#sampledAtMs, due);
       for (const [app] of due) this.#unsaved.delete(app);
     });
   }
 
-  /** Also of what was removed, or removed and made anew, while this machine was away. */
+  /**
+   * Compacts the database, and drops the history of apps that were removed or recreated while this
+   * server was offline.
+   */
   async #tidy(nowMs: number): Promise<void> {
     if (this.#isClosed || !existsSync(this.#path)) return;
     const tallies = this.#open();
@@ -135,7 +142,7 @@ export class TrafficHistory {
     if (!this.#isClosed) tallies.prune(nowMs);
   }
 
-  /** The mesh goes on without; failures in a row are told once. */
+  /** A failed write is not fatal. Consecutive failures are logged once. */
   #write(work: (tallies: Tallies) => void): void {
     if (this.#isClosed) return;
     try {

@@ -1,4 +1,7 @@
-/** The tallies of apps on this machine: one for five minutes during two days, then one for an hour during five weeks. */
+/**
+ * Stores app tallies on this server: at five-minute resolution for two days, then hourly for five
+ * weeks.
+ */
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { Database } from '../../system/sqlite/database.ts';
 import { databaseError } from '../../system/sqlite/errors.ts';
@@ -8,11 +11,14 @@ import { PAST_MS } from './usage-control.ts';
 export const FINE_MS = 300_000;
 export const HOUR_MS = 3_600_000;
 const FINE_KEPT_MS = 48 * HOUR_MS;
-/** Beyond it the oldest hours go. An app takes 0.3 MB, and at most 7 MB with thousands of visitors at all times. */
+/**
+ * Beyond this size, the oldest data is dropped. An app takes 0.3 MB, or up to 7 MB with thousands
+ * of visitors around the clock.
+ */
 const BYTES_MAX = 256 * 1024 * 1024;
-/** A backup reads the file meanwhile. */
+/** A backup may be reading the file. */
 const BUSY_TIMEOUT_MS = 100;
-/** `MUSE` */
+/** `MUSE` in ASCII. */
 const APPLICATION_ID = 0x4d_55_53_45;
 
 const MIGRATIONS = [
@@ -27,7 +33,7 @@ type Row = { app: string; atMs: number; counts: string; visitors: Uint8Array };
 
 const floor = (atMs: number, stepMs: number): number => atMs - (atMs % stepMs);
 
-/** The beginning of the tally that has this moment. */
+/** The start of the tally period that contains this time. */
 export const tallyStartOf = (atMs: number, nowMs: number): number =>
   floor(atMs, atMs < nowMs - FINE_KEPT_MS ? HOUR_MS : FINE_MS);
 
@@ -39,9 +45,9 @@ const tallyIn = ({ counts, visitors }: Row): Addend =>
 export interface TalliesOptions {
   readonly path: string;
   readonly clock: Clock;
-  /** A damaged file was set aside. */
+  /** Called after a damaged file was quarantined. */
   readonly onCorrupt: (error: Error) => void;
-  /** Default 256 MiB. */
+  /** Default: 256 MiB. */
   readonly bytesMax?: number;
 }
 
@@ -62,19 +68,22 @@ export class Tallies {
       error: (_, message, options) =>
         databaseError('MESH_ERR_DATABASE_UNAVAILABLE', message, options),
     });
-    // A loss of power may take the last minutes; no request waits for the disk because of them.
+    // A power failure may lose the last few minutes, but no request waits for a disk sync.
     database.use(() => database.exec('PRAGMA synchronous = NORMAL'));
     this.#database = database;
   }
 
-  /** To the tallies of that moment, by app. */
+  /** Adds to each app's tally for the period that contains `atMs`. */
   add(atMs: number, tallies: Iterable<readonly [string, Tally]>): void {
     this.#database.transaction(() => {
       for (const [app, tally] of tallies) this.#add(app, floor(atMs, FINE_MS), tally);
     });
   }
 
-  /** One for each period. What began before the first is not left out, if it reaches into it. */
+  /**
+   * Returns one tally per period. A stored tally that starts earlier but overlaps the first period
+   * is included.
+   */
   read(app: string, startsMs: readonly number[], nowMs: number): Tally[] {
     const periods = startsMs.map((): Addend[] => []);
     const fromMs = tallyStartOf(startsMs[0] ?? 0, nowMs);
@@ -91,12 +100,15 @@ export class Tallies {
     return this.#rows('SELECT DISTINCT app FROM tallies').map(({ app }) => app);
   }
 
-  /** Those that were over at `untilMs`; default all. */
+  /** Deletes the tallies that ended by `untilMs`, by default all. */
   forget(app: string, untilMs = Infinity): void {
     this.#run('DELETE FROM tallies WHERE app = ? AND atMs + ? <= ?', app, FINE_MS, untilMs);
   }
 
-  /** Joins the tallies of one hour that is two days old; false where there was none. */
+  /**
+   * Merges the five-minute tallies of one hour that is two days old. Returns false if there was
+   * none.
+   */
   joinHour(nowMs: number): boolean {
     const fine = `FROM tallies WHERE atMs % ${HOUR_MS} <> 0 AND atMs < ?`;
     const untilMs = floor(nowMs - FINE_KEPT_MS, HOUR_MS);
@@ -111,7 +123,7 @@ export class Tallies {
     return true;
   }
 
-  /** Removes what is too old, and the oldest of what is too much. */
+  /** Deletes expired tallies, then the oldest ones until the database is within its size limit. */
   prune(nowMs: number): void {
     const database = this.#database;
     const bytes = (): number =>
@@ -132,7 +144,7 @@ export class Tallies {
   #add(app: string, atMs: number, more: Tally): void {
     const [row] = this.#rows('SELECT * FROM tallies WHERE app = ? AND atMs = ?', app, atMs);
     const { visitors, ...counts } = row ? sumOf([tallyIn(row), more]) : more;
-    // What is left out is read as nothing.
+    // Omit zero fields, which are read back as zero.
     const said = Object.entries(counts).filter(([, value]) => [value].flat().some(Boolean));
     const text = JSON.stringify(Object.fromEntries(said));
     const hashes = Buffer.from(Uint32Array.from(visitors).buffer);

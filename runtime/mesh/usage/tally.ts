@@ -1,11 +1,14 @@
-/** What an app did and took in some time, in a form that can be added up over times and over machines. */
+/**
+ * A tally is an app's traffic and resource usage over a period, in a form that can be summed across
+ * periods and servers.
+ */
 import { crc32 } from 'node:zlib';
 import { AppCounters, type AppCountersSnapshot } from '../../edge/telemetry.ts';
 import type { Period } from '../../inspector/ui/views.types.ts';
 import { percentileOf } from '../../inspector/views/app-usage.ts';
 
 const NO_COUNTS = {
-  /** For how long the mesh has looked. */
+  /** How long the mesh observed the app. */
   measuredMs: 0,
   requests: 0,
   clientErrors: 0,
@@ -18,11 +21,11 @@ const NO_COUNTS = {
 };
 type Counts = Readonly<typeof NO_COUNTS>;
 
-/** Plain JSON. */
+/** A tally as plain JSON. */
 export interface Tally extends Counts {
-  /** Requests in each bucket of the edge. */
+  /** The request count in each of the edge's latency buckets. */
   readonly latency: readonly number[];
-  /** The smallest hashes of its visitors, in rising order. */
+  /** The smallest visitor hashes, in ascending order. */
   readonly visitors: readonly number[];
 }
 
@@ -32,8 +35,8 @@ const COUNTS = Object.keys(NO_COUNTS) as readonly (keyof Counts)[];
 const NO_REQUESTS = new AppCounters().snapshot();
 
 /**
- * Fewer visitors are counted exactly. Of more, the largest hash that is kept says how densely all of them lie (k minimum
- * values), with a standard error of 3 %.
+ * Below this number, visitors are counted exactly. Above it, the count is estimated from the
+ * largest kept hash (k minimum values), with a standard error of 3 %.
  */
 const HASHES_MAX = 1_024;
 
@@ -49,10 +52,10 @@ const visitorsIn = (hashes: readonly number[]): number =>
     ? hashes.length
     : Math.round(((HASHES_MAX - 1) * 2 ** 32) / (hashes.at(-1) ?? 1));
 
-/** What it leaves out is nothing. */
+/** A partial tally. Omitted fields count as zero. */
 export type Addend = Partial<Omit<Tally, 'visitors'>> & { readonly visitors?: Iterable<number> };
 
-/** Of several times. */
+/** Sums the tallies of several periods. */
 export function sumOf(tallies: readonly Addend[]): Tally {
   const counts = { ...NO_COUNTS };
   const latency: number[] = [];
@@ -69,13 +72,13 @@ export function sumOf(tallies: readonly Addend[]): Tally {
   return { ...counts, latency, visitors: smallest(visitors) };
 }
 
-/** Of two machines in the same time. */
+/** Combines the tallies of two servers for the same period. */
 export const beside = (a: Tally, b: Tally): Tally => ({
   ...sumOf([a, b]),
   measuredMs: Math.max(a.measuredMs, b.measuredMs),
 });
 
-/** What the edge has counted since `before`. Counters that went back have begun anew. */
+/** The edge's counts since `before`. A counter that went down has been reset. */
 export function answeredSince(
   before: AppCountersSnapshot | undefined,
   now: AppCountersSnapshot,
@@ -91,18 +94,19 @@ export function answeredSince(
 }
 
 /**
- * Client, method, path and program in a line of the access log. It is not parsed as JSON, which would take a tenth of the
- * time of a request. Quotes in what a client has sent are escaped, so it cannot make up a field.
+ * Extracts the client, method, path and user agent from an access log line. Parsing it as JSON
+ * would cost a tenth of a request's time. Quotes in client input are escaped, so a client cannot
+ * forge a field.
  */
 const REQUEST =
   /"client_ip":"([^"]*)","proto":"[^"]*","method":"([^"]*)","host":"[^"]*","uri":"([^"?]*).*?"[,}](?:"headers":\{"User-Agent":\["(.*?)"\][,}])?/y;
-/** How the line of a request ends that was answered whole, and with success. */
+/** Matches the end of the log line of a complete, successful request. */
 const SUCCESS = /"status":(?:2\d\d|304)\}/y;
 const SUCCESS_CHARS = '"status":200}'.length;
-/** Ends with the name of a file that is no document, such as a picture or a script. */
+/** Matches a path that ends in a non-document file, such as an image or a script. */
 const ASSET = /\.(?!(?:x?html?|php)$)[a-z][a-z0-9]{0,10}$/i;
 
-/** Similar texts have similar checksums, so their bits are spread. */
+/** Mixes the bits of a CRC, because similar strings have similar checksums. */
 function hashOf(text: string): number {
   let hash = crc32(text);
   hash = Math.imul(hash ^ (hash >>> 16), 0x85eb_ca6b);
@@ -110,7 +114,7 @@ function hashOf(text: string): number {
   return (hash ^ (hash >>> 16)) >>> 0;
 }
 
-/** Pages and visitors in lines of the access log. */
+/** Counts page views and visitors in access log lines. */
 export function visitsIn(lines: string): Pick<Tally, 'pages' | 'visitors'> {
   const hashes: number[] = [];
   let pages = 0;
@@ -120,7 +124,7 @@ export function visitsIn(lines: string): Pick<Tally, 'pages' | 'visitors'> {
     if (!SUCCESS.test(lines)) continue;
     REQUEST.lastIndex = lines.indexOf('"client_ip"', from);
     const found = REQUEST.exec(lines);
-    // Such as an authority that checks a host, or a balancer that checks the mesh.
+    // Skip automated checks, such as ACME validation and load balancer probes.
     if (found === null || found[3]?.startsWith('/.well-known/')) continue;
     const [client = '', agent = ''] = [found[1], found[4]];
     if (found[2] === 'GET' && !ASSET.test(found[3] ?? '')) pages++;
@@ -131,7 +135,7 @@ export function visitsIn(lines: string): Pick<Tally, 'pages' | 'visitors'> {
   return { pages, visitors: smallest(hashes) };
 }
 
-/** As people are told of it. */
+/** Converts a tally into the figures shown to users. */
 export function periodOf(fromMs: number, tally: Tally): Period {
   const { measuredMs, requests, clientErrors, errors, bytesOut, pages, restarts } = tally;
   const hasRun = measuredMs > 0 && tally.memoryByteSeconds > 0;

@@ -1,32 +1,32 @@
-/** What can be asked about the disk that apps take, and about their last weeks. */
+/** The control API for disk usage and traffic history. */
 import type { AppDisk, Traffic } from '../../inspector/ui/views.types.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
 import type { OperationsOf } from '../../system/socket/operation.ts';
 
-/** How long the past of an app is kept: five weeks. */
+/** How long an app's history is kept: five weeks. */
 export const PAST_MS = 35 * 86_400_000;
-/** Of one question. */
+/** The limit per request. */
 const PERIODS_MAX = 400;
 const TIMEOUT_MS = 30_000;
 
-/** Summed over all machines that answer. */
+/** Disk usage summed over all servers that respond. */
 export interface DiskUsage {
-  /** Without those that are not measured yet. */
+  /** Excludes apps that have not been measured yet. */
   readonly apps: readonly AppDisk[];
-  /** Machines whose part is missing: they do not answer, or are still measuring. */
+  /** The servers that are not included, because they are unreachable or still measuring. */
   readonly missing: readonly string[];
 }
 
 export interface TrafficRequest {
   readonly app: string;
-  /** When each period begins, in rising order; the last one ends now. */
+  /** The start of each period, in ascending order. The last period ends now. */
   readonly startsMs: readonly number[];
 }
 
 export interface UsageControl {
-  /** Answers within two seconds: with older figures, where measuring takes longer. */
+  /** Returns the disk usage within two seconds, using older figures if measuring takes longer. */
   diskUsage(): Promise<DiskUsage>;
-  /** What an app did and took on all machines, in the last five weeks at most. */
+  /** Returns an app's traffic and resource usage on all servers, for up to the last five weeks. */
   traffic(request: TrafficRequest): Promise<Traffic>;
 }
 
