@@ -272,16 +272,16 @@ export class Services implements PortPicker, Routes {
     { ports = {} }: SporeManifest,
   ): Promise<void> {
     const refusal = (found: string, hint: string): Error =>
-      fabricError('MESH_ERR_FABRIC_INVALID', `Running ${app}: ${found}.`, { hint });
+      fabricError('MESH_ERR_FABRIC_INVALID', `Cannot deploy ${app}: ${found}.`, { hint });
     const names = Object.keys(ports);
     for (const { host, port } of hosts ?? (await this.#options.fabric.plan(app))?.hosts ?? [])
       if (port !== undefined && !names.includes(port))
         throw refusal(
-          `${host} is for its port ${port}, and it has no such port`,
-          `Add "ports": { "${port}": "auto" } to its mesh.json, or name its hosts anew.`,
+          `the host ${host} points to the port ${port}, which the app does not declare`,
+          `Add "ports": { "${port}": "auto" } to its mesh.json, or change its hosts.`,
         );
     for (const name of [app, ...names.map((port) => portService(app, port))]) {
-      if (!isName(name)) throw refusal(`${name} is too long for a name`, 'Rename the port.');
+      if (!isName(name)) throw refusal(`the name ${name} is too long`, 'Rename the port.');
       const other = this.#ways.get(name)?.plan ?? this.#plans.get(name);
       if (other !== undefined && other.app !== app)
         throw refusal(
@@ -318,7 +318,7 @@ export class Services implements PortPicker, Routes {
           void this.#settle();
         },
         (error: unknown) => {
-          warn(`giving ${app} its address`, error);
+          warn(`assigning an address to ${app}`, error);
           const timer = clock.setTimeout(() => this.#reading.delete(digest), PACKAGE_RETRY_MS);
           this.#ends.push(() => clock.clearTimeout(timer));
         },
@@ -346,7 +346,9 @@ export class Services implements PortPicker, Routes {
       // waits for the last one.
       await Promise.all(
         [...this.#ways].map(([name, { plan, way }]) =>
-          this.#settleDoor(name, plan, way, isTaken).catch(failed(`giving ${name} its address`)),
+          this.#settleDoor(name, plan, way, isTaken).catch(
+            failed(`assigning an address to ${name}`),
+          ),
         ),
       );
       await this.#forgetInstances().catch(failed('freeing the ports of instances'));
@@ -424,7 +426,7 @@ export class Services implements PortPicker, Routes {
   async #move(name: string): Promise<number> {
     this.#options.warn(
       `the address of ${name}`,
-      `Another program has its port ${this.#ports.get(name)}, so it gets a new one. Restart the apps that use it.`,
+      `Another program is using its port ${this.#ports.get(name)}, so it gets a new one. Restart the apps that connect to it.`,
     );
     return this.#ports.assign(name);
   }

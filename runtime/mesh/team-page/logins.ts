@@ -96,7 +96,7 @@ export class Logins {
     } catch (cause) {
       throw inspectError('MESH_ERR_INSPECT_LOGIN', `The logins in ${path} cannot be read.`, {
         cause,
-        hint: 'Remove the file: everybody then logs in anew, by a link.',
+        hint: 'Remove the file. All users must then log in again with a new link.',
       });
     }
   }
@@ -261,8 +261,11 @@ export class Logins {
       // The file path goes only to the mesh log, because unauthenticated visitors see the error
       // below.
       process.emitWarning(error instanceof Error ? error : String(error));
-      const why = codeOf(error) === 'MESH_ERR_FILE_NO_SPACE' ? 'has no room' : 'failed';
-      throw inspectError('MESH_ERR_INSPECT_FAILED', `The login was not kept: the disk ${why}.`);
+      const why = codeOf(error) === 'MESH_ERR_FILE_NO_SPACE' ? 'is full' : 'failed';
+      throw inspectError(
+        'MESH_ERR_INSPECT_FAILED',
+        `The login could not be saved: the disk ${why}.`,
+      );
     }
   }
 }

@@ -34,7 +34,7 @@ const TIMEOUT_MS = 60_000;
 
 const who = (z: typeof zod) =>
   z.strictObject({
-    person: z.string().refine(isName, 'is no name of a person').optional(),
+    person: z.string().refine(isName, 'is not a valid user name').optional(),
     operator: z.string().min(1).max(100).optional(),
   });
 

@@ -17,7 +17,7 @@ export function refusePageHost(
   if (taken !== undefined)
     throw inspectError(
       'MESH_ERR_INSPECT_HOST_TAKEN',
-      `The host ${taken.host} was refused: the page of the mesh answers there.`,
+      `The host ${taken.host} is reserved for the mesh dashboard.`,
     );
 }
 

@@ -132,7 +132,8 @@ export class TeamDoor implements Door {
     );
     app.post('/api/session', async (context) => {
       const body = loginBody.safeParse(await bodyOf(context));
-      if (!body.success) return refuse(context, 'MESH_ERR_INSPECT_REQUEST', 'This is no login.');
+      if (!body.success)
+        return refuse(context, 'MESH_ERR_INSPECT_REQUEST', 'The login request is malformed.');
       const found =
         'link' in body.data
           ? await this.#logins.redeem(body.data.link)
@@ -142,8 +143,8 @@ export class TeamDoor implements Door {
           context,
           'MESH_ERR_INSPECT_LOGIN',
           'link' in body.data
-            ? 'This login link was used, or is over.'
-            : 'This passkey is not known here, or its owner has no access any more.',
+            ? 'This login link has already been used or has expired.'
+            : "This passkey is not registered here, or its owner's access was revoked.",
         );
       context.header('Set-Cookie', cookieOf(found.session));
       return context.json(this.#told(found.owner));

@@ -56,7 +56,10 @@ export function openTeamPage(
 
 const noHost = (): Promise<never> =>
   Promise.reject(
-    inspectError('MESH_ERR_INSPECT_NO_HOST', 'The page of this mesh has no host of its own.'),
+    inspectError(
+      'MESH_ERR_INSPECT_NO_HOST',
+      'The dashboard of this mesh has no host name configured.',
+    ),
   );
 
 /** Wraps an error from the thread, usually about the logins file, as MESH_ERR_INSPECT_FAILED. */
@@ -65,7 +68,7 @@ async function answered<Answer>(call: Promise<Answer>): Promise<Answer> {
     return await call;
   } catch (cause) {
     const found = errorMessage(cause);
-    throw inspectError('MESH_ERR_INSPECT_FAILED', `The page did not do that: ${found}`);
+    throw inspectError('MESH_ERR_INSPECT_FAILED', `The dashboard request failed: ${found}`);
   }
 }
 
@@ -116,7 +119,10 @@ class ServedPage implements TeamPage {
 
   async #calls(): Promise<Remote<PageThread>> {
     if (this.#served !== undefined) return (await this.#served).calls;
-    throw inspectError('MESH_ERR_INSPECT_FAILED', `The page at ${this.#host} has not started.`);
+    throw inspectError(
+      'MESH_ERR_INSPECT_FAILED',
+      `The dashboard at ${this.#host} has not started.`,
+    );
   }
 
   async pageLink(request: PageLinkRequest) {
@@ -148,8 +154,8 @@ class ServedPage implements TeamPage {
     if (person === undefined) return { name: operator, isOperator: true };
     const found = (await readPeople(this.#parts.paths.home)).find(({ name }) => name === person);
     if (found === undefined)
-      throw inspectError('MESH_ERR_INSPECT_LOGIN', `This mesh knows nobody called ${person}.`, {
-        hint: 'See all people with `mesh access ls`, or leave the name out for a link with all rights.',
+      throw inspectError('MESH_ERR_INSPECT_LOGIN', `This mesh has no user named ${person}.`, {
+        hint: 'List all users with `mesh access ls`, or omit the name to get a link with full access.',
       });
     const { name, since } = found;
     return { name, isOperator: false, ...(since !== undefined && { since }) };
@@ -165,14 +171,14 @@ class ServedPage implements TeamPage {
       return {
         address: `https://${host}`,
         problem:
-          'The mesh serves no HTTPS itself. Set `listen` and `acme_email`, unless a proxy in front does it.',
+          'The mesh does not serve HTTPS. Set `listen` and `acme_email`, unless an upstream proxy terminates TLS.',
       };
     const address = `https://${host}${httpsPort === 443 ? '' : `:${httpsPort}`}`;
     const { validUntil = null, problem = null } = this.#parts.https?.certificateOf(host) ?? {};
     if (validUntil !== null) return { address, problem: null };
     const why =
       problem === null
-        ? 'Its certificate is being ordered.'
+        ? 'Its certificate is being requested.'
         : `There is no certificate for ${host}: ${problem.replace(/\.$/, '')}.`;
     return { address, problem: why };
   }
@@ -192,7 +198,7 @@ class ServedPage implements TeamPage {
     if (!signal.aborted)
       throw inspectError(
         'MESH_ERR_INSPECT_FAILED',
-        `The thread of the page at ${this.#host} exited.`,
+        `The dashboard thread for ${this.#host} exited.`,
       );
   }
 
@@ -229,7 +235,7 @@ class ServedPage implements TeamPage {
       this.#isListBad = false;
       return people;
     } catch (error) {
-      if (!this.#isListBad) this.#parts.ports.warn(`the page at ${this.#host}`, error);
+      if (!this.#isListBad) this.#parts.ports.warn(`the dashboard at ${this.#host}`, error);
       this.#isListBad = true;
       return null;
     }

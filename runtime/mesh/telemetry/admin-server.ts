@@ -35,7 +35,7 @@ export async function serveAdmin(
 ): Promise<AdminServer> {
   const server = createServer({ requestTimeout: ANSWER_TIMEOUT_MS }, (request, response) => {
     if (!isAllowedHost(request.headers.host, allowedHosts)) {
-      say(response, 403, 'This server does not answer for that Host. See allowed_hosts.\n');
+      say(response, 403, 'This Host header is not allowed. See allowed_hosts.\n');
       return;
     }
     const path = new URL(request.url ?? '/', 'http://admin').pathname;
@@ -49,7 +49,7 @@ export async function serveAdmin(
     reject(
       controlError(
         'MESH_ERR_CONTROL_ADMIN_PORT',
-        `The admin port ${String(port)} cannot be had: ${cause.message}.`,
+        `Could not listen on the admin port ${String(port)}: ${cause.message}.`,
         { cause },
       ),
     );
@@ -70,7 +70,7 @@ async function answer(source: AdminSource, path: string, response: ServerRespons
     else say(response, 503, `${why}\n`);
   } else if (path === '/metrics')
     say(response, 200, await source.metrics(), 'text/plain; version=0.0.4; charset=utf-8');
-  else say(response, 404, 'There are /metrics, /livez and /readyz.\n');
+  else say(response, 404, 'Not found. The available paths are /metrics, /livez and /readyz.\n');
 }
 
 function say(response: ServerResponse, status: number, body: string, type = 'text/plain'): void {

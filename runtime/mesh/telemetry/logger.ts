@@ -70,7 +70,7 @@ export function createLogger(options: LoggerOptions = {}): MeshLogger {
       if (level === 'debug') log.debug({ report }, message);
     },
     defect: (error) => {
-      log.error({ details: plain(error) }, `A defect: ${String(error)}`);
+      log.error({ details: plain(error) }, `Internal error: ${String(error)}`);
     },
     failure: () => output.failure(),
   };

@@ -26,7 +26,7 @@ export function registryOf(
   const registers = [registry];
   new Gauge({
     name: 'mesh_build_info',
-    help: 'Always 1; the labels say which program this is.',
+    help: 'Always 1; the labels give the mesh and Node versions.',
     labelNames: ['version', 'node'],
     registers,
   }).set({ version: source.version, node: process.version }, 1);
@@ -79,7 +79,7 @@ const actorsGauge = (source: MetricsSource, machineOf: MachineOf): Metric =>
 const workloadGauge = (source: MetricsSource): Metric =>
   new Gauge({
     name: 'mesh_workload_up',
-    help: 'Instances that answer, by app and role.',
+    help: 'Instances that are up, by app and role.',
     labelNames: ['app', 'role'],
     registers: [],
     async collect() {
@@ -93,7 +93,7 @@ const workloadGauge = (source: MetricsSource): Metric =>
 const servingGauge = (serving: () => Promise<ReadonlyMap<string, number>>): Metric =>
   new Gauge({
     name: 'mesh_app_serving',
-    help: 'Instances that serve, of each app that is neither stopped nor a job.',
+    help: 'Healthy instances of each app that is neither stopped nor a job.',
     labelNames: ['app'],
     registers: [],
     async collect() {
@@ -105,7 +105,7 @@ const servingGauge = (serving: () => Promise<ReadonlyMap<string, number>>): Metr
 const requestsCounter = (source: MetricsSource): Metric =>
   new Counter({
     name: 'mesh_edge_requests_total',
-    help: 'Requests that the edge answered, by app and class of status.',
+    help: 'Requests handled by the edge, by app and status class.',
     labelNames: ['app', 'code'],
     registers: [],
     collect() {
@@ -118,7 +118,7 @@ const requestsCounter = (source: MetricsSource): Metric =>
 const latencyHistogram = (source: MetricsSource): Metric =>
   countedHistogram(
     'mesh_edge_request_duration_seconds',
-    'From the end of a request head to the end of its response, by app.',
+    'Time from the end of the request headers to the end of the response, by app.',
     () => Object.entries(source.edge() ?? {}).map(([app, { latency }]) => [{ app }, latency]),
   );
 
@@ -153,7 +153,7 @@ function countedHistogram(
 const poolMetrics = (pool: () => WorkerPoolStats): Metric[] => [
   new Counter({
     name: 'mesh_pool_tasks_total',
-    help: 'Tasks of the worker pool that have ended, by kind and outcome.',
+    help: 'Finished worker pool tasks, by kind and outcome.',
     labelNames: ['kind', 'outcome'],
     registers: [],
     collect() {
@@ -162,10 +162,8 @@ const poolMetrics = (pool: () => WorkerPoolStats): Metric[] => [
         for (const [outcome, count] of Object.entries(outcomes)) this.inc({ kind, outcome }, count);
     },
   }),
-  countedHistogram(
-    'mesh_pool_queue_seconds',
-    'How long tasks waited until they were given to a worker, by kind.',
-    () => Object.entries(pool().tasks).map(([kind, { queueTime }]) => [{ kind }, queueTime]),
+  countedHistogram('mesh_pool_queue_seconds', 'Time that tasks spent in the queue, by kind.', () =>
+    Object.entries(pool().tasks).map(([kind, { queueTime }]) => [{ kind }, queueTime]),
   ),
   new Gauge({
     name: 'mesh_pool_tasks_pending',
@@ -194,7 +192,7 @@ function deploySeconds(source: MetricsSource): Metric {
   let observedToMs = source.startedAtMs;
   return new Histogram({
     name: 'mesh_deploy_seconds',
-    help: 'From the publication of a plan to the end of its deployment.',
+    help: 'Time from publishing a plan to the end of its deployment.',
     labelNames: ['outcome'],
     buckets: DEPLOY_BUCKETS_S,
     registers: [],
@@ -213,7 +211,7 @@ function deploySeconds(source: MetricsSource): Metric {
 const peerMetrics = (peer: () => Promise<PeerCounts | undefined>): Metric[] => [
   new Gauge({
     name: 'mesh_peer_rows',
-    help: 'What the peer of this node holds, by table.',
+    help: 'Rows stored by the gossip peer, by table.',
     labelNames: ['table'],
     registers: [],
     async collect() {
@@ -223,7 +221,7 @@ const peerMetrics = (peer: () => Promise<PeerCounts | undefined>): Metric[] => [
   }),
   new Counter({
     name: 'mesh_peer_events_total',
-    help: 'What the peer of this node did: sessions, messages, duplicates.',
+    help: 'Gossip peer events, such as sessions, messages and duplicates.',
     labelNames: ['event'],
     registers: [],
     async collect() {
@@ -233,7 +231,7 @@ const peerMetrics = (peer: () => Promise<PeerCounts | undefined>): Metric[] => [
   }),
   new Counter({
     name: 'mesh_peer_refusals_total',
-    help: 'What the peer of this node refused, by code.',
+    help: 'Rejections by the gossip peer, by code.',
     labelNames: ['code'],
     registers: [],
     async collect() {
@@ -249,7 +247,7 @@ const entriesOf = (counts: Readonly<Record<string, number>> = {}): [string, numb
 const noticeMetrics = (notices: () => NoticesView | undefined): Metric[] => [
   new Gauge({
     name: 'mesh_troubles',
-    help: 'What fails now, by kind; `mesh notify ls` has it in words.',
+    help: 'Open incidents, by kind; `mesh notify ls` describes them.',
     labelNames: ['kind'],
     registers: [],
     collect() {
@@ -260,7 +258,7 @@ const noticeMetrics = (notices: () => NoticesView | undefined): Metric[] => [
   }),
   new Gauge({
     name: 'mesh_notice_receivers_unreached',
-    help: 'Receivers of notices to whom the last message could not be delivered.',
+    help: 'Alert channels whose last delivery failed.',
     registers: [],
     collect() {
       const { receivers = [] } = notices() ?? {};
@@ -286,7 +284,7 @@ const certificateMetrics = (certificates: () => Promise<readonly CertificateView
   }),
   new Gauge({
     name: 'mesh_certificate_expiry_timestamp_seconds',
-    help: 'When the first certificate of an app ends, unless it is renewed.',
+    help: 'The earliest expiry time among the certificates of an app.',
     labelNames: ['app'],
     registers: [],
     async collect() {

@@ -49,7 +49,7 @@ export class Disk {
       return last.apps;
     this.#measuring ??= this.#measure()
       .catch((error: unknown) => {
-        if (!this.#ending.signal.aborted) this.#parts.ports.warn('measuring the disk', error);
+        if (!this.#ending.signal.aborted) this.#parts.ports.warn('measuring disk usage', error);
       })
       .finally(() => (this.#measuring = undefined));
     await withTimeout(this.#parts.clock, PATIENCE_MS, this.#measuring);

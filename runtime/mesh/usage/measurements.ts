@@ -148,7 +148,7 @@ export class Measurements {
           this.#disks = new Map(apps.map((one) => [one.app, one]));
           if (missing.length > 0) asked.changes = -1;
         },
-        (error: unknown) => ports.warn('measuring the disk', error),
+        (error: unknown) => ports.warn('measuring disk usage', error),
       );
     }
     return this.#disks.get(app);

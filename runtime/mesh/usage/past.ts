@@ -149,14 +149,14 @@ export class TrafficHistory {
       work(this.#open());
       this.#hasFailed = false;
     } catch (error) {
-      if (!this.#hasFailed) this.#parts.ports.warn('keeping the usage of apps', error);
+      if (!this.#hasFailed) this.#parts.ports.warn('saving app usage', error);
       this.#hasFailed = true;
     }
   }
 
   #open(): Tallies {
     const { clock, ports } = this.#parts;
-    const onCorrupt = (error: Error): void => ports.warn('the usage of apps', error);
+    const onCorrupt = (error: Error): void => ports.warn('the app usage database', error);
     return (this.#tallies ??= new Tallies({ path: this.#path, clock, onCorrupt }));
   }
 }

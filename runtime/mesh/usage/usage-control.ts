@@ -41,8 +41,12 @@ export const USAGE_OPERATIONS: OperationsOf<UsageControl> = {
     timeoutMs: TIMEOUT_MS,
     input: (z) =>
       z.strictObject({
-        app: z.string().refine(isName, 'is no name of an app'),
-        startsMs: z.array(z.int()).min(1).max(PERIODS_MAX).refine(isRising, 'must rise'),
+        app: z.string().refine(isName, 'is not a valid app name'),
+        startsMs: z
+          .array(z.int())
+          .min(1)
+          .max(PERIODS_MAX)
+          .refine(isRising, 'must be in ascending order'),
       }),
   },
 };
