@@ -177,8 +177,8 @@ const behindItsChain = (_: Issued, { cert }: Issued): Partial<Issued> => ({
 
 describe('a certificate', needs('openssl'), () => {
   it.each([
-    ['is not PEM', () => ({ cert: 'x' }), /no certificate.*PEM/],
-    ['has a damaged key', () => ({ key: 'x' }), /private key.*PEM/],
+    ['is not PEM', () => ({ cert: 'x' }), /no PEM certificate/],
+    ['has a damaged key', () => ({ key: 'x' }), /no PEM private key/],
     ['lacks its chain', () => ({}), /"between".*fullchain\.pem/],
     ['stands behind its chain', behindItsChain, /chain.*first/],
     ['has the key of another one', (one: Issued) => ({ key: one.key }), /match.*key/],
@@ -196,10 +196,10 @@ describe('a certificate', needs('openssl'), () => {
     const day = 86_400_000;
     expect(checked(whole).names).toEqual(['a.test', '127.0.0.1']);
     expect(() => checked(whole, Date.now() + 6 * day)).toThrow(
-      errorWith('MESH_ERR_EDGE_CERTIFICATE', /ended.*\d{4}-/),
+      errorWith('MESH_ERR_EDGE_CERTIFICATE', /expired.*\d{4}-/),
     );
     expect(() => checked(whole, Date.now() - day)).toThrow(
-      errorWith('MESH_ERR_EDGE_CERTIFICATE', /begins.*\d{4}-/),
+      errorWith('MESH_ERR_EDGE_CERTIFICATE', /not valid until.*\d{4}-/),
     );
   });
 
@@ -250,7 +250,7 @@ describe('a certificate', needs('openssl'), () => {
       random: systemRandom,
       warn: (_, error) => void told.push(String(error)),
     });
-    const causes = ['damaged certificate (2 of 2)', 'is binary', 'ENOENT', 'ended on'];
+    const causes = ['certificate 2 of 2 in the file is damaged', 'is binary', 'ENOENT', 'expired on'];
     expect(told).toEqual(causes.map((cause) => expect.stringContaining(cause)));
     expect(https?.certificates.covers('old.test')).toBe(true);
     expect(https?.certificateOf('old.test').problem).toMatch(/has ended/);

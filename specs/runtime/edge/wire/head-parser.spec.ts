@@ -99,7 +99,7 @@ describe('HeadParser', () => {
       return parser.refused?.found;
     };
     expect(found('get / HTTP/1.1\r\n')).toMatch(/upper-case/);
-    expect(found('GET / HTTP/1.1\r\n X: a\r\n')).toMatch(/white space/);
+    expect(found('GET / HTTP/1.1\r\n X: a\r\n')).toMatch(/whitespace/);
     expect(found('GET / HTTP/1.1\r\nX : a\r\n')).toMatch(/no token/);
     expect(found('GET / HTTP/1.1\r\nX: a\nb\r\n')).toMatch(/LF without CR/);
     expect(found('GET / HTTP/1.1\r\nX: a\0b\r\n')).toMatch(/control character/);
