@@ -160,10 +160,10 @@ export function createFront(options: FrontOptions): CoordinatorFront {
     socket.once('close', () => end('closed'));
     try {
       const state = cell.take();
-      const look = (): void => {
+      const check = (): void => {
         if (cell.held !== state || cell.published.status !== 'ready') end('state_changed');
       };
-      stops.push(cell.onStatus(look), cell.onFact(look));
+      stops.push(cell.onStatus(check), cell.onFact(check));
       expect('handshake');
       const validator = validators.validatorFor(state.manifest.referenceValues);
       const attested = await accepted.attest(validator, over.signal);

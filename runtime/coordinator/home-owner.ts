@@ -217,12 +217,12 @@ async function statusOf(
   isAwaited: (status: GuardStatus) => boolean,
 ): Promise<GuardStatus> {
   const { promise, resolve } = Promise.withResolvers<void>();
-  const look = (): void => {
+  const check = (): void => {
     if (isAwaited(cell.published.status)) resolve();
   };
-  const stop = cell.onStatus(look);
+  const stop = cell.onStatus(check);
   const timer = clock.setTimeout(resolve, STATUS_TIMEOUT_MS);
-  look();
+  check();
   await promise;
   clock.clearTimeout(timer);
   stop();

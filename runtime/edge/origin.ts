@@ -54,7 +54,7 @@ export function newRequestId(): string {
 }
 
 /** The parsed forwarding headers of a trusted proxy. */
-interface Said {
+interface ForwardedInfo {
   address: string;
   scheme: string;
   host: string | null;
@@ -66,7 +66,7 @@ interface Said {
 }
 
 /** Cached forwarding headers and the inputs that they were built from. */
-interface Written extends Pick<RequestHead, 'fields' | 'host'> {
+interface CachedLines extends Pick<RequestHead, 'fields' | 'host'> {
   readonly prefix: string;
   readonly text: string;
 }
@@ -85,11 +85,11 @@ export class Origin {
   readonly #trusted: BlockList | null;
   readonly #lines: string;
   #isTrusted: boolean | null = null;
-  #lastRead: { readonly lines: string; readonly said: Said } | null = null;
+  #lastRead: { readonly lines: string; readonly info: ForwardedInfo } | null = null;
   /**
    * Cached from the last request, because requests on one connection usually have the same headers.
    */
-  #written: Written | null = null;
+  #cachedLines: CachedLines | null = null;
 
   constructor(address: string, scheme: 'http' | 'https', trusted: BlockList | null, app?: string) {
     this.address = address;
@@ -141,10 +141,10 @@ export class Origin {
    */
   linesFor(head: RequestHead, prefix: string): string {
     const { fields, host } = head;
-    const last = this.#written;
+    const last = this.#cachedLines;
     if (last?.fields === fields && last.host === host && last.prefix === prefix) return last.text;
     const text = inOnePiece(this.#write(head, prefix));
-    this.#written = { fields, host, prefix, text };
+    this.#cachedLines = { fields, host, prefix, text };
     return text;
   }
 
@@ -153,18 +153,18 @@ export class Origin {
       const hostLine = host === null ? '' : `X-Forwarded-Host: ${host}\r\n`;
       return `${this.#lines}${hostLine}${prefix === '' ? '' : `X-Forwarded-Prefix: ${prefix}\r\n`}`;
     }
-    const said = this.#read(fields.forwarded);
-    const outerHost = said.host ?? host;
-    const outerPrefix = said.prefix + prefix;
+    const info = this.#read(fields.forwarded);
+    const outerHost = info.host ?? host;
+    const outerPrefix = info.prefix + prefix;
     // RFC 7239 §6.
-    const node = said.address.includes(':') ? `[${said.address}]` : said.address;
-    const forwarded = `for="${node}";proto=${said.scheme};host="${outerHost ?? ''}"`;
+    const node = info.address.includes(':') ? `[${info.address}]` : info.address;
+    const forwarded = `for="${node}";proto=${info.scheme};host="${outerHost ?? ''}"`;
     return (
-      `X-Forwarded-For: ${said.address}\r\nX-Forwarded-Proto: ${said.scheme}\r\n` +
+      `X-Forwarded-For: ${info.address}\r\nX-Forwarded-Proto: ${info.scheme}\r\n` +
       (outerHost === null ? '' : `X-Forwarded-Host: ${outerHost}\r\n`) +
       (outerPrefix === '' ? '' : `X-Forwarded-Prefix: ${outerPrefix}\r\n`) +
-      (said.hasForwarded ? `Forwarded: ${forwarded}\r\n` : '') +
-      said.others
+      (info.hasForwarded ? `Forwarded: ${forwarded}\r\n` : '') +
+      info.others
     );
   }
 
@@ -172,13 +172,13 @@ export class Origin {
    * Parses with a one-entry cache, because requests on one connection usually have the same
    * headers.
    */
-  #read(lines: string): Said {
-    if (this.#lastRead?.lines !== lines) this.#lastRead = { lines, said: this.#parse(lines) };
-    return this.#lastRead.said;
+  #read(lines: string): ForwardedInfo {
+    if (this.#lastRead?.lines !== lines) this.#lastRead = { lines, info: this.#parse(lines) };
+    return this.#lastRead.info;
   }
 
-  #parse(lines: string): Said {
-    const said: Said = {
+  #parse(lines: string): ForwardedInfo {
+    const info: ForwardedInfo = {
       address: this.address,
       scheme: this.#scheme,
       host: null,
@@ -193,18 +193,18 @@ export class Origin {
       const value = line.slice(colon + 2);
       const name = line.slice(0, colon);
       if (name === 'x-forwarded-for') chain.push(...value.split(','));
-      else if (name === 'x-forwarded-proto') takeScheme(said, first(value));
-      else if (name === 'x-forwarded-host') takeHost(said, first(value));
+      else if (name === 'x-forwarded-proto') takeScheme(info, first(value));
+      else if (name === 'x-forwarded-host') takeHost(info, first(value));
       else if (name === 'x-forwarded-prefix') {
-        if (PREFIX.test(value)) said.prefix = value;
+        if (PREFIX.test(value)) info.prefix = value;
       } else if (name === 'x-real-ip') realIp = value;
-      else if (name === 'forwarded') said.hasForwarded = true;
-      else if (name !== '') said.others += `${line}\r\n`;
+      else if (name === 'forwarded') info.hasForwarded = true;
+      else if (name !== '') info.others += `${line}\r\n`;
     }
-    if (said.hasForwarded) readForwarded(lines, said, chain);
+    if (info.hasForwarded) readForwarded(lines, info, chain);
     if (chain.length === 0) chain.push(realIp);
-    said.address = this.#clientIn(chain);
-    return said;
+    info.address = this.#clientIn(chain);
+    return info;
   }
 
   /**
@@ -230,18 +230,18 @@ function addressIn(entry: string): string | null {
   return isIP(bare) === 0 ? null : plainAddress(bare);
 }
 
-function takeScheme(said: Said, value: string): void {
+function takeScheme(info: ForwardedInfo, value: string): void {
   const scheme = value.toLowerCase();
-  if (scheme === 'https' || scheme === 'wss') said.scheme = 'https';
-  else if (scheme === 'http' || scheme === 'ws') said.scheme = 'http';
+  if (scheme === 'https' || scheme === 'wss') info.scheme = 'https';
+  else if (scheme === 'http' || scheme === 'ws') info.scheme = 'http';
 }
 
-function takeHost(said: Said, value: string): void {
-  if (isHost(value)) said.host = value;
+function takeHost(info: ForwardedInfo, value: string): void {
+  if (isHost(value)) info.host = value;
 }
 
 /** Parses `Forwarded` (RFC 7239 §4). `X-Forwarded-For` takes precedence if both are present. */
-function readForwarded(lines: string, said: Said, chain: string[]): void {
+function readForwarded(lines: string, info: ForwardedInfo, chain: string[]): void {
   const values = [...lines.matchAll(/^forwarded: (.*)$/gm)].map(([, value = '']) => value);
   const hops = values.join(',').split(',');
   const hasChain = chain.length > 0;
@@ -254,8 +254,8 @@ function readForwarded(lines: string, said: Said, chain: string[]): void {
         .trim()
         .replace(/^"(.*)"$/, '$1');
       if (name === 'for' && !hasChain) chain.push(value);
-      else if (name === 'proto' && at === 0) takeScheme(said, value);
-      else if (name === 'host' && at === 0) takeHost(said, value);
+      else if (name === 'proto' && at === 0) takeScheme(info, value);
+      else if (name === 'host' && at === 0) takeHost(info, value);
     }
 }
 

@@ -31,7 +31,7 @@ interface WaitingBounds {
 /** How often deadlines are checked and an instance that refused is retried. */
 const POLL_MS = 100;
 /** How long the next suspect request waits for the previous one's response. */
-const ALONE_MS = 500;
+const SUSPECT_INTERVAL_MS = 500;
 
 /**
  * Releases requests a few at a time, and each one that connects releases more. An instance that has
@@ -46,7 +46,7 @@ export class WaitingRoom {
   #bytes = 0;
   /** Whether a request has entered since the last poll. If so, others would be refused too. */
   #isRefused = false;
-  #isLooking = false;
+  #isPolling = false;
   #nextSuspectMs = 0;
 
   /** `untilMs` returns the deadline of a request that began to wait at `sinceMs`. */
@@ -77,7 +77,7 @@ export class WaitingRoom {
     this.#bytes += waiter.bytes;
     this.#isRefused = true;
     if (waiter.isSuspect) this.#nextSuspectMs = 0;
-    if (!this.#isLooking) this.#lookSoon();
+    if (!this.#isPolling) this.#schedulePoll();
   }
 
   leave(waiter: Waiter): void {
@@ -95,35 +95,35 @@ export class WaitingRoom {
 
   /** Releases the oldest request that is not a suspect. */
   callNext(): void {
-    if (!this.#isRefused) this.#call(this.#waiters.find((one) => !one.isSuspect && one.mayGo()));
+    if (!this.#isRefused) this.#release(this.#waiters.find((one) => !one.isSuspect && one.mayGo()));
   }
 
   /** Releases two suspects for each one that turned out to be harmless. */
   suspectAnswered(): void {
-    this.#callSuspect();
-    this.#callSuspect();
+    this.#releaseSuspect();
+    this.#releaseSuspect();
   }
 
   /**
    * Releases only the most recent suspect. If it crashes another instance, no other suspect is
    * affected.
    */
-  #callSuspect(): void {
+  #releaseSuspect(): void {
     let last: Waiter | undefined;
     for (const one of this.#waiters)
       if (one.isSuspect && one.arrivedMs >= (last?.arrivedMs ?? 0) && one.mayGo()) last = one;
-    if (last) this.#nextSuspectMs = this.#clock.monotonicNow() + ALONE_MS;
-    this.#call(last);
+    if (last) this.#nextSuspectMs = this.#clock.monotonicNow() + SUSPECT_INTERVAL_MS;
+    this.#release(last);
   }
 
-  #call(waiter: Waiter | undefined): void {
+  #release(waiter: Waiter | undefined): void {
     if (waiter === undefined) return;
     this.leave(waiter);
     waiter.go();
   }
 
-  #lookSoon(): void {
-    this.#isLooking = true;
+  #schedulePoll(): void {
+    this.#isPolling = true;
     this.#clock.setTimeout(() => this.#poll(), POLL_MS);
   }
 
@@ -135,8 +135,8 @@ export class WaitingRoom {
       first.giveUp();
     }
     this.instancesChanged();
-    if (this.#nextSuspectMs <= nowMs) this.#callSuspect();
-    this.#isLooking = false;
-    if (this.size > 0) this.#lookSoon();
+    if (this.#nextSuspectMs <= nowMs) this.#releaseSuspect();
+    this.#isPolling = false;
+    if (this.size > 0) this.#schedulePoll();
   }
 }

@@ -52,7 +52,7 @@ export interface TsmOptions {
 }
 
 /** Transient errors, which mean that the secure processor or the host's quoting service is busy. */
-const PASSING = new Set(['EBUSY', 'EAGAIN', 'EINTR', 'ETIMEDOUT']);
+const TRANSIENT = new Set(['EBUSY', 'EAGAIN', 'EINTR', 'ETIMEDOUT']);
 const TRIES = 5;
 const PAUSE_MS = 100;
 
@@ -87,7 +87,7 @@ export async function readTsmReport(
     try {
       return await withRequest(options, (request, files) => ask(request, files, reportData));
     } catch (cause) {
-      if (tries < TRIES && PASSING.has(codeOf(cause) ?? '')) {
+      if (tries < TRIES && TRANSIENT.has(codeOf(cause) ?? '')) {
         await pause(PAUSE_MS * tries, undefined, { signal });
         continue;
       }

@@ -79,7 +79,7 @@ const STATUS_TIMEOUT_MS = 5_000;
 const KEY_BYTES = 32;
 
 /** Creates an ephemeral key that is never written to a file. */
-function passingKey(name: string): KeyFile {
+function ephemeralKey(name: string): KeyFile {
   const { d = '', x = '' } = generateKeyPairSync('ed25519').privateKey.export({ format: 'jwk' });
   const publicKey = Buffer.from(x, 'base64url');
   const secretKey = Buffer.concat([Buffer.from(d, 'base64url'), publicKey]);
@@ -89,7 +89,7 @@ function passingKey(name: string): KeyFile {
 const hexOf = ({ publicKey }: KeyFile): string => Buffer.from(publicKey).toString('hex');
 
 const memoryStores = (): CoordinatorStores => ({
-  key: passingKey('coordinator'),
+  key: ephemeralKey('coordinator'),
   name: BUILT_IN_NAME,
   history: createMemoryHistory(),
   minimum: createMemoryMinimum(),
@@ -150,16 +150,16 @@ function manifestFor(kept: KeptRoots, named: Named): MeshManifest {
  * Waits until the state guard reflects the state in memory. After a timeout it also resolves, and
  * the next request reports the problem.
  */
-async function guarded(cell: StateCell, clock: Clock, closing: AbortSignal): Promise<void> {
+async function waitForGuard(cell: StateCell, clock: Clock, closing: AbortSignal): Promise<void> {
   const over = new AbortController();
-  const look = (): void => {
+  const check = (): void => {
     const { status, held } = cell.published;
     const isReady = status === 'ready' && held?.generation === cell.held?.generation;
     if (cell.held === null ? status === 'empty' : isReady) over.abort();
   };
-  const stop = cell.onStatus(look);
+  const stop = cell.onStatus(check);
   const waited = pause(clock, STATUS_TIMEOUT_MS, AbortSignal.any([over.signal, closing]));
-  look();
+  check();
   await waited;
   stop();
 }
@@ -202,7 +202,7 @@ export async function startMemoryCoordinator(
   }
   const opened = stack.move();
   const { cell } = parts.ports;
-  const keys = { coordinatorKey: parts.nodeKey, nodeKey: hexOf(passingKey('node')) };
+  const keys = { coordinatorKey: parts.nodeKey, nodeKey: hexOf(ephemeralKey('node')) };
   const owner = randomBytes(KEY_BYTES);
   let named: Named['apps'] | undefined;
   return {
@@ -211,7 +211,7 @@ export async function startMemoryCoordinator(
       if (isDeepStrictEqual(wanted, named)) return;
       const apps = new Map(wanted);
       const manifest = Buffer.from(manifestText(manifestFor(kept, { ...keys, apps, owner })));
-      await guarded(cell, clock, closing);
+      await waitForGuard(cell, clock, closing);
       await setManifest(parts.ports, {
         manifest,
         policies: [],
@@ -219,7 +219,7 @@ export async function startMemoryCoordinator(
         idempotencyKey: randomBytes(KEY_BYTES).toString('hex'),
         callerKey: owner,
       });
-      await guarded(cell, clock, closing);
+      await waitForGuard(cell, clock, closing);
       named = apps;
     },
     allows: (app, signer) => named?.get(app)?.includes(signer) === true,

@@ -69,7 +69,7 @@ export class AddressTls {
   readonly #options: AddressTlsOptions;
   readonly #callerOf: ReturnType<typeof createCallerFinder>;
   readonly #standIns = new Map<string, { standIn: Promise<StandIn>; checkedAtMs: number }>();
-  readonly #silent = new Set<Socket>();
+  readonly #idleClients = new Set<Socket>();
   /** Maps a caller's source port to the app port that it connected to. */
   readonly #arrivals = new Map<number | undefined, number>();
   #warnAtMs = 0;
@@ -86,16 +86,18 @@ export class AddressTls {
   accept(client: Socket, address: AppAddress, pass: () => void): void {
     const { clock } = this.#options;
     const timer = clock.setTimeout(() => client.destroy(), FIRST_BYTE_TIMEOUT_MS);
-    const heard = (): void => {
+    const stopWaiting = (): void => {
       clock.clearTimeout(timer);
-      this.#silent.delete(client);
+      this.#idleClients.delete(client);
     };
-    this.#silent.add(client);
-    client.once('close', heard).once('data', (first: Buffer) => {
-      heard();
+    this.#idleClients.add(client);
+    client.once('close', stopWaiting).once('data', (first: Buffer) => {
+      stopWaiting();
       client.pause().unshift(first);
       if ((first[0] === HANDSHAKE) === address.speaksTls) return pass();
-      const work = address.speaksTls ? this.#begin(client, address) : this.#end(client, address);
+      const work = address.speaksTls
+        ? this.#originateTls(client, address)
+        : this.#terminateTls(client, address);
       return void work.catch((error: unknown) => this.#refuse(client, address, error));
     });
     client.resume();
@@ -106,11 +108,11 @@ export class AddressTls {
    * connections.
    */
   close(): void {
-    for (const client of this.#silent) client.destroy();
+    for (const client of this.#idleClients) client.destroy();
   }
 
   /** Originates TLS for a plain-text caller. */
-  async #begin(client: Socket, { app, port }: AppAddress): Promise<void> {
+  async #originateTls(client: Socket, { app, port }: AppAddress): Promise<void> {
     client.allowHalfOpen = true;
     const caller = await this.#callerOf(client);
     if (caller === undefined)
@@ -143,7 +145,7 @@ export class AddressTls {
   }
 
   /** Terminates TLS for a plain-text app. */
-  async #end(client: Socket, { app, port }: AppAddress): Promise<void> {
+  async #terminateTls(client: Socket, { app, port }: AppAddress): Promise<void> {
     const { server } = await this.#standInFor(app);
     if (client.destroyed) return;
     const { remotePort } = client;

@@ -21,7 +21,7 @@ export interface Asking extends CoordinatorSource {
 const STEP_TIMEOUT_MS = 5_000;
 
 /** Transient errors, which a retry here or at another Coordinator may resolve. */
-const PASSING = new Set([
+const TRANSIENT = new Set([
   'MESH_ERR_COORDINATOR_NO_MANIFEST',
   'MESH_ERR_COORDINATOR_NEEDS_RECOVERY',
   'MESH_ERR_COORDINATOR_STORE_UNAVAILABLE',
@@ -29,7 +29,7 @@ const PASSING = new Set([
   // Evidence is created fresh for each handshake.
   'MESH_ERR_ATTEST_EXPIRED',
 ]);
-const OTHERS = ['MESH_ERR_TRANSPORT_', 'MESH_ERR_RPC_', 'MESH_ERR_HISTORY_'];
+const TRANSIENT_PREFIXES = ['MESH_ERR_TRANSPORT_', 'MESH_ERR_RPC_', 'MESH_ERR_HISTORY_'];
 
 /** Returns the peer's error code if it sent one, and the error's own code otherwise. */
 function refusalIn(error: CodedError): string {
@@ -65,8 +65,9 @@ export function explained(error: unknown, whom: string, isAttested: boolean): Co
       `${about}: it could not prove that it is a Coordinator of this mesh (${code}).`,
       { cause: error, details },
     );
-  const isPassing = PASSING.has(code) || OTHERS.some((start) => code.startsWith(start));
-  const own = isPassing ? 'MESH_ERR_CERTIFICATE_UNAVAILABLE' : 'MESH_ERR_CERTIFICATE_REFUSED';
+  const isTransient =
+    TRANSIENT.has(code) || TRANSIENT_PREFIXES.some((start) => code.startsWith(start));
+  const own = isTransient ? 'MESH_ERR_CERTIFICATE_UNAVAILABLE' : 'MESH_ERR_CERTIFICATE_REFUSED';
   return certificateError(own, `${about}: ${code}, ${error.message}`, { cause: error, details });
 }
 
@@ -106,7 +107,7 @@ export async function askCoordinator(
       if (codeOf(last) === 'MESH_ERR_CERTIFICATE_REFUSED') break;
     }
   }
-  throw last ?? certificateError('MESH_ERR_CERTIFICATE_UNAVAILABLE', NOBODY);
+  throw last ?? certificateError('MESH_ERR_CERTIFICATE_UNAVAILABLE', NO_COORDINATOR_TEXT);
 }
 
 const isRefusedForClock = (error: unknown): boolean =>
@@ -137,7 +138,7 @@ const MOVED = new Set([
   'MESH_ERR_COORDINATOR_STATE_CHANGED',
 ]);
 
-const NOBODY = 'Cannot request a certificate: no Coordinator is listening yet.';
+const NO_COORDINATOR_TEXT = 'Cannot request a certificate: no Coordinator is listening yet.';
 
 const noCoordinator = (where: string): CodedError =>
   certificateError(

@@ -72,19 +72,19 @@ export function createSqliteHistory({ path, clock }: SqliteHistoryOptions): Hist
   let timer: unknown;
   let seen = '';
 
-  const look = (): void => {
+  const poll = (): void => {
     try {
       // `data_version` is per connection, so include the number of the connection.
       const version = use(() => `${opened}:${String(database.pragma('data_version'))}`);
       if (version !== seen) watchers.changed();
       seen = version;
-      timer = watchers.size === 0 ? undefined : clock.setTimeout(look, POLL_MS);
+      timer = watchers.size === 0 ? undefined : clock.setTimeout(poll, POLL_MS);
     } catch (error) {
       timer = undefined;
       watchers.fail(messageOf(error));
     }
   };
-  const stopLooking = (): void => {
+  const stopPolling = (): void => {
     clock.clearTimeout(timer);
     timer = undefined;
   };
@@ -142,15 +142,15 @@ export function createSqliteHistory({ path, clock }: SqliteHistoryOptions): Hist
     },
     watch(listener) {
       const stop = watchers.add(listener);
-      timer ??= clock.setTimeout(look, POLL_MS);
+      timer ??= clock.setTimeout(poll, POLL_MS);
       return () => {
         stop();
-        if (watchers.size === 0) stopLooking();
+        if (watchers.size === 0) stopPolling();
       };
     },
     close: async () => {
       watchers.clear();
-      stopLooking();
+      stopPolling();
       isClosed = true;
       database.close();
     },
@@ -180,7 +180,7 @@ function openHistory(path: string): Database {
             })
           : historyError('MESH_ERR_HISTORY_UNAVAILABLE', message, { cause }),
     });
-    takeFiles(database, dirname(path));
+    importFiles(database, dirname(path));
     return database;
   } catch (cause) {
     throw unavailable(`Opening the history ${path}`, cause);
@@ -192,7 +192,7 @@ function openHistory(path: string): Database {
  * `manifests/SHA256`, `policies/SHA256`, `transitions/SHA256`, `transitions/latest` and
  * `deliveries/ID`. The files are left in place.
  */
-function takeFiles(database: Database, folder: string): void {
+function importFiles(database: Database, folder: string): void {
   const latest = join(folder, 'transitions', 'latest');
   if (!existsSync(latest) || latestBytes(database) !== undefined) return;
   const filesOf = (kind: string): (readonly [name: string, bytes: Uint8Array])[] =>

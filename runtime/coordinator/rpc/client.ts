@@ -102,7 +102,7 @@ export interface UserApiConnectOptions {
  */
 export async function connectMeshApi(options: AttestedConnectOptions): Promise<MeshApiClient> {
   const { socket, peer } = await attestedConnect(options);
-  const { transport, ...connection } = speak(socket);
+  const { transport, ...connection } = openSession(socket);
   return {
     ...connection,
     peer,
@@ -116,7 +116,7 @@ export async function connectUserApi(options: UserApiConnectOptions): Promise<Us
   const socket = await plainSocket(options);
   const certificate = peerCertificateOf(socket) ?? Buffer.of();
   const question = createEvidenceQuestion(socket, peerPublicKeyOf(socket));
-  const { transport, ...connection } = speak(socket);
+  const { transport, ...connection } = openSession(socket);
   const userApi = callsOf(UserAPI, transport);
   return {
     ...connection,
@@ -184,7 +184,7 @@ async function plainSocket(options: UserApiConnectOptions): Promise<TLSSocket> {
 }
 
 /** Runs gRPC over one socket. It never reconnects, because only that socket was attested. */
-function speak(socket: TLSSocket) {
+function openSession(socket: TLSSocket) {
   const session = http2.connect('https://coordinator', { createConnection: () => socket });
   // In-flight calls receive the error. An idle session just closes.
   session.on('error', () => session.destroy());

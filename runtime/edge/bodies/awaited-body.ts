@@ -25,7 +25,7 @@ export class AwaitedBody {
   readonly #spooled: SpooledBody;
   /** Whether the body is sent chunked, because its length is unknown. */
   #isFramed = false;
-  #isAsked = false;
+  #isForwarding = false;
 
   /** Starts with the bytes that are in the batch. */
   constructor({ spools, batch }: EdgeContext, client: Client, events: AwaitedBodyEvents) {
@@ -33,7 +33,7 @@ export class AwaitedBody {
     this.#events = events;
     this.#spooled = new SpooledBody(spools, {
       caughtUp: () => this.#sent(),
-      ready: () => this.#goOnReading(),
+      ready: () => this.#resumeIfRoom(),
       failed: () => events.lost(),
     });
     batch.moveTo(this.#spooled.spool);
@@ -50,15 +50,15 @@ export class AwaitedBody {
   read(): boolean {
     const { isFull, isBehind } = this.#spooled.spool;
     if (isFull || isBehind) this.#client.pauseReading();
-    if (this.#isAsked) this.#spooled.pump();
-    return !this.#isAsked && (this.#client.body.done || isFull);
+    if (this.#isForwarding) this.#spooled.pump();
+    return !this.#isForwarding && (this.#client.body.done || isFull);
   }
 
   /** Returns the first piece to send: the whole request if it is small, or else only the head. */
   firstPiece(head: string, framing: string): string | Buffer {
     const { done } = this.#client.body;
     const { spool } = this.#spooled;
-    this.#isAsked = true;
+    this.#isForwarding = true;
     this.#isFramed = !done && framing === 'chunked';
     if (!done || spool.size > SMALL_BODY_BYTES) return head;
     const pieces: Uint8Array[] = [Buffer.from(head, 'latin1')];
@@ -79,16 +79,16 @@ export class AwaitedBody {
     this.#spooled.close();
   }
 
-  #goOnReading(): void {
+  #resumeIfRoom(): void {
     const { isBehind, isFull } = this.#spooled.spool;
     if (!isBehind && !isFull) this.#client.resumeReading();
-    else if (isFull && !this.#isAsked) this.#events.full();
+    else if (isFull && !this.#isForwarding) this.#events.full();
   }
 
   /** Called when the instance has received everything buffered so far. */
   #sent(): void {
     if (this.#client.body.done) return this.#spooled.finish();
     if (this.#spooled.forget()) this.isWhole = false;
-    return this.#goOnReading();
+    return this.#resumeIfRoom();
   }
 }

@@ -45,7 +45,7 @@ export interface Outlet {
 export class ClientOutlet implements Outlet {
   readonly #options: OutletOptions;
   readonly #mayRunAhead: boolean;
-  #late: SpooledBody | null = null;
+  #spooled: SpooledBody | null = null;
   #heldSinceMs = 0;
   #heldMs = 0;
   #hasEnded = false;
@@ -58,7 +58,7 @@ export class ClientOutlet implements Outlet {
   }
 
   get isAhead(): boolean {
-    return this.#late !== null;
+    return this.#spooled !== null;
   }
 
   hold(): void {
@@ -72,49 +72,49 @@ export class ClientOutlet implements Outlet {
     const { context, upstream } = this.#options;
     if (this.#heldSinceMs !== 0) this.#heldMs += context.nowMs - this.#heldSinceMs;
     this.#heldSinceMs = 0;
-    if (this.#late === null) upstream.resume();
-    else this.#late.pump();
+    if (this.#spooled === null) upstream.resume();
+    else this.#spooled.pump();
   }
 
   takeAhead(): boolean {
-    if (this.#heldSinceMs === 0 || this.#late !== null) return false;
+    if (this.#heldSinceMs === 0 || this.#spooled !== null) return false;
     const { context, client, upstream, onLost } = this.#options;
-    this.#late = new SpooledBody(context.spools, {
+    this.#spooled = new SpooledBody(context.spools, {
       caughtUp: () => this.#caughtUp(),
       ready: () => {
         if (!this.#hasEnded) upstream.resume();
       },
       failed: onLost,
     });
-    this.#late.sendTo(client.socket);
+    this.#spooled.sendTo(client.socket);
     upstream.leaveBuffer();
     upstream.resume();
     return true;
   }
 
   keep(): boolean {
-    const late = this.#late;
-    if (late === null) return true;
-    this.#options.context.batch.moveTo(late.spool);
-    late.pump();
-    return !late.spool.isFull && !late.spool.isBehind;
+    const spooled = this.#spooled;
+    if (spooled === null) return true;
+    this.#options.context.batch.moveTo(spooled.spool);
+    spooled.pump();
+    return !spooled.spool.isFull && !spooled.spool.isBehind;
   }
 
   end(): void {
     this.#hasEnded = true;
-    this.#late?.pump();
+    this.#spooled?.pump();
   }
 
   close(): void {
-    this.#late?.close();
+    this.#spooled?.close();
   }
 
   #caughtUp(): void {
-    const late = this.#late;
+    const spooled = this.#spooled;
     if (this.#hasEnded) this.#options.onTaken();
-    else if (late?.forget() === true) {
-      this.#late = null;
-      late.close();
+    else if (spooled?.forget() === true) {
+      this.#spooled = null;
+      spooled.close();
       this.#options.upstream.resume();
     }
   }
@@ -153,7 +153,7 @@ export class CompressedOutlet implements Outlet {
     this.#options = options;
     this.#encoded = new SpooledBody(context.spools, {
       caughtUp: () => this.#caughtUp(),
-      ready: () => this.#goOn(),
+      ready: () => this.#resumeIfRoom(),
       failed: onLost,
     });
     this.#encoder = createEncoder(encoding, options.response.framing !== 'length')
@@ -204,7 +204,7 @@ export class CompressedOutlet implements Outlet {
     if (spool.isFull || spool.isBehind) this.#encoder.pause();
   }
 
-  #goOn(): void {
+  #resumeIfRoom(): void {
     const { spool } = this.#encoded;
     if (!spool.isFull && !spool.isBehind) this.#encoder.resume();
   }
@@ -213,6 +213,6 @@ export class CompressedOutlet implements Outlet {
     if (this.#isEncoded) {
       this.#encoded.finish();
       this.#options.onTaken();
-    } else if (this.#encoded.forget()) this.#goOn();
+    } else if (this.#encoded.forget()) this.#resumeIfRoom();
   }
 }

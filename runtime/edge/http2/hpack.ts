@@ -162,7 +162,7 @@ for (const [at, { name, value }] of STATIC_FIELDS.entries()) {
  * Headers that are not indexed. They either change with every response, or are secrets that
  * compression could leak.
  */
-const NOT_KEPT = new Set(
+const NOT_INDEXED = new Set(
   'age,content-length,content-range,etag,last-modified,location,set-cookie,x-mycelium-edge,x-request-id'.split(
     ',',
   ),
@@ -223,7 +223,7 @@ export class FieldEncoder {
   field(name: string, value: string, line: string): string {
     const index = STATIC_NAMES.get(name) ?? 0;
     const size = sizeOf(line);
-    const isKept = !NOT_KEPT.has(name) && size <= this.#tableBytesMax / 4;
+    const isKept = !NOT_INDEXED.has(name) && size <= this.#tableBytesMax / 4;
     if (isKept) {
       this.#table.set(line, ++this.#added);
       this.#tableBytes += size;

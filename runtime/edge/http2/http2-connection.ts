@@ -43,7 +43,7 @@ const WIDENED_SHARE = 1 / 8;
  */
 const NOTICE_MS = 1_000;
 /** Reading from a client pauses while more than this much output is waiting for it. */
-const UNTAKEN_BYTES_MAX = 256 * 1024;
+const UNSENT_BYTES_MAX = 256 * 1024;
 /** The maximum number of stream objects kept for reuse. */
 const IDLE_STREAMS_MAX = 16;
 
@@ -167,12 +167,12 @@ export class Http2Connection implements StreamOwner {
     const { clock } = this.#context;
     if (this.#isClosing) return undefined;
     if (idleMs === 0) return this.#close(ERROR.none);
-    const look = (): void => {
+    const check = (): void => {
       const leftMs = this.#begunAtMs + idleMs - clock.monotonicNow();
       if (leftMs <= 0) this.endWhenIdle();
-      else timer = clock.setTimeout(look, leftMs);
+      else timer = clock.setTimeout(check, leftMs);
     };
-    let timer = clock.setTimeout(look, idleMs);
+    let timer = clock.setTimeout(check, idleMs);
     this.#socket.once('close', () => clock.clearTimeout(timer));
     return this.writer.frame(FRAME.goaway, 0, 0, uint32(WINDOW_MAX) + uint32(ERROR.none));
   }
@@ -207,7 +207,7 @@ export class Http2Connection implements StreamOwner {
   read(chunk: Buffer): void {
     if (this.#socket.writableEnded) return;
     const code = this.#reader.read(chunk);
-    if (this.#socket.writableLength > UNTAKEN_BYTES_MAX) this.#socket.pause();
+    if (this.#socket.writableLength > UNSENT_BYTES_MAX) this.#socket.pause();
     if (code === ERROR.none) return;
     // A connection error is fatal, so drop all streams.
     this.#isClosing = false;

@@ -82,7 +82,7 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
   #left = -1;
   readonly #chunks = new BodyReader();
   /** The upstream socket, if it can send trailers. */
-  #answering: H2cSocket | null = null;
+  #upstream: H2cSocket | null = null;
   #isGrpc = false;
   readonly #queue: (string | Buffer)[] = [];
   /** Whether the whole response has been written to the queue, and whether it has been sent. */
@@ -91,7 +91,7 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
   /**
    * The unsent bytes of a finished response, and the time since which that amount has not changed.
    */
-  #untaken = { bytes: 0, sinceMs: 0 };
+  #unsent = { bytes: 0, sinceMs: 0 };
 
   constructor(connection: StreamOwner) {
     super();
@@ -110,11 +110,11 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
     this.#credit = WINDOW_BYTES;
     this.readWindow = WINDOW_BYTES;
     this.#writing = 'head';
-    this.#answering = null;
+    this.#upstream = null;
     this.#isGrpc = false;
     this.#hasEnded = false;
     this.#isSent = false;
-    this.#untaken.sinceMs = 0;
+    this.#unsent.sinceMs = 0;
     this.emit('data', Buffer.from(text, 'latin1'));
   }
 
@@ -178,7 +178,7 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
   }
 
   passTrailersOf(answering: object): void {
-    if (answering instanceof H2cSocket) this.#answering = answering;
+    if (answering instanceof H2cSocket) this.#upstream = answering;
   }
 
   write(given: string | Uint8Array): boolean {
@@ -211,7 +211,7 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
     writer.head(this.id, block, isEmpty && !isInterim);
     if (isInterim) return rest.length === 0 || this.#writeHead(rest);
     this.#hasEnded = isEmpty;
-    this.#isGrpc = this.#answering !== null && GRPC.test(text);
+    this.#isGrpc = this.#upstream !== null && GRPC.test(text);
     if (isEmpty) this.#sent();
     this.#writing = status === 101 ? 'switched' : isChunked ? 'chunks' : 'body';
     this.#left = status === 101 ? -1 : length;
@@ -256,7 +256,7 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
     this.writableLength -= length;
     this.window -= length;
     const isLast = this.#hasEnded && this.#queue.length === 0;
-    const trailers = isLast ? (this.#answering?.trailers ?? []) : [];
+    const trailers = isLast ? (this.#upstream?.trailers ?? []) : [];
     const isEnd = isLast && trailers.length === 0;
     if (length > 0 || isEnd) writer.data(this.id, from(first, 0, length), isEnd);
     if (trailers.length > 0) writer.head(this.id, trailerBlock(trailers, encoder), true);
@@ -271,7 +271,7 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
 
   #sent(): void {
     this.#isSent = true;
-    this.#untaken.sinceMs = 0;
+    this.#unsent.sinceMs = 0;
     if (this.isRead) this.#connection.ended(this);
   }
 
@@ -343,9 +343,9 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
     if (this.#isSent) return this.#stopClient(nowMs);
     if (!(this.#hasEnded || hasLeft)) return;
     const timeoutMs = hasLeft ? closeGraceMs : streamIdleTimeoutMs;
-    if (this.#untaken.sinceMs === 0 || this.writableLength < this.#untaken.bytes)
-      this.#untaken = { bytes: this.writableLength, sinceMs: nowMs };
-    else if (nowMs - this.#untaken.sinceMs < timeoutMs) return;
+    if (this.#unsent.sinceMs === 0 || this.writableLength < this.#unsent.bytes)
+      this.#unsent = { bytes: this.writableLength, sinceMs: nowMs };
+    else if (nowMs - this.#unsent.sinceMs < timeoutMs) return;
     else if (hasLeft) this.emit('end');
     else this.#reset(ERROR.cancel);
   }
@@ -357,8 +357,8 @@ export class StreamSocket extends EventEmitter implements ClientSocket, SpanSink
    */
   #stopClient(nowMs: number): void {
     if (this.isRead || this.#toRead === 0 || (this.isTunnel && !this.destroyed)) return;
-    if (this.#untaken.sinceMs !== 0) this.#reset(ERROR.none);
-    else this.#untaken.sinceMs = nowMs;
+    if (this.#unsent.sinceMs !== 0) this.#reset(ERROR.none);
+    else this.#unsent.sinceMs = nowMs;
   }
 }
 

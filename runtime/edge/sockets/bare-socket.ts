@@ -27,7 +27,7 @@ type Listener = (given: never) => void;
 /** Longer strings, and all buffers, are written immediately instead of being batched. */
 const TEXT_CHARS_MAX = 16 * 1024;
 /** The maximum number of sockets in one write batch, which keeps the added latency negligible. */
-const TOGETHER_MAX = 16;
+const BATCH_SOCKETS_MAX = 16;
 
 /**
  * Sockets with batched output, which is flushed by the end of this event loop turn. Interleaving
@@ -70,12 +70,12 @@ export class BareSocket implements ClientSocket {
   /** Batched output. While it is not empty, the socket is in `unsent`. */
   #text = '';
   /** The number of bytes that the kernel has not accepted yet. */
-  #untaken = 0;
+  #pendingBytes = 0;
   #callback: OnReadOpts['callback'] | null = null;
   #buffer: Uint8Array | null = null;
   /** Supplies the buffer for the next read. Null if the buffer is fixed. */
   #nextBuffer: (() => Uint8Array) | null = null;
-  #before: Buffer | null = null;
+  #unshifted: Buffer | null = null;
   #isReading = false;
   #isEnding = false;
   /** Whether the peer has closed its side. */
@@ -100,7 +100,7 @@ export class BareSocket implements ClientSocket {
   }
 
   get writableLength(): number {
-    return this.#untaken + this.#text.length;
+    return this.#pendingBytes + this.#text.length;
   }
 
   get remoteAddress(): string | undefined {
@@ -122,16 +122,16 @@ export class BareSocket implements ClientSocket {
 
   /** Pushes bytes back, so that the next reader receives them first. */
   unshift(bytes: Buffer): void {
-    this.#before = bytes;
+    this.#unshifted = bytes;
   }
 
   /** Delivers the bytes from `unshift` until the reader pauses. */
   #readAgain(): void {
     const [buffer, callback] = [this.#buffer as Buffer, this.#callback];
-    while (this.#before !== null && this.#isReading && !this.destroyed) {
-      const before = this.#before;
+    while (this.#unshifted !== null && this.#isReading && !this.destroyed) {
+      const before = this.#unshifted;
       const end = before.copy(buffer);
-      this.#before = end < before.length ? before.subarray(end) : null;
+      this.#unshifted = end < before.length ? before.subarray(end) : null;
       if (callback?.(end, buffer) !== true) this.pause();
     }
     if (this.#isReading && !this.destroyed) this.#handle.readStart();
@@ -146,7 +146,7 @@ export class BareSocket implements ClientSocket {
   resume(): void {
     if (this.#isReading || this.destroyed || this.#hasEnded) return;
     this.#isReading = true;
-    if (this.#before === null) this.#handle.readStart();
+    if (this.#unshifted === null) this.#handle.readStart();
     else process.nextTick(() => this.#readAgain());
   }
 
@@ -191,7 +191,7 @@ export class BareSocket implements ClientSocket {
   }
 
   #sendSoon(): void {
-    if (unsent.length === TOGETHER_MAX) sendAll();
+    if (unsent.length === BATCH_SOCKETS_MAX) sendAll();
     if (unsent.push(this) === 1) setImmediate(sendAll);
   }
 
@@ -200,7 +200,7 @@ export class BareSocket implements ClientSocket {
     const text = this.#text;
     this.#text = '';
     if (text !== '' && !this.destroyed) this.#write(text);
-    if (this.#closesSoon && this.#untaken === 0) this.destroy();
+    if (this.#closesSoon && this.#pendingBytes === 0) this.destroy();
   }
 
   #write(piece: string | Uint8Array): void {
@@ -218,14 +218,14 @@ export class BareSocket implements ClientSocket {
   /** Tracks a write that the kernel did not accept in full. */
   #wait(request: Request, piece: string | Uint8Array): void {
     if (typeof piece !== 'string') request.piece = piece;
-    this.#untaken += piece.length;
-    this.writableNeedDrain = this.#untaken >= HIGH_WATER_BYTES;
+    this.#pendingBytes += piece.length;
+    this.writableNeedDrain = this.#pendingBytes >= HIGH_WATER_BYTES;
     request.oncomplete = (status) => {
-      this.#untaken -= piece.length;
+      this.#pendingBytes -= piece.length;
       if (this.destroyed) return;
       if (status !== 0) this.#writeFailed(status);
       if (this.#closesSoon) this.flush();
-      if (this.#untaken > 0 || !this.writableNeedDrain) return;
+      if (this.#pendingBytes > 0 || !this.writableNeedDrain) return;
       this.writableNeedDrain = false;
       if (!this.destroyed) this.emit('drain');
     };
@@ -240,7 +240,7 @@ export class BareSocket implements ClientSocket {
     if (this.#isEnding || this.destroyed) return;
     this.flush();
     this.#isEnding = true;
-    if (this.#hasEnded && this.#untaken === 0) return this.destroy();
+    if (this.#hasEnded && this.#pendingBytes === 0) return this.destroy();
     const request = new bindings.ShutdownWrap();
     request.oncomplete = () => {
       this.#isShut = true;
@@ -297,7 +297,7 @@ export class BareSocket implements ClientSocket {
     const socket = new Socket(options);
     socket.on('close', () => this.emit('close'));
     this.destroy = () => void socket.destroy();
-    if (this.#before !== null) socket.unshift(this.#before);
+    if (this.#unshifted !== null) socket.unshift(this.#unshifted);
     return socket;
   }
 }

@@ -143,9 +143,9 @@ export class AcmeOrders {
   readonly #orders = new Map<string, Order>();
   readonly #held = new Map<string, Held>();
   /** The latest reports of the other servers that use the same CA, and when they were received. */
-  #heard = { reports: new Map<string, OrdersReport>(), atMs: 0 };
+  #peerReports = { reports: new Map<string, OrdersReport>(), atMs: 0 };
   /** Why another server's certificate could not be copied, by host. */
-  readonly #untaken = new Map<string, string>();
+  readonly #copyErrors = new Map<string, string>();
   #compareMs = 0;
   #isComparing = false;
   /** The hosts that were due at the last comparison. */
@@ -173,7 +173,7 @@ export class AcmeOrders {
   certificateOf(host: string): HostCertificate {
     const endMs = this.#options.certificates.endOf(host);
     const { problem: failed, nextMs } = this.#lastTry(host);
-    const problem = failed ?? (endMs === undefined ? this.#untaken.get(host) : null) ?? null;
+    const problem = failed ?? (endMs === undefined ? this.#copyErrors.get(host) : null) ?? null;
     const wildcard = 'a wildcard host needs a certificate file: see `[[certificates]]`';
     return {
       host,
@@ -190,7 +190,9 @@ export class AcmeOrders {
   alikeAt(host: string): readonly string[] {
     const held = this.#held.get(host);
     const ownMs = held?.isCurrent === true ? held.notBeforeMs : null;
-    return this.#othersAt(host).flatMap((one) => (one.notBeforeMs === ownMs ? [one.machine] : []));
+    return this.#peerReportsFor(host).flatMap((one) =>
+      one.notBeforeMs === ownMs ? [one.machine] : [],
+    );
   }
 
   report(): OrdersReport {
@@ -231,7 +233,7 @@ export class AcmeOrders {
     const wanted = this.#wanted();
     for (const [host, { isUnderWay }] of this.#orders)
       if (!isUnderWay && !wanted.includes(host)) this.#orders.delete(host);
-    for (const host of wanted) if (!this.#held.has(host)) this.#useKept(host, nowMs);
+    for (const host of wanted) if (!this.#held.has(host)) this.#loadSaved(host, nowMs);
     // One request per poll is enough for thousands of hosts.
     const unasked = wanted
       .map((host) => this.#held.get(host))
@@ -250,8 +252,8 @@ export class AcmeOrders {
   }
 
   /** Returns the other servers' reports for a host. */
-  #othersAt(host: string): readonly (HostReport & { readonly machine: string })[] {
-    return [...this.#heard.reports].flatMap(([machine, { hosts }]) =>
+  #peerReportsFor(host: string): readonly (HostReport & { readonly machine: string })[] {
+    return [...this.#peerReports.reports].flatMap(([machine, { hosts }]) =>
       hosts[host] ? [{ ...hosts[host], machine }] : [],
     );
   }
@@ -259,8 +261,8 @@ export class AcmeOrders {
   /** Returns the failed order, on any server, whose backoff expires last. */
   #lastTry(host: string): Pick<Order, 'problem' | 'nextMs'> {
     let last: Pick<Order, 'problem' | 'nextMs'> = this.#orders.get(host) ?? newOrder();
-    for (const { problem, pauseMs, machine, notBeforeMs } of this.#othersAt(host)) {
-      const nextMs = this.#heard.atMs + pauseMs;
+    for (const { problem, pauseMs, machine, notBeforeMs } of this.#peerReportsFor(host)) {
+      const nextMs = this.#peerReports.atMs + pauseMs;
       const isPast = (this.#held.get(host)?.notBeforeMs ?? 0) > (notBeforeMs ?? 0);
       if (
         problem !== null &&
@@ -281,7 +283,7 @@ export class AcmeOrders {
       const same = [...(await peers.reports())].filter(
         ([, one]) => one.directoryUrl === directoryUrl,
       );
-      this.#heard = { reports: new Map(same), atMs };
+      this.#peerReports = { reports: new Map(same), atMs };
       // Share one account. A binding may be valid for only one, and only renewals by the same
       // account are exempt from rate limits.
       const [owner] = same.find(([, { hasAccount }]) => hasAccount) ?? [];
@@ -294,7 +296,7 @@ export class AcmeOrders {
     this.#wereDue = this.#wanted().filter((host) => this.#isDue(host, clock.now()));
     for (const host of this.#wanted()) {
       const from = this.#newerAt(host);
-      if (from !== undefined) await this.#take(host, () => peers.fetch(from, host));
+      if (from !== undefined) await this.#copyFromPeer(host, () => peers.fetch(from, host));
       // Wait for a second comparison, because the other servers may learn of the host slightly
       // later.
       else if (wereDue.includes(host) && this.#isOwnTurn(host, peers.name))
@@ -307,7 +309,7 @@ export class AcmeOrders {
   #newerAt(host: string): string | undefined {
     const held = this.#held.get(host);
     const ownMs = held?.isCurrent === true ? held.notBeforeMs : 0;
-    return this.#othersAt(host)
+    return this.#peerReportsFor(host)
       .filter(({ notBeforeMs }) => (notBeforeMs ?? 0) > ownMs)
       .toSorted((a, b) => (b.notBeforeMs ?? 0) - (a.notBeforeMs ?? 0))[0]?.machine;
   }
@@ -317,7 +319,7 @@ export class AcmeOrders {
     const goesFirst = (other: HostReport & { readonly machine: string }): boolean =>
       other.failures === failures ? other.machine < name : other.failures < failures;
     const ownMs = this.#held.get(host)?.notBeforeMs ?? 0;
-    const rivals = this.#othersAt(host).filter(
+    const rivals = this.#peerReportsFor(host).filter(
       // A server that has not yet copied this server's certificate will copy it instead of
       // ordering.
       (one) => one.isDue && (this.#held.get(host)?.isCurrent !== true || one.notBeforeMs === ownMs),
@@ -342,7 +344,7 @@ export class AcmeOrders {
     return join(this.#options.folder, `${host}.pem`);
   }
 
-  #useKept(host: string, nowMs: number): void {
+  #loadSaved(host: string, nowMs: number): void {
     try {
       this.#use(host, readFileSync(this.#pathOf(host), 'latin1'), nowMs);
     } catch {
@@ -396,19 +398,19 @@ export class AcmeOrders {
    * Copies a certificate from another server. A failure causes no backoff, and the next comparison
    * retries.
    */
-  async #take(host: string, fetch: () => Promise<string>): Promise<void> {
+  async #copyFromPeer(host: string, fetch: () => Promise<string>): Promise<void> {
     try {
-      await this.#keep(host, await fetch());
+      await this.#save(host, await fetch());
       if (this.#orders.get(host)?.isUnderWay === false) this.#orders.delete(host);
-      this.#untaken.delete(host);
+      this.#copyErrors.delete(host);
     } catch (error) {
-      if (this.#untaken.get(host) !== reasonOf(error)) this.#options.onTrouble(host, error);
-      this.#untaken.set(host, reasonOf(error));
+      if (this.#copyErrors.get(host) !== reasonOf(error)) this.#options.onTrouble(host, error);
+      this.#copyErrors.set(host, reasonOf(error));
     }
   }
 
   /** Saves a certificate and serves it, even if saving fails. */
-  async #keep(host: string, text: string): Promise<void> {
+  async #save(host: string, text: string): Promise<void> {
     try {
       await writeFileAtomic(this.#pathOf(host), text, { mode: 0o600 });
     } finally {
@@ -422,10 +424,13 @@ export class AcmeOrders {
     if (order.isUnderWay) return;
     this.#orders.set(host, order);
     order.isUnderWay = true;
-    const failures = this.#othersAt(host).reduce((sum, one) => sum + one.failures, order.failures);
+    const failures = this.#peerReportsFor(host).reduce(
+      (sum, one) => sum + one.failures,
+      order.failures,
+    );
     try {
       order.obtained ??= await this.#obtain(host, failures);
-      await this.#keep(host, order.obtained);
+      await this.#save(host, order.obtained);
       this.#orders.delete(host);
     } catch (error) {
       const pauseMs =
@@ -442,7 +447,7 @@ export class AcmeOrders {
 
   async #obtain(host: string, failures: number): Promise<string> {
     const { certificates, hasPort80, directoryUrl } = this.#options;
-    let deaf: readonly string[] = [];
+    let unableServers: readonly string[] = [];
     try {
       const text = await this.#authority.obtain({
         host,
@@ -452,13 +457,13 @@ export class AcmeOrders {
         replaces: this.#held.get(host)?.suggestion?.id,
         answer: async (challenge) => {
           certificates.apply(challenge);
-          deaf = (await this.peers?.answer(challenge)) ?? [];
+          unableServers = (await this.peers?.answer(challenge)) ?? [];
         },
       });
       return `${text}# ${directoryUrl}\n`;
     } catch (cause) {
-      if (deaf.length === 0 || cause instanceof BusyError) throw cause;
-      const advice = `If the domain points to ${deaf.join(' or ')}, start the mesh there with --email, too`;
+      if (unableServers.length === 0 || cause instanceof BusyError) throw cause;
+      const advice = `If the domain points to ${unableServers.join(' or ')}, start the mesh there with --email, too`;
       throw new Error(`${reasonOf(cause).replace(/\.$/, '')}. ${advice}`, { cause });
     }
   }

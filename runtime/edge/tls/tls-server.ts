@@ -13,15 +13,15 @@ export class TlsServer {
    * Selects the certificate by SNI. With only one certificate, `#single` is used because it is
    * cheaper.
    */
-  readonly #choosing: Server;
+  readonly #bySni: Server;
   readonly #single: Server;
-  readonly #challenged: Server;
+  readonly #forChallenges: Server;
   /** Callbacks for pending handshakes, by remote address and port. */
   readonly #waiting = new Map<string, (socket: Socket) => void>();
 
   /** Options that let sessions resume after a certificate change, and in other processes. */
   readonly #shared;
-  #shown: CertifiedKey | undefined;
+  #defaultCertificate: CertifiedKey | undefined;
 
   constructor(certificates: Certificates, handshakeTimeoutMs: number) {
     this.#certificates = certificates;
@@ -30,7 +30,7 @@ export class TlsServer {
     const options = { ...this.#shared, handshakeTimeout: handshakeTimeoutMs };
     const secured = (socket: TLSSocket): void => this.#secured(socket);
     this.#single = createServer({ ...options, ALPNProtocols: PROTOCOLS }, secured);
-    this.#choosing = createServer(
+    this.#bySni = createServer(
       {
         ...options,
         ALPNProtocols: PROTOCOLS,
@@ -39,13 +39,13 @@ export class TlsServer {
       },
       secured,
     );
-    this.#challenged = createServer({
+    this.#forChallenges = createServer({
       ...options,
       ALPNProtocols: [ACME_PROTOCOL],
       SNICallback: (name, callback) => callback(null, certificates.alpnAnswers.get(name)),
     });
     // The handshake has already told the client why it failed, so just close the socket.
-    for (const server of [this.#single, this.#choosing, this.#challenged])
+    for (const server of [this.#single, this.#bySni, this.#forChallenges])
       server.on('tlsClientError', (_, socket) => socket.destroy());
   }
 
@@ -53,13 +53,13 @@ export class TlsServer {
    * Calls `onSecure` when the handshake completes. If the handshake fails, the socket is closed.
    */
   secure(socket: Socket, onSecure: (socket: Socket) => void): void {
-    const isChallenge = this.#certificates.alpnAnswers.size > 0 && asksForAnswer(socket);
-    if (isChallenge) return void this.#challenged.emit('connection', socket);
+    const isChallenge = this.#certificates.alpnAnswers.size > 0 && isAcmeChallenge(socket);
+    if (isChallenge) return void this.#forChallenges.emit('connection', socket);
     const key = keyOf(socket);
     this.#waiting.set(key, onSecure);
     socket.once('close', () => this.#waiting.delete(key));
     this.#useDefault();
-    const server = this.#certificates.count === 1 ? this.#single : this.#choosing;
+    const server = this.#certificates.count === 1 ? this.#single : this.#bySni;
     server.emit('connection', socket);
     return undefined;
   }
@@ -67,9 +67,9 @@ export class TlsServer {
   /** Updates the default certificate, which is served to clients that send no SNI. */
   #useDefault(): void {
     const { first } = this.#certificates;
-    if (first === this.#shown || first === undefined) return;
-    this.#shown = first;
-    for (const server of [this.#single, this.#choosing])
+    if (first === this.#defaultCertificate || first === undefined) return;
+    this.#defaultCertificate = first;
+    for (const server of [this.#single, this.#bySni])
       server.setSecureContext({ ...this.#shared, cert: first.cert, key: first.key });
   }
 
@@ -81,7 +81,7 @@ export class TlsServer {
 }
 
 /** Peeks at the unread ClientHello to see whether it requests the ACME protocol. */
-function asksForAnswer(socket: Socket): boolean {
+function isAcmeChallenge(socket: Socket): boolean {
   const hello = socket.read() as Buffer | null;
   if (hello === null) return false;
   socket.unshift(hello);
