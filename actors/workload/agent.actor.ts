@@ -1,4 +1,7 @@
-/** A node: its agent hears what is assigned and keeps a pair for each slot, and each pair starts and ends instances. */
+/**
+ * The actors of a node. The agent watches its assignments and keeps one agent/app pair per slot,
+ * and each pair starts and stops instances.
+ */
 import { fromCallback, fromPromise } from 'xstate';
 import { pause } from '../../machines/kernel/clock.ts';
 import { causeOf } from '../../machines/kernel/coded-error.ts';
@@ -47,7 +50,8 @@ interface Pair {
 }
 
 function reportSlot(ports: WorkloadPorts, report: ReturnType<typeof reportOf>): void {
-  // What a killed runtime was starting of an app that is stopped since belongs to no deployment.
+  // Generation 0 means a leftover instance of an app that was stopped while the runtime was down.
+  // It belongs to no deployment.
   if (report.generation === 0) return;
   ports.fabric
     .reportSlot({ ...report, updatedAtMs: ports.clock.now() })
@@ -62,8 +66,8 @@ const contextOf = (tree: Supervision, slot: Slot): AgentAppContext | undefined =
 type PairKeeper = ReturnType<typeof createPairKeeper>;
 
 /**
- * Keeps one pair for each slot of a node. The pairs are children of the node's supervisor and end with it, so a keeper
- * serves only one incarnation of that supervisor and is closed afterwards.
+ * Keeps one pair per slot of a node. The pairs are children of the node's supervisor and stop with
+ * it, so a keeper serves only one incarnation of that supervisor and is then closed.
  */
 function createPairKeeper(ports: WorkloadPorts, node: string, instance: InstanceLogic) {
   const { tree } = ports;
@@ -71,7 +75,10 @@ function createPairKeeper(ports: WorkloadPorts, node: string, instance: Instance
   const goneListeners = new Set<() => void>();
   const keepers: InstanceKeepers = new Map();
   const logic = createAgentAppLogic(ports, instance, keepers);
-  /** Slots with recorded instances. They wait for the assignments, because a pair without one ends its instances. */
+  /**
+   * Slots with recorded instances. Their pairs start only once the assignments arrive, because a
+   * pair without an assignment stops its instances.
+   */
   let found: readonly Slot[] = [];
   let isClosed = false;
   const unwatchNode = tree.watch(nodePath(node), ({ type }) => {
@@ -92,12 +99,13 @@ function createPairKeeper(ports: WorkloadPorts, node: string, instance: Instance
   const forget = async (pair: Pair): Promise<void> => {
     await tree.deleteChild(nodePath(node), pairId(pair.slot));
     remove(pair);
-    // It was wanted again while it was on its way out.
+    // The slot was assigned again while it was stopping.
     if (pair.desired) keep(pair.slot, pair.desired);
   };
 
   const start = async (pair: Pair): Promise<void> => {
-    // Called from an action, in which XState would take the new actor's `raise` for the action's own.
+    // Leave the calling action first, or XState would attribute the new actor's `raise` to that
+    // action.
     await Promise.resolve();
     if (isClosed) return;
     const spec = agentAppChildSpec(logic, pair.slot, () => pair.desired);
@@ -105,7 +113,7 @@ function createPairKeeper(ports: WorkloadPorts, node: string, instance: Instance
     if (isClosed) return;
     if (!started.ok && started.reason !== 'already_started')
       throw new Error(`The pair ${spec.id} could not be started: ${started.reason}.`);
-    // What was assigned while it started is not in its input.
+    // The assignment may have changed while the pair was starting.
     tree.send(pairPath(pair.slot), { type: 'assign', desired: pair.desired });
   };
 
@@ -113,7 +121,7 @@ function createPairKeeper(ports: WorkloadPorts, node: string, instance: Instance
     if (isClosed) return;
     const known = pairs.get(pairId(slot));
     if (known) {
-      // With each change of one app all assignments of the node come again.
+      // Every change to one app resends all of the node's assignments, so skip unchanged ones.
       if (desired !== null && JSON.stringify(known.desired) === JSON.stringify(desired)) return;
       known.desired = desired;
       tree.send(pairPath(slot), { type: 'assign', desired });
@@ -144,7 +152,10 @@ function createPairKeeper(ports: WorkloadPorts, node: string, instance: Instance
       for (const slot of found) if (!pairs.has(pairId(slot))) keep(slot, null);
       found = [];
     },
-    /** The reports of a node went with it when it was taken for lost, and a pair tells only what is new. */
+    /**
+     * Resends all slot reports. The fabric drops a lost node's reports, and pairs only report
+     * changes.
+     */
     reportAgain(): void {
       for (const { slot } of pairs.values()) {
         const context = contextOf(tree, slot);
@@ -171,7 +182,8 @@ export function createAgentLogic(ports: WorkloadPorts, node: string, instance: I
   const actors: Bindings = {
     crash,
     joinMesh: fromPromise(async ({ input, signal }) => {
-      // Instances that live are looked after all the same: heartbeats register the node later.
+      // Keep managing running instances even if the fabric is unavailable. The node registers later
+      // through its heartbeats.
       await ports.fabric.registerNode(input).catch((error: unknown) => {
         if (!isUnavailable(error)) throw error;
         ports.warn(`joining as ${node}`, error);
@@ -203,7 +215,7 @@ export const agentChildSpec = (logic: ReturnType<typeof createAgentLogic>, input
     logic,
     input,
     restart: 'transient',
-    // An agent that is still joining would take a leftover `retire` and end without ending its pairs.
+    // A joining agent would accept a leftover `retire` and exit without stopping its pairs.
     mailbox: 'drop',
     ready: (snapshot) => snapshot.value !== 'joining',
     backoff: { minMs: 50, maxMs: 5_000, factor: 2, jitter: 0.2, resetAfterMs: 30_000 },
@@ -213,11 +225,11 @@ export const agentChildSpec = (logic: ReturnType<typeof createAgentLogic>, input
 
 type PairBindings = Required<NonNullable<Parameters<typeof agentAppMachine.provide>[0]['actors']>>;
 
-/** Bytes of randomness in the token by which a process is known again. */
+/** Random bytes in the token that identifies an instance's process. */
 const TOKEN_BYTES = 16;
 const INSTANCE_ID_BYTES = 4;
 
-/** The instances' actors of one slot: started, adopted, sent away, and watched. */
+/** Starts, adopts, stops and watches the instance actors of one slot. */
 function createInstanceKeeper(ports: WorkloadPorts, slot: Slot, logic: InstanceLogic) {
   const { tree } = ports;
   const found = new Map<string, InstanceRecord>();
@@ -248,7 +260,10 @@ function createInstanceKeeper(ports: WorkloadPorts, slot: Slot, logic: InstanceL
     return begun;
   };
 
-  /** Undefined: it can be told at once. What was started in this very turn has no actor yet. */
+  /**
+   * Resolves when the instance's actor exists; undefined if there is nothing to wait for. An
+   * instance launched in this same turn has no actor yet.
+   */
   const arrivalOf = (instance: string): Promise<void> | undefined => {
     const record = found.get(instance);
     const path = instancePath(slot.node, instance);
@@ -258,7 +273,10 @@ function createInstanceKeeper(ports: WorkloadPorts, slot: Slot, logic: InstanceL
   };
 
   return {
-    /** All records of the slot; actors of an earlier incarnation let go of their processes. */
+    /**
+     * Returns the slot's records, and detaches the instance actors of an earlier incarnation from
+     * their processes.
+     */
     async recover(signal: AbortSignal): Promise<readonly InstanceRecord[]> {
       const all = await ports.fabric.instances({ app: slot.app, node: slot.node });
       const records = all.filter(({ ordinal }) => ordinal === slot.ordinal);
@@ -319,7 +337,10 @@ async function recordInstance(
   return record;
 }
 
-/** Role and traffic in one: no runtime that dies here leaves two that serve, or none. */
+/**
+ * Switches roles and endpoints in one transaction, so that a crash here cannot leave two active
+ * instances, or none.
+ */
 async function switchTraffic(
   ports: WorkloadPorts,
   { slot, to, from }: { slot: Slot; to: Live | null; from: Live | null },
@@ -330,10 +351,10 @@ async function switchTraffic(
   const records = await fabric.instances({ app: slot.app, node: slot.node });
   const { port = null, process = null } = records.find((one) => one.instance === to.instance) ?? {};
   const endpoint = await endpointOf(ports, { ...slot, ...to, port, process });
-  // After a crash, the next incarnation has read the old roles and is ending the candidate.
+  // After a crash, the next incarnation has read the old roles and is stopping the candidate.
   signal.throwIfAborted();
   await fabric.promote(endpoint, from?.instance ?? null);
-  // A worker that stood by would go on with its work.
+  // Workers and TCP services get no standby, because a standby worker would keep doing its work.
   const standsBy = from !== null && !/^(?:worker|tcp):/.test(endpoint.url);
   return {
     trialMs: standsBy ? await trialMsOf(ports, to.digest, await fabric.history(slot.app)) : 0,
@@ -341,10 +362,13 @@ async function switchTraffic(
   };
 }
 
-/** By the id of their pair. */
+/** Keyed by pair ID. */
 type InstanceKeepers = Map<string, ReturnType<typeof createInstanceKeeper>>;
 
-/** One for all pairs of a node: each machine has its own states, and its own precomputed steps. */
+/**
+ * One logic is shared by all pairs of a node, because every machine has its own state nodes and
+ * precomputed transitions.
+ */
 export function createAgentAppLogic(
   ports: WorkloadPorts,
   instance: InstanceLogic,
@@ -372,7 +396,9 @@ export function createAgentAppLogic(
   });
 }
 
-/** `transient`: its final state means that the slot is gone; every other end is repaired. */
+/**
+ * Transient: reaching the final state means that the slot is gone. Any other exit causes a restart.
+ */
 export const agentAppChildSpec = (
   logic: ReturnType<typeof createAgentAppLogic>,
   slot: Slot,
@@ -383,7 +409,8 @@ export const agentAppChildSpec = (
     logic,
     input: () => ({ slot, desired: desired() }),
     restart: 'transient',
-    // What runs is in the fabric and is read anew; what the slot had learnt is in its snapshot only.
+    // Running instances are reread from the fabric. Only the slot's failure history comes from the
+    // snapshot.
     resume: {
       from: 'snapshot',
       remember: false,
@@ -398,14 +425,14 @@ export const agentAppChildSpec = (
     backoff: { minMs: 20, maxMs: 5_000, factor: 2, jitter: 0.2, resetAfterMs: 30_000 },
   });
 
-// How a node stays part of the mesh: heartbeats, and the endpoints that they keep alive.
+// Heartbeats, which keep the node's lease and its endpoints alive.
 
 type Served = Pick<
   InstanceRecord,
   'app' | 'node' | 'instance' | 'generation' | 'digest' | 'port' | 'process'
 >;
 
-/** Of the URL of an endpoint. A `worker` is not spoken to. */
+/** The scheme of an endpoint's URL. A `worker` endpoint receives no requests. */
 type Scheme = 'http' | 'https' | 'h2c' | 'tcp' | 'worker';
 
 const schemeOf = ({ type = 'web', tls, protocol }: LaunchSettings): Scheme => {
@@ -413,7 +440,7 @@ const schemeOf = ({ type = 'web', tls, protocol }: LaunchSettings): Scheme => {
   return tls === 'mesh' ? 'https' : (protocol ?? 'http');
 };
 
-/** Where an instance is spoken to, and how. */
+/** The address and protocol of an instance. */
 async function endpointOf(
   { files, ownPorts }: WorkloadPorts,
   { app, node, instance, generation, digest, port, process }: Served,
@@ -427,7 +454,7 @@ async function endpointOf(
   return { app, node, instance, generation, url };
 }
 
-/** Both must say so: the pair that it is the active one, its own actor that it is up. */
+/** An instance is serving if its pair considers it active and its own actor reports it as up. */
 function isServing(tree: Supervision, record: InstanceRecord): boolean {
   const own = tree.snapshotOf(instancePath(record.node, record.instance)) as
     | { value?: { running?: { up?: unknown } } }
@@ -438,7 +465,7 @@ function isServing(tree: Supervision, record: InstanceRecord): boolean {
   );
 }
 
-/** A lease that ended took the endpoint of a living instance along. */
+/** Restores the endpoints of running instances, which were removed if the node's lease expired. */
 async function restoreEndpoints(
   ports: WorkloadPorts,
   active: readonly InstanceRecord[],
@@ -465,8 +492,9 @@ async function beat(ports: WorkloadPorts, node: string): Promise<void> {
 }
 
 /**
- * The first at once: an agent that comes back may have little left of its lease. While the store is
- * unavailable it is tried again; an agent that was forgotten joins anew.
+ * Sends the first heartbeat immediately, because a restarted agent's lease may be about to expire.
+ * Keeps retrying while the store is unavailable. If the node is no longer registered, the agent
+ * crashes and rejoins.
  */
 const createHeartbeats = (ports: WorkloadPorts) =>
   fromCallback<AgentEvent, { node: string }>(({ input: { node }, sendBack }) => {

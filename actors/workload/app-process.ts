@@ -1,4 +1,4 @@
-/** A process in the environment of an app, be it an instance or one command: what is executed, and how it is ended. */
+/** Starts and stops processes in an app's environment, for both instances and one-off commands. */
 import type {
   InstanceRecord,
   ProcessExit,
@@ -14,12 +14,13 @@ import type { Revision } from '../../machines/workload/plan.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
 import type { ProcessSpec } from './ports/process.ts';
 
-/** Programs are looked up here unless the manifest's env says otherwise. */
+/** The PATH of an app whose manifest does not set one. */
 const DEFAULT_PATH = '/usr/local/bin:/usr/bin:/bin';
 
 /**
- * Run by a shell with the rights of the app, which then becomes its program: what was packed comes to the data at the first
- * start, and a link takes its place.
+ * Implements the manifest's `keep`. The script runs as the app's user and then execs the app. At
+ * the first start it copies each packaged path to the volume, and at every start it replaces the
+ * path with a symlink.
  */
 const KEEP = `
 (
@@ -49,7 +50,10 @@ const keeping = (keep: readonly string[], line: readonly string[]): [string, ...
   return ['/bin/sh', '-c', KEEP, 'sh', count, ...keep, ...line];
 };
 
-/** `port` is null for a command that serves nothing. Further ports are added to those of a `network`. */
+/**
+ * `port` is null for a command that serves nothing. The manifest's additional ports are also
+ * forwarded into `network`.
+ */
 export async function processSpecOf(
   ports: WorkloadPorts,
   record: InstanceRecord,
@@ -78,9 +82,9 @@ export async function processSpecOf(
       PATH: DEFAULT_PATH,
       ...Object.fromEntries(env),
       ...variables,
-      // The mesh's own options stay in front of those of the app.
+      // The mesh's own Node options come before the app's.
       ...(options && { NODE_OPTIONS: `${files.env['NODE_OPTIONS'] ?? ''} ${options}`.trim() }),
-      // Only the path of a socket can be there.
+      // A manifest can set PORT only to a socket path.
       ...(port !== null && { PORT: files.env['PORT'] ?? String(port) }),
       ...Object.fromEntries(
         further.map(([name, one]) => [`PORT_${name.toUpperCase().replaceAll('-', '_')}`, `${one}`]),
@@ -107,15 +111,15 @@ export async function processSpecOf(
   };
 }
 
-/** What a service prints is worth less than that it runs. */
+/** Running the app matters more than capturing its output. */
 function withoutLog(ports: WorkloadPorts, { instance }: InstanceRecord, error: unknown): string {
   ports.warn(`starting ${instance} without a log`, error);
   return '/dev/null';
 }
 
-// Ends of processes that no instance's actor sees to, or not any more.
+// Stopping processes that no instance actor manages.
 
-/** A killed process is gone in milliseconds, or stands in the kernel (state D). */
+/** A killed process exits within milliseconds, unless it is stuck in the kernel (state D). */
 const KILL_WAIT_MS = 2_000;
 
 type EndPorts = Pick<WorkloadPorts, 'processes' | 'clock' | 'warn'>;
@@ -125,7 +129,10 @@ interface StopSettings {
   readonly stopTimeoutMs?: number | undefined;
 }
 
-/** Sends the stop signal, then SIGKILL after the timeout, and then ends what is left of the process group. */
+/**
+ * Sends the stop signal, then SIGKILL after the timeout, and finally kills the rest of the process
+ * group.
+ */
 export async function endProcess(
   ports: EndPorts,
   identity: ProcessIdentity,
@@ -138,8 +145,8 @@ export async function endProcess(
 }
 
 /**
- * SIGKILL where it lives, and then what is left of its group: `reap` alone spares the living. Resolves to
- * how many others there were.
+ * Sends SIGKILL to the process, which `reap` alone would spare, and then kills the rest of its
+ * group. Resolves to the number of other processes killed.
  */
 export async function killProcess(ports: EndPorts, identity: ProcessIdentity): Promise<number> {
   const isEnding = await ports.processes.signal(identity, 'SIGKILL');
@@ -148,7 +155,7 @@ export async function killProcess(ports: EndPorts, identity: ProcessIdentity): P
   return ports.processes.reap(identity);
 }
 
-/** Whether it ends within `timeoutMs`. */
+/** Whether the process exits within `timeoutMs`. */
 function hasEnded(
   { processes, clock }: EndPorts,
   identity: ProcessIdentity,
@@ -166,7 +173,7 @@ function hasEnded(
   });
 }
 
-// One command in the environment of an app, from its files to its end: releases, jobs, `mesh exec`.
+// One-off commands in an app's environment: release commands, cron jobs, `mesh exec`.
 
 const ID_BYTES = 4;
 const TOKEN_BYTES = 16;
@@ -175,13 +182,13 @@ export interface OneOff extends Revision {
   readonly app: string;
   readonly version: string;
   readonly node: string;
-  /** Part of its name in the logs: `shop-release-1a2b3c4d`. */
+  /** Appears in the command's log name, as in `shop-release-1a2b3c4d`. */
   readonly kind: 'release' | 'job' | 'exec' | 'health' | 'backup';
-  /** Of the instance that it belongs to. Default: none. */
+  /** The port of the related instance. Default: none. */
   readonly port?: number | null;
   /** Default: the command of the manifest. */
   readonly command?: readonly string[];
-  /** Further variables. */
+  /** Additional environment variables. */
   readonly env?: Readonly<Record<string, string>>;
   /** Default: SIGTERM, and SIGKILL after 10 seconds. */
   readonly stop?: StopSettings;
@@ -211,8 +218,9 @@ export const recordOf = (
 });
 
 /**
- * The variables that name its certificate. A health command runs every few seconds, and gets one only where it cannot
- * ask its instance without. What a person types, or saves data, runs without one rather than not at all.
+ * Returns the environment variables that point to the command's certificate. A health command runs
+ * every few seconds, so it gets a certificate only if its instance uses TLS. `mesh exec` and
+ * backups run without one if it cannot be obtained.
  */
 async function certifyOnce(
   { certificates, warn }: WorkloadPorts,
@@ -230,7 +238,7 @@ async function certifyOnce(
   });
 }
 
-/** Its files are there from then on, until `discardOnce`. */
+/** Prepares the command's files, which remain until `discardOnce`. */
 export async function specOfOnce(
   ports: WorkloadPorts,
   one: OneOff,
@@ -244,15 +252,16 @@ export async function specOfOnce(
   return processSpecOf(ports, record, { ...files, command, args, env }, record.port);
 }
 
-/** After `specOfOnce`, however that ended. */
+/** Cleans up after `specOfOnce`, whether or not it succeeded. */
 export async function discardOnce(ports: WorkloadPorts, instance: string): Promise<void> {
   await ports.certificates?.commands?.takeBack(instance);
   await ports.files.discard(instance);
 }
 
 /**
- * Resolves when it has ended, and nothing of it is left; `signal` ends it. It has no record in the fabric: one that
- * outlives this runtime is ended by the next.
+ * Runs a one-off command, and resolves when it has exited and been cleaned up. Aborting `signal`
+ * stops it. The command has no record in the fabric, so if it outlives this runtime, the next
+ * runtime stops it.
  */
 export async function runOnce(
   ports: WorkloadPorts,

@@ -1,4 +1,7 @@
-/** One certificate actor for each instance that wants one: started before it, ended after it. */
+/**
+ * Runs one certificate actor for each instance that needs one. The actor starts before the instance
+ * and stops after it.
+ */
 import { certificateError, downgradeError } from '../../machines/workload/certificate-errors.ts';
 import {
   failureOf,
@@ -18,31 +21,34 @@ import { certificatesPath } from './paths.ts';
 import type { Certificates } from './ports/certificates.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
 
-/** How long a launch waits for a certificate that it must have: a few tries of the actor. */
+/** How long a launch waits for a required certificate. This allows a few attempts. */
 export const REQUIRED_WAIT_MS = 15_000;
-/** How long it waits for one that it may do without, unless the first try fails before. */
+/** How long a launch waits for an optional certificate, unless the first attempt fails sooner. */
 export const OPTIONAL_WAIT_MS = 3_000;
-/** For the built-in Coordinator, which a busy machine may still be loading; less than `CERTIFY_TIMEOUT_MS`. */
+/**
+ * The wait for the built-in Coordinator, which may still be loading on a busy server. Must be below
+ * `CERTIFY_TIMEOUT_MS`.
+ */
 const BUILT_IN_WAIT_MS = 28_000;
 
 type KeeperPorts = Pick<WorkloadPorts, 'tree' | 'clock' | 'random' | 'warn' | 'certificates'>;
 type Environment = Readonly<Record<string, string>>;
 
-/** An instance's certificate, as its own actor sees it. */
+/** Certificate operations for instance actors. */
 export interface InstanceCertificates {
   /**
-   * Resolves with what the process is told of its files, once they are there; with nothing where the
-   * manifest asks for none, or does without. MESH_ERR_CERTIFICATE_NO_COORDINATOR, _TIMEOUT, _NAME,
-   * and what the last try failed of.
+   * Resolves with the certificate's environment variables once its files exist. The result is empty
+   * if the manifest needs no certificate, or an optional one is unavailable. Rejects with
+   * MESH_ERR_CERTIFICATE_NO_COORDINATOR, _TIMEOUT or _NAME, or with the last attempt's error.
    */
   certify(
     record: InstanceRecord,
     settings: LaunchSettings,
     signal: AbortSignal,
   ): Promise<Environment>;
-  /** An adopted instance goes on being renewed, if it was given a certificate. */
+  /** Resumes renewals for an adopted instance that has a certificate. */
   keep(record: InstanceRecord): Promise<void>;
-  /** No renewal from now on; the files go with the instance's folder. Idempotent. */
+  /** Stops renewals. The files are removed with the instance's directory. Idempotent. */
   release(record: InstanceRecord): Promise<void>;
 }
 
@@ -54,7 +60,7 @@ const subjectOf = ({ app, node, instance, digest }: InstanceRecord): Certificate
   digest,
 });
 
-/** The edge believes an instance by this part of its SPIFFE ID. */
+/** The app name in a SPIFFE ID, which the proxy uses to authenticate an instance. */
 export const certifiedAppOf = (spiffeId: string): string =>
   /^spiffe:\/\/[^/]+\/workload\/([^/]+)$/.exec(spiffeId)?.[1] ?? '';
 
@@ -66,17 +72,17 @@ function checkName({ app, instance }: InstanceRecord, { spiffeId }: HeldCertific
   );
 }
 
-/** As an error again, for the reason of a deployment. */
+/** Turns a failure back into an error, which becomes the deployment's failure reason. */
 const errorOf = (instance: string, { code, message }: CertificateFailure): Error =>
   Object.assign(new Error(`Instance ${instance} was not started: ${message}`), { code });
 
-/** The reason of a deployment has no hint of its own. */
+/** Appends the hint to the message, because a deployment's failure reason has no hint field. */
 function downgradeReason(record: InstanceRecord, cause: unknown): Error {
   const { code, message, hint } = downgradeError(record, failureOf(cause));
   return Object.assign(new Error(`${message} ${hint}`), { code });
 }
 
-/** Those who wait for the first certificate of an instance. */
+/** Launches that are waiting for an instance's first certificate. */
 class Waiting {
   readonly #ends = new Map<string, (change: CertificateChange) => void>();
 
@@ -85,8 +91,9 @@ class Waiting {
   }
 
   /**
-   * Resolves when it is held; rejects when that is refused, or with the last failure in the end. What
-   * may do without does not wait for a second try: an outage must not slow down every start.
+   * Resolves with the first certificate. Rejects if it is refused, or with the last failure on
+   * timeout. An optional certificate gets only one attempt, so that an outage does not slow down
+   * every start.
    */
   async first(
     instance: string,
@@ -149,7 +156,7 @@ function createKeeper(ports: KeeperPorts, certificates: Certificates): InstanceC
     waiting.notify(subject, change);
   const logic = createCertificateLogic({ certificates, clock, warn, onChange });
 
-  /** Instances that were given a certificate, and have not ended. */
+  /** Running instances that have a certificate. */
   const holders = new Map<string, InstanceRecord>();
   const replacesHolder = ({ app, generation, digest, restart }: InstanceRecord): boolean =>
     [...holders.values()].some(
@@ -159,7 +166,10 @@ function createKeeper(ports: KeeperPorts, certificates: Certificates): InstanceC
         (one.digest !== digest || one.restart !== restart),
     );
 
-  /** By instance. A certificate's actor outlives crashes of the instance's actor, as the process does. */
+  /**
+   * Keyed by instance. Like the process, a certificate actor survives crashes of the instance
+   * actor.
+   */
   const actors = new Map<string, KeptChild>();
 
   const start = async (record: InstanceRecord): Promise<void> => {
@@ -182,7 +192,7 @@ function createKeeper(ports: KeeperPorts, certificates: Certificates): InstanceC
     holders.delete(record.instance);
     actors.delete(record.instance);
     await kept?.remove();
-    // A key that is written into a folder that is being removed would stay behind.
+    // Wait for pending writes, or a key could be left behind in a directory that is being removed.
     await certificates.settled(subjectOf(record));
   };
   const certify = async (
@@ -207,7 +217,8 @@ function createKeeper(ports: KeeperPorts, certificates: Certificates): InstanceC
         await release(record);
         if (settings.identity === 'required' || signal.aborted) throw error;
         if (replacesHolder(record)) throw downgradeReason(record, error);
-        // It may do without one. Of a try that has failed the actor has told.
+        // The certificate is optional. Only a timeout is logged here, because the actor logs failed
+        // attempts.
         if (failureOf(error).code === 'MESH_ERR_CERTIFICATE_TIMEOUT')
           warn(`starting ${record.instance} without a certificate`, 'None came in time.');
         return {};

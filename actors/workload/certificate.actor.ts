@@ -1,4 +1,4 @@
-/** Binds the certificate machine to the Coordinator, to files, and to the clock of the wall. */
+/** Binds the certificate machine to the Coordinator, the certificate files and the wall clock. */
 import { fromCallback, fromPromise } from 'xstate';
 import type { Clock } from '../../machines/kernel/clock.ts';
 import { certificateMachine } from '../../machines/workload/certificate.machine.ts';
@@ -17,7 +17,7 @@ import type { Warn } from './ports/instance.ts';
 type Provided = NonNullable<Parameters<typeof certificateMachine.provide>[0]>;
 type Bindings = Required<NonNullable<Provided['actors']>>;
 
-/** What becomes of a certificate, for who waits for it. */
+/** A notification for callers that are waiting for a certificate. */
 export type CertificateChange =
   | { readonly type: 'held'; readonly certificate: HeldCertificate }
   | { readonly type: 'failed'; readonly failure: CertificateFailure };
@@ -26,23 +26,26 @@ export interface CertificateActorPorts {
   readonly certificates: Certificates;
   readonly clock: Clock;
   readonly warn: Warn;
-  /** Called in the actor's turn: it must only take note. */
+  /** Called synchronously during a transition, so it must only record the change. */
   readonly onChange?: (subject: CertificateSubject, change: CertificateChange) => void;
 }
 
-/** A clock that was set, or a machine that slept, is noticed within this. */
+/** A clock change or a system suspend is noticed within this time. */
 export const LOOK_MS_MAX = 60_000;
-/** Another trust domain or root is noticed within this. */
+/** A new trust domain or root is noticed within this time. */
 export const OUTDATED_MS = 20_000;
 
-/** Whose it is, for a line of a log. */
+/** Names the holder in log lines. */
 const subjectText = (subject: CertificateSubject): string =>
   subject.kind === 'edge' ? 'the edge' : `instance ${subject.instance}`;
 
-/** Failures of which a line is written: each of them while they are few, then ever fewer. */
+/** Logs only the 1st, 2nd, 4th, 8th, … consecutive failure. */
 const isTold = (failures: number): boolean => Number.isInteger(Math.log2(failures));
 
-/** Calls back once the mesh has another trust domain or other roots than the certificate. Returns how to stop. */
+/**
+ * Calls back when the mesh's trust domain or roots no longer match the certificate. Returns a
+ * function that stops watching.
+ */
 function watchOutdated(
   { certificates, clock }: Pick<CertificateActorPorts, 'certificates' | 'clock'>,
   certificate: HeldCertificate,
@@ -56,7 +59,7 @@ function watchOutdated(
     if (isOutdated === true) onChanged();
     else timer = clock.setTimeout(() => void look(), OUTDATED_MS);
   };
-  // One that was found on disk may be of any age.
+  // A certificate read from disk may be old, so the first check may be due immediately.
   const firstMs = Math.max(0, certificate.issuedAtMs + OUTDATED_MS - clock.now());
   if (certificates.isOutdated)
     timer = clock.setTimeout(() => void look(), Math.min(OUTDATED_MS, firstMs));
@@ -88,7 +91,7 @@ const createLifeWatch = (ports: Pick<CertificateActorPorts, 'certificates' | 'cl
         const nextMs = (isDueTold ? certificate.notAfterMs : dueAtMs) - nowMs;
         timer = clock.setTimeout(look, Math.min(LOOK_MS_MAX, nextMs));
       };
-      // Not in the turn in which the state is entered: a fact would come before its state.
+      // Defer the first check, so that its event arrives after the state has been entered.
       timer = clock.setTimeout(look, 0);
       return () => {
         stopWatching();
@@ -127,7 +130,7 @@ export function createCertificateLogic(ports: CertificateActorPorts) {
   });
 }
 
-/** `permanent`: a restarted one reads what there is, and goes on from there. */
+/** Permanent. After a restart, the actor continues from the certificate on disk. */
 export const certificateChildSpec = (
   id: string,
   logic: ReturnType<typeof createCertificateLogic>,

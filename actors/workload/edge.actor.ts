@@ -1,4 +1,4 @@
-/** Binds the edge to its listener, and the routing table to the endpoints of the fabric. */
+/** Binds the edge machine to its listener, and the routing table to the fabric's endpoints. */
 import { fromCallback, fromPromise } from 'xstate';
 import { causeOf, codeOf } from '../../machines/kernel/coded-error.ts';
 import { crash } from '../../machines/kernel/unbound.ts';
@@ -15,20 +15,26 @@ type Bindings = Required<NonNullable<Provided['actors']>>;
 export interface EdgeActorPorts {
   readonly fabric: Fabric;
   readonly routes: Routes;
-  /** A new listener for each start; one that was closed stays closed. */
+  /** Creates a listener for each start, because a closed listener cannot be reopened. */
   readonly openListener: () => EdgeListener;
-  /** What the manifest of that spore says to the edge. Never rejects. */
+  /** Reads the proxy settings from a spore's manifest. Never rejects. */
   readonly settingsOf: (digest: string) => Promise<EdgeAppSettings>;
-  /** Told of an app that exceeds a limit of the routing table, and is therefore not routed. */
+  /** Reports an app that is not routed because it exceeds a routing table limit. */
   readonly warn?: Warn;
-  /** The machine of a node; undefined for this one. Default: there is no other. */
+  /** Returns a node's server, or undefined for this server. Default: all nodes are local. */
   readonly machineOf?: (node: string) => string | undefined;
 }
 
-/** Until the manifest of an app is read: requests may be there before it, on a socket that was handed over. */
+/**
+ * Used until an app's manifest has been read. Requests may already be waiting on an inherited
+ * socket.
+ */
 const UNREAD: EdgeAppSettings = { waitMs: 10_000 };
 
-/** None for workers, nor for an instance elsewhere that speaks TLS or HTTP/2: only the edge beside it can. */
+/**
+ * Workers have no target. Neither do remote TLS or HTTP/2 instances, which only their local proxy
+ * can reach.
+ */
 export function targetsOf(
   { app, instance, url }: Endpoint,
   machine: string | undefined,
@@ -46,8 +52,8 @@ export function targetsOf(
 }
 
 /**
- * Publishes in the turn of the commit, before any mailbox: an endpoint that was removed must not be
- * picked by the next request.
+ * Publishes routes synchronously with the fabric's commit, bypassing mailboxes, so that the next
+ * request cannot pick a removed endpoint.
  */
 function followRoutes(
   { fabric, routes, settingsOf, warn, machineOf = () => undefined }: EdgeActorPorts,
@@ -58,9 +64,12 @@ function followRoutes(
   let targets: readonly EdgeTarget[] = [];
   /** Apps with an instance that serves. */
   let served = new Set<string>();
-  /** By app: only what has changed is published, as each change of one app brings all. */
+  /**
+   * The last published routes by app. Every update contains all apps, so unchanged ones are
+   * skipped.
+   */
   const published = new Map<string, string>();
-  /** Apps that the table has refused. They are tried again at each change. */
+  /** Apps that the routing table rejected. They are retried on every change. */
   const refused = new Set<string>();
   let isOver = false;
   const publish = (only?: string): void => {
@@ -70,7 +79,8 @@ function followRoutes(
       for (const { app, hosts = [], intent, max, generation } of plans) {
         if (only !== undefined && app !== only) continue;
         const own = byApp.get(app) ?? [];
-        // Nobody waits for an app that is stopped or scaled to 0, or serves where this edge cannot ask it.
+        // Requests should not wait for an app that is stopped, scaled to 0, or unreachable from
+        // this proxy.
         const isExpected = intent === 'run' && max > 0 && (own.length > 0 || !served.has(app));
         const all = { ...(settings.get(app) ?? UNREAD), hosts, generation };
         const told = isExpected ? all : { ...all, waitMs: 0 };
@@ -91,7 +101,7 @@ function followRoutes(
       notify({ type: 'routes.failed', ...causeOf(error) });
     }
   };
-  /** Read long before the first instance of that spore is up. */
+  /** This normally finishes long before the spore's first instance is up. */
   const readSettings = async ({ app, digest }: Plan): Promise<void> => {
     const found = await settingsOf(digest);
     if (!plans.some((plan) => plan.app === app && plan.digest === digest)) return;
@@ -101,7 +111,8 @@ function followRoutes(
   const stopPlans = fabric.watchPlans((next) => {
     const before = new Map(plans.map((plan) => [plan.app, plan.digest]));
     const gone = new Set(before.keys()).difference(new Set(next.map(({ app }) => app)));
-    // Other processes of the edge hear of one app after the other: who takes a host goes before who gives it.
+    // Other proxy processes are updated one app at a time, so publish the app that gains a host
+    // before the app that loses it.
     const had = new Map(plans.map(({ app, hosts }) => [app, hosts?.length]));
     const hasFewer = ({ app, hosts = [] }: Plan): number =>
       Number(hosts.length < (had.get(app) ?? 0));
@@ -129,15 +140,16 @@ function followRoutes(
 
 export function createEdgeLogic(ports: EdgeActorPorts) {
   let listener: EdgeListener | undefined;
-  /** By app. They outlive a restart of the actor, as requests do. */
+  /** Keyed by app. Like in-flight requests, the settings survive a restart of the actor. */
   const settings = new Map<string, EdgeAppSettings>();
   const actors: Bindings = {
     crash,
     openEdge: fromPromise(async () => {
-      // A crashed incarnation could not close its own.
+      // A crashed incarnation may have left its listener open.
       await listener?.close(0);
       listener = ports.openListener();
-      // Requests may wait already on a socket that was handed over. A failure comes again when it listens.
+      // Publish routes first, because requests may be waiting on an inherited socket. Failures are
+      // reported once `listening` publishes again.
       const stop = followRoutes(ports, settings, () => undefined);
       try {
         return await listener.listen();

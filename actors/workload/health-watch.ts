@@ -1,4 +1,7 @@
-/** The two health effects of an instance: eager until it is up, steady afterwards. */
+/**
+ * An instance's two health check effects: frequent probes during start-up, and periodic probes
+ * afterwards.
+ */
 import { fromCallback } from 'xstate';
 import { pause } from '../../machines/kernel/clock.ts';
 import { errorMessage } from '../../machines/kernel/coded-error.ts';
@@ -12,18 +15,18 @@ import type { Address, ProbeRequest, ProbeResult } from './ports/process.ts';
 import { runOnce } from './app-process.ts';
 import { createPortSearch, settleAt } from './own-port.ts';
 
-/** First and longest wait between two probes of a starting instance, doubling in between. */
+/** Initial and maximum delay between start-up probes. The delay doubles each time. */
 const START_PROBE_MIN_MS = 1;
 const START_PROBE_MAX_MS = 50;
-/** Between two commands that say whether a starting instance is healthy, at most. */
+/** Maximum delay between health commands during start-up. */
 const COMMAND_PAUSE_MS = 1_000;
-/** A health path that takes longer than this does not answer. */
+/** A health check that takes longer than this fails. */
 const PROBE_TIMEOUT_MS = 2_000;
-/** After ports could not be forwarded to an instance. */
+/** Retry delay after port forwarding into an instance's network failed. */
 const FOLLOW_AGAIN_MS = 600_000;
-/** How long one probe waits for a listener, before it is looked for elsewhere. */
+/** How long a probe waits for a listener before other ports are searched. */
 const CONNECT_WITHIN_MS = 300;
-/** Between two probes of an instance that gets no requests, at most. */
+/** The longest gap between probes of an idle instance, in intervals. */
 const IDLE_INTERVALS_MAX = 15;
 
 interface Sight {
@@ -31,7 +34,7 @@ interface Sight {
   readonly isLast: boolean;
 }
 
-/** What a probe asks for, and whose certificate it wants to see. */
+/** The target, path and expected certificate of a probe. */
 const askedOf = ({
   owner,
   settings,
@@ -43,9 +46,10 @@ const askedOf = ({
 });
 
 /**
- * What the runtime lacks to ask with is no fault of a service. Without a Coordinator certificates expire,
- * and no probe gets through: another instance could not be started either. One that does not take up its
- * renewal is at fault.
+ * Whether to ignore a failed probe because the instance is not to blame: the app is paused, the
+ * runtime lacked resources, or a certificate expired while the Coordinator was down. In the last
+ * case a replacement could not start either. An instance that failed to load its renewed
+ * certificate is to blame.
  */
 async function saysNothing(
   { certificates, paused }: WorkloadPorts,
@@ -58,16 +62,19 @@ async function saysNothing(
   return (await certificates?.read({ kind: 'instance', ...owner })) === null;
 }
 
-/** Where an instance is asked; that may turn out to be another place than it was told. */
+/** The address at which an instance is probed, which may differ from its assigned port. */
 interface Place {
   address: Address;
-  /** What a probe asks for; by default there. */
+  /** Builds a probe request, by default for the current address. */
   request(timeoutMs: number, at?: Address): ProbeRequest;
-  /** Looks whether it is one of IPv6. */
+  /** Detects whether the instance listens on IPv4 or IPv6. */
   findHost(): Promise<void>;
-  /** Asks the other places at which it listens, and moves to the first that is healthy. Undefined where none answers. */
+  /**
+   * Probes the instance's other listening addresses and switches to the first healthy one. Returns
+   * undefined if none responds.
+   */
   move(timeoutMs: number, onlyTold: boolean, signal: AbortSignal): Promise<ProbeResult | undefined>;
-  /** The rest of a sentence on why nobody answers, where it listens elsewhere. */
+  /** A suffix for a "connection refused" message, if the instance listens on other ports. */
   refusal(): string;
 }
 
@@ -122,8 +129,8 @@ function createPlace(
 }
 
 /**
- * One look at a starting instance. An answer counts only if this very process group listens on the
- * port: whoever else holds the port could answer, too.
+ * Probes a starting instance once. A response counts only if the instance's process group owns the
+ * port, because another process could be answering.
  */
 async function lookAtStart(
   ports: WorkloadPorts,
@@ -140,7 +147,7 @@ async function lookAtStart(
     return { ...failed('There is no process.'), isLast: true };
   if (settings.type === 'worker') return commanded(ports, watch, signal);
   const timeoutMs = Math.min(PROBE_TIMEOUT_MS, settings.startTimeoutMs);
-  // One that was adopted is where it was.
+  // An adopted instance keeps its port, but its host address must be detected.
   if (watch.toldPort === null) await place.findHost();
   const connectWithinMs = isPatient ? Math.min(timeoutMs, CONNECT_WITHIN_MS) : 0;
   const here = await ports.health.probe({ ...place.request(timeoutMs), connectWithinMs }, signal);
@@ -148,7 +155,7 @@ async function lookAtStart(
   const seen = (isSilent && (await place.move(timeoutMs, false, signal))) || here;
   if (!seen.ok) return failed(seen.message + (seen.isRefused ? place.refusal() : ''));
   const { host, port } = place.address;
-  // Nobody else can listen in the folder of a socket.
+  // No ownership check is needed for a socket, because its directory is private.
   const own = settings.socket === undefined ? [port, settings.healthPort ?? port] : [];
   for (const one of new Set(own)) {
     const owner = await ports.processes.listenerOf(process, one, host);
@@ -161,7 +168,7 @@ async function lookAtStart(
     : failed(`not ready: ${isReady.message}`);
 }
 
-/** What the command of the app says, where it has one. */
+/** Runs the app's health command, if it has one. */
 async function commanded(
   ports: WorkloadPorts,
   watch: HealthWatch,
@@ -173,7 +180,7 @@ async function commanded(
     : { fact: { type: 'health.passed' }, isLast: true };
 }
 
-/** Whether it may get requests, where it says that apart from whether it lives. */
+/** Runs the readiness check, if the app has one. */
 async function ready(
   { health }: WorkloadPorts,
   watch: HealthWatch,
@@ -186,8 +193,8 @@ async function ready(
 }
 
 /**
- * Probes early and often; tells each new finding once, and ends with the first certainty. After the
- * first look, which may well find nobody, the probe itself waits for the listener and meets it sooner.
+ * Probes a starting instance frequently until there is a final result, reporting each new failure
+ * message once. After the first probe, each probe waits for the listener, which detects it sooner.
  */
 export const createStartWatch = (ports: WorkloadPorts) =>
   fromCallback<InstanceFact, HealthWatch>(({ input, sendBack }) => {
@@ -218,7 +225,7 @@ export const createStartWatch = (ports: WorkloadPorts) =>
     const run = (): void => {
       look().catch((error: unknown) => {
         if (ending.signal.aborted) return;
-        // A probe never rejects: it is the runtime that could not look, and it may next time.
+        // Probes never reject, so this is a runtime failure that may not recur.
         ports.warn(`looking at ${input.owner.instance}`, error);
         timer = ports.clock.setTimeout(run, START_PROBE_MAX_MS);
       });
@@ -232,8 +239,8 @@ export const createStartWatch = (ports: WorkloadPorts) =>
   });
 
 /**
- * Of a TCP service that runs. A connection would be a line in the log of many a database each time, and say no more: the
- * kernel accepts it.
+ * Checks a running TCP service by looking for its listener. Connecting would prove no more, because
+ * the kernel accepts the connection, and many databases would log each one.
  */
 async function listens(
   { processes }: WorkloadPorts,
@@ -245,7 +252,7 @@ async function listens(
   return { ok: false, status: null, message: `It does not listen on port ${port}.` };
 }
 
-/** What an instance that runs is asked; a worker is healthy while it does. */
+/** Checks a running instance. A worker is healthy for as long as it runs. */
 async function ask(
   ports: WorkloadPorts,
   watch: HealthWatch,
@@ -258,8 +265,9 @@ async function ask(
 }
 
 /**
- * Many programs log each request. So the pause doubles while an instance is healthy and nobody else asks it; its next request
- * has it probed in time again. An interval that is not the default is kept, as is that of a path for readiness.
+ * Many programs log every request, so the probe interval doubles while an instance is healthy and
+ * idle. The next real request triggers a probe within one normal interval. A custom interval or a
+ * readiness path disables this.
  */
 function createPace({ requests }: WorkloadPorts, { owner, settings }: HealthWatch) {
   const { type = 'web', intervalMs, readyPath } = settings;
@@ -267,7 +275,7 @@ function createPace({ requests }: WorkloadPorts, { owner, settings }: HealthWatc
     type === 'web' && intervalMs === DEFAULT_SETTINGS.intervalMs && readyPath === undefined;
   let [rest, waited, begun] = [1, 0, 0];
   return {
-    /** Asked once in each interval. */
+    /** Called once per interval. */
     isDue(): boolean {
       const before = begun;
       begun = requests.begun?.(owner.instance) ?? before + 1;
@@ -280,7 +288,7 @@ function createPace({ requests }: WorkloadPorts, { owner, settings }: HealthWatc
   };
 }
 
-/** What an instance with a port of its own needs in each interval. */
+/** Per-interval upkeep for an instance that chose its own port. */
 function createPortCare(
   ports: WorkloadPorts,
   { owner, process, settings }: HealthWatch,
@@ -291,7 +299,7 @@ function createPortCare(
   let followsFromMs = 0;
   return async (signal: AbortSignal): Promise<void> => {
     if (ownPorts === undefined || process === null) return;
-    // It may only have opened another port before PORT.
+    // The program may simply have opened another port before it opened PORT.
     if (
       clock.monotonicNow() < startsUntilMs &&
       settings.port === undefined &&
@@ -304,11 +312,11 @@ function createPortCare(
   };
 }
 
-/** Probes at its pace, never two at a time. */
+/** Probes a running instance periodically. Probes never overlap. */
 export const createHealthWatch = (ports: WorkloadPorts) =>
   fromCallback<InstanceFact, HealthWatch>(({ input, sendBack }) => {
     const { settings } = input;
-    // It is healthy for as long as it runs.
+    // A worker without a health command is healthy for as long as it runs.
     if (settings.type === 'worker' && !settings.healthCommand) return undefined;
     const ending = new AbortController();
     const pace = createPace(ports, input);
@@ -350,12 +358,15 @@ export const createHealthWatch = (ports: WorkloadPorts) =>
     return () => ending.abort();
   });
 
-// Health that a command finds out, such as `pg_isready`: run as `mesh exec` runs it, healthy is exit code 0.
+// Health commands such as `pg_isready`. They run like `mesh exec`, and exit code 0 means healthy.
 
-/** As long as Docker waits by default. */
+/** Docker's default health check timeout. */
 const COMMAND_TIMEOUT_MS = 30_000;
 
-/** Resolves when nothing of the command is left; `signal` ends it. Never rejects. */
+/**
+ * Resolves after the command has exited and been cleaned up. Aborting `signal` stops it. Never
+ * rejects.
+ */
 async function probeByCommand(
   ports: WorkloadPorts,
   { owner, port, settings: { healthCommand: command = [] } }: HealthWatch,

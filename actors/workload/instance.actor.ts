@@ -34,10 +34,10 @@ import type { WorkloadPorts } from './ports/instance.ts';
 type Provided = NonNullable<Parameters<typeof instanceMachine.provide>[0]>;
 type Bindings = Required<NonNullable<Provided['actors']>>;
 
-/** What an operator is shown of a dead instance's log. */
+/** Log lines shown for a failed instance. */
 export const LOG_TAIL_LINES = 20;
 
-/** The process that carries this record's token, for a runtime that died before it knew the pid. */
+/** Finds a process by its token, in case the previous runtime died before recording the PID. */
 async function findByToken(
   { processes, fabric, homeId }: WorkloadPorts,
   token: string,
@@ -58,7 +58,7 @@ async function startProcess(
   const pick = () => ports.ports.pick(type === 'tcp' ? record.app : undefined);
   const port = taken === null && fixed !== undefined ? fixed : await pick();
   const toldPort = fixed ?? port;
-  // A port that it could not have need not be the one at which it serves.
+  // The port that it failed to bind is not necessarily its serving port.
   const own = fixed ?? (known === null ? taken?.[0] : null) ?? null;
   const network =
     taken === null
@@ -92,14 +92,18 @@ async function adoptProcess(
       `Instance ${record.instance} was looked for and is not running any more.`,
     );
   const settings = await ports.files.settings(record.digest, record.instance);
-  // It serves with what it has; a renewal that cannot begin is no reason to end it.
+  // The instance can keep using its current certificate, so a renewal error is no reason to stop
+  // it.
   await identities
     .keep(record)
     .catch((error: unknown) => ports.warn(`renewing for ${record.instance}`, error));
   return { process, port: record.port, settings };
 }
 
-/** Logs of recorded instances stay, and few others: a crash loop must not fill the disk. */
+/**
+ * Keeps the logs of recorded instances and only a few others, so that a crash loop cannot fill the
+ * disk.
+ */
 async function pruneLogs({ fabric, logs }: WorkloadPorts, app: string): Promise<void> {
   const records = await fabric.instances({ app });
   await logs.prune(app, new Set(records.map(({ instance }) => instance)));
@@ -113,8 +117,8 @@ const isDaemon = ({ code, exitCode }: Reason, left: number): boolean =>
   code === 'MESH_ERR_INSTANCE_EXITED' && exitCode === 0 && left > 0;
 
 /**
- * The endpoint first: nothing may be routed to it, whatever becomes of the rest. The record last: no
- * process may exist without one.
+ * Cleans up an instance. The endpoint is removed first, so that routing stops even if a later step
+ * fails. The record is removed last, because no process may exist without one.
  */
 async function reap(
   ports: WorkloadPorts,
@@ -130,7 +134,8 @@ async function reap(
     failure === null ? [] : await ports.logs.tail(record.app, record.instance, LOG_TAIL_LINES);
   const advice = failure === null ? '' : await explainTaken(ports, context);
   await identities.release(record);
-  // A folder that stays is removed when the mesh starts; a record that stays would look like an instance.
+  // Continue on failure: a leftover directory is removed at the next start, but a leftover record
+  // would look like an instance.
   await ports.files
     .discard(record.instance)
     .catch((error: unknown) => ports.warn(`removing the files of ${record.instance}`, error));
@@ -148,14 +153,17 @@ async function reap(
   );
 }
 
-/** By itself: not by SIGKILL, SIGTERM, SIGINT or SIGHUP, which a shell reports as 128 and their number. */
+/**
+ * Whether the process crashed, as opposed to being stopped by SIGKILL, SIGTERM, SIGINT or SIGHUP. A
+ * shell reports those as 128 plus the signal number.
+ */
 const isCrash = ({ exitCode, signal, isOverMemory }: ProcessExit): boolean =>
   isOverMemory === true ||
   (signal === null
     ? exitCode !== null && ![129, 130, 137, 143].includes(exitCode)
     : !/^SIG(?:KILL|TERM|INT|HUP)$/.test(signal));
 
-/** Tells the end of the process, and keeps its log within its size. */
+/** Reports the process's exit, and enforces its log size and memory limits. */
 const createProcessWatch = (ports: WorkloadPorts) =>
   fromCallback<InstanceFact, ProcessWatch>(
     ({ input: { process, app, instance, memoryMb }, sendBack }) => {
@@ -165,7 +173,8 @@ const createProcessWatch = (ports: WorkloadPorts) =>
       );
       const unlimitMemory = memoryMb && ports.processes.limitMemory(process, memoryMb);
       const unwatch = ports.processes.watchExit(process, (exit) => {
-        // At once: its endpoint goes with the next write of the fabric.
+        // Stop routing immediately, because the endpoint is not removed until the next fabric
+        // write.
         ports.requests.setAvailable(instance, false, isCrash(exit));
         sendBack({ type: 'process.exited', exit });
       });
@@ -179,7 +188,7 @@ const createProcessWatch = (ports: WorkloadPorts) =>
 
 export function createInstanceLogic(ports: WorkloadPorts) {
   const identities = createInstanceCertificates(ports);
-  /** By app: the last instance that was given its turn to be replaced. */
+  /** For each app, the last instance that was given a turn to be replaced. */
   const leaving = new Map<string, string>();
   const notify = (record: InstanceRecord, change: InstanceChange): void => {
     ports.tree.send(pairPath(record), change);
@@ -204,14 +213,14 @@ export function createInstanceLogic(ports: WorkloadPorts) {
     watchProcess: createProcessWatch(ports),
     watchStart: createStartWatch(ports),
     watchHealth: createHealthWatch(ports),
-    // The lease goes first: whoever reads endpoints must not find one that is on its way out.
+    // Remove the endpoint first, so that nobody routes to an instance that is draining.
     drainRequests: fromPromise(async ({ input: { instance, deadlineMs }, signal }) => {
       await ports.fabric.switchEndpoints([], [instance]);
       return ports.requests.drain(instance, { deadlineMs, signal });
     }),
     reapProcess: fromPromise(({ input, signal }) =>
       reap(ports, identities, input.context).catch((error: unknown) => {
-        // The runtime has ended meanwhile. The next one finds the record, and cleans up.
+        // The runtime has stopped in the meantime. The next runtime finds the record and cleans up.
         if (signal.aborted && isUnavailable(error)) throw error;
         ports.warn(`cleaning up after instance ${input.context.record.instance}`, error);
         throw error;
@@ -235,7 +244,7 @@ export function createInstanceLogic(ports: WorkloadPorts) {
         notify(record, { type: 'instance.ended', instance, reason, jitter, livedMs });
       },
       signalProcess: ({ context }, { process, signal }) => {
-        // It may have failed while it served: nothing is routed to what is told to end.
+        // The instance may have failed while serving, so remove its endpoint before signalling it.
         ports.fabric
           .switchEndpoints([], [context.record.instance])
           .catch((error: unknown) => ports.warn('removing an endpoint', error));
@@ -248,16 +257,16 @@ export function createInstanceLogic(ports: WorkloadPorts) {
   });
 }
 
-/** `temporary`: a crash of it is told to its agent/app actor, which finds the process again. */
+/** Temporary: a crash is reported to the agent/app actor, which adopts the process again. */
 export const instanceChildSpec = (
   logic: ReturnType<typeof createInstanceLogic>,
   input: InputFrom<typeof instanceMachine>,
 ): ChildSpec =>
   childSpec({ id: input.record.instance, logic, input, restart: 'temporary', shutdown: 1_000 });
 
-// Who of an app's instances may be replaced now: never all of them at once.
+// Replacement turns, so that an app's instances are never all replaced at once.
 
-/** How often it is asked whose turn it is. */
+/** How often a waiting instance checks for its turn. */
 const TURN_POLL_MS = 1_000;
 
 const isUp = ({ tree }: WorkloadPorts, { node, instance }: InstanceRecord): boolean => {
@@ -268,9 +277,9 @@ const isUp = ({ tree }: WorkloadPorts, { node, instance }: InstanceRecord): bool
 };
 
 /**
- * Resolves when every other slot of the app has an instance that is up, however slow it may be, and
- * nobody else was given a turn that is not over. Where all of them fail for a reason of their own, such
- * as a database that is away, one after the other is tried and the rest stays.
+ * Resolves when every other slot of the app has an instance that is up (however slow), and no other
+ * replacement is in progress. If all instances fail for an external reason, such as a database
+ * outage, they are replaced one at a time while the rest keep running.
  */
 function createTurns(ports: WorkloadPorts, leaving: Map<string, string>) {
   const { fabric, clock } = ports;
@@ -281,7 +290,7 @@ function createTurns(ports: WorkloadPorts, leaving: Map<string, string>) {
   ): Promise<boolean> => {
     const wanted = await fabric.assignments(app);
     const records = await fabric.instances({ app });
-    // From here on in one turn, so that no two are given theirs by the same look.
+    // No awaits from here on, so that two instances cannot both take the turn.
     const last = leaving.get(app);
     if (last !== undefined && records.some((one) => one.instance === last)) return false;
     const up = records.filter((one) => one.role === 'active' && isUp(ports, one));

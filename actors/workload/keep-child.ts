@@ -1,15 +1,21 @@
-/** A supervisor restarts with its static children only. This brings back a child that was added with `startChild`. */
+/**
+ * A dynamic child that is restarted with its supervisor. On its own, a supervisor restarts only its
+ * static children.
+ */
 import type { ChildSpec, StartChildResult } from '../../supervisor/index.ts';
 import type { Supervision } from './ports/supervision.ts';
 
 export interface KeptChild {
-  /** The answer to the first start. The child is kept whatever it says. */
+  /** The result of the first start. The child is kept even if that start failed. */
   readonly started: Promise<StartChildResult>;
   /** Stops and deletes the child for good. Idempotent. */
   remove(): Promise<void>;
 }
 
-/** Starts a child under the supervisor at `path`, now and after each of its restarts. `onError` gets later failures. */
+/**
+ * Starts a child under the supervisor at `path`, now and after each restart of the supervisor.
+ * `onError` receives later failures.
+ */
 export function keepChild(
   tree: Supervision,
   path: string,

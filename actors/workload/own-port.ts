@@ -1,6 +1,7 @@
 /**
- * Programs that listen at a port of their own, whatever PORT says. Each is started on the machine's network, where it loses
- * no speed, and is used at the port that it opens. Where that port is taken it gets a network of its own.
+ * Supports programs that ignore PORT and listen on a port of their own. Such a program starts on
+ * the host network, which is fastest, and is reached at whichever port it opens. If that port is
+ * taken, it gets its own network namespace.
  */
 import type { InstanceRecord } from '../../machines/workload/instance-record.ts';
 import type {
@@ -12,26 +13,32 @@ import { killProcess } from './app-process.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
 import type { Address } from './ports/process.ts';
 
-/** A look at the ports of a process reads all of /proc, and may take this share of the time. */
+/** Listing a process's ports reads all of /proc, so scans are limited to this share of the time. */
 const LOOK = { everyMs: 250, everyMsMax: 3_000, share: 0.05 } as const;
-/** A program may open another port before PORT. One that it has alone for this long is its own. */
+/**
+ * A program may open another port before PORT. If that stays its only port for this long, it is
+ * taken as the serving port.
+ */
 const PATIENCE_MS = { usual: 250, ephemeral: 2_000, doubtful: 10_000 } as const;
-/** Of debuggers, and of metrics beside an app. */
+/** Well-known debugger and metrics ports. */
 const SIDE_PORTS = new Set([2112, 5005, 6060, 9090, 9091, 9100, 9229, 9394, 9404, 9464]);
 const WEB_PORTS = new Set([80, 3000, 4000, 5000, 8000, 8080]);
 const EPHEMERAL_FROM = 32_768;
-/** Ports of one process that are asked whether they serve the app. */
+/** How many of a process's ports are probed. */
 const CANDIDATES_MAX = 3;
 const LOG_LINES = 50;
 
-/** How programs say that they cannot have their port. */
+/** Matches common "cannot bind" log messages. */
 const CANNOT_LISTEN =
   /EADDRINUSE|\b(?:address|port)\b.*\bin use\b|failed to bind|(?:listen|bind)\b.*permission denied/i;
 
 export const answersAtPort = ({ type = 'web', socket, healthPort }: LaunchSettings): boolean =>
   type === 'web' && socket === undefined && healthPort === undefined;
 
-/** The own ports of the other instances of the app that have served here; null for one that listens at PORT. */
+/**
+ * The self-chosen ports of the app's other local instances that have served; null for an instance
+ * that uses PORT.
+ */
 async function portsOfOthers(
   { fabric, processes, ownPorts }: WorkloadPorts,
   { app, instance }: Pick<InstanceRecord, 'app' | 'instance'>,
@@ -45,7 +52,10 @@ async function portsOfOthers(
   return found;
 }
 
-/** The ports that an instance will want and others have. Null: there is none, or no network to give it. */
+/**
+ * The ports that a new instance will need but that are taken. Null if there are none, or if network
+ * namespaces are unavailable.
+ */
 export async function expectTaken(
   ports: WorkloadPorts,
   record: InstanceRecord,
@@ -58,7 +68,10 @@ export async function expectTaken(
   return taken.length > 0 && (await ownPorts.whyNoNetwork()) === null ? [...new Set(taken)] : null;
 }
 
-/** With all ports of programs that have one of their own: who wants one of these will often want the others, too. */
+/**
+ * Adds every port of programs that choose their own, because a program that needs one of them often
+ * needs the others too.
+ */
 export async function withOthersTaken(
   { fabric, processes, ownPorts }: WorkloadPorts,
   taken: readonly number[],
@@ -70,18 +83,21 @@ export async function withOthersTaken(
   return [...new Set([...taken, ...(await Promise.all(others)).flat()])];
 }
 
-/** Of a process that ended before it served. The ports that it could not have, as far as it says; null where that was not why. */
+/**
+ * For a process that exited before serving, returns the ports that its log says it could not bind.
+ * Null if a port conflict was not the cause.
+ */
 async function findTaken(
   { ownPorts, logs }: WorkloadPorts,
   { record, settings, exit, failure }: InstanceContext,
 ): Promise<readonly number[] | null> {
   if (ownPorts === undefined || !answersAtPort(settings)) return null;
-  // Some servers share their port with any other that asks for it.
+  // Some servers share their port with any other process that binds it.
   const own = ownPorts.of(record.instance);
   if (failure?.code === 'MESH_ERR_INSTANCE_PORT_HIJACKED') return own === null ? null : [own];
   const lines = await logs.tail(record.app, record.instance, LOG_LINES);
   const said = lines.filter((line) => CANNOT_LISTEN.test(line));
-  // Servers that do not look whether they listen just end.
+  // Servers that ignore bind errors simply exit with code 0.
   if (said.length === 0 && exit?.exitCode !== 0) return null;
   const { port: fixed } = settings;
   if (said.length === 0 && fixed !== undefined && !ownPorts.isTaken(fixed)) return null;
@@ -91,7 +107,10 @@ async function findTaken(
   return [...new Set([...named, ...(fixed === undefined ? [] : [fixed])])];
 }
 
-/** What `findTaken` finds, where a network can be had; nothing of the process is left then. */
+/**
+ * Returns the result of `findTaken` and kills what is left of the process, if a network namespace
+ * is available.
+ */
 export async function prepareRetry(
   ports: WorkloadPorts,
   context: InstanceContext,
@@ -102,7 +121,10 @@ export async function prepareRetry(
   return taken;
 }
 
-/** A sentence for the failure of an instance that a network of its own would have helped; else empty. */
+/**
+ * An explanation to append to a failure that a network namespace would have avoided; otherwise
+ * empty.
+ */
 export async function explainTaken(
   ports: WorkloadPorts,
   context: InstanceContext,
@@ -112,19 +134,24 @@ export async function explainTaken(
   return why ? ` Port ${port} is taken, and it cannot have a network of its own: ${why}.` : '';
 }
 
-/** Whether no other instance of the app can start on this machine while that one runs. */
+/**
+ * Whether this instance's port prevents another instance of the app from starting on this server.
+ */
 export async function holdsPort({ ownPorts }: WorkloadPorts, instance: string): Promise<boolean> {
   if (ownPorts === undefined || ownPorts.of(instance) === null) return false;
   return (await ownPorts.whyNoNetwork()) !== null;
 }
 
-/** A place at which an instance may serve, and its own port there; null where that is PORT. */
+/**
+ * An address at which an instance may be serving. `own` is its self-chosen port, or null if it uses
+ * PORT.
+ */
 export interface Found {
   readonly address: Address;
   readonly own: number | null;
 }
 
-/** Looks where an instance listens that does not answer where it is expected. */
+/** Searches for the ports of an instance that does not respond on the expected one. */
 export function createPortSearch(ports: WorkloadPorts, watch: HealthWatch) {
   const { ownPorts, clock } = ports;
   const { owner, process, settings, toldPort } = watch;
@@ -156,9 +183,9 @@ export function createPortSearch(ports: WorkloadPorts, watch: HealthWatch) {
   };
 
   return {
-    /** Its ports on any address, as of the last look. */
+    /** The instance's listening ports on any address, as of the last scan. */
     seen: (): readonly number[] => seen,
-    /** The most likely first. `onlyTold`: at PORT alone. */
+    /** Yields candidates, most likely first. `onlyTold` restricts the search to PORT. */
     async *look(onlyTold: boolean): AsyncGenerator<Found> {
       const beganAtMs = clock.monotonicNow();
       if (process === null || beganAtMs < nextAtMs) return;
@@ -182,7 +209,7 @@ export function createPortSearch(ports: WorkloadPorts, watch: HealthWatch) {
   };
 }
 
-/** Writes down where an instance serves. One that has an endpoint gets its requests there from now on. */
+/** Records an instance's serving address, and updates its endpoint if it has one. */
 export async function settleAt(
   { fabric, ownPorts }: WorkloadPorts,
   { app, instance }: HealthWatch['owner'],

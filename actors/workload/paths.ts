@@ -1,4 +1,4 @@
-/** The paths of the workload's actors: what they are addressed, watched and shown by. */
+/** The paths by which workload actors are addressed, watched and displayed. */
 import type { Slot } from '../../machines/workload/plan.ts';
 
 export const ROOT = 'mesh';
@@ -15,7 +15,10 @@ export const AGENT_ID = '@agent';
 export const INSTANCES_ID = '@instances';
 export const agentPath = (node: string): string => `${nodePath(node)}/${AGENT_ID}`;
 
-/** App names have no dot, so the first slot has the app's own name, and no other can take it. */
+/**
+ * The first slot uses the app's name. App names have no dots, so the IDs of other slots cannot
+ * collide with one.
+ */
 export const pairId = ({ app, ordinal }: Pick<Slot, 'app' | 'ordinal'>): string =>
   ordinal === 0 ? app : `${app}.${ordinal}`;
 export const pairPath = (slot: Slot): string => `${nodePath(slot.node)}/${pairId(slot)}`;
@@ -28,7 +31,7 @@ export const CERTIFICATES_ID = '@certificates';
 export const certificatesPath = (node: string): string => `${nodePath(node)}/${CERTIFICATES_ID}`;
 export const certificatePath = (node: string, instance: string): string =>
   `${certificatesPath(node)}/${instance}`;
-/** The edge's own certificate, below the edge. */
+/** The proxy's certificate actor, under the edge supervisor. */
 export const EDGE_CERTIFICATE_ID = 'certificate';
 export const EDGE_CERTIFICATE = `${EDGE}/${EDGE_CERTIFICATE_ID}`;
 

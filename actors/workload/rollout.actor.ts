@@ -1,6 +1,6 @@
 /**
- * The deployment controller starts a rollout for each pending deployment, and ends leases that nobody renews. Which
- * slots a plan gets, the fabric decides when the plan is published.
+ * The deployment controller starts a rollout for each pending deployment and expires leases that
+ * are not renewed. The fabric places a plan's slots when the plan is published.
  */
 import { fromCallback, fromPromise } from 'xstate';
 import { pause } from '../../machines/kernel/clock.ts';
@@ -13,10 +13,13 @@ import { ROLLOUTS, rolloutId } from './paths.ts';
 import { isUnavailable, type Fabric } from './ports/fabric.ts';
 import type { WorkloadPorts } from './ports/instance.ts';
 
-/** Leases last fifteen seconds, so one second decides little. */
+/** Leases last fifteen seconds, so one-second precision is enough. */
 const SWEEP_INTERVAL_MS = 1_000;
 
-/** Runs until it is stopped. It fails with the store; restarted, it watches the plans anew. */
+/**
+ * Runs until stopped. It crashes on unexpected store errors, and watches the plans again after a
+ * restart.
+ */
 export const createDeploymentController = (ports: WorkloadPorts) =>
   fromPromise<void>(async ({ signal }) => {
     const stopWatching = watchPlans(ports);
@@ -27,10 +30,13 @@ export const createDeploymentController = (ports: WorkloadPorts) =>
     }
   });
 
-/** On the leading machine. What it began it ends also when another one leads: the fabric takes each step once. */
+/**
+ * Starts rollouts only on the leader. A started rollout finishes even if leadership moves, because
+ * the fabric applies each step only once.
+ */
 function watchPlans(ports: WorkloadPorts): () => void {
   const { fabric, warn } = ports;
-  /** Plans whose deployment has ended: with each change of one all plans come again. */
+  /** Plans whose deployment has finished. Every update contains all plans, so these are skipped. */
   let settled = new Set<string>();
   const startRollouts = (plans: readonly Plan[]): void => {
     const keyOf = (plan: Plan): string => `${plan.app} ${plan.generation} ${plan.publishedAtMs}`;
@@ -55,7 +61,7 @@ function watchPlans(ports: WorkloadPorts): () => void {
 
 /** Resolves to whether its deployment is pending. */
 async function startRollout(ports: WorkloadPorts, plan: Plan): Promise<boolean> {
-  // Its rollout runs. With many under way, each change of one would else read the histories of all.
+  // Skip running rollouts, or every update would read the history of every app being deployed.
   const path = `${ROLLOUTS}/${rolloutId(plan.app, plan.generation)}`;
   if (ports.tree.snapshotOf(path)?.status === 'active') return true;
   const history = await ports.fabric.history(plan.app);
@@ -66,19 +72,22 @@ async function startRollout(ports: WorkloadPorts, plan: Plan): Promise<boolean> 
   return true;
 }
 
-/** How long a version is watched after the switch. What has proved itself before is only scaled, restarted or brought back. */
+/**
+ * How long to watch a version after the switch. A version that has succeeded before needs no trial
+ * when it is scaled, restarted or rolled back to.
+ */
 export async function trialMsOf(
   { files }: Pick<WorkloadPorts, 'files'>,
   digest: Plan['digest'],
   history: readonly Deployment[],
 ): Promise<number> {
   if (history.some((one) => one.digest === digest && one.outcome === 'succeeded')) return 0;
-  // A spore that cannot be read fails at its launch, which the rollout has to see.
+  // An unreadable spore fails at launch, so the rollout must still start and report that.
   const { stableMs } = await files.settings(digest).catch(() => DEFAULT_SETTINGS);
   return stableMs;
 }
 
-/** A store that is unavailable is asked again: nothing else depends on it. */
+/** Keeps retrying while the store is unavailable, because nothing else depends on the sweep. */
 async function sweepLeases(
   { fabric, clock, warn }: Pick<WorkloadPorts, 'fabric' | 'clock' | 'warn'>,
   signal: AbortSignal,
@@ -139,14 +148,14 @@ export function createRolloutLogic({ fabric }: { readonly fabric: Fabric }) {
     ),
     endDeployment: fromPromise(async ({ input: { app, generation, outcome, reason } }) => {
       const ended = await fabric.endDeployment(app, generation, outcome, reason);
-      // The request is ignored if the deployment has already ended in another way.
+      // The request is ignored if the deployment already has another outcome.
       return ended?.outcome ?? outcomeOf(await fabric.history(app), generation);
     }),
   };
   return rolloutMachine.provide({ actors });
 }
 
-/** One for each pending deployment, forgotten when it has ended. */
+/** One child per pending deployment, removed when it finishes. */
 export const rolloutsSpec = (logic: ReturnType<typeof createRolloutLogic>): SupervisorSpec => ({
   id: 'rollouts',
   type: 'supervisor',
@@ -156,8 +165,8 @@ export const rolloutsSpec = (logic: ReturnType<typeof createRolloutLogic>): Supe
     {
       id: 'rollout',
       logic,
-      // The fabric holds all but the deadlines of the phases: a second of them may be lost, and at the
-      // first doubt everything is read anew.
+      // The fabric holds everything except the phase deadlines. Up to a second of those may be
+      // lost, and after one failed resume the rollout starts from scratch.
       resume: {
         from: 'snapshot',
         remember: false,

@@ -4,45 +4,55 @@ import type {
 } from '../../../machines/workload/certificate-rules.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 
-/** What runs once in the environment of an app. */
+/** A one-off command in an app's environment. */
 export type Command = Pick<InstanceRecord, 'app' | 'digest' | 'node' | 'instance' | 'token'>;
 
 /**
- * Mesh certificates as files of whoever they are for: private to this user, replaced as a whole, and
- * renewed for the same key. They lie in the instance's own folder and go with it.
+ * Manages mesh certificates as files in each holder's private directory. The files are replaced
+ * atomically and removed with that directory. Renewals keep the same key.
  */
 export interface Certificates {
-  /** The Coordinator is part of this process: it may be slow, but it is not away. */
+  /** The Coordinator runs in this process, so it may be slow but is never unreachable. */
   readonly isBuiltIn?: boolean;
   /**
-   * What is there already, if it is sound and has not expired, else null. Rejects only where the
-   * folder cannot be read.
+   * Returns the existing certificate if it is valid and unexpired, or null. Rejects only if the
+   * directory cannot be read.
    */
   read(subject: CertificateSubject): Promise<HeldCertificate | null>;
   /**
-   * Asks the Coordinator for one, and resolves when its files are in place. Rejects with
-   * MESH_ERR_CERTIFICATE_REFUSED, _UNAVAILABLE, _UNTRUSTED, _UNSOUND or _IO; what was there stays.
+   * Requests a certificate from the Coordinator, and resolves when its files are written. Rejects
+   * with MESH_ERR_CERTIFICATE_REFUSED, _UNAVAILABLE, _UNTRUSTED, _UNSOUND or _IO, leaving existing
+   * files unchanged.
    */
   obtain(subject: CertificateSubject, signal: AbortSignal): Promise<HeldCertificate>;
-  /** Asks for one that nobody keeps, to see whether this version would get one. Rejects as `obtain`. */
+  /**
+   * Requests a throwaway certificate, to check whether this version would get one. Rejects like
+   * `obtain`.
+   */
   rehearse?(
     version: { readonly app: string; readonly digest: string },
     signal: AbortSignal,
   ): Promise<void>;
   /**
-   * Whether the mesh has another trust domain or other roots by now: such a certificate is soon worth nothing to
-   * those that have a newer one. False where no Coordinator says so. Never rejects.
+   * Whether the mesh's trust domain or roots have changed, so that holders of newer certificates
+   * will soon reject this one. False if no Coordinator confirms a change. Never rejects.
    */
   isOutdated?(certificate: HeldCertificate): Promise<boolean>;
-  /** For what runs once. */
+  /** Certificates for one-off commands. */
   readonly commands?: {
-    /** Resolves as `environment` when its files are in place; they are renewed from then on. Rejects as `obtain`. */
+    /**
+     * Obtains a certificate, keeps renewing it, and resolves like `environment`. Rejects like
+     * `obtain`.
+     */
     lend(command: Command, signal: AbortSignal): Promise<Readonly<Record<string, string>>>;
-    /** After `lend`, however that ended. Resolves as `settled`. Idempotent. */
+    /** Cleans up after `lend`, whether or not it succeeded. Resolves like `settled`. Idempotent. */
     takeBack(instance: string): Promise<void>;
   };
-  /** Resolves when nothing is written for it any more; a try that was aborted may have a file open. */
+  /**
+   * Resolves when no write for the subject is pending. An aborted attempt may still have a file
+   * open.
+   */
   settled(subject: CertificateSubject): Promise<void>;
-  /** Where a process finds its files: names and paths for its environment. */
+  /** The environment variables that tell a process where its certificate files are. */
   environment(subject: CertificateSubject): Promise<Readonly<Record<string, string>>>;
 }

@@ -1,22 +1,22 @@
 import type { HostClaim } from '../../../machines/workload/plan.ts';
 
-/** An instance, as the edge's data plane needs it. */
+/** An instance, as seen by the proxy's data plane. */
 export interface EdgeTarget {
   readonly instance: string;
   readonly app: string;
   readonly host: string;
   readonly port: number;
-  /** Path of the Unix socket that it listens on, in place of host and port. */
+  /** The Unix socket that the instance listens on, instead of host and port. */
   readonly socket?: string;
-  /** It speaks TLS, and shows the mesh certificate of its app. */
+  /** The instance serves TLS with its app's mesh certificate. */
   readonly tls?: 'mesh';
-  /** It speaks HTTP/2 without TLS. */
+  /** The instance serves HTTP/2 without TLS. */
   readonly protocol?: 'h2c';
-  /** The machine on which it runs; absent: this one. */
+  /** The instance's server; absent for this server. */
   readonly machine?: string;
 }
 
-/** What is special about one app: its hosts, and what its manifest says to the edge. */
+/** Per-app proxy settings: the app's hosts and the `edge` section of its manifest. */
 export interface EdgeAppSettings {
   readonly hosts?: readonly HostClaim[];
   readonly limits?: {
@@ -30,29 +30,29 @@ export interface EdgeAppSettings {
   readonly requestsPerSecond?: number;
   readonly sessions?: 'cookie';
   readonly compress?: boolean;
-  /** Whether it sees the whole path, also the part by which one of its hosts leads to it. Default false. */
+  /** Whether the app sees the full path, including its host's path prefix. Default: false. */
   readonly keepPath?: boolean;
-  /** Whether its other hosts lead to the first one. Default false: it answers at each. */
+  /** Whether the app's other hosts redirect to its first host. Default: false. */
   readonly redirectToFirstHost?: boolean;
-  /** For how long requests wait when it has no instance; 0: none is expected. */
+  /** How long requests wait while the app has no instance. 0 means that no instance is expected. */
   readonly waitMs?: number;
-  /** Of its plan. */
+  /** The generation of the app's plan. */
   readonly generation?: number;
 }
 
-/** The routing table, as actors write it. */
+/** Write access to the routing table. */
 export interface Routes {
   /**
-   * Replaces an app's targets as a whole; null makes the app unknown, [] leaves it without one.
-   * Settings stay as they are unless they are given.
+   * Replaces all of an app's targets. Null removes the app, and [] keeps it with no targets.
+   * Settings are unchanged unless given.
    */
   publish(app: string, targets: readonly EdgeTarget[] | null, settings?: EdgeAppSettings): void;
 }
 
-/** One opened port of the edge. */
+/** One listening port of the proxy. */
 export interface EdgeListener {
-  /** Rejects with MESH_ERR_EDGE_LISTEN where the port is taken or not allowed. */
+  /** Rejects with MESH_ERR_EDGE_LISTEN if the port is in use or not permitted. */
   listen(): Promise<{ readonly port: number }>;
-  /** Lets requests end for up to `deadlineMs`, then ends them. Idempotent. */
+  /** Waits up to `deadlineMs` for in-flight requests, then aborts the rest. Idempotent. */
   close(deadlineMs: number): Promise<unknown>;
 }

@@ -22,73 +22,80 @@ import type {
 
 export type Unsubscribe = () => void;
 
-/** What is wanted of an app, and how far it is. */
+/** An app's desired state and its progress. */
 export interface AppView {
   readonly plan: Plan;
-  /** Newest first; the plan's own one first, unless the plan is a revert or a stop. */
+  /** Newest first. The first entry belongs to the plan, unless the plan is a revert or a stop. */
   readonly deployments: readonly Deployment[];
   readonly assignments: readonly Assignment[];
   readonly reports: readonly SlotReport[];
 }
 
 /**
- * The control plane: level-triggered desired state that late and restarted agents see, and what is
- * known of its fulfilment. Every write survives the end of this process once its promise resolves,
- * and is safe between processes. What is wanted and what came of it (budgets, plans, deployments)
- * also survives a loss of power; what cannot outlive the machine's present run (nodes, permissions,
- * reports, endpoints, instances) may then be as it was some writes earlier, never half. Every method
- * rejects with MESH_ERR_FABRIC_UNAVAILABLE when the store cannot be used and MESH_ERR_FABRIC_INVALID
- * for a malformed argument.
+ * The control plane: level-triggered desired state, which late or restarted agents also see, and
+ * the progress towards it.
  *
- * A watch calls its listener with the current state before it returns (or, where that cannot be read
- * just now, as soon as it can be), then after each change, before the promise of the write resolves; it
- * is always given the whole newest state, so a slow listener misses nothing but versions in between. A
- * listener that throws is reported, and harms no other.
+ * Once its promise resolves, every write survives a process crash and is safe between processes.
+ * Budgets, plans and deployments also survive a power loss. State that is meaningless after a
+ * reboot (nodes, permissions, reports, endpoints, instances) may lose its latest writes, but is
+ * never half-written. Every method rejects with MESH_ERR_FABRIC_UNAVAILABLE if the store is
+ * unusable, and with MESH_ERR_FABRIC_INVALID for a malformed argument.
+ *
+ * A watch calls its listener with the current state before returning (or as soon as it can be
+ * read), and then after each change, before the write's promise resolves. The listener always gets
+ * the full latest state, so a slow one misses only intermediate versions. A listener that throws is
+ * reported and does not affect the others.
  */
 export interface Fabric {
-  /** Idempotent. The budget counts from the next plan or re-placement on. */
+  /** Idempotent. The budget applies from the next plan or placement. */
   setBudget(budget: Budget): Promise<void>;
   budget(app: string): Promise<Budget | null>;
 
   /**
-   * One transaction: generation = previous + 1, the pending deployment (if any) becomes
-   * `superseded`, slots are placed, and a `pending` deployment is recorded. `min` instances that do
-   * not fit reject with MESH_ERR_FABRIC_BUDGET_EXCEEDED or MESH_ERR_FABRIC_CAPACITY_EXCEEDED (details
-   * say which limit) and change nothing.
+   * In one transaction: increments the generation, marks any pending deployment `superseded`,
+   * places the slots, and records a `pending` deployment. If `min` instances do not fit, changes
+   * nothing and rejects with MESH_ERR_FABRIC_BUDGET_EXCEEDED or MESH_ERR_FABRIC_CAPACITY_EXCEEDED,
+   * whose details name the limit.
    */
   publishPlan(request: PlanRequest): Promise<Plan>;
   /**
-   * Wanted: no instance. A new generation; the pending deployment ends as `stopped`. Idempotent: a
-   * stopped app keeps its generation. Its history says who stopped it. MESH_ERR_FABRIC_UNKNOWN_APP.
+   * Publishes a generation with no instances, marks any pending deployment `stopped`, and records
+   * `origin` in the history. Idempotent: a stopped app keeps its generation. Rejects with
+   * MESH_ERR_FABRIC_UNKNOWN_APP.
    */
   stopApp(app: string, origin?: Origin): Promise<Plan>;
   /**
-   * Forgets plan, budget and history. Idempotent. MESH_ERR_FABRIC_APP_RUNNING while instances are
-   * recorded. `keepsSettings`: its configuration stays, as that of an app that is not known yet; default false.
+   * Deletes the app's plan, budget and history. Idempotent. Rejects with
+   * MESH_ERR_FABRIC_APP_RUNNING while instances are recorded. With `keepsSettings` (default:
+   * false), its configuration is kept for a later deployment.
    */
   removeApp(app: string, keepsSettings?: boolean): Promise<void>;
   plan(app: string): Promise<Plan | null>;
-  /** Of instances with that restart count; by default of those that are wanted now, or will be. */
+  /** The configuration for a restart count. Default: that of the current or next instances. */
   configuration(app: string, restart?: number): Promise<Configuration | null>;
-  /** Of instances with that restart count. */
+  /** The ties of instances with that restart count. */
   ties(app: string, restart: number): Promise<Ties>;
   /**
-   * Changes it, also for its processes. A running app gets a new plan, whose deployment ends as any other; null for one that does not run or
-   * is not known yet, where it counts from the next start on. MESH_ERR_FABRIC_INVALID for a name to remove that is
-   * not set.
+   * Updates the configuration of an app and its processes. A running app gets a new plan and a
+   * normal deployment. For a stopped or unknown app this resolves to null, and the change applies
+   * at the next start. Rejects with MESH_ERR_FABRIC_INVALID when removing a name that is not set.
    */
   configure(app: string, change: ConfigurationChange): Promise<Plan | null>;
-  /** Whether this machine is the one that carries out deployments; always, where it is the only one. */
+  /**
+   * Reports whether this server is the leader, which runs deployments. A single server is always
+   * the leader.
+   */
   watchLeading(listener: (isLeading: boolean) => void): Unsubscribe;
   watchPlans(listener: (plans: readonly Plan[]) => void): Unsubscribe;
-  /** Newest first; at most 100 per app are kept, the newest succeeded one always. */
+  /**
+   * Newest first. Up to 100 deployments are kept per app, always including the last successful one.
+   */
   history(app: string): Promise<readonly Deployment[]>;
 
   /**
-   * Ends the pending deployment of that generation; ignored if it is no longer pending. `reverted`
-   * publishes, in the same transaction, the last succeeded plan again as a new generation whose
-   * slots may `serve` (`revertOf` = generation); where there is none, the outcome is `failed` and
-   * the app is stopped.
+   * Finishes that generation's deployment; ignored unless it is pending. `reverted` republishes the
+   * last successful plan in the same transaction, as a new generation whose slots may `serve` (with
+   * `revertOf` set). If there is no such plan, the outcome is `failed` and the app is stopped.
    */
   endDeployment(
     app: string,
@@ -104,71 +111,78 @@ export interface Fabric {
     slots: readonly Slot[],
     permission: Permission,
   ): Promise<void>;
-  /** All slots of a node, also those whose app is stopped (then absent from the list). */
+  /** Watches all slots of a node. Slots of a stopped app disappear from the list. */
   watchAssignments(node: string, listener: (all: readonly Assignment[]) => void): Unsubscribe;
   assignments(app: string): Promise<readonly Assignment[]>;
   /**
-   * Idempotent upsert. Ignored: a report for an older generation than the last one or a later one
-   * than the plan's, and one of an app or, without that slot, of a node that is not known. It goes
-   * when its slot is gone and was reported `stopped`.
+   * Idempotent upsert. A report is ignored if its generation is older than the last report's or
+   * newer than the plan's, if its app is unknown, or if both its slot and its node are unknown. It
+   * is deleted once its slot is gone and was reported `stopped`.
    */
   reportSlot(report: SlotReport): Promise<void>;
   slotReports(app: string): Promise<readonly SlotReport[]>;
-  /** Everything of one app at once, for rollouts and followers; null while the app is unknown. */
+  /** Watches an app's complete state. The view is null while the app is unknown. */
   watchApp(app: string, listener: (view: AppView | null) => void): Unsubscribe;
 
   /**
-   * Upsert, as a node of this machine; its lease of LEASE_MS begins. Also places slots anew where plans
-   * wanted more than there was room for. A slot that is placed anew may do what its pending deployment
-   * began with, or else `serve`.
+   * Registers or updates a node of this server and starts its LEASE_MS lease. Also places slots for
+   * plans that lacked capacity. A new slot gets the initial permission of its pending deployment,
+   * or `serve` if there is none.
    */
   registerNode(node: NodeCapacity): Promise<void>;
-  /** Removes it with its endpoints; its slots are placed elsewhere. */
+  /** Removes a node and its endpoints, and places its slots elsewhere. */
   removeNode(node: string): Promise<void>;
   nodes(): Promise<readonly NodeRecord[]>;
   /**
-   * Heartbeat: the node's lease begins anew. MESH_ERR_FABRIC_UNKNOWN_NODE when it had ended: register,
-   * and restore endpoints.
+   * The heartbeat, which renews a node's lease. Rejects with MESH_ERR_FABRIC_UNKNOWN_NODE if the
+   * lease had expired; the caller must then register again and restore its endpoints.
    */
   renew(node: string): Promise<void>;
-  /** Its nodes are gone for good: what must not run twice is placed elsewhere, too; what kept data there runs nowhere. */
+  /**
+   * Removes a server's nodes permanently. Even singletons are placed elsewhere, but apps with a
+   * volume on that server are not placed anywhere.
+   */
   removeMachine(machine: string): Promise<void>;
   /**
-   * Places nothing on that machine any more, or does so again. What it runs leaves once others serve in its place;
-   * instances of `stop_first` apps end before they begin elsewhere, and those of apps that keep data stay.
+   * Drains a server, or puts it back into service. Its instances stop once replacements are
+   * serving. Instances of `stop_first` apps stop before their replacements start, and apps with a
+   * volume stay.
    */
   drainMachine(machine: string, isDrained: boolean): Promise<void>;
   drainedMachines(): Promise<readonly string[]>;
   dataHomes(): Promise<readonly DataHome[]>;
   /**
-   * Ignored unless it is `from` there. With `next` no instance of that app runs; without, they run on `machine`. Null
-   * forgets it. An app without a home counts as being on REMOVED_MACHINE.
+   * A compare-and-swap of a volume's location: ignored unless it is currently `from`. While `next`
+   * is set, the app has no instances; otherwise they run on `machine`. Null deletes the record. An
+   * app without a record counts as being on REMOVED_MACHINE.
    */
   putDataHome(from: DataHome, to: DataHome | null): Promise<void>;
   /**
-   * Removes the nodes whose lease has ended, and resolves to their names. Slots of `stop_first` apps stay with
-   * the nodes of another machine, which may still run them. Leases are timed by the store's
-   * own monotonic clock, and all begin anew when nobody called this for longer than a heartbeat.
+   * Removes the nodes whose lease has expired, and resolves to their names. Slots of `stop_first`
+   * apps stay on another server's nodes, because that server may still be running them. Leases use
+   * the store's monotonic clock, and all restart if this was not called for longer than a heartbeat
+   * interval.
    */
   sweep(): Promise<readonly string[]>;
 
   /**
-   * One transaction: these are added or replaced, those instances' endpoints are removed. An endpoint
-   * of an instance that is not recorded (it ended meanwhile) rejects with
-   * MESH_ERR_FABRIC_UNKNOWN_INSTANCE and changes nothing.
+   * Adds or replaces endpoints and removes those of `removeInstances`, in one transaction. If an
+   * added endpoint's instance is no longer recorded, changes nothing and rejects with
+   * MESH_ERR_FABRIC_UNKNOWN_INSTANCE.
    */
   switchEndpoints(add: readonly Endpoint[], removeInstances: readonly string[]): Promise<void>;
   /**
-   * One transaction: the endpoint is added and its instance becomes `active`; the endpoint of
-   * `previous` is removed and it becomes `retired`. MESH_ERR_FABRIC_UNKNOWN_INSTANCE as above.
+   * In one transaction: adds the endpoint and marks its instance `active`, then removes the
+   * endpoint of `previous` and marks it `retired`. Rejects with MESH_ERR_FABRIC_UNKNOWN_INSTANCE
+   * like `switchEndpoints`.
    */
   promote(endpoint: Endpoint, previous: string | null): Promise<void>;
-  /** Adds those whose instance is recorded as `active`; others are ignored. */
+  /** Adds the endpoints whose instance is recorded as `active`, and ignores the rest. */
   restoreEndpoints(endpoints: readonly Endpoint[]): Promise<void>;
   endpoints(app: string): Promise<readonly Endpoint[]>;
   watchEndpoints(listener: (all: readonly Endpoint[]) => void): Unsubscribe;
 
-  /** Upsert; recorded before it resolves, so that no process is unknown to the next runtime. */
+  /** Upsert. The record is stored before this resolves, so the next runtime knows every process. */
   recordInstance(record: InstanceRecord): Promise<void>;
   /** Idempotent; removes its endpoint, too. */
   forgetInstance(instance: string): Promise<void>;
@@ -179,10 +193,10 @@ export interface Fabric {
 
   /** Apps that are known, running or stopped. */
   apps(): Promise<readonly string[]>;
-  /** Watches end; later calls reject. Idempotent. */
+  /** Stops all watches and makes later calls reject. Idempotent. */
   close(): Promise<void>;
 }
 
-/** The store cannot be used just now; what lives goes on without it. */
+/** Whether the store is temporarily unusable. Running instances are unaffected. */
 export const isUnavailable = (error: unknown): boolean =>
   codeOf(error) === 'MESH_ERR_FABRIC_UNAVAILABLE';

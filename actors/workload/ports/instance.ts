@@ -13,27 +13,27 @@ import type { Fabric } from './fabric.ts';
 import type { HealthProbe, LogFiles, OwnPorts, PortPicker, Processes } from './process.ts';
 import type { Supervision } from './supervision.ts';
 
-/** Spores as an instance needs them: verified files in a private folder. */
+/** Provides an instance with its spore's verified files in a private directory. */
 export interface SporeFiles {
   /**
-   * Resolves when the verified binary lies in the instance's own folder (0700). Rejects with the
-   * codes of verification, of the repo and of extraction. Idempotent per instance.
+   * Resolves when the verified files are in the instance's directory (mode 0700). Rejects with
+   * verification, repo or extraction errors. Idempotent per instance.
    */
   prepare(record: InstanceRecord, signal: AbortSignal): Promise<PreparedFiles>;
   /**
-   * What the manifest of a published digest says, without touching files of an instance. The path of a socket
-   * is that of `instance`.
+   * Reads the launch settings of a published spore without touching instance files. `instance`
+   * determines the socket path.
    */
   settings(digest: Digest, instance?: string): Promise<LaunchSettings>;
   /** Removes the instance's folder. Idempotent. */
   discard(instance: string): Promise<void>;
 }
 
-/** The edge's side of the end of an instance. */
+/** The proxy's part in stopping an instance. */
 interface RequestDrain {
   /**
-   * No new request from now on; resolves when the last one has ended, or at the deadline with the
-   * number of those that were cut.
+   * Stops routing new requests to the instance. Resolves when its last request finishes, or at the
+   * deadline with the number of requests cancelled.
    */
   drain(
     instance: string,
@@ -41,22 +41,29 @@ interface RequestDrain {
   ): Promise<{ readonly cancelled: number }>;
 }
 
-/** Which instances the edge prefers. */
+/** Controls which instances the proxy prefers. */
 interface Rotation {
   /**
-   * Others are preferred to an instance that is not available. Unknown ones are ignored. `hasCrashed`: its process has
-   * ended by itself, so a request may have been the cause.
+   * The proxy prefers available instances. Unknown instances are ignored. `hasCrashed` means that
+   * the process crashed, possibly because of a request.
    */
   setAvailable(instance: string, isAvailable: boolean, hasCrashed?: boolean): void;
-  /** A number that changes with each request to the instance. Absent: it may get some at any time. */
+  /**
+   * A counter that changes with each request to the instance. If absent, the instance is never
+   * considered idle.
+   */
   begun?(instance: string): number;
 }
 
-/** What operators set for an app: read just before a start, so that no secret is in anybody's state. */
+/**
+ * An app's environment variables and secrets. They are read just before each start, so that no
+ * actor's state contains a secret.
+ */
 export interface Variables {
   /**
-   * Rejects with MESH_ERR_FABRIC_SECRET where one cannot be opened. Secrets that are given as files are
-   * written for that instance; they go with its other files. `configuration`: in place of what is in force.
+   * Rejects with MESH_ERR_FABRIC_SECRET if a secret cannot be decrypted. File secrets are written
+   * for this instance and removed with its other files. `configuration` overrides the stored
+   * configuration.
    */
   of(
     record: Pick<InstanceRecord, 'app' | 'restart' | 'instance'>,
@@ -64,32 +71,32 @@ export interface Variables {
   ): Promise<Readonly<Record<string, string>>>;
 }
 
-/** Where errors go that no caller waits for; each becomes a log line and is counted. */
+/** Logs and counts an error that has no caller to receive it. */
 export type Warn = (about: string, error: unknown) => void;
 
-/** Everything that the workload actors need of the world. */
+/** The dependencies of the workload actors. */
 export interface WorkloadPorts {
   readonly tree: Supervision;
   readonly fabric: Fabric;
   readonly processes: Processes;
   readonly ports: PortPicker;
-  /** Absent: programs have to listen where they are told. */
+  /** If absent, programs must listen on PORT. */
   readonly ownPorts?: OwnPorts;
   readonly health: HealthProbe;
   readonly logs: LogFiles;
   readonly files: SporeFiles;
   readonly variables: Variables;
   readonly requests: RequestDrain & Rotation;
-  /** Absent: this mesh has no Coordinator. */
+  /** Absent if the mesh has no Coordinator. */
   readonly certificates?: Certificates;
   readonly clock: Clock;
   readonly random: Random;
   readonly warn: Warn;
-  /** Hears what the slot of an instance hears of it. */
+  /** Receives the same instance events as the instance's slot. */
   readonly onInstance?: (record: InstanceRecord, change: InstanceChange) => void;
-  /** Apps that stand still while their data is copied: that they do not answer is no fault. */
+  /** Apps that are paused while their volume is copied. Their failed health checks are ignored. */
   readonly paused?: Set<string>;
-  /** Names this mesh's state folder in the environment of its processes. */
+  /** Identifies this mesh's state directory in the environment of its processes. */
   readonly homeId: string;
   readonly onRuntimeDeath: 'keep' | 'kill';
 }

@@ -7,41 +7,40 @@ import type {
 import type { StopSignal } from '../../../machines/workload/manifest.schema.ts';
 import type { Unsubscribe } from './fabric.ts';
 
-/** What to execute for one instance, and with what. */
+/** The command and environment of an instance's process. */
 export interface ProcessSpec {
   readonly instance: string;
   /** A path, or a program found on PATH. */
   readonly command: string;
   readonly args: readonly string[];
-  /** The whole environment; nothing of the runtime's own is added but what is named here. */
+  /** The complete environment. Nothing is inherited from the runtime. */
   readonly env: Readonly<Record<string, string>>;
   /** Working folder. */
   readonly cwd: string;
   /** Becomes MESH_TOKEN in the environment. */
   readonly token: string;
-  /** Both streams go here, appended; it outlives the runtime. */
+  /** The file that stdout and stderr are appended to. Logging continues if the runtime exits. */
   readonly logPath: string;
   /**
-   * `kill`: the process ends with the runtime, however that ends. Linux does that for this process
-   * alone (PR_SET_PDEATHSIG); descendants that outlive it are strays until the next runtime starts.
+   * With `kill`, the process dies with the runtime, even if the runtime crashes. PR_SET_PDEATHSIG
+   * covers only this process, so surviving descendants run until the next runtime starts.
    */
   readonly onRuntimeDeath: 'keep' | 'kill';
-  /** What it may see and use; absent: all that the runtime may. */
+  /** Isolation settings. If absent, the process has the same access as the runtime. */
   readonly confinement?: Confinement;
-  /** Its terminal and streams are those of who starts it. Default false. */
+  /** The process inherits the caller's terminal and streams. Default: false. */
   readonly isAttached?: boolean;
-  /** It gets a network of its own. Absent: it has that of the machine. */
+  /** Gives the process its own network namespace. If absent, it uses the host network. */
   readonly network?: {
-    /** The ports that it wants for itself; empty where these are not known. */
+    /** The ports that the process needs to bind itself; empty if unknown. */
     readonly taken: readonly number[];
-    /** Ports of the machine's loopback, each with the one of the process that it leads to. */
+    /** Port forwards, as pairs of a host loopback port and a port inside the namespace. */
     readonly inward: readonly (readonly [number, number])[];
   };
-  /** What is enforced of them depends on the machine; memory always is. */
+  /** Memory limits are always enforced. The others depend on the server's support. */
   readonly limits?: ResourceLimits;
 }
 
-/** What to execute, and where. */
 export interface CommandLine {
   readonly file: string;
   readonly args: readonly string[];
@@ -49,7 +48,7 @@ export interface CommandLine {
   readonly cwd: string;
 }
 
-/** A port of the loopback. */
+/** A loopback address and port. */
 export interface Address {
   readonly host: '127.0.0.1' | '::1';
   readonly port: number;
@@ -59,45 +58,53 @@ export type Ownership = 'own' | 'foreign' | 'none';
 
 /** Lets instances start a few at a time. */
 export interface StartQueue {
-  /** Resolves when it is the turn of that instance, after QUEUE_MS_MAX at the latest. */
+  /** Resolves when it is the instance's turn, or after QUEUE_MS_MAX at the latest. */
   enter(instance: string, signal: AbortSignal): Promise<void>;
-  /** It is up, or has ended. Idempotent. */
+  /** Frees the instance's place once it is up or has exited. Idempotent. */
   leave(instance: string): void;
 }
 
 /** OS processes, each in its own process group and session. */
 export interface Processes {
-  /** Absent: all start at once. */
+  /** If absent, all instances start at once. */
   readonly starts?: StartQueue;
   /**
-   * Resolves when the program was really executed. MESH_ERR_PROCESS_PROGRAM_MISSING,
-   * MESH_ERR_PROCESS_NOT_EXECUTABLE, MESH_ERR_PROCESS_SPAWN_FAILED.
+   * Resolves once the program has been executed. Rejects with MESH_ERR_PROCESS_PROGRAM_MISSING,
+   * MESH_ERR_PROCESS_NOT_EXECUTABLE or MESH_ERR_PROCESS_SPAWN_FAILED.
    */
   spawn(spec: ProcessSpec, signal?: AbortSignal): Promise<ProcessIdentity>;
-  /** What `spawn` would execute, for a process that somebody else starts. With the same errors. */
+  /**
+   * Returns the command line that `spawn` would execute, for a caller that starts the process
+   * itself. Rejects like `spawn`.
+   */
   commandLine(spec: ProcessSpec): Promise<CommandLine>;
-  /** Ends all processes with that token, whoever started them: SIGTERM, time to comply, SIGKILL. */
+  /** Stops every process with this token: SIGTERM, a grace period, then SIGKILL. */
   endAll(token: string): Promise<void>;
-  /** True only for that very process, and not for its zombie. */
+  /** False for a zombie, and for another process that reused the PID. */
   isAlive(identity: ProcessIdentity): Promise<boolean>;
   /**
-   * Calls once, at most 50 ms after the end of the process, also for one that is not our child; at
-   * once (next turn) when it is gone already.
+   * Calls the listener once, within 50 ms of the exit, even if the process is not a child of this
+   * one. If it has already exited, the call comes on the next turn.
    */
   watchExit(identity: ProcessIdentity, listener: (exit: ProcessExit) => void): Unsubscribe;
   /**
-   * Ends the process when it and its group take more memory than that, until told to stop. Its exit then
-   * says so.
+   * Kills the process if its group exceeds the memory limit, until unsubscribed. The exit then has
+   * `isOverMemory` set.
    */
   limitMemory(identity: ProcessIdentity, megabytes: number): Unsubscribe;
-  /** To the whole process group; false when that process is gone. A reused pid is never hit. */
+  /**
+   * Signals the whole process group. Resolves to false if the process is gone. Never signals a
+   * reused PID.
+   */
   signal(identity: ProcessIdentity, signal: StopSignal | 'SIGKILL'): Promise<boolean>;
   /**
-   * Kills what is left of it once its leader ended; resolves to how many processes that were.
+   * Kills the rest of the group after its leader has exited, and resolves to the number killed.
    * Idempotent.
    */
   reap(identity: ProcessIdentity): Promise<number>;
-  /** Who listens on that TCP port of the loopback: this process group, somebody else, nobody. */
+  /**
+   * Reports whether a loopback TCP port belongs to this process group, another process, or nobody.
+   */
   listenerOf(identity: ProcessIdentity, port: number, host?: Address['host']): Promise<Ownership>;
   /** TCP ports on which its process group listens, on any address. */
   portsOf(identity: ProcessIdentity): Promise<readonly number[]>;
@@ -105,92 +112,105 @@ export interface Processes {
   strays(homeId: string, known: ReadonlySet<string>): Promise<readonly ProcessIdentity[]>;
 }
 
-/** Ports that programs choose themselves. */
+/** Supports programs that choose their own port. */
 export interface OwnPorts {
-  /** What was kept for an instance of this machine; null where it listens at PORT. */
+  /** The recorded port of a local instance; null if it listens on PORT. */
   of(instance: string): number | null;
   keep(instance: string, port: number | null): void;
-  /** Whether anybody listens there on the machine's network. */
+  /** Whether anything listens on this port in the host network. */
   isTaken(port: number): boolean;
-  /** Why no process can have a network of its own; null where it can. */
+  /** Why network namespaces are unavailable; null if they are available. */
   whyNoNetwork(): Promise<string | null>;
-  /** Where its process group accepts connections from its own loopback. */
+  /** The addresses at which the process group accepts connections on its own loopback. */
   addressesOf(identity: ProcessIdentity): Promise<readonly Address[]>;
-  /** The address of the machine that leads to one of those; null where no further one can be had. Idempotent. */
+  /**
+   * Returns a host address that leads to `inside`; null if no more can be forwarded. Idempotent.
+   */
   reach(instance: string, identity: ProcessIdentity, inside: Address): Promise<Address | null>;
-  /** At which address that port of the machine leads to it. */
+  /** The loopback address at which this host port reaches the process. */
   hostOf(identity: ProcessIdentity, port: number): Promise<Address['host']>;
-  /** Lets it reach what has begun to listen on the machine's loopback. False for one on the machine's network. MESH_ERR_PROCESS_SPAWN_FAILED. */
+  /**
+   * Forwards newly opened host loopback ports into the process's namespace. Resolves to false if it
+   * uses the host network. Rejects with MESH_ERR_PROCESS_SPAWN_FAILED.
+   */
   follow(instance: string, identity: ProcessIdentity): Promise<boolean>;
 }
 
 /** Finds ports for instances. */
 export interface PortPicker {
   /**
-   * A TCP port of 127.0.0.1 that is free now and was not handed out in the last minute. For a service that others
-   * connect to it is the same each time.
+   * Returns a free TCP port on 127.0.0.1 that was not assigned in the last minute. A named
+   * `service` always gets the same port.
    */
   pick(service?: string): Promise<number>;
-  /** The further `ports` of its manifest, by name, for an instance that is about to start. Default: it has none. */
+  /**
+   * Assigns the manifest's additional `ports`, by name, to an instance that is about to start.
+   * Default: none.
+   */
   further?(record: InstanceRecord): Promise<Record<string, number>>;
 }
 
 export type ProbeResult =
-  /** Of a TCP service there is no status. */
+  /** `status` is null for a TCP service. */
   | { readonly ok: true; readonly status: number | null }
   | {
       readonly ok: false;
       readonly status: number | null;
       readonly message: string;
       /**
-       * Whether it is healthy was not found out: the runtime had no descriptor, port or memory to ask
-       * with (`runtime`); over TLS the asking side has no valid certificate (`own_identity`), or the
-       * service did not show one that counts (`identity`).
+       * Set if the instance's health is unknown. `runtime`: the runtime ran out of descriptors,
+       * ports or memory. `own_identity`: the prober has no valid certificate. `identity`: the
+       * service did not present a valid certificate.
        */
       readonly fault?: 'runtime' | 'own_identity' | 'identity';
-      /** Nobody listens on the port. */
+      /** The connection was refused. */
       readonly isRefused?: boolean;
     };
 
-/** Where to ask for health, and how long to wait for it. */
+/** The target and timeout of a health check. */
 export interface ProbeRequest {
   readonly port: number;
   /** Default 127.0.0.1. */
   readonly host?: Address['host'];
   /** Path of a Unix socket, in place of the port. */
   readonly socket?: string;
-  /** The service speaks TLS, with the mesh certificate of this app. */
+  /** Use TLS, and expect this app's mesh certificate. */
   readonly tlsApp?: string;
   /** Null for a TCP service, which only has to accept a connection. */
   readonly path: string | null;
   readonly headers?: Readonly<Record<string, string>>;
   readonly timeoutMs: number;
   /**
-   * For a process that is starting: while nobody listens yet, connecting is tried again for so long,
-   * so that a listener is met within about 1 ms or 2 % of the wait. Default 0: refused at once.
+   * For a starting process: keep retrying a refused connection for this long, so that a new
+   * listener is found within about 1 ms or 2% of the wait. Default: 0 (no retries).
    */
   readonly connectWithinMs?: number;
 }
 
 /** Asks a service whether it is healthy. */
 export interface HealthProbe {
-  /** One GET, or one connection, on the loopback. Never rejects but on abort; ends within `timeoutMs`. */
+  /**
+   * Makes one GET request or TCP connection on loopback, within `timeoutMs`. Rejects only on abort.
+   */
   probe(request: ProbeRequest, signal: AbortSignal): Promise<ProbeResult>;
 }
 
-/** Where instances write, by app and instance. */
+/** Instance log files, by app and instance. */
 export interface LogFiles {
-  /** Makes the folder (0700), and gives the path for an instance's log. */
+  /** Creates the log directory (mode 0700) and returns the path of the instance's log. */
   prepare(app: string, instance: string): Promise<string>;
-  /** The last `lines` lines, over rotated files where needed; each cut at 1,000 characters. */
+  /**
+   * Returns the last `lines` lines, reading rotated files if needed. Each line is truncated to
+   * 1,000 characters.
+   */
   tail(app: string, instance: string, lines: number): Promise<readonly string[]>;
   /**
-   * Keeps the log within its size until told to stop, however fast it is written; `onError` hears of
-   * the first of several failures in a row.
+   * Keeps the log within its size limit until unsubscribed, however fast it grows. `onError` gets
+   * only the first of consecutive failures.
    */
   limit(app: string, instance: string, onError: (error: unknown) => void): Unsubscribe;
-  /** Removes the oldest logs of instances that are not in `keep`, so that few of the dead stay. */
+  /** Removes all but a few recent logs of instances that are not in `keep`. */
   prune(app: string, keep: ReadonlySet<string>): Promise<void>;
-  /** Removes all logs of an app that is forgotten. Idempotent. */
+  /** Removes all logs of a deleted app. Idempotent. */
   discard(app: string): Promise<void>;
 }

@@ -10,14 +10,14 @@ export interface SporeCheck {
   readonly message?: string;
 }
 
-/** What was found about one file. `ok` is true only if all five checks are. */
+/** The verification result for one file. `ok` is true only if all five checks passed. */
 export interface SporeReport {
   readonly ok: boolean;
   /** SHA-256 of the whole file. */
   readonly digest: Digest;
   /** Bytes of the whole file. */
   readonly bytes: number;
-  /** There when the format check passed; it is authentic only if `ok`. */
+  /** Present if the format check passed. It is authentic only if `ok` is true. */
   readonly manifest?: SporeManifest;
   /** Always all five, in their order. */
   readonly checks: readonly SporeCheck[];
@@ -34,7 +34,7 @@ export interface TrustStore {
     publicKey: Uint8Array,
     about: { readonly name: string; readonly app?: string },
   ): Promise<TrustEntry>;
-  /** In the order of adding. Rejects with MESH_ERR_TRUST_MALFORMED or _IO. */
+  /** Lists entries in the order they were added. Rejects with MESH_ERR_TRUST_MALFORMED or _IO. */
   list(): Promise<readonly TrustEntry[]>;
   /** Removes every entry of this id or name; rejects with MESH_ERR_TRUST_UNKNOWN if there is none. */
   remove(idOrName: string): Promise<readonly TrustEntry[]>;
@@ -52,16 +52,16 @@ export interface StoredSpore {
 
 export interface PutOptions {
   readonly signal?: AbortSignal;
-  /** A private, empty folder that receives the files of a folder, as they are verified. */
+  /** A private, empty directory into which a folder spore is unpacked during verification. */
   readonly unpackTo?: string;
 }
 
 /** Spores by digest. Every digest that is unknown or malformed is MESH_ERR_REPO_UNKNOWN. */
 export interface Repo {
   /**
-   * Verifies a spore file and stores the very bytes that were verified. Resolves when they and
-   * their name are on disk. Idempotent. Rejects with the code of the failed check, or with
-   * MESH_ERR_REPO_DENIED, MESH_ERR_SPORE_NO_SPACE or MESH_ERR_REPO_IO; nothing half-written stays.
+   * Verifies a spore file and stores exactly the verified bytes. Resolves when they are durable.
+   * Idempotent. Rejects with the failed check's code, MESH_ERR_REPO_DENIED, MESH_ERR_SPORE_NO_SPACE
+   * or MESH_ERR_REPO_IO, leaving no partial file.
    */
   put(file: string, options?: PutOptions): Promise<Digest>;
   /**
@@ -75,8 +75,8 @@ export interface Repo {
   ls(): Promise<readonly StoredSpore[]>;
   rm(digest: Digest): Promise<void>;
   /**
-   * Removes what is not in `keep`; resolves to the removed digests. `minAgeMs` (default 0) spares
-   * what was stored so recently that no plan can name it yet.
+   * Removes the spores that are not in `keep`, and resolves to their digests. `minAgeMs` (default:
+   * 0) spares spores stored too recently for a plan to refer to them.
    */
   gc(
     keep: ReadonlySet<Digest>,
