@@ -131,7 +131,7 @@ function createPairKeeper(ports: WorkloadPorts, node: string, instance: Instance
       if (reason?.type !== 'normal') return;
       unwatch();
       forget(pair).catch((error: unknown) =>
-        ports.warn(`forgetting the pair ${pairId(slot)}`, error),
+        ports.warn(`removing the pair ${pairId(slot)}`, error),
       );
     });
     const pair: Pair = { slot, desired, unwatch };

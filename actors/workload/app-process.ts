@@ -151,7 +151,7 @@ export async function endProcess(
 export async function killProcess(ports: EndPorts, identity: ProcessIdentity): Promise<number> {
   const isEnding = await ports.processes.signal(identity, 'SIGKILL');
   if (isEnding && !(await hasEnded(ports, identity, KILL_WAIT_MS)))
-    ports.warn(`killing process ${identity.pid}`, 'It does not end.');
+    ports.warn(`killing process ${identity.pid}`, 'The process is still running after SIGKILL.');
   return ports.processes.reap(identity);
 }
 
@@ -275,11 +275,11 @@ export async function runOnce(
     const process = await ports.processes.spawn(spec, signal);
     onSpawn?.(process.pid);
     const unlimit = ports.logs.limit(one.app, instance, (error) =>
-      ports.warn(`keeping the log of ${instance} within its size`, error),
+      ports.warn(`rotating the log of ${instance}`, error),
     );
     const stop = (): void => {
       endProcess(ports, process, one.stop).catch((error: unknown) =>
-        ports.warn(`ending ${instance}`, error),
+        ports.warn(`stopping ${instance}`, error),
       );
     };
     signal.addEventListener('abort', stop, { once: true });

@@ -68,7 +68,7 @@ function checkName({ app, instance }: InstanceRecord, { spiffeId }: HeldCertific
   if (certifiedAppOf(spiffeId) === app) return;
   throw certificateError(
     'MESH_ERR_CERTIFICATE_NAME',
-    `Certifying ${instance}: it is ${spiffeId}, and the edge looks for ${app}.`,
+    `The certificate of ${instance} is for ${spiffeId}, but the proxy expects the app ${app}.`,
   );
 }
 
@@ -107,7 +107,7 @@ class Waiting {
     const { promise, resolve, reject } = Promise.withResolvers<HeldCertificate>();
     let last: Error = certificateError(
       'MESH_ERR_CERTIFICATE_TIMEOUT',
-      `Instance ${instance} was not started: no Coordinator gave a certificate in ${timeoutMs} ms.`,
+      `Instance ${instance} was not started: no Coordinator issued a certificate within ${timeoutMs} ms.`,
     );
     this.#ends.set(instance, (change) => {
       if (change.type === 'held') return resolve(change.certificate);
@@ -177,14 +177,14 @@ function createKeeper(ports: KeeperPorts, certificates: Certificates): InstanceC
     const input = { subject: subjectOf(record), jitter: random.fraction() };
     const spec = certificateChildSpec(record.instance, logic, input);
     const kept = keepChild(tree, certificatesPath(record.node), spec, (error) =>
-      warn(`renewing for ${record.instance}`, error),
+      warn(`renewing the certificate of ${record.instance}`, error),
     );
     actors.set(record.instance, kept);
     const started = await kept.started;
     if (started.ok || started.reason === 'already_started') return;
     throw certificateError(
       'MESH_ERR_CERTIFICATE_FAILED',
-      `Starting the certificate's actor of ${record.instance}: ${started.reason}.`,
+      `Could not start the certificate actor of ${record.instance}: ${started.reason}.`,
     );
   };
   const release: InstanceCertificates['release'] = async (record) => {
@@ -220,7 +220,10 @@ function createKeeper(ports: KeeperPorts, certificates: Certificates): InstanceC
         // The certificate is optional. Only a timeout is logged here, because the actor logs failed
         // attempts.
         if (failureOf(error).code === 'MESH_ERR_CERTIFICATE_TIMEOUT')
-          warn(`starting ${record.instance} without a certificate`, 'None came in time.');
+          warn(
+            `starting ${record.instance} without a certificate`,
+            'No certificate was issued in time.',
+          );
         return {};
       }
     },

@@ -123,7 +123,7 @@ export function createCertificateLogic(ports: CertificateActorPorts) {
           warn(`getting a certificate for ${subjectText(subject)}`, `${code}: ${message}`);
       },
       tellExpired: (_, { subject }) => {
-        const found = 'It could not be renewed before its end.';
+        const found = 'It could not be renewed in time.';
         warn(`the certificate of ${subjectText(subject)} has expired`, found);
       },
     },

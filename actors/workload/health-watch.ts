@@ -102,7 +102,7 @@ function createPlace(
       const others = search.seen();
       const wanted =
         settings.socket === undefined
-          ? `and PORT is ${watch.toldPort ?? watch.port}`
+          ? `but PORT is ${watch.toldPort ?? watch.port}`
           : `not at ${settings.socket}`;
       return others.length === 0 ? '' : `: it listens on port ${others.join(', ')}, ${wanted}`;
     },
@@ -160,7 +160,7 @@ async function lookAtStart(
   for (const one of new Set(own)) {
     const owner = await ports.processes.listenerOf(process, one, host);
     if (owner === 'foreign') return { fact: { type: 'port.hijacked' }, isLast: true };
-    if (owner === 'none') return failed(`Nobody listens on port ${one}.`);
+    if (owner === 'none') return failed(`Nothing is listening on port ${one}.`);
   }
   const isReady = await ready(ports, watch, place.request(timeoutMs), signal);
   return isReady.ok
@@ -226,7 +226,7 @@ export const createStartWatch = (ports: WorkloadPorts) =>
       look().catch((error: unknown) => {
         if (ending.signal.aborted) return;
         // Probes never reject, so this is a runtime failure that may not recur.
-        ports.warn(`looking at ${input.owner.instance}`, error);
+        ports.warn(`checking the health of ${input.owner.instance}`, error);
         timer = ports.clock.setTimeout(run, START_PROBE_MAX_MS);
       });
     };
@@ -249,7 +249,7 @@ async function listens(
 ): Promise<ProbeResult> {
   const owner = process === null ? 'none' : await processes.listenerOf(process, port);
   if (owner === 'own') return { ok: true, status: null };
-  return { ok: false, status: null, message: `It does not listen on port ${port}.` };
+  return { ok: false, status: null, message: `The instance is not listening on port ${port}.` };
 }
 
 /** Checks a running instance. A worker is healthy for as long as it runs. */
@@ -323,7 +323,8 @@ export const createHealthWatch = (ports: WorkloadPorts) =>
     const place = createPlace(ports, input, sendBack);
     const care = createPortCare(ports, input, place);
     const warn = (error: unknown): void => {
-      if (!ending.signal.aborted) ports.warn(`looking at ${input.owner.instance}`, error);
+      if (!ending.signal.aborted)
+        ports.warn(`checking the health of ${input.owner.instance}`, error);
     };
     let isFound = false;
     const look = async (): Promise<void> => {
@@ -390,7 +391,7 @@ async function probeByCommand(
     );
     if (late.signal.aborted) return failed(`took longer than ${COMMAND_TIMEOUT_MS} ms`);
     if (exitCode === 0) return { ok: true, status: null };
-    const [said = 'without a word'] = await ports.logs.tail(owner.app, instance, 1);
+    const [said = 'no output'] = await ports.logs.tail(owner.app, instance, 1);
     return failed(`exited with code ${exitCode}: ${said}`);
   } catch (error) {
     return failed(`failed: ${errorMessage(error)}`);

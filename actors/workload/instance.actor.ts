@@ -89,14 +89,14 @@ async function adoptProcess(
   if (process === undefined || record.port === null || !(await ports.processes.isAlive(process)))
     throw workloadError(
       'MESH_ERR_INSTANCE_GONE',
-      `Instance ${record.instance} was looked for and is not running any more.`,
+      `Instance ${record.instance} is no longer running.`,
     );
   const settings = await ports.files.settings(record.digest, record.instance);
   // The instance can keep using its current certificate, so a renewal error is no reason to stop
   // it.
   await identities
     .keep(record)
-    .catch((error: unknown) => ports.warn(`renewing for ${record.instance}`, error));
+    .catch((error: unknown) => ports.warn(`renewing the certificate of ${record.instance}`, error));
   return { process, port: record.port, settings };
 }
 
@@ -110,8 +110,8 @@ async function pruneLogs({ fabric, logs }: WorkloadPorts, app: string): Promise<
 }
 
 const DAEMON =
-  'The process exited with code 0 and left others running: it went into the background. ' +
-  'Start it so that it stays in the foreground.';
+  'The process exited with code 0 and left others running, so it probably went into the ' +
+  'background. Start it so that it stays in the foreground.';
 
 const isDaemon = ({ code, exitCode }: Reason, left: number): boolean =>
   code === 'MESH_ERR_INSTANCE_EXITED' && exitCode === 0 && left > 0;
@@ -169,7 +169,7 @@ const createProcessWatch = (ports: WorkloadPorts) =>
     ({ input: { process, app, instance, memoryMb }, sendBack }) => {
       if (process === null) return undefined;
       const unlimit = ports.logs.limit(app, instance, (error) =>
-        ports.warn(`keeping the log of ${instance} within its size`, error),
+        ports.warn(`rotating the log of ${instance}`, error),
       );
       const unlimitMemory = memoryMb && ports.processes.limitMemory(process, memoryMb);
       const unwatch = ports.processes.watchExit(process, (exit) => {

@@ -131,7 +131,9 @@ export async function explainTaken(
 ): Promise<string> {
   const [port] = (context.mayRetry && (await findTaken(ports, context))) || [];
   const why = port === undefined ? null : await ports.ownPorts?.whyNoNetwork();
-  return why ? ` Port ${port} is taken, and it cannot have a network of its own: ${why}.` : '';
+  return why
+    ? ` Port ${port} is taken, and the instance cannot have its own network namespace: ${why}.`
+    : '';
 }
 
 /**

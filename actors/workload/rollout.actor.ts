@@ -99,7 +99,7 @@ async function sweepLeases(
     try {
       const lost = await fabric.sweep();
       isFailing = false;
-      if (lost.length > 0) warn('lost', `no heartbeat of ${lost.join(', ')}`);
+      if (lost.length > 0) warn('lost', `no heartbeat from ${lost.join(', ')}`);
     } catch (error) {
       if (!isUnavailable(error)) throw error;
       if (!isFailing) warn('looking for lost nodes', error);
