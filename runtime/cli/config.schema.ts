@@ -37,7 +37,7 @@ const commaList = <Item>(item: z.ZodType<Item, string>, max = LIST_MAX) =>
         z.string().transform((text) => text.split(',').map((part) => part.trim())),
         z.array(z.string()),
       ],
-      'is not a quoted string or a list of strings',
+      'is not a string in quotes or a list of strings',
     )
     .pipe(z.array(item).min(1).max(max, `has more than ${max} entries`))
     .optional();

@@ -90,7 +90,7 @@ describe('mesh access over SSH', needsSshd, () => {
     // What else ssh(1) can ask for.
     expect(await alice.ssh('mesh.example')).toMatchObject({
       exitCode: 0,
-      stdout: expect.stringContaining('There is no shell.'),
+      stdout: expect.stringContaining('Shell access is not available.'),
     });
     expect(await alice.ssh('mesh.example', 'id')).toMatchObject({
       exitCode: EXIT.verification,
@@ -110,7 +110,7 @@ describe('mesh access over SSH', needsSshd, () => {
     const said = text(following.stderr);
     await once(following.stdout, 'data');
     await here('access', 'rm', 'bob');
-    expect(await said).toContain('What bob may do was changed.');
+    expect(await said).toContain('The permissions of bob have changed.');
     expect((await bob.ssh('mesh.example', 'mesh ps')).stderr).toContain('Permission denied');
   });
 });

@@ -139,7 +139,7 @@ describe('mesh', () => {
       'hello generation 2 (1.0.0): 1/2 ready, 0/2 serving, pending',
       'hello generation 2 (1.0.0): 2/2 ready, 1/2 serving, pending',
       'hello generation 2 (1.0.0): 2/2 ready, 2/2 serving, succeeded',
-      '2 of 2 serve after 1.5s.',
+      '2 of 2 instances are healthy after 1.5s.',
       '',
     ]);
   });

@@ -123,7 +123,7 @@ describe('a laptop and a server', here, () => {
     const { exitCode, stderr } = await world.laptop.sh(`mesh --host root@${SERVER} setup`);
     expect([exitCode, stderr]).toEqual([
       1,
-      expect.stringMatching(/free for \/opt\/mycelium-mesh, and setup needs .*apt-get clean/s),
+      expect.stringMatching(/free for \/opt\/mycelium-mesh, but setup needs .*apt-get clean/s),
     ]);
     expect(await world.server.ok('ls -A /opt')).toBe('');
   });

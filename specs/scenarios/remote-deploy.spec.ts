@@ -135,13 +135,14 @@ describe('mesh --host', needsSshd, () => {
     );
     server.cut();
     expect(await ended).toEqual([EXIT.unreachable, null]);
-    expect(said).toContain('The connection to server ended while shop was deployed.');
+    expect(said).toContain('The connection to server closed while shop was being deployed.');
     await until(async () => (await answerOf('shop')) === 'third');
     await until(
       async () =>
         !(await server.typeThere('history', 'shop', '--json')).stdout.includes('"pending"'),
     );
-    const line = 'The last deployment of shop (1.0.0) went on without you: succeeded.\n';
+    const line =
+      'The last deployment of shop (1.0.0) finished after you disconnected: succeeded.\n';
     expect((await ok('--host', 'server', 'ps')).stderr).toBe(line);
     expect((await ok('--host', 'server', 'ps')).stderr).toBe('');
   });
@@ -224,9 +225,9 @@ Host keyless
   UserKnownHostsFile /dev/null
 `);
     const cases = {
-      closed: 'no SSH server answers there',
-      stranger: 'its host key is not known here',
-      keyless: 'it accepts none of your keys',
+      closed: 'the connection was refused',
+      stranger: 'its host key is unknown',
+      keyless: 'it rejected all of your keys',
     };
     for (const [host, reason] of Object.entries(cases))
       for (const args of [['ps'], ['run', 'shop', './shop']])

@@ -71,7 +71,7 @@ describe('mesh access logout', () => {
   it('says how much has ended', async () => {
     await using at = await world();
     expect((await at.run(['logout', 'bob'])).stdout).toBe(
-      '2 logins and passkeys of bob have ended.\n',
+      'Revoked 2 logins and passkeys of bob.\n',
     );
     expect(at.asked).toEqual([{ person: 'bob' }]);
   });

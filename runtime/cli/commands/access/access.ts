@@ -372,7 +372,7 @@ export const rm: Run = async ({ args, home, out }) => {
   const { keys = [], signers = [] } = record ?? {};
   const { removed, apps } = await takeBackTrust(home, signers, null);
   out.data({ name, signers: removed.map(({ id }) => id), apps }, () =>
-    [name, ...apps.map((app) => `${app}: still runs what ${name} signed`)].join('\n'),
+    [name, ...apps.map((app) => `${app}: still running, signed by ${name}`)].join('\n'),
   );
   for (const { key, line } of keyLinesIn(readAuthorizedKeys(login.file)))
     if (keys.includes(key))

@@ -10,7 +10,7 @@ const FOLLOW: readonly OptionSpec[] = [
 
 export const VARIABLE: OptionSpec = {
   flags: '-e, --env <NAME=VALUE>',
-  summary: 'environment variable for this run only (to keep one, use `mesh env`)',
+  summary: 'environment variable that lasts until the next `mesh run` (see also `mesh env`)',
   isRepeated: true,
 };
 

@@ -48,7 +48,7 @@ describe('mesh --host', () => {
     expect(await missing('root@alpha', 'ps')).toContain('`ssh`');
     put('ssh', SSH);
     expect(await missing('root@beta', 'ps')).toMatch(/connect.*root@beta/);
-    expect(await missing('root@alpha', 'ps')).toMatch(/root@alpha.*`mesh`/);
+    expect(await missing('root@alpha', 'ps')).toMatch(/`mesh`.*not found on root@alpha/);
   });
 
   it('takes no option of ssh for a host', async () => {

@@ -141,20 +141,20 @@ describe('planSetup', () => {
   });
 
   it.each([
-    [{ system: 'Darwin', name: 'Darwin' }, 'runs Darwin, and a mesh runs on Linux only'],
+    [{ system: 'Darwin', name: 'Darwin' }, 'runs Darwin, but a mesh requires Linux'],
     [{ platform: null, architecture: 'armv7l' }, 'armv7l'],
     [{ glibc: null, name: 'Alpine Linux v3.20' }, /Alpine Linux v3\.20.*glibc/],
     [{ glibc: '2.17' }, /2\.17.*2\.28/],
     [{ hasSystemd: false }, 'systemd'],
-    [{ hasTar: false }, 'tar and gzip'],
+    [{ hasTar: false }, 'tar or gzip'],
     [{ room: 3e8 }, /free.*\/opt\/mycelium-mesh/],
     [{ roomAtHome: 1e6 }, /free.*home/],
     [{ ports: new Map([[80, 'nginx']]) }, /nginx.*port 80\b/],
     [{ ports: new Map([[8080, '?']]) }, 'port 8080'],
     [{ command: '/usr/bin/mesh' }, '/usr/bin/mesh'],
     [{ package: '1.1.0' }, /1\.1\.0.*Debian/],
-    [{ user: 'ada', root: 'never' }, /ada.*no sudo/],
-    [{ user: 'ada', root: 'password' }, /sudo.*ada.*password/],
+    [{ user: 'ada', root: 'never' }, /ada.*sudo is not installed/],
+    [{ user: 'ada', root: 'password' }, /sudo.*password.*ada/],
     [{ start: '"node" "main.js" "up" "--home" "/srv/mesh"' }, '/srv/mesh'],
   ] as const)('refuses %j', (facts, message) => {
     expect(() => planSetup({ ...FRESH, ...facts }, WISH)).toThrow(

@@ -39,7 +39,7 @@ describe('mesh access', needs('ssh-keygen'), () => {
     expect(await access('add', key, '--app', 'site')).toMatchObject({
       exitCode: EXIT.ok,
       stdout: 'alice-smith\n',
-      stderr: expect.stringContaining('may deploy and look at site, and nothing else'),
+      stderr: expect.stringContaining('may deploy and view site, and nothing else'),
     });
     const first = lines();
     expect(first).toMatch(
@@ -63,7 +63,7 @@ describe('mesh access', needs('ssh-keygen'), () => {
     const known = await failure('add', other, '--name', 'deploy', '--app', 'site');
     expect(known).toMatchObject({
       code: 'MESH_ERR_ACCESS_KNOWN',
-      message: expect.stringMatching(/deploy.*site.*another key/),
+      message: expect.stringMatching(/deploy.*site.*different key/),
     });
     expect(await failure('add', 'deploy.pub')).toMatchObject({ code: 'MESH_ERR_ACCESS_KNOWN' });
     expect(await failure('add', 'deploy.pub', '--name', 'two')).toMatchObject({
@@ -98,7 +98,7 @@ describe('mesh access', needs('ssh-keygen'), () => {
       ['cem', 'missing'],
       ['dan', 'open'],
     ]);
-    expect(stderr).toMatch(/dan .*before/);
+    expect(stderr).toMatch(/dan .*earlier entry/);
     expect((await access('rm', 'dan')).stderr).toMatch(/line 1 .*authorized_keys/);
     // As if another machine had removed her.
     writeFileSync(folder.file('home/people.json'), '{"kind":"People","version":1,"people":[]}');
@@ -118,7 +118,7 @@ describe('mesh access', needs('ssh-keygen'), () => {
   it('trusts keys on behalf of somebody for as long as he is there', async () => {
     await mesh(['keygen', 'alice'], { cwd: folder.path });
     const said = await access('add', 'alice.pub', '--app', 'site');
-    expect(said.stderr).toContain('This key signs packages.');
+    expect(said.stderr).toContain('This key only signs packages.');
     const trust = createTrustStore(folder.file('home/trust.json'));
     const [entry] = await trust.list();
     expect(entry).toMatchObject({

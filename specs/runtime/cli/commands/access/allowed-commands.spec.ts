@@ -25,7 +25,7 @@ function outcomeOf(person: Parameters<typeof requestIn>[0], line: string): strin
     return request.kind === 'help' ? 'help' : request.argv.join(' ');
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
-    if (error.message.includes('no shell')) return 'no shell';
+    if (error.message.includes('Shell syntax')) return 'no shell';
     if (error.message.includes('only `mesh`')) return 'not mesh';
     return `${error.code.replace(/^MESH_ERR_\w+?_/, '')}: ${error.message}`;
   }

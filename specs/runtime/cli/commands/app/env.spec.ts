@@ -4,10 +4,10 @@ import { valueIn } from '../../../../../runtime/cli/commands/app/env.ts';
 describe('valueIn', () => {
   it.each([
     ['a b\n', 'a b', /^$/],
-    ['hush \n', 'hush', /left out/],
-    ['\n\u200Bhush\n\n', 'hush', /left out/],
-    [' hush ', ' hush ', /It is kept/],
-    [' a\nb\n\n', ' a\nb\n', /It is kept/],
+    ['hush \n', 'hush', /was removed/],
+    ['\n\u200Bhush\n\n', 'hush', /was removed/],
+    [' hush ', ' hush ', /stored unchanged/],
+    [' a\nb\n\n', ' a\nb\n', /stored unchanged/],
   ])('takes %j as %j', (given, value, told) => {
     const warnings: string[] = [];
     const out = { warn: (text: string) => void warnings.push(text) };

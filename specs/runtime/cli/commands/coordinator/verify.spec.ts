@@ -78,7 +78,7 @@ describe('checkManifest', () => {
   it('takes the expected one in force, and says of another whether it was ever set', () => {
     const answer = answerOf(['a', 'b']);
     expect(() => checkManifest(answer, Buffer.from('b'))).not.toThrow();
-    expect(() => checkManifest(answer, Buffer.from('a'))).toThrow('number 1');
+    expect(() => checkManifest(answer, Buffer.from('a'))).toThrow('generation 1');
     expect(() => checkManifest(answer, Buffer.from('c'))).toThrow('never');
   });
 });
