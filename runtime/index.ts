@@ -2,6 +2,8 @@
  * The entry point of `mycelium-mesh`: everything in `mycelium-actors`, plus the deployment
  * platform. Each subsystem is loaded on first use, so a program that only runs actors does not load
  * the certificate and gRPC code.
+ *
+ * @module mesh
  */
 import type { KeyObject } from 'node:crypto';
 import { resolve } from 'node:path';

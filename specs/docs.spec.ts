@@ -17,7 +17,8 @@ import { loadHouse } from './support/tidy/house.ts';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const { files } = await loadHouse(root);
-const documents = files.filter(({ path }) => path.endsWith('.md'));
+// docs/api is generated, and specs/deep/api-reference.spec.ts checks it.
+const documents = files.filter(({ path }) => path.endsWith('.md') && !path.startsWith('docs/api/'));
 const read = (path: string): string => readFileSync(join(root, path), 'utf8');
 const { scripts } = JSON.parse(read('package.json')) as { scripts: Record<string, string> };
 

@@ -1,4 +1,8 @@
-/** OTP supervision for any XState actor. */
+/**
+ * OTP supervision for any XState actor.
+ *
+ * @module supervisor
+ */
 export {
   childSpec,
   type AnyChildSpec,

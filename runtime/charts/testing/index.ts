@@ -1,4 +1,8 @@
-/** The entry point `mycelium-mesh/testing`, with which users test their own machines. */
+/**
+ * The entry point `mycelium-mesh/testing`, with which users test their own machines.
+ *
+ * @module testing
+ */
 export { modelTests } from './model-tests.ts';
 export type { ModelTest, ModelTestOptions, ModelTests, SystemUnderTest } from './model-tests.ts';
 export { testMachine, type MachineFailure, type MachineTest } from './test-machine.ts';
