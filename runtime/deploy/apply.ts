@@ -111,7 +111,7 @@ export async function rollOut(
       const left: string[] = [];
       for (const plan of published.toReversed()) {
         note(rollout, `Rolling back ${plan.app}.`);
-        await takeBack(rollout, plan).catch((error: unknown) =>
+        await rollBack(rollout, plan).catch((error: unknown) =>
           left.push(`${plan.app} was not rolled back: ${asCoded(error).message}`),
         );
       }
@@ -147,7 +147,7 @@ async function succeeded(
   );
 }
 
-async function takeBack(rollout: Rollout, { app, generation }: Plan): Promise<void> {
+async function rollBack(rollout: Rollout, { app, generation }: Plan): Promise<void> {
   const { control, origin, before } = rollout;
   const { plan: now, deployments } = await control.status(app);
   const [newest] = deployments;

@@ -75,7 +75,7 @@ const serviceSchema = z.looseObject({
 type Service = z.output<typeof serviceSchema>;
 const composeSchema = z.object({ services: z.record(z.string(), serviceSchema) });
 
-const OF_MACHINE = /^(?:\.\/?$|\/(?:var\/run|run|etc|dev|proc|sys)\b)/;
+const HOST_MOUNT = /^(?:\.\/?$|\/(?:var\/run|run|etc|dev|proc|sys)\b)/;
 
 const appName = (service: string): string =>
   service
@@ -127,7 +127,7 @@ function dataNames(services: Readonly<Record<string, Service>>): ReadonlyMap<str
   for (const [source, same] of Map.groupBy(mounts, (one) => one.source)) {
     const users = [...new Set(same.map(({ name }) => name))];
     // Mounts of the source code, a socket or the host's time zone are not app data.
-    if (source === undefined || OF_MACHINE.test(source) || users.length < 2) continue;
+    if (source === undefined || HOST_MOUNT.test(source) || users.length < 2) continue;
     if (same.every((one) => one.read_only === 'true')) continue;
     const joined = users.map((user) => names.get(user) ?? appName(user));
     for (const [user, name] of names) if (joined.includes(name)) users.push(user);

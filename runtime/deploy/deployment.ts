@@ -18,7 +18,7 @@ export const TIMEOUT_MS_MAX = 86_400_000;
 /** How long the mesh may be unreachable while `mesh upgrade` or a restart replaces its process. */
 const REPLACED_MS = 10_000;
 const RETRY_MS = 100;
-const AWAY = new Set(['MESH_ERR_CONTROL_DISCONNECTED', 'MESH_ERR_CONTROL_UNREACHABLE']);
+const RECONNECT_CODES = new Set(['MESH_ERR_CONTROL_DISCONNECTED', 'MESH_ERR_CONTROL_UNREACHABLE']);
 
 /** The default CPU share. It is a weight, not a limit. */
 const CPU_DEFAULT = 100;
@@ -128,6 +128,7 @@ async function* stepsOf(
       return;
     } catch (error) {
       awayMs = Math.min(awayMs, performance.now());
-      if (performance.now() - awayMs > REPLACED_MS || !AWAY.has(codeOf(error) ?? '')) throw error;
+      if (performance.now() - awayMs > REPLACED_MS || !RECONNECT_CODES.has(codeOf(error) ?? ''))
+        throw error;
     }
 }

@@ -11,12 +11,12 @@ import type { DeployContext } from './deploy-context.ts';
 import { deployError } from './errors.ts';
 
 /** A prefix shorter than four digits is more likely a mistyped word. */
-const BEGINNING = /^[0-9a-f]{4,63}$/;
+const PREFIX = /^[0-9a-f]{4,63}$/;
 /** The maximum number of candidates listed in an error. */
 const LISTED_MAX = 10;
 
 export const isDigestOrBeginning = (given: string): boolean =>
-  isDigest(given) || BEGINNING.test(given);
+  isDigest(given) || PREFIX.test(given);
 
 /**
  * Returns the digest in `known` that starts with `given`, or undefined if there is none. A full

@@ -16,7 +16,7 @@ const GIT_TIMEOUT_MS = 5_000;
  * includes the client address, because a reverse DNS name can be forged. Otherwise it is
  * USER@HOSTNAME. Under `sudo`, the original user is reported.
  */
-function whoIsHere(environment: NodeJS.ProcessEnv = process.env): string {
+function currentUser(environment: NodeJS.ProcessEnv = process.env): string {
   const { GITHUB_ACTOR, GITLAB_USER_LOGIN, SUDO_USER, SSH_CONNECTION } = environment;
   if (GITHUB_ACTOR) return `${GITHUB_ACTOR}@github`;
   if (GITLAB_USER_LOGIN) return `${GITLAB_USER_LOGIN}@gitlab`;
@@ -36,7 +36,7 @@ function userName(): string {
 
 /** Returns the origin of a local folder or file. The commit is omitted if Git finds none. */
 export async function originOf(source: string): Promise<Origin> {
-  const by = whoIsHere();
+  const by = currentUser();
   const cwd = statSync(source).isDirectory() ? source : dirname(source);
   // Inside a Git hook, the GIT_ variables would point git at the hook's repository.
   const env = Object.fromEntries(
@@ -68,7 +68,7 @@ export function originHere(
   origin: Origin = {},
   person: Person | undefined = currentPerson(),
 ): Origin {
-  if (person === undefined) return { by: whoIsHere(), ...origin };
+  if (person === undefined) return { by: currentUser(), ...origin };
   const { by, onBehalfOf = by, ...commit } = origin;
   return { ...commit, by: person.name, ...(onBehalfOf !== undefined && { onBehalfOf }) };
 }

@@ -150,14 +150,14 @@ export async function build(
     writeFileSync(place.passwd, `${others}${app}:x:${user}:${user}::${place.home}:/bin/sh\n`, {
       mode: 0o644,
     });
-    await give(user, [files, place.home, place.temp]);
+    await chownTree(user, [files, place.home, place.temp]);
   }
   for (const one of commands) await runIn(options, place, one);
   // Take ownership back, so that the build user cannot change the files while they are packed.
-  if (user !== null) await give(process.getuid?.() ?? 0, [files]);
+  if (user !== null) await chownTree(process.getuid?.() ?? 0, [files]);
 }
 
-const give = (user: number, folders: readonly string[]) =>
+const chownTree = (user: number, folders: readonly string[]) =>
   promisify(execFile)('chown', ['-hR', `${user}:${user}`, '--', ...folders]);
 
 async function runIn(options: ProgressOptions, place: Workplace, command: string): Promise<void> {

@@ -62,11 +62,11 @@ export async function receivePush(options: Push, deploy: Deploy): Promise<void> 
       note(options, `To deploy it: git push REMOTE ${branch}:${deployed}`);
     return;
   }
-  const lock = await turnOf(options, repository);
+  const lock = await acquireDeployLock(options, repository);
   try {
-    await refuseOvertaken(repository, ref, old);
+    await assertBranchUnchanged(repository, ref, old);
     if (await deployCommit(options, repository, deploy))
-      writeFileSync(join(repository, TAKEN), commit);
+      writeFileSync(join(repository, DEPLOYED_FILE), commit);
   } finally {
     lock.release();
   }
@@ -80,7 +80,7 @@ const isUnborn = async (repository: string): Promise<boolean> =>
   (await branchOf(repository)) === 'main' &&
   (await gitMaybe(repository, 'rev-parse', '--verify', '--quiet', 'refs/heads/main')) === undefined;
 
-async function turnOf(options: ProgressOptions, repository: string) {
+async function acquireDeployLock(options: ProgressOptions, repository: string) {
   const deadline = performance.now() + TURN_TIMEOUT_MS;
   for (let isFirst = true; ; isFirst = false) {
     const lock = tryLock(join(repository, 'mesh-deploy.lock'));
@@ -93,10 +93,10 @@ async function turnOf(options: ProgressOptions, repository: string) {
 }
 
 /** The file that records the last deployed commit, to which Git is about to move the branch. */
-const TAKEN = 'mesh-deployed';
+const DEPLOYED_FILE = 'mesh-deployed';
 
-async function refuseOvertaken(repository: string, ref: string, old: string): Promise<void> {
-  const taken = join(repository, TAKEN);
+async function assertBranchUnchanged(repository: string, ref: string, old: string): Promise<void> {
+  const taken = join(repository, DEPLOYED_FILE);
   const present = async (): Promise<string> =>
     (await gitMaybe(repository, 'rev-parse', '--verify', '--quiet', ref)) ??
     old.replaceAll(/./g, '0');
@@ -124,10 +124,10 @@ async function deployCommit(options: Push, repository: string, deploy: Deploy): 
   const place = makeWorkplace(home, app);
   try {
     await unpack(repository, commit, place.files);
-    leaveOutOuter(options, place.files);
+    removeEscapingLinks(options, place.files);
     refusePointers(place.files);
     await build(options, place, await gitMaybe(repository, 'config', SETTINGS.build));
-    leaveOutOuter(options, place.files);
+    removeEscapingLinks(options, place.files);
     // A repository created by the build could specify any file on this server as its ignore file.
     rmSync(join(place.files, '.git'), { recursive: true, force: true });
     const origin: Origin = { commit, subject, isChanged: false };
@@ -207,10 +207,10 @@ function refusePointers(folder: string): void {
 }
 
 /** A virtual environment's symlinks to this server's Python, which would not be packed anyway. */
-const OF_MACHINE = /(?:^|\/)\.?venv\/bin\/python[\d.]*$/;
+const VENV_PYTHON = /(?:^|\/)\.?venv\/bin\/python[\d.]*$/;
 
-function leaveOutOuter(options: ProgressOptions, folder: string): void {
-  const removed = removeOuter(folder).filter((name) => !OF_MACHINE.test(name));
+function removeEscapingLinks(options: ProgressOptions, folder: string): void {
+  const removed = removeOuter(folder).filter((name) => !VENV_PYTHON.test(name));
   if (removed.length > 0)
     note(options, `Skipped because they point outside the pushed code: ${namesText(removed)}.`);
 }

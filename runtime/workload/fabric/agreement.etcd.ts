@@ -35,7 +35,7 @@ import { Replica, differenceOf, newestOf, type RowChange } from './replica.ts';
 import { ReportPublisher } from './report-publisher.ts';
 
 const LEASE_SECONDS = 10;
-const BEAT_MS = 2_500;
+const HEARTBEAT_MS = 2_500;
 /** How long a decision waits for a response from etcd. */
 const DECISION_TIMEOUT_MS = 5_000;
 /** How long a decision is retried while other writers keep winning. */
@@ -97,7 +97,7 @@ export class EtcdControlPlane {
   /** The revision of this server's own last desired-state write. */
   #last = 0;
   #lease: string | undefined;
-  #isAway = false;
+  #isDisconnected = false;
   /** True if a decision could not be stored locally, for example because the disk is full. */
   #isBehind = false;
   readonly #foreign: ForeignChanges;
@@ -145,7 +145,7 @@ export class EtcdControlPlane {
   }
 
   get isAway(): boolean {
-    return this.#isAway;
+    return this.#isDisconnected;
   }
 
   /**
@@ -259,15 +259,15 @@ export class EtcdControlPlane {
   async #stayAlive(): Promise<void> {
     while (!this.#closing.signal.aborted) {
       try {
-        await this.#beat();
+        await this.#heartbeat();
       } catch (error) {
         this.#lostContact(error);
       }
-      await this.#pause(this.#isAway ? RECONNECT_MS : BEAT_MS);
+      await this.#pause(this.#isDisconnected ? RECONNECT_MS : HEARTBEAT_MS);
     }
   }
 
-  async #beat(): Promise<void> {
+  async #heartbeat(): Promise<void> {
     const { prefix, machine, about } = this.#options;
     const askedMs = performance.now();
     if (this.#lease === undefined || !(await this.#etcd.keepAlive(this.#lease))) {
@@ -281,8 +281,8 @@ export class EtcdControlPlane {
     // Catch up first, because other servers may have reassigned this server's slots.
     if (!this.standing.isGood) await this.decide(() => {});
     this.standing.renew(askedMs + LEASE_SECONDS * 1_000);
-    if (this.#isAway) {
-      this.#isAway = false;
+    if (this.#isDisconnected) {
+      this.#isDisconnected = false;
       this.#options.onContact();
     }
     this.reported();
@@ -312,7 +312,7 @@ export class EtcdControlPlane {
   }
 
   lostMachines(): readonly string[] {
-    return this.#isAway ? [] : this.neighbours.lost();
+    return this.#isDisconnected ? [] : this.neighbours.lost();
   }
 
   /** Reads the full state and then watches for changes, reconnecting until closed. */
@@ -462,8 +462,8 @@ export class EtcdControlPlane {
     if (this.#closing.signal.aborted) return;
     // The watch connection may be dead too, and would not report it.
     this.#watch.abort();
-    if (this.#isAway) return;
-    this.#isAway = true;
+    if (this.#isDisconnected) return;
+    this.#isDisconnected = true;
     this.neighbours.loseContact();
     this.#options.onContact(error);
   }
@@ -472,7 +472,7 @@ export class EtcdControlPlane {
   async close(): Promise<void> {
     if (this.#closing.signal.aborted) return;
     this.standing.close();
-    if (!this.#isAway) await withTimeout(systemClock, 1_000, this.#reports.publish());
+    if (!this.#isDisconnected) await withTimeout(systemClock, 1_000, this.#reports.publish());
     this.#closing.abort(
       fabricError('MESH_ERR_FABRIC_UNAVAILABLE', 'The control plane was closed.'),
     );

@@ -150,7 +150,7 @@ class SqliteFabric implements Fabric {
       const settings = rows.configurationRow(db, name, rows.planRow(db, name)?.restart ?? 0);
       rows.forgetApp(db, name);
       if (keepsSettings && settings) rows.putConfiguration(db, name, 0, settings);
-      placeAnew(db);
+      rebalance(db);
     });
   };
 
@@ -232,7 +232,7 @@ class SqliteFabric implements Fabric {
     await this.#decideLive(PLACING, (db) => {
       rows.putNode(db, { ...valid, machine: this.#machine });
       rows.findNode(db, valid.node);
-      placeAnew(db);
+      rebalance(db);
     });
   };
 
@@ -240,7 +240,7 @@ class SqliteFabric implements Fabric {
     const name = checked('Removing an agent', schema.nameSchema, node);
     this.#leases.forget(name);
     await this.#decideLive(TOPICS, (db) => {
-      if (rows.forgetNode(db, name) > 0) placeAnew(db);
+      if (rows.forgetNode(db, name) > 0) rebalance(db);
     });
     this.#forgetReports([name]);
   };
@@ -279,7 +279,7 @@ class SqliteFabric implements Fabric {
     await this.#decideLive(TOPICS, (db) => {
       for (const node of ended) rows.forgetNode(db, node);
       for (const node of lost) rows.loseNode(db, node);
-      placeAnew(db);
+      rebalance(db);
     });
     for (const node of ended) this.#leases.forget(node);
     this.#forgetReports(ended);
@@ -291,7 +291,7 @@ class SqliteFabric implements Fabric {
     await this.#decideLive(TOPICS, (db) => {
       for (const one of rows.nodeRows(db)) if (one.machine === name) rows.forgetNode(db, one.node);
       rows.forgetMachine(db, name);
-      placeAnew(db);
+      rebalance(db);
     });
   };
 
@@ -299,7 +299,7 @@ class SqliteFabric implements Fabric {
     const name = checked('Draining a server', schema.nameSchema, machine);
     await this.#decideLive(TOPICS, (db) => {
       rows.putDrained(db, name, isDrained);
-      placeAnew(db);
+      rebalance(db);
     });
   };
 
@@ -314,7 +314,7 @@ class SqliteFabric implements Fabric {
       if (now.machine !== from.machine || now.next !== from.next) return;
       if (to === null) db.run('DELETE FROM homes WHERE app = :app', { app: from.app });
       else rows.putDataHome(db, to);
-      placeAnew(db);
+      rebalance(db);
       if (to === null || to.machine === now.machine) return;
       for (const plan of rows.planRows(db))
         if (dataNameOf(plan) === to.app)
@@ -591,7 +591,7 @@ function publish(db: Database, request: PlanRequest, nowMs: number, link?: Chang
     ...tied,
   };
   if (dataOn !== undefined) settleData(db, plan, dataOn);
-  const room = readRoom(db);
+  const room = readCapacity(db);
   const placement = room.place(plan, true);
   if (placement.verdict === 'short') throw refusal(plan, placement);
   const growth = placement.slots.length - room.slotsOf(plan.app).length;
@@ -620,7 +620,7 @@ function publish(db: Database, request: PlanRequest, nowMs: number, link?: Chang
   rows.putDeployment(db, pendingFor(plan, about, nowMs));
   settleSlots(db, room, plan, placement.slots);
   rows.permitAll(db, plan.app, FIRST_PERMISSION[plan.strategy]);
-  placeAnew(db);
+  rebalance(db);
   return plan;
 }
 
@@ -649,7 +649,7 @@ function settleData(db: Database, plan: PlanRow, here: string): void {
   const nodes = rows.nodeRows(db);
   const home = rows.dataHome(db, dataNameOf(plan));
   if (home === undefined) {
-    const [slot] = readRoom(db).slotsOf(plan.app);
+    const [slot] = readCapacity(db).slotsOf(plan.app);
     const machine = nodes.find(({ node }) => node === slot?.node)?.machine ?? here;
     rows.putDataHome(db, { app: dataNameOf(plan), machine, next: null });
     return;
@@ -881,7 +881,7 @@ function end(
     rows.permitAll(db, app, 'serve');
     const ended = endPending(db, app, 'succeeded', nowMs, reason);
     if (others?.some(isPending) === false) finish(db, whole, nowMs);
-    placeAnew(db);
+    rebalance(db);
     return ended;
   }
   reopen(db, others ?? []);
@@ -928,10 +928,10 @@ function putSuccessor(db: Database, plan: PlanRow, last: number, nowMs: number):
   rows.putPlan(db, { ...plan, generation: last + 1, publishedAtMs: nowMs });
   // Read the row back to get the ties stored with its settings.
   const successor = rows.planRow(db, plan.app) as PlanRow;
-  const room = readRoom(db);
+  const room = readCapacity(db);
   settleSlots(db, room, successor, room.place(successor).slots);
   rows.permitAll(db, plan.app, 'serve');
-  placeAnew(db);
+  rebalance(db);
   return successor;
 }
 
@@ -940,8 +940,8 @@ function putSuccessor(db: Database, plan: PlanRow, last: number, nowMs: number):
  * or capacity. Apps below their `min` go first. Kept slots keep their permission. During a
  * blue/green deployment, all existing slots are kept, because new ones may not be serving yet.
  */
-function placeAnew(db: Database): void {
-  const room = readRoom(db);
+function rebalance(db: Database): void {
+  const room = readCapacity(db);
   const plans = [...room.plans].sort(
     (a, b) => Number(room.isShort(b)) - Number(room.isShort(a)) || (a.app < b.app ? -1 : 1),
   );
@@ -977,10 +977,10 @@ function settleSlots(db: Database, room: Room, plan: PlanRow, wanted: readonly S
 
 const NOTHING: Nutrients = { cpuMilli: 0, memoryMb: 0 };
 
-type Room = ReturnType<typeof readRoom>;
+type Room = ReturnType<typeof readCapacity>;
 
 /** Reads each agent's capacity and usage once, and keeps them up to date during placement. */
-function readRoom(db: Database) {
+function readCapacity(db: Database) {
   const nodes = rows.nodeRows(db);
   const names = new Set(nodes.map(({ node }) => node));
   const lost = new Set(rows.lostNodes(db));
@@ -1072,14 +1072,14 @@ function readAccess(db: Database, nodes: readonly NodeRecord[]) {
         return placement;
       const reports = rows.reportsOf(db, plan.app);
       return plan.strategy === 'blue_green'
-        ? leaveLate(placement, current.filter(isDrained), reports)
-        : leaveEarly(placement, current, [...current, ...reports].some(isDrained));
+        ? keepUntilReplaced(placement, current.filter(isDrained), reports)
+        : deferUntilStopped(placement, current, [...current, ...reports].some(isDrained));
     },
   };
 }
 
 /** Keeps instances on a drained server until all their replacements are serving. */
-function leaveLate(
+function keepUntilReplaced(
   placement: Placement,
   leaving: readonly Slot[],
   reports: readonly SlotReport[],
@@ -1094,7 +1094,11 @@ function leaveLate(
  * Starts no instance elsewhere while one is stopping on a drained server, because the two must not
  * overlap.
  */
-function leaveEarly(placement: Placement, current: readonly Slot[], isLeaving: boolean): Placement {
+function deferUntilStopped(
+  placement: Placement,
+  current: readonly Slot[],
+  isLeaving: boolean,
+): Placement {
   const isCurrent = ({ node, ordinal }: Slot): boolean =>
     current.some((one) => one.node === node && one.ordinal === ordinal);
   return isLeaving ? { ...placement, slots: placement.slots.filter(isCurrent) } : placement;

@@ -163,7 +163,7 @@ function noneIfMissing(error: unknown): string[] {
 /** How often a log's size is checked. A check takes microseconds. */
 const POLL_MS = 250;
 /** The interval used while a log grows by at least an eighth of its limit between checks. */
-const BUSY_LOOK_MS = 10;
+const BUSY_POLL_MS = 10;
 
 /**
  * Rotates a log as needed until unsubscribed, and then checks one last time. Consecutive failures
@@ -194,7 +194,7 @@ function limitLog(
     }
     if (isOver) return;
     const isBusy = !hasFailed && Math.abs(size - before) >= bytesMax / 8;
-    timer = clock.setTimeout(run, isBusy ? BUSY_LOOK_MS : POLL_MS);
+    timer = clock.setTimeout(run, isBusy ? BUSY_POLL_MS : POLL_MS);
   };
   const run = (): void => void look();
   run();

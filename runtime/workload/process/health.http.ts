@@ -26,7 +26,7 @@ const REFUSED = 'connection refused';
  * Errors that mean this server or process ran out of a resource. They say nothing about the app's
  * health.
  */
-const OWN_TROUBLE: ReadonlySet<string | undefined> = new Set([
+const RESOURCE_ERRORS: ReadonlySet<string | undefined> = new Set([
   'EMFILE',
   'ENFILE',
   'ENOBUFS',
@@ -40,9 +40,9 @@ const failed = (message: string, status: number | null = null): ProbeResult => (
   status,
   message,
 });
-const NOBODY: ProbeResult = { ok: false, status: null, message: REFUSED, isRefused: true };
+const REFUSED_RESULT: ProbeResult = { ok: false, status: null, message: REFUSED, isRefused: true };
 /** A result that is inconclusive about the app's health. */
-const unproved = (
+const inconclusive = (
   message: string,
   fault: 'runtime' | 'own_identity' | 'identity',
 ): ProbeResult => ({
@@ -130,7 +130,7 @@ class Attempt {
 
   #expire(): void {
     // "Connection refused" is more informative than a timeout.
-    if (this.#isRefused) this.#conclude(NOBODY);
+    if (this.#isRefused) this.#conclude(REFUSED_RESULT);
     else this.#conclude(tooLate(this.#status, this.#probe.timeoutMs));
   }
 
@@ -165,9 +165,9 @@ class Attempt {
     const target = { instance: app, app, host, port };
     const socket = this.#tls?.connect(target) ?? new Socket().destroy(NO_IDENTITY);
     socket.once('error', (error) => {
-      if (error === NO_IDENTITY) this.#conclude(unproved(error.message, 'own_identity'));
+      if (error === NO_IDENTITY) this.#conclude(inconclusive(error.message, 'own_identity'));
       else if (isIdentityFault(socket, error))
-        this.#conclude(unproved(connectionMessageOf(error), 'identity'));
+        this.#conclude(inconclusive(connectionMessageOf(error), 'identity'));
       else this.#refused(error);
     });
     socket.once('connect', () => (this.#isRefused = false));
@@ -204,13 +204,15 @@ class Attempt {
     if (this.#isOver) return;
     const { connectWithinMs = 0 } = this.#probe;
     const code = codeOf(error);
-    if (OWN_TROUBLE.has(code))
-      return this.#conclude(unproved(`the health check could not be sent (${code})`, 'runtime'));
+    if (RESOURCE_ERRORS.has(code))
+      return this.#conclude(
+        inconclusive(`the health check could not be sent (${code})`, 'runtime'),
+      );
     const waitedMs = this.#clock.monotonicNow() - this.#startedAtMs;
     // A Unix socket does not exist until its server listens, so ENOENT counts as a refusal.
     if (code !== 'ECONNREFUSED' && code !== 'ENOENT')
       return this.#conclude(failed(connectionMessageOf(error)));
-    if (waitedMs >= connectWithinMs) return this.#conclude(NOBODY);
+    if (waitedMs >= connectWithinMs) return this.#conclude(REFUSED_RESULT);
     const pauseMs = Math.min(CONNECT_PAUSE_MS_MAX, Math.max(1, waitedMs * CONNECT_PAUSE_SHARE));
     this.#isRefused = true;
     const turns = Math.min(TURNS_MAX, this.#waiting.add(this).size);

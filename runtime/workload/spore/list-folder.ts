@@ -36,7 +36,7 @@ const COLLECTED = ['staticfiles.json', 'admin/css/base.css'];
 /** Ignore patterns for these files apply even inside build output. */
 const SECRET = /\.(?:pem|key|p12|pfx|env)$|^\.env\./;
 /** Cargo and Maven put gigabytes of intermediate files next to the program. */
-const WORKSHOP = 'target';
+const TARGET_FOLDER = 'target';
 /** Files used to keep an empty folder in Git. */
 const PLACEHOLDER = /^\.(?:gitkeep|keep|gitignore)$/;
 /** A name that only a catch-all pattern matches. */
@@ -103,8 +103,8 @@ export function lookAtFolder(folder: string, options: ListOptions = {}): Listing
   function kindOf(path: string, isFolder: boolean, { kind, git }: Place): Kind | undefined {
     if (kind === 'packages') return kind;
     const name = basename(path);
-    const isInWorkshop = kind === 'ignored' && path.split('/').includes(WORKSHOP);
-    if (PACKAGES.has(name) && !isInWorkshop) return 'packages';
+    const isInTarget = kind === 'ignored' && path.split('/').includes(TARGET_FOLDER);
+    if (PACKAGES.has(name) && !isInTarget) return 'packages';
     const isIgnored = kind === 'ignored' || verdictOf(git, prefix + path, isFolder) === true;
     if (needed.includes(path) && (isIgnored || !isFolder)) return 'built';
     if (kind === 'built') {
@@ -112,10 +112,10 @@ export function lookAtFolder(folder: string, options: ListOptions = {}): Listing
       const isNamed = isSecret && !verdictOf(git, join(prefix, path, '..', ANY), false);
       return isNamed && checkout?.tracked().has(path) !== true ? undefined : kind;
     }
-    if (isFolder && (path === only || (!isInWorkshop && BUILT.test(path)))) return 'built';
+    if (isFolder && (path === only || (!isInTarget && BUILT.test(path)))) return 'built';
     if (!isIgnored) return kind;
     if (needed.some((one) => one.startsWith(`${path}/`)))
-      return isInWorkshop || name === WORKSHOP ? 'ignored' : 'built';
+      return isInTarget || name === TARGET_FOLDER ? 'ignored' : 'built';
     if (isFolder && COLLECTED.some((one) => existsSync(join(folder, path, one)))) return 'built';
     return !isWanted(path) || checkout?.tracked().has(path) === true ? 'ignored' : undefined;
   }

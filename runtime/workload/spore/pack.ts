@@ -100,7 +100,7 @@ export interface PackedSpore {
  */
 export async function packSpore(pool: WorkerPool, options: PackOptions): Promise<PackedSpore> {
   const { binaryPath: path, binaryBytesMax = BINARY_BYTES_FORMAT_MAX } = options;
-  const { bytes } = lookAt(path, true);
+  const { bytes } = identify(path, true);
   if (bytes === 0) throw sporeError('MESH_ERR_SPORE_UNREADABLE', `Packing ${path}: it is empty.`);
   if (bytes > binaryBytesMax) throw tooLarge(path, bytes, binaryBytesMax);
   const files = [{ path, mode: MODES.program, bytes, mtimeMs: 0 }];
@@ -225,7 +225,7 @@ function packOnThreads(
     const [name, place] = isProgram
       ? [BINARY_NAME, file.path]
       : [APP_PREFIX + file.path, join(folder, file.path)];
-    const input = { place, file, identity: lookAt(place, isProgram).identity };
+    const input = { place, file, identity: identify(place, isProgram).identity };
     const digest = start({ ...digestTask, idempotent: !into }, { task: 'digest', ...input, into });
     const crcs: number[] = [];
     let packedBytes = 0;
@@ -244,7 +244,7 @@ function packOnThreads(
       const { sha256, crc, segmentCrcs, stamps } = await digest;
       if (
         crcs.join() !== segmentCrcs.join() ||
-        lookAt(place, isProgram).identity !== input.identity
+        identify(place, isProgram).identity !== input.identity
       )
         throw changedError(place);
       const offset = position - packedBytes - localLength(name);
@@ -314,7 +314,7 @@ function movedHeaders(directory: Uint8Array, by: number): Buffer {
   return headers;
 }
 
-function lookAt(path: string, followLink: boolean) {
+function identify(path: string, followLink: boolean) {
   const { fd, ...found } = openRegular(path, { followLink });
   closeSync(fd);
   return found;

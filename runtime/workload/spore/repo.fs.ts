@@ -95,7 +95,7 @@ class FsRepo implements Repo {
     const temp = join(this.#dir, tempName());
     return guarded(`Storing ${file} in ${this.#dir}`, async () => {
       try {
-        const questions = { ...this.#questions(file), ...(await this.#trusted()) };
+        const questions = { ...this.#verifyPayload(file), ...(await this.#trusted()) };
         const payload = { ...questions, copyTo: temp, isUnpacked: unpackTo !== undefined };
         const { digest, manifest, parts = [] } = await takeSpore(this.#pool, payload, options);
         if (unpackTo !== undefined && parts.length > 0)
@@ -137,7 +137,7 @@ class FsRepo implements Repo {
     const known = this.#manifests.get(digest);
     if (known) return known;
     // Trust was checked when the spore was stored, and is checked again when it runs.
-    const questions = { ...this.#questions(path), expectedDigest: digest };
+    const questions = { ...this.#verifyPayload(path), expectedDigest: digest };
     const manifest = await judgeKnown(this.#pool, questions);
     remember(this.#manifests, digest, manifest);
     return manifest;
@@ -201,7 +201,7 @@ class FsRepo implements Repo {
     remember(this.#checked, digest, identity);
   }
 
-  #questions(path: string) {
+  #verifyPayload(path: string) {
     const { policy = {} } = this.#options;
     return {
       path,

@@ -146,7 +146,7 @@ const filesOf = (destDir: string): string => join(destDir, 'files');
 const passwdOf = (destDir: string): string => join(destDir, 'passwd');
 
 /** Grants an app's user, and no other, access to a root-owned folder. */
-async function admit(folder: string, user: number): Promise<void> {
+async function grantAccess(folder: string, user: number): Promise<void> {
   await chown(folder, 0, user);
   await chmod(folder, 0o750);
 }
@@ -170,7 +170,7 @@ async function placeFiles(
   const verified = await repo.manifest(digest);
   if (verified.integrity.files === undefined) {
     const { binaryPath, manifest } = await extractSpore(pool, path, { ...asked, destDir });
-    if (user !== null) await admit(binaryPath, user);
+    if (user !== null) await grantAccess(binaryPath, user);
     const names = { [BINARY_PLACEHOLDER]: binaryPath };
     return { cwd: homeOf(destDir), names, manifest, files: binaryPath, own: null };
   }
@@ -182,7 +182,7 @@ async function placeFiles(
   const manifest = await unpackSpore(pool, path, { ...asked, destDir: unpacked, verified });
   if (user !== null) {
     await chmod(dirname(unpacked), 0o711);
-    await admit(unpacked, user);
+    await grantAccess(unpacked, user);
   }
   const isSite = manifest.runtime.args.includes(SITE_PLACEHOLDER);
   const own = isSite || manifest.security.read_only_fs ? null : filesOf(destDir);
@@ -203,7 +203,7 @@ async function makeFolders(destDir: string, app: string, user: number | null): P
   const others = await readFile('/etc/passwd', 'utf8').catch(() => '');
   const line = `${app}:x:${user}:${user}::${homeOf(destDir)}:/bin/sh\n`;
   await writeFile(passwdOf(destDir), others + line, { mode: 0o644 });
-  await admit(destDir, user);
+  await grantAccess(destDir, user);
 }
 
 /**

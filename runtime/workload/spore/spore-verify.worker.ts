@@ -115,7 +115,7 @@ async function verify(
   let parts: FolderPart[] = [];
 
   /** Returns undefined if strict mode forbids inflating. */
-  const judgeContent = async (container: Container, { integrity }: SporeManifest) => {
+  const checkContent = async (container: Container, { integrity }: SporeManifest) => {
     const { binary_sha256: sha256, binary_size: bytes, files } = integrity;
     const what = container.isFolder ? 'the folder' : 'the binary';
     const count = container.isFolder ? container.entries.length : undefined;
@@ -140,8 +140,8 @@ async function verify(
   try {
     const container = openContainer(file, payload.binaryBytesMax, isKnown);
     manifest = parseSporeManifest(parseStrictJsonBytes(container.manifest));
-    verdicts = judgeManifest(manifest, payload);
-    const content = isKnown ? null : await judgeContent(container, manifest);
+    verdicts = checkManifest(manifest, payload);
+    const content = isKnown ? null : await checkContent(container, manifest);
     if (content !== undefined) verdicts = { ...verdicts, format: null, digest: content };
   } catch (error) {
     // A disk failure says nothing about the spore.
@@ -168,7 +168,7 @@ async function verify(
   };
 }
 
-function judgeManifest(manifest: SporeManifest, payload: VerifyPayload): Verdicts {
+function checkManifest(manifest: SporeManifest, payload: VerifyPayload): Verdicts {
   const { trusted, app = manifest.name, policy } = payload;
   const publicKey = Buffer.from(manifest.integrity.public_key, 'base64');
   const signature = Buffer.from(manifest.integrity.signature, 'base64');

@@ -74,7 +74,7 @@ interface UnpackOptions extends ExtractOptions {
   readonly verified?: SporeManifest;
 }
 
-type Questions = Omit<VerifyPayload, 'isStrict'>;
+type VerifyRequest = Omit<VerifyPayload, 'isStrict'>;
 
 /**
  * Runs the five checks and returns a report. An invalid spore gives a failed report, not an error.
@@ -86,12 +86,12 @@ export async function verifySpore(
   path: string,
   options: VerifyOptions,
 ): Promise<SporeReport> {
-  const questions = await questionsOf(path, options);
+  const questions = await verifyPayloadOf(path, options);
   return pool.run(verifyTask, { ...questions, isStrict: false }, taskOptions(options));
 }
 
 /** Inflates nothing unless signature, trust and policy allow it. Rejects with the code of the first failed check. */
-export async function takeSpore(pool: WorkerPool, questions: Questions, options: TaskOptions) {
+export async function takeSpore(pool: WorkerPool, questions: VerifyRequest, options: TaskOptions) {
   const result = await pool.run(takeTask, { ...questions, isStrict: true }, taskOptions(options));
   return { ...result, manifest: passed(questions.path, result) };
 }
@@ -102,7 +102,7 @@ export async function takeSpore(pool: WorkerPool, questions: Questions, options:
  * _NO_SPACE.
  */
 export async function extractSpore(pool: WorkerPool, path: string, options: ExtractOptions) {
-  const questions = { ...(await questionsOf(path, options)), extractTo: options.destDir };
+  const questions = { ...(await verifyPayloadOf(path, options)), extractTo: options.destDir };
   try {
     const { manifest } = await takeSpore(pool, questions, options);
     return { binaryPath: join(options.destDir, BINARY_NAME), manifest };
@@ -121,7 +121,7 @@ export async function extractSpore(pool: WorkerPool, path: string, options: Extr
 export const unpackSpore = (pool: WorkerPool, path: string, options: UnpackOptions) =>
   inTurn(options.destDir, async (): Promise<SporeManifest> => {
     const { destDir, verified } = options;
-    const questions = await questionsOf(path, options);
+    const questions = await verifyPayloadOf(path, options);
     if (await pool.run(checkTask, { task: 'check', folder: destDir }, taskOptions(options)))
       return verified && isAllowed(verified, questions)
         ? verified
@@ -149,7 +149,7 @@ export const unpackSpore = (pool: WorkerPool, path: string, options: UnpackOptio
 /** Trust and policy can change at any time, so they are checked at each start. */
 function isAllowed(
   manifest: SporeManifest,
-  { trusted = [], app = manifest.name, policy }: Questions,
+  { trusted = [], app = manifest.name, policy }: VerifyRequest,
 ): boolean {
   const key = Buffer.from(manifest.integrity.public_key, 'base64').toString('hex');
   return isTrustedBy(trusted, key, app) && policyObjections(manifest, policy).length === 0;
@@ -198,7 +198,7 @@ export async function unpackParts(
 /** Checks only the manifest of a spore whose content was verified before and is unchanged. Throws the first failed check. */
 export async function judgeKnown(
   pool: WorkerPool,
-  questions: Questions,
+  questions: VerifyRequest,
   options: TaskOptions = {},
 ): Promise<SporeManifest> {
   const report = await pool.run(
@@ -227,7 +227,7 @@ function passed(path: string, report: SporeReport): SporeManifest {
 }
 
 /** Builds the worker payload for the spore at `path`. */
-async function questionsOf(path: string, options: VerifyOptions): Promise<Questions> {
+async function verifyPayloadOf(path: string, options: VerifyOptions): Promise<VerifyRequest> {
   const { app, policy = {}, expectedDigest } = options;
   const trusted = await options.trust.list();
   return {

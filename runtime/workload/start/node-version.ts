@@ -43,22 +43,22 @@ export function chooseNode(folder: string, usual: string, words: readonly string
   const root = workspaceRoot(folder) ?? folder;
   const about = packageIn(folder);
   const wanted = enginesOf(about) ?? enginesOf(packageIn(root));
-  const wishes = [
+  const preferences = [
     words.some((word, at) => words[at - 1] === 'node' && /\.[cm]?ts$/.test(word))
       ? [RUNS_TYPESCRIPT]
       : [],
-    wishesOfPackages(about, [folder, root], words),
+    dependencyRanges(about, [folder, root], words),
     [folder, root].flatMap(pinnedIn).slice(0, 1),
   ].filter((ranges) => ranges.length > 0);
   const folders = [...PATH_DEFAULT.split(':'), ...foldersOfUser()];
   // Any other Node comes from the app's files. Its author must not be able to run code with this
   // process's privileges, so it is not even run with --version.
   const isOfMachine = usual === process.execPath || folders.includes(dirname(usual));
-  if ((wanted === undefined && wishes.length === 0) || !isOfMachine) return { file: usual };
+  if ((wanted === undefined && preferences.length === 0) || !isOfMachine) return { file: usual };
   const files = new Set([usual, process.execPath, ...folders.map((one) => join(one, 'node'))]);
   const isAll = (version: string | undefined, ranges: readonly string[]): boolean =>
     version !== undefined && ranges.every((range) => satisfies(version, range));
-  if (isAll(versionOf(usual), [wanted ?? '*', ...wishes.flat()])) return { file: usual };
+  if (isAll(versionOf(usual), [wanted ?? '*', ...preferences.flat()])) return { file: usual };
   const all = [...files].flatMap((file) => {
     const version = versionOf(file);
     return version === undefined ? [] : [{ file, version }];
@@ -68,7 +68,7 @@ export function chooseNode(folder: string, usual: string, words: readonly string
   const newer = all
     .filter(({ version }) => gt(version, minVersion(wanted ?? '*') ?? version))
     .toSorted((a, b) => compare(a.version, b.version));
-  const [best] = wishes.reduce(
+  const [best] = preferences.reduce(
     (left, ranges) => {
       const fitting = left.filter(({ version }) => isAll(version, ranges));
       return fitting.length > 0 ? fitting : left;
@@ -88,7 +88,7 @@ const enginesOf = ({ engines }: Package): string | undefined =>
  * Returns the Node ranges required by the package's dependencies, and by development tools that the
  * command uses.
  */
-function wishesOfPackages(
+function dependencyRanges(
   about: Package,
   places: readonly string[],
   words: readonly string[],

@@ -106,14 +106,14 @@ export function fromPackage(folder: string): Found | undefined {
   const exported = plain.startsWith('next start') && isExported(folder) && builtSite(folder);
   if (exported) return exported;
   checkBuilt(folder, plain, buildOf(folder, about));
-  return byLine(folder, line.replace(KEEPER, 'node '));
+  return byLine(folder, line.replace(PROCESS_MANAGER, 'node '));
 }
 
 /**
  * Matches process managers. They would hide a crash by staying alive, or daemonize the script and
  * exit.
  */
-const KEEPER =
+const PROCESS_MANAGER =
   /^(?:nodemon|supervisor|forever(?: start)?|pm2 start) (?=\S+$)(?!.*\.(?:ts|json|ya?ml|config\.c?js)$)/;
 
 /** True if a script appears to start a server. */
@@ -124,7 +124,7 @@ const listens = (folder: string, file: string): boolean =>
  * Files that indicate a program in another language. A script next to them is for browsers or the
  * build, unless it starts a server.
  */
-const OF_OTHERS = '{index.{html,htm,php},manage.py,app.py,main.py,go.mod,config.ru}';
+const OTHER_LANGUAGE_FILES = '{index.{html,htm,php},manage.py,app.py,main.py,go.mod,config.ru}';
 
 const OF_NODE = /\brequire\(|^import\b.*["'][\w@]|process\.env\b/m;
 
@@ -140,7 +140,7 @@ function isLibrary(folder: string, file: string): boolean {
 }
 
 const isForOthers = (folder: string, file: string): boolean =>
-  matches(folder, OF_OTHERS).length > 0 &&
+  matches(folder, OTHER_LANGUAGE_FILES).length > 0 &&
   !listens(folder, file) &&
   (isLibrary(folder, file) || !OF_NODE.test(textIn(folder, file)));
 

@@ -14,7 +14,7 @@ import { readStart } from '../spore/file-identity.ts';
 const HEAD_BYTES = 256;
 /** Enough for any handwritten script. */
 const SCRIPT_BYTES = 256 * 1024;
-const MARK = '\u00EF\u00BB\u00BF';
+const BOM = '\u00EF\u00BB\u00BF';
 const SHELL = /^(?:ba|da|k|z)?sh$/;
 
 export type Note = (text: string) => void;
@@ -43,7 +43,7 @@ export const isBinary = (path: string): boolean =>
 /** True if the file has a shebang or a `.sh` extension. */
 export function isScript(path: string): boolean {
   const head = headOf(path);
-  return head !== undefined && (head.replace(MARK, '').startsWith('#!') || /\.sh$/i.test(path));
+  return head !== undefined && (head.replace(BOM, '').startsWith('#!') || /\.sh$/i.test(path));
 }
 
 /**
@@ -69,7 +69,7 @@ export function runnable(folder: string, words: readonly string[], note: Note): 
       },
     );
   if (!isByShell && !isScript(path)) return words;
-  const [first = ''] = head.replace(MARK, '').split('\n');
+  const [first = ''] = head.replace(BOM, '').split('\n');
   const interpreter = isByShell ? [program] : interpreterOf(first);
   const isShell = SHELL.test(interpreter[0] ?? '');
   // For other languages only the shebang matters. The same goes for an installer, which has an
@@ -77,7 +77,7 @@ export function runnable(folder: string, words: readonly string[], note: Note): 
   const text =
     isShell && !head.includes('\0') ? head : head.slice(0, head.indexOf('\n') + 1 || Infinity);
   const faults = FAULTS.filter(({ found }) => found.test(text));
-  if (isShell) for (const doubt of doubtsAbout(text)) note(`${basename(path)}: ${doubt}.`);
+  if (isShell) for (const doubt of warningsFor(text)) note(`${basename(path)}: ${doubt}.`);
   const isRunnable = isByShell || (first.startsWith('#!') && isExecutable(path));
   if (faults.length === 0 && isRunnable) return words;
   if (faults.length === 0 || !isShell) return [...interpreter, script, ...args];
@@ -89,7 +89,7 @@ export function runnable(folder: string, words: readonly string[], note: Note): 
 
 /** Problems that break a shell script, and the filter that removes each. */
 const FAULTS = [
-  { name: 'a byte order mark', found: new RegExp(`^${MARK}`), filter: 'tail -c +4' },
+  { name: 'a byte order mark', found: new RegExp(`^${BOM}`), filter: 'tail -c +4' },
   { name: 'Windows line endings (CRLF)', found: /\r\n/, filter: String.raw`tr -d "\r"` },
   {
     name: 'old Mac line endings (CR)',
@@ -109,8 +109,8 @@ const QUOTED_OR_COMMENT = /"(?:[^"\\]|\\.)*"|'[^']*'|(?:^|[ \t])#.*/g;
 /**
  * Returns warnings about content that is probably unintended, citing the first line of each kind.
  */
-function doubtsAbout(bytes: string): string[] {
-  const lines = bytes.replace(MARK, '').split(/\r\n|[\r\n]/);
+function warningsFor(bytes: string): string[] {
+  const lines = bytes.replace(BOM, '').split(/\r\n|[\r\n]/);
   const saved = lines.map((line) => Buffer.from(/^\s*#/.test(line) ? '' : line, 'latin1'));
   const old = saved.findIndex((line) => !isUtf8(line)) + 1;
   const traces = saved.map((line) => pastedIn(String(line).replaceAll(QUOTED_OR_COMMENT, ''), 1));
