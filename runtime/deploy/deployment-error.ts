@@ -178,7 +178,8 @@ const hasEnded = (reason: Reason | null): boolean => reason?.code === 'MESH_ERR_
 export function hintFor(reason: Reason | null): { readonly hint?: string } {
   const [, withoutData] = /The data of (\S+) is missing/.exec(reason?.message ?? '') ?? [];
   if (withoutData !== undefined) return { hint: missingDataHint(withoutData) };
-  if (reason?.message.includes('cannot have a network of its own')) return { hint: NO_NETWORK };
+  if (/cannot have (?:its own network|a network of its own)/.test(reason?.message ?? ''))
+    return { hint: NO_NETWORK };
   if (reason?.message.endsWith('this mesh has no Coordinator.')) return { hint: NO_COORDINATOR };
   if (reason?.code === 'MESH_ERR_INSTANCE_PORT_HIJACKED') return { hint: PORT_TAKEN };
   if (reason?.code === 'MESH_ERR_INSTANCE_NOT_HEALTHY') {

@@ -74,7 +74,7 @@ export async function packSource(
   options: SourceOptions & {
     readonly key: KeyFile | Promise<KeyFile>;
     readonly outPath: string | undefined;
-    /** As in `FolderPackOptions`. */
+    /** See `FolderPackOptions`. */
     readonly unpackTo?: string | undefined;
   },
 ): Promise<PackedSpore> {

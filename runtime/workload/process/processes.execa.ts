@@ -541,7 +541,7 @@ interface Tools {
   readonly groups: ControlGroups | null;
 }
 
-/** What `launch` executes. */
+/** The command that `launch` executes. */
 interface LaunchCommand extends CommandLine {
   /** The wrapper programs that run before the target program. */
   readonly tools: readonly string[];

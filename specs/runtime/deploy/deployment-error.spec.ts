@@ -64,6 +64,14 @@ describe('deploymentError', () => {
     expect(hintFor(reason).hint).toMatch(hint);
   });
 
+  it.each([
+    'the instance cannot have its own network namespace',
+    'it cannot have a network of its own',
+  ])('suggests passt if %s', (text) => {
+    const message = `Port 3000 is taken, and ${text}: pasta is missing.`;
+    expect(hintFor({ code: 'MESH_ERR_INSTANCE_EXITED', message }).hint).toContain('passt');
+  });
+
   it('names no newer deployment where the app was removed', () => {
     expect(hintAfter('stopped')).toContain('removed during the deployment');
     expect(hintAfter('superseded')).toContain('mesh history');
