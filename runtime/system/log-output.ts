@@ -1,31 +1,36 @@
-/** Where a program that must go on writes what it has to say: stderr that is read slowly, or not at all. */
+/**
+ * Log output for a program that must keep running even if its stderr is read slowly or not at all.
+ */
 import { constants, openSync, writeSync } from 'node:fs';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 
-/** Why text is being lost, and how much was. */
+/** Describes why output is being lost, and how much. */
 export interface OutputFailure {
-  /** Of the operating system, such as ENOSPC or EPIPE; EAGAIN: nobody reads. */
+  /** An errno code such as ENOSPC or EPIPE. EAGAIN means that the reader is not reading. */
   readonly code: string;
   readonly sinceMs: number;
   readonly linesLost: number;
 }
 
-/** Writes without waiting and without failing; what cannot be written is counted. */
+/** Writes without blocking or throwing, and counts the lines that are lost. */
 export interface LogOutput {
-  /** Whole lines, each with its newline. */
+  /** Writes complete lines, each ending in a newline. */
   write(text: string): void;
-  /** Null once a line could be written again. */
+  /** Returns the current failure, or null once a write has succeeded again. */
   failure(): OutputFailure | null;
-  /** Waits for a slow reader, at most `ms`; blocks the thread, so only for the end of a process. */
+  /**
+   * Waits up to `ms` for a slow reader. It blocks the thread, so use it only when the process
+   * exits.
+   */
   flush(ms: number): void;
 }
 
-/** What waits for a slow reader; more is lost. */
+/** The buffer size for a slow reader. Further output is dropped. */
 const WAITING_BYTES_MAX = 1024 * 1024;
 const RETRY_MS = 50;
 const NEWLINE = 10;
 
-/** Writes to an open descriptor, which should not block. */
+/** Writes to an open file descriptor, which should be non-blocking. */
 export function createLogOutput(fd: number): LogOutput {
   let waiting: Buffer[] = [];
   let waitingBytes = 0;
@@ -39,7 +44,7 @@ export function createLogOutput(fd: number): LogOutput {
     failure = { code, sinceMs, linesLost: linesLost + lines };
   };
 
-  /** Writes what it can; false where the reader has to read first. */
+  /** Writes as much as possible. Returns false if the write would block. */
   const drain = (): boolean => {
     for (let next = waiting[0]; next !== undefined; next = waiting[0]) {
       try {
@@ -68,7 +73,7 @@ export function createLogOutput(fd: number): LogOutput {
 
   return {
     write: (text) => {
-      // After a line that a full disk cut off, the next one begins on a line of its own.
+      // If a full disk truncated the previous line, start on a new line.
       const bytes = Buffer.from(isTorn && waiting.length === 0 ? `\n${text}` : text);
       if (waitingBytes + bytes.length > WAITING_BYTES_MAX) {
         lose('EAGAIN', bytes);
@@ -88,11 +93,11 @@ export function createLogOutput(fd: number): LogOutput {
   };
 }
 
-/** Patience with a slow reader of the last lines. */
+/** How long to wait for a slow reader at exit. */
 const LAST_LINES_MS = 500;
 let stderr: LogOutput | undefined;
 
-/** That of this process's stderr; its last lines are flushed when the process exits. */
+/** Returns the output for this process's stderr, which is flushed when the process exits. */
 export function stderrOutput(): LogOutput {
   if (stderr === undefined) {
     const output = createLogOutput(unblockedStderr());
@@ -103,8 +108,9 @@ export function stderrOutput(): LogOutput {
 }
 
 /**
- * Node makes a pipe or socket non-blocking when `process.stderr` is first used, but not a terminal, which
- * blocks every writer after Ctrl-S: it is opened a second time.
+ * Returns a non-blocking stderr. Node makes a pipe or socket non-blocking on the first use of
+ * `process.stderr`, but not a terminal, which blocks all writers after Ctrl-S. So a terminal is
+ * reopened.
  */
 function unblockedStderr(): number {
   if (!process.stderr.isTTY) return process.stderr.fd;
@@ -112,7 +118,8 @@ function unblockedStderr(): number {
   try {
     return openSync('/proc/self/fd/2', O_WRONLY | O_NONBLOCK | O_NOCTTY);
   } catch {
-    // Another user's terminal, as after `su`, cannot be opened again; the one that is open still works.
+    // Another user's terminal (after `su`, for example) cannot be reopened, but the existing
+    // descriptor still works.
     return process.stderr.fd;
   }
 }

@@ -1,4 +1,4 @@
-/** Calls between a process and one that it has started by `fork`, in the order in which they were made. */
+/** Ordered remote calls between a process and a child that it started with `fork`. */
 import type { ChildProcess } from 'node:child_process';
 import { errorMessage } from '../../machines/kernel/coded-error.ts';
 
@@ -9,7 +9,7 @@ type Channel = Pick<ChildProcess | NodeJS.Process, 'send' | 'connected'> & {
 
 type Methods<Api> = { readonly [Name in keyof Api]: (...args: never[]) => unknown };
 
-/** The other side's methods. They reject where the other process ends before it has answered. */
+/** The other process's methods. They reject if that process exits before it replies. */
 export type Remote<Api extends Methods<Api>> = {
   readonly [Name in keyof Api]: (
     ...args: Parameters<Api[Name]>
@@ -28,7 +28,7 @@ interface Answer {
   readonly error?: string;
 }
 
-/** `own`: what the other process may call. */
+/** `own` has the methods that the other process may call. */
 export function callsOver<Other extends Methods<Other>, Own extends Methods<Own>>(
   channel: Channel,
   own: Own,
@@ -36,7 +36,7 @@ export function callsOver<Other extends Methods<Other>, Own extends Methods<Own>
   const waiting = new Map<number, PromiseWithResolvers<unknown>>();
   let calls = 0;
   const post = (message: Call | Answer): void => {
-    // Whoever is gone is told by `disconnect`.
+    // Ignore send errors. The `disconnect` event reports that the other process is gone.
     if (channel.connected) channel.send?.(message, undefined, undefined, () => undefined);
   };
   const answer = async ({ id, name, args }: Call): Promise<void> => {
@@ -68,7 +68,7 @@ export function callsOver<Other extends Methods<Other>, Own extends Methods<Own>
     return made.promise;
   };
   return new Proxy({} as Remote<Other>, {
-    // A promise that resolves to this would ask for `then`.
+    // Hide `then`, so that the proxy is not mistaken for a promise.
     get: (_, name) =>
       typeof name === 'string' && name !== 'then'
         ? (...args: never[]) => call(name, args)

@@ -1,24 +1,33 @@
-/** Ties a process to its trees: it stays for them, and they stop in order when it is told to end. */
+/**
+ * Ties a process to its trees: it stays alive while they run, and stops them gracefully on a
+ * signal.
+ */
 import type { Tree } from '../../supervisor/index.ts';
 
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
-/** Milliseconds within which a further signal is the same: npm passes on the Ctrl-C that both got. */
+/**
+ * A second signal within this time is a duplicate. npm forwards a Ctrl-C that both processes
+ * received.
+ */
 const ECHO_MS = 500;
-/** Milliseconds that a program has to end by itself, once its trees have stopped. */
+/** How long the program has to exit on its own after its trees have stopped. */
 const EXIT_MS = 5000;
 
-/** Also while a test fakes timers. */
+/** The real timer functions, even if a test fakes timers. */
 const real = { setInterval, clearInterval };
 const trees = new Set<Promise<Tree>>();
 let signalledAtMs: number | undefined;
 
-/** Actors that only wait for events keep no process alive. */
+/** Keeps the process alive until `ended` resolves. Actors that only wait for events would not. */
 export function stayAliveUntil(ended: Promise<unknown>): void {
   const timer = real.setInterval(() => {}, 2 ** 30);
   void ended.then(() => real.clearInterval(timer));
 }
 
-/** See `stopOnSignals` of `startTree`. A tree that is starting is stopped when it has started. */
+/**
+ * Implements the `stopOnSignals` option of `startTree`. A tree that is still starting is stopped
+ * once it has started.
+ */
 export async function stopAtSignals(starting: Promise<Tree>): Promise<Tree> {
   for (const signal of SIGNALS)
     if (!process.listeners(signal).includes(onSignal)) process.on(signal, onSignal);
@@ -33,7 +42,7 @@ export async function stopAtSignals(starting: Promise<Tree>): Promise<Tree> {
   });
   const { ended } = tree;
   void ended.then(forget);
-  // Only a program that waits for the end is kept alive for it.
+  // Keep the process alive only if the program reads `ended`.
   return Object.defineProperty(tree, 'ended', {
     get: () => {
       stayAliveUntil(ended);
@@ -50,12 +59,12 @@ function onSignal(signal: NodeJS.Signals): void {
 
 async function stopAll(signal: NodeJS.Signals): Promise<void> {
   signalledAtMs = performance.now();
-  // A failed start is told to whoever started the tree.
+  // A failed start is reported to the caller that started the tree.
   await Promise.allSettled([...trees].map(async (tree) => (await tree).stop()));
   setTimeout(endBy, EXIT_MS, signal).unref();
 }
 
-/** Does what the signal would have done without this module. */
+/** Re-raises the signal so that it has its default effect, unless the program handles it. */
 function endBy(signal: NodeJS.Signals): void {
   signalledAtMs = undefined;
   const isHandled = process.listeners(signal).some((listener) => listener !== onSignal);

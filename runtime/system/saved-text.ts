@@ -1,6 +1,6 @@
 /**
- * Text that a person saved or pasted. It goes before every parser of such text, so that a file from any editor or
- * shell reads as the clean one, or is refused with the name of its encoding.
+ * Decodes text that a user saved or pasted. It runs before every parser of such text, so a file
+ * from any editor or shell is either normalized or rejected with the name of its encoding.
  */
 import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
@@ -9,15 +9,21 @@ import { resolve } from 'node:path';
 import { fileError } from './durable.ts';
 
 export interface TextOptions {
-  /** For text that is only searched, such as source code: nothing is refused, and other bytes are Windows-1252. */
+  /**
+   * Never rejects, and reads invalid bytes as Windows-1252. For text that is only searched, such as
+   * source code.
+   */
   readonly isLenient?: boolean;
-  /** It has no comments, so an older encoding is refused in every line. */
+  /** The text has no comment lines, so a legacy encoding is rejected on every line. */
   readonly isValue?: boolean;
-  /** For what is handed on as a file. */
+  /** Preserves line endings, for text that is passed on as a file. */
   readonly keepsLineEnds?: boolean;
 }
 
-/** How the first bytes tell the encoding: by a byte order mark, or by the zeros around an ASCII character. */
+/**
+ * Detects the encoding from the first bytes: either a byte order mark, or the zeros around an ASCII
+ * character.
+ */
 const WIDE = [
   { name: 'UTF-32LE', start: /^(?:fffe0000|(?!00)..000000)/ },
   { name: 'UTF-32BE', start: /^(?:0000feff|000000(?!00))/ },
@@ -26,8 +32,8 @@ const WIDE = [
 ] as const;
 
 /**
- * The text of `bytes` without byte order marks, each line end as `\n`. `source` names it in
- * MESH_ERR_FILE_ENCODING. An older encoding is accepted in lines that begin with `#`.
+ * Decodes `bytes`, removes byte order marks and normalizes line endings to `\n`. `source` names the
+ * text in MESH_ERR_FILE_ENCODING. A legacy encoding is accepted on lines that begin with `#`.
  */
 export function savedText(bytes: Uint8Array, source: string, options: TextOptions = {}): string {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
@@ -42,7 +48,7 @@ export function savedText(bytes: Uint8Array, source: string, options: TextOption
   return options.keepsLineEnds === true ? text : text.replaceAll(/\r+\n|\r/g, '\n');
 }
 
-/** As `savedText`, of a file. Errors of the system pass unchanged. */
+/** Reads a file through `savedText`. System errors pass through unchanged. */
 export const readSavedText = (path: string, options?: TextOptions): string =>
   savedText(readFileSync(path), path, options);
 
@@ -51,7 +57,7 @@ function wideText(bytes: Buffer, refuse: (found: string) => void): string | unde
   const name = WIDE.find(({ start }) => start.test(head))?.name;
   if (name === undefined) return undefined;
   const text = name.startsWith('UTF-16') ? utf16(bytes, name) : utf32(bytes, name);
-  // Lines that another shell appended in UTF-8 would read as Chinese.
+  // Lines that another shell appended in UTF-8 would decode as Chinese characters.
   const isMixed = /[ -~]{3}\r?\n$/.test(bytes.toString('latin1', Math.max(0, bytes.length - 5)));
   if (text !== undefined && text.isWellFormed() && !text.includes('\0') && !isMixed) return text;
   refuse(`it begins as ${name}, and goes on in another encoding or is no text`);
@@ -91,10 +97,13 @@ function narrowText(bytes: Buffer, refuse: (found: string) => void, isValue = fa
     .join('');
 }
 
-/** What cannot be seen: white space, and what web pages and chats put around a copied word. */
+/**
+ * Invisible characters: whitespace, and the marks that web pages and chat apps put around copied
+ * text.
+ */
 const UNSEEN = /[\s\u200B-\u200F\u202A-\u202E\u2060]/;
 
-/** A token, an address or a line without what cannot be seen at its ends. */
+/** Removes invisible characters from both ends of a token, address or line. */
 export function trimmed(text: string): string {
   let [start, end] = [0, text.length];
   while (start < end && UNSEEN.test(text.charAt(start))) start++;
@@ -102,10 +111,15 @@ export function trimmed(text: string): string {
   return text.slice(start, end);
 }
 
-/** For formats in which the ends of a line mean nothing, such as PEM and a Procfile: each line `trimmed`. */
+/**
+ * Splits text into trimmed lines, for formats that ignore surrounding whitespace, such as PEM and
+ * Procfiles.
+ */
 export const trimmedLines = (text: string): string[] => text.split('\n').map(trimmed);
 
-/** The absolute path of one in a file, a variable or `--flag=~/…`, where no shell has put the user's folder for `~`. */
+/**
+ * Resolves a path and expands `~`, which the shell does not do in files, variables or `--flag=~/…`.
+ */
 export const typedPath = (path: string, folder = '.'): string =>
   resolve(
     folder,
@@ -116,7 +130,10 @@ const STRING = String.raw`"(?:[^"\\\n]|\\.)*"`;
 const COMMENTS = new RegExp(String.raw`${STRING}|//.*|/\*[^]*?\*/`, 'g');
 const LAST_COMMAS = new RegExp(String.raw`${STRING}|,(?<![[{,]\s*,)(?=\s*[\]}])`, 'g');
 
-/** JSON as editors allow it, with spaces in place of comments and of commas before `]` and `}`. Lines and columns stay. */
+/**
+ * Converts JSONC to JSON by replacing comments and trailing commas with spaces. Line and column
+ * numbers are preserved.
+ */
 export function plainJson(text: string): string {
   const blank = (found: string): string =>
     found.startsWith('"') ? found : found.replaceAll(/[^\n]/g, ' ');

@@ -8,10 +8,12 @@ import type { PostgresJournal } from './keyed-store/postgres-journal.ts';
 import { systemRandom } from './random.system.ts';
 import { createThreads } from './threads/threads.node.ts';
 
-/** The real one, also while a test fakes timers: mail is no matter of time. */
+/** The real function, so that events are still delivered while a test fakes timers. */
 const nextTurn = setImmediate;
 
-/** Starts a tree on the clock, randomness and threads of this process, but for what `options` replace. */
+/**
+ * Starts a tree with this process's clock, randomness and threads, unless `options` overrides them.
+ */
 export async function startSystemTree(
   spec: SupervisorSpec,
   options: Partial<TreeOptions>,

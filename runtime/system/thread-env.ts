@@ -1,8 +1,9 @@
 import { getCompileCacheDir } from 'node:module';
 
 /**
- * The environment of a thread. A compile cache that the main thread enabled by call is not the thread's by itself;
- * without one, each loads the compiler that strips types: 30 MiB and 100 ms.
+ * Returns the environment for a worker thread. Threads do not inherit a compile cache that the main
+ * thread enabled in code. Without a cache, each thread loads the type-stripping compiler, which
+ * costs 30 MiB and 100 ms.
  */
 export function threadEnv(): NodeJS.ProcessEnv {
   const folder = getCompileCacheDir();

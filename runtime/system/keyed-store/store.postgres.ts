@@ -1,6 +1,7 @@
 /**
- * The store of keyed actors in PostgreSQL. Whatever a running process writes is one statement without a name: one round
- * trip, no lock that waits for the client, and fit for a pooler. Leases count by the clock of the server.
+ * The PostgreSQL store for keyed actors. Every write by a running process is a single unnamed
+ * statement, so it takes one round trip, holds no lock while waiting for the client, and works
+ * through a pooler. Leases use the database server's clock.
  */
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { once } from '../../../supervisor/cluster/loop.ts';
@@ -28,10 +29,15 @@ import { connectTo, type Connections } from './connections.postgres.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
 import { MIGRATIONS, migrate } from './schema.postgres.ts';
 
-/** Autovacuum comes once a minute at most, and each look for mail steps over the rows deleted since. */
+/**
+ * Vacuum after deleting this many messages. Autovacuum runs at most once a minute, and each poll
+ * has to skip the dead rows.
+ */
 const VACUUM_LETTERS = 50_000;
 
-/** How a commit fails on purpose: by a null `rev`, or by a division by zero. */
+/**
+ * The SQLSTATEs with which a stale commit deliberately fails: a null `rev`, or a division by zero.
+ */
 const STALE = new Set<unknown>(['23502', '22012']);
 
 const MS = `interval '1 millisecond'`;
@@ -42,7 +48,7 @@ const SELECTED = `(substr($1::bytea, slot + 1, 1) NOT IN ('', '\\x00') AND path 
 
 const NO_HOLDS = `(SELECT '' AS path, '' AS code, '' AS reason, now() AS at LIMIT 0)`;
 
-/** Puts the deleted letters of the table `from` back, under another `seq`. */
+/** Reinserts the deleted messages in `from` with their `seq` shifted by `by`. */
 const renumber = (
   from: string,
   by: number,
@@ -59,8 +65,9 @@ const lettersWhere = (where: string): string => `
   ) AS m WHERE bytes - octet_length(event) < ${BATCH_CHARS_MAX} ORDER BY seq`;
 
 /**
- * Rows as the table `r`, numbered by `n`; adds one parameter for each column. A column travels as one text, divided by a
- * control character, which costs a fraction of escaping each value for an array.
+ * Returns SQL for the rows as a table `r`, numbered by `n`, and adds one parameter per column. Each
+ * column is sent as one string with a control character as separator, which is much cheaper than
+ * escaping each value for an array.
  */
 function tableOf<Row>(
   values: unknown[],
@@ -75,8 +82,8 @@ function tableOf<Row>(
 }
 
 /**
- * Connects, and brings the tables up to date unless `creates` is false. Rejects with MESH_ERR_CLUSTER_SETUP,
- * MESH_ERR_CLUSTER_UNAVAILABLE and MESH_ERR_JOURNAL_SCHEMA_NEWER.
+ * Connects, and migrates the tables unless `creates` is false. Rejects with MESH_ERR_CLUSTER_SETUP,
+ * MESH_ERR_CLUSTER_UNAVAILABLE or MESH_ERR_JOURNAL_SCHEMA_NEWER.
  */
 export async function openPostgresStore(
   { url, schema }: Pick<PostgresJournal, 'url' | 'schema'>,
@@ -104,7 +111,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
   const vacuumAfter = (letters: number): void => {
     if ((deleted += letters) < VACUUM_LETTERS) return;
     deleted = 0;
-    // Where it fails, or the role does not own the table, autovacuum does it later.
+    // If this fails, or the role does not own the table, autovacuum cleans up later.
     void read('VACUUM (SKIP_LOCKED) @.mesh_mail').catch(() => {});
   };
 
@@ -142,7 +149,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
     },
 
     async evict() {
-      // A locked row is in the middle of a commit; the next beat looks again.
+      // A locked row is in the middle of a commit, so leave it for the next heartbeat.
       const rows = await query<{ name: string }>(`DELETE FROM @.mesh_node WHERE node IN (
         SELECT node FROM @.mesh_node WHERE lease_until < now() FOR UPDATE SKIP LOCKED) RETURNING name`);
       return rows.map(({ name }) => name);
@@ -193,7 +200,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         return [];
       }
       const table = tableOf(values, letters, { ...columns, id: 'text' });
-      // Ids are inserted in one order by all senders, so that they cannot deadlock.
+      // All senders insert IDs in the same order, so they cannot deadlock.
       const sql = `WITH ${turn}, letters AS (SELECT * FROM ${table} WHERE ${isTurn}),
         fresh AS (INSERT INTO @.mesh_id (path, id, sender, batch)
           SELECT path, id, $1, $2 FROM letters WHERE id IS NOT NULL ORDER BY path COLLATE "C", id COLLATE "C"
@@ -203,7 +210,8 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         SELECT (SELECT coalesce(json_agg(n - 1), '[]') FROM known) AS known FROM turn`;
       const [first] = await query<{ known: number[] }>(sql, ...values);
       if (first) return first.known;
-      // It was stored before, and that answer was lost. Its own ids are no duplicates.
+      // The batch was already stored, but the response was lost. Its own IDs do not count as
+      // duplicates.
       const again = `SELECT n FROM ${table} JOIN @.mesh_id USING (path, id) WHERE (sender, batch) <> ($1, $2)`;
       return (await query<{ n: number }>(again, ...values)).map(({ n }) => n - 1);
     },
@@ -258,8 +266,9 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
     surveys: () => query('SELECT slot, release FROM @.mesh_survey'),
 
     /**
-     * The first part is the fence. The DELETE that declares a process dead waits for a commit that is under way, and a
-     * commit after it finds no row and writes nothing. A wrong `rev` or a missing letter makes the whole statement fail.
+     * The first part of the statement is the fence. The DELETE that evicts a process waits for a
+     * commit in progress, and a later commit finds no row and writes nothing. A wrong `rev` or a
+     * missing message fails the whole statement.
      */
     async commit(node, number, changes) {
       const { actors, consumed, letters, dead, quarantined, versions, parked, woken, surveys } =
@@ -289,7 +298,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         consumed.length > 0
           ? `1 / (SELECT count(*) = ${consumed.length} FROM part${parts.length})::int`
           : '';
-      // In a subquery, so that the planner takes the index however much mail waits.
+      // Use a subquery, so that the planner picks the index however many messages are queued.
       if (consumed.length > 0)
         parts.push(`DELETE FROM @.mesh_mail
           WHERE seq = ANY ((SELECT $${values.push(`{${consumed.join(',')}}`)}::bigint[])::bigint[]) AND ${isAlive} RETURNING 1`);
@@ -334,8 +343,9 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         connections.reconnect();
         return 'stale';
       }
-      // A statement of its own, because the first may have waited for the row and does not see what happened meanwhile.
-      // It writes, so that it returns only when a synchronous standby also has the earlier attempt.
+      // Use a separate statement, because the first may have waited for the row and cannot see what
+      // happened in the meantime. It writes, so that it returns only once a synchronous standby
+      // also has the earlier attempt.
       const touch = 'UPDATE @.mesh_node SET commits = commits WHERE node = $1 RETURNING node';
       return (await query(touch, node)).length > 0 ? 'committed' : 'evicted';
     },
@@ -395,7 +405,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
 
     restore: (path) =>
       exclusively(async (query) => {
-        // While the slot is locked, nobody takes it.
+        // No process can acquire the slot while it is locked.
         const [found] = await query<{ seq: number; owner: number | null }>(
           `SELECT seq, owner FROM @.mesh_quarantine JOIN @.mesh_actor USING (path) JOIN @.mesh_slot AS s USING (slot)
             WHERE path = $1 ORDER BY seq DESC LIMIT 1 FOR UPDATE OF s`,

@@ -1,4 +1,7 @@
-/** The store of keyed actors in SQLite: in the file of a journal for one process, or in memory for tests and simulations. */
+/**
+ * The SQLite store for keyed actors. It uses the journal file for a single process, or memory for
+ * tests and simulations.
+ */
 import type { SQLInputValue } from 'node:sqlite';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { clusterError } from '../../../supervisor/cluster/errors.ts';
@@ -27,7 +30,10 @@ import {
 import { QUARANTINED_MAX, type Journal } from '../../../supervisor/index.ts';
 import { databaseOf, openJournal } from '../journal/journal.sqlite.ts';
 
-/** As in `schema.postgres.ts`. They are added when a journal first gets keyed actors; other programs ignore them. */
+/**
+ * The same tables as in `schema.postgres.ts`. They are added when a journal first gets keyed
+ * actors, and other programs ignore them.
+ */
 const SCHEMA = `
   CREATE TABLE IF NOT EXISTS mesh_supervisor (id INTEGER PRIMARY KEY, path TEXT NOT NULL UNIQUE);
   CREATE TABLE IF NOT EXISTS mesh_node (
@@ -58,7 +64,7 @@ const SCHEMA = `
 const SELECTED = `(substr(?1, slot + 1, 1) = x'01' AND path NOT IN (SELECT value FROM json_each(?2))
   OR path IN (SELECT value FROM json_each(?3)))`;
 
-/** One parameter: a JSON array. */
+/** Takes one parameter, a JSON array. */
 const LIST = '(SELECT value FROM json_each(?))';
 
 /** Rolls back a commit that is based on outdated rows. */
@@ -70,7 +76,10 @@ const valuesOf = ({ slots, except, also }: Selection): SQLInputValue[] => [
   JSON.stringify(also),
 ];
 
-/** On a journal that `openJournal` gave, which stays its owner's to close; without one, in memory. */
+/**
+ * Opens the store in a journal from `openJournal`, which the caller must still close. Without a
+ * journal, the store is in memory.
+ */
 export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
   const db = databaseOf(journal ?? openJournal({ path: ':memory:', clock }));
   if (!db)
@@ -123,7 +132,10 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     return first;
   };
 
-  /** Moves the members that a pool had before it was keyed. A crash between the two steps makes it happen again. */
+  /**
+   * Migrates the members that a pool had before it was keyed. After a crash between the two steps,
+   * the migration runs again.
+   */
   const adoptPool = (from: Journal, pool: { path: string; firstSlot: number }): void => {
     const paths = from.paths?.(`${pool.path}/`).filter((path) => !path.includes('//')) ?? [];
     if (paths.length === 0) return;

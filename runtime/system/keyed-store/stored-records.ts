@@ -14,14 +14,14 @@ export interface StoredRecord {
   readonly record: string;
 }
 
-/** Rows that are fetched at once. A record may take 8 MiB. */
+/** The number of rows fetched at a time. A record can be up to 8 MiB. */
 const PAGE_ROWS = 200;
-/** Attempts to copy a file that a running program keeps changing. */
+/** The number of attempts to copy a file that a running program keeps changing. */
 const COPIES_MAX = 5;
 
 /**
- * `journal` is the path of a SQLite file, or PostgreSQL as for `startTree`. Throws MESH_ERR_JOURNAL_UNAVAILABLE,
- * MESH_ERR_CLUSTER_UNAVAILABLE or MESH_ERR_CLUSTER_SETUP.
+ * `journal` is the path of a SQLite file, or a PostgreSQL journal as for `startTree`. Throws
+ * MESH_ERR_JOURNAL_UNAVAILABLE, MESH_ERR_CLUSTER_UNAVAILABLE or MESH_ERR_CLUSTER_SETUP.
  */
 export function storedRecords(
   journal: string | PostgresJournal,
@@ -48,7 +48,10 @@ async function* inPostgres({ url, schema }: PostgresJournal): AsyncGenerator<Sto
   }
 }
 
-/** It reads a copy: a running program locks its file, and even a read-only connection creates files beside it. */
+/**
+ * Reads a copy, because a running program locks its file and even a read-only connection creates
+ * files next to it.
+ */
 function* inSqlite(path: string): Generator<StoredRecord> {
   const folder = mkdtempSync(join(tmpdir(), 'mesh-check-'));
   try {
@@ -73,7 +76,10 @@ function* inSqlite(path: string): Generator<StoredRecord> {
   }
 }
 
-/** The file and its write-ahead log belong together only if no checkpoint changed the file meanwhile. */
+/**
+ * The copies of the file and its write-ahead log are consistent only if no checkpoint changed the
+ * file in between.
+ */
 function copyTo(copy: string, path: string): string {
   const changedAt = (): bigint => statSync(path, { bigint: true }).mtimeNs;
   for (let attempt = 0; attempt < COPIES_MAX; attempt++) {

@@ -2,21 +2,23 @@
 import { clusterError } from '../../../supervisor/cluster/errors.ts';
 
 export interface ConnectionTarget {
-  /** In the order of the URL. Each has a URL that `pg` accepts. */
+  /** The servers in the order of the URL, each with a URL that `pg` accepts. */
   readonly servers: readonly { readonly host: string; readonly url: string }[];
-  /** Certificates are verified against the certificate authorities of the operating system. */
+  /** Whether to verify certificates against the operating system's certificate authorities. */
   readonly trustsSystem: boolean;
   readonly enableChannelBinding: boolean;
 }
 
 const URL_PARTS = /^([^/]*\/\/(?:[^/?]*@)?)([^/?]*)([^?]*)\??(.*)$/s;
 
-/** Throws MESH_ERR_CLUSTER_UNAVAILABLE. The error never repeats the URL, which holds a password. */
+/**
+ * Throws MESH_ERR_CLUSTER_UNAVAILABLE. The error never includes the URL, which contains a password.
+ */
 export function parseConnectionUrl(url: string): ConnectionTarget {
   const [, start = '', hosts = '', database = '', search = ''] = URL_PARTS.exec(url) ?? [];
   const parameters = search.split('&').filter(Boolean);
   const trustsSystem = parameters.includes('sslrootcert=system');
-  // As in libpq, the system's authorities imply that the host name is verified.
+  // As in libpq, using the system's CAs implies verifying the host name.
   const kept = trustsSystem
     ? [...parameters.filter((one) => !/^ssl(rootcert|mode)=/.test(one)), 'sslmode=verify-full']
     : parameters;

@@ -1,6 +1,6 @@
 /**
- * All work that a pool has accepted and not finished: tasks and signature batches together, with a
- * deadline for work that finds no threads.
+ * Tracks a pool's unfinished work, both tasks and signature batches, and times it out if there are
+ * no threads.
  */
 import type { SignatureCheck } from '../../../actors/pool/ports.ts';
 import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
@@ -11,13 +11,13 @@ import { SignatureBatches } from './signature-batches.ts';
 import { TaskQueue, type Job } from './task-queue.ts';
 import type { WorkerThreads } from './worker-threads.piscina.ts';
 
-/** How much work may wait, and for how long when there are no threads. */
+/** Limits on queued work. */
 export interface BacklogLimits {
-  /** `bulk` tasks that may wait for a worker. Default 1,024. */
+  /** The maximum number of queued `bulk` tasks. Default: 1,024. */
   readonly waitingTasksMax?: number;
-  /** Signatures that may wait for a batch. Default 65,536. */
+  /** The maximum number of queued signature checks. Default: 65,536. */
   readonly waitingChecksMax?: number;
-  /** Milliseconds that work waits for threads when there are none. Default 10,000. */
+  /** How long work waits while there are no threads, in milliseconds. Default: 10,000. */
   readonly outageMs?: number;
 }
 
@@ -78,13 +78,13 @@ export class Backlog {
     this.#queue.attach(threads);
   }
 
-  /** The caller ends the threads, which fails over what they have. */
+  /** The caller then terminates the threads, which fails over their running work. */
   detach(): void {
     this.#queue.detach();
     this.#limitOutage();
   }
 
-  /** Resolves when nothing waits and nothing runs; sends out now what waits for company. */
+  /** Flushes partial batches, and resolves when no work is queued or running. */
   async idle(): Promise<void> {
     this.#batches.flush();
     if (this.#isIdle()) return;
@@ -93,7 +93,7 @@ export class Backlog {
     });
   }
 
-  /** Rejects all that waits and runs, for good. */
+  /** Permanently rejects all queued and running work. */
   abandon(makeError: (name: string) => CodedError): void {
     this.#batches.rejectAll(makeError);
     this.#queue.rejectAll(makeError, true);

@@ -1,12 +1,14 @@
-/** SHA-256 of a file, read with plain reads into one buffer: streams reach 38 % of this. */
+/**
+ * Computes a file's SHA-256 with plain reads into one buffer. Streams reach only 38% of this speed.
+ */
 import { createHash } from 'node:crypto';
 import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs';
 import { poolError } from '../../../machines/pool/errors.ts';
 import type { Progress } from './task.worker.ts';
 
 /**
- * Large enough to make the reads' own cost vanish, small enough for the second-level cache: 128 to
- * 256 KiB measured 5 % above 512 KiB.
+ * Large enough to amortize the system calls, and small enough for the L2 cache. 128 to 256 KiB
+ * measured 5% faster than 512 KiB.
  */
 const CHUNK_BYTES = 256 * 1024;
 
@@ -23,7 +25,8 @@ export interface HashFileResult {
 /** Throws MESH_ERR_POOL_FILE_UNREADABLE. */
 export function run({ path }: HashFilePayload, progress: Progress): HashFileResult {
   try {
-    // Without O_NONBLOCK, opening a FIFO would hang this thread where nothing can end it.
+    // Without O_NONBLOCK, opening a FIFO would block this thread in a call that cannot be
+    // interrupted.
     const file = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
     try {
       return hash(file, progress);

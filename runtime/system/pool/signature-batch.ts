@@ -1,7 +1,7 @@
 /**
- * A batch of signature checks as one buffer, which moves to a worker without being copied again.
- * Layout, in the machine's byte order since it never leaves the process: a 32-bit count; for each
- * check three 32-bit lengths (key, signature, message); then the bytes in the same order.
+ * Packs a batch of signature checks into one buffer that can be transferred to a worker without
+ * copying. The layout uses native byte order, since it never leaves the process: a 32-bit count,
+ * three 32-bit lengths per check (key, signature, message), and then the bytes in the same order.
  */
 import { PUBLIC_KEY_BYTES, SIGNATURE_BYTES } from '../ed25519.ts';
 
@@ -14,7 +14,7 @@ export interface PackedCheck {
 const WORD = 4;
 const LENGTHS = 3;
 
-/** Keys and signatures of a wrong size travel empty: their verdict is already certain. */
+/** Keys and signatures of the wrong size are sent empty, since they are certain to fail. */
 export function packChecks(checks: readonly PackedCheck[]): ArrayBuffer {
   const parts = checks.map(({ publicKey, signature, message }) => [
     publicKey.length === PUBLIC_KEY_BYTES ? publicKey : EMPTY,
@@ -37,7 +37,7 @@ export function packChecks(checks: readonly PackedCheck[]): ArrayBuffer {
   return packed;
 }
 
-/** Views into `packed`, in order. */
+/** Returns views into `packed`, in order. */
 export function unpackChecks(packed: ArrayBuffer): PackedCheck[] {
   const count = new Uint32Array(packed, 0, 1)[0] ?? 0;
   const lengths = new Uint32Array(packed, WORD, LENGTHS * count);

@@ -1,6 +1,6 @@
 /**
- * Gathers signature checks of all callers into batches: a message to a worker costs as much as two
- * verifications, so single ones would waste the second core.
+ * Batches signature checks from all callers. A message to a worker costs as much as two
+ * verifications, so sending checks one by one would waste the second core.
  */
 import type { SignatureCheck } from '../../../actors/pool/ports.ts';
 import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
@@ -10,16 +10,16 @@ import type { Job } from './task-queue.ts';
 import { packChecks } from './signature-batch.ts';
 import { workerModule } from './worker-module.ts';
 
-/** A full batch, about 2 ms of work: it goes out at once. */
+/** A full batch, about 2 ms of work, which is sent immediately. */
 const BATCH_CHECKS_MAX = 64;
 
-/** From this many on a batch goes to an idle worker without waiting for more. */
+/** A batch of at least this size goes to an idle worker without waiting for more. */
 const BATCH_CHECKS_MIN = 16;
 
-/** Message bytes that close a batch, so that long messages do not make batches slow. */
+/** The maximum message bytes per batch, so that long messages do not make batches slow. */
 const BATCH_BYTES_MAX = 1024 * 1024;
 
-/** Milliseconds that the first check of a batch waits for company. */
+/** How long the first check in a batch waits for others. */
 const LINGER_MS = 1;
 
 const MODULE = workerModule('./verify-signatures', import.meta.url);
@@ -31,9 +31,9 @@ interface Call {
   readonly resolve: (verdicts: boolean[]) => void;
   readonly reject: (error: unknown) => void;
   readonly forget: () => void;
-  /** The first check that is in no batch yet. */
+  /** The index of the first check that is not in a batch yet. */
   next: number;
-  /** Checks without a verdict. */
+  /** The number of checks without a result. */
   open: number;
   isSettled: boolean;
 }
@@ -46,9 +46,11 @@ interface Slice {
 
 export interface SignatureBatchesOptions {
   readonly clock: Clock;
-  /** Checks that may wait; one call larger than this is taken when nothing else waits. */
+  /**
+   * The maximum number of queued checks. A single larger call is accepted if the queue is empty.
+   */
   readonly waitingMax: number;
-  /** Batches that could begin now. */
+  /** Returns the number of batches that could start now. */
   readonly room: () => number;
   readonly begin: (job: Job) => void;
 }
@@ -65,12 +67,12 @@ export class SignatureBatches {
     this.#options = options;
   }
 
-  /** Checks that are in no batch yet. */
+  /** The number of checks that are not in a batch yet. */
   get waiting(): number {
     return this.#waiting;
   }
 
-  /** Rejects with MESH_ERR_POOL_BUSY and MESH_ERR_POOL_CANCELLED. */
+  /** Rejects with MESH_ERR_POOL_BUSY or MESH_ERR_POOL_CANCELLED. */
   submit(checks: readonly SignatureCheck[], signal?: AbortSignal): Promise<boolean[]> {
     if (signal?.aborted) return Promise.reject(cancelled(checks.length));
     if (checks.length === 0) return Promise.resolve([]);
@@ -100,7 +102,7 @@ export class SignatureBatches {
     });
   }
 
-  /** Sends out what is ready, as far as there is room. */
+  /** Sends as many ready batches as there is room for. */
   pump(): void {
     while (this.#waiting > 0 && this.#isReady() && this.#options.room() > 0) {
       const slices = this.#takeBatch();
@@ -110,7 +112,7 @@ export class SignatureBatches {
     else if (!this.#isDue) this.#arm();
   }
 
-  /** Sends out what waits for company, now. */
+  /** Sends partial batches immediately. */
   flush(): void {
     this.#isDue = this.#waiting > 0;
     this.pump();

@@ -1,7 +1,7 @@
 /** Counts the outcomes and queue times of a pool's tasks, for the metrics. */
 import type { TaskStats } from '../../../actors/pool/ports.ts';
 
-/** From a free worker up to the longest wait for threads that are restarting. */
+/** Histogram buckets, from an idle worker up to the longest wait for restarting threads. */
 const BOUNDS_MS = [1, 5, 25, 100, 500, 2_500, 10_000];
 
 export type TaskOutcome = keyof TaskStats['outcomes'];

@@ -1,6 +1,6 @@
 /**
- * Gives jobs to whatever set of worker threads is attached, and keeps them when it goes: what no
- * worker had begun waits for the next set, what one had begun is tried again once if it may be.
+ * Dispatches jobs to the attached set of worker threads, and keeps the jobs if that set goes away.
+ * Queued jobs wait for the next set, and running jobs are retried once if they are repeatable.
  */
 import { MessageChannel, type MessagePort } from 'node:worker_threads';
 import type { Clock } from '../../../machines/kernel/clock.ts';
@@ -9,24 +9,24 @@ import { poolError } from '../../../machines/pool/errors.ts';
 import { TaskCounts, type TaskOutcome } from './task-counts.ts';
 import type { Lane, WorkerThreads } from './worker-threads.piscina.ts';
 
-/** What one attempt of a job sends to a worker. */
+/** The message that one attempt of a job sends to a worker. */
 interface JobOrder {
   readonly module: URL;
   readonly payload: unknown;
-  /** Buffers in `payload` that move instead of being copied. */
+  /** Buffers in `payload` that are transferred instead of copied. */
   readonly transfer: readonly ArrayBuffer[];
 }
 
-/** A piece of work on its way through the pool. It settles once; later outcomes are dropped. */
+/** A unit of work in the pool. It settles once, and later outcomes are ignored. */
 export interface Job {
-  /** For messages: what is being done. */
+  /** Describes the job in messages. */
   readonly name: string;
-  /** The label of its metrics, from a small fixed set. */
+  /** The metrics label, from a small fixed set. */
   readonly kind: string;
-  /** When its caller submitted it, on the monotonic clock. */
+  /** The monotonic time at which the job was submitted. */
   readonly queuedAtMs: number;
   readonly lane: Lane;
-  /** It may run again after its worker died. */
+  /** Whether the job may be retried after its worker dies. */
   readonly isRepeatable: boolean;
   /** Called for each attempt. */
   readonly order: () => JobOrder;
@@ -35,13 +35,13 @@ export interface Job {
   readonly resolve: (result: unknown) => void;
   readonly reject: (error: unknown) => void;
   /**
-   * What to run instead when a worker died under this job: one job for each of its callers, so
-   * that one caller's poison takes nobody else along. Default: the job itself.
+   * Returns the jobs to retry after a worker died: one per caller, so that one caller's bad input
+   * does not fail the others. Default: the job itself.
    */
   readonly split?: () => readonly Job[];
 }
 
-/** A job may be begun this often: once, and once more after its worker died. */
+/** One attempt, plus one retry if the worker dies. */
 const ATTEMPTS_MAX = 2;
 
 interface Attachment {
@@ -52,7 +52,7 @@ interface Attachment {
 interface Entry {
   readonly job: Job;
   readonly attempts: number;
-  /** Ends the worker that has the job. */
+  /** Terminates the worker that is running the job. */
   readonly ending: AbortController;
   readonly forget: () => void;
   isSettled: boolean;
@@ -60,9 +60,9 @@ interface Entry {
 
 interface TaskQueueOptions {
   readonly clock: Clock;
-  /** `bulk` jobs that may wait. */
+  /** The maximum number of queued `bulk` jobs. */
   readonly waitingMax: number;
-  /** Called after room has become free or threads were attached. */
+  /** Called when capacity becomes available or threads are attached. */
   readonly onRoom: () => void;
   readonly onFilled: (waiting: number) => void;
   readonly onDrained: () => void;
@@ -94,7 +94,7 @@ export class TaskQueue {
     return this.#attached !== undefined;
   }
 
-  /** Tasks that a lane can take at once now. */
+  /** Returns the number of tasks that a lane can start now. */
   room(lane: Lane): number {
     const attached = this.#attached;
     return attached ? attached.threads.capacity[lane] - attached.running[lane] : 0;
@@ -105,12 +105,14 @@ export class TaskQueue {
     this.#pump();
   }
 
-  /** Nothing begins any more; the caller ends the threads, which fails over what they have. */
+  /**
+   * Stops dispatching. The caller then terminates the threads, which fails over their running jobs.
+   */
   detach(): void {
     this.#attached = undefined;
   }
 
-  /** Takes a job; it rejects with MESH_ERR_POOL_BUSY when too many wait. */
+  /** Queues a job, or rejects it with MESH_ERR_POOL_BUSY if the queue is full. */
   submit(job: Job): void {
     if (job.signal?.aborted) {
       job.reject(cancelled(job));
@@ -124,14 +126,14 @@ export class TaskQueue {
     this.#enqueue(job, 0, 'back');
   }
 
-  /** A job that skips the line: the caller has made sure that its lane has room. */
+  /** Starts a job without queueing it. The caller must check that its lane has room. */
   begin(job: Job): void {
     const attached = this.#attached;
     if (attached) this.#begin(this.#entryOf(job, 0), attached, job.lane);
     else this.#enqueue(job, 0, 'back');
   }
 
-  /** Rejects everything that waits, and with `begun` also what workers have. */
+  /** Rejects all queued jobs, and also the running ones if `begun` is set. */
   rejectAll(makeError: (name: string) => CodedError, begun = false): void {
     const entries = [...this.#waiting.splice(0), ...(begun ? this.#begun : [])];
     for (const entry of entries) {
@@ -193,7 +195,9 @@ export class TaskQueue {
     settle();
   }
 
-  /** Everything that waits here runs in `bulk`; a lane of its own begins its jobs itself. */
+  /**
+   * Queued jobs always run in the `bulk` lane. The `verify` lane starts its jobs through `begin`.
+   */
   #pump(): void {
     for (let left = this.room('bulk'); left > 0; left--) {
       const entry = this.#waiting.shift();
@@ -245,7 +249,8 @@ export class TaskQueue {
       try {
         onProgress(done, total);
       } catch (thrown) {
-        // The listener's owner is the one who waits for the result.
+        // The listener belongs to the caller that is waiting for the result, so reject with its
+        // error.
         this.#settle(entry, 'failed', () => entry.job.reject(thrown));
         entry.ending.abort();
       }
@@ -263,7 +268,7 @@ export class TaskQueue {
     }
     entry.forget();
     this.retries++;
-    // Alone in its worker, so that a second death is its own doing.
+    // Retry each part alone in a worker, so that a second crash is its own fault.
     for (const part of job.split?.() ?? [job]) this.#enqueue(part, attempts + 1, 'front');
   }
 }

@@ -1,26 +1,26 @@
 /**
- * What every worker thread runs: one module's `run` per order. Errors go back as data, because
- * structured cloning keeps an error's message and loses its code.
+ * The entry point of every pool thread. Each order calls one module's `run`. Errors are returned as
+ * data, because structured cloning keeps an error's message but drops its code.
  */
 import type { MessagePort } from 'node:worker_threads';
 import { CodedError, type ErrorJson } from '../../../machines/kernel/coded-error.ts';
 import { poolError } from '../../../machines/pool/errors.ts';
 
-/** Units done so far, of how many. Calls within 50 ms of the last one that counted are dropped. */
+/** Reports that `done` of `total` units are complete. Throttled to one report per 50 ms. */
 export type Progress = (done: number, total: number) => void;
 
-/** What a worker module exports as `run`. It may be synchronous. */
+/** The `run` export of a worker module. It may be synchronous. */
 export type Run<Payload, Result> = (
   payload: Payload,
   progress: Progress,
 ) => Result | Promise<Result>;
 
-/** One task, as it travels to a worker. */
+/** A task as it is sent to a worker. */
 export interface WorkerOrder {
   /** URL of the worker module. */
   readonly module: string;
   readonly payload: unknown;
-  /** Where progress goes; absent when nobody listens. */
+  /** The port for progress reports. Absent if there is no listener. */
   readonly progress?: MessagePort;
 }
 
@@ -28,7 +28,7 @@ export type WorkerAnswer =
   | { readonly ok: true; readonly value: unknown }
   | { readonly ok: false; readonly error: ErrorJson };
 
-/** The least time between two reports of progress. */
+/** The minimum time between progress reports. */
 const PROGRESS_INTERVAL_MS = 50;
 
 const loaded = new Map<string, Run<unknown, unknown>>();

@@ -1,7 +1,8 @@
 /**
- * The URL of the worker module `STEM.worker` that lies next to the module with URL `base`: its
- * source where sources run, its compiled form in a build. A program that was bundled as CommonJS has no
- * `import.meta.url` and none of these files; there the worker fails when it is needed, not the program when it is loaded.
+ * Returns the URL of the module `STEM.worker` next to the module at `base`, as TypeScript when
+ * running from source and as JavaScript in a build. A CommonJS bundle has neither `import.meta.url`
+ * nor these files. In that case the worker fails when it is first needed, instead of the program
+ * failing to load.
  */
 export function workerModule(stem: string, base: string | undefined): URL {
   if (base === undefined) return new URL(`bundled:${stem}.worker.js`);

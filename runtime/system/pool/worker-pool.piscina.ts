@@ -1,6 +1,6 @@
 /**
- * The pool's handle: bounded queues, batches, retries and deadlines over a replaceable set of
- * worker threads. Callers keep the handle; a supervised actor starts and ends the threads.
+ * The worker pool: bounded queues, batching, retries and deadlines on top of a replaceable set of
+ * worker threads. Callers keep the pool, while a supervised actor starts and stops the threads.
  */
 import type {
   FileHash,
@@ -28,19 +28,25 @@ import {
   type WorkerThreads,
 } from './worker-threads.piscina.ts';
 
-/** All have defaults that fit a node of the mesh. */
+/** Options for a worker pool. The defaults suit a mesh agent. */
 export interface WorkerPoolOptions extends ThreadLimits, BacklogLimits {
-  /** Default: the machine's own time. */
+  /** Default: the system clock. */
   readonly clock?: Clock;
-  /** Milliseconds that `close` waits for accepted work. Default 30,000. */
+  /** How long `close` waits for accepted work, in milliseconds. Default: 30,000. */
   readonly closeTimeoutMs?: number;
-  /** Runs tasks marked `isSmall` on the calling thread. Only for a process that serves nobody meanwhile. Default false. */
+  /**
+   * Runs tasks marked `isSmall` on the calling thread. Use it only in a process that serves no
+   * requests meanwhile. Default: false.
+   */
   readonly runsSmallTasksInline?: boolean;
-  /** Told every fact about the threads: for the log and the metrics. */
+  /** Receives every pool event, for logs and metrics. */
   readonly onFact?: (fact: WorkerPoolFact) => void;
 }
 
-/** Milliseconds for ended threads to be gone; one that is stuck in the kernel is left behind. */
+/**
+ * How long to wait for terminated threads to exit. A thread that is stuck in the kernel is
+ * abandoned.
+ */
 const EXIT_TIMEOUT_MS = 2000;
 
 const HASH_FILE: WorkerTask<{ path: string }, FileHash> = {
@@ -49,7 +55,10 @@ const HASH_FILE: WorkerTask<{ path: string }, FileHash> = {
   idempotent: true,
 };
 
-/** A pool whose threads an actor drives: give `threads` to it and `pool` to everybody else. */
+/**
+ * Creates a pool whose threads an actor manages. Give `threads` to that actor, and `pool` to all
+ * other callers.
+ */
 export function createSupervisedWorkerPool(options: WorkerPoolOptions = {}): {
   readonly pool: WorkerPool;
   readonly threads: WorkerPoolThreads;
@@ -58,7 +67,7 @@ export function createSupervisedWorkerPool(options: WorkerPoolOptions = {}): {
   return { pool, threads: pool.threads };
 }
 
-/** A pool that looks after its threads itself: a broken set is replaced at once. */
+/** Creates a pool that manages its own threads. A broken set is replaced immediately. */
 export function createWorkerPool(options: WorkerPoolOptions = {}): WorkerPool {
   const pool = new Pool(options);
   pool.threads.watch((fact) => {
@@ -81,7 +90,7 @@ class Pool implements WorkerPool {
   readonly #watchers = new Set<(fact: WorkerPoolFact) => void>();
   #current: WorkerThreads | undefined;
   #ending: Promise<void> = Promise.resolve();
-  /** Why the newest set broke. */
+  /** The reason why the newest set of threads broke. */
   #break: ErrorJson | undefined;
   #sets = 0;
   #deaths = 0;
@@ -144,7 +153,7 @@ class Pool implements WorkerPool {
     return (this.#closing ??= this.#close());
   }
 
-  /** Ends the present threads and lets fresh ones start with the next work. */
+  /** Terminates the current threads. New ones start with the next task. */
   replaceThreads(): void {
     if (this.#closing) return;
     void this.#end();
@@ -167,8 +176,8 @@ class Pool implements WorkerPool {
     await this.#end();
     signal.throwIfAborted();
     const threads = this.#create();
-    // An idle runtime has no thread at all; threads that come after broken ones prove themselves,
-    // and do so before the work that waits can keep them from it.
+    // An idle runtime has no threads at all. Replacement threads must pass a test first, before
+    // queued work can interfere with it.
     if (!isFirst) await this.#prove(threads, signal);
     signal.throwIfAborted();
     this.#refuseClosed('starting worker threads');
@@ -222,7 +231,7 @@ class Pool implements WorkerPool {
   #notify(fact: WorkerPoolFact): void {
     if (fact.type === 'worker.died') this.#deaths++;
     this.#options.onFact?.(fact);
-    // Work stranded in a broken set fails over now, also when nobody brings another set.
+    // Fail over the work stranded in a broken set now, even if no replacement set arrives.
     if (fact.type === 'pool.broken') {
       this.#break = fact.cause;
       void this.#end();

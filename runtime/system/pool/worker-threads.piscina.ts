@@ -1,8 +1,9 @@
 /**
- * One set of worker threads over two Piscina pools. `verify` runs several short tasks in one worker,
- * which cannot be cancelled one by one; `bulk` runs one task a worker, so that ending the worker
- * ends exactly that task. Queues, retries and deadlines are the caller's: at most `capacity` tasks
- * are given to a lane at a time, since Piscina's own queue does not bound cancellable tasks.
+ * One set of worker threads, built on two Piscina pools. The `verify` lane runs several short tasks
+ * per worker, which cannot be cancelled individually. The `bulk` lane runs one task per worker, so
+ * terminating the worker cancels exactly that task. The caller handles queues, retries and
+ * deadlines, and gives a lane at most `capacity` tasks at a time, because Piscina's own queue does
+ * not limit cancellable tasks.
  */
 import { threadEnv } from '../thread-env.ts';
 import { availableParallelism } from 'node:os';
@@ -17,16 +18,18 @@ import { workerModule } from './worker-module.ts';
 export type Lane = 'verify' | 'bulk';
 
 export interface ThreadLimits {
-  /** Threads of each lane; default one for each core. */
+  /** The number of threads per lane. Default: one per core. */
   readonly threads?: number;
-  /** Milliseconds after which an idle thread ends and gives its memory back. Default 5,000. */
+  /**
+   * The idle time after which a thread exits and frees its memory, in milliseconds. Default: 5,000.
+   */
   readonly idleTimeoutMs?: number;
   /**
-   * Heap of one thread in MiB (buffers are outside of it). Default 256, at least 32: V8 ends the
-   * whole process when a thread's heap is too small to start in.
+   * The heap limit per thread in MiB, excluding buffers. Default: 256. The minimum is 32, because
+   * V8 aborts the whole process if a thread's heap is too small to start.
    */
   readonly heapMibMax?: number;
-  /** The module that every worker starts with. Default: the one that runs orders. */
+  /** The entry module of every worker. Default: `task.worker.ts`. */
   readonly entry?: URL;
 }
 
@@ -34,28 +37,34 @@ interface ThreadOrder {
   readonly lane: Lane;
   readonly order: WorkerOrder;
   readonly transfer: readonly (ArrayBuffer | MessagePort)[];
-  /** Ends the task with its worker; only for `bulk`. */
+  /** Cancels the task by terminating its worker. Only for `bulk`. */
   readonly signal?: AbortSignal;
 }
 
 export interface WorkerThreads {
-  /** Tasks that a lane takes at a time. */
+  /** The number of tasks that each lane accepts at a time. */
   readonly capacity: Readonly<Record<Lane, number>>;
-  /** Threads that are alive or starting. */
+  /** The number of threads that are running or starting. */
   readonly alive: number;
   /**
-   * The task's result. Rejects with MESH_ERR_POOL_WORKER_DIED, MESH_ERR_POOL_CANCELLED,
+   * Runs a task. Rejects with MESH_ERR_POOL_WORKER_DIED, MESH_ERR_POOL_CANCELLED,
    * MESH_ERR_POOL_TASK_FAILED or the task's own coded error.
    */
   run(order: ThreadOrder): Promise<unknown>;
-  /** Ends all threads; tasks under way reject. Resolves when the threads are gone. Idempotent. */
+  /**
+   * Terminates all threads, which rejects their running tasks. Resolves when they have exited.
+   * Idempotent.
+   */
   end(): Promise<void>;
 }
 
 /** A second task waits in a `verify` worker while the first runs, so that it never idles. */
 const VERIFY_TASKS_PER_WORKER = 2;
 
-/** Short-lived objects of one task; the default of 32 MiB per thread buys nothing here. */
+/**
+ * The young generation only holds one task's short-lived objects, so the default of 32 MiB per
+ * thread has no benefit.
+ */
 const YOUNG_HEAP_MIB = 8;
 
 const HEAP_MIB_MIN = 32;
@@ -85,9 +94,9 @@ class ThreadLane {
   readonly capacity: number;
   readonly #piscina: Piscina<WorkerOrder, WorkerAnswer>;
   readonly #report: (fact: WorkerPoolFact) => void;
-  /** Threads that were ready once and have not exited. */
+  /** Threads that have become ready and have not exited. */
   readonly #live = new Set<Worker>();
-  /** Threads that are being ended on purpose. */
+  /** Threads that are being terminated deliberately. */
   readonly #dismissed = new WeakSet<Worker>();
   #lastFailure: Error | undefined;
   #given = 0;
@@ -107,11 +116,11 @@ class ThreadLane {
       maxThreads: threads,
       concurrentTasksPerWorker: tasksPerWorker,
       idleTimeout: limits.idleTimeoutMs ?? 5000,
-      // Piscina would otherwise block a worker in Atomics.wait between tasks, where it neither
-      // sends progress nor ends at once.
+      // Otherwise Piscina blocks a worker in Atomics.wait between tasks, where it can neither send
+      // progress nor exit promptly.
       atomics: 'disabled',
       recordTiming: false,
-      // Flags of the parent, of a test runner say, are none of the workers' business.
+      // Workers must not inherit the parent's flags, such as those of a test runner.
       execArgv: [],
       env: threadEnv(),
       resourceLimits: {
@@ -121,7 +130,8 @@ class ThreadLane {
     });
     this.#piscina.on('workerCreate', ({ id }: { id: number }) => this.#watch(id));
     this.#piscina.on('workerDestroy', ({ id }: { id: number }) => this.#forget(id));
-    // A thread that failed with no task in it; one that had become ready was already reported.
+    // A thread failed while it had no task. If it had become ready, the failure was already
+    // reported.
     this.#piscina.on('error', (thrown: Error) => {
       this.#lastFailure = thrown;
       this.#checkStranded();
@@ -165,7 +175,8 @@ class ThreadLane {
       isReported = true;
       this.#report({ type: 'worker.died', reason });
     };
-    // First in line: Piscina's own listeners dismiss the worker, after which it looks intended.
+    // Run before Piscina's own listeners, which dismiss the worker and make its exit look
+    // deliberate.
     worker.prependListener('error', (thrown: Error) => notify(wordsOf(thrown)));
     worker.prependListener('exit', (code) => {
       this.#live.delete(worker);
@@ -179,7 +190,10 @@ class ThreadLane {
     this.#checkStranded();
   }
 
-  /** Piscina starts no worker for tasks that already wait: without any, they would wait for ever. */
+  /**
+   * Piscina starts no worker for tasks that are already queued, so with no workers left they would
+   * wait forever.
+   */
   #checkStranded(): void {
     setImmediate(() => {
       if (this.#isEnding || this.#given === 0 || this.#piscina.threads.length > 0) return;
@@ -197,13 +211,16 @@ function exited(worker: Worker): Promise<void> {
   });
 }
 
-/** A DataCloneError that crossed threads has lost its name and message; its stack still tells. */
+/**
+ * Returns an error's message. A DataCloneError from another thread has lost its name and message,
+ * but its stack still has them.
+ */
 function wordsOf(thrown: unknown): string {
   const { name, message, stack } = thrown as Error;
   return message === '' ? (stack?.split('\n', 1)[0] ?? name) : message;
 }
 
-/** What Piscina rejected with, in this pool's words. */
+/** Converts a Piscina rejection to a pool error. */
 function failureOf(thrown: unknown, { module }: WorkerOrder): CodedError {
   const { name } = thrown as Error;
   const words = wordsOf(thrown);

@@ -1,6 +1,6 @@
 import { errorsOf } from '../../../machines/kernel/coded-error.ts';
 
-/** What can go wrong between the command `mesh` and a running mesh. */
+/** Errors in the communication between the `mesh` command and a running mesh. */
 export const CONTROL_ERRORS = {
   MESH_ERR_CONTROL_UNREACHABLE: {
     retryable: true,
@@ -81,5 +81,5 @@ export const CONTROL_ERRORS = {
   },
 } as const;
 
-/** A coded error of the control socket. */
+/** Creates a control socket error. */
 export const controlError = errorsOf(CONTROL_ERRORS);

@@ -1,15 +1,15 @@
 import { connect } from 'node:net';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 
-/** How long a socket file may leave a connection open without taking it. */
+/** How long to wait for the socket to accept a connection. */
 const LIVING_TIMEOUT_MS = 1_000;
 
-/** Whether somebody takes connections on that socket. */
+/** Whether a process is listening on the socket. */
 export function isLiving(path: string): Promise<boolean> {
   const { promise, resolve } = Promise.withResolvers<boolean>();
   const socket = connect(path);
   socket.setTimeout(LIVING_TIMEOUT_MS, () => {
-    // A full backlog of a mesh that is stuck is still a mesh.
+    // A hung mesh with a full backlog still counts as running.
     resolve(true);
     socket.destroy();
   });

@@ -1,45 +1,54 @@
 /**
- * An API on a Unix socket: an interface, and a table with a row for each of its methods. Client and server
- * are made from the table. The protocol is HTTP/1.1 with JSON both ways:
+ * Describes an API on a Unix socket as an interface plus a table with one row per method. The
+ * client and the server are both generated from the table. The protocol is HTTP/1.1 with JSON in
+ * both directions:
  *
- *     request    METHOD PATH with `:name` filled in; the other arguments are the fields of one JSON object
- *     answer     200 and the value as JSON; or 4xx/5xx and {"error":{code,message,hint,…}}
- *     stream     200 and one JSON value a line; a last line {"error":…} where it failed
+ *     request    METHOD PATH with `:name` filled in; other arguments are fields of one JSON object
+ *     response   200 and the value as JSON, or 4xx/5xx and {"error":{code,message,hint,…}}
+ *     stream     200 and one JSON value per line; on failure, the last line is {"error":…}
  */
 import type * as zod from 'zod';
 
-/** How one method is called. */
+/** Describes how one method is called. */
 export interface Operation {
   readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE';
-  /** `:name` stands for an argument. */
+  /** `:name` is a placeholder for an argument. */
   readonly path: string;
-  /** Names of the arguments, in their order. Default: the only argument is an object with named fields. */
+  /** The argument names, in order. Default: the only argument is an object with named fields. */
   readonly takes?: readonly string[];
-  /** The argument that is the whole body. Default: what the path does not name are fields of the body. */
+  /**
+   * The argument that forms the whole body. Default: all arguments that are not in the path become
+   * fields of the body.
+   */
   readonly body?: string;
-  /** How long it may take; null for a stream, whose method takes an AbortSignal as its last argument. */
+  /**
+   * The timeout, or null for a stream. A stream's method takes an AbortSignal as its last argument.
+   */
   readonly timeoutMs: number | null;
-  /** Checks the named arguments. A function, so that clients do not load zod. Default: there are none. */
+  /**
+   * Returns the schema for the named arguments. It is a function so that clients do not load zod.
+   * Default: no arguments.
+   */
   readonly input?: (z: typeof zod) => zod.ZodType;
 }
 
-/** A row for each method. */
+/** One row per method. */
 export type OperationsOf<Api> = { readonly [Name in keyof Api]-?: Operation };
 
-/** An API, and how messages call the program that serves it. */
+/** An API, and the name that messages use for the program that serves it. */
 export interface SocketApi<Api> {
   readonly program: 'mesh' | 'peer';
   readonly operations: OperationsOf<Api>;
-  /** A request body above this is refused. */
+  /** The maximum size of a request body. */
   readonly requestBytesMax: number;
 }
 
-/** An answer or a line above this is refused: a tree of 10,000 actors takes about 2 MiB. */
+/** The maximum size of a response or stream line. A tree of 10,000 actors takes about 2 MiB. */
 export const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
 
 export type Arguments = Readonly<Record<string, unknown>>;
 
-/** What a call sends. */
+/** Builds the path and body of a request. */
 export function requestOf(
   { path, takes, body }: Operation,
   given: readonly unknown[],
@@ -60,7 +69,7 @@ export function requestOf(
   return { path: filled, body: rest.length === 0 ? undefined : Object.fromEntries(rest) };
 }
 
-/** The arguments that a path has, or undefined where it is another one. */
+/** Extracts the arguments from a path, or returns undefined if it does not match the pattern. */
 export function argumentsIn(pattern: string, path: string): Record<string, string> | undefined {
   const [expected, parts] = [pattern.split('/'), path.split('/')];
   if (expected.length !== parts.length) return undefined;
@@ -82,7 +91,7 @@ function decode(part: string): string | undefined {
   try {
     return decodeURIComponent(part);
   } catch {
-    // A malformed escape names no path, and the caller answers just that.
+    // A malformed escape matches no route, which the caller then reports.
     return undefined;
   }
 }

@@ -5,15 +5,18 @@ import { ANSWER_BYTES_MAX, requestOf, type Operation, type SocketApi } from './o
 import { openSocketPath } from './socket-path.ts';
 
 /**
- * Without an import: that would read every export of the module, and those that Node loads lazily
- * (WebSocket and its kin, all of undici) cost a short command a tenth of its time.
+ * An import would read every export of the module. The lazily loaded ones (WebSocket and the rest
+ * of undici) would take a tenth of a short command's run time.
  */
 const { request: httpRequest } = process.getBuiltinModule('node:http');
 
-/** Else Node tests whether the host is an IPv6 address, and compiling that pattern takes milliseconds. */
+/**
+ * Otherwise Node checks whether the host is an IPv6 address, and compiling that regular expression
+ * takes milliseconds.
+ */
 const NO_SERVER_NAME = { servername: '' };
 
-/** Over the deadline of the server, whose answer says more. */
+/** Extra time beyond the server's timeout, whose error is more informative. */
 const MARGIN_MS = 2_000;
 
 interface Call {
@@ -25,9 +28,9 @@ interface Call {
 }
 
 /**
- * The API that a program serves on `socket`. Nothing is connected before the first call; each call is a
- * connection of its own. Beside the codes of the API, every method rejects with
- * MESH_ERR_CONTROL_UNREACHABLE, _TIMED_OUT, _DISCONNECTED or _BAD_RESPONSE.
+ * Returns a client for the API served on `socket`. Each call opens its own connection. In addition
+ * to the API's own errors, every method can reject with MESH_ERR_CONTROL_UNREACHABLE, _TIMED_OUT,
+ * _DISCONNECTED or _BAD_RESPONSE.
  */
 export function connectSocket<Api>(socket: string, { program, operations }: SocketApi<Api>): Api {
   const methods = Object.entries<Operation>(operations).map(([name, operation]) => [
@@ -80,7 +83,7 @@ async function* stream(call: Call): AsyncGenerator {
   }
 }
 
-/** Resolves with the head of the answer; the caller reads the body. */
+/** Resolves once the response headers arrive. The caller reads the body. */
 function send(call: Call, signal: AbortSignal | undefined): Promise<IncomingMessage> {
   const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>();
   const { path, body } = requestOf(call.operation, call.given);
@@ -108,7 +111,8 @@ function send(call: Call, signal: AbortSignal | undefined): Promise<IncomingMess
   let isConnected = false;
   request.once('socket', (used) => used.once('connect', () => (isConnected = true)));
   request.once('response', resolve);
-  // Every one of them: an error that comes after the answer began has no other listener.
+  // Use `on` instead of `once`, because an error after the response has started has no other
+  // listener.
   request.on('error', (cause) => {
     if (signal?.aborted === true) reject(cause);
     else reject(isConnected ? disconnected(cause, call) : unreachable(call, cause));

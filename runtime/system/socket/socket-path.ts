@@ -1,18 +1,19 @@
 import { closeSync, constants, openSync } from 'node:fs';
 import { basename, dirname } from 'node:path';
 
-/** `sun_path` of sockaddr_un(7) has 108 bytes, the last of them is the terminator. */
+/** `sun_path` in sockaddr_un(7) holds 108 bytes, including the terminator. */
 export const SOCKET_PATH_BYTES_MAX = 107;
 
-/** A path that bind(2) and connect(2) accept, for as long as it is not closed. */
+/** A path that bind(2) and connect(2) accept until `close` is called. */
 export interface SocketPath {
   readonly path: string;
   close(): void;
 }
 
 /**
- * Opens a way to a Unix socket however long its path is: a longer one is reached through the open
- * descriptor of its folder. Throws what open(2) says of the folder.
+ * Returns a usable path for a Unix socket of any path length. A path that is too long is reached
+ * through an open descriptor of its directory. Throws the error from open(2) if the directory
+ * cannot be opened.
  */
 export function openSocketPath(socket: string): SocketPath {
   if (Buffer.byteLength(socket) <= SOCKET_PATH_BYTES_MAX)

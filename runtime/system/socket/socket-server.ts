@@ -15,15 +15,17 @@ import { argumentsIn, type Arguments, type Operation, type SocketApi } from './o
 import { openSocketPath, type SocketPath } from './socket-path.ts';
 
 export interface SocketServer {
-  /** Refuses new requests, ends streams, removes the socket. Idempotent. */
+  /** Stops accepting requests, closes streams and removes the socket. Idempotent. */
   close(): Promise<void>;
 }
 
-/** A person, some scripts and a monitor; each reader of a stream holds one. */
+/** Enough for a user, some scripts and a monitor. Each stream reader holds one connection. */
 const CONNECTIONS_MAX = 128;
-/** Requests are short, and from the same machine. */
+/** Requests are short and local. */
 const REQUEST_TIMEOUT_MS = 10_000;
-/** What is under way at the end gets the time of one answer; a stalled reader does not hold it up. */
+/**
+ * The grace period for requests in flight at shutdown, so that a stalled reader cannot block it.
+ */
 const CLOSE_MS = 250;
 
 interface Served<Api> extends SocketApi<Api> {
@@ -32,8 +34,9 @@ interface Served<Api> extends SocketApi<Api> {
 }
 
 /**
- * Serves `api` on a Unix socket of mode 0600, in place of whatever is there once `isFree` has resolved.
- * Errors without a code are defects: `onDefect` is told of them. Rejects as `isFree` and the system do.
+ * Serves `api` on a Unix socket with mode 0600, replacing any existing file once `isFree` resolves.
+ * Errors without a code are bugs, and are passed to `onDefect`. Rejects with the error from
+ * `isFree` or from the system.
  */
 export async function serveSocket<Api extends object>(
   api: Api,
@@ -105,7 +108,10 @@ function operationOf<Api>({ operations, program }: Served<Api>, request: Incomin
   );
 }
 
-/** The arguments as the operation takes them. MESH_ERR_CONTROL_INVALID_REQUEST names each wrong one. */
+/**
+ * Validates and returns the operation's arguments. Throws MESH_ERR_CONTROL_INVALID_REQUEST, listing
+ * each invalid one.
+ */
 function check(
   program: string,
   { body: bodyName, input }: Operation,
@@ -146,7 +152,7 @@ async function inTime(work: Promise<unknown>, timeoutMs: number, what: string): 
   throw controlError('MESH_ERR_CONTROL_TIMED_OUT', `${what} within ${String(timeoutMs)} ms.`);
 }
 
-/** The JSON of a request; an empty body is an empty object. */
+/** Parses a request's JSON body. An empty body is an empty object. */
 async function readBody(request: IncomingMessage, bytesMax: number): Promise<unknown> {
   const chunks: Buffer[] = [];
   const what = `The body of ${String(request.method)} ${String(request.url)}`;
@@ -168,7 +174,9 @@ async function readBody(request: IncomingMessage, bytesMax: number): Promise<unk
   }
 }
 
-/** One line a value until the source ends, the reader leaves, or the server closes. */
+/**
+ * Writes one line per value until the source finishes, the reader disconnects or the server closes.
+ */
 async function answerStream(
   response: ServerResponse,
   ended: AbortSignal,
@@ -187,12 +195,13 @@ async function answerStream(
       if (!response.write(`${JSON.stringify(value)}\n`)) await once(response, 'drain', { signal });
     }
   } catch (error) {
-    // Nobody is left to be told of a stream that its reader gave up.
+    // The reader has disconnected, so there is no one to report the error to.
     if (left.signal.aborted) return;
     if (!ended.aborted) throw error;
   }
   if (ended.aborted) {
-    // Cut off, not ended: the reader must not take this for the end of a deployment.
+    // Abort instead of ending normally, so that the reader does not think a deployment has
+    // finished.
     response.destroy();
     return;
   }
@@ -200,7 +209,7 @@ async function answerStream(
   response.end();
 }
 
-/** Any error as the protocol says it; in the middle of a stream, as its last line. */
+/** Sends an error response. In the middle of a stream, the error becomes the last line. */
 function answerError<Api>(
   { program }: Served<Api>,
   response: ServerResponse,
@@ -217,13 +226,13 @@ function answerError<Api>(
     response.end(body);
     return;
   }
-  // The rest of a request that was refused is not read, so its connection ends here.
+  // The rest of a rejected request is not read, so close the connection.
   const head = { 'content-type': 'application/json', connection: 'close' };
   response.writeHead(statusOf(coded.code), head);
   response.end(body);
 }
 
-/** For readers other than `mesh` itself, which looks at the code. */
+/** The HTTP status, for other clients. The `mesh` command uses the error code. */
 function statusOf(code: string): number {
   if (code === 'MESH_ERR_CONTROL_INTERNAL') return 500;
   if (code === 'MESH_ERR_CONTROL_INVALID_REQUEST') return 400;
@@ -233,7 +242,7 @@ function statusOf(code: string): number {
   return 409;
 }
 
-/** The socket is never open to others in between: bind(2) makes it under this umask. */
+/** Binds under a restrictive umask, so that the socket is never accessible to other users. */
 function listen(server: Server, path: string): Promise<void> {
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   server.once('error', reject);

@@ -1,6 +1,6 @@
 /**
- * How every SQLite file is opened: private from its first byte, checked, migrated, with a write-ahead
- * log and every commit synced. Its owner says which tables it has, and which codes its errors get.
+ * Opens every SQLite file in the same way: private from creation, checked, migrated, with a
+ * write-ahead log and a sync on every commit. The caller supplies the tables and the error codes.
  */
 import {
   chmodSync,
@@ -17,27 +17,36 @@ import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { CodedError, type CodedErrorOptions } from '../../../machines/kernel/coded-error.ts';
 
-/** `foreign`: the file is another program's. `newer`: a later version wrote it. */
+/** `foreign`: the file belongs to another program. `newer`: a newer version wrote it. */
 export type DatabaseFault = 'corrupt' | 'locked' | 'foreign' | 'newer' | 'unavailable';
 
 export interface DatabaseOptions {
-  /** Made where it is missing (0600); its folder must exist. `:memory:` for one that is lost. */
+  /**
+   * The file, which is created with mode 0600 if missing. Its directory must exist. Use `:memory:`
+   * for a temporary database.
+   */
   readonly path: string;
-  /** Four ASCII characters as a number: no other program's database is taken for this one. */
+  /**
+   * Four ASCII characters as a number, which distinguish this database from other programs'
+   * databases.
+   */
   readonly applicationId: number;
-  /** SQL from each version to the next; the first makes the tables of version 1. */
+  /** The SQL for each schema version. The first entry creates the tables of version 1. */
   readonly migrations: readonly string[];
-  /** Several programs use the file, and wait this long for each other. Default: all others are kept out. */
+  /**
+   * Lets several programs use the file, each waiting up to `timeoutMs` for a lock. Default:
+   * exclusive access.
+   */
   readonly shared?: { readonly timeoutMs: number };
-  /** Largest size of the file; a commit beyond it is refused. */
+  /** The maximum file size. A commit that would exceed it is rejected. */
   readonly bytesMax?: number;
-  /** Whether to look through all pages first. Default true. */
+  /** Whether to check the integrity of all pages on opening. Default: true. */
   readonly isChecked?: boolean;
-  /** Whether `shrink` can give free pages back. Default false. */
+  /** Whether `shrink` can release free pages. Default: false. */
   readonly isShrinkable?: boolean;
   /**
-   * A file that is damaged when it is opened is renamed, and `onCorrupt` is called. Unless that throws,
-   * a new file is made. Default: the file stays, and opening fails.
+   * If the file is corrupt on opening, renames it and calls `onCorrupt`. Unless that throws, a new
+   * file is created. Default: the file is left in place, and opening fails.
    */
   readonly setAside?: { readonly clock: Clock; readonly onCorrupt: (error: CodedError) => void };
   readonly error: (fault: DatabaseFault, message: string, options: CodedErrorOptions) => CodedError;
@@ -46,21 +55,21 @@ export interface DatabaseOptions {
 /** Primary result codes; https://sqlite.org/rescode.html */
 export const SQLITE = { busy: 5, ioError: 10, corrupt: 11, notADatabase: 26 } as const;
 
-/** A sole writer that was killed a moment ago may still hold its lock. */
+/** A writer that was just killed may still hold its lock. */
 const LOCK_TIMEOUT_MS = 250;
-/** Tries to switch a new file to a write-ahead log while another process does the same. */
+/** The number of attempts to enable the write-ahead log while another process is doing the same. */
 const WAL_TRIES = 50;
 const WAL_PAUSE_MS = 20;
 const WAL_BYTES_KEPT_MAX = 64 * 1024 * 1024;
 /** SQLite's default. */
 const PAGE_BYTES = 4096;
-/** 32 MiB: some ten milliseconds of the writer. */
+/** 32 MiB, which blocks the writer for tens of milliseconds. */
 const SHRINK_PAGES_MAX = 8192;
-/** A larger file of an older version is not written anew while its program starts. */
+/** A larger file from an older version is not rewritten at start-up. */
 const VACUUM_PAGES_MAX = 65_536;
 const INCREMENTAL = 2;
 
-/** A check found something that no program has written. It counts as `corrupt`. */
+/** An integrity check found invalid data. This counts as `corrupt`. */
 export class UnsoundFile extends Error {}
 
 export class Database {
@@ -68,7 +77,7 @@ export class Database {
   readonly #statements = new Map<string, StatementSync>();
   #connection!: DatabaseSync;
 
-  /** A file that is refused stays as it was found. */
+  /** A rejected file is left unchanged. */
   constructor(options: DatabaseOptions) {
     this.#options = options;
     try {
@@ -86,7 +95,10 @@ export class Database {
     return this.#connection.isTransaction;
   }
 
-  /** Gives a code to what SQLite or the file system throws in `work`; a fault of the program stays as it is. */
+  /**
+   * Runs `work`, converting SQLite and file system errors to coded errors. Programming errors pass
+   * through unchanged.
+   */
   use<Result>(work: () => Result): Result {
     if (!this.isOpen)
       throw this.#error('unavailable', `Using ${this.#options.path}: it was closed.`);
@@ -97,17 +109,23 @@ export class Database {
     }
   }
 
-  /** As `use`, all or nothing. The write lock is held from the start: two that read the same cannot both write. */
+  /**
+   * Like `use`, but atomic. The write lock is taken at the start, so two writers cannot act on the
+   * same read.
+   */
   transaction<Result>(work: () => Result): Result {
     return this.use(() => this.#transact(work));
   }
 
-  /** Prepared once. This, `exec`, `pragma` and `shrink` belong inside `use` or `transaction`. */
+  /**
+   * Returns a cached prepared statement. Call this, `exec`, `pragma` and `shrink` only inside `use`
+   * or `transaction`.
+   */
   statement(sql: string): StatementSync {
     let statement = this.#statements.get(sql);
     if (statement === undefined) {
       statement = this.#connection.prepare(sql);
-      // A whole record can be given where a statement names some of its fields only.
+      // Allow passing a whole record to a statement that uses only some of its fields.
       statement.setAllowUnknownNamedParameters(true);
       this.#statements.set(sql, statement);
     }
@@ -118,7 +136,9 @@ export class Database {
     this.#connection.exec(sql);
   }
 
-  /** Lets statements and temporary triggers of this connection call `listener` by that name. */
+  /**
+   * Registers `listener` as a SQL function for this connection's statements and temporary triggers.
+   */
   define(name: string, listener: (text: string) => void): void {
     this.#connection.function(name, (value) => {
       listener(String(value));
@@ -126,12 +146,15 @@ export class Database {
     });
   }
 
-  /** The one value that a PRAGMA answers with. Not kept: many take effect when they are prepared. */
+  /**
+   * Runs a PRAGMA and returns its value. It is not cached, because many PRAGMAs take effect when
+   * they are prepared.
+   */
   pragma(name: string): unknown {
     return Object.values(this.#connection.prepare(`PRAGMA ${name}`).get() ?? {})[0];
   }
 
-  /** Gives free pages back to the file system where they are more than a quarter of the file. */
+  /** Returns free pages to the file system if they make up more than a quarter of the file. */
   shrink(): void {
     if (4 * Number(this.pragma('freelist_count')) > Number(this.pragma('page_count')))
       this.exec(`PRAGMA incremental_vacuum(${SHRINK_PAGES_MAX})`);
@@ -163,7 +186,7 @@ export class Database {
     if (path !== ':memory:') makePrivate(path);
     this.#connection = new DatabaseSync(path, { timeout: shared?.timeoutMs ?? LOCK_TIMEOUT_MS });
     try {
-      // Before the write-ahead log, which then needs no shared memory.
+      // Set this before enabling the write-ahead log, which then needs no shared memory.
       if (!shared) this.exec('PRAGMA locking_mode = EXCLUSIVE');
       this.#check();
       if (isShrinkable) this.#makeShrinkable();
@@ -200,7 +223,7 @@ export class Database {
     if (verdict !== 'ok') throw new UnsoundFile(verdict);
   }
 
-  /** Only a file without tables and log, or one that is written anew, takes this setting. */
+  /** This setting takes effect only on a file without tables or a log, or after a VACUUM. */
   #makeShrinkable(): void {
     if (this.pragma('auto_vacuum') === INCREMENTAL) return;
     this.exec(`PRAGMA auto_vacuum = ${INCREMENTAL}`);
@@ -208,7 +231,7 @@ export class Database {
     if (isOld && Number(this.pragma('page_count')) <= VACUUM_PAGES_MAX) this.exec('VACUUM');
   }
 
-  /** SQLite does not wait for a lock at this switch, whatever its time limit is. */
+  /** Retries, because SQLite ignores the busy timeout when it switches the journal mode. */
   #switchToWal(tries: number): void {
     for (let attempt = 1; ; attempt++) {
       try {
@@ -230,7 +253,7 @@ export class Database {
     if (found === migrations.length) return;
     if (found > 0 && path !== ':memory:') this.#saveCopy(`${path}.v${found}`);
     this.#transact(() => {
-      // Another process may have done it while this one waited for the lock.
+      // Another process may have migrated the file while this one waited for the lock.
       const from = Number(this.pragma('user_version'));
       if (from > migrations.length) this.#check();
       for (const step of migrations.slice(from)) this.exec(step);
@@ -239,7 +262,7 @@ export class Database {
     });
   }
 
-  /** For who goes back to the release before; whole, or not there. */
+  /** Atomically saves a copy for rolling back to the previous release. */
   #saveCopy(path: string): void {
     if (existsSync(path)) return;
     const partial = `${path}.${process.pid}.tmp`;
@@ -260,7 +283,7 @@ export class Database {
       this.exec('COMMIT');
       return result;
     } catch (error) {
-      // SQLite has rolled back by itself where the disk was full or failed.
+      // SQLite has already rolled back if the disk was full or failed.
       if (this.isTransaction) this.exec('ROLLBACK');
       throw error;
     }
@@ -282,20 +305,23 @@ export class Database {
   }
 }
 
-/** The primary result code of what SQLite threw; undefined for anything else. */
+/** Returns the primary result code of a SQLite error, and undefined for any other error. */
 export function sqliteCodeOf(error: unknown): number | undefined {
   if (!(error instanceof Error) || !('errcode' in error)) return undefined;
   // The upper bytes are the extended code.
   return typeof error.errcode === 'number' ? error.errcode & 0xff : undefined;
 }
 
-/** Whether the file itself is at fault. */
+/** Whether the error means that the file is corrupt. */
 export function isCorruption(error: unknown): boolean {
   const code = sqliteCodeOf(error);
   return error instanceof UnsoundFile || code === SQLITE.corrupt || code === SQLITE.notADatabase;
 }
 
-/** Before SQLite writes to it, since -wal and -shm inherit its mode. A new file is durable in its folder. */
+/**
+ * Makes the file private before SQLite writes to it, since -wal and -shm inherit its mode. For a
+ * new file, also syncs the directory.
+ */
 function makePrivate(path: string): void {
   const isNew = !existsSync(path);
   closeSync(openSync(path, 'a', 0o600));

@@ -1,6 +1,6 @@
 import { errorsOf, type ErrorTable } from '../../../machines/kernel/coded-error.ts';
 
-/** What can be wrong with the database of a peer or of a relay, or with that of what apps have used. */
+/** Errors of the gossip peer and relay databases, and of the app traffic history. */
 export const DATABASE_ERRORS = {
   MESH_ERR_DATABASE_UNAVAILABLE: {
     retryable: true,

@@ -1,6 +1,7 @@
 /**
- * Locks between processes. Node has no flock, so SQLite's exclusive lock of an empty database is taken:
- * the kernel frees it when its holder dies, also by SIGKILL, so there is nothing stale to break.
+ * A lock between processes. Node has no flock, so this takes SQLite's exclusive lock on an empty
+ * database. The kernel releases it when the holder dies, even by SIGKILL, so a lock can never go
+ * stale.
  */
 import { writeFileSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
@@ -12,13 +13,16 @@ export interface FileLock {
   release(): void;
 }
 
-/** Pauses between two tries double from the first to the second of these. */
+/** The delay between attempts doubles from `first` to `longest`. */
 const PAUSE_MS = { first: 2, longest: 50 };
 
-/** The handles of held locks: one that was garbage-collected would free its lock. */
+/** Keeps the handles of held locks alive, because garbage collection would release them. */
 const held = new Set<DatabaseSync>();
 
-/** Takes the lock that the file `path` stands for (made, 0600); `undefined` while somebody holds it. */
+/**
+ * Locks the file at `path`, creating it with mode 0600. Returns undefined if the lock is already
+ * held.
+ */
 export function tryLock(path: string): FileLock | undefined {
   makeLockFile(path);
   const database = new DatabaseSync(path, { timeout: 0 });
@@ -40,8 +44,8 @@ export function tryLock(path: string): FileLock | undefined {
 
 function makeLockFile(path: string): void {
   try {
-    // `wx` never opens a file that exists: closing any descriptor of the lock file would drop a lock
-    // that this very process holds (fcntl(2), "Advisory record locking").
+    // `wx` never opens an existing file. Closing any descriptor of the lock file would release a
+    // lock that this process holds (fcntl(2), "Advisory record locking").
     writeFileSync(path, '', { flag: 'wx', mode: 0o600 });
   } catch (cause) {
     if (codeOf(cause) !== 'EEXIST') throw cause;
@@ -49,8 +53,8 @@ function makeLockFile(path: string): void {
 }
 
 /**
- * Runs `act` while no other process, and no other caller in this one, holds the lock beside `path`; the
- * result is `undefined` if the lock was not free within `timeoutMs`.
+ * Runs `act` while holding `PATH.lock`, which excludes other processes and other callers in this
+ * one. Returns undefined if the lock could not be acquired within `timeoutMs`.
  */
 export async function withFileLock<Result>(
   path: string,
@@ -71,7 +75,7 @@ async function waitForLock(path: string, timeoutMs: number): Promise<FileLock | 
   for (let pauseMs = PAUSE_MS.first; ; pauseMs = Math.min(pauseMs * 2, PAUSE_MS.longest)) {
     const lock = tryLock(path);
     if (lock !== undefined || performance.now() >= deadline) return lock;
-    // Jitter keeps those who wait from trying in step.
+    // Jitter keeps waiters from retrying in lockstep.
     await new Promise((resolve) => setTimeout(resolve, pauseMs * (0.5 + Math.random())));
   }
 }

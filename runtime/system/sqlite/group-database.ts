@@ -1,13 +1,13 @@
 /**
- * One SQLite file of one program, whose writes are committed in groups: the sync of a commit costs
- * as much as hundreds of rows, so all writes that are asked for in one turn share one.
+ * A single-writer SQLite file with group commit. Syncing a commit costs as much as writing hundreds
+ * of rows, so all writes requested in one event loop turn share a commit.
  */
 import type { SQLInputValue, SQLOutputValue } from 'node:sqlite';
 import { Database, sqliteCodeOf, type DatabaseOptions } from './database.ts';
 import { databaseError } from './errors.ts';
 
 export interface GroupDatabaseOptions extends Omit<DatabaseOptions, 'error' | 'shared'> {
-  /** Pages kept in memory, in bytes. Default 16 MiB. */
+  /** The page cache size in bytes. Default: 16 MiB. */
   readonly cacheBytes?: number;
 }
 
@@ -18,9 +18,12 @@ interface Job {
   outcome?: { readonly value: unknown } | { readonly error: unknown };
 }
 
-/** Writes of one group: more would keep the first of them, and everybody else, waiting. */
+/**
+ * The maximum number of writes per group. More would delay the first writer and block the event
+ * loop.
+ */
 const GROUP_MAX = 512;
-/** The index of a hundred thousand ids fits. */
+/** Large enough for an index of 100,000 IDs. */
 const CACHE_BYTES_DEFAULT = 16 * 1024 * 1024;
 
 const CODES = {
@@ -36,7 +39,7 @@ export class GroupDatabase extends Database {
   #waiting: Job[] = [];
   #isScheduled = false;
 
-  /** Opens, proves and migrates. Throws MESH_ERR_DATABASE_*. */
+  /** Opens, checks and migrates the file. Throws MESH_ERR_DATABASE_*. */
   constructor({ cacheBytes = CACHE_BYTES_DEFAULT, ...file }: GroupDatabaseOptions) {
     super({
       ...file,
@@ -47,8 +50,9 @@ export class GroupDatabase extends Database {
   }
 
   /**
-   * Runs `work` with others in one transaction and resolves once that is on disk. What it throws
-   * undoes it alone and rejects; when the commit fails, all of the group reject.
+   * Runs `work` in a shared transaction, and resolves once that is on disk. If `work` throws, only
+   * its own changes are rolled back and its promise rejects. If the commit fails, the whole group
+   * rejects.
    */
   // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller's result.
   write<Result>(work: () => Result): Promise<Result> {
@@ -60,7 +64,7 @@ export class GroupDatabase extends Database {
     });
   }
 
-  /** Reads what is committed; writes that wait are not seen. */
+  /** Reads committed data. Queued writes are not visible. */
   read<Result>(work: () => Result): Result {
     return this.use(work);
   }
@@ -73,28 +77,31 @@ export class GroupDatabase extends Database {
     return this.statement(sql).all(...values);
   }
 
-  /** Rows as lists of their columns: a third of the time, for many small ones. Not for SQL that `get` or `all` run. */
+  /**
+   * Returns rows as arrays, which takes a third of the time for many small rows. Do not use it with
+   * SQL that `get` or `all` also runs.
+   */
   lists(sql: string, ...values: SQLInputValue[]): readonly (readonly SQLOutputValue[])[] {
     const statement = this.statement(sql);
     statement.setReturnArrays(true);
     return statement.all(...values) as unknown as SQLOutputValue[][];
   }
 
-  /** Gives the number of changed rows. */
+  /** Returns the number of changed rows. */
   run(sql: string, ...values: SQLInputValue[]): number {
     return Number(this.statement(sql).run(...values).changes);
   }
 
   /**
-   * Within `write`: `act` is called once the group is on disk, before its promises resolve. This is how a
-   * peer's outbox hears of a post, and `mesh msg tail` of a new message (gossip/store/peer-store.sqlite.ts):
-   * nothing is sent or shown that a crash could take back.
+   * Call this inside `write`. `act` runs once the group is on disk, before its promises resolve.
+   * This is how a peer's outbox learns of a post, and `mesh msg tail` of a new message
+   * (gossip/store/peer-store.sqlite.ts), so nothing is sent or shown that a crash could undo.
    */
   afterCommit(act: () => void): void {
     this.#afterCommit.push(act);
   }
 
-  /** Commits what waits, then closes. Idempotent. */
+  /** Commits the queued writes, then closes. Idempotent. */
   override close(): void {
     while (this.#waiting.length > 0) this.#flush();
     super.close();
@@ -120,7 +127,7 @@ export class GroupDatabase extends Database {
       else resolve(outcome?.value);
   }
 
-  /** A fault of SQLite is the group's; anything else is this job's own. */
+  /** A SQLite error fails the whole group. Any other error fails only this job. */
   #runJob(job: Job): void {
     this.exec('SAVEPOINT job');
     const told = this.#afterCommit.length;

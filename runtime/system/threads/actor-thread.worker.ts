@@ -1,7 +1,7 @@
 /**
- * The inside of an actor's thread: loads the logic and runs it in the same host that a tree has, so
- * that its own children, its timers and its crashes behave as they do outside. Each batch of mail is
- * answered with at most one snapshot, taken when the batch has been handled.
+ * The entry point of an actor's thread. It loads the logic and runs it in the same host that a tree
+ * uses, so that children, timers and crashes behave as they do in the main thread. At most one
+ * snapshot is sent per batch of events, after the batch has been handled.
  */
 import { parentPort, workerData } from 'node:worker_threads';
 import type { AnyActorLogic, EventObject, Snapshot } from 'xstate';
@@ -30,7 +30,7 @@ import {
   type WireFact,
 } from './wire.ts';
 
-/** Transitions that are told of one batch of mail. */
+/** The maximum number of transitions reported per batch of events. */
 const TAKEN_MAX = 100;
 
 const { order, counters, beatMs } = workerData as ThreadData;
@@ -42,7 +42,7 @@ const warnings = new MailWarnings(logger, systemClock, () => []);
 const host = new ActorHost({
   clock: systemClock,
   queue,
-  // The tree has warned already.
+  // The tree has already logged the warning.
   hasPlans: obstacleToPlans() === undefined,
   logger,
   root: path.split('/', 1)[0] ?? path,
@@ -59,12 +59,12 @@ const host = new ActorHost({
 });
 
 let cell: Cell | undefined;
-/** What goes to the inspector with the next snapshot of a machine. */
+/** The inspector data to send with the machine's next snapshot. */
 let show: { chart?: Chart; taken: string[]; event: string } | undefined;
 let outbox: WireFact[] = [];
 let isChanged = false;
 let isFlushing = false;
-/** Letters from outside that the actor has not begun to handle. */
+/** External events that the actor has not begun to handle. */
 const expected = new Fifo<EventObject>();
 let next: EventObject | undefined;
 
@@ -73,7 +73,7 @@ function notify(fact: WireFact): void {
   flushSoon();
 }
 
-/** After all that is due now, so that many changes cost one message. */
+/** Flushes after all pending work, so that many changes need only one message. */
 function flushSoon(): void {
   if (isFlushing) return;
   isFlushing = true;
@@ -90,7 +90,7 @@ function flush(): void {
   post(facts);
 }
 
-/** What cannot be cloned is a fault of this child: it ends with it. */
+/** Posts to the parent thread. A value that cannot be cloned crashes this child. */
 function post(facts: readonly WireFact[]): void {
   try {
     parentPort?.postMessage(facts, []);
@@ -111,7 +111,7 @@ function post(facts: readonly WireFact[]): void {
 function snapshotOf({ actor }: Cell): ThreadSnapshot {
   const seen = actor?.getSnapshot() as Snapshot<unknown> & { readonly tags?: Set<string> };
   const persisted = actor?.getPersistedSnapshot() as Snapshot<unknown>;
-  // An error is told as the reason of the end, in a form that keeps its code.
+  // The error is sent as the exit reason instead, in a form that keeps its code.
   const { error: _error, ...rest } = persisted;
   const copy = { ...rest, error: undefined } as Snapshot<unknown>;
   const shown = show;
@@ -126,7 +126,7 @@ function snapshotOf({ actor }: Cell): ThreadSnapshot {
 const owner: CellOwner = {
   path,
   cellEnded: (at, reason) => {
-    // Its unread mail is known outside, by the count of what was begun.
+    // Discard unread events. The main thread derives them from the BEGUN counter.
     while (at.take());
     ended(reason);
   },
@@ -158,7 +158,10 @@ async function loadLogic(): Promise<AnyActorLogic> {
   );
 }
 
-/** A misfit that is not held is a crash, so `failuresMax` leads to the fresh start. */
+/**
+ * Unless it suspends the actor, an incompatible snapshot is a crash, so `failuresMax` eventually
+ * causes a fresh start.
+ */
 async function fitted(logic: AnyActorLogic): Promise<unknown> {
   const { snapshot, onMisfit } = order;
   if (onMisfit === undefined || !isMachine(logic)) return snapshot;
@@ -180,7 +183,7 @@ function begin(logic: AnyActorLogic, snapshot: Snapshot<unknown> | undefined): v
   cell = host.spawn(owner, incarnation, parent, logic, { id, input: order.input, snapshot });
   if (cell.exit?.type === 'error') return;
   cell.actor?.on('*', (event) => notify({ type: 'event.emitted', event }));
-  // Its error comes as the end of the cell; without this XState would throw it globally.
+  // The error arrives as the cell's exit. Without this handler, XState would throw it globally.
   cell.actor?.subscribe({ next: changed, error: () => {} });
   if (order.snapshot !== undefined && declares(logic, RESUME_COMMAND))
     cell.post(undefined, RESUME_COMMAND);
@@ -213,7 +216,10 @@ function stop(at: Cell): void {
   ended(cause === undefined ? { type: 'shutdown' } : { type: 'error', cause });
 }
 
-/** Counted before it is handled: the letter that crashes an actor, or blocks it, is not given again. */
+/**
+ * Counts an event before it is handled, so that one that crashes or blocks the actor is not
+ * redelivered.
+ */
 function countBegun(at: unknown, event: EventObject): void {
   if (at !== cell) return;
   if (show) show.event = event.type;
@@ -228,7 +234,7 @@ host.inspection = {
   started: () => undefined,
   stopped: () => undefined,
   stepped: (at, transitions) => {
-    // Nothing else that runs in a thread is shown.
+    // The inspector shows only the thread's top-level actor.
     if (at.path === path && show && show.taken.length < TAKEN_MAX)
       show.taken.push(...transitions.map(transitionIdOf));
   },

@@ -1,4 +1,7 @@
-/** Threads for actors on `node:worker_threads`: one for each incarnation, ended for good on demand. */
+/**
+ * Runs actors in `node:worker_threads`, with one thread per incarnation that can be terminated at
+ * any time.
+ */
 import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { systemClock } from '../clock.system.ts';
 import { threadEnv } from '../thread-env.ts';
@@ -18,32 +21,38 @@ import {
   type WireFact,
 } from './wire.ts';
 
-/** How many threads there may be. */
+/** Options for `createThreads`. */
 export interface ThreadsOptions {
-  /** Threads at once, those that still end included; default 128. Each costs 12 to 22 MiB. */
+  /**
+   * The maximum number of threads, including those that are still exiting. Each takes 12 to 22 MiB.
+   * Default: 128.
+   */
   readonly threadsMax?: number;
 }
 
-/** Enough for any machine of today, and few enough not to exhaust its memory. */
+/** Enough for current servers, and few enough not to exhaust their memory. */
 const THREADS_MAX_DEFAULT = 128;
 
-/** Looks at a thread this often within its heartbeat limit. */
+/** The number of heartbeat checks per heartbeat timeout. */
 const LOOKS = 4;
-/** Beats between two looks, so that a look never comes just before a beat. */
+/** The number of heartbeats between checks, so that a check never narrowly misses one. */
 const BEATS_PER_LOOK = 2;
 
-/** A longer limit, 24.8 days, is none: the interval that looks for it is a timer of Node. */
+/** A timeout above Node's timer limit (24.8 days) disables the heartbeat check. */
 const LIMIT_MS_MAX = 2 ** 31 - 1;
 
-/** Milliseconds for ended threads to be gone; one that is stuck in the kernel is left behind. */
+/**
+ * How long to wait for terminated threads to exit. A thread that is stuck in the kernel is
+ * abandoned.
+ */
 const EXIT_TIMEOUT_MS = 5000;
-/** Milliseconds after which a start no longer keeps others waiting, such as one whose module hangs. */
+/** After this time a slow start, such as one whose module hangs, stops holding up other starts. */
 const START_TURN_MS = 5000;
 
 export const BUNDLE_HINT =
   'Keep this package and xstate out of the bundle, such as with `--packages=external` of esbuild.';
 
-/** Makes the port; `startTree` makes one of its own accord. */
+/** Creates the `threads` option for a tree. `startTree` does this automatically. */
 export const createThreads = (options: ThreadsOptions = {}): Threads => new NodeThreads(options);
 
 class NodeThreads implements Threads {
@@ -51,7 +60,7 @@ class NodeThreads implements Threads {
   readonly #threads = new Set<NodeThread>();
   /** The newest thread of each path. */
   readonly #byPath = new Map<string, NodeThread>();
-  /** More starts at once than processors only make each of them late. */
+  /** Starting more threads at once than there are cores only slows each of them down. */
   readonly #startsMax = Math.max(2, availableParallelism());
   #starting = 0;
   readonly #waiting: NodeThread[] = [];
@@ -73,7 +82,7 @@ class NodeThreads implements Threads {
     this.#threads.add(thread);
     this.#byPath.set(path, thread);
     void thread.gone.then(() => this.#forget(path, thread));
-    // A port or a file that the predecessor had must be free again.
+    // Wait for the previous thread to release its ports and files.
     if (before) void before.then(() => this.#enqueue(thread));
     else this.#enqueue(thread);
     return thread;
@@ -111,7 +120,7 @@ class NodeThreads implements Threads {
 }
 
 class NodeThread implements ThreadLink {
-  /** Resolves when nothing of it is left. */
+  /** Resolves when the thread has exited. */
   readonly gone: Promise<void>;
   isEnded = false;
   readonly #order: ThreadOrder;
@@ -121,7 +130,7 @@ class NodeThread implements ThreadLink {
   /** Called once, when the thread has started or failed to. */
   #started: (() => void) | undefined;
   #worker: Worker | undefined;
-  /** Messages from before the worker existed. */
+  /** Messages queued before the worker existed. */
   #early: ToThread[] = [];
   #looks: NodeJS.Timeout | undefined;
   #turn: NodeJS.Timeout | undefined;
@@ -164,7 +173,8 @@ class NodeThread implements ThreadLink {
   #startWorker(workerData: ThreadData): Worker | undefined {
     const { path, place } = this.#order;
     try {
-      // Looked for here, as a bundle may have no such file, or no `import.meta.url`, and need no thread.
+      // Resolve the entry lazily. A bundle may lack the file or `import.meta.url`, and never need a
+      // thread.
       const entry = new URL('./actor-thread.worker.ts', import.meta.url);
       accessSync(entry);
       return new Worker(entry, {
@@ -182,7 +192,7 @@ class NodeThread implements ThreadLink {
         `Starting a thread for ${path}: its entry was not found.`,
         { cause, hint: BUNDLE_HINT },
       );
-      // Whoever opens the thread has it first.
+      // Report the failure only after `open` has returned.
       queueMicrotask(() => this.#fail(failed));
       return undefined;
     }
@@ -230,7 +240,7 @@ class NodeThread implements ThreadLink {
     if (this.#worker) started?.();
   }
 
-  /** Only once it has beaten: before that, the time that its start may take is the limit. */
+  /** Checks apply only after the first heartbeat. Until then, the start timeout is the limit. */
   #watch(lookMs: number, limitMs: number): void {
     let last = 0;
     let missed = 0;
