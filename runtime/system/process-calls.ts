@@ -56,12 +56,12 @@ export function callsOver<Other extends Methods<Other>, Own extends Methods<Own>
     return undefined;
   });
   channel.once('disconnect', () => {
-    for (const call of waiting.values()) call.reject(new Error('The other process has ended.'));
+    for (const call of waiting.values()) call.reject(new Error('The other process has exited.'));
     waiting.clear();
   });
   const call = (name: string, args: readonly never[]): Promise<unknown> => {
     const made = Promise.withResolvers<unknown>();
-    if (!channel.connected) return Promise.reject(new Error('The other process has ended.'));
+    if (!channel.connected) return Promise.reject(new Error('The other process has exited.'));
     const id = calls++;
     waiting.set(id, made);
     post({ id, name, args });

@@ -39,7 +39,7 @@ export function savedText(bytes: Uint8Array, source: string, options: TextOption
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   const refuse = (found: string): void => {
     if (options.isLenient !== true)
-      throw fileError('MESH_ERR_FILE_ENCODING', `Reading ${source}: ${found}.`);
+      throw fileError('MESH_ERR_FILE_ENCODING', `Cannot read ${source}: ${found}.`);
   };
   const decoded = wideText(buffer, refuse) ?? narrowText(buffer, refuse, options.isValue);
   // Files that were joined have a mark at the start of a line. `copy` of Windows ends one with Ctrl-Z.
@@ -60,7 +60,7 @@ function wideText(bytes: Buffer, refuse: (found: string) => void): string | unde
   // Lines that another shell appended in UTF-8 would decode as Chinese characters.
   const isMixed = /[ -~]{3}\r?\n$/.test(bytes.toString('latin1', Math.max(0, bytes.length - 5)));
   if (text !== undefined && text.isWellFormed() && !text.includes('\0') && !isMixed) return text;
-  refuse(`it begins as ${name}, and goes on in another encoding or is no text`);
+  refuse(`it starts as ${name}, but continues in another encoding or is binary`);
   return text;
 }
 
@@ -88,10 +88,10 @@ function narrowText(bytes: Buffer, refuse: (found: string) => void, isValue = fa
     .map((line, index) => {
       const own = Buffer.from(line, 'latin1');
       if (own.includes(0))
-        refuse(`line ${index + 1} is UTF-16, as \`>>\` of PowerShell appends it, or is no text`);
+        refuse(`line ${index + 1} is UTF-16 (which PowerShell's \`>>\` appends) or binary`);
       if (isUtf8(own)) return own.toString('utf8');
       if (isValue || !/^\s*#/.test(line))
-        refuse(`line ${index + 1} is not UTF-8, but an older encoding such as Windows-1252`);
+        refuse(`line ${index + 1} is not UTF-8, but a legacy encoding such as Windows-1252`);
       return windows.decode(own);
     })
     .join('');

@@ -85,7 +85,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
   if (!db)
     throw clusterError(
       'MESH_ERR_CLUSTER_SETUP',
-      'Keyed actors need a journal in SQLite or PostgreSQL, not one of your own.',
+      'Keyed actors need a SQLite or PostgreSQL journal. Custom journals are not supported.',
     );
   db.transaction(() => db.exec(SCHEMA));
   const prepared = (sql: string) => db.statement(sql);

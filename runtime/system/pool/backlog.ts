@@ -115,9 +115,9 @@ export class Backlog {
     if (this.isAttached || this.#isIdle() || this.#outage !== undefined) return;
     this.#outage = this.#clock.setTimeout(() => {
       this.#outage = undefined;
-      const found = `no threads for ${this.#outageMs} ms.`;
+      const found = `no worker threads were available for ${this.#outageMs} ms.`;
       const unavailable = (name: string): CodedError =>
-        poolError('MESH_ERR_POOL_UNAVAILABLE', `Running ${name}: ${found}`);
+        poolError('MESH_ERR_POOL_UNAVAILABLE', `Cannot run ${name}: ${found}`);
       this.#batches.rejectAll(unavailable);
       this.#queue.rejectAll(unavailable);
     }, this.#outageMs);

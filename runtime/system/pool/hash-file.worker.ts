@@ -35,7 +35,7 @@ export function run({ path }: HashFilePayload, progress: Progress): HashFileResu
     }
   } catch (thrown) {
     const { code } = thrown as NodeJS.ErrnoException;
-    throw poolError('MESH_ERR_POOL_FILE_UNREADABLE', `Hashing the file ${path}.`, {
+    throw poolError('MESH_ERR_POOL_FILE_UNREADABLE', `Cannot hash the file ${path}.`, {
       cause: thrown,
       details: { path, reason: code ?? 'not a regular file' },
     });

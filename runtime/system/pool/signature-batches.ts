@@ -78,8 +78,8 @@ export class SignatureBatches {
     if (checks.length === 0) return Promise.resolve([]);
     if (this.#waiting > 0 && this.#waiting + checks.length > this.#options.waitingMax) {
       this.refusals++;
-      const found = `${this.#waiting} wait already; the most is ${this.#options.waitingMax}.`;
-      const attempt = `Queueing ${checks.length} signatures: ${found}`;
+      const found = `${this.#waiting} are already queued, and the limit is ${this.#options.waitingMax}.`;
+      const attempt = `Cannot queue ${checks.length} signatures: ${found}`;
       return Promise.reject(poolError('MESH_ERR_POOL_BUSY', attempt));
     }
     return new Promise((resolve, reject) => {
@@ -206,6 +206,6 @@ function settle(call: Call, settle: () => void): void {
 }
 
 function cancelled(count: number): CodedError {
-  const attempt = `Checking ${count} signatures: cancelled by the caller.`;
+  const attempt = `The caller cancelled the check of ${count} signatures.`;
   return poolError('MESH_ERR_POOL_CANCELLED', attempt);
 }

@@ -145,8 +145,8 @@ export class TaskQueue {
 
   #refuse(job: Job): void {
     this.refusals++;
-    const found = `${this.#waiting.length} tasks wait already, which is the most.`;
-    job.reject(poolError('MESH_ERR_POOL_BUSY', `Queueing ${job.name}: ${found}`));
+    const found = `the queue is full (${this.#waiting.length} tasks).`;
+    job.reject(poolError('MESH_ERR_POOL_BUSY', `Cannot queue ${job.name}: ${found}`));
     if (this.#isFull) return;
     this.#isFull = true;
     this.#options.onFilled(this.#waiting.length);
@@ -274,5 +274,5 @@ export class TaskQueue {
 }
 
 export function cancelled({ name }: Pick<Job, 'name'>): CodedError {
-  return poolError('MESH_ERR_POOL_CANCELLED', `Running ${name}: cancelled by its caller.`);
+  return poolError('MESH_ERR_POOL_CANCELLED', `The caller cancelled ${name}.`);
 }

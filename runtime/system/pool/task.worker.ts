@@ -48,7 +48,8 @@ export default async function runOrder(order: WorkerOrder): Promise<unknown> {
 
 async function load(url: string): Promise<Run<unknown, unknown>> {
   const module = (await import(url)) as { run?: unknown };
-  if (typeof module.run !== 'function') throw new TypeError('The module exports no function run.');
+  if (typeof module.run !== 'function')
+    throw new TypeError('The module does not export a function named run.');
   const run = module.run as Run<unknown, unknown>;
   loaded.set(url, run);
   return run;
@@ -67,6 +68,6 @@ function progressTo(port: MessagePort | undefined): Progress {
 function errorOf(thrown: unknown, module: string): ErrorJson {
   if (thrown instanceof CodedError) return thrown.toJSON();
   const name = module.slice(module.lastIndexOf('/') + 1);
-  const attempt = `Running ${name} in a worker.`;
+  const attempt = `The worker task ${name} failed.`;
   return poolError('MESH_ERR_POOL_TASK_FAILED', attempt, { cause: thrown }).toJSON();
 }

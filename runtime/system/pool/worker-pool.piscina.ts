@@ -110,7 +110,7 @@ class Pool implements WorkerPool {
     checks: readonly SignatureCheck[],
     options: TaskOptions = {},
   ): Promise<boolean[]> {
-    this.#refuseClosed(`checking ${checks.length} signatures`);
+    this.#refuseClosed(`the check of ${checks.length} signatures`);
     const verdicts = await this.#backlog.verify(checks, options.signal);
     options.onProgress?.(checks.length, checks.length);
     return verdicts;
@@ -171,7 +171,7 @@ class Pool implements WorkerPool {
   }
 
   async #start(signal: AbortSignal): Promise<void> {
-    this.#refuseClosed('starting worker threads');
+    this.#refuseClosed('a start of worker threads');
     const isFirst = this.#sets === 0;
     await this.#end();
     signal.throwIfAborted();
@@ -180,7 +180,7 @@ class Pool implements WorkerPool {
     // queued work can interfere with it.
     if (!isFirst) await this.#prove(threads, signal);
     signal.throwIfAborted();
-    this.#refuseClosed('starting worker threads');
+    this.#refuseClosed('a start of worker threads');
     this.#backlog.attach(threads);
   }
 
@@ -218,14 +218,14 @@ class Pool implements WorkerPool {
     if (this.#backlog.isAttached)
       await withTimeout(this.#clock, this.#options.closeTimeoutMs ?? 30_000, this.#backlog.idle());
     this.#backlog.abandon((name) =>
-      poolError('MESH_ERR_POOL_CLOSED', `Running ${name}: the pool closed before its end.`),
+      poolError('MESH_ERR_POOL_CLOSED', `The pool closed before ${name} finished.`),
     );
     await this.#end();
   }
 
   #refuseClosed(name: string): void {
     if (this.#closing)
-      throw poolError('MESH_ERR_POOL_CLOSED', `Queueing ${name}: the pool is closed.`);
+      throw poolError('MESH_ERR_POOL_CLOSED', `Cannot queue ${name}: the pool is closed.`);
   }
 
   #notify(fact: WorkerPoolFact): void {

@@ -197,8 +197,8 @@ class ThreadLane {
   #checkStranded(): void {
     setImmediate(() => {
       if (this.#isEnding || this.#given === 0 || this.#piscina.threads.length > 0) return;
-      const cause = this.#lastFailure ?? new Error('The last worker ended before it was ready.');
-      const attempt = `Keeping worker threads for ${this.#given} tasks.`;
+      const cause = this.#lastFailure ?? new Error('The last worker exited before it was ready.');
+      const attempt = `No worker thread is left to run ${this.#given} pending tasks.`;
       const broken = poolError('MESH_ERR_POOL_BROKEN', attempt, { cause });
       this.#report({ type: 'pool.broken', cause: broken.toJSON() });
     });
@@ -226,8 +226,11 @@ function failureOf(thrown: unknown, { module }: WorkerOrder): CodedError {
   const words = wordsOf(thrown);
   const task = module.slice(module.lastIndexOf('/') + 1);
   if (name === 'AbortError')
-    return poolError('MESH_ERR_POOL_CANCELLED', `Running ${task}: cancelled under way.`);
+    return poolError(
+      'MESH_ERR_POOL_CANCELLED',
+      `The worker task ${task} was cancelled while it was running.`,
+    );
   const isUnclonable = name === 'DataCloneError' || words.startsWith('DataCloneError');
   const code = isUnclonable ? 'MESH_ERR_POOL_TASK_FAILED' : 'MESH_ERR_POOL_WORKER_DIED';
-  return poolError(code, `Running ${task} in a worker.`, { cause: new Error(words) });
+  return poolError(code, `The worker task ${task} failed.`, { cause: new Error(words) });
 }

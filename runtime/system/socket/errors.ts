@@ -4,67 +4,66 @@ import { errorsOf } from '../../../machines/kernel/coded-error.ts';
 export const CONTROL_ERRORS = {
   MESH_ERR_CONTROL_UNREACHABLE: {
     retryable: true,
-    hint: 'Start the mesh with `mesh up`, or name its state folder with --home or MESH_HOME.',
+    hint: 'Start the mesh with `mesh up`, or specify its state directory with --home or MESH_HOME.',
     explain:
-      'No mesh answers on the control socket `mesh.sock` of the state folder. ENOENT means ' +
-      'that no mesh is running in this folder, ECONNREFUSED that it ended without removing ' +
-      'its socket, EACCES that it belongs to another user.',
+      'Nothing is listening on the control socket `mesh.sock` in the state directory. ENOENT means ' +
+      'that no mesh is running there. ECONNREFUSED means that it exited without removing its socket. ' +
+      'EACCES means that it belongs to another user.',
   },
   MESH_ERR_CONTROL_ALREADY_RUNNING: {
-    hint: 'Use the running mesh (`mesh run APP SOURCE`), stop it first, or choose another state folder with --home.',
+    hint: 'Use the running mesh (`mesh run APP SOURCE`), stop it first, or choose another state directory with --home.',
     explain:
-      'Only one mesh can run in a state folder, and a running process holds the lock on ' +
-      '`mesh.lock` or answers on the control socket. The lock is released when that process ' +
-      'ends, however it ends.',
+      'Only one mesh can run in a state directory, and a running process holds the lock on ' +
+      '`mesh.lock` or is listening on the control socket. The lock is released when that process ' +
+      'exits for any reason.',
   },
   MESH_ERR_CONTROL_HOME_UNUSABLE: {
-    hint: 'Make the state folder writable for this user, or choose another one with --home.',
+    hint: 'Make the state directory writable for this user, or choose another one with --home.',
     explain:
-      'The state folder cannot be created, opened or written: it is a file, it belongs to ' +
-      'another user, or its file system is read-only or full. The cause has the error of the ' +
-      'system.',
+      'The state directory cannot be created, opened or written. It is a file, it belongs to ' +
+      'another user, or its file system is read-only or full. The cause contains the system error.',
   },
   MESH_ERR_CONTROL_COPY: {
-    hint: 'Do what the message says, then start the mesh again.',
+    hint: 'Fix the problem in the message, then start the mesh again.',
     explain:
-      'The state folder was copied, and the copy would touch what belongs to its original: the data of apps, ' +
-      'which lies outside of the state folder, or the name of a machine among several.',
+      "The state directory is a copy, and running it would use the original's resources: its app data, " +
+      'which is stored outside the state directory, or its identity in a multi-server mesh.',
   },
   MESH_ERR_CONTROL_TIMED_OUT: {
     retryable: true,
-    hint: 'Check `mesh tree` and the log of the mesh, then try again.',
+    hint: "Check `mesh tree` and the mesh's log, then try again.",
     explain:
-      'The mesh received the request and did not answer in time. The request may still be ' +
-      'carried out: check `mesh status APP` before you repeat it.',
+      'The mesh received the request but did not respond in time. The request may still complete, ' +
+      'so check `mesh status APP` before you repeat it.',
   },
   MESH_ERR_CONTROL_DISCONNECTED: {
     retryable: true,
     hint: 'Check with `mesh ps` whether the mesh is still running, then try again.',
     explain:
-      'The connection broke before the answer was complete, usually because the mesh was ' +
-      'stopped or killed. A deployment in progress continues when a mesh is started again in ' +
-      'the same state folder.',
+      'The connection closed before the response was complete, usually because the mesh was ' +
+      'stopped or killed. A deployment in progress resumes when a mesh is started again in ' +
+      'the same state directory.',
   },
   MESH_ERR_CONTROL_INVALID_REQUEST: {
-    hint: 'Correct the arguments that the message names.',
+    hint: 'Correct the arguments named in the message.',
     explain:
       'The mesh refused the request: a field is missing, unknown or out of range. Nothing was ' +
       'changed. This also happens when the command is newer than the running mesh.',
   },
   MESH_ERR_CONTROL_BODY_TOO_LARGE: {
-    hint: 'Send less.',
-    explain: 'A request to the control socket may have at most 1 MiB.',
+    hint: 'Send a smaller request.',
+    explain: 'Requests to the control socket are limited to 1 MiB.',
   },
   MESH_ERR_CONTROL_UNKNOWN_ROUTE: {
     hint: 'Use the same version of `mesh` for the command and for the running mesh.',
     explain:
-      'The mesh does not know this operation, usually because the command and the running ' +
+      'The mesh does not support this operation, usually because the command and the running ' +
       'mesh have different versions.',
   },
   MESH_ERR_CONTROL_BAD_RESPONSE: {
     hint: 'Use the same version of `mesh` for the command and for the running mesh.',
     explain:
-      'The answer on the control socket was not valid JSON, or was too large. Usually the ' +
+      'The response on the control socket was not valid JSON, or was too large. Usually the ' +
       'command and the running mesh have different versions.',
   },
   MESH_ERR_CONTROL_ADMIN_PORT: {
@@ -74,10 +73,10 @@ export const CONTROL_ERRORS = {
       'it. The mesh does not start, so that missing metrics do not go unnoticed.',
   },
   MESH_ERR_CONTROL_INTERNAL: {
-    hint: 'Find the message in the log of the mesh, and report it.',
+    hint: "Find the error in the mesh's log, and report it as a bug.",
     explain:
-      'The request failed with an unexpected error, which is a bug in the mesh. Its log has ' +
-      'the stack.',
+      'The request failed with an unexpected error, which is a bug in Mesh. The log contains ' +
+      'the stack trace.',
   },
 } as const;
 

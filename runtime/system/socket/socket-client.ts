@@ -54,7 +54,7 @@ async function ask(call: Call, timeoutMs: number): Promise<unknown> {
     const { program, socket, name } = call;
     throw controlError(
       'MESH_ERR_CONTROL_TIMED_OUT',
-      `The ${program} at ${socket} did not answer ${name} within ${String(timeoutMs)} ms.`,
+      `The ${program} at ${socket} did not respond to ${name} within ${String(timeoutMs)} ms.`,
       { cause },
     );
   }
@@ -70,7 +70,8 @@ async function* stream(call: Call): AsyncGenerator {
     for await (const chunk of response as AsyncIterable<string>) {
       const lines = (rest + chunk).split('\n');
       rest = lines.pop() ?? '';
-      if (rest.length > ANSWER_BYTES_MAX) throw badResponse(call, 'a line without end');
+      if (rest.length > ANSWER_BYTES_MAX)
+        throw badResponse(call, 'a line that exceeds the size limit');
       for (const line of lines) {
         const value = parse(line, call);
         if (typeof value === 'object' && value !== null && 'error' in value)
@@ -134,7 +135,7 @@ async function textOf(response: IncomingMessage, call: Call): Promise<string> {
   try {
     for await (const chunk of response as AsyncIterable<Buffer>) {
       bytes += chunk.length;
-      if (bytes > ANSWER_BYTES_MAX) throw badResponse(call, 'an answer without end');
+      if (bytes > ANSWER_BYTES_MAX) throw badResponse(call, 'larger than the size limit');
       chunks.push(chunk);
     }
   } catch (cause) {
@@ -147,19 +148,19 @@ function parse(text: string, call: Call): unknown {
   try {
     return JSON.parse(text) as unknown;
   } catch (cause) {
-    throw badResponse(call, `not JSON but ${JSON.stringify(text.slice(0, 80))}`, cause);
+    throw badResponse(call, `not JSON: ${JSON.stringify(text.slice(0, 80))}`, cause);
   }
 }
 
 const badResponse = ({ name }: Call, found: string, cause?: unknown): CodedError =>
-  controlError('MESH_ERR_CONTROL_BAD_RESPONSE', `The answer to ${name} was ${found}.`, { cause });
+  controlError('MESH_ERR_CONTROL_BAD_RESPONSE', `The response to ${name} was ${found}.`, { cause });
 
 function disconnected(cause: unknown, { program, name }: Call): unknown {
   if (codeOf(cause)?.startsWith('MESH_ERR_') === true) return cause;
   if (cause instanceof Error && cause.name === 'AbortError') return cause;
   return controlError(
     'MESH_ERR_CONTROL_DISCONNECTED',
-    `The connection to the ${program} broke during ${name}.`,
+    `The connection to the ${program} was lost during ${name}.`,
     { cause },
   );
 }

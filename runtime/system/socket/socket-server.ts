@@ -89,7 +89,7 @@ async function answer<Api extends object>(
   const value = await inTime(
     work,
     operation.timeoutMs,
-    `The ${program} did not end ${String(name)}`,
+    `The ${program} did not finish ${String(name)}`,
   );
   response.writeHead(200, { 'content-type': 'application/json' });
   response.end(JSON.stringify(value ?? null));
@@ -131,7 +131,7 @@ function check(
   const twice = Object.keys(inPath).find(
     (name) => bodyName === undefined && Object.hasOwn(body, name),
   );
-  if (twice !== undefined) throw refused(`${twice} belongs into the path`);
+  if (twice !== undefined) throw refused(`${twice} belongs in the path`);
   const given = bodyName === undefined ? { ...body, ...inPath } : { ...inPath, [bodyName]: body };
   const result = (input?.(z) ?? z.strictObject({})).safeParse(given);
   if (result.success) return result.data as Arguments;
@@ -162,7 +162,7 @@ async function readBody(request: IncomingMessage, bytesMax: number): Promise<unk
     if (bytes > bytesMax)
       throw controlError(
         'MESH_ERR_CONTROL_BODY_TOO_LARGE',
-        `${what} is over ${String(bytesMax)} bytes.`,
+        `${what} is larger than ${String(bytesMax)} bytes.`,
       );
     chunks.push(chunk);
   }

@@ -101,7 +101,7 @@ export class Database {
    */
   use<Result>(work: () => Result): Result {
     if (!this.isOpen)
-      throw this.#error('unavailable', `Using ${this.#options.path}: it was closed.`);
+      throw this.#error('unavailable', `Cannot use ${this.#options.path}: the database is closed.`);
     try {
       return work();
     } catch (error) {
@@ -175,7 +175,7 @@ export class Database {
       const keptAt = `${path}.corrupt-${setAside.clock.now()}`;
       for (const suffix of ['', '-wal', '-shm'])
         if (existsSync(path + suffix)) renameSync(path + suffix, keptAt + suffix);
-      const message = `Opening ${path} found a damaged database; it was kept as ${keptAt}.`;
+      const message = `The database ${path} is damaged. It was renamed to ${keptAt}.`;
       setAside.onCorrupt(error('corrupt', message, { cause, details: { path, keptAt } }));
       this.#open();
     }
@@ -212,12 +212,12 @@ export class Database {
     if (owner !== applicationId && this.pragma('schema_version') !== 0)
       throw this.#error(
         'foreign',
-        `Opening ${path} found a database of another program (${owner}).`,
+        `Cannot open ${path}: the database belongs to another program (application ID ${owner}).`,
       );
     if (version > migrations.length)
       throw this.#error(
         'newer',
-        `Opening ${path} found schema ${version}; this version knows ${migrations.length}.`,
+        `Cannot open ${path}: it has schema ${version}, but this version supports only schema ${migrations.length}.`,
       );
     const verdict = isChecked ? String(this.pragma('quick_check(1)')) : 'ok';
     if (verdict !== 'ok') throw new UnsoundFile(verdict);
@@ -238,7 +238,7 @@ export class Database {
         if (this.pragma('journal_mode = WAL') === 'wal') return;
         throw this.#error(
           'unavailable',
-          `Opening ${this.#options.path}: the file system allows no write-ahead log.`,
+          `Cannot open ${this.#options.path}: the file system does not support a write-ahead log.`,
         );
       } catch (error) {
         if (sqliteCodeOf(error) !== SQLITE.busy || attempt === tries) throw error;
@@ -293,11 +293,11 @@ export class Database {
     const { path, shared } = this.#options;
     if (error instanceof CodedError) return error;
     if (isCorruption(error))
-      return this.#error('corrupt', `Using ${path} found damaged pages.`, error);
+      return this.#error('corrupt', `The database ${path} has damaged pages.`, error);
     if (!shared && sqliteCodeOf(error) === SQLITE.busy)
-      return this.#error('locked', `Opening ${path}: another program has it open.`, error);
+      return this.#error('locked', `Cannot open ${path}: another program has it open.`, error);
     if (!(error instanceof Error && 'code' in error)) return error;
-    return this.#error('unavailable', `Using ${path} was refused: ${error.message}.`, error);
+    return this.#error('unavailable', `Cannot use ${path}: ${error.message}.`, error);
   }
 
   #error(fault: DatabaseFault, message: string, cause?: unknown): CodedError {

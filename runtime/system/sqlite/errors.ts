@@ -4,25 +4,26 @@ import { errorsOf, type ErrorTable } from '../../../machines/kernel/coded-error.
 export const DATABASE_ERRORS = {
   MESH_ERR_DATABASE_UNAVAILABLE: {
     retryable: true,
-    hint: 'Look at the cause, and check the disk.',
+    hint: 'See the cause, and check the disk.',
     explain:
-      'The messages of this peer or relay, or the past traffic of apps, could not be read or written, or ' +
-      'their database was closed. Nothing was stored; whoever sent a message repeats it.',
+      'The database of a gossip peer or relay, or of the app traffic history, is closed or could not be ' +
+      'read or written. Nothing was stored. Senders retry their messages.',
   },
   MESH_ERR_DATABASE_CORRUPT: {
-    hint: 'Look at the file that was kept; a new one is filled by other peers.',
+    hint: 'Inspect the renamed file if you need its data. Other peers will fill the new database.',
     explain:
-      'The database is damaged. At the start it is renamed and a new one is made. Public messages ' +
-      'come back from other peers; what only this file had is in the kept one.',
+      'The database is damaged. At start-up it is renamed and replaced with a new one. Public messages ' +
+      'are fetched again from other peers. Data that existed only locally remains in the renamed file.',
   },
   MESH_ERR_DATABASE_LOCKED: {
-    hint: 'Stop the other program, or use another state folder.',
+    hint: 'Stop the other program, or use another state directory.',
     explain:
       'Only one program can open the database of a peer or relay, and another one has it open.',
   },
   MESH_ERR_DATABASE_SCHEMA_NEWER: {
-    hint: 'Use the newer version, or another state folder.',
-    explain: 'The database was written by a later version or another program. It was not changed.',
+    hint: 'Use the newer version, or another state directory.',
+    explain:
+      'The database was written by a newer version or by another program. It was not changed.',
   },
 } as const satisfies ErrorTable;
 

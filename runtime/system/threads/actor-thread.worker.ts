@@ -49,7 +49,7 @@ const host = new ActorHost({
   listener: {
     undeliverable: (to, event) => notify({ type: 'mail.lost', path: to, event }),
     mail: (to, event) => {
-      assertClonable('An event from a thread to', to, event);
+      assertClonable('An event for', to, event);
       notify({ type: 'mail.sent', path: to, event });
     },
     misdirected: (...args) => warnings.misdirected(...args),
@@ -97,7 +97,7 @@ function post(facts: readonly WireFact[]): void {
   } catch (cause) {
     const error = supervisorError(
       'MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE',
-      `What ${path} shows or emits cannot leave its thread.`,
+      `A snapshot or event from ${path} cannot be cloned to the main thread.`,
       { cause, details: { path } },
     );
     const fact: WireFact = {
@@ -143,7 +143,7 @@ async function loadLogic(): Promise<AnyActorLogic> {
   const loaded = (await import(module).catch((cause: unknown) => {
     throw supervisorError(
       'MESH_ERR_SUPERVISOR_THREAD_MODULE_FAILED',
-      `Starting ${path}: its thread could not load ${module}.`,
+      `Cannot start ${path}: its thread could not load ${module}.`,
       { cause, details: { path, module } },
     );
   })) as Readonly<Record<string, unknown>>;
@@ -153,7 +153,7 @@ async function loadLogic(): Promise<AnyActorLogic> {
   const exports = Object.keys(loaded);
   throw supervisorError(
     'MESH_ERR_SUPERVISOR_THREAD_EXPORT_MISSING',
-    `Starting ${path}: ${module} exports no logic as ${name}, but ${exports.join(', ') || 'nothing'}.`,
+    `Cannot start ${path}: ${module} has no logic named ${name}. It exports ${exports.join(', ') || 'nothing'}.`,
     { details: { path, module, export: name, exports } },
   );
 }

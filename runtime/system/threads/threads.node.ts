@@ -50,7 +50,7 @@ const EXIT_TIMEOUT_MS = 5000;
 const START_TURN_MS = 5000;
 
 export const BUNDLE_HINT =
-  'Keep this package and xstate out of the bundle, such as with `--packages=external` of esbuild.';
+  "Keep this package and xstate out of the bundle, for example with esbuild's `--packages=external`.";
 
 /** Creates the `threads` option for a tree. `startTree` does this automatically. */
 export const createThreads = (options: ThreadsOptions = {}): Threads => new NodeThreads(options);
@@ -74,7 +74,7 @@ class NodeThreads implements Threads {
     if (this.#threads.size >= this.#threadsMax)
       throw supervisorError(
         'MESH_ERR_SUPERVISOR_THREADS_EXHAUSTED',
-        `Starting a thread for ${path}, of which there are ${this.#threads.size} already.`,
+        `Cannot start a thread for ${path}: ${this.#threads.size} threads are already running.`,
         { details: { path, threadsMax: this.#threadsMax } },
       );
     const before = this.#byPath.get(path)?.gone;
@@ -189,7 +189,7 @@ class NodeThread implements ThreadLink {
       started?.();
       const failed = supervisorError(
         'MESH_ERR_SUPERVISOR_THREAD_MODULE_FAILED',
-        `Starting a thread for ${path}: its entry was not found.`,
+        `Cannot start a thread for ${path}: the worker entry file was not found.`,
         { cause, hint: BUNDLE_HINT },
       );
       // Report the failure only after `open` has returned.
@@ -253,7 +253,7 @@ class NodeThread implements ThreadLink {
       this.#fail(
         supervisorError(
           'MESH_ERR_SUPERVISOR_THREAD_BLOCKED',
-          `The thread of ${path} did not come back to its event loop for ${limitMs} ms.`,
+          `The thread of ${path} blocked its event loop for ${limitMs} ms.`,
           { details: { path, heartbeatTimeoutMs: limitMs } },
         ),
       );
@@ -272,7 +272,7 @@ class NodeThread implements ThreadLink {
     this.#fail(
       supervisorError(
         'MESH_ERR_SUPERVISOR_THREAD_EXITED',
-        `The thread of ${path} ended with code ${code} before its actor did.`,
+        `The thread of ${path} exited with code ${code} while its actor was running.`,
         { details: { path, code } },
       ),
     );
