@@ -131,7 +131,7 @@ export function assertClonable(what: string, path: string, value: unknown): void
   if (at === undefined) return;
   throw supervisorError(
     'MESH_ERR_SUPERVISOR_THREAD_UNCLONABLE',
-    `${what} ${path} cannot be sent to its thread: ${at}.`,
+    `${what} ${path} cannot be passed between threads: ${at}.`,
     { details: { path, found: at } },
   );
 }
