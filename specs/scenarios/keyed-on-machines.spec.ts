@@ -66,7 +66,7 @@ it(
     // On a busy machine an answer can take longer than the shop waits for it.
     const { failures } = await ask('count');
     expect(
-      failures.filter((one) => !/passed without an answer|not stored in time|timeout/.test(one)),
+      failures.filter((one) => !/no reply within|not stored in time|timeout/.test(one)),
     ).toEqual([]);
 
     gamma.plug(false);

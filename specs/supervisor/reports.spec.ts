@@ -112,9 +112,9 @@ describe('the log of a tree', () => {
     await world.crash('a');
     await world.crash('a');
     expect(lines.map(({ level, message }) => `${level}: ${message}`)).toEqual([
-      'warn: root/a crashed and is restarted: Error: crashed on request. Fix the error where its stack points. ' +
+      'warn: root/a crashed and will be restarted: Error: crashed on request. Use the stack trace to find and fix the error. ' +
         '(MESH_ERR_SUPERVISOR_CHILD_CRASHED)',
-      'warn: root/a crashed and is restarted: Error: crashed on request. Fix the error where its stack points. ' +
+      'warn: root/a crashed and will be restarted: Error: crashed on request. Use the stack trace to find and fix the error. ' +
         '(MESH_ERR_SUPERVISOR_CHILD_CRASHED)',
       'error: root has ended: Supervisor root gave up: root/a needed more ' +
         'than 1 restart within 5000 ms. Cause: crashed on request. Fix the crash in the cause; ' +
@@ -140,7 +140,7 @@ describe('the log of a tree', () => {
     await tree.stop();
     expect(lines.slice(CRASHES_LOGGED_MAX).map(({ message }) => message)).toEqual([
       '80 further crashes were not logged.',
-      'root/a0 crashed and is restarted: Error: crashed on request. Fix the error where its stack points. ' +
+      'root/a0 crashed and will be restarted: Error: crashed on request. Use the stack trace to find and fix the error. ' +
         '(MESH_ERR_SUPERVISOR_CHILD_CRASHED)',
     ]);
   });

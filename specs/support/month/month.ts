@@ -25,7 +25,7 @@ const NEEDS = {
   tickets: ['db', 'tickets'],
 };
 
-const LATE = /passed without an answer|not stored in time|timeout/;
+const LATE = /no reply within|not stored in time|timeout/;
 
 /** By what is wrong: the app, the file, and what is added to it. */
 const BROKEN = {
