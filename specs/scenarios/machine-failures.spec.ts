@@ -144,7 +144,7 @@ describe('a mesh on three machines, when', need, () => {
       expect(alpha.get('/hello/')).toBe('alpha');
     });
     expect(statesOn(alpha)).toEqual(['alive', 'silent', 'silent']);
-    expect(problemsOn(alpha)).toContain('alpha is alone');
+    expect(problemsOn(alpha)).toContain('alpha is isolated');
     expect(JSON.parse(alpha.mesh('status', 'hello', '--json')).state).toBe('degraded');
     await Promise.all([beta, gamma].map((machine) => machine.up('up')));
     await eventually(() => {
@@ -160,7 +160,7 @@ describe('a mesh on three machines, when', need, () => {
     gamma.move('10.77.0.33');
     expect(() => gamma.mesh('up')).toThrow('mesh up --address');
     await beta.up('up');
-    await eventually(() => expect(problemsOn(alpha)).toContain('beta has lost the data'));
+    await eventually(() => expect(problemsOn(alpha)).toContain('beta has lost its etcd data'));
     await gamma.up('up', '--address', gamma.address);
     await eventually(() => {
       for (const machine of lab.machines) expect(statesOn(machine)).toEqual(ALIVE);
@@ -194,7 +194,7 @@ describe('a mesh on three machines, when', need, () => {
     await spread(alpha);
     beta.kill('');
     alpha.kill('main.ts');
-    expect(() => alpha.mesh('up', '--last-store')).toThrow('it is not gone');
+    expect(() => alpha.mesh('up', '--last-store')).toThrow('still reachable');
     gamma.kill('');
     await alpha.up('up', '--last-store');
     for (const name of ['beta', 'gamma'])

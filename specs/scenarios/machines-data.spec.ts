@@ -78,7 +78,7 @@ it(
     beta.kill('');
     await expect(control.backup({})).rejects.toThrow('beta');
     await eventually(async () =>
-      expect((await control.status('shop')).why).toContain('beta, which is silent'),
+      expect((await control.status('shop')).why).toContain('beta, which is unreachable'),
     );
     await control.removeMachine('beta');
     expect(await control.status('shop')).toMatchObject({

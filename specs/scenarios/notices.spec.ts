@@ -82,7 +82,7 @@ describe('mesh notify on three machines', needs('root', 'ip', 'etcd'), () => {
     const ofMachines = () => hook.told.filter(({ kind }) => kind === 'machine');
     await until(() => ofMachines().length > 0, 'the notice that it is silent', NOTICE_MS);
     expect(ofMachines()[0]).toMatchObject({ state: 'failing' });
-    expect(ofMachines()[0]?.text).toContain(`${names[teller]} is silent`);
+    expect(ofMachines()[0]?.text).toContain(`${names[teller]} is unreachable`);
     lab.machines[teller]?.plug(true);
     await until(() => ofMachines().length > 1, 'the notice that it answers', NOTICE_MS);
     expect(ofMachines()[1]).toMatchObject({ state: 'ended' });

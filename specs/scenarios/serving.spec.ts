@@ -181,7 +181,7 @@ describe('mesh up', () => {
     expect(processesOf(homeIdOf(at.home))).toEqual([]);
     expect(JSON.parse(await at.ok('status', 'hello', '--json'))).toMatchObject({
       state: 'stopped',
-      why: 'It is scaled to nothing.',
+      why: 'It is scaled to zero.',
       endpoints: [],
     });
     expect((await fetch(`${url}/hello/version`)).status).toBe(503);

@@ -123,7 +123,7 @@ describe('the page of a team in Chromium', needs('chromium', 'openssl'), () => {
     await appIn(page).waitFor();
     expect(await at.mesh.pageLogOut({ operator: 'root' })).toEqual({ ended: 2 });
     await byPasskey.click();
-    await page.getByText('This passkey is not known here').waitFor();
+    await page.getByText('This passkey is not registered here').waitFor();
   });
 
   it('shows people their app, with buttons for who may change it', async () => {
@@ -176,7 +176,7 @@ describe('the page of a team in Chromium', needs('chromium', 'openssl'), () => {
     const context = await browser.newContext({ ignoreHTTPSErrors: true });
     const stranger = await context.newPage();
     await stranger.goto(used.url);
-    await stranger.getByText('This login link was used, or is over.').waitFor();
+    await stranger.getByText('This login link has already been used or has expired.').waitFor();
     await context.close();
   });
 });

@@ -79,7 +79,7 @@ describe('a mesh', () => {
       const [{ state, why }] = await mesh.apps();
       return `${state}: ${why}`;
     };
-    expect(await stateAfter(2)).toMatch(/^failed: .* exited with code 2\. It runs next/);
+    expect(await stateAfter(2)).toMatch(/^failed: .* exited with code 2\. The next run is/);
     const { children } = (await mesh.describe()).children.find(({ id }) => id === 'background');
     expect(children.find(({ id }) => id === 'jobs').children[1]).toMatchObject({
       id: 'hello',

@@ -33,5 +33,5 @@ export const accessOf = ({ sealed }: BackupSettings, secrets: Secrets): TargetAc
 
 export const lastGoodText = ({ lastGood }: Pick<BackupStatus, 'lastGood'>): string =>
   lastGood === null
-    ? 'There is no successful backup yet'
-    : `The last successful backup is ${lastGood.id} from ${lastGood.at.slice(0, 16).replace('T', ' ')} UTC`;
+    ? 'There is no good backup yet'
+    : `The last good backup is ${lastGood.id} from ${lastGood.at.slice(0, 16).replace('T', ' ')} UTC`;

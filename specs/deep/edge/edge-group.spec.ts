@@ -162,7 +162,7 @@ describe('createEdgeGroup', { ...needs('openssl'), tags: ['slow'] }, () => {
     for (const [earlier, waitMs] of [1_000, 2_000, 4_000].entries()) {
       await until(() => world.others().length > 0, 'the other process');
       process.kill(world.others()[0], 'SIGKILL');
-      const exits = () => world.warnings.filter((one) => String(one).includes('Another one'));
+      const exits = () => world.warnings.filter((one) => String(one).includes('being restarted'));
       await until(() => exits().length > earlier, 'its exit');
       await clock.advance(waitMs - 1);
       expect(world.others()).toEqual([]);
@@ -180,6 +180,6 @@ describe('createEdgeGroup', { ...needs('openssl'), tags: ['slow'] }, () => {
     await until(() => world.others().length > 0, 'another one');
     await world.leaveToOther();
     expect((await world.ask()).status).toBe(200);
-    expect(world.warnings.join()).toContain('has ended');
+    expect(world.warnings.join()).toContain('exited');
   });
 });

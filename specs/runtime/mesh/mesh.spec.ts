@@ -99,7 +99,7 @@ describe('mesh.send', () => {
     const headers = bearer(await sessionOf(url));
     const log = await fetch(`http://127.0.0.1:${port}/api/log.jsonl`, { headers });
     expect(await log.text()).toContain('sent heartbeat.failed from the command line');
-    expect(lines).toContain(`audit: ${AGENT}: heartbeat.failed is sent from the command line`);
+    expect(lines).toContain(`audit: ${AGENT}: heartbeat.failed was sent from the command line`);
   });
 
   it('is allowed where the mesh was started so, and says that nobody is there', async () => {

@@ -222,8 +222,8 @@ require('http').createServer((q, r) => {
     await deploy({});
     expect(await world.ask('shop', '/add')).toBe('1 orders');
     const { stderr } = await deploy({ data: true, keep: ['shop.db'], backup: ['true'] });
-    expect(stderr).toContain('wrote shop.db beside its program');
-    const [, file] = /A copy is in (\S+);/.exec(stderr) ?? expect.fail(stderr);
+    expect(stderr).toContain('wrote shop.db to its program directory');
+    const [, file] = /A copy was saved to (\S+);/.exec(stderr) ?? expect.fail(stderr);
     await world.run('data', 'import', 'shop', file);
     expect((await deploy({})).stderr).toContain('lacks "data": true');
     expect((await world.run('data', 'export', 'shop')).stderr).toContain('wrote nothing');

@@ -61,7 +61,7 @@ describe('the lines of a Procfile', () => {
     world.put('desk', worker('v3'));
     await ok('run desk-mail-queue desk --process mail_queue');
     await says('v3 k');
-    expect(await fails('rm desk --data')).toContain('also that of desk-mail-queue');
+    expect(await fails('rm desk --data')).toContain('also used by desk-mail-queue');
     await ok('rm desk');
     expect((await plans()).map(({ app }) => app)).toEqual(['desk-mail-queue']);
   });
@@ -71,7 +71,7 @@ describe('the lines of a Procfile', () => {
     await world.deploy('desk', { ...DESK, 'worker.js': 'setInterval(() => {}, 1e3);' });
     expect(await world.ok('run mails desk --process mail_queue --detach')).toContain('scaled to 0');
     await world.ok('rm desk');
-    expect(await world.ok('run desk desk')).toContain('mails runs that line already');
+    expect(await world.ok('run desk desk')).toContain('mails already runs that process');
   });
 });
 

@@ -125,8 +125,8 @@ export async function openWeek(seed: number) {
       away(machine, async (sinceMs) => {
         machine.plug(false);
         await Promise.all([
-          noticed(witness, machine, /is silent/, sinceMs),
-          noticed(machine, machine, /is alone/, sinceMs),
+          noticed(witness, machine, /is unreachable/, sinceMs),
+          noticed(machine, machine, /is isolated/, sinceMs),
         ]);
         await replaced(witness, machine);
         machine.plug(true);
@@ -134,7 +134,7 @@ export async function openWeek(seed: number) {
     plug: (machine: LabMachine, witness: LabMachine) =>
       away(machine, async (sinceMs) => {
         await powerOff(machine);
-        await noticed(witness, machine, /is silent/, sinceMs);
+        await noticed(witness, machine, /is unreachable/, sinceMs);
         await replaced(witness, machine);
         await deploy(witness, 'web');
         machine.plug(true);

@@ -68,7 +68,7 @@ describe('sendMail', needs('openssl'), () => {
     });
     expect(await send(targetAt(port, { ...login, to: 'nobody@example.com' }))).toEqual({
       isRefused: true,
-      problem: `127.0.0.1:${port} refuses mail to nobody@example.com (550 No such user)`,
+      problem: `127.0.0.1:${port} rejected email to nobody@example.com (550 No such user)`,
     });
     expect(server.mails).toEqual([]);
   });
@@ -77,12 +77,12 @@ describe('sendMail', needs('openssl'), () => {
     const server = await startMailServer({ authOptional: true });
     const { port } = server;
     expect(await send(targetAt(port, { isTls: true }))).toMatchObject({
-      problem: `127.0.0.1:${port}: no TLS is spoken there`,
+      problem: `127.0.0.1:${port}: the server does not speak TLS on that port`,
     });
     await server[Symbol.asyncDispose]();
     expect(await send(targetAt(port))).toEqual({
       isRefused: false,
-      problem: `127.0.0.1:${port}: nothing listens there`,
+      problem: `127.0.0.1:${port}: connection refused`,
     });
   });
 });

@@ -59,10 +59,10 @@ describe('messageOf', () => {
 
 describe('testMessage', () => {
   it('says what is told there, and what fails now', () => {
-    const about = 'You will be told here when something fails on web-1, and when it is over.';
-    expect(testMessage([], 'web-1', beganMs).lines).toEqual([`${about} Nothing fails now.`]);
+    const about = 'This channel will receive an alert when something fails on web-1, and when it recovers.';
+    expect(testMessage([], 'web-1', beganMs).lines).toEqual([`${about} There are no open incidents.`]);
     expect(testMessage([newsOf('begun')], 'web-1', beganMs).lines).toEqual([
-      `${about} Now:`,
+      `${about} Open incidents:`,
       'shop fails: its process exited with code 1. See: mesh logs shop',
     ]);
   });

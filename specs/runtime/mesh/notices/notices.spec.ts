@@ -95,7 +95,7 @@ describe('Notices', () => {
     await at.passUntil(() => at.texts().length > 1);
     expect(at.texts()).toEqual([
       'hello fails: its process exited with code 1 again and again. See: mesh logs hello',
-      expect.stringMatching(/^hello serves again, after \d+ \w+\.$/),
+      expect.stringMatching(/^hello is healthy again, after \d+ \w+\.$/),
     ]);
     expect(readFileSync(at.file, 'utf8')).not.toContain('secret-token');
     expect(statSync(at.file).mode & 0o777).toBe(0o600);
@@ -124,7 +124,7 @@ describe('Notices', () => {
     const receiver = async () => (await at.notices.notices()).receivers[0];
     await at.passUntil(async () => (await receiver())?.problem !== null);
     expect(await receiver()).toMatchObject({
-      problem: '127.0.0.1 answered with status 500',
+      problem: '127.0.0.1 responded with status 500',
       waiting: 1,
     });
     expect(at.warned).toHaveLength(1);
@@ -156,7 +156,7 @@ describe('Notices', () => {
     });
     await at.report('serving');
     await at.passUntil(() => at.texts().length > 0);
-    expect(at.texts()).toEqual([expect.stringContaining('hello serves again')]);
+    expect(at.texts()).toEqual([expect.stringContaining('hello is healthy again')]);
     await at.notices.removeReceiver('ops');
     await expect(at.notices.testReceiver('ops')).rejects.toMatchObject({
       code: 'MESH_ERR_NOTICE_UNKNOWN',

@@ -79,7 +79,7 @@ describe('Observer', () => {
     await at.fabric.reportSlot(slotReport({ state: 'launching' }));
     expect((await at.look(['crash hello'])).unsure).toContain('crash hello');
     await at.fabric.reportSlot(slotReport({ state: 'serving' }));
-    expect((await at.look()).ends.get('crash hello')).toBe('hello serves again');
+    expect((await at.look()).ends.get('crash hello')).toBe('hello is healthy again');
     await at.fabric.stopApp('hello');
     expect((await at.look()).ends.get('crash hello')).toBe('hello was stopped');
   });
@@ -102,7 +102,7 @@ describe('Observer', () => {
     await at.fabric.endDeployment('hello', plan.generation, 'reverted', reasonOf());
     expect(await at.look()).toMatchObject({
       texts: [
-        'hello 2.0.0 was not deployed: its process exited with code 3. The version before goes on. By alice: 3f2a1bc Mend the cart.',
+        'hello 2.0.0 was not deployed: its process exited with code 3. The previous version is still running. By alice: 3f2a1bc Mend the cart.',
       ],
       troubles: [{ occurrence: String(plan.generation) }],
     });
@@ -220,7 +220,7 @@ describe('Observer', () => {
       'machine beta',
       'machine gamma',
     ]);
-    expect((await at.look()).ends.get('machine beta')).toBe('beta answers again');
+    expect((await at.look()).ends.get('machine beta')).toBe('beta is reachable again');
   });
 });
 
@@ -250,7 +250,7 @@ describe('Observer on a small disk', () => {
       const { ends } = await at.look([low, full]);
       expect([ends.get(full), ends.get(low)]).toEqual([
         null,
-        `The disk at ${disk.path} has room again`,
+        `The disk at ${disk.path} has free space again`,
       ]);
     },
   );

@@ -29,8 +29,8 @@ describe('targetOf', () => {
     ['', 'No address'],
     ['ftp://example.com/', 'neither'],
     ['example.com/hook', 'neither'],
-    ['https://discord.com/channels/1/2', 'a page of Discord'],
-    ['https://hooks.slack.com/', 'no whole address'],
+    ['https://discord.com/channels/1/2', 'a Discord page'],
+    ['https://hooks.slack.com/', 'is incomplete'],
     ['https://ntfy.sh/', 'a topic'],
   ])('refuses "%s"', (address, message) => {
     expect(() => targetOf({ address })).toThrow(errorWith('MESH_ERR_NOTICE_INVALID', message));

@@ -80,12 +80,12 @@ describe('postWebhook', () => {
   });
 
   it.each([
-    [500, {}, 'oops', { isRefused: false, problem: '127.0.0.1 answered with status 500 (oops)' }],
+    [500, {}, 'oops', { isRefused: false, problem: '127.0.0.1 responded with status 500 (oops)' }],
     [
       404,
       {},
       'no_service',
-      { isRefused: true, problem: '127.0.0.1 answered with status 404 (no_service)' },
+      { isRefused: true, problem: '127.0.0.1 responded with status 404 (no_service)' },
     ],
     [429, { 'retry-after': '7' }, '', { isRefused: false, retryAfterMs: 7_000 }],
     [
@@ -96,8 +96,8 @@ describe('postWebhook', () => {
     ],
     [503, { 'retry-after': 'Thu, 01 Jan 1970 00:00:00 GMT' }, '', { retryAfterMs: undefined }],
     // Some frameworks repeat the path, which is the secret.
-    [404, {}, 'Cannot POST /in/secret-token', { problem: '127.0.0.1 answered with status 404' }],
-    [502, {}, '<html>bad gateway</html>', { problem: '127.0.0.1 answered with status 502' }],
+    [404, {}, 'Cannot POST /in/secret-token', { problem: '127.0.0.1 responded with status 404' }],
+    [502, {}, '<html>bad gateway</html>', { problem: '127.0.0.1 responded with status 502' }],
   ])('says what a status %i means', async (status, headers, text, expected) => {
     await using hook = await startHook();
     hook.answer = (response) => void response.writeHead(status, headers).end(text);
@@ -110,7 +110,7 @@ describe('postWebhook', () => {
     hook.answer = (response) => void response.writeHead(307, { location: `${other.url}/in` }).end();
     expect(await post(hook.url)).toEqual({
       isRefused: true,
-      problem: `127.0.0.1 sends on to ${other.url}: add the address that is meant there`,
+      problem: `127.0.0.1 redirects to ${other.url}; add the channel with the final URL instead`,
     });
     expect(other.posted).toEqual([]);
   });
@@ -120,12 +120,12 @@ describe('postWebhook', () => {
     const secure = hook.url.replace('http:', 'https:');
     expect(await post(secure)).toEqual({
       isRefused: false,
-      problem: '127.0.0.1: no TLS is spoken there',
+      problem: '127.0.0.1: the server does not speak TLS on that port',
     });
     await hook[Symbol.asyncDispose]();
     expect(await post(hook.url)).toEqual({
       isRefused: false,
-      problem: '127.0.0.1: nothing listens there',
+      problem: '127.0.0.1: connection refused',
     });
   });
 
