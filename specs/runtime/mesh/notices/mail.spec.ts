@@ -64,7 +64,7 @@ describe('sendMail', needs('openssl'), () => {
     const { port } = server;
     expect(await send(targetAt(port, { ...login, password: 'wrong' }))).toEqual({
       isRefused: true,
-      problem: `127.0.0.1:${port} refuses the user me or the password (535 Who are you?)`,
+      problem: `127.0.0.1:${port} rejected the user me or the password (535 Who are you?)`,
     });
     expect(await send(targetAt(port, { ...login, to: 'nobody@example.com' }))).toEqual({
       isRefused: true,

@@ -36,7 +36,7 @@ describe('messageOf', () => {
     [
       'both',
       60 * MINUTE_MS,
-      'shop fails: its process exited with code 1. That was at 2026-01-02 14:03 UTC, for 14 minutes. shop serves again.',
+      'shop fails: its process exited with code 1. This began at 2026-01-02 14:03 UTC and lasted 14 minutes. shop serves again.',
     ],
   ] as const)('says that it has %s, %i ms later', (what, laterMs, line) => {
     expect(messageOf([newsOf(what)], 'web-1', beganMs + laterMs).lines).toEqual([line]);

@@ -94,7 +94,7 @@ describe('Notices', () => {
     await at.restart();
     await at.passUntil(() => at.texts().length > 1);
     expect(at.texts()).toEqual([
-      'hello fails: its process exited with code 1 again and again. See: mesh logs hello',
+      'hello keeps crashing: its process exited with code 1 repeatedly. See: mesh logs hello',
       expect.stringMatching(/^hello is healthy again, after \d+ \w+\.$/),
     ]);
     expect(readFileSync(at.file, 'utf8')).not.toContain('secret-token');
@@ -113,7 +113,7 @@ describe('Notices', () => {
     await at.restart();
     await at.report('crash_looping');
     await at.passUntil(() => at.texts().length > 1);
-    expect(at.texts()).toEqual(['hello 1.0.0 was deployed.', expect.stringContaining('fails')]);
+    expect(at.texts()).toEqual(['hello 1.0.0 was deployed.', expect.stringContaining('keeps crashing')]);
   });
 
   it('shows whom it cannot tell, and tells him later', async () => {

@@ -72,7 +72,7 @@ describe('Observer', () => {
     await at.fabric.reportSlot(slotReport({ state: 'crash_looping', reason }));
     expect(await at.look()).toMatchObject({
       texts: [
-        'hello fails: its process exited with code 3 again and again (Error: (secret) is no password)',
+        'hello keeps crashing: its process exited with code 3 repeatedly (Error: (secret) is no password)',
       ],
       troubles: [{ key: 'crash hello', command: 'mesh logs hello' }],
     });
@@ -88,7 +88,7 @@ describe('Observer', () => {
     await using at = await world();
     const reason = { code: 'MESH_ERR_SPORE_NO_SPACE', message: 'There is no space left.' };
     await at.fabric.reportSlot(slotReport({ state: 'backing_off', reason }));
-    expect((await at.look()).texts).toEqual(['hello does not run: there is no space left']);
+    expect((await at.look()).texts).toEqual(['hello is not running: there is no space left']);
     expect((await at.look(['crash hello'])).texts).toEqual([]);
   });
 
@@ -115,7 +115,7 @@ describe('Observer', () => {
     [{ exitCode: 3 }, 'The job hello failed: its process exited with code 3 (Error: no disk)'],
     [
       { signal: 'SIGKILL' },
-      'The job hello failed: its process was ended by SIGKILL (Error: no disk)',
+      'The job hello failed: its process was terminated by SIGKILL (Error: no disk)',
     ],
     [{ failure: 'It has no program.' }, 'The job hello failed: it has no program (Error: no disk)'],
     [{ exitCode: 0 }, undefined],
@@ -181,10 +181,10 @@ describe('Observer', () => {
       certificates: { lifeOf: () => 90 * day },
     };
     expect((await at.look()).texts).toEqual([
-      'The certificate of mesh.test has ended and was not renewed: no such name',
+      'The certificate of mesh.test has expired and was not renewed: no such name',
       'There is no certificate for a.test: no such name',
-      'The certificate of b.test ends in 25 days and was not renewed: no such name',
-      'The certificate of c.test ends in 10 days and was not renewed',
+      'The certificate of b.test expires in 25 days and was not renewed: no such name',
+      'The certificate of c.test expires in 10 days and was not renewed',
     ]);
   });
 

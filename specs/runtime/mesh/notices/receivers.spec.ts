@@ -74,7 +74,7 @@ describe('shownAddress', () => {
     );
     const smtp = { server: 'mail.example.com', user: 'me', password: 'secret' };
     expect(shownAddress(targetOf({ address: 'ops@example.com', smtp }))).toBe(
-      'ops@example.com by mail.example.com:587',
+      'ops@example.com via mail.example.com:587',
     );
   });
 });
