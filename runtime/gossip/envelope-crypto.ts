@@ -1,4 +1,7 @@
-/** Signs envelopes, and proves that id, body and signature belong to header and sender. Their form is in `machines/gossip/envelope.ts`. */
+/**
+ * Signs envelopes, and verifies their ID, body hash and signature. The format is defined in
+ * `machines/gossip/envelope.ts`.
+ */
 import { createPrivateKey, sign, hash, type KeyObject } from 'node:crypto';
 import type { EnvelopeVerifier, Opened } from '../../actors/gossip/ports/envelopes.ts';
 import type { SignatureCheck, WorkerPool } from '../../actors/pool/ports.ts';
@@ -22,17 +25,17 @@ import { META_ENVELOPE_BYTES_MAX } from '../../machines/gossip/limits.ts';
 import { codeOf, type CodedError } from '../../machines/kernel/coded-error.ts';
 import { isAcceptableKey, verifyEd25519 } from '../system/ed25519.ts';
 
-/** Who signs: a peer's own key pair. */
+/** A peer's signing key pair. */
 export interface PeerKey {
   /** SHA-256 of the public key, lower-case hex. */
   readonly id: string;
-  /** 32 octets. */
+  /** 32 bytes. */
   readonly publicKey: Uint8Array;
-  /** 64 octets, of the engine's sign (Ed25519); the same as tweetnacl gives. */
+  /** Returns a 64-byte Ed25519 signature from node:crypto, identical to tweetnacl's. */
   sign(message: Uint8Array): Uint8Array;
 }
 
-/** What an author says; the codec adds ids, hash and signature. */
+/** The author's input. `makeEnvelope` adds the IDs, hash and signature. */
 export interface EnvelopeContent {
   readonly meshId: string;
   readonly kind: EnvelopeKind;
@@ -47,8 +50,8 @@ export interface EnvelopeContent {
 }
 
 /**
- * The pre-authentication encoding (DSSE) of a header. A checked header is ASCII, so that characters
- * are octets here and one string does for the hash and for the signature.
+ * The DSSE pre-authentication encoding of a header. A validated header is ASCII, so its string
+ * length equals its byte length, and one string serves for both hashing and signing.
  */
 export function signedText(header: UnsignedHeader): string {
   const canonical = canonicalUnsignedHeader(header);
@@ -65,11 +68,11 @@ const bodyHashOf = (body: Uint8Array): string => hash('sha256', body);
 /** The id of the peer that has this raw public key: its SHA-256, lower-case hex. */
 export const peerIdOf = (publicKey: Uint8Array): string => hash('sha256', publicKey);
 
-/** Whether a raw public key is one that a peer may have, and the one of that peer. */
+/** Whether a raw public key is valid and belongs to this peer ID. */
 export const isKeyOf = (publicKey: Uint8Array, peerId: string): boolean =>
   isAcceptableKey(publicKey) && peerIdOf(publicKey) === peerId;
 
-/** What is wrong with id and body, which needs no key; `undefined` when nothing is. */
+/** Checks the ID and the body hash, which needs no key. Returns an error code or `undefined`. */
 function integrityFault(envelope: Envelope): EnvelopeErrorCode | undefined {
   const { header, body } = envelope;
   if (messageIdOf(header) !== header.message_id) return 'MESH_ERR_ENVELOPE_ID';
@@ -77,13 +80,13 @@ function integrityFault(envelope: Envelope): EnvelopeErrorCode | undefined {
   return isBody ? undefined : 'MESH_ERR_ENVELOPE_BODY';
 }
 
-/** DER before the 32 octets of the seed (RFC 8410 §7). */
+/** The DER prefix of the 32-byte seed (RFC 8410 §7). */
 const PKCS8_PREFIX = Buffer.from('302e020100300506032b657004220420', 'hex');
 const SEED_BYTES = 32;
 
 /**
- * A peer's key from a pair that tweetnacl made (64 octets: the seed, then the public key).
- * MESH_ERR_ENVELOPE_KEY for a public key that no peer would accept.
+ * Creates a peer key from a tweetnacl secret key (64 bytes: the seed, then the public key). Throws
+ * MESH_ERR_ENVELOPE_KEY if the public key is invalid.
  */
 export function createPeerKey(secretKey: Uint8Array): PeerKey {
   const publicKey = Uint8Array.from(secretKey.subarray(SEED_BYTES));
@@ -102,8 +105,8 @@ export function createPeerKey(secretKey: Uint8Array): PeerKey {
 }
 
 /**
- * Makes and signs an envelope; throws as `checkEnvelope` does, for content that no peer would take.
- * Ed25519 is deterministic: the same content by the same key is the same envelope.
+ * Creates and signs an envelope. Throws like `checkEnvelope` for invalid content. Ed25519 is
+ * deterministic, so the same content and key give the same envelope.
  */
 export function makeEnvelope(content: EnvelopeContent, key: PeerKey): Envelope {
   const unsigned = {
@@ -129,24 +132,24 @@ export function makeEnvelope(content: EnvelopeContent, key: PeerKey): Envelope {
 const base64 = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('base64');
 
-/** The octets of a message's body. */
+/** The decoded body of a message. */
 export const bodyOf = ({ body }: Pick<Envelope, 'body'>): Buffer => Buffer.from(body, 'base64');
 
-/** The one form on the wire. */
+/** Encodes an envelope in its wire format. */
 export const encodeEnvelope = (envelope: Envelope): Buffer =>
   Buffer.from(canonicalEnvelope(envelope), 'latin1');
 
 /**
- * Reads the form on the wire and nothing else: canonical, of a known version and kind, within its size.
- * Any other octets give MESH_ERR_ENVELOPE_MALFORMED, _TOO_LARGE, _VERSION or _KIND.
+ * Decodes the wire format, accepting only canonical envelopes of a known version and kind within
+ * the size limit. Throws MESH_ERR_ENVELOPE_MALFORMED, _TOO_LARGE, _VERSION or _KIND.
  */
 export function decodeForm(bytes: Uint8Array): Envelope {
   refuseLonger(bytes.length, META_ENVELOPE_BYTES_MAX);
-  // Not ASCII becomes other characters here, which no field of the form holds.
+  // Non-ASCII bytes decode to characters that no field allows, so they are rejected below.
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');
   const envelope = checkEnvelope(parse(text));
   refuseLonger(bytes.length, encodedBytesMax(envelope.header.kind));
-  // Duplicate members, white space, escapes and other spellings of a number all end here.
+  // This rejects duplicate keys, whitespace, escapes and alternative spellings of numbers.
   if (isCanonical(text, envelope)) return envelope;
   throw envelopeError(
     'MESH_ERR_ENVELOPE_MALFORMED',
@@ -155,8 +158,9 @@ export function decodeForm(bytes: Uint8Array): Envelope {
 }
 
 /**
- * Proves that `publicKey` is its sender's and signed it. Throws MESH_ERR_ENVELOPE_ID, _BODY, _KEY
- * and _SIGNATURE. Many at once go to the workers: see `createEnvelopeVerifier`.
+ * Verifies that `publicKey` belongs to the sender and signed the envelope. Throws
+ * MESH_ERR_ENVELOPE_ID, _BODY, _KEY or _SIGNATURE. For batches, use `createEnvelopeVerifier`, which
+ * runs on worker threads.
  */
 export function proveEnvelope(envelope: Envelope, publicKey: Uint8Array): void {
   const { header, signature } = envelope;
@@ -193,31 +197,33 @@ const FOUND: Readonly<Partial<Record<EnvelopeErrorCode, string>>> = {
   MESH_ERR_ENVELOPE_SIGNATURE: 'its signature is not the one of its sender',
 };
 
-/** The error of one fault that a check, here or in a worker, found. */
+/** Builds the error for a failed check. */
 function faultOf(code: EnvelopeErrorCode, envelope: Pick<Envelope, 'header'>): CodedError {
   const { message_id: id, sender_id: sender } = envelope.header;
   return envelopeError(code, `Proving ${id} of ${sender}: ${FOUND[code] ?? 'it is refused'}.`);
 }
 
-/** What the verifier works with. */
 export interface EnvelopeVerifierOptions {
   /** Envelopes of another mesh are refused. */
   readonly meshId: string;
   readonly pool: Pick<WorkerPool, 'verifySignatures'>;
 }
 
-/** Keys whose id is remembered: a delivery of a thousand messages is of a few authors. */
+/** Size of the key cache. A delivery of a thousand messages typically has only a few authors. */
 const KNOWN_KEYS_MAX = 4096;
-/** Envelopes opened before others get a turn: about a millisecond of work. */
+/** Envelopes checked before yielding to the event loop: about a millisecond of work. */
 const SLICE = 128;
 
-/** Checks form and hashes here, and signatures in batches on `pool`, which is its owner's to close. */
+/**
+ * Checks formats and hashes on this thread, and signatures in batches on `pool`. The caller must
+ * close the pool.
+ */
 export function createEnvelopeVerifier({
   meshId,
   pool,
 }: EnvelopeVerifierOptions): EnvelopeVerifier {
   const keys = new Map<string, { readonly bytes: Uint8Array; readonly peerId: string }>();
-  /** Keys that do not count are looked at each time, so that junk displaces nothing. */
+  /** Invalid keys are not cached, so that junk cannot evict valid keys. */
   const keyOf = (publicKey: string) => {
     if (keys.has(publicKey) || !SHA256_HEX.test(publicKey)) return keys.get(publicKey);
     const bytes = Uint8Array.from(Buffer.from(publicKey, 'hex'));

@@ -1,4 +1,4 @@
-/** Why something of a peer's own does not work: its key, its list of peers, sealed bodies, frames. */
+/** Errors of the local peer: its key, contacts, encrypted messages and reconciliation frames. */
 import { errorsOf, type ErrorTable } from '../../machines/kernel/coded-error.ts';
 
 export const PEER_ERRORS = {
@@ -88,5 +88,4 @@ export const PEER_ERRORS = {
   },
 } as const satisfies ErrorTable;
 
-/** Throws with a row of PEER_ERRORS. */
 export const peerError = errorsOf(PEER_ERRORS);

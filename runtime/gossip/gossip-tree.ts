@@ -1,13 +1,13 @@
 /**
- * The supervision tree of one peer's gossip, as data.
+ * The supervision tree of one peer's gossip actors.
  *
- *     gossip                     one_for_one: none of these needs another one to be up
- *     ├─ requesters              one actor for each peer that is being asked
- *     ├─ responders              one actor for each session that asks this peer
- *     ├─ outbox                  posts what waits in the store
- *     ├─ expiry                  forgets what has expired, verifies what waited for a key
- *     ├─ inbox, inbox.1 …        for each relay: leases mail, hands it on, acknowledges
- *     └─ sync                    begins a session with whoever is due
+ *     gossip                     one_for_one, because the children are independent
+ *     ├─ requesters              one actor per peer being queried
+ *     ├─ responders              one actor per incoming session
+ *     ├─ outbox                  posts queued messages
+ *     ├─ expiry                  removes expired messages, verifies quarantined ones
+ *     ├─ inbox, inbox.1 …        one per relay: leases, handles and acknowledges messages
+ *     └─ sync                    starts sessions with peers that are due
  */
 import { createExpiryLogic, expiryChildSpec } from '../../actors/gossip/expiry.actor.ts';
 import { createInboxLogic, inboxChildSpec } from '../../actors/gossip/inbox.actor.ts';
@@ -25,14 +25,15 @@ import { REQUESTERS_MAX } from '../../machines/gossip/session-limits.ts';
 import type { SupervisorSpec } from '../../supervisor/index.ts';
 
 /**
- * Restarts within five seconds: eight sessions that meet the same outage of the store, and each tries a few times.
+ * Restarts allowed in five seconds: enough for eight sessions to retry a few times during one store
+ * outage.
  */
 const SESSIONS_INTENSITY = 50;
 
 /** Restarts within five seconds for each loop. Its backoff allows fewer, so an outage of the store never escalates. */
 const LOOP_INTENSITY = 8;
 
-/** What stands at `ports.root`. */
+/** The supervisor spec for `ports.root`. */
 export function gossipTree(ports: GossipPorts): SupervisorSpec & { readonly id: typeof GOSSIP_ID } {
   const requester = createRequesterLogic(ports);
   const question = createResponderKeeper(ports);
@@ -45,7 +46,7 @@ export function gossipTree(ports: GossipPorts): SupervisorSpec & { readonly id: 
         id: REQUESTERS_ID,
         type: 'supervisor',
         intensity: SESSIONS_INTENSITY,
-        // One that ends may stand there for a turn beside its successor.
+        // A stopping requester may briefly coexist with its replacement.
         maxChildren: 2 * REQUESTERS_MAX,
       },
       respondersSpec(createResponderLogic(ports)),

@@ -1,60 +1,65 @@
 /**
- * What a peer shows of its messages, of other peers and of its relay: plain JSON, for the command
- * line, the feed and the inspector.
+ * Plain JSON views of a peer's messages, contacts and relays, for the CLI, the feed and the
+ * inspector.
  */
 
 /** One message of the feed. */
 export interface MessageView {
-  /** Grows with each message that arrives or becomes verified; where a reader goes on from. */
+  /**
+   * The position in the feed, from which a reader can resume. Increases whenever a message arrives
+   * or becomes verified.
+   */
   readonly row: number;
   /** 64 hex digits. */
   readonly id: string;
   readonly kind: 'public' | 'direct' | 'group';
   /** Peer id of the author. */
   readonly author: string;
-  /** What the owner of this peer calls the author; null for a stranger. */
+  /** The author's contact name; null for a stranger. */
   readonly authorName: string | null;
   /** Peer id; null for a public message. */
   readonly recipient: string | null;
-  /** What the owner of this peer calls the recipient. */
+  /** The recipient's contact name. */
   readonly recipientName: string | null;
-  /** Name of the group whose key opens it here; null for the other kinds, and where none does. */
+  /** The group whose key decrypts the message; null for other kinds, or if no local key does. */
   readonly group: string | null;
-  /** Null where the body is no UTF-8, or is sealed and does not open here. */
+  /** Null if the body is not UTF-8 or cannot be decrypted. */
   readonly text: string | null;
-  /** Of the body as it travelled. */
+  /** Size of the body as sent, including encryption overhead. */
   readonly bytes: number;
   /** RFC 3339, on the author's clock. */
   readonly createdAt: string;
   readonly expiresAt: string;
-  /** RFC 3339, when it came here. */
+  /** RFC 3339: when this peer stored the message. */
   readonly storedAt: string;
-  /** False as long as its author's key is not known here: anybody may have written it. */
+  /**
+   * False while the author's key is unknown, in which case anyone could have written the message.
+   */
   readonly isVerified: boolean;
-  /** Of this very peer. */
+  /** This peer wrote the message. */
   readonly isOwn: boolean;
-  /** Nobody has looked at it with `mesh msg ls` or on the page. */
+  /** The message has not been viewed with `mesh msg ls` or in the web feed. */
   readonly isUnread: boolean;
-  /** It came more than five minutes after it was written. */
+  /** The message arrived more than five minutes after it was written. */
   readonly isLate: boolean;
-  /** It stays after the end of its life. */
+  /** The message is kept after it expires. */
   readonly isKept: boolean;
-  /** The group that it shares the key of; null for all other messages. */
+  /** For a group invitation, the group's name; otherwise null. */
   readonly invitation: string | null;
   readonly replyTo: string | null;
-  /** Of the message that it answers; null where that is not here, or cannot be read. */
+  /** The start of the message being replied to; null if that message is missing or unreadable. */
   readonly replyToText: string | null;
-  /** Of a message of this very peer: whom it is sent to, and how far it is. */
+  /** For this peer's own messages: the delivery status for each recipient. */
   readonly deliveries: readonly DeliveryView[];
 }
 
-/** A peer that this one asks. */
+/** A contact, or an author who is muted or blocked. */
 export interface PeerView {
   readonly peerId: string;
   readonly name: string | null;
-  /** `muted`: its messages are not shown. `blocked`: they are not accepted. */
+  /** `muted` hides the peer's messages; `blocked` rejects them. */
   readonly rule: 'muted' | 'blocked' | null;
-  /** The requester's state where one is at work, else `idle`. */
+  /** The requester's state during a sync session, otherwise `idle`. */
   readonly state: string;
   /** How the last session ended: `done`, `refused`, `timedOut`, `misbehaved`; null before the first. */
   readonly outcome: string | null;
@@ -65,47 +70,56 @@ export interface PeerView {
   readonly misbehaved: number;
 }
 
-/** A relay of this peer, as the last attempt found it. */
+/** The status of one of this peer's relays, as of the last request. */
 export interface RelayRow {
   readonly url: string;
   /** `unknown` before the first answer. */
   readonly state: 'reachable' | 'unreachable' | 'unknown';
-  /** RFC 3339: since when it is so. */
+  /** RFC 3339: when the state last changed. */
   readonly since: string | null;
 }
 
-/** The one that messages go to: the first that answers. */
+/** The relay that messages are posted to: the first reachable one. */
 export const relayInUse = (relays: readonly RelayRow[]): RelayRow | undefined =>
   relays.find(({ state }) => state === 'reachable') ?? relays[0];
 
 /** A group that this peer is a member of. */
 export interface GroupView {
   readonly name: string;
-  /** Peer ids of the other members, and what the owner of this peer calls them. */
+  /** The other members' peer IDs and contact names. */
   readonly members: readonly { readonly peerId: string; readonly name: string | null }[];
-  /** Why its key file cannot be used; null when it can. */
+  /** Why the group's key file is unusable; null if it is fine. */
   readonly error: string | null;
 }
 
-/** One of this peer's messages on its way to one recipient. */
+/** The delivery status of one of this peer's messages for one recipient. */
 export interface DeliveryView {
   /** The message, 64 hex digits. */
   readonly id: string;
   /** Peer id. */
   readonly recipient: string;
-  /** What the owner of this peer calls the recipient. */
+  /** The recipient's contact name. */
   readonly recipientName: string | null;
-  /** `sent`: the relay has it. `refused`: it is not tried again unless somebody asks for it. */
+  /**
+   * `sent`: the relay accepted the message. `refused`: it is not retried unless the user resends
+   * it.
+   */
   readonly state: 'waiting' | 'sent' | 'refused';
-  /** RFC 3339: when the recipient's receipt came. Null before that, and for a public message. */
+  /**
+   * RFC 3339: when the recipient's receipt arrived. Null until then, and always for a public
+   * message.
+   */
   readonly arrivedAt: string | null;
   readonly attempts: number;
-  /** Why the last attempt failed; null after none did. */
+  /** Why the last attempt failed; null if it did not. */
   readonly code: string | null;
   readonly reason: string | null;
 }
 
-/** How far a message of this peer is, in a few words. Empty for a public one that the relay has for everybody. */
+/**
+ * Summarises the delivery status of an own message. Empty for a public message that the relay
+ * accepted for every recipient.
+ */
 export function progressOf({ kind, deliveries }: Pick<MessageView, 'kind' | 'deliveries'>): string {
   const stages = Map.groupBy(deliveries, ({ state, arrivedAt, code }) => {
     if (state !== 'sent') return code === null ? state : `${state}: ${code}`;
@@ -123,22 +137,22 @@ export function progressOf({ kind, deliveries }: Pick<MessageView, 'kind' | 'del
 
 export interface PeerInfo {
   readonly peerId: string;
-  /** Raw Ed25519 public key, 64 hex digits: what others add. */
+  /** The raw Ed25519 public key that other peers add, as 64 hex digits. */
   readonly publicKey: string;
   readonly meshId: string;
   readonly home: string;
-  /** Null where no program runs the peer just now. */
+  /** Null if the peer is not running. */
   readonly pid: number | null;
-  /** Empty where no program runs the peer just now. */
+  /** Empty if the peer is not running. */
   readonly relays: readonly RelayRow[];
-  /** Groups that it is a member of, and why a key file cannot be used. */
+  /** The groups that this peer belongs to. */
   readonly groups: readonly GroupView[];
-  /** Messages that nobody has read here, at most 1,000. */
+  /** The number of unread messages, capped at 1,000. */
   readonly unread: number;
-  /** Rows of each table of the store. */
+  /** Row counts per table in the store. */
   readonly counts: Readonly<Record<string, number>>;
-  /** What happened since the program began; empty where none runs. */
+  /** Event counters since the peer started; empty if it is not running. */
   readonly tallies: Readonly<Record<string, number>>;
-  /** Refusals by code, since the program began. */
+  /** Rejections by error code since the peer started. */
   readonly refusals: Readonly<Record<string, number>>;
 }

@@ -7,10 +7,10 @@ import { canonicalJsonBytes } from '../system/canonical-json.ts';
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 /**
- * Bodies of meta messages. Written is RFC 8785; read is what the built-in serialiser writes again
- * letter by letter, so duplicate members, white space and second spellings of a number or of a
- * character are refused, at the speed of the built-in parser. It is the receiver of half a mebibyte
- * from a stranger: a parser of our own would hold the thread ten times as long.
+ * Encodes meta message bodies as RFC 8785 JSON. Decoding accepts only text that survives a round
+ * trip through `JSON.parse` and `JSON.stringify` unchanged, which rejects duplicate keys,
+ * whitespace and alternative spellings. A body can be 512 KiB of untrusted input, and a custom
+ * parser would block the thread ten times longer.
  */
 export const metaCodec: MetaCodec = {
   encode: (message) => canonicalJsonBytes(message),

@@ -1,29 +1,29 @@
 /**
- * What a node says in public of its apps, from what the fabric holds: deployments that ended, crash
- * loops, and their end; and of jobs and machines, from what notices have found. Only names, versions, numbers and error codes: messages and logs of programs
- * may hold anything, and a public message cannot be taken back.
+ * Builds a mesh's public announcements: finished deployments, crash loops and recoveries from the
+ * fabric, and job and server incidents from the alerts. They contain only names, versions, numbers
+ * and error codes, because an app's output may contain anything and a public message cannot be
+ * retracted.
  */
 import type { AppView } from '../../../actors/workload/ports/fabric.ts';
 import { BY_RENEWAL } from '../../../machines/workload/certificate-rules.ts';
 import type { Deployment, SlotReport } from '../../../machines/workload/plan.ts';
 
-/** Something to say, once. */
 export interface Announcement {
-  /** The same for the same event, also after a restart of the program. */
+  /** Identifies the event, even across restarts, so that it is announced only once. */
   readonly key: string;
   readonly text: string;
 }
 
-/** Deployments that ended longer ago are history and not news. Milliseconds. */
+/** Deployments that finished longer ago than this are not announced. */
 const NEWS_AGE_MAX_MS = 60 * 60_000;
-/** A crash loop is news again after so long. Milliseconds. */
+/** A continuing crash loop is announced again after this long. */
 const LOOP_REPEAT_MS = 60 * 60_000;
 const DIGEST_SHOWN = 12;
 
-/** Apps in a crash loop, each on one node, by the key that `placeOf` makes. */
+/** The crash-looping app and node pairs, keyed by `placeOf`. */
 export type Looping = ReadonlySet<string>;
 
-/** News of one app, and where it is in a crash loop now. */
+/** Returns an app's announcements and the nodes on which it is now crash-looping. */
 export function announcementsOf(
   view: AppView,
   at: { readonly nowMs: number; readonly sinceMs: number; readonly looping: Looping },
@@ -50,7 +50,7 @@ export function announcementsOf(
       ...loops.map((report) => announcementOfLoop(report, nowMs)),
       ...recovered.map((report) => announcementOfRecovery(report, nowMs)),
     ],
-    // Between two starts it is neither looping nor serving: it stays what it was.
+    // Between restarts an app is neither looping nor serving, so keep its previous status.
     looping: new Set([
       ...[...looping].filter((place) => places.has(place) && !recoveredPlaces.has(place)),
       ...loops.map(placeOf),
@@ -58,7 +58,7 @@ export function announcementsOf(
   };
 }
 
-/** What is wrong, as `mesh notify ls` has it. */
+/** An open incident, as listed by `mesh notify ls`. */
 export interface NoticedTrouble {
   readonly kind: string;
   readonly app: string | null;
@@ -68,7 +68,10 @@ export interface NoticedTrouble {
   readonly since: string;
 }
 
-/** Of a failed job or a lost machine, and of its end. The text of a job's trouble has what it printed. */
+/**
+ * Announcements for the start and end of a failed job or lost server. A job incident's own text is
+ * not used, because it contains the job's output.
+ */
 export function announcementsOfTrouble({ kind, app, machine, text, since }: NoticedTrouble) {
   const key = `${kind} ${app} ${machine} ${since} ${kind === 'machine' ? text : ''}`;
   const job = `the job ${app}${machine === null ? '' : ` on ${machine}`}`;
@@ -76,7 +79,7 @@ export function announcementsOfTrouble({ kind, app, machine, text, since }: Noti
   return kind === 'machine' ? { key, text, end: `over: ${text}` } : undefined;
 }
 
-/** Several slots of an app on one node share a cause, and are one piece of news. */
+/** Slots of one app on one node usually fail for the same reason, so they share an announcement. */
 const placeOf = ({ app, node }: SlotReport): string => `${app}/${node}`;
 
 function announcementOfDeployment(deployment: Deployment, view: AppView): Announcement[] {
@@ -85,7 +88,7 @@ function announcementOfDeployment(deployment: Deployment, view: AppView): Announ
   const what = `${app} ${version} (${digest.slice(0, DIGEST_SHOWN)}), generation ${generation}`;
   const why = reason === null ? '' : `: ${reason.code}`;
   const serving = view.reports.filter(({ state }) => state === 'serving').length;
-  // A job has none.
+  // A cron job has no slots.
   const slots = view.assignments.length;
   const texts: Partial<Record<Deployment['outcome'], string>> = {
     succeeded: `deployed ${what}${slots === 0 ? '' : `, ${serving} of ${slots} serve`}`,
@@ -93,7 +96,7 @@ function announcementOfDeployment(deployment: Deployment, view: AppView): Announ
     failed: `failed to deploy ${what}${why}; it does not run`,
   };
   const text = texts[outcome];
-  // An app that is made anew counts its generations from 1 again.
+  // The key includes the time, because a recreated app starts again at generation 1.
   return text === undefined ? [] : [{ key: `deployment ${app} ${generation} ${endedAtMs}`, text }];
 }
 

@@ -1,4 +1,4 @@
-/** Posts what is news of a node's apps, each once, and no more than anybody wants to read. */
+/** Posts a mesh's announcements, each at most once and subject to a rate limit. */
 import { hash } from 'node:crypto';
 import { periodic } from '../../../actors/background/periodic.actor.ts';
 import type { AppView, Fabric, Unsubscribe } from '../../../actors/workload/ports/fabric.ts';
@@ -15,48 +15,47 @@ import {
   type NoticedTrouble,
 } from './announcements.ts';
 
-/** What an announcer works with. */
 export interface AnnouncerParts {
   readonly fabric: Pick<Fabric, 'watchPlans' | 'watchApp'>;
   readonly api: Pick<PeerApi, 'post'>;
-  /** Remembers what was said, also over a restart. */
+  /** Records posted announcements across restarts. */
   readonly store: Pick<PeerStore, 'markSeen'>;
   readonly clock: Clock;
-  /** What ended before is history. Default: now. */
+  /** Events before this time are not announced. Default: now. */
   readonly sinceMs?: number;
   readonly troubles?: () => Promise<readonly NoticedTrouble[]>;
-  /** Told what could not be posted. */
+  /** Reports announcements that could not be posted. */
   readonly warn: (what: string, error: unknown) => void;
 }
 
-/** Posts that may follow each other at once. */
+/** The rate limit's burst size. */
 export const BURST_MAX = 10;
-/** And then one in so long: sixty an hour. Milliseconds. */
+/** After a burst, one post is allowed per period: sixty an hour. */
 export const POST_PERIOD_MS = 60_000;
 
-/** As often as notices look for troubles. */
+/** Matches how often alerts check for incidents. */
 export const TROUBLES_EVERY_MS = 5_000;
-/** Events that are known as said without asking the store. */
+/** The number of announced keys cached in memory. */
 const SAID_MAX = 10_000;
 
 /**
- * Follows every app of the fabric. What is to be said is read from the state of the moment, so an
- * announcer that is slow misses nothing but what came and went in between. Each event is noted as
- * said before it is posted: a crash in between loses one announcement and never repeats one.
+ * Watches every app in the fabric. Announcements are derived from the current state, so a slow
+ * announcer misses only transient states. Each event is marked as announced before it is posted, so
+ * a crash can lose an announcement but never repeats one.
  */
 class Announcer {
   readonly #parts: AnnouncerParts;
   readonly #looping = new Map<string, Looping>();
-  /** The newest view of each app that is to be looked at; one per app at most. */
+  /** The latest unprocessed view of each app. */
   readonly #waiting = new Map<string, AppView>();
   readonly #said = new Set<string>();
-  /** What to say of each trouble when it is over, by its key. */
+  /** The announcement to post when each open incident is resolved, by key. */
   #ends = new Map<string, string>();
   readonly #sinceMs: number;
   #troublesDueAtMs: number;
   #tokens = BURST_MAX;
   #filledAtMs: number;
-  /** Withheld since the last post. */
+  /** Announcements dropped by the rate limit since the last post. */
   #untold = 0;
 
   constructor(parts: AnnouncerParts) {
@@ -71,7 +70,7 @@ class Announcer {
     const { fabric } = this.#parts;
     const apps = new Map<string, Unsubscribe>();
     const follow = (app: string): void => {
-      // The listener is called before the subscription is there to be kept.
+      // Add a placeholder, because the listener is called before `watchApp` returns.
       apps.set(app, () => undefined);
       const unsubscribe = fabric.watchApp(app, (view) => {
         if (view === null) return;
@@ -96,7 +95,7 @@ class Announcer {
     };
   }
 
-  /** Posts what is new. Resolves to the time until the troubles are to be read again. */
+  /** Posts new announcements. Resolves to the delay until incidents should be read again. */
   async run(signal: AbortSignal): Promise<number> {
     const { clock, troubles, warn } = this.#parts;
     for (const [app, view] of this.#waiting) {
@@ -176,7 +175,7 @@ class Announcer {
   }
 }
 
-/** The child that runs an announcer. The rate limit and the open troubles outlive its restarts. */
+/** The announcer's child spec. The rate limit and the open incidents survive its restarts. */
 export function announcerSpec(parts: AnnouncerParts): ChildSpec {
   const announcer = new Announcer(parts);
   return periodic(parts.clock, {

@@ -1,4 +1,4 @@
-/** The API of a peer for one command, whether or not a program runs the peer. */
+/** Gives a command access to a peer's API, whether or not the peer is running. */
 import { existsSync } from 'node:fs';
 import type * as zod from 'zod';
 import { BODY_BYTES_MAX, TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
@@ -14,14 +14,14 @@ import { createPeerApi } from './peer-api.ts';
 import type { PeerApi, RunningPeer } from './peer-control.ts';
 import { peerPaths, ensurePeerFolder, openOwnKeys } from './peer-home.ts';
 
-/** Another command has the store for milliseconds, a program that starts a peer for a second. */
+/** Another command locks the store for milliseconds, and a starting peer for about a second. */
 const STORE_WAIT_MS = 5_000;
 const PAUSE_MS = 25;
 
 /**
- * Runs `act` at the running peer of that home, or at its store where none runs. Rejects as `act`
- * does, with what the key and the store reject with, and with MESH_ERR_DATABASE_LOCKED where
- * another program keeps the store and does not answer.
+ * Runs `act` against the peer running in `home`, or directly against its store if none is running.
+ * Rejects with the errors of `act`, the key or the store, or with MESH_ERR_DATABASE_LOCKED if
+ * another process holds the store and does not respond.
  */
 export async function withPeerApi<Value>(
   home: string,
@@ -49,7 +49,10 @@ export async function withPeerApi<Value>(
   }
 }
 
-/** The API of a peer that no program runs: its key, its store, nothing that waits. */
+/**
+ * Opens the API of a peer that is not running. It uses only the key and the store, and starts no
+ * actors.
+ */
 export async function openPeerApi(
   home: string,
   meshId: string,
@@ -57,7 +60,8 @@ export async function openPeerApi(
   const { openPeerStore } = await import('../store/peer-store.sqlite.ts');
   const paths = ensurePeerFolder(home);
   const own = await openOwnKeys(home, meshId);
-  // The log is left where the last program was killed. After an orderly end a command need not read everything.
+  // A leftover WAL means that the last process was killed. After a clean exit, the integrity check
+  // is skipped.
   const isChecked = existsSync(`${paths.store}-wal`);
   const store = await openPeerStore({ path: paths.store, clock: systemClock, isChecked });
   const api = createPeerApi({ store, own, clock: systemClock, home, paths });
@@ -65,13 +69,13 @@ export async function openPeerApi(
   return { api, close: () => store.close() };
 }
 
-/** The peer that a program runs in that home; undefined where none does. */
+/** Connects to the peer running in `home`; undefined if there is none. */
 export async function runningPeer(home: string): Promise<RunningPeer | undefined> {
   const { socket } = peerPaths(home);
   return (await isAnswering(socket)) ? connectPeer(socket) : undefined;
 }
 
-/** As `runningPeer`; MESH_ERR_PEER_NOT_RUNNING where none does. */
+/** Like `runningPeer`, but rejects with MESH_ERR_PEER_NOT_RUNNING if there is none. */
 export async function needRunningPeer(home: string): Promise<RunningPeer> {
   const peer = await runningPeer(home);
   if (peer !== undefined) return peer;
@@ -83,7 +87,7 @@ async function isAnswering(socket: string): Promise<boolean> {
   try {
     reached = openSocketPath(socket);
   } catch {
-    // Its folder is not there: no peer was ever here.
+    // The directory does not exist, so no peer has ever run here.
     return false;
   }
   try {
@@ -93,21 +97,24 @@ async function isAnswering(socket: string): Promise<boolean> {
   }
 }
 
-/** The peer that a program runs, over its control socket; see `connectSocket`. */
+/** A client for a running peer's control socket; see `connectSocket`. */
 export const connectPeer = (socket: string): RunningPeer => connectSocket(socket, PEER_API);
 
-/* The control API of a peer as a table: its socket server and its client are made from this. */
+/*
+ * The peer's control API as a table, from which both the socket server and the client are
+ * generated.
+ */
 
-/** A name that people give to a peer, in any script; joiners are part of some. */
+/** A contact name in any script. Some scripts need joiner characters. */
 export const PEER_NAME = /^[\p{L}\p{N}][\p{L}\p{M}\p{N}\p{Join_Control} ._'’-]{0,62}$/u;
 const WHO_CHARS_MAX = 128;
 const SEARCH_CHARS_MAX = 1_000;
-/** A question, or a change that ends with its transaction. Milliseconds. */
+/** Timeout for a query or a single-transaction change. */
 const TIMEOUT_MS = 30_000;
 
 type Z = typeof zod;
 const who = (z: Z) => z.string().max(WHO_CHARS_MAX);
-/** Rows only grow; far below what a number holds exactly. */
+/** A feed row number. Rows stay far below the safe integer limit. */
 const row = (z: Z) => z.int().min(0);
 const message = (z: Z) => ({
   text: z.string().max(BODY_BYTES_MAX),
@@ -126,7 +133,7 @@ const operation = (name: string, more: Partial<Operation> = {}): Operation => ({
 /** Version 1. */
 export const PEER_API: SocketApi<RunningPeer> = {
   program: 'peer',
-  // A text of 64 KiB whose every character is escaped, and the rest.
+  // Enough for a 64 KiB text with every character escaped, plus the other fields.
   requestBytesMax: 6 * BODY_BYTES_MAX + 4_096,
   operations: {
     info: operation('info', { takes: [] }),

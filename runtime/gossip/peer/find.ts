@@ -1,4 +1,4 @@
-/** The peer, author or messages that somebody means: by a name, the beginning of an id, or a search. */
+/** Looks up peers, authors and messages by name, ID prefix or search. */
 import { existsSync } from 'node:fs';
 import { setImmediate as turn } from 'node:timers/promises';
 import type { FeedItem, PeerRecord, PeerStore } from '../../../actors/gossip/ports/peer-store.ts';
@@ -8,10 +8,10 @@ import { groupsIn, readGroup } from './groups.ts';
 import type { MessageQuery } from './peer-control.ts';
 import { keysFor, textLine, textOf, type RowParts } from './rows.ts';
 
-/** An id is told by so many digits at least. */
+/** An ID prefix needs at least six digits. */
 const PREFIX = /^[0-9a-f]{6,64}$/;
 
-/** Among the peers that were added. MESH_ERR_PEER_UNKNOWN. */
+/** Finds a contact. Rejects with MESH_ERR_PEER_UNKNOWN. */
 export async function findPeer(store: Pick<PeerStore, 'peers'>, who: string): Promise<PeerRecord> {
   const all = await store.peers();
   const meant = matching(all, who);
@@ -20,7 +20,10 @@ export async function findPeer(store: Pick<PeerStore, 'peers'>, who: string): Pr
   throw unknown(who, `among ${all.length}`, meant.length);
 }
 
-/** As `findPeer`, also a blocked one by its name, and anybody else whose key is known. A former id gives the present one. */
+/**
+ * Like `findPeer`, but also finds blocked peers by name and any author whose key is known. A former
+ * ID resolves to the current one.
+ */
 export async function findAuthor(store: PeerStore & PeopleStore, who: string): Promise<string> {
   const [added, ...more] = matching(await store.peers(), who);
   if (added !== undefined && more.length === 0) return added.peerId;
@@ -49,7 +52,7 @@ function unknown(who: string, where: string, count: number): Error {
   return peerError('MESH_ERR_PEER_UNKNOWN', what);
 }
 
-/** MESH_ERR_PEER_MESSAGE_UNKNOWN. */
+/** Finds a message by ID prefix. Rejects with MESH_ERR_PEER_MESSAGE_UNKNOWN. */
 export async function findMessage(store: PeopleStore, id: string): Promise<FeedItem> {
   const items = PREFIX.test(id) ? await store.findMessages(id, 2) : [];
   const [only] = items;
@@ -60,13 +63,13 @@ export async function findMessage(store: PeopleStore, id: string): Promise<FeedI
   );
 }
 
-/** Rows that one question is answered with at most, and that a search reads before others get a turn. */
+/** The most rows that a query returns, and that a search reads before yielding. */
 export const MESSAGES_MAX = 1_000;
 const MESSAGES_DEFAULT = 50;
 
 /**
- * Oldest first. There is no index of words: it would hold the texts of encrypted messages in the clear.
- * MESH_ERR_PEER_UNKNOWN, and what the key of the group throws.
+ * Returns matching messages, oldest first. There is no full-text index, because it would store
+ * encrypted messages in plain text. Rejects with MESH_ERR_PEER_UNKNOWN or a group key error.
  */
 export async function findMessages(
   parts: RowParts,
@@ -81,7 +84,7 @@ export async function findMessages(
       ? store.feedTail(size, from, query.kind)
       : store.feed(from ?? after, size, notOf, query.kind);
   if (!isSearch(query) && !existsSync(parts.paths.announcing)) return page(count, undefined);
-  // What a mesh had noted for itself before it began to announce is history.
+  // Once a mesh announces publicly, hide the notes that it wrote to itself earlier.
   const withoutNotes = async (items: readonly FeedItem[]): Promise<readonly FeedItem[]> =>
     items.filter(({ envelope: { header } }) => header.sender_id !== header.recipient_id);
   const meantAmong = isSearch(query) ? await filterOf(parts, query) : withoutNotes;
@@ -122,7 +125,7 @@ async function filterOf(parts: RowParts, { search = '', from, group }: MessageQu
   };
 }
 
-/** The present id of an author, and its former ones. */
+/** An author's current and former IDs. */
 async function idsOf({ store, own }: RowParts, who: string): Promise<readonly string[]> {
   if (who === 'me') return own.keys.map(({ id }) => id);
   const id = await findAuthor(store, who);

@@ -1,4 +1,7 @@
-/** What a member does with groups: make one, invite, join, change its key, leave; and what others tell of them. */
+/**
+ * Group operations (create, invite, join, rotate the key, leave), and the handling of updates from
+ * other members.
+ */
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -23,15 +26,15 @@ import type { GroupRequest } from './peer-control.ts';
 import { namesIn, rowsOf, textOf, type RowParts } from './rows.ts';
 
 const KEY_BYTES = 32;
-/** Messages that are read at once. */
+/** Messages read per batch. */
 const LOOKED_AT_MAX = 1_000;
 
 export const memberId = (publicKey: string): string => peerIdOf(Buffer.from(publicKey, 'hex'));
 
-/** Sends a text to one author, sealed. */
+/** Sends an encrypted direct message. */
 export type SendDirect = (peerId: string, text: string) => Promise<unknown>;
 
-/** Sends a text to each of them, also to those that nothing was heard of yet. */
+/** Sends a direct message to every member, including those whose key is not stored yet. */
 export async function tellMembers(
   { store }: RowParts,
   { members }: Pick<Group, 'members'>,
@@ -44,7 +47,7 @@ export async function tellMembers(
   }
 }
 
-/** MESH_ERR_PEER_GROUP, MESH_ERR_PEER_UNKNOWN, MESH_ERR_SEALED_GROUP_KEY. */
+/** Rejects with MESH_ERR_PEER_GROUP, MESH_ERR_PEER_UNKNOWN or MESH_ERR_SEALED_GROUP_KEY. */
 export async function changeGroup(
   parts: RowParts,
   { name: said, change, peer = '' }: GroupRequest,
@@ -79,7 +82,7 @@ export async function changeGroup(
       for (let latest = await invitedTo(parts, name); ;) {
         const { row } = latest;
         const group = await save(latest);
-        // One that came before the group was here was nobody's to take.
+        // An update that arrived before the group was saved was ignored, so check again.
         latest = await invitedTo(parts, name);
         if (latest.row === row) return rowOf(parts, group);
       }
@@ -110,7 +113,7 @@ export async function changeGroup(
   }
 }
 
-/** Verified messages of that kind after a row, oldest first. */
+/** Verified messages of one kind after a row, oldest first. */
 async function* sealedMessages({ store }: RowParts, kind: 'direct' | 'group', after = 0) {
   for (let items; (items = await store.sealedAfter(kind, after, LOOKED_AT_MAX)).length > 0;)
     for (const item of items) {
@@ -119,7 +122,7 @@ async function* sealedMessages({ store }: RowParts, kind: 'direct' | 'group', af
     }
 }
 
-/** What a direct message of somebody else says of a group, and the public key of who sent it. */
+/** The group invitation in another peer's direct message, with the sender's public key. */
 async function invitationOf({ store, own }: RowParts, envelope: Envelope) {
   const { sender_id: sender } = envelope.header;
   if (own.isOwn(sender)) return undefined;
@@ -130,8 +133,8 @@ async function invitationOf({ store, own }: RowParts, envelope: Envelope) {
 }
 
 /**
- * The group as its newest invitation has it, and the row of that. Earlier invitations by its members bring the former
- * keys, for what was sent in between.
+ * Returns the group as described by its newest invitation, and that invitation's row. Earlier
+ * invitations from members supply former keys, for messages sent in between.
  */
 async function invitedTo(parts: RowParts, name: string): Promise<Group & { readonly row: number }> {
   const hidden = (await parts.store.rules()).map(({ peerId }) => peerId);
@@ -167,9 +170,9 @@ export const groupRows = (
   }));
 
 /**
- * Takes what members of own groups tell, from where the last program ended: a new key, who came and who left.
- * `onDirect` gets each direct message, too, at least once.
- * Returns how to stop, which resolves when nothing is under way.
+ * Applies group updates from members (new keys, joins and departures), resuming where the last
+ * process stopped. `onDirect` receives every direct message at least once. Returns a stop function
+ * that resolves when pending work is done.
  */
 export function followGroups(
   parts: RowParts,
@@ -210,8 +213,8 @@ export function followGroups(
 }
 
 /**
- * Groups of earlier releases have a key and no list of members: who has written a message with that key, or was sent
- * one, has it.
+ * Groups from earlier releases have a key but no member list. Anyone who sent or received a message
+ * with that key is treated as a member.
  */
 async function findMembers(parts: RowParts): Promise<void> {
   const { store, own, paths } = parts;
@@ -238,12 +241,15 @@ async function takeUpdate(parts: RowParts, envelope: Envelope): Promise<void> {
   const next = group && updated(group, told.from, own.publicKey, told.invitation);
   if (next === undefined) return;
   const added = next.members.filter((member) => !group?.members.includes(member));
-  // First: after a crash in between they are still new.
+  // Send before saving, so that after a crash the members still count as new.
   if (added.length > 0) await sendSince(parts, next, added, envelope.header.created_at);
   await writeGroup(paths.groups, next);
 }
 
-/** Sends new members what this peer wrote to the group after they were invited, and before it heard of that. */
+/**
+ * Sends new members the group messages that this peer wrote between their invitation and learning
+ * of it.
+ */
 async function sendSince(
   parts: RowParts,
   group: Group,

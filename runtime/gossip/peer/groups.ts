@@ -1,10 +1,12 @@
 /**
- * Groups: a name, a key that all members have, and who they are. A group lies in two files of the folder `groups`:
+ * A group has a name, a shared key and a member list. It is stored as two files in the `groups`
+ * directory:
  *
- *     NAME.key        the key, 64 hex digits; below it former keys, for what was written before
- *     NAME.members    public keys of the other members, one a line
+ *     NAME.key        the current key as 64 hex digits, then former keys for older messages
+ *     NAME.members    the other members' public keys, one per line
  *
- * Members learn of a group, of a new key and of each other by invitations: direct messages with a body of this form.
+ * Members learn of a group, new keys and each other through invitations, which are direct messages
+ * that match `invitationSchema`.
  */
 import { mkdirSync, readFileSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -15,9 +17,9 @@ import { writeFileAtomic } from '../../system/durable.ts';
 import { peerError } from '../errors.ts';
 import { readGroupKeys } from '../sealed.ts';
 
-/** Letters and digits of any script; four bytes each still make a file name. */
+/** Letters and digits in any script. Even at four bytes each, the name fits in a file name. */
 const GROUP_NAME = /^[\p{L}\p{N}][\p{L}\p{M}\p{N}_-]{0,49}$/u;
-/** Keys that are tried on a group's message, and members that a message is sent to. */
+/** Limits on the groups whose keys are tried on a message, and on a group's members. */
 const GROUPS_MAX = 64;
 const MEMBERS_MAX = 256;
 /** Former keys that are kept. */
@@ -26,15 +28,15 @@ const KEYS_MAX = 16;
 /** A group that this peer is a member of. */
 export interface Group {
   readonly name: string;
-  /** The newest first; empty where its file cannot be used. */
+  /** Newest first; empty if the key file is unusable. */
   readonly keys: readonly Uint8Array[];
   /** Public keys of the other members, in hex. */
   readonly members: readonly string[];
-  /** Why its file cannot be used. */
+  /** Why the group's files are unusable, if they are. */
   readonly error: string | null;
 }
 
-/** Groups by name; the broken files of one hide nothing of the others. */
+/** Lists groups by name. A group with broken files does not affect the others. */
 export function groupsIn(folder: string): Group[] {
   let names: string[];
   try {
@@ -58,7 +60,7 @@ export function groupsIn(folder: string): Group[] {
     });
 }
 
-/** One group; throws what its key does, and MESH_ERR_PEER_GROUP for a name that can be none. */
+/** Reads one group. Throws key file errors, or MESH_ERR_PEER_GROUP for an invalid name. */
 export function readGroup(folder: string, name: string): Group & { readonly key: Uint8Array } {
   const keys = readGroupKeys(join(folder, `${nameOf(name)}.key`));
   const [key = new Uint8Array()] = keys;
@@ -79,13 +81,13 @@ function membersOf(folder: string, name: string): string[] {
     const lines = readFileSync(join(folder, `${name}.members`), 'latin1').split('\n');
     return lines.filter((line) => /^[0-9a-f]{64}$/.test(line)).slice(0, MEMBERS_MAX);
   } catch (error) {
-    // A key that was put there by hand has no list of members.
+    // A manually installed key has no member list.
     if (codeOf(error) === 'ENOENT') return [];
     throw error;
   }
 }
 
-/** The members first: a crash in between costs nobody the key. */
+/** Writes the member list first, so that after a crash no member is left without the key. */
 export async function writeGroup(
   folder: string,
   { name, keys, members }: Pick<Group, 'name' | 'keys' | 'members'>,
@@ -108,7 +110,9 @@ export function removeGroup(folder: string, name: string): void {
 const invitationSchema = z.strictObject({
   mesh: z.literal('group/1'),
   name: z.string().regex(GROUP_NAME),
-  /** Null from a member that leaves, or is `members` from now on: it has a new key. */
+  /**
+   * Null if the sender is leaving the group, or has changed its own key to the one in `members`.
+   */
   key: signingKeySchema.nullable(),
   members: z.array(signingKeySchema).max(MEMBERS_MAX),
 });
@@ -119,20 +123,20 @@ const BEFORE = '{"mesh":"group/1"';
 export const invitationText = (invitation: Omit<Invitation, 'mesh'>): string =>
   JSON.stringify({ mesh: 'group/1', ...invitation } satisfies Invitation);
 
-/** The invitation that a direct message is; undefined for any other text. */
+/** Parses a direct message as an invitation; undefined for any other text. */
 export function invitationIn(text: string | null): Invitation | undefined {
   if (text?.startsWith(BEFORE) !== true) return undefined;
   try {
     return invitationSchema.parse(JSON.parse(text));
   } catch {
-    // Somebody wrote a text that begins like one.
+    // An ordinary message that merely starts like an invitation.
     return undefined;
   }
 }
 
 /**
- * What a member says of a group that this peer is in: another key, who is in it, or that he leaves. Gives the group
- * as it is from now on; undefined for what is not of a member.
+ * Applies a member's update to a group: a new key, a new member list, or the sender leaving.
+ * Returns undefined if the sender is not a member.
  */
 export function updated(
   group: Group,
@@ -150,6 +154,6 @@ export function updated(
   return { ...group, keys: [key, ...former], members: othersOf(invitation.members, from, own) };
 }
 
-/** Members beside this peer, of a list that its sender is not in. */
+/** The sender plus the listed members, without this peer. */
 export const othersOf = (members: readonly string[], from: string, own: string): string[] =>
   [...new Set([from, ...members])].filter((member) => member !== own);

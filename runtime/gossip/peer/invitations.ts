@@ -1,9 +1,10 @@
 /**
- * One line that makes two peers contacts of each other. Who is invited adds the key in it and sends its token back in a
- * direct message; the one who invited adds whoever shows that token first. In the folder of the peer:
+ * An invitation is one line of text that makes two peers contacts. The guest adds the key in it and
+ * returns its token in a direct message. The inviter adds the first peer that presents the token.
+ * Files in the peer's directory:
  *
- *     invited/HASH    an open invitation, by the SHA-256 of its token: the name that its guest will have
- *     relay.json      the relays of an invitation, for commands that are given none
+ *     invited/HASH    an open invitation, named by its token's SHA-256; holds the guest's name
+ *     relay.json      the invitation's relays, used by commands that specify none
  */
 import { hash, randomBytes } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, readdirSync, rmSync, statSync } from 'node:fs';
@@ -24,7 +25,7 @@ const ANSWER = /^\{"mesh":"contact\/1","token":"([\w-]{22})"\}$/;
 const urls = z.array(z.string().max(512)).min(1).max(8);
 const lineSchema = z.object({
   key: signingKeySchema,
-  /** What its guest may call the one who invites. */
+  /** A suggested contact name for the inviter. */
   name: z.string().max(63),
   meshId: z.string().max(128),
   relays: urls,
@@ -37,7 +38,7 @@ const fileOf = (paths: PeerPaths, token: string): string =>
   join(paths.invited, hash('sha256', token));
 const hasEnded = (file: string): boolean => statSync(file).mtimeMs + LIFE_MS < Date.now();
 
-/** Gives the line for the guest of that name. It works once, for seven days. */
+/** Creates an invitation for the named guest. It works once and expires after seven days. */
 export async function invite(
   paths: PeerPaths,
   guest: string,
@@ -52,7 +53,10 @@ export async function invite(
   return LINE_BEGINS + Buffer.from(JSON.stringify(invitation)).toString('base64url');
 }
 
-/** Mail programs break long lines. MESH_ERR_PEER_INVITATION. */
+/**
+ * Parses an invitation, ignoring whitespace because email clients wrap long lines. Throws
+ * MESH_ERR_PEER_INVITATION.
+ */
 export function readInvitation(said: string): PeerInvitation {
   const line = said.replace(/^\s*mesh peer join/, '').replace(/\s/g, '');
   const text = Buffer.from(line.slice(LINE_BEGINS.length), 'base64url').toString();
@@ -82,12 +86,12 @@ export function acceptedBy(paths: PeerPaths, text: string | null) {
 
 const relaySchema = z.object({
   urls,
-  /** Where the mesh of this state folder listens as that relay. */
+  /** The listen address, if the mesh in this state directory hosts the relay itself. */
   own: z.object({ host: z.string(), port: z.int() }).exactOptional(),
 });
 export type KeptRelay = z.output<typeof relaySchema>;
 
-/** MESH_ERR_PEER_RELAY for a file that is damaged. */
+/** Reads the saved relays. Throws MESH_ERR_PEER_RELAY if the file is damaged. */
 export function keptRelay({ relay: path }: PeerPaths): KeptRelay | undefined {
   if (!existsSync(path)) return undefined;
   const { data } = relaySchema.safeParse(jsonIn(readFileSync(path, 'utf8')));

@@ -1,4 +1,4 @@
-/** What a peer does with its store alone: post, send, list, add and remove peers. */
+/** Peer operations that need only the store: post, send, list, and manage contacts. */
 import type { EnvelopeDraft } from '../../../actors/gossip/ports/envelopes.ts';
 import type { PeerRecord, PeerStore } from '../../../actors/gossip/ports/peer-store.ts';
 import { createPublisher, pushToContacts, storeOwn } from '../../../actors/gossip/publisher.ts';
@@ -19,21 +19,20 @@ import type { PeerApi, PostRequest, SendRequest } from './peer-control.ts';
 import { ensureNextKey, useNextKey, type PeerPaths } from './peer-home.ts';
 import { namesIn, rowsOf, deliveryRow, peerRow } from './rows.ts';
 
-/** What the API of a peer works with. */
 export interface PeerApiParts {
   readonly store: PeerStore & PeopleStore;
   readonly own: OwnKeys;
   readonly clock: Clock;
   readonly home: string;
   readonly paths: PeerPaths;
-  /** State of the requester of a peer, by its id. */
+  /** Returns the requester's state for a peer ID. */
   readonly stateOf?: (peerId: string) => string;
   readonly relays?: () => readonly RelayRow[];
   readonly tallies?: () => Pick<PeerInfo, 'tallies' | 'refusals'>;
   readonly pid?: number;
 }
 
-/** Makes the API of a peer; the store is its owner's to close. */
+/** Creates a peer's API. The caller must close the store. */
 export function createPeerApi(parts: PeerApiParts): PeerApi {
   const { store, own } = parts;
   const publisher = createPublisher({ ...parts, signer: own });
@@ -56,7 +55,7 @@ export function createPeerApi(parts: PeerApiParts): PeerApi {
     },
     group: (request) => changeGroup(parts, request, sendText),
     rotateKey: async () => {
-      // Two who ask at the same time get one new key.
+      // Concurrent calls share one key rotation.
       await (changing ??= changeOwnKey(parts, sendText).finally(() => (changing = undefined)));
       return { peerId: own.peerId, publicKey: own.publicKey };
     },
@@ -105,7 +104,7 @@ export function createPeerApi(parts: PeerApiParts): PeerApi {
 const stateOf = ({ stateOf: of }: PeerApiParts, { peerId }: Pick<PeerRecord, 'peerId'>): string =>
   of?.(peerId) ?? 'idle';
 
-/** Those that were added, and authors with a rule. */
+/** Lists contacts, and authors who are muted or blocked. */
 async function peersOf(parts: PeerApiParts): Promise<PeerView[]> {
   const { store } = parts;
   const ruled = await store.rules();
@@ -125,7 +124,7 @@ const NEVER_ASKED = {
   misbehaved: 0,
 } as const;
 
-/** The full id of the message that is answered. MESH_ERR_PEER_MESSAGE_UNKNOWN. */
+/** Resolves `replyTo` to a full message ID. Rejects with MESH_ERR_PEER_MESSAGE_UNKNOWN. */
 async function answered(
   { store }: PeerApiParts,
   { replyTo }: PostRequest,
@@ -135,14 +134,14 @@ async function answered(
   return { replyTo: envelope.header.message_id };
 }
 
-/** To one author, to one author with the key of a group, or to all members of a group. */
+/** Sends an encrypted message to one peer, to one peer under a group's key, or to a whole group. */
 async function sendSealed(
   parts: PeerApiParts,
   request: SendRequest,
 ): Promise<{ readonly id: string }> {
   const { store, paths, own } = parts;
   const text = bytesOf(request.text, BODY_BYTES_MAX - SEALED_OVERHEAD_BYTES);
-  // A note to itself is stored, and sent nowhere.
+  // A note to self is stored but not sent.
   const isNote = request.to === own.peerId;
   if (isNote) await store.addKey(own.peerId, own.publicKey);
   const peerId = request.to === undefined ? undefined : await findAuthor(store, request.to);
@@ -163,7 +162,7 @@ async function sendSealed(
     { ...request, ...(await answered(parts, request)) },
   );
   if (recipients.length > 0 && !isNote) await store.addOutgoing(envelope, recipients);
-  // Of the two the sending is what was promised; a crash in between costs the copy in the feed.
+  // Queue before storing, so that a crash in between loses only the local copy.
   await storeOwn(store, envelope, own.publicKey, parts.clock.now());
   const id = envelope.header.message_id;
   if (request.isKept === true) await store.keep(id, true);
@@ -214,7 +213,7 @@ async function rowOfPeer(parts: PeerApiParts, peerId: string): Promise<PeerView>
 const keyError = (publicKey: string, found: string): Error =>
   peerError('MESH_ERR_PEER_KEY', `Adding the peer ${publicKey.slice(0, 64)}: ${found}.`);
 
-/** Gives the id of a key that another peer can have. */
+/** Validates another peer's public key and returns its ID. */
 function refuseKey({ own }: PeerApiParts, publicKey: string): string {
   const raw = Buffer.from(publicKey, 'hex');
   if (!/^[0-9a-f]{64}$/.test(publicKey))
@@ -236,7 +235,7 @@ function bytesOf(text: string, bytesMax: number): Uint8Array {
   return bytes;
 }
 
-/** MESH_ERR_PEER_MESSAGE for a lifetime that no peer would take. */
+/** Returns the lifetime. Throws MESH_ERR_PEER_MESSAGE if it is out of range. */
 function lifetimeOf({ ttlSeconds = TTL_SECONDS_MAX }: PostRequest): number {
   if (Number.isInteger(ttlSeconds) && ttlSeconds >= 1 && ttlSeconds <= TTL_SECONDS_MAX)
     return ttlSeconds;
@@ -260,8 +259,8 @@ const sign = async (
   });
 
 /**
- * Tells the members of groups, then all contacts, and signs with the new key from then on. What a crash leaves half
- * done is done again from the start, with the same key.
+ * Rotates this peer's key, notifying group members and then all contacts. After a crash, the
+ * rotation is repeated from the start with the same new key.
  */
 async function changeOwnKey(parts: PeerApiParts, send: SendDirect): Promise<void> {
   const { own, paths, store, clock } = parts;
@@ -278,7 +277,9 @@ async function changeOwnKey(parts: PeerApiParts, send: SendDirect): Promise<void
   await useNextKey(paths);
 }
 
-/** Its groups get a new key as well, which the lost one does not open. */
+/**
+ * Replaces a contact's lost key. Its groups also get new keys, which the lost key cannot obtain.
+ */
 async function replaceContactKey(
   parts: PeerApiParts,
   { who, publicKey }: { readonly who: string; readonly publicKey: string },

@@ -1,4 +1,4 @@
-/** What can be asked of a peer: in its process directly, from the shell over its control socket. */
+/** A peer's API, which is called directly in its process or by the CLI over its control socket. */
 import type {
   DeliveryView,
   GroupView,
@@ -11,152 +11,183 @@ import type {
 /** A public message. */
 export interface PostRequest {
   readonly text: string;
-  /** Default: the longest, seven days. */
+  /** Lifetime in seconds. Default: the maximum of seven days. */
   readonly ttlSeconds?: number;
-  /** Id of the message that it answers, or its beginning. */
+  /** The ID, or an ID prefix, of the message being replied to. */
   readonly replyTo?: string;
-  /** Keeps it here after the end of its life. */
+  /** Keep the message locally after it expires. */
   readonly isKept?: boolean;
 }
 
-/** A message that only its recipient, or a group, can read; it is for one of the two at least. */
+/** An encrypted message. At least one of `to` and `group` is required. */
 export interface SendRequest extends PostRequest {
-  /** Name or id of a peer that was added, or the id of any author; ids may be shortened. */
+  /** A contact's name, or any known author's ID or ID prefix. */
   readonly to?: string;
-  /** Sealed with the key of this group; without `to` it is sent to all members. */
+  /** Encrypt with this group's key. Without `to`, the message is sent to all members. */
   readonly group?: string;
 }
 
-/** What is to become of a group. */
+/** An operation on a group. */
 export interface GroupRequest {
   readonly name: string;
-  /** `rotate` gives all members a new key, all but `peer` if one is named. */
+  /** `rotate` sends a new key to every member except `peer`, if given. */
   readonly change: 'create' | 'invite' | 'join' | 'rotate' | 'leave';
-  /** Whom to invite, or to leave out of the new key. */
+  /** The peer to invite, or to exclude from the new key. */
   readonly peer?: string;
 }
 
 export interface MessageQuery {
-  /** Those after this row, oldest first; without it the newest ones. */
+  /** Return messages after this row, oldest first. Default: the newest messages. */
   readonly after?: number;
-  /** At most so many. Default 50. */
+  /** The maximum number of messages. Default: 50. */
   readonly limit?: number;
-  /** Only those that nobody has read, oldest first. */
+  /** Return only unread messages, oldest first. */
   readonly isUnread?: boolean;
-  /** Only those whose text has all these words, in any letter case. */
+  /** Return only messages that contain all these words, ignoring case. */
   readonly search?: string;
-  /** Only those of this author: a name, an id or its beginning, or `me`. */
+  /** Filter by author: a name, an ID or ID prefix, or `me`. */
   readonly from?: string;
   readonly kind?: MessageView['kind'];
-  /** Only those of the group of this name. */
+  /** Filter by group name. */
   readonly group?: string;
 }
 
-/** How far asking other peers is. */
+/** The progress of a sync round. */
 export interface SyncStep {
-  /** Peers that are asked in this round. */
+  /** The peers queried in this round. */
   readonly peers: readonly SyncPeer[];
-  /** Messages of others that were stored since the round began, however they came. */
+  /** Messages from other peers stored since the round began, from any source. */
   readonly received: number;
   readonly relay: RelayRow['state'];
   /** Whether the round is over: every session has ended, and the inbox is empty. */
   readonly isEnded: boolean;
 }
 
-/** One peer in such a round. */
+/** One peer's progress in a sync round. */
 export interface SyncPeer {
   readonly peerId: string;
   readonly name: string | null;
   /** State of the requester's machine; `waiting` before it begins, `ended` after. */
   readonly state: string;
-  /** How it ended: `done`, `refused`, `timedOut`, `misbehaved`, `interval` where it was asked recently. */
+  /**
+   * The outcome: `done`, `refused`, `timedOut`, `misbehaved`, `interval` if the peer was queried
+   * too recently, or `late` if its session did not start in time.
+   */
   readonly outcome: string | null;
-  /** RFC 3339: from when on it may be asked again; only with the outcome `interval`. */
+  /** RFC 3339: when the peer may be queried again. Set only for the outcome `interval`. */
   readonly nextAt: string | null;
   /** Messages stored by this session. */
   readonly stored: number;
-  /** Known to be missing now. */
+  /** Messages currently known to be missing. */
   readonly missing: number;
   readonly refused: number;
 }
 
-/** What a peer can do while no program runs it. */
+/** Operations that work even if the peer is not running. */
 export interface PeerApi {
   info(): Promise<PeerInfo>;
   peers(): Promise<readonly PeerView[]>;
-  /** By the raw public key in hex. MESH_ERR_PEER_KEY. Idempotent; names it anew. */
+  /**
+   * Adds a contact by its raw public key in hex, or renames it. Idempotent. Rejects with
+   * MESH_ERR_PEER_KEY.
+   */
   addPeer(peer: { readonly publicKey: string; readonly name?: string }): Promise<PeerView>;
-  /** By name, id or the beginning of an id; its messages stay. MESH_ERR_PEER_UNKNOWN. */
+  /**
+   * Removes a contact by name, ID or ID prefix, and keeps its messages. Rejects with
+   * MESH_ERR_PEER_UNKNOWN.
+   */
   removePeer(who: string): Promise<PeerView>;
-  /** Gives the peer itself a new key, which its contacts take because the former one signed it. */
+  /** Replaces this peer's key. Contacts accept the new key because the old one signs it. */
   rotateKey(): Promise<{ readonly peerId: string; readonly publicKey: string }>;
-  /** Gives a contact the key that replaces its lost one. MESH_ERR_PEER_KEY, MESH_ERR_PEER_UNKNOWN. */
+  /** Replaces a contact's lost key. Rejects with MESH_ERR_PEER_KEY or MESH_ERR_PEER_UNKNOWN. */
   replacePeer(peer: { readonly who: string; readonly publicKey: string }): Promise<PeerView>;
-  /** Mutes or blocks an author, added or not; null ends it. MESH_ERR_PEER_UNKNOWN. */
+  /**
+   * Mutes or blocks any author, or clears the rule with null. Rejects with MESH_ERR_PEER_UNKNOWN.
+   */
   setRule(request: {
     readonly who: string;
     readonly rule: 'muted' | 'blocked' | null;
   }): Promise<{ readonly peerId: string }>;
-  /** MESH_ERR_PEER_GROUP, MESH_ERR_PEER_UNKNOWN, MESH_ERR_SEALED_GROUP_KEY. */
+  /**
+   * Creates, joins or changes a group. Rejects with MESH_ERR_PEER_GROUP, MESH_ERR_PEER_UNKNOWN or
+   * MESH_ERR_SEALED_GROUP_KEY.
+   */
   group(request: GroupRequest): Promise<GroupView>;
-  /** Durable when it resolves; contacts get it at once, others when they ask. MESH_ERR_PEER_MESSAGE. */
+  /**
+   * Posts a public message, and resolves once it is durable. Contacts receive it immediately, other
+   * peers when they sync. Rejects with MESH_ERR_PEER_MESSAGE.
+   */
   post(request: PostRequest): Promise<{ readonly id: string }>;
-  /** Durable when it resolves; sent when the relay takes it. MESH_ERR_PEER_UNKNOWN, MESH_ERR_SEALED_*. */
+  /**
+   * Queues an encrypted message for the relay, and resolves once it is durable. Rejects with
+   * MESH_ERR_PEER_UNKNOWN or MESH_ERR_SEALED_*.
+   */
   send(request: SendRequest): Promise<{ readonly id: string }>;
-  /** Answers a message where it was said: in public, to its author, or in its group. MESH_ERR_PEER_MESSAGE_UNKNOWN. */
+  /**
+   * Replies in the original message's scope: public, direct or group. Rejects with
+   * MESH_ERR_PEER_MESSAGE_UNKNOWN.
+   */
   reply(request: PostRequest & { readonly id: string }): Promise<{ readonly id: string }>;
-  /** Keeps a message beyond the end of its life, or no longer. MESH_ERR_PEER_MESSAGE_UNKNOWN. */
+  /**
+   * Sets whether a message is kept after it expires. Rejects with MESH_ERR_PEER_MESSAGE_UNKNOWN.
+   */
   keep(request: {
     readonly id: string;
     readonly isKept: boolean;
   }): Promise<{ readonly id: string }>;
   messages(query?: MessageQuery): Promise<readonly MessageView[]>;
-  /** Everything up to that row has been read. */
+  /** Marks all messages up to `row` as read. */
   markRead(row: number): Promise<{ readonly row: number }>;
-  /** What the relay refused for good, newest first. */
+  /** Lists the deliveries that the relay rejected permanently, newest first. */
   deadLetters(): Promise<readonly DeliveryView[]>;
-  /** Tries a message again now that waits or was refused; gives for how many recipients. */
+  /** Retries a pending or refused message now. Resolves to the number of deliveries retried. */
   resend(id: string): Promise<{ readonly deliveries: number }>;
 }
 
-/** A peer that runs. */
+/** The API of a running peer. */
 export interface PeerControl extends PeerApi {
-  /** Messages after that row as they arrive, oldest first, until the signal aborts. */
+  /** Yields messages after row `after` as they arrive, oldest first, until the signal aborts. */
   tail(after: number, signal?: AbortSignal): AsyncIterable<MessageView>;
   /**
-   * Asks peers now, each at most once in its interval. Steps until all sessions have ended.
-   * MESH_ERR_PEER_RELAY without a relay, MESH_ERR_PEER_UNKNOWN.
+   * Syncs with contacts now, querying each at most once per interval, and yields progress until all
+   * sessions have ended. Rejects with MESH_ERR_PEER_RELAY if there is no relay, or with
+   * MESH_ERR_PEER_UNKNOWN.
    */
   sync(request: { readonly peer?: string }, signal?: AbortSignal): AsyncIterable<SyncStep>;
-  /** As `sync`, for a person who waits: also asks peers that were asked recently, twenty times in ten minutes. */
+  /** Like `sync`, but also queries recently queried peers, up to twenty times in ten minutes. */
   syncNow(request: { readonly peer?: string }, signal?: AbortSignal): AsyncIterable<SyncStep>;
 }
 
-/** An address that works once. */
+/** A single-use link to the web feed. */
 export interface FeedInvitation {
   readonly url: string;
 }
 
-/** A peer that runs, with its feed. */
+/** A running peer with its web feed. */
 export interface RunningPeer extends PeerControl {
-  /** Opens the page of messages, and gives an address of it that works once. MESH_ERR_INSPECT_PORT. */
+  /**
+   * Serves the web feed and returns a single-use link to it. Rejects with MESH_ERR_INSPECT_PORT.
+   */
   feed(options?: { readonly port?: number }): Promise<FeedInvitation>;
 }
 
-/** What the page of messages shows, and posts as. */
+/** The peer operations that the web feed uses. */
 export type FeedSource = Pick<
   RunningPeer,
   'info' | 'peers' | 'messages' | 'post' | 'send' | 'reply' | 'markRead' | 'setRule' | 'tail'
 >;
 
-/** The page of a peer's messages. */
+/** The web feed of a peer's messages. */
 export interface FeedPage {
-  /** As `RunningPeer.feed`. */
+  /** See `RunningPeer.feed`. */
   invite(options?: { readonly port?: number }): Promise<FeedInvitation>;
-  /** Serves pages again that were open when the last program ended. MESH_ERR_INSPECT_PORT. */
+  /**
+   * Resumes the feed sessions that were open when the last process exited. Rejects with
+   * MESH_ERR_INSPECT_PORT.
+   */
   resume(): Promise<void>;
   close(): Promise<void>;
 }
 
-/** `file`: where the open pages are noted. */
+/** `file` stores the open feed sessions. */
 export type CreateFeed = (source: FeedSource, file: string) => FeedPage;

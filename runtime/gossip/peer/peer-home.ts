@@ -1,4 +1,4 @@
-/** Where a peer keeps what is its own, and its key. */
+/** A peer's files and keys. */
 import {
   existsSync,
   linkSync,
@@ -18,33 +18,33 @@ import type { KeyFile } from '../../workload/spore/signing.ts';
 import { peerError } from '../errors.ts';
 import { OwnKeys } from '../signer.ts';
 
-/** Former keys that are read: each has an inbox of its own at the relay. */
+/** The number of former keys in use. Each has its own inbox at the relay. */
 const FORMER_KEYS_MAX = 8;
 
-/** Below the state folder. */
+/** Paths inside the state directory. */
 export interface PeerPaths {
   readonly folder: string;
   /** PKCS #8 PEM, 0600. */
   readonly key: string;
   readonly publicKey: string;
-  /** The key that is about to replace `key`, while the change is under way. */
+  /** The new key, during a key rotation. */
   readonly nextKey: string;
-  /** Keys that this peer had before, ID.key. */
+  /** The directory of former keys, named ID.key. */
   readonly formerKeys: string;
   readonly store: string;
-  /** Of the peer's actors, where they have a tree of their own. */
+  /** The journal of the peer's actors, if they run in their own tree. */
   readonly journal: string;
   /** Control socket, 0600. */
   readonly socket: string;
-  /** Port and sessions of the open pages, 0600. */
+  /** The web feed's port and sessions, 0600. */
   readonly pages: string;
-  /** Keys of groups, NAME.key. */
+  /** The directory of group keys, named NAME.key. */
   readonly groups: string;
-  /** Open invitations; it is there once somebody was invited. */
+  /** The directory of open invitations, created with the first one. */
   readonly invited: string;
-  /** An empty file, there while its mesh is set to announce. */
+  /** An empty marker file that exists while the mesh is configured to announce. */
   readonly announcing: string;
-  /** The relays of an invitation. */
+  /** The relays saved from an invitation. */
   readonly relay: string;
 }
 
@@ -67,7 +67,10 @@ export function peerPaths(home: string): PeerPaths {
   };
 }
 
-/** Makes the state folder and the peer's in it, 0700. MESH_ERR_CONTROL_HOME_UNUSABLE, MESH_ERR_PEER_HOME. */
+/**
+ * Creates the state directory and the peer's directory, mode 0700. Throws
+ * MESH_ERR_CONTROL_HOME_UNUSABLE or MESH_ERR_PEER_HOME.
+ */
 export function ensurePeerFolder(home: string): PeerPaths {
   ensureHome(home);
   const paths = peerPaths(home);
@@ -82,8 +85,8 @@ export function ensurePeerFolder(home: string): PeerPaths {
 }
 
 /**
- * The peer's key pair; made at the first call, once, also where several programs ask at the same
- * moment or one is killed over it. Throws what `readKey` throws.
+ * Returns the peer's key pair, creating it on first use. Creation is safe against concurrent
+ * processes and crashes. Throws the errors of `readKey`.
  */
 export async function ensurePeerKey(home: string): Promise<KeyFile> {
   const paths = ensurePeerFolder(home);
@@ -91,7 +94,7 @@ export async function ensurePeerKey(home: string): Promise<KeyFile> {
   return readKey(paths.key);
 }
 
-/** All keys of a peer, as it signs and reads; the first is made at the first call. */
+/** Loads a peer's current and former keys, creating the first key if necessary. */
 export async function openOwnKeys(home: string, meshId: string): Promise<OwnKeys> {
   const { secretKey } = await ensurePeerKey(home);
   return new OwnKeys(meshId, secretKey, formerKeysIn(peerPaths(home).formerKeys));
@@ -110,13 +113,13 @@ function formerKeysIn(folder: string): Uint8Array[] {
     .map(({ path }) => readKey(path).secretKey);
 }
 
-/** The key that is to follow: the same one until `useNextKey`, also after a crash. */
+/** Returns the next key, which stays the same until `useNextKey`, even across a crash. */
 export async function ensureNextKey(paths: PeerPaths): Promise<KeyFile> {
   if (!existsSync(paths.nextKey)) await makeKey(paths, paths.nextKey, `${paths.nextKey}.pub`);
   return readKey(paths.nextKey);
 }
 
-/** Puts the next key in the place of the present one, which is kept. Idempotent. */
+/** Makes the next key current, and keeps the current key as a former key. Idempotent. */
 export async function useNextKey(paths: PeerPaths): Promise<void> {
   const { id } = readKey(paths.key);
   mkdirSync(paths.formerKeys, { recursive: true, mode: 0o700 });
@@ -134,7 +137,7 @@ async function makeKey(paths: PeerPaths, keyPath: string, publicKeyPath: string)
   try {
     const made = await generateKey('peer', folder);
     try {
-      // A link appears whole or not at all, and never takes the place of another key.
+      // Linking is atomic and never overwrites an existing key.
       linkSync(made.keyPath, keyPath);
       renameSync(made.publicKeyPath, publicKeyPath);
     } catch (error) {

@@ -1,4 +1,4 @@
-/** Where a peer's actors run: in a tree of their own, or in one that is there. */
+/** Hosts a peer's actors, either in their own tree or in an existing one. */
 import { workerPoolSpec } from '../../../actors/pool/worker-pool.actor.ts';
 import type { WorkerPool } from '../../../actors/pool/ports.ts';
 import type { Supervision } from '../../../actors/gossip/ports/services.ts';
@@ -18,13 +18,13 @@ import { createSupervisedWorkerPool } from '../../system/pool/worker-pool.piscin
 import { createTreeReference } from '../../system/tree-reference.ts';
 import type { PeerPaths } from './peer-home.ts';
 
-/** Root of a tree of a peer's own. */
+/** The root ID of a peer's own tree. */
 const PEER_ROOT = 'peer';
 
-/** A tree that is there, and what it has that a peer needs. */
+/** An existing tree and worker pool in which to run a peer. */
 export interface HostTree {
   readonly tree: Tree;
-  /** The supervisor to stand below. */
+  /** The path of the parent supervisor. */
   readonly path: string;
   readonly pool: WorkerPool;
   /**
@@ -35,19 +35,19 @@ export interface HostTree {
 }
 
 export interface PeerHost {
-  /** Path of the supervisor above the peer's. */
+  /** The path of the peer's parent supervisor. */
   readonly path: string;
   readonly supervision: Supervision;
   readonly pool: WorkerPool;
-  /** Starts the peer's actors there. */
+  /** Starts the peer's actors. */
   start(spec: SupervisorSpec): Promise<Tree>;
-  /** Ends them, and what was started with them. Idempotent. */
+  /** Stops the actors and anything started for them. Idempotent. */
   stop(): Promise<void>;
-  /** Resolves when they have ended, with why. Never rejects. */
+  /** Resolves with the exit reason when the actors have stopped. Never rejects. */
   readonly ended: Promise<unknown>;
 }
 
-/** In an existing tree. */
+/** Hosts a peer in an existing tree. */
 export function hostIn({ tree, path, pool, restart = 'temporary' }: HostTree): PeerHost {
   const ended = Promise.withResolvers<unknown>();
   let startedId: string | undefined;
@@ -74,7 +74,7 @@ export function hostIn({ tree, path, pool, restart = 'temporary' }: HostTree): P
   };
 }
 
-/** A tree of its own, with workers and a journal. */
+/** Hosts a peer in its own tree, with a worker pool and a journal. */
 export function ownHost(
   paths: PeerPaths,
   options: { readonly clock?: Clock; readonly random?: Random; readonly logger?: Logger },

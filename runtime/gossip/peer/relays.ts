@@ -1,4 +1,4 @@
-/** A peer's relays: which one is posted to, whether it answers, and an inbox for each key that the peer has had. */
+/** Manages a peer's relays: failover, reachability, and an inbox for each current or former key. */
 import type { PeerClock } from '../../../actors/gossip/peer-clock.ts';
 import type {
   Outgoing,
@@ -17,24 +17,24 @@ import type { RelayRow } from '../message-view.ts';
 import { createRelayClient, type ClosableRelayClient } from '../relay/client.ts';
 import { iso } from './rows.ts';
 
-/** A peer's relays, in the order in which they are posted to. */
+/** A peer's relays, in order of preference. */
 export interface OpenedRelays {
   readonly watches: readonly RelayWatch[];
   /** Idempotent. */
   close(): void;
 }
 
-/** Connects nothing yet. MESH_ERR_PEER_RELAY for an address that is none. */
+/** Creates the clients without connecting. Throws MESH_ERR_PEER_RELAY for an invalid address. */
 export function openRelays(options: {
   readonly urls: readonly string[];
   /** The newest first. */
   readonly keys: () => readonly PeerKey[];
-  /** Told the time of the first relay that answers: clocks of relays may differ. */
+  /** Corrected only by the first reachable relay, because the relays' clocks may differ. */
   readonly clock: PeerClock;
-  /** The machine's own. */
+  /** The uncorrected local clock. */
   readonly wallClock: Clock;
   readonly random: Random;
-  /** One of them may have been restarted. */
+  /** Called when a relay may have restarted. */
   readonly onReopened?: () => void;
 }): OpenedRelays {
   const { keys, random, clock, wallClock, onReopened } = options;
@@ -70,8 +70,8 @@ function clientOf(options: Parameters<typeof createRelayClient>[0]): ClosableRel
 }
 
 /**
- * Posts each message to the first relay that takes it. Those that did not answer the last time are asked last: reading
- * the inbox there finds out when they are back.
+ * Posts each message to the first relay that accepts it. Relays that were last unreachable are
+ * tried last; inbox polling detects when they are back.
  */
 export const postToFirst =
   (relays: readonly RelayWatch[]): RelayClient['post'] =>
@@ -100,11 +100,11 @@ export const postToFirst =
     return mail.flatMap((one) => results.get(one) ?? []);
   };
 
-/** Whether no other relay would say anything else. */
+/** Whether the result is final, so that trying another relay is pointless. */
 const isSettled = (result: PostResult | undefined): boolean =>
   result !== undefined && (result.type !== 'refused' || isFinalRefusal(result.code));
 
-/** The second is what a proxy says whose relay is down. */
+/** MESH_ERR_RELAY_ANSWER is what a reverse proxy in front of a stopped relay causes. */
 const AWAY: ReadonlySet<string> = new Set(['MESH_ERR_RELAY_UNAVAILABLE', 'MESH_ERR_RELAY_ANSWER']);
 
 /** A relay client that remembers whether the relay answered the last time it was asked. */
@@ -113,7 +113,7 @@ export class RelayWatch {
   readonly #client: RelayClient;
   readonly #clock: Clock;
   #row: RelayRow;
-  /** Monotonic; start of the last look into the inbox that found nothing, or failed. */
+  /** The monotonic start time of the last inbox poll that was empty or failed. */
   #lookedAtMs = -1;
 
   constructor(url: string, client: RelayClient, clock: Clock) {
@@ -132,7 +132,10 @@ export class RelayWatch {
     return this.#row;
   }
 
-  /** Whether all that was in the inbox at that monotonic time has been handled, or cannot be fetched now. */
+  /**
+   * Whether everything that was in the inbox at that time has been handled, or is currently
+   * unreachable.
+   */
   isReadSince(monotonicMs: number): boolean {
     return this.#lookedAtMs >= monotonicMs;
   }
@@ -166,9 +169,15 @@ export class RelayWatch {
   }
 }
 
-/* A peer's way to its relay with all keys that it has had: each has an inbox, and posts what it signed. */
+/*
+ * A relay client that covers all of a peer's keys. Each key has its own inbox and posts the
+ * messages it signed.
+ */
 
-/** `keys`: the newest first. Only its inbox wakes; the others are looked into when that one is empty. */
+/**
+ * `keys` is ordered newest first. Only the newest key's inbox gets wake-ups; the others are polled
+ * when it is empty.
+ */
 function openInboxes(
   keys: () => readonly PeerKey[],
   connect: (key: PeerKey) => ClosableRelayClient,
@@ -189,7 +198,7 @@ function openInboxes(
     listeners.set(listener, { id, stop: clientOf(id).onWake(listener) });
   };
   let leasedFrom = newest();
-  // An address that is none is refused here, not later.
+  // Reject an invalid address now instead of on first use.
   clientOf(leasedFrom);
   return {
     post: (mail, signal) => postEach(mail, (sender, some) => clientOf(sender).post(some, signal)),
@@ -216,7 +225,7 @@ function openInboxes(
   };
 }
 
-/** In the order of `mail`, whoever signed what. */
+/** Posts messages grouped by sender, and returns the results in the original order. */
 async function postEach(
   mail: readonly Outgoing[],
   post: (sender: string, some: readonly Outgoing[]) => ReturnType<RelayClient['post']>,

@@ -1,4 +1,4 @@
-/** Rows for people, from what the store holds. */
+/** Converts stored messages and peers into views for display. */
 import type {
   Delivery,
   FeedItem,
@@ -15,7 +15,7 @@ import { invitationIn, groupsIn, type Group } from './groups.ts';
 import { isAnswer } from './invitations.ts';
 import type { PeerPaths } from './peer-home.ts';
 
-/** What opens bodies here. */
+/** The keys available for decrypting messages. */
 export interface Opener {
   readonly own: Pick<OwnKeys, 'peerId' | 'isOwn' | 'secretKeyOf'>;
   readonly groups: readonly Group[];
@@ -25,7 +25,7 @@ const utf8 = new TextDecoder('utf-8', { fatal: true });
 export const iso = (ms: number): string => new Date(ms).toISOString();
 const isoOrNull = (ms: number | null): string | null => (ms === null ? null : iso(ms));
 
-/** A message that comes so much later than it was written was missed, or handed on. */
+/** A message that arrives this long after it was written was missed or forwarded. */
 const LATE_MS = 5 * 60_000;
 
 export interface RowParts {
@@ -34,10 +34,10 @@ export interface RowParts {
   readonly own: OwnKeys;
 }
 
-/** Characters of an answered message that are repeated. */
+/** Characters quoted from the message being replied to. */
 const ANSWERED_CHARS = 80;
 
-/** Names, keys and what they answer are read once for all of them. */
+/** Builds message views, reading names, keys and replied-to messages once per batch. */
 export async function rowsOf(
   { store, own, paths }: RowParts,
   items: readonly FeedItem[],
@@ -74,7 +74,8 @@ export async function rowsOf(
       id: header.message_id,
       kind: header.kind === 'meta' ? 'public' : header.kind,
       author: idOf(header.sender_id),
-      // Whoever found the former key could have written what came after the change.
+      // Anyone who obtained the former key could have written messages that arrived after the
+      // change.
       authorName: name !== null && row > (change?.row ?? row) ? `${name} (former key)` : name,
       recipient: header.recipient_id === EVERYBODY ? null : idOf(header.recipient_id),
       recipientName: names.get(header.recipient_id) ?? null,
@@ -97,7 +98,7 @@ export async function rowsOf(
   });
 }
 
-/** What was answered, but for the words of those whose messages are not shown. */
+/** Returns the messages being replied to, except those from muted or blocked authors. */
 async function answeredBy(store: PeopleStore, items: readonly FeedItem[]): Promise<FeedItem[]> {
   const ids = new Set(items.flatMap(({ envelope }) => envelope.header.reply_to ?? []));
   const found: FeedItem[] = [];
@@ -129,7 +130,7 @@ async function deliveriesOf(
   );
 }
 
-/** What the owner calls the peers that were added, by their present and former ids. */
+/** Contact names, by current and former ID. */
 export async function namesIn(
   store: Pick<PeerStore & PeopleStore, 'peers' | 'successors'>,
 ): Promise<ReadonlyMap<string, string>> {
@@ -142,7 +143,10 @@ export async function namesIn(
   return names;
 }
 
-/** A text as people read it: what peers tell each other in direct messages is put into words, without its secrets. */
+/**
+ * The display text of a message. Protocol messages are replaced by a description that omits their
+ * secrets.
+ */
 export function textLine(text: string | null): string | null {
   if (isAnswer(text)) return '(accepts an invitation)';
   const invitation = invitationIn(text);
@@ -161,12 +165,12 @@ export function textOf(
     const { body, group = null } = clearBody(envelope, keys, opener);
     return { text: utf8.decode(body), group };
   } catch {
-    // Sealed for others, or no text: shown as such, which null says.
+    // The body is encrypted for someone else, or is not text.
     return { text: null, group: null };
   }
 }
 
-/** A body that can be read, and the name of the group that it is for. */
+/** A decrypted body and its group's name, if any. */
 interface Opened {
   readonly body: Uint8Array;
   readonly group?: string;
@@ -192,7 +196,7 @@ function openWithAny(body: Uint8Array, groups: readonly Group[]): Opened {
       try {
         return { body: openGroup(body, key), group: name };
       } catch {
-        // Of another group, or of another time: the next key may be the one.
+        // The message may belong to another group or an older key, so try the next key.
       }
   throw new Error('No group key opens it.');
 }
@@ -218,13 +222,12 @@ export const deliveryRow = (
   recipientName: names.get(delivery.recipient) ?? null,
 });
 
-/** Rows read at once; the reader sets the pace. */
+/** Rows read per batch. */
 const PAGE = 200;
 
 /**
- * Messages after a row as they become visible, each row once, oldest first, until the signal aborts.
- * What is told is only that there is more: the rows come from the store, so nothing is missed however
- * slow the reader is.
+ * Yields each message after row `after` once, oldest first, until the signal aborts. Notifications
+ * only wake the loop and rows come from the store, so a slow reader misses nothing.
  */
 export async function* tailOf(
   parts: RowParts,
@@ -240,7 +243,8 @@ export async function* tailOf(
   const isLeft = (): boolean => signal?.aborted === true;
   try {
     for (let row = after; !isLeft();) {
-      // Before the look: what comes during it wakes the next one.
+      // Reset before reading, so that a message that arrives during the read wakes the next
+      // iteration.
       arrival = Promise.withResolvers();
       const items = await parts.store.feed(row, PAGE);
       for (const message of await rowsOf(parts, items)) yield message;

@@ -1,4 +1,7 @@
-/** A whole peer in this process: key, store, relay, verification in workers, and its actors. */
+/**
+ * Runs a complete peer in this process: its key, store, relay clients, verification workers and
+ * actors.
+ */
 import { existsSync } from 'node:fs';
 import { GossipCounters } from '../../../actors/gossip/counters.ts';
 import { GOSSIP_ID, SYNC_ID } from '../../../actors/gossip/paths.ts';
@@ -30,50 +33,55 @@ import { tailOf, textOf, type RowParts } from './rows.ts';
 import { SessionNotes, syncRound } from './sync-round.ts';
 
 export interface PeerOptions {
-  /** The state folder; the peer has its own in it. Made where it is missing. */
+  /** The state directory, created if missing. The peer uses its `peer` subdirectory. */
   readonly home: string;
   /**
-   * The relay, `http://HOST:PORT`, or several: the first that answers is posted to, and all are read. Give all peers
-   * the same ones.
+   * One or more relay URLs (`http://HOST:PORT`). The peer posts to the first reachable relay and
+   * reads from all of them. Give all peers the same relays.
    */
   readonly relay: string | readonly string[];
-  /** The mesh that its messages belong to. Default `mesh`. */
+  /** The mesh that the peer's messages belong to. Default: `mesh`. */
   readonly meshId?: string;
   /**
-   * Whether to find what is missing by set reconciliation where the other side can; else page by
-   * page. Default true.
+   * Whether to find missing messages by set reconciliation if the other peer supports it, instead
+   * of paging through IDs. Default: `true`.
    */
   readonly reconciles?: boolean;
-  /** Serves the page of its messages. Default: there is none, and `feed` rejects. */
+  /**
+   * Creates the web feed. Without it, `feed` rejects. The package's `startPeer` supplies one by
+   * default.
+   */
   readonly createFeed?: CreateFeed;
-  /** A tree to stand in, with its workers. Default: a tree of its own. */
+  /** An existing supervision tree and worker pool to run in. Default: the peer creates its own. */
   readonly host?: HostTree;
-  /** Where lines for the operator go. Default: nowhere. */
+  /** Receives log lines. Default: they are discarded. */
   readonly logger?: Logger;
   readonly clock?: Clock;
   readonly random?: Random;
 }
 
-/** A peer that runs in this process. */
+/** A gossip peer running in this process. */
 export interface Peer extends RunningPeer {
-  /** The tree that its actors stand in. */
+  /** The supervision tree that contains the peer's actors. */
   readonly tree: Tree;
-  /** Where what is to happen once can be noted, durably. */
+  /** Durable deduplication for actions that must happen only once. */
   readonly store: Pick<PeerStore, 'markSeen'>;
-  /** Resolves with the reason when its actors have ended, also when they gave up. Never rejects. */
+  /**
+   * Resolves with the exit reason when the peer's actors have stopped or given up. Never rejects.
+   */
   readonly ended: Promise<unknown>;
-  /** Ends it in order: sessions go on with the next start. Idempotent. */
+  /** Stops the peer gracefully. Open sessions resume at the next start. Idempotent. */
   stop(): Promise<void>;
 }
 
 const MESH_ID_DEFAULT = 'mesh';
 
 /**
- * Starts a peer: it asks the peers that were added for what it has missed, answers theirs, and sends
- * what waits. Resolves when its actors are up and its control socket answers; a relay that is away is
- * waited for by its actors. Rejects with MESH_ERR_PEER_RELAY, MESH_ERR_PEER_HOME, what the key and
- * the store reject with (MESH_ERR_DATABASE_LOCKED where it runs already), and
- * MESH_ERR_SUPERVISOR_START_FAILED.
+ * Starts a peer, which fetches missed messages from its contacts, answers their sync requests, and
+ * sends the messages in its outbox. Resolves when its actors are up and its control socket is
+ * listening, even if the relay is unreachable. Rejects with MESH_ERR_PEER_RELAY,
+ * MESH_ERR_PEER_HOME, MESH_ERR_SUPERVISOR_START_FAILED, or an error from the key or the store
+ * (MESH_ERR_DATABASE_LOCKED if the peer is already running).
  *
  * @example
  * const peer = await startPeer({ home: '.mesh', relay: 'http://127.0.0.1:7000' });
@@ -89,7 +97,8 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
   const warn = (what: string, error: unknown): void =>
     options.logger?.({ level: 'warn', message: `${what}: ${String(error)}`, details: error });
   let opened: PeerStore | undefined;
-  // A restart between two looks into the inbox fails no request, and may have lost the relay's disk.
+  // A relay can restart and lose its data between two polls without any request failing, so resend
+  // on reconnect.
   const onReopened = (): void =>
     void opened?.resend().catch((error: unknown) => warn('sending again', error));
   const relays = openRelays({ urls, keys: () => own.keys, clock, wallClock, random, onReopened });
@@ -184,7 +193,10 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
   }
 }
 
-/** Adds who accepts an open invitation by this message, and tells him so. */
+/**
+ * If the message accepts an open invitation, adds its sender as a contact and confirms that to the
+ * sender.
+ */
 async function addGuest(
   { store, own, paths }: RowParts,
   api: PeerControl,
@@ -202,13 +214,13 @@ async function addGuest(
   const name = isTaken ? `${guest.slice(0, 54)}-${sender.slice(0, 8)}` : guest;
   await api.addPeer({ publicKey: keys[sender] ?? '', name });
   await api.send({ to: sender, text: `You are a contact now, as ${name}.`, replyTo: id });
-  // Last: after a crash the same message is taken again.
+  // Close the invitation last, so that the message is processed again after a crash.
   accepted.close();
 }
 
 /**
- * Serves a running peer on its control socket. Whoever holds the lock of the peer owns the socket, so one
- * that is there is a dead program's. MESH_ERR_PEER_HOME where it cannot be made.
+ * Serves a running peer on its control socket. This process holds the peer's lock, so an existing
+ * socket is stale. Rejects with MESH_ERR_PEER_HOME if the socket cannot be created.
  */
 async function servePeer(
   peer: RunningPeer,

@@ -1,4 +1,4 @@
-/** One round of asking other peers, as somebody who waits for it sees it. */
+/** Runs one sync round and reports its progress to a waiting caller. */
 import { hash } from 'node:crypto';
 import type { GossipCounters } from '../../../actors/gossip/counters.ts';
 import { SYNC_ID, inboxId, requesterPath } from '../../../actors/gossip/paths.ts';
@@ -19,7 +19,6 @@ import type { SyncPeer, SyncStep } from './peer-control.ts';
 import type { OpenedRelays } from './relays.ts';
 import { iso } from './rows.ts';
 
-/** What a round looks at. */
 export interface RoundParts {
   readonly store: PeerStore;
   readonly tree: Pick<Supervision, 'send'>;
@@ -30,27 +29,31 @@ export interface RoundParts {
   readonly relays: Pick<OpenedRelays, 'watches'>;
 }
 
-/** A step shows at most so often. */
+/** The minimum time between progress updates. */
 const POLL_MS = 50;
-/** A session that was due and has not begun by then waits for something that this round cannot know. */
+/** Stop waiting for a due session that has not started after this long. */
 const BEGIN_MS = 60_000;
 
 /**
- * Queries to one peer ahead of its interval, in each such interval of the wall clock. The peer's own count can
- * span two of them and two regular queries, and it answers no more than SESSIONS_PER_INTERVAL_MAX.
+ * Early queries allowed per peer in each wall-clock interval. The peer's own rate limit window can
+ * span two such intervals plus two regular queries, and must stay within SESSIONS_PER_INTERVAL_MAX.
  */
 const EARLY_QUERIES_MAX = (SESSIONS_PER_INTERVAL_MAX - 2) / 2;
 
-/** Which session a peer had when the round began. */
+/** A peer's session state when the round began. */
 interface Begin {
   readonly session: string | undefined;
   readonly queriedAtMs: number | null;
-  /** That session asked before the round began: `wanted` another one, which is `granted` or not. */
+  /**
+   * If the peer was queried shortly before this round, an early query is `wanted`, and may then be
+   * `granted`.
+   */
   early: 'wanted' | 'granted' | 'none';
 }
 
 /**
- * Steps, each different from the one before, until inbox and outbox are empty and every peer's session has ended.
+ * Yields progress whenever it changes, until the inbox and outbox are empty and every session has
+ * ended.
  */
 export async function* syncRound(
   parts: RoundParts,
@@ -70,10 +73,10 @@ export async function* syncRound(
       restOfInterval(clock.now(), queriedAtMs) > 0 && notes.now(peerId)?.state !== 'idle';
     const early = isNow && wasAsked ? 'wanted' : 'none';
     begins.set(peerId, { session: notes.last(peerId)?.session, queriedAtMs, early });
-    // A question that waits for its answer may have been lost with the disk of a relay.
+    // A pending request may have been lost if a relay lost its data.
     if (isNow && notes.now(peerId)?.state === 'awaitingAvailable')
       tree.send(requesterPath(root, peerId), { type: 'relay.reached', mayHaveLost: true });
-    // Whoever wants to know now does not wait for the end of a back-off.
+    // An explicit sync skips the backoff for unresponsive peers.
     if (isSilent(record) && restOfInterval(clock.now(), queriedAtMs) === 0)
       tree.send(`${root}/${SYNC_ID}`, { type: 'peer.heard', peer: peerId });
   }
@@ -100,7 +103,7 @@ export async function* syncRound(
       } else peers.push(one);
     }
     const isRead = relays.watches.every((relay) => relay.isReadSince(beganAtMs));
-    // Receipts for what was just read: the program may end with this round.
+    // Wait until receipts are sent, because the process may exit after this round.
     const isSent = isLate || (await store.dueOutgoing(clock.now(), 1)).length === 0;
     const step: SyncStep = {
       peers,
@@ -116,7 +119,7 @@ export async function* syncRound(
   }
 }
 
-/** Counted in the store: each `mesh sync` may be a program of its own. */
+/** Counts early queries in the store, because each `mesh sync` may be a separate process. */
 async function takeEarlyQuery({ store, clock }: RoundParts, peerId: string): Promise<boolean> {
   const interval = Math.floor(clock.now() / QUERY_INTERVAL_MS);
   const expiresAtMs = (interval + 1) * QUERY_INTERVAL_MS;
@@ -150,7 +153,7 @@ function stepOf(
     };
   const rest = restOfInterval(clock.now(), queriedAtMs);
   const isRecent = open === null && queriedAtMs === begin.queriedAtMs && rest > 0;
-  // One that is open has an actor, or will have one when it is its turn.
+  // An open session is not recent: it has an actor, or will get one when there is room.
   if (isRecent)
     return { ...none, state: 'ended', outcome: 'interval', nextAt: iso(clock.now() + rest) };
   return isLate && open === null
@@ -158,21 +161,23 @@ function stepOf(
     : { ...none, state: 'waiting' };
 }
 
-/* What the sessions of this program came to: the store keeps how they ended, not how much they brought. */
+/*
+ * In-memory session results. The store records each session's outcome but not its message counts.
+ */
 
-/** Peers with a note; one more drops the oldest. */
+/** The number of peers tracked. The oldest entry is evicted first. */
 const NOTES_MAX = 4096;
 
-/** A requester that is at work. */
+/** A running requester. */
 export interface SessionView {
   readonly session: string;
   readonly state: string;
   readonly tally: SessionTally;
-  /** Known to be missing now. */
+  /** Messages currently known to be missing. */
   readonly missing: number;
 }
 
-/** The last session of a peer, after its end. */
+/** A peer's last finished session. */
 export interface SessionNote {
   readonly session: string;
   readonly outcome: string;
@@ -189,19 +194,20 @@ export class SessionNotes {
     this.#root = root;
   }
 
-  /** The store, with an ear for the end of sessions. */
+  /** Wraps the store to observe closing sessions. */
   listenTo(store: PeerStore): PeerStore {
     return {
       ...store,
       closeSession: async (peerId, session, outcome) => {
-        // The requester still stands there: closing the session is its last step.
+        // The requester's snapshot is still available, because closing the session is its last
+        // step.
         this.#note(peerId, { session, outcome, tally: this.now(peerId)?.tally ?? null });
         await store.closeSession(peerId, session, outcome);
       },
     };
   }
 
-  /** The requester of that peer, if one is at work. */
+  /** The running requester for a peer, if any. */
   now(peerId: string): SessionView | undefined {
     const snapshot = this.#tree.snapshotOf(requesterPath(this.#root, peerId)) as
       | { readonly value?: unknown; readonly context?: RequesterContext }

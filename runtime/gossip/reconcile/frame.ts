@@ -1,13 +1,14 @@
 /**
- * Frames of negentropy, protocol version 1: reading and writing.
+ * Reads and writes frames of the negentropy protocol, version 1.
  *
  *     frame := 0x61 range*
- *     range := bound mode payload          mode 0 skip, 1 fingerprint (16 bytes), 2 list of ids
- *     bound := varint time, varint length, length bytes of an id
+ *     range := bound mode payload          mode 0 skip, 1 fingerprint (16 bytes), 2 list of IDs
+ *     bound := varint time, varint length, length bytes of an ID
  *
- * A varint is base 128, most significant digit first, with as few digits as possible. A time is 0 for
- * infinity, else 1 + the difference to the time before it in the same frame. A list of ids is a varint
- * and as many times 32 bytes. Source: hoytech/negentropy, docs/negentropy-protocol-v1.md.
+ * A varint is base 128, most significant digit first, with as few digits as possible. A time is 0
+ * for infinity, or 1 plus the difference from the previous time in the frame. A list of IDs is a
+ * varint count followed by that many 32-byte IDs. Source: hoytech/negentropy,
+ * docs/negentropy-protocol-v1.md.
  */
 import { peerError } from '../errors.ts';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
@@ -20,7 +21,6 @@ const ID_BYTES_MAX = 32;
 /** Seven digits of seven bits hold 2^49: milliseconds until the year 19,000. */
 const VARINT_DIGITS_MAX = 7;
 
-/** What is wrong with a frame. */
 export const malformed = (found: string): CodedError =>
   peerError('MESH_ERR_RECONCILE_FRAME', `Reading a frame of reconciliation: ${found}.`);
 
@@ -70,7 +70,7 @@ export class FrameReader {
   }
 }
 
-/** Collects ranges; knows the time that the next bound counts from. */
+/** Builds a frame, tracking the previous time for delta encoding. */
 export class FrameWriter {
   readonly #parts: Uint8Array[] = [Uint8Array.of(PROTOCOL_VERSION)];
   #time = 0;
@@ -92,7 +92,7 @@ export class FrameWriter {
     return this;
   }
 
-  /** A place to come back to with `reset`. */
+  /** Returns a position that `reset` can rewind to. */
   mark(): FrameMark {
     return { parts: this.#parts.length, length: this.length, time: this.#time };
   }
@@ -108,7 +108,7 @@ export class FrameWriter {
   }
 }
 
-/** How far a frame was written at some moment. */
+/** A saved position in a frame being written. */
 export interface FrameMark {
   readonly parts: number;
   readonly length: number;

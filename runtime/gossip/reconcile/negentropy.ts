@@ -1,24 +1,24 @@
 /**
- * Range-based set reconciliation, negentropy version 1: what one side sends, and what it learns. No
- * state is kept between frames but the set itself.
+ * Range-based set reconciliation (negentropy version 1). The only state between frames is the set
+ * itself.
  *
- * The package on the registry that implements it (`nostr-tools`) has one side only: it never answers
- * a list with its own, holds times in 32 bits, and does not export the file. Specs hold the two
- * to the same frames.
+ * The npm implementation (`nostr-tools`) is not usable here: it implements only the requesting
+ * side, stores times in 32 bits, and does not export the module. Specs check that both produce the
+ * same frames.
  */
 import { FrameReader, FrameWriter, MODE, PROTOCOL_VERSION, malformed } from './frame.ts';
 import { FINGERPRINT_BYTES, ID_BYTES, INFINITE, type Bound, type SealedSet } from './sealed-set.ts';
 
 /** How ranges are split; each side may choose its own. */
 export interface Splitting {
-  /** Ranges that a range with a difference is split into. */
+  /** The number of subranges that a differing range is split into. */
   readonly buckets: number;
-  /** A range with at most so many messages is sent as ids. */
+  /** A range with at most this many messages is sent as a list of IDs. */
   readonly idsMax: number;
   readonly frameBytesMax: number;
 }
 
-/** What the one who asked learned from a frame. */
+/** The differences that the requester learned from a frame. */
 export interface Difference {
   /** Ids (hex) that only this side has. */
   readonly have: string[];
@@ -26,10 +26,10 @@ export interface Difference {
   readonly need: string[];
 }
 
-/** The one who asks learns the difference; the other answers. */
+/** Only the requester learns the differences. */
 export type Role = 'requester' | 'responder';
 
-/** Room for what ends a full frame: a skip and the fingerprint of the rest. */
+/** Space reserved for ending a full frame with a skip and a fingerprint of the remainder. */
 const TAIL_BYTES = 128;
 
 interface Writing {
@@ -38,14 +38,14 @@ interface Writing {
   readonly out: FrameWriter;
 }
 
-/** A range of the set by index, and where it ends for the other side. */
+/** An index range in the local set, and its upper bound as sent to the other side. */
 interface Range {
   readonly lower: number;
   readonly upper: number;
   readonly end: Bound;
 }
 
-/** The first frame of the one who asks. */
+/** Returns the requester's first frame. */
 export function initiate(set: SealedSet, splitting: Splitting): Uint8Array {
   const out = new FrameWriter();
   split({ set, splitting, out }, { lower: 0, upper: set.size, end: INFINITE });
@@ -53,8 +53,9 @@ export function initiate(set: SealedSet, splitting: Splitting): Uint8Array {
 }
 
 /**
- * Answers a frame. For the requester null when nothing is left to ask; `found` gets what it learned.
- * MESH_ERR_RECONCILE_FRAME for what is none, is longer than agreed, or is out of order.
+ * Returns the response to a frame. For the requester, returns null when reconciliation is complete,
+ * and adds the differences to `found`. Throws MESH_ERR_RECONCILE_FRAME if the frame is malformed,
+ * too long or out of order.
  */
 export function reconcile(
   set: SealedSet,
@@ -64,7 +65,8 @@ export function reconcile(
   if (frame.length > options.frameBytesMax)
     throw malformed(`it has ${frame.length} bytes, at most ${options.frameBytesMax} are allowed`);
   const out = new FrameWriter();
-  // The version alone, so that the other side can ask again in this one ("Message").
+  // Respond with just the supported version, so that the other side can retry with it (see
+  // "Message" in the protocol).
   if (options.role === 'responder' && frame.length > 0 && frame[0] !== PROTOCOL_VERSION)
     return out.toBytes();
   const input = new FrameReader(frame);
@@ -95,12 +97,13 @@ function laterBound(input: FrameReader, start: Bound): Bound {
     end.time === Infinity ||
     end.time > start.time ||
     (end.time === start.time && Buffer.compare(end.prefix, start.prefix) >= 0);
-  // The reference ends a frame that is filled exactly with one more range, which is empty.
+  // Equal bounds are allowed, because the reference implementation ends an exactly full frame with
+  // an empty range.
   if (!isLater) throw malformed('its ranges are out of order');
   return end;
 }
 
-/** Writes what there is to say of one range; false when that is nothing. */
+/** Writes the response for one range. Returns false if the range can be skipped. */
 function answerRange(
   writing: Writing,
   input: FrameReader,
@@ -147,8 +150,8 @@ function compare(set: SealedSet, range: Range, theirs: Set<string>, found?: Diff
 }
 
 /**
- * The responder's answer to a list: its own list of the range, as far as the frame has room for it;
- * the rest is one fingerprint that the requester asks about again.
+ * Answers a list of IDs with the responder's own list, as far as it fits in the frame. The
+ * remainder is sent as one fingerprint, which the requester then queries again.
  */
 function writeIds({ set, splitting, out }: Writing, { lower, upper, end }: Range): true {
   const room = splitting.frameBytesMax - 2 * TAIL_BYTES - out.length;
@@ -165,7 +168,7 @@ function writeIds({ set, splitting, out }: Writing, { lower, upper, end }: Range
   return true;
 }
 
-/** Ids of a small range, fingerprints of the parts of a large one. */
+/** Writes a small range as IDs, and a large one as fingerprints of its subranges. */
 function split({ set, splitting, out }: Writing, { lower, upper, end }: Range): void {
   const count = upper - lower;
   if (count <= splitting.idsMax) {
@@ -185,7 +188,7 @@ function split({ set, splitting, out }: Writing, { lower, upper, end }: Range): 
   }
 }
 
-/** Ends a frame that has no room for its next range: the rest is one fingerprint. */
+/** Ends a full frame with one fingerprint for the remainder. */
 function endFull(
   { set, out }: Writing,
   rest: { readonly lower: number; readonly start: Bound; readonly isSkipping: boolean },

@@ -6,7 +6,6 @@ import { malformed } from './frame.ts';
 import { initiate, reconcile, type Difference, type Splitting } from './negentropy.ts';
 import { SealedSet } from './sealed-set.ts';
 
-/** What reconciliation works with. */
 export interface ReconcilerParts {
   readonly store: Pick<PeerStore, 'publicSet' | 'onFeed'>;
   readonly clock: Clock;
@@ -18,13 +17,16 @@ interface Reading {
 }
 
 /**
- * Reconciles with the messages of a store. A session keeps the set that it began with, as long as
- * there is room: what is stored meanwhile is found by the next session.
+ * Reconciles against a store's messages. A session keeps using the set it started with while that
+ * set is cached, so messages stored in the meantime are found by the next session.
  */
 export function createReconciler({ store, clock }: ReconcilerParts): Reconciler {
   const readings = new Map<string, Reading>();
   let newest: Reading | undefined;
-  /** Something was stored since `newest` was read. The store forgets its listeners when it is closed. */
+  /**
+   * Whether a message was stored since `newest` was read. The listener is removed when the store
+   * closes.
+   */
   let hasGrown = false;
   store.onFeed(() => (hasGrown = true));
 
@@ -36,7 +38,7 @@ export function createReconciler({ store, clock }: ReconcilerParts): Reconciler 
     const reading = { set, atMs: clock.monotonicNow() };
     newest = reading;
     hasGrown = false;
-    // Whoever waits for it is told; the next one shall read again.
+    // Current callers get the rejection. Drop the failed read, so that the next call retries.
     set.catch(() => {
       if (newest === reading) newest = undefined;
       for (const [session, kept] of readings) if (kept === reading) readings.delete(session);
@@ -63,18 +65,19 @@ export function createReconciler({ store, clock }: ReconcilerParts): Reconciler 
       return { need: found.need, next: next === null ? null : hex(next) };
     },
     respond: async (session, frame) => {
-      // Who asks is offered all that was stored before. Waiting keeps it to one reading in SET_FRESH_MS.
+      // A new session must see everything stored before it began. Waiting limits reads to one per
+      // SET_FRESH_MS.
       const outdated = hasGrown && !readings.has(session) ? newest : undefined;
       const restMs = outdated ? outdated.atMs + SET_FRESH_MS - clock.monotonicNow() : 0;
       if (restMs > 0) await pause(clock, restMs);
       if (newest === outdated) newest = undefined;
       const set = await setOf(session);
-      // A responder always answers, if only with the version.
+      // A responder always returns a frame, even if it holds only the version.
       return hex(reconcile(set, bytesOf(frame), { ...SPLITTING, role: 'responder' }));
     },
     forget: (session) => {
       readings.delete(session);
-      // Between sessions nobody pays for a set.
+      // Free the set while no session is running.
       if (readings.size === 0) newest = undefined;
     },
   };
@@ -88,14 +91,17 @@ function bytesOf(frame: string): Uint8Array {
 }
 
 /**
- * Ten missing of 100,000 cost 8 kB and three answers so; 16 parts and 31 ids, as in the reference,
- * cost 14 kB and two.
+ * With these values, finding 10 missing messages among 100,000 takes 8 kB and three responses. The
+ * reference's 16 buckets and 31 IDs take 14 kB and two.
  */
 const BUCKETS = 8;
 const IDS_MAX = 16;
-/** Sessions whose set is kept from round to round, 7 MB for 100,000 messages; another one's is read anew. */
+/**
+ * Sessions whose set is cached between rounds (7 MB per 100,000 messages). Other sessions reread
+ * the set.
+ */
 export const SETS_KEPT_MAX = 8;
-/** A set that was read so recently serves another session, too. Milliseconds. */
+/** A set read within this time is shared with new sessions. */
 export const SET_FRESH_MS = 2_000;
 
 /** How this program splits ranges. */

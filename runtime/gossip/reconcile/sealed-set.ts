@@ -1,6 +1,6 @@
 /**
- * A set of messages in the order of negentropy: by time, then by id, with the sums that its
- * fingerprints need, so that the fingerprint of any range costs one hash.
+ * A set of messages in negentropy order (by time, then ID). Prefix sums make the fingerprint of any
+ * range cost one hash.
  */
 import { createHash } from 'node:crypto';
 
@@ -18,11 +18,11 @@ export interface SetItem {
   readonly id: string;
 }
 
-/** Where a range ends, exclusive: a time, and as much of an id as is needed. */
+/** An exclusive upper bound: a time and the shortest necessary ID prefix. */
 export interface Bound {
   /** Milliseconds since the epoch; Infinity is after everything. */
   readonly time: number;
-  /** 0 to 32 bytes; what is left out is zero. */
+  /** 0 to 32 bytes. Omitted bytes count as zero. */
   readonly prefix: Uint8Array;
 }
 
@@ -55,7 +55,7 @@ export class SealedSet {
     return this.#ids.subarray(index * ID_BYTES, (index + 1) * ID_BYTES);
   }
 
-  /** SHA-256 over the sum of the ids and their count, 16 bytes of it ("Fingerprint Algorithm"). */
+  /** The first 16 bytes of the SHA-256 of the IDs' sum and count ("Fingerprint Algorithm"). */
   fingerprint(lower: number, upper: number): Uint8Array {
     const sum = Buffer.alloc(ID_BYTES);
     let borrow = 0;
@@ -70,7 +70,7 @@ export class SealedSet {
     return hash.digest().subarray(0, FINGERPRINT_BYTES);
   }
 
-  /** The first index from `lower` on whose message is not before the bound. */
+  /** The first index at or after `lower` whose message is not before the bound. */
   indexOf(bound: Bound, lower: number): number {
     let first = lower;
     for (let count = this.size - lower; count > 0;) {
@@ -101,7 +101,8 @@ export class SealedSet {
   #isBefore(index: number, { time, prefix }: Bound): boolean {
     const own = this.#times[index] ?? Infinity;
     if (own !== time) return own < time;
-    // Equal as far as the prefix goes is not before it, since what the prefix leaves out is zero.
+    // An ID that matches the whole prefix is not before the bound, because omitted bytes count as
+    // zero.
     return Buffer.compare(this.idAt(index).subarray(0, prefix.length), prefix) < 0;
   }
 }

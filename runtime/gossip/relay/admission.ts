@@ -1,17 +1,15 @@
 /**
- * Who is heard by a relay. A request proves its peer by
- * one field, `authorization: Mesh-Ed25519 …`, whose signature binds
- * the relay's address, method, path, body, time and nonce. Signed is the DSSE pre-authentication
- * encoding of these lines, under a payload type of its own:
+ * Request authentication for the relay. A peer signs each request in the header `authorization:
+ * Mesh-Ed25519 …`. The signature covers the DSSE pre-authentication encoding of these lines:
  *
- *     http://127.0.0.1:7070     the address of the relay as its client knows it
+ *     http://127.0.0.1:7070     the relay's address, as the client knows it
  *     POST
  *     /envelopes                path and query, as sent
  *     e3b0c442…                 SHA-256 of the body, lower-case hex
  *     1800000000000             milliseconds since the epoch
- *     00112233…                 16 fresh octets, lower-case hex
+ *     00112233…                 a 16-byte nonce, lower-case hex
  *
- * A signature for one relay is none for another, so a relay cannot ask for its clients' mail elsewhere.
+ * The address is signed so that a relay cannot replay its clients' requests at another relay.
  */
 import { hash } from 'node:crypto';
 import { relayError } from '../../../machines/gossip/relay-errors.ts';
@@ -21,29 +19,29 @@ import { verifyEd25519 } from '../../system/ed25519.ts';
 import { isKeyOf, peerIdOf, type PeerKey } from '../envelope-crypto.ts';
 import type { RelayLimits } from './limits.ts';
 
-/** DSSE payload type: a signature over a request is none over an envelope. */
+/** The DSSE payload type, which keeps a request signature from being valid for an envelope. */
 const REQUEST_PAYLOAD_TYPE = 'application/vnd.mycelium-mesh.relay-request.v1';
 
-/** What is signed of a request. */
+/** The signed parts of a request. */
 export interface RequestFacts {
-  /** Address of the relay, with the path below which it is found, without a slash at its end. */
+  /** The relay's address, including any base path, without a trailing slash. */
   readonly relay: string;
   readonly method: string;
-  /** Path and query, as the relay itself knows them. */
+  /** Path and query, relative to the relay's base path. */
   readonly path: string;
   readonly bodyHash: string;
   readonly timeMs: number;
   readonly nonce: string;
 }
 
-/** A proof as it stands in the field; nothing of it is proven yet. */
+/** A parsed, unverified `authorization` header. */
 interface RequestProof extends Pick<RequestFacts, 'bodyHash' | 'timeMs' | 'nonce'> {
   /** Raw public key, lower-case hex. */
   readonly key: string;
   readonly signature: Uint8Array;
 }
 
-/** Field of each answer: the relay's clock, milliseconds since the epoch. */
+/** The response header that carries the relay's time, in milliseconds since the epoch. */
 export const TIME_FIELD = 'mesh-time';
 
 const EMPTY_BODY = hash('sha256', '');
@@ -58,7 +56,7 @@ function signedOctets(facts: RequestFacts): Uint8Array {
   return preAuthEncoding(REQUEST_PAYLOAD_TYPE, Buffer.from(lines.join('\n')));
 }
 
-/** The value of the `authorization` field. */
+/** Returns the value of the `authorization` header. */
 export function signRequest(facts: RequestFacts, key: PeerKey): string {
   const signature = Buffer.from(key.sign(signedOctets(facts))).toString('base64');
   const publicKey = Buffer.from(key.publicKey).toString('hex');
@@ -73,7 +71,7 @@ const FIELD = new RegExp(
     'body=([0-9a-f]{64}),signature=([A-Za-z0-9+/]{86}==)$',
 );
 
-/** Reads the field; MESH_ERR_RELAY_PROOF. */
+/** Parses the `authorization` header. Throws MESH_ERR_RELAY_PROOF. */
 function parseProof(field: string | undefined): RequestProof {
   const [, key, time, nonce, bodyHash, signature] = FIELD.exec(field ?? '') ?? [];
   if (!key || !time || !nonce || !bodyHash || !signature)
@@ -86,7 +84,7 @@ function parseProof(field: string | undefined): RequestProof {
 }
 
 /**
- * The peer whose key signed exactly this, for one of the addresses of this relay;
+ * Returns the ID of the peer that signed this request for one of the relay's addresses. Throws
  * MESH_ERR_RELAY_PROOF.
  */
 function provePeer(
@@ -109,7 +107,7 @@ function provePeer(
   );
 }
 
-/** A request of which only the head is there. */
+/** A request whose body has not been read yet. */
 export interface RequestHead {
   readonly method: string;
   /** Path and query, as sent. */
@@ -117,7 +115,7 @@ export interface RequestHead {
   readonly authorization: string | undefined;
 }
 
-/** Who asks, proven, and which body it announced. */
+/** The authenticated peer and the body hash that it signed. */
 export interface Admitted {
   readonly peer: string;
   /** Raw public key, lower-case hex. */
@@ -126,8 +124,8 @@ export interface Admitted {
 }
 
 /**
- * Decides from its head whether a request is heard: before an octet of its body is read, so that only
- * a peer that proved itself can send one.
+ * Authenticates a request from its headers before any of the body is read, so that only
+ * authenticated peers can send a body.
  */
 export class Admission {
   readonly #clock: Clock;
@@ -136,7 +134,7 @@ export class Admission {
   readonly #requests: Rates;
   readonly #envelopes: Rates;
 
-  /** `relays`: the addresses under which this relay is known. */
+  /** `relays` returns the addresses by which clients know this relay. */
   constructor(limits: RelayLimits, clock: Clock, relays: () => readonly string[]) {
     this.#clock = clock;
     this.#relays = relays;
@@ -151,19 +149,20 @@ export class Admission {
     return this.#replays.size;
   }
 
-  /** MESH_ERR_RELAY_PROOF, _CLOCK, _REPLAYED, _RATE. */
+  /** Throws MESH_ERR_RELAY_PROOF, _CLOCK, _REPLAYED or _RATE. */
   admit({ authorization, ...request }: RequestHead): Admitted {
     const proof = parseProof(authorization);
     this.#replays.checkTime(proof.timeMs, this.#clock.now());
     const peer = provePeer(proof, request, this.#relays());
-    // A replay must not use up what its victim may ask, nor a flood fill the memory for nonces.
+    // The order matters: a replay must not use up its victim's rate limit, and a flood must not
+    // fill the nonce cache.
     this.#replays.refuseReplayed(proof);
     this.#requests.take(peer, 1, this.#clock.monotonicNow());
     this.#replays.admit(proof);
     return { peer, key: proof.key, bodyHash: proof.bodyHash };
   }
 
-  /** MESH_ERR_RELAY_FORBIDDEN where the inbox is not the peer's own. */
+  /** Throws MESH_ERR_RELAY_FORBIDDEN unless the inbox is the peer's own. */
   static own(admitted: Admitted, inbox: string): string {
     if (admitted.peer === inbox) return inbox;
     throw relayError(
@@ -172,7 +171,7 @@ export class Admission {
     );
   }
 
-  /** MESH_ERR_RELAY_RATE. */
+  /** Throws MESH_ERR_RELAY_RATE. */
   takeEnvelopes({ peer }: Admitted, count: number): void {
     this.#envelopes.take(peer, count, this.#clock.monotonicNow());
   }
@@ -180,14 +179,15 @@ export class Admission {
 
 type Stamp = Pick<RequestProof, 'key' | 'nonce' | 'timeMs'>;
 
-/** Nonces are kept by the second of their request, so that a whole second is forgotten at once. */
+/** Nonces are grouped by second, so that a whole second can be evicted at once. */
 const BUCKET_MS = 1000;
 const secondOf = (timeMs: number): number => Math.floor(timeMs / BUCKET_MS);
 
 /**
- * Lets each signed request in once. A request counts while its time is within the window; as long its
- * nonce is remembered. When there is no room for one more, the oldest second is forgotten and requests
- * of that second count no more: a flood makes the window shorter, and never lets a replay in.
+ * Accepts each signed request only once. A request is valid while its time is inside the window,
+ * and its nonce is remembered for as long. If the cache is full, the oldest second is evicted and
+ * requests from that second are rejected. A flood therefore shortens the window but never allows a
+ * replay.
  */
 export class ReplayGuard {
   readonly #limits: Pick<RelayLimits, 'behindMs' | 'aheadMs' | 'noncesMax'>;
@@ -197,8 +197,8 @@ export class ReplayGuard {
   #minimumMs = 0;
 
   /**
-   * `startedAtMs`: what was signed before this program began may have been let in by the one before
-   * it, which took its memory along.
+   * Requests signed before `startedAtMs` are rejected, because a previous process may have accepted
+   * them.
    */
   constructor(
     limits: Pick<RelayLimits, 'behindMs' | 'aheadMs' | 'noncesMax'>,
@@ -212,7 +212,7 @@ export class ReplayGuard {
     return this.#size;
   }
 
-  /** MESH_ERR_RELAY_CLOCK with the time of the relay for what is not of now. */
+  /** Throws MESH_ERR_RELAY_CLOCK, with the relay's time, if `timeMs` is outside the window. */
   checkTime(timeMs: number, nowMs: number): void {
     const { behindMs, aheadMs } = this.#limits;
     this.#forgetBefore(nowMs - behindMs);
@@ -224,13 +224,13 @@ export class ReplayGuard {
     );
   }
 
-  /** MESH_ERR_RELAY_REPLAYED for a request that was here already. */
+  /** Throws MESH_ERR_RELAY_REPLAYED if the request was already seen. */
   refuseReplayed({ key, nonce, timeMs }: Stamp): void {
     if (this.#buckets.get(secondOf(timeMs))?.has(`${key}${nonce}`))
       throw relayError('MESH_ERR_RELAY_REPLAYED', `Reading a request: nonce ${nonce} was used.`);
   }
 
-  /** Notes a proven request; MESH_ERR_RELAY_REPLAYED for one that was here already. */
+  /** Records an authenticated request. Throws MESH_ERR_RELAY_REPLAYED if it was already seen. */
   admit(stamp: Stamp): void {
     this.refuseReplayed(stamp);
     const second = secondOf(stamp.timeMs);
@@ -258,11 +258,11 @@ export class ReplayGuard {
   }
 }
 
-/** How much of something one peer may do. */
+/** A per-peer rate limit. */
 export interface Rate {
   readonly perSecond: number;
   readonly burst: number;
-  /** Peers remembered; a forgotten one begins with a full burst. */
+  /** The number of peers tracked. An evicted peer starts again with a full burst. */
   readonly peersMax: number;
 }
 
@@ -280,14 +280,16 @@ export class Rates {
     this.#rate = rate;
   }
 
-  /** MESH_ERR_RELAY_RATE with how long to wait; `nowMs` is of a clock that never goes backwards. */
+  /**
+   * Takes tokens, or throws MESH_ERR_RELAY_RATE with the time to wait. `nowMs` must be monotonic.
+   */
   take(peer: string, count: number, nowMs: number): void {
     const { perSecond, burst, peersMax } = this.#rate;
     const known = this.#buckets.get(peer);
     const refilled = known ? known.tokens + ((nowMs - known.atMs) * perSecond) / 1000 : burst;
     const tokens = Math.min(burst, refilled);
     const isAllowed = tokens >= Math.min(count, burst);
-    // The map keeps the order of last use.
+    // Reinsert, so that the map stays in least-recently-used order.
     this.#buckets.delete(peer);
     this.#buckets.set(peer, { tokens: isAllowed ? tokens - count : tokens, atMs: nowMs });
     const oldest = this.#buckets.keys().next();
