@@ -92,10 +92,7 @@ export function createPeerKey(secretKey: Uint8Array): PeerKey {
   const publicKey = Uint8Array.from(secretKey.subarray(SEED_BYTES));
   const id = peerIdOf(publicKey);
   if (!isKeyOf(publicKey, id))
-    throw envelopeError(
-      'MESH_ERR_ENVELOPE_KEY',
-      'Taking a key pair: its public key does not count.',
-    );
+    throw envelopeError('MESH_ERR_ENVELOPE_KEY', 'The key pair has an invalid public key.');
   const key: KeyObject = createPrivateKey({
     key: Buffer.concat([PKCS8_PREFIX, secretKey.subarray(0, SEED_BYTES)]),
     format: 'der',
@@ -153,7 +150,7 @@ export function decodeForm(bytes: Uint8Array): Envelope {
   if (isCanonical(text, envelope)) return envelope;
   throw envelopeError(
     'MESH_ERR_ENVELOPE_MALFORMED',
-    `Reading ${envelope.header.message_id}: the text is not its canonical form.`,
+    `Message ${envelope.header.message_id} is not in canonical form.`,
   );
 }
 
@@ -176,7 +173,7 @@ function refuseLonger(bytes: number, bytesMax: number): void {
   if (bytes <= bytesMax) return;
   throw envelopeError(
     'MESH_ERR_ENVELOPE_TOO_LARGE',
-    `Reading an envelope: it has ${bytes} octets, at most ${bytesMax} may be.`,
+    `The envelope is ${bytes} bytes; the limit is ${bytesMax}.`,
   );
 }
 
@@ -184,23 +181,26 @@ function parse(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch (cause) {
-    throw envelopeError('MESH_ERR_ENVELOPE_MALFORMED', 'Reading an envelope: it is not JSON.', {
+    throw envelopeError('MESH_ERR_ENVELOPE_MALFORMED', 'The envelope is not valid JSON.', {
       cause,
     });
   }
 }
 
 const FOUND: Readonly<Partial<Record<EnvelopeErrorCode, string>>> = {
-  MESH_ERR_ENVELOPE_ID: 'its id is not the SHA-256 of its signed octets',
-  MESH_ERR_ENVELOPE_BODY: 'its body has another SHA-256 than its header says',
-  MESH_ERR_ENVELOPE_KEY: 'the key is not the one of its sender, or is none that counts',
-  MESH_ERR_ENVELOPE_SIGNATURE: 'its signature is not the one of its sender',
+  MESH_ERR_ENVELOPE_ID: 'its ID is not the SHA-256 of its signed bytes',
+  MESH_ERR_ENVELOPE_BODY: 'its body does not match the SHA-256 in its header',
+  MESH_ERR_ENVELOPE_KEY: "the key is invalid or is not the sender's",
+  MESH_ERR_ENVELOPE_SIGNATURE: "its signature is not the sender's",
 };
 
 /** Builds the error for a failed check. */
 function faultOf(code: EnvelopeErrorCode, envelope: Pick<Envelope, 'header'>): CodedError {
   const { message_id: id, sender_id: sender } = envelope.header;
-  return envelopeError(code, `Proving ${id} of ${sender}: ${FOUND[code] ?? 'it is refused'}.`);
+  return envelopeError(
+    code,
+    `Could not verify message ${id} from ${sender}: ${FOUND[code] ?? 'it was rejected'}.`,
+  );
 }
 
 export interface EnvelopeVerifierOptions {

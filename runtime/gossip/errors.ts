@@ -5,9 +5,9 @@ export const PEER_ERRORS = {
   MESH_ERR_RECONCILE_FRAME: {
     hint: 'Stop syncing with that peer, or disable set reconciliation for it.',
     explain:
-      'Two peers compare their messages with the negentropy protocol, version 1. A frame had ' +
-      'another version, was cut off or too long, or had its ranges out of order. The session ' +
-      'ends; existing messages stay.',
+      'Peers compare their messages with the negentropy protocol, version 1. A frame had a ' +
+      'different version, was truncated or too long, or had its ranges out of order. The session ' +
+      'is closed, and existing messages are kept.',
   },
   MESH_ERR_SEALED_KEY: {
     hint: 'Do not use this key; ask the peer for its signing key.',
@@ -17,8 +17,8 @@ export const PEER_ERRORS = {
   MESH_ERR_SEALED_OPEN: {
     hint: 'Ask the sender to send it again; check that both use the same group key.',
     explain:
-      'A direct or group message cannot be decrypted with the available keys: it was changed, ' +
-      'cut off, or encrypted for somebody else.',
+      'A direct or group message cannot be decrypted with the available keys: it was modified, ' +
+      'truncated, or encrypted for someone else.',
   },
   MESH_ERR_SEALED_GROUP_KEY: {
     hint: 'Create one with `openssl rand -hex 32`, mode 0600, and give it to every member.',
@@ -27,13 +27,13 @@ export const PEER_ERRORS = {
       'may read it.',
   },
   MESH_ERR_PEER_HOME: {
-    hint: 'Make the state folder writable for this user, or choose another one with --home.',
+    hint: 'Make the state directory writable for this user, or choose another one with --home.',
     explain:
-      'The folder `peer` in the state folder, with the key and messages of this peer, cannot ' +
-      'be created or written. The cause has the error of the system.',
+      "The `peer` folder in the state directory, which holds this peer's key and messages, cannot " +
+      'be created or written. The cause has the system error.',
   },
   MESH_ERR_PEER_NOT_RUNNING: {
-    hint: 'Start a peer in this state folder: `mesh peer start`, or `mesh dev`.',
+    hint: 'Start a peer in this state directory with `mesh peer start` or `mesh dev`.',
     explain:
       'This command needs a running peer. Posting, listing and adding peers work without one.',
   },
@@ -45,10 +45,10 @@ export const PEER_ERRORS = {
       'the hash of a key, so it cannot be added.',
   },
   MESH_ERR_PEER_INVITATION: {
-    hint: 'Where it was cut, used or has ended, ask for a new one: `mesh peer invite NAME` there.',
+    hint: 'If the invitation is incomplete, used or expired, ask the sender to run `mesh peer invite NAME` again.',
     explain:
-      'A line of `mesh peer invite` works once, within seven days, for a peer with the same relay. ' +
-      'The peer that invites adds its guest when it runs and gets the answer.',
+      'An invitation from `mesh peer invite` works once, within seven days, for a peer that uses the ' +
+      'same relay. The inviting peer adds the new contact when it is running and receives the reply.',
   },
   MESH_ERR_PEER_UNKNOWN: {
     hint: 'List the known peers: `mesh peer ls`.',
@@ -73,11 +73,11 @@ export const PEER_ERRORS = {
   MESH_ERR_PEER_GROUP: {
     hint: 'List the groups of this peer: `mesh group ls`.',
     explain:
-      'A group has a name of letters, digits, hyphens and underscores. This one exists already, ' +
-      'or nobody has invited this peer to it.',
+      'The group already exists, this peer has not been invited to it, or its name is invalid. ' +
+      'A group name consists of letters, digits, hyphens and underscores.',
   },
   MESH_ERR_PEER_MESSAGE_UNKNOWN: {
-    hint: 'List messages with the beginning of their ids: `mesh msg ls`.',
+    hint: 'Run `mesh msg ls` to list messages and their ID prefixes.',
     explain:
       'No message of this peer has this id, or the shortened id matches several. At least six ' +
       'digits are needed.',

@@ -27,11 +27,11 @@ export const metaCodec: MetaCodec = {
     } catch (cause) {
       throw malformed('the body is not valid JSON', cause);
     }
-    if (again !== text) throw malformed('the body has several readings');
-    if (!isShallow(value)) throw malformed('the body has too many levels');
+    if (again !== text) throw malformed('the body is not canonical JSON');
+    if (!isShallow(value)) throw malformed('the body is nested too deeply');
     return value;
   },
 };
 
 const malformed = (what: string, cause?: unknown): CodedError =>
-  envelopeError('MESH_ERR_ENVELOPE_MALFORMED', `Reading a meta message: ${what}.`, { cause });
+  envelopeError('MESH_ERR_ENVELOPE_MALFORMED', `Invalid meta message: ${what}.`, { cause });

@@ -75,8 +75,8 @@ export interface NoticedTrouble {
 export function announcementsOfTrouble({ kind, app, machine, text, since }: NoticedTrouble) {
   const key = `${kind} ${app} ${machine} ${since} ${kind === 'machine' ? text : ''}`;
   const job = `the job ${app}${machine === null ? '' : ` on ${machine}`}`;
-  if (kind === 'job') return { key, text: `${job} has failed`, end: `${job} fails no more` };
-  return kind === 'machine' ? { key, text, end: `over: ${text}` } : undefined;
+  if (kind === 'job') return { key, text: `${job} has failed`, end: `${job} is no longer failing` };
+  return kind === 'machine' ? { key, text, end: `resolved: ${text}` } : undefined;
 }
 
 /** Slots of one app on one node usually fail for the same reason, so they share an announcement. */
@@ -91,9 +91,9 @@ function announcementOfDeployment(deployment: Deployment, view: AppView): Announ
   // A cron job has no slots.
   const slots = view.assignments.length;
   const texts: Partial<Record<Deployment['outcome'], string>> = {
-    succeeded: `deployed ${what}${slots === 0 ? '' : `, ${serving} of ${slots} serve`}`,
-    reverted: `reverted ${what}${why}; what served before still serves`,
-    failed: `failed to deploy ${what}${why}; it does not run`,
+    succeeded: `deployed ${what}${slots === 0 ? '' : `, ${serving} of ${slots} healthy`}`,
+    reverted: `reverted ${what}${why}; the previous version is still serving`,
+    failed: `failed to deploy ${what}${why}; the app is not running`,
   };
   const text = texts[outcome];
   // The key includes the time, because a recreated app starts again at generation 1.
@@ -112,5 +112,5 @@ function announcementOfLoop(report: SlotReport, nowMs: number): Announcement {
 
 const announcementOfRecovery = (report: SlotReport, nowMs: number): Announcement => ({
   key: `recovery ${placeOf(report)} ${nowMs}`,
-  text: `${report.app} serves again on ${report.node} after its crash loop`,
+  text: `${report.app} has recovered from its crash loop on ${report.node}`,
 });

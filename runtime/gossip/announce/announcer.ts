@@ -102,7 +102,7 @@ class Announcer {
       if (signal.aborted) break;
       this.#waiting.delete(app);
       await this.#publish(app, view, signal).catch((error: unknown) =>
-        warn(`announcing what ${app} does`, error),
+        warn(`posting announcements for ${app}`, error),
       );
     }
     if (clock.monotonicNow() >= this.#troublesDueAtMs) {

@@ -79,7 +79,7 @@ export async function runningPeer(home: string): Promise<RunningPeer | undefined
 export async function needRunningPeer(home: string): Promise<RunningPeer> {
   const peer = await runningPeer(home);
   if (peer !== undefined) return peer;
-  throw peerError('MESH_ERR_PEER_NOT_RUNNING', `No peer runs in ${home}.`);
+  throw peerError('MESH_ERR_PEER_NOT_RUNNING', `No peer is running in ${home}.`);
 }
 
 async function isAnswering(socket: string): Promise<boolean> {
@@ -145,7 +145,7 @@ export const PEER_API: SocketApi<RunningPeer> = {
           publicKey: who(z),
           name: z
             .string()
-            .regex(PEER_NAME, 'is no name: letters, digits, spaces, dots, hyphens, at most 63')
+            .regex(PEER_NAME, 'must be at most 63 letters, digits, spaces, dots or hyphens')
             .exactOptional(),
         }),
     }),

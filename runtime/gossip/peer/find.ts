@@ -17,7 +17,7 @@ export async function findPeer(store: Pick<PeerStore, 'peers'>, who: string): Pr
   const meant = matching(all, who);
   const [only] = meant;
   if (only !== undefined && meant.length === 1) return only;
-  throw unknown(who, `among ${all.length}`, meant.length);
+  throw unknown(who, `among ${all.length} contacts`, meant.length);
 }
 
 /**

@@ -71,7 +71,7 @@ export async function changeGroup(
   };
   const exists = groupsIn(paths.groups).some((group) => group.name === name);
   if (exists && (change === 'create' || change === 'join'))
-    throw peerError('MESH_ERR_PEER_GROUP', `This peer is in a group ${name} already.`);
+    throw peerError('MESH_ERR_PEER_GROUP', `This peer is already in a group named ${name}.`);
   switch (change) {
     case 'create':
       return rowOf(
@@ -147,7 +147,10 @@ async function invitedTo(parts: RowParts, name: string): Promise<Group & { reado
   }
   const [newest] = found;
   if (newest === undefined)
-    throw peerError('MESH_ERR_PEER_GROUP', `Nobody has invited this peer to a group ${name}.`);
+    throw peerError(
+      'MESH_ERR_PEER_GROUP',
+      `This peer has not been invited to a group named ${name}.`,
+    );
   const members = othersOf(newest.members, newest.from, parts.own.publicKey);
   const ofMembers = found.filter(({ from }) => members.includes(from));
   const keys = [...new Set(ofMembers.map(({ key }) => key))].map((key) => Buffer.from(key, 'hex'));

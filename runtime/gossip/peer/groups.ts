@@ -72,7 +72,7 @@ export function nameOf(name: string): string {
   if (GROUP_NAME.test(normal)) return normal;
   throw peerError(
     'MESH_ERR_PEER_GROUP',
-    `Finding the group ${JSON.stringify(name.slice(0, 60))}: this can be no name of a group.`,
+    `${JSON.stringify(name.slice(0, 60))} is not a valid group name.`,
   );
 }
 

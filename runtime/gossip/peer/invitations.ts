@@ -62,11 +62,14 @@ export function readInvitation(said: string): PeerInvitation {
   const text = Buffer.from(line.slice(LINE_BEGINS.length), 'base64url').toString();
   const { data } = lineSchema.safeParse(jsonIn(text));
   if (!line.startsWith(LINE_BEGINS) || data === undefined)
-    throw peerError('MESH_ERR_PEER_INVITATION', 'That is no whole line of `mesh peer invite`.');
+    throw peerError(
+      'MESH_ERR_PEER_INVITATION',
+      'That is not a complete invitation from `mesh peer invite`.',
+    );
   if (data.endsAtMs < Date.now())
     throw peerError(
       'MESH_ERR_PEER_INVITATION',
-      `The invitation ended at ${new Date(data.endsAtMs).toISOString()}.`,
+      `The invitation expired at ${new Date(data.endsAtMs).toISOString()}.`,
     );
   return data;
 }
@@ -96,7 +99,7 @@ export function keptRelay({ relay: path }: PeerPaths): KeptRelay | undefined {
   if (!existsSync(path)) return undefined;
   const { data } = relaySchema.safeParse(jsonIn(readFileSync(path, 'utf8')));
   if (data !== undefined) return data;
-  throw peerError('MESH_ERR_PEER_RELAY', `Reading ${path}: it names no relay.`, {
+  throw peerError('MESH_ERR_PEER_RELAY', `${path} does not contain a valid relay address.`, {
     hint: 'Delete the file, then invite or join again.',
   });
 }

@@ -147,10 +147,7 @@ async function sendSealed(
   const peerId = request.to === undefined ? undefined : await findAuthor(store, request.to);
   const group = request.group === undefined ? undefined : readGroup(paths.groups, request.group);
   if (peerId === undefined && group === undefined)
-    throw peerError(
-      'MESH_ERR_PEER_MESSAGE',
-      'Sending a message: neither a peer nor a group is named.',
-    );
+    throw peerError('MESH_ERR_PEER_MESSAGE', 'Cannot send the message: specify a peer or a group.');
   const otherKey = Buffer.from((await store.keysOf([peerId ?? '']))[peerId ?? ''] ?? '', 'hex');
   const body = group
     ? sealGroup(text, group.key)
@@ -199,7 +196,7 @@ async function addPeer(
   if (name !== undefined && named !== undefined)
     throw keyError(
       publicKey,
-      `the name ${name} is that of ${named.peerId}; mesh peer replace gives it another key`,
+      `the name ${name} already belongs to ${named.peerId}; use mesh peer replace to change its key`,
     );
   await store.addPeer({ peerId, publicKey, name: name ?? null });
   return rowOfPeer(parts, peerId);
@@ -211,27 +208,27 @@ async function rowOfPeer(parts: PeerApiParts, peerId: string): Promise<PeerView>
 }
 
 const keyError = (publicKey: string, found: string): Error =>
-  peerError('MESH_ERR_PEER_KEY', `Adding the peer ${publicKey.slice(0, 64)}: ${found}.`);
+  peerError('MESH_ERR_PEER_KEY', `Cannot add the peer ${publicKey.slice(0, 64)}: ${found}.`);
 
 /** Validates another peer's public key and returns its ID. */
 function refuseKey({ own }: PeerApiParts, publicKey: string): string {
   const raw = Buffer.from(publicKey, 'hex');
   if (!/^[0-9a-f]{64}$/.test(publicKey))
-    throw keyError(publicKey, 'it is not 64 lower-case hex digits');
-  if (!isAcceptableKey(raw)) throw keyError(publicKey, 'it is no key that counts');
+    throw keyError(publicKey, 'the key is not 64 lower-case hex digits');
+  if (!isAcceptableKey(raw)) throw keyError(publicKey, 'the key is not a valid Ed25519 public key');
   const peerId = peerIdOf(raw);
-  if (own.isOwn(peerId)) throw keyError(publicKey, 'it is a key of this very peer');
+  if (own.isOwn(peerId)) throw keyError(publicKey, "that is this peer's own key");
   return peerId;
 }
 
 function bytesOf(text: string, bytesMax: number): Uint8Array {
   const bytes = Buffer.from(text, 'utf8');
   const refused = (found: string): Error =>
-    peerError('MESH_ERR_PEER_MESSAGE', `Posting a message: ${found}.`);
+    peerError('MESH_ERR_PEER_MESSAGE', `Cannot post the message: ${found}.`);
   if (bytes.length === 0) throw refused('its text is empty');
   if (bytes.length > bytesMax)
-    throw refused(`its text has ${bytes.length} bytes, at most ${bytesMax} may be`);
-  if (!text.isWellFormed()) throw refused('its text has half a character');
+    throw refused(`its text is ${bytes.length} bytes, and the limit is ${bytesMax}`);
+  if (!text.isWellFormed()) throw refused('its text contains an unpaired surrogate');
   return bytes;
 }
 
@@ -241,7 +238,7 @@ function lifetimeOf({ ttlSeconds = TTL_SECONDS_MAX }: PostRequest): number {
     return ttlSeconds;
   throw peerError(
     'MESH_ERR_PEER_MESSAGE',
-    `Posting a message: its lifetime is ${ttlSeconds} s, 1 to ${TTL_SECONDS_MAX} may be.`,
+    `Cannot post the message: its lifetime must be 1 to ${TTL_SECONDS_MAX} s, got ${ttlSeconds} s.`,
   );
 }
 

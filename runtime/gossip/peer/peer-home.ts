@@ -77,7 +77,7 @@ export function ensurePeerFolder(home: string): PeerPaths {
   try {
     mkdirSync(paths.folder, { recursive: true, mode: 0o700 });
   } catch (cause) {
-    throw peerError('MESH_ERR_PEER_HOME', `Making ${paths.folder} failed: ${String(cause)}.`, {
+    throw peerError('MESH_ERR_PEER_HOME', `Could not create ${paths.folder}: ${String(cause)}.`, {
       cause,
     });
   }

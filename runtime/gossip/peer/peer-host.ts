@@ -59,7 +59,10 @@ export function hostIn({ tree, path, pool, restart = 'temporary' }: HostTree): P
     start: async (spec) => {
       const started = await tree.startChild(path, { ...spec, restart });
       if (!started.ok)
-        throw started.cause ?? new Error(`The tree has no place for it: ${started.reason}.`);
+        throw (
+          started.cause ??
+          new Error(`Could not add the peer to the supervision tree: ${started.reason}.`)
+        );
       startedId = spec.id;
       if (restart === 'permanent') void tree.ended.then(ended.resolve);
       else tree.monitor(`${path}/${spec.id}`, ({ reason }) => ended.resolve(reason));

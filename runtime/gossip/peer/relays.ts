@@ -64,7 +64,7 @@ function clientOf(options: Parameters<typeof createRelayClient>[0]): ClosableRel
     return createRelayClient(options);
   } catch (cause) {
     if (codeOf(cause) !== 'MESH_ERR_RELAY_REQUEST') throw cause;
-    const found = `Using the relay ${options.url}: it is not like http://HOST:PORT.`;
+    const found = `The relay address ${options.url} is not of the form http://HOST:PORT.`;
     throw peerError('MESH_ERR_PEER_RELAY', found, { cause });
   }
 }
@@ -187,7 +187,8 @@ function openInboxes(
   const clientOf = (id: string): ClosableRelayClient => {
     const key = keys().find((one) => one.id === id);
     const client = clients.get(id) ?? (key && connect(key));
-    if (client === undefined) throw new TypeError(`Posting as ${id}: this peer never had that id.`);
+    if (client === undefined)
+      throw new TypeError(`Cannot post as ${id}: this peer never had that ID.`);
     clients.set(id, client);
     return client;
   };

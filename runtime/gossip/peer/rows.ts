@@ -198,7 +198,7 @@ function openWithAny(body: Uint8Array, groups: readonly Group[]): Opened {
       } catch {
         // The message may belong to another group or an older key, so try the next key.
       }
-  throw new Error('No group key opens it.');
+  throw new Error('No group key decrypts the message.');
 }
 
 export const peerRow = (record: PeerRecord, state: string, rule: PeerView['rule']): PeerView => ({

@@ -100,7 +100,7 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
   // A relay can restart and lose its data between two polls without any request failing, so resend
   // on reconnect.
   const onReopened = (): void =>
-    void opened?.resend().catch((error: unknown) => warn('sending again', error));
+    void opened?.resend().catch((error: unknown) => warn('resending messages', error));
   const relays = openRelays({ urls, keys: () => own.keys, clock, wallClock, random, onReopened });
   let started: PeerHost | undefined;
   try {
@@ -160,21 +160,20 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
     const unfollow = followGroups(
       parts,
       (envelope) => addGuest(parts, control, envelope),
-      (error) => warn('reading what a group or a guest told', error),
+      (error) => warn('processing a group update or an accepted invitation', error),
     );
 
     const running: RunningPeer = {
       ...control,
       feed: async (request) => {
-        if (feed === undefined)
-          throw new Error('This peer was started without a page of messages.');
+        if (feed === undefined) throw new Error('This peer was started without a web feed.');
         return feed.invite(request);
       },
     };
     const socket = await servePeer(running, paths.socket, (error) =>
       warn('the control socket', error),
     );
-    void feed?.resume().catch((error: unknown) => warn('opening the page again', error));
+    void feed?.resume().catch((error: unknown) => warn('reopening the web feed', error));
     let ending: Promise<void> | undefined;
     const end = async (): Promise<void> => {
       await socket.close();
@@ -213,7 +212,11 @@ async function addGuest(
   );
   const name = isTaken ? `${guest.slice(0, 54)}-${sender.slice(0, 8)}` : guest;
   await api.addPeer({ publicKey: keys[sender] ?? '', name });
-  await api.send({ to: sender, text: `You are a contact now, as ${name}.`, replyTo: id });
+  await api.send({
+    to: sender,
+    text: `You are now a contact, under the name ${name}.`,
+    replyTo: id,
+  });
   // Close the invitation last, so that the message is processed again after a crash.
   accepted.close();
 }
@@ -230,8 +233,12 @@ async function servePeer(
   try {
     return await serveSocket(peer, socket, { ...PEER_API, onDefect });
   } catch (cause) {
-    throw peerError('MESH_ERR_PEER_HOME', `Making the socket ${socket}: ${String(cause)}.`, {
-      cause,
-    });
+    throw peerError(
+      'MESH_ERR_PEER_HOME',
+      `Could not create the socket ${socket}: ${String(cause)}.`,
+      {
+        cause,
+      },
+    );
   }
 }

@@ -22,7 +22,7 @@ const ID_BYTES_MAX = 32;
 const VARINT_DIGITS_MAX = 7;
 
 export const malformed = (found: string): CodedError =>
-  peerError('MESH_ERR_RECONCILE_FRAME', `Reading a frame of reconciliation: ${found}.`);
+  peerError('MESH_ERR_RECONCILE_FRAME', `Invalid reconciliation frame: ${found}.`);
 
 /** Reads one frame; every method throws MESH_ERR_RECONCILE_FRAME. */
 export class FrameReader {
@@ -44,7 +44,7 @@ export class FrameReader {
   bytes(count: number): Uint8Array {
     const end = this.#at + count;
     if (end > this.#bytes.length)
-      throw malformed(`it ends after ${this.#bytes.length} bytes, ${end} are announced`);
+      throw malformed(`expected at least ${end} bytes, got ${this.#bytes.length}`);
     const read = this.#bytes.subarray(this.#at, end);
     this.#at = end;
     return read;
@@ -65,7 +65,7 @@ export class FrameReader {
     const encoded = this.varint();
     this.#time = encoded === 0 ? Infinity : this.#time + encoded - 1;
     const length = this.varint();
-    if (length > ID_BYTES_MAX) throw malformed(`a bound has ${length} bytes of an id`);
+    if (length > ID_BYTES_MAX) throw malformed(`a bound has an ID prefix of ${length} bytes`);
     return { time: this.#time, prefix: this.bytes(length) };
   }
 }

@@ -77,7 +77,7 @@ function parseProof(field: string | undefined): RequestProof {
   if (!key || !time || !nonce || !bodyHash || !signature)
     throw relayError(
       'MESH_ERR_RELAY_PROOF',
-      `Reading a request: ${field === undefined ? 'it is not signed' : 'its proof has another form'}.`,
+      `Invalid request: ${field === undefined ? 'it is not signed' : 'its authorization header is malformed'}.`,
     );
   const octets = Buffer.from(signature, 'base64');
   return { key, timeMs: Number(time), nonce, bodyHash, signature: octets };
@@ -102,7 +102,7 @@ function provePeer(
   if (isSigned) return peer;
   throw relayError(
     'MESH_ERR_RELAY_PROOF',
-    `Proving ${request.method} ${request.path} of ${peer}: the signature is not its over this ` +
+    `The signature of ${request.method} ${request.path} from ${peer} is not valid for this ` +
       `request to ${relays.join(' or ')}.`,
   );
 }
@@ -167,7 +167,7 @@ export class Admission {
     if (admitted.peer === inbox) return inbox;
     throw relayError(
       'MESH_ERR_RELAY_FORBIDDEN',
-      `Opening the inbox of ${inbox}: ${admitted.peer} signed the request.`,
+      `Cannot open the inbox of ${inbox}: the request was signed by ${admitted.peer}.`,
     );
   }
 
@@ -219,7 +219,7 @@ export class ReplayGuard {
     if (timeMs >= this.#minimumMs && timeMs <= nowMs + aheadMs) return;
     throw relayError(
       'MESH_ERR_RELAY_CLOCK',
-      `Reading a request: it was signed ${nowMs - timeMs} ms ago; here it is ${nowMs}.`,
+      `The request was signed ${nowMs - timeMs} ms ago, which is outside the accepted window. The relay's time is ${nowMs}.`,
       { details: { nowMs } },
     );
   }
@@ -227,7 +227,7 @@ export class ReplayGuard {
   /** Throws MESH_ERR_RELAY_REPLAYED if the request was already seen. */
   refuseReplayed({ key, nonce, timeMs }: Stamp): void {
     if (this.#buckets.get(secondOf(timeMs))?.has(`${key}${nonce}`))
-      throw relayError('MESH_ERR_RELAY_REPLAYED', `Reading a request: nonce ${nonce} was used.`);
+      throw relayError('MESH_ERR_RELAY_REPLAYED', `The request's nonce ${nonce} was already used.`);
   }
 
   /** Records an authenticated request. Throws MESH_ERR_RELAY_REPLAYED if it was already seen. */
@@ -298,8 +298,7 @@ export class Rates {
     const retryAfterMs = Math.ceil(((Math.min(count, burst) - tokens) * 1000) / perSecond);
     throw relayError(
       'MESH_ERR_RELAY_RATE',
-      `Serving ${peer}: it asks for ${count} at once and has ${Math.floor(tokens)} left, ` +
-        `${perSecond} a second.`,
+      `${peer} exceeded its rate limit of ${perSecond} per second: it requested ${count} and has ${Math.floor(tokens)} left.`,
       { retryAfterMs },
     );
   }
