@@ -175,7 +175,7 @@ export interface MeshParts {
 const NODES_DEFAULT = 3;
 export const EDGE_PORT_DEFAULT = 8080;
 
-const noticeOf =
+const warnOf =
   ({ logger }: Pick<MeshOptions, 'logger'>): Warn =>
   (about, error) =>
     logger?.({ level: 'warn', message: `${about}: ${String(error)}`, details: error });
@@ -192,7 +192,7 @@ async function createPorts(
   stack: AsyncDisposableStack,
 ) {
   const { clock = systemClock, random = systemRandom, rootApps = [] } = options;
-  const warn = noticeOf(options);
+  const warn = warnOf(options);
   const { pool, threads } = createSupervisedWorkerPool({ clock });
   stack.defer(() => pool.close());
   const trust = createTrustStore(paths.trust);
@@ -296,7 +296,7 @@ function checkPageHost(options: MeshOptions, fabric: Fabric, machines: Servers |
     `Cannot serve the dashboard at ${host}: the app ${app} uses that host.`,
   );
   if (machines === undefined) throw taken;
-  noticeOf(options)(
+  warnOf(options)(
     `the dashboard at ${host}`,
     `On this server, the dashboard takes that host instead of ${app}.`,
   );
@@ -370,7 +370,7 @@ export async function composeMesh(
   const paths = ensureHome(options.home);
   const https = httpsOf(options, paths);
   const { fill, supervision, tree } = createTreeReference();
-  const machines = await findMachines({ ...options, paths, warn: noticeOf(options) });
+  const machines = await findMachines({ ...options, paths, warn: warnOf(options) });
   stack.defer(async () => {
     await machines?.close(stack.reason === 'stop' || stack.reason === 'failed');
     await forgetMesh(machines, paths);

@@ -42,17 +42,17 @@ const ORIGIN_AT: { readonly [Name in keyof MeshControl]?: number } = {
 };
 
 export function limitedControl(control: MeshControl, person: Person): MeshControl {
-  const isHis = ({ app }: { readonly app: string }): boolean => mayLook(person, app);
+  const isVisible = ({ app }: { readonly app: string }): boolean => mayLook(person, app);
   const lists: Partial<MeshControl> = {
     info: () => control.info(),
     silentMachines: () => control.silentMachines(),
-    ps: async () => (await control.ps()).filter(isHis),
-    apps: async () => (await control.apps()).filter(isHis),
+    ps: async () => (await control.ps()).filter(isVisible),
+    apps: async () => (await control.apps()).filter(isVisible),
     machines: async () =>
-      (await control.machines()).map((one) => ({ ...one, data: one.data.filter(isHis) })),
+      (await control.machines()).map((one) => ({ ...one, data: one.data.filter(isVisible) })),
     async instanceUsage() {
       const [rows, usage] = await Promise.all([control.ps(), control.instanceUsage()]);
-      const names = new Set(rows.filter(isHis).map(({ instance }) => instance));
+      const names = new Set(rows.filter(isVisible).map(({ instance }) => instance));
       const answers = usage.answers.map(({ machine, answer }) => {
         const instances = Object.entries(answer.instances).filter(([name]) => names.has(name));
         return { machine, answer: { ...answer, instances: Object.fromEntries(instances) } };
@@ -61,7 +61,7 @@ export function limitedControl(control: MeshControl, person: Person): MeshContro
     },
     async diskUsage() {
       const usage = await control.diskUsage();
-      return { ...usage, apps: usage.apps.filter(isHis) };
+      return { ...usage, apps: usage.apps.filter(isVisible) };
     },
     // Alert channels are hidden from restricted users.
     notices: async () => ({
@@ -80,14 +80,14 @@ export function limitedControl(control: MeshControl, person: Person): MeshContro
     const name = key as keyof MeshControl;
     const need = NEEDS[name];
     const call: Method = (...given) =>
-      all[name]?.call(control, ...signed(given, ORIGIN_AT[name], person));
+      all[name]?.call(control, ...withAuthor(given, ORIGIN_AT[name], person));
     if (name in lists) return [name, lists[name] as Method];
     if (need === undefined) return [name, () => refuse(person, `use ${name}`)];
     if (name === 'run')
       return [
         name,
         async (...given) => {
-          await refuseBeyondApp(control, person, given[0] as RunRequest);
+          await assertWithinApp(control, person, given[0] as RunRequest);
           return call({
             ...(given[0] as RunRequest),
             ...(person.apps && { onlyData: person.apps }),
@@ -109,7 +109,7 @@ export function limitedControl(control: MeshControl, person: Person): MeshContro
  * Attributes the call to the user, overriding any name it claims. A missing origin stays missing,
  * because older releases do not accept one.
  */
-function signed(
+function withAuthor(
   given: readonly unknown[],
   at: number | undefined,
   { name }: Person,
@@ -133,7 +133,7 @@ function refuse(person: Person, what: string): never {
  * Rejects a deployment that would take another app's host or name, or change the app's resource
  * budget.
  */
-async function refuseBeyondApp(
+async function assertWithinApp(
   control: MeshControl,
   person: Person,
   { app, anyName, budget, takesHosts, hosts = [] }: RunRequest,
@@ -179,8 +179,8 @@ async function* logsOf(
 ): AsyncGenerator<LogStep> {
   if (request.app !== undefined) refuseOther(person, request.app, 'look');
   for await (const step of control.logs(request, signal)) {
-    const isHis = ({ instance }: { readonly instance: string }): boolean =>
+    const isVisible = ({ instance }: { readonly instance: string }): boolean =>
       request.app !== undefined || mayLook(person, instance);
-    yield { ...step, lines: step.lines.filter(isHis) };
+    yield { ...step, lines: step.lines.filter(isVisible) };
   }
 }

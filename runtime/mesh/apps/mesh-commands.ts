@@ -50,7 +50,7 @@ import { packageOfProcess, processesFor, processesOf, tiesFor, twinOf } from './
 const REMOVE_TIMEOUT_MS = 330_000;
 const REMOVE_POLL_MS = 20;
 /** How long another server may take to see a change in the fabric. */
-const NEWS_TIMEOUT_MS = 800;
+const PROPAGATION_TIMEOUT_MS = 800;
 
 /** Two deployments this close together may come from the same script. */
 const SAME_SCRIPT_MS = 900_000;
@@ -483,7 +483,7 @@ export async function forgetRemoved(
   const isKnown = async (): Promise<boolean> =>
     (await fabric.plan(app)) !== null ||
     (withData && (await fabric.dataHomes()).some((home) => home.app === app));
-  const deadline = clock.monotonicNow() + NEWS_TIMEOUT_MS;
+  const deadline = clock.monotonicNow() + PROPAGATION_TIMEOUT_MS;
   while (await isKnown()) {
     if (clock.monotonicNow() > deadline)
       throw fabricError('MESH_ERR_FABRIC_APP_RUNNING', `${app} was not removed.`);

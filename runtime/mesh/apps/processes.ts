@@ -18,9 +18,9 @@ import type { MeshParts } from '../compose.ts';
 import { manifestOf } from '../data/data-guards.ts';
 
 /** Interactive process types, which are not started automatically. */
-const BY_HAND = /^(?:console|shell|rake)$/;
+const INTERACTIVE = /^(?:console|shell|rake)$/;
 /** Process types that must never run twice at once, even during a deployment. */
-const CLOCKS = /(?:^|-)(?:clock|beat|celerybeat|cron|scheduler)$/;
+const SINGLETONS = /(?:^|-)(?:clock|beat|celerybeat|cron|scheduler)$/;
 
 const invalid = (message: string, hint: string): Error =>
   fabricError('MESH_ERR_FABRIC_INVALID', message, { hint });
@@ -135,7 +135,7 @@ export async function processesFor(
       warnings.push(`${process} is not started: ${why}. To start it: mesh scale ${process} 1`);
     const count = said ?? (why === undefined ? 1 : 0);
     const { min, max } = said === undefined && last ? last : { min: count, max: count };
-    const isAlone = manifest.data === true || CLOCKS.test(name);
+    const isAlone = manifest.data === true || SINGLETONS.test(name);
     const strategy = isAlone ? 'stop_first' : (last?.strategy ?? 'blue_green');
     processes.push({ app: process, min, max, strategy });
   }
@@ -149,7 +149,7 @@ async function whyIdle(
   manifest: SporeManifest,
   name: string,
 ): Promise<string | undefined> {
-  if (BY_HAND.test(name)) return 'it is an interactive process';
+  if (INTERACTIVE.test(name)) return 'it is an interactive process';
   for (const other of await plansOf(mesh))
     if (processIn(manifest, await manifestOfOther(mesh, other)) === name)
       return `${other.app} already runs that process`;

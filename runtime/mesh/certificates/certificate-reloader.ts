@@ -44,7 +44,7 @@ export class CertificateReloader {
   readonly #renewals = new Map<string, Renewal>();
   /** Work in progress by instance, so that one slow command does not delay other instances. */
   readonly #busy = new Map<string, Promise<void>>();
-  readonly #over = new AbortController();
+  readonly #closing = new AbortController();
   #pauseMs = ROUND_MS;
   /** Serialized because an app's instances renew together and need only one restart. */
   readonly #restartInTurn = serialize();
@@ -54,7 +54,7 @@ export class CertificateReloader {
   }
 
   async close(): Promise<void> {
-    this.#over.abort();
+    this.#closing.abort();
     await Promise.all(this.#busy.values());
   }
 
@@ -120,7 +120,7 @@ export class CertificateReloader {
     if (renewal.speaksTls && shown === undefined) return;
     if (shown !== undefined) served.set(instance, shown);
     const nowMs = clock.now();
-    if (nowMs < renewal.restartAtMs || this.#over.signal.aborted) return;
+    if (nowMs < renewal.restartAtMs || this.#closing.signal.aborted) return;
     if (await this.#restart(record)) renewal.restartAtMs = nowMs + RESTART_AGAIN_MS;
   }
 
@@ -130,7 +130,7 @@ export class CertificateReloader {
     // Record the renewal first, so that an unreadable spore is reported only once.
     this.#renewals.set(record.instance, renewal);
     const { onRenewal, serve } = await repo.manifest(record.digest);
-    const isTold = await this.#act(record, onRenewal).then(
+    const wasNotified = await this.#act(record, onRenewal).then(
       () => true,
       (error: unknown) => {
         ports.warn(
@@ -140,7 +140,7 @@ export class CertificateReloader {
         return false;
       },
     );
-    const needsRestart = onRenewal === 'restart' || !isTold;
+    const needsRestart = onRenewal === 'restart' || !wasNotified;
     renewal.speaksTls = serve?.tls === 'mesh';
     renewal.isTaken = !renewal.speaksTls && !needsRestart;
     if (onRenewal !== 'none') renewal.restartAtMs = clock.now() + (needsRestart ? 0 : UPTAKE_MS);
@@ -159,9 +159,9 @@ export class CertificateReloader {
     const { ports } = this.#parts;
     const { command } = onRenewal;
     const name = `${record.instance}-renewal`;
-    const signal = AbortSignal.any([this.#over.signal, AbortSignal.timeout(COMMAND_TIMEOUT_MS)]);
+    const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(COMMAND_TIMEOUT_MS)]);
     const { exitCode } = await runOnce(ports, { ...record, kind: 'exec', command }, name, signal);
-    if (exitCode === 0 || this.#over.signal.aborted) return;
+    if (exitCode === 0 || this.#closing.signal.aborted) return;
     const [said = 'no output'] = await ports.logs.tail(record.app, name, 1);
     const how = exitCode === null ? 'was terminated' : `exited with code ${exitCode}`;
     throw new Error(`${command.join(' ')} ${how}: ${said}`);

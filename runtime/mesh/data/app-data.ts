@@ -37,7 +37,7 @@ const DUMP = '.mesh-backup';
 const WITH_DUMP = `export MESH_BACKUP_DIR="$MESH_DATA_DIR/${DUMP}"; mkdir -m 700 "$MESH_BACKUP_DIR" && exec "$@"`;
 const COMMAND_TIMEOUT_MS = 6 * 3_600_000;
 const LOG_LINES = 20;
-const UNDER_WAY = /^\.(?:copy|import)-[0-9a-f]{16}$/;
+const STAGING_NAME = /^\.(?:copy|import)-[0-9a-f]{16}$/;
 
 const remove = (folder: string): Promise<void> => rm(folder, { recursive: true, force: true });
 
@@ -61,7 +61,7 @@ export class AppData {
         return { ...(await this.#copyHere(app, folder, signal)), name: basename(folder) };
       }),
       'data-folder': async ({ url, response }) => {
-        const folder = this.#pathOf(basename(url.pathname), UNDER_WAY);
+        const folder = this.#pathOf(basename(url.pathname), STAGING_NAME);
         if (!existsSync(folder))
           throw dataError('MESH_ERR_DATA_COPY', `${folder} no longer exists.`);
         await sendFolder(folder, response).finally(() => remove(folder));
@@ -73,7 +73,7 @@ export class AppData {
           await fetchFolder(
             this.#mesh,
             { machine, path: `/data-folder/${name}` },
-            this.#pathOf(name, UNDER_WAY),
+            this.#pathOf(name, STAGING_NAME),
             signal,
           );
         await this.#importHere(step);
@@ -285,7 +285,7 @@ export class AppData {
 
   async #importHere({ app, id, step }: ImportStep): Promise<void> {
     const { paths, fabric, jobRuns } = this.#mesh;
-    const [data, other] = [this.#pathOf(app), this.#pathOf(`.import-${id}`, UNDER_WAY)];
+    const [data, other] = [this.#pathOf(app), this.#pathOf(`.import-${id}`, STAGING_NAME)];
     if (step === 'drop') return remove(other);
     const { execa } = await import('execa');
     if (step === 'stage') return void (await execa('sync', ['-f', other]));

@@ -75,7 +75,7 @@ function statusOf(settings: BackupSettings): BackupStatus {
 export class Backups {
   readonly #mesh: MeshParts;
   readonly #data: AppData;
-  readonly #ending = new AbortController();
+  readonly #closing = new AbortController();
   #running: Promise<BackupResult> | undefined;
   /** The last scheduled attempt. On a full disk, its failure cannot be written to the settings. */
   #tried: { readonly dueMs: number; readonly atMs: number } | undefined;
@@ -98,7 +98,7 @@ export class Backups {
   }
 
   async close(): Promise<void> {
-    this.#ending.abort();
+    this.#closing.abort();
     await Promise.allSettled([this.#running]);
   }
 
@@ -126,7 +126,7 @@ export class Backups {
   async run(request: BackupRequest): Promise<BackupResult> {
     const machine = request.target === undefined ? (await this.status())?.machine : null;
     if (!machine) return this.runHere(request);
-    const call = { body: request, signal: this.#ending.signal };
+    const call = { body: request, signal: this.#closing.signal };
     return { ...(await askMachine<BackupResult>(this.#mesh, machine, '/backup', call)), machine };
   }
 
@@ -166,7 +166,7 @@ export class Backups {
       return { ...statusOf(good), ...saved };
     } catch (error) {
       const failure = { at: now(), message: (error as Error).message };
-      if (isKept && !this.#ending.signal.aborted)
+      if (isKept && !this.#closing.signal.aborted)
         await writeBackupSettings(paths.home, { ...settings, failure });
       throw error;
     }
@@ -194,7 +194,7 @@ export class Backups {
         `The schedule ${fault}.`,
         'For example, --schedule "0 3 * * *" runs every night at 03:00.',
       );
-    const restic = new Restic(target, variables, this.#ending.signal);
+    const restic = new Restic(target, variables, this.#closing.signal);
     const isNew = target !== known?.target;
     const sealed = await secrets.seal(JSON.stringify({ target, variables }));
     const lastGood = isNew ? null : (before?.lastGood ?? null);
@@ -214,9 +214,9 @@ export class Backups {
       const skipped = new Map<string, unknown>();
       for (const app of await this.#data.apps())
         try {
-          data.push(await this.#data.copy(app, join(folder, 'data', app), this.#ending.signal));
+          data.push(await this.#data.copy(app, join(folder, 'data', app), this.#closing.signal));
         } catch (error) {
-          if (this.#ending.signal.aborted) throw error;
+          if (this.#closing.signal.aborted) throw error;
           skipped.set(app, error);
           await rm(join(folder, 'data', app), { recursive: true, force: true });
         }

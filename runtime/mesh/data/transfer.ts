@@ -20,7 +20,7 @@ const ANSWER_TIMEOUT_MS = 10_000;
  * keep-alive.
  */
 const SILENCE_MS_MAX = 60_000;
-const SPACE_MS = 5_000;
+const KEEP_ALIVE_MS = 5_000;
 
 type Parts = Pick<MeshParts, 'machines'>;
 
@@ -40,7 +40,7 @@ async function open(
 }
 
 /** Replaces Node's bare "aborted" error for a truncated response with a useful one. */
-const brokenOff =
+const rethrowTruncated =
   (machine: string) =>
   (cause: unknown): never => {
     if (codeOf(cause) !== 'ECONNRESET') throw cause;
@@ -65,7 +65,7 @@ export async function askMachine<Answer>(
   call: MachineCall,
 ): Promise<Answer> {
   const response = await open(mesh, machine, path, { method: 'POST', ...call });
-  const { answer, error } = (await json(response).catch(brokenOff(machine))) as {
+  const { answer, error } = (await json(response).catch(rethrowTruncated(machine))) as {
     answer: Answer;
     error?: { message: string };
   };
@@ -79,7 +79,7 @@ export const answering =
   async ({ body, machine = '', response }) => {
     const left = new AbortController();
     response.once('close', () => left.abort()).flushHeaders();
-    const timer = setInterval(() => response.write(' '), SPACE_MS);
+    const timer = setInterval(() => response.write(' '), KEEP_ALIVE_MS);
     try {
       response.end(JSON.stringify({ answer: await work(body as never, machine, left.signal) }));
     } catch (cause) {
@@ -123,7 +123,9 @@ export async function fetchFolder(
     cancelSignal: signal,
     stdout: 'ignore',
   });
-  const received = pipeline(answer, hashing(hash), tar.stdin, { signal }).catch(brokenOff(machine));
+  const received = pipeline(answer, hashing(hash), tar.stdin, { signal }).catch(
+    rethrowTruncated(machine),
+  );
   await Promise.all([received, tar]);
   if (hash.digest('hex') !== answer.trailers[CHECKSUM])
     throw machineError('MESH_ERR_MACHINE_DATA', `The data from ${machine} arrived incomplete.`, {

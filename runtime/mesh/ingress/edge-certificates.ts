@@ -38,8 +38,8 @@ const ANSWER_MS = 5_000;
  * How long to wait for a live but slow server. Without its report, both servers might request the
  * same certificate.
  */
-const PATIENCE_MS = 30_000;
-const AGAIN_MS = 1_000;
+const REPORTS_TIMEOUT_MS = 30_000;
+const RETRY_MS = 1_000;
 /**
  * Longer than a certificate request takes. The requesting server may never withdraw its challenge.
  */
@@ -124,12 +124,12 @@ function peersOf({ machines, https, secrets, clock, signal }: Sharing): OrderPee
       return machines.identity.settings.name;
     },
     async reports() {
-      const untilMs = clock.monotonicNow() + PATIENCE_MS;
+      const untilMs = clock.monotonicNow() + REPORTS_TIMEOUT_MS;
       for (;;) {
         const all = await askAll<OrdersReport | null>({ kind: 'report' });
         if (isComplete(new Map(all)) || signal.aborted || clock.monotonicNow() > untilMs)
           return new Map(all.flatMap(([machine, report]) => (report ? [[machine, report]] : [])));
-        await pause(clock, AGAIN_MS, signal);
+        await pause(clock, RETRY_MS, signal);
       }
     },
     fetch: async (machine, host) => secrets.open(await ask(machine, { kind: 'kept', host })),

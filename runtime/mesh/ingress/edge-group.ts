@@ -139,7 +139,7 @@ class EdgeGroup implements Edge {
   /** The counters of the other processes are up to a second old. */
   counters(): EdgeCounters {
     const others = [...this.#members].map(({ counters }) => counters ?? NOTHING);
-    return together(this.#apps(), [this.#options.edge.counters(), this.#past, ...others]);
+    return sumCounters(this.#apps(), [this.#options.edge.counters(), this.#past, ...others]);
   }
 
   readonly #apps = (): string[] => [...this.#options.routes.routes()].map(({ app }) => app);
@@ -178,14 +178,14 @@ class EdgeGroup implements Edge {
       () => this.#forget(member),
     );
     const port = edge.addresses[0]?.port ?? 0;
-    this.#tellOne(member, (own) => own.open({ ...given, port, sockets }));
+    this.#notifyOne(member, (own) => own.open({ ...given, port, sockets }));
     for (const change of certificates?.all() ?? [])
-      this.#tellOne(member, (own) => own.certificateChanged(change));
+      this.#notifyOne(member, (own) => own.certificateChanged(change));
     for (const machine of links?.silent() ?? [])
-      this.#tellOne(member, (own) => own.setSilent(machine, true));
+      this.#notifyOne(member, (own) => own.setSilent(machine, true));
     for (const { app, targets, settings: ofApp } of routes.routes()) {
       const published = targets.filter(({ isDraining }) => !isDraining);
-      this.#tellOne(member, (own) =>
+      this.#notifyOne(member, (own) =>
         own.publish(
           app,
           published.map(({ target }) => target),
@@ -193,7 +193,8 @@ class EdgeGroup implements Edge {
         ),
       );
       for (const { isAvailable, target } of published)
-        if (!isAvailable) this.#tellOne(member, (own) => own.setAvailable(target.instance, false));
+        if (!isAvailable)
+          this.#notifyOne(member, (own) => own.setAvailable(target.instance, false));
     }
     void this.#askOne(member, (own) => own.listen()).then(() => (member.isListening = true));
     await exited;
@@ -209,7 +210,7 @@ class EdgeGroup implements Edge {
       spent: (app, client) => {
         routes.routeOf(app)?.rates.spend(client, clock.monotonicNow());
         for (const member of this.#members)
-          if (member.child !== child) this.#tellOne(member, (own) => own.spent(app, client));
+          if (member.child !== child) this.#notifyOne(member, (own) => own.spent(app, client));
       },
     };
   }
@@ -222,32 +223,32 @@ class EdgeGroup implements Edge {
       connections: 0,
       apps: Object.fromEntries(apps.map(([app, counted]) => [app, { ...counted, inFlight: 0 }])),
     };
-    this.#past = together(this.#apps(), [this.#past, last]);
+    this.#past = sumCounters(this.#apps(), [this.#past, last]);
   }
 
   #notify(call: (calls: Remote<EdgeProcess>) => Promise<unknown>): void {
-    for (const member of this.#members) this.#tellOne(member, call);
+    for (const member of this.#members) this.#notifyOne(member, call);
   }
 
-  #tellOne(member: Member, call: (calls: Remote<EdgeProcess>) => Promise<unknown>): void {
+  #notifyOne(member: Member, call: (calls: Remote<EdgeProcess>) => Promise<unknown>): void {
     void this.#askOne(member, call);
   }
 
   #ask<Answer>(
     call: (calls: Remote<EdgeProcess>) => Promise<Answer>,
-    patienceMs: number,
+    extraMs: number,
   ): Promise<readonly (Answer | undefined)[]> {
-    return Promise.all([...this.#members].map((one) => this.#askOne(one, call, patienceMs)));
+    return Promise.all([...this.#members].map((one) => this.#askOne(one, call, extraMs)));
   }
 
   /** Resolves to undefined if the process exits, or is killed, before it responds. */
   async #askOne<Answer>(
     { child, calls, isListening }: Member,
     call: (calls: Remote<EdgeProcess>) => Promise<Answer>,
-    patienceMs = 0,
+    extraMs = 0,
   ): Promise<Answer | undefined> {
     const { clock, warn } = this.#options;
-    const deadlineMs = patienceMs + (isListening ? ANSWER_MS : START_MS);
+    const deadlineMs = extraMs + (isListening ? ANSWER_MS : START_MS);
     const timer = clock.setTimeout(() => void child.kill('SIGKILL'), deadlineMs);
     try {
       return await call(calls);
@@ -276,7 +277,7 @@ export const createEdgeGroup = (options: EdgeGroupOptions): Edge => new EdgeGrou
 const cancelledOf = (ended: readonly ({ readonly cancelled: number } | undefined)[]): number =>
   ended.reduce((sum, one) => sum + (one?.cancelled ?? 0), 0);
 
-function together(apps: readonly string[], all: readonly EdgeCounters[]): EdgeCounters {
+function sumCounters(apps: readonly string[], all: readonly EdgeCounters[]): EdgeCounters {
   const total = (pick: (one: EdgeCounters) => number | undefined): number =>
     all.reduce((sum, one) => sum + (pick(one) ?? 0), 0);
   const codes = new Set(all.flatMap(({ refusals }) => Object.keys(refusals) as EdgeErrorCode[]));

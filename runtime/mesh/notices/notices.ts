@@ -82,15 +82,15 @@ export class Notices implements NoticeControl {
   readonly #shared: SharedReceivers;
   /** The server that sends mesh-wide alerts, or null if that is unknown. */
   #sender: string | null = null;
-  #there: readonly string[] = [];
+  #reachable: readonly string[] = [];
   /** The channels that a connection probe has just reached; see `#send`. */
   readonly #reached = new Set<string>();
-  readonly #ending = new AbortController();
+  readonly #closing = new AbortController();
   /** The delivery in flight for each channel. Sending one message at a time keeps them in order. */
   readonly #sending = new Map<string, Promise<void>>();
   #state: NoticeState;
   /** The state as last written to disk. */
-  #kept: NoticeState;
+  #saved: NoticeState;
   #isDiskFailing = false;
   readonly #write = serialize();
   /** Serializes changes to the channel list. */
@@ -104,7 +104,7 @@ export class Notices implements NoticeControl {
     this.#elsewhere = elsewhere;
     this.#machine = parts.machines === undefined ? hostname() : parts.machine;
     this.#state = readNotices(parts.paths, parts.ports.warn);
-    this.#kept = this.#state;
+    this.#saved = this.#state;
     this.#observer = new Observer(parts);
     this.#shared = new SharedReceivers(parts);
   }
@@ -114,9 +114,9 @@ export class Notices implements NoticeControl {
     const { clock, paths, machines } = this.#parts;
     this.#observer.stop();
     await withTimeout(clock, STOP_MS, Promise.all(this.#sending.values()));
-    this.#ending.abort();
+    this.#closing.abort();
     await Promise.all(this.#sending.values());
-    await this.#keep();
+    await this.#save();
     // The addresses were encrypted with the key of the mesh that this server has left.
     if (machines?.hasLeft === true) await rm(noticesPath(paths), { force: true });
   }
@@ -125,7 +125,7 @@ export class Notices implements NoticeControl {
   async poll(signal: AbortSignal): Promise<void> {
     const contact = await this.#shared.contact();
     this.#sender = contact.teller;
-    this.#there = contact.there;
+    this.#reachable = contact.there;
     // The channels that are already known must still get their alerts.
     await this.#followReceivers().catch((error: unknown) =>
       this.#warnOnce('reading the alert channels', error),
@@ -133,9 +133,9 @@ export class Notices implements NoticeControl {
     const open = this.#state.episodes.filter(({ endedMs }) => endedMs === null);
     const keys = new Set(open.map(({ key }) => key));
     const withDeployed = this.#state.receivers.some(({ only }) => only?.includes('deployed'));
-    this.#note(await this.#observer.look(keys, contact, withDeployed));
+    this.#recordObservation(await this.#observer.look(keys, contact, withDeployed));
     if (!signal.aborted) this.#notify();
-    await this.#keep();
+    await this.#save();
   }
 
   /** Skips a repeated warning, because the next poll may fail for the same reason. */
@@ -173,7 +173,7 @@ export class Notices implements NoticeControl {
     this.#state = { ...this.#state, receivers: next, episodes: told };
   }
 
-  #note({ troubles, unsure, ends }: Observation): void {
+  #recordObservation({ troubles, unsure, ends }: Observation): void {
     const nowMs = this.#parts.clock.now();
     const { receivers, paces } = this.#state;
     const failing = receivers.flatMap((one) => troubleOf(one, paces[one.name]) ?? []);
@@ -200,9 +200,9 @@ export class Notices implements NoticeControl {
     for (const receiver of receivers) {
       const { name } = receiver;
       const all = newsFor(receiver, this.#state.episodes, nowMs);
-      const news = all.filter(({ episode }) => this.#tellerOf(episode) === machine);
+      const news = all.filter(({ episode }) => this.#senderOf(episode) === machine);
       const others = all.filter(
-        ({ episode }) => ![machine, null].includes(this.#tellerOf(episode)),
+        ({ episode }) => ![machine, null].includes(this.#senderOf(episode)),
       );
       // Track what the sending server has delivered, so that this one can take over if it fails.
       if (others.length > 0)
@@ -230,10 +230,10 @@ export class Notices implements NoticeControl {
    * announced by whichever server reported the outage, because the recovered one may now be the
    * leader and know nothing about it.
    */
-  #tellerOf({ isShared, kind, endedMs, by }: Incident): string | null {
+  #senderOf({ isShared, kind, endedMs, by }: Incident): string | null {
     if (!isShared) return this.#parts.machine;
     const isEnd = kind === 'machine' && endedMs !== null;
-    return isEnd && by !== undefined && this.#there.includes(by) ? by : this.#sender;
+    return isEnd && by !== undefined && this.#reachable.includes(by) ? by : this.#sender;
   }
 
   /** Delivers alerts to one channel and records the result. Never rejects. */
@@ -246,13 +246,13 @@ export class Notices implements NoticeControl {
     const wasReached = this.#reached.delete(name);
     const isEarly = !wasReached && news.some(({ episode }) => episode.kind === 'machine');
     const failure = await (isEarly
-      ? this.#reach(receiver)
+      ? this.#probe(receiver)
       : this.#deliver(receiver, messageOf(news, this.#machine, clock.now())));
     if (isEarly && failure === undefined) return void this.#reached.add(name);
     // Ignore the result if the channel was removed in the meantime, or if shutdown interrupted the
     // delivery.
     if (!this.#state.receivers.includes(receiver)) return;
-    if (failure !== undefined && this.#ending.signal.aborted) return;
+    if (failure !== undefined && this.#closing.signal.aborted) return;
     const before = this.#state.paces[name] ?? NEW_PACE;
     if (failure === undefined) {
       if (before.problem !== null)
@@ -264,11 +264,11 @@ export class Notices implements NoticeControl {
         warn(`alerts to ${name} (${address})`, failure.problem);
       this.#setPace(name, undelivered(before, failure, clock.now(), random.fraction()));
     }
-    await this.#keep();
+    await this.#save();
   }
 
   /** Probes a channel by connecting without sending anything. */
-  async #reach({ sealed }: Receiver): Promise<DeliveryFailure | undefined> {
+  async #probe({ sealed }: Receiver): Promise<DeliveryFailure | undefined> {
     const target = this.#open(sealed);
     if (target === undefined) return OTHER_KEY;
     const place = placeOf(target);
@@ -276,7 +276,7 @@ export class Notices implements NoticeControl {
     // `once` reports the first error. This listener ignores later ones.
     const socket = connect(place).on('error', () => undefined);
     try {
-      await once(socket, 'connect', { signal: AbortSignal.any([late, this.#ending.signal]) });
+      await once(socket, 'connect', { signal: AbortSignal.any([late, this.#closing.signal]) });
       return undefined;
     } catch (error) {
       const cause = late.aborted ? { code: 'ETIMEDOUT' } : error;
@@ -302,20 +302,20 @@ export class Notices implements NoticeControl {
 
   async #deliver({ sealed }: Receiver, message: Message): Promise<DeliveryFailure | undefined> {
     const target = this.#open(sealed);
-    return target === undefined ? OTHER_KEY : deliver(target, message, this.#ending.signal);
+    return target === undefined ? OTHER_KEY : deliver(target, message, this.#closing.signal);
   }
 
   /**
    * Saves the state if it has changed. If the write fails, alerts are still sent and the next call
    * retries it.
    */
-  #keep(): Promise<void> {
+  #save(): Promise<void> {
     const write = async (): Promise<void> => {
       const state = this.#state;
-      if (state === this.#kept) return;
+      if (state === this.#saved) return;
       try {
         await writeNotices(this.#parts.paths, state);
-        this.#kept = state;
+        this.#saved = state;
         this.#isDiskFailing = false;
       } catch (error) {
         if (!this.#isDiskFailing) this.#parts.ports.warn('saving the alert state', error);
@@ -433,7 +433,7 @@ export class Notices implements NoticeControl {
         ...(only && { only }),
         addedMs: clock.now(),
       };
-      const news = isUntested ? [] : await this.#try(receiver);
+      const news = isUntested ? [] : await this.#sendTest(receiver);
       const before = this.#state.receivers;
       const receivers = await this.#shared.change(before, (all) => {
         // The name may have been taken on another server in the meantime.
@@ -451,7 +451,7 @@ export class Notices implements NoticeControl {
         episodes: told,
         paces: { ...paces, [name]: isUntested ? NEW_PACE : delivered(NEW_PACE, clock.now()) },
       };
-      await this.#keepOr(`${name} could not be added`, before);
+      await this.#saveOrUndo(`${name} could not be added`, before);
       return this.#viewOf(receiver);
     });
 
@@ -469,28 +469,28 @@ export class Notices implements NoticeControl {
         episodes: withoutReceiver(episodes, name),
         paces: others,
       };
-      await this.#keepOr(`${name} could not be removed`, before);
+      await this.#saveOrUndo(`${name} could not be removed`, before);
     });
 
   readonly testReceiver = async (name: string): Promise<void> => {
     const { clock } = this.#parts;
     const receiver = this.#find(name);
-    const news = await this.#try(receiver);
+    const news = await this.#sendTest(receiver);
     // A successful test clears the backoff, and repeated tests must not delay real alerts.
     const pace = delivered(this.#state.paces[name] ?? NEW_PACE, clock.now());
     this.#setPace(name, { ...pace, nextMs: clock.now() });
     this.#setEpisodes(noteTold(this.#state.episodes, news, [name], this.#parts.machine));
-    await this.#keep();
+    await this.#save();
   };
 
   /**
    * Saves a channel change, or undoes it and throws. A change that was reported as done must
    * survive a restart.
    */
-  async #keepOr(what: string, before: readonly Receiver[]): Promise<void> {
-    await this.#keep();
+  async #saveOrUndo(what: string, before: readonly Receiver[]): Promise<void> {
+    await this.#save();
     // In a multi-server mesh, the list is also stored in etcd.
-    if (this.#kept.receivers === this.#state.receivers || this.#parts.machines !== undefined)
+    if (this.#saved.receivers === this.#state.receivers || this.#parts.machines !== undefined)
       return;
     this.#state = { ...this.#state, receivers: before };
     throw noticeError('MESH_ERR_NOTICE_INVALID', `${what}: the state directory is not writable.`, {
@@ -505,7 +505,7 @@ export class Notices implements NoticeControl {
   }
 
   /** Sends a test message that lists the open incidents, and resolves to the alerts it included. */
-  async #try(receiver: Receiver): Promise<readonly News[]> {
+  async #sendTest(receiver: Receiver): Promise<readonly News[]> {
     const nowMs = this.#parts.clock.now();
     const open = this.#state.episodes.filter((one) => isThere(one, nowMs));
     const untold = open.map((episode) => ({ ...episode, told: {} }));

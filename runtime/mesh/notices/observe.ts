@@ -88,7 +88,7 @@ export class Observer {
   /** The last warning logged for each failing check. */
   readonly #warned = new Map<string, string>();
   /** Directories whose free space query has not returned yet. */
-  readonly #asked = new Set<string>();
+  readonly #pendingQueries = new Set<string>();
   readonly #unwatch: () => void;
 
   constructor(parts: MeshParts) {
@@ -108,12 +108,12 @@ export class Observer {
   ): Promise<Observation> {
     const found: Found = { troubles: [], unsure: new Set(), ends: new Map() };
     const sources = {
-      crash: () => this.#lookAtApps(found, open),
-      job: () => this.#lookAtJobs(found),
-      certificate: () => this.#lookAtCertificates(found, contact),
-      disk: () => this.#lookAtDisks(found, open),
-      backup: async () => this.#lookAtBackup(found),
-      machine: async () => this.#lookAtMachines(found, contact),
+      crash: () => this.#checkApps(found, open),
+      job: () => this.#checkJobs(found),
+      certificate: () => this.#checkCertificates(found, contact),
+      disk: () => this.#checkDisks(found, open),
+      backup: async () => this.#checkBackup(found),
+      machine: async () => this.#checkMachines(found, contact),
     } as const;
     for (const [kind, look] of Object.entries(sources))
       await this.#isolate(kind, look, () => {
@@ -137,7 +137,7 @@ export class Observer {
     }
   }
 
-  async #lookAtApps(found: Found, open: ReadonlySet<string>): Promise<void> {
+  async #checkApps(found: Found, open: ReadonlySet<string>): Promise<void> {
     const plans = this.#plans;
     const names = new Set(plans.map(({ app }) => app));
     for (const app of this.#apps.keys()) if (!names.has(app)) this.#apps.delete(app);
@@ -146,7 +146,7 @@ export class Observer {
       const { app } = plan;
       await this.#isolate(
         `app ${app}`,
-        () => this.#lookAtApp(found, plan, open),
+        () => this.#checkApp(found, plan, open),
         () => {
           for (const kind of ['crash', 'down', 'deployment', 'deployed'])
             found.unsure.add(`${kind} ${app}`);
@@ -155,20 +155,20 @@ export class Observer {
     }
   }
 
-  async #lookAtApp(found: Found, plan: Plan, open: ReadonlySet<string>): Promise<void> {
+  async #checkApp(found: Found, plan: Plan, open: ReadonlySet<string>): Promise<void> {
     const { fabric } = this.#parts;
     const { app, generation } = plan;
     const known = this.#apps.get(app);
     const isCurrent = known?.generation === generation && known.newest?.outcome !== 'pending';
     const newest = isCurrent ? known.newest : (await fabric.history(app))[0];
     this.#apps.set(app, { generation, newest });
-    await this.#lookAtDeployment(found, plan, newest);
+    await this.#checkDeployment(found, plan, newest);
     // A deployment in progress reports its own outcome.
     if (newest?.outcome === 'pending') found.unsure.add(`crash ${app}`).add(`down ${app}`);
-    else await this.#lookAtSlots(found, plan, await fabric.slotReports(app), open);
+    else await this.#checkSlots(found, plan, await fabric.slotReports(app), open);
   }
 
-  async #lookAtDeployment(
+  async #checkDeployment(
     { troubles, unsure, ends }: Found,
     { app, intent }: Plan,
     newest: Deployment | undefined,
@@ -214,7 +214,7 @@ export class Observer {
     });
   }
 
-  async #lookAtSlots(
+  async #checkSlots(
     { troubles, unsure, ends }: Found,
     { app, intent, max }: Plan,
     reports: readonly SlotReport[],
@@ -291,7 +291,7 @@ export class Observer {
   }
 
   /** Checks the jobs on this server. Histories are reread only if their directory has changed. */
-  async #lookAtJobs(found: Found): Promise<void> {
+  async #checkJobs(found: Found): Promise<void> {
     const { paths, tree } = this.#parts;
     const folder = statSync(paths.jobs, { throwIfNoEntry: false });
     const stamp = `${folder?.mtimeMs} ${folder?.ctimeMs}`;
@@ -313,13 +313,13 @@ export class Observer {
       else if (this.#jobs.files.has(`${app}.json`))
         await this.#isolate(
           key,
-          () => this.#lookAtJob(found, app),
+          () => this.#checkJob(found, app),
           () => found.unsure.add(key),
         );
     }
   }
 
-  async #lookAtJob({ troubles, unsure, ends }: Found, app: string): Promise<void> {
+  async #checkJob({ troubles, unsure, ends }: Found, app: string): Promise<void> {
     const { paths, ports } = this.#parts;
     const { runs } = this.#jobs;
     const isTelling = (run: JobRun): boolean => run.startedAt !== null && !wasInterrupted(run);
@@ -347,15 +347,15 @@ export class Observer {
     });
   }
 
-  async #lookAtCertificates(found: Found, { teller }: Contact): Promise<void> {
+  async #checkCertificates(found: Found, { teller }: Contact): Promise<void> {
     const { https, pageHost, machines, machine, clock } = this.#parts;
     const { troubles } = found;
     const trouble = { kind: 'certificate', isShared: false } as const;
     if (https !== undefined) {
-      if (pageHost !== undefined) this.#lookAtHost(found, https, teller, pageHost, null);
+      if (pageHost !== undefined) this.#checkHost(found, https, teller, pageHost, null);
       for (const { app, hosts = [], intent } of this.#plans)
         for (const host of intent === 'run' ? new Set(hosts.map((claim) => claim.host)) : [])
-          this.#lookAtHost(found, https, teller, host, app);
+          this.#checkHost(found, https, teller, host, app);
     }
     const leftMs = Date.parse(machines?.identity.certificate.validTo ?? '') - clock.now();
     if (leftMs < MACHINE_CERTIFICATE_MS / 4)
@@ -363,7 +363,7 @@ export class Observer {
         ...trouble,
         key: 'machine-certificate',
         app: null,
-        text: `The certificate of the server ${machine} ${endText(leftMs)} and was not renewed: other servers reject an expired certificate`,
+        text: `The certificate of the server ${machine} ${expiryText(leftMs)} and was not renewed: other servers reject an expired certificate`,
         command: 'mesh node ls',
       });
     const rows = await certificateRows(this.#parts);
@@ -388,7 +388,7 @@ export class Observer {
     }
   }
 
-  #lookAtHost(
+  #checkHost(
     { troubles, unsure, ends }: Found,
     https: Https,
     teller: string | null,
@@ -420,15 +420,15 @@ export class Observer {
       ...about,
       // Alert again when the expiry is near.
       occurrence: isSoon ? 'soon' : 'renewal',
-      text: `The certificate of ${host} ${endText(leftMs)} and was not renewed${why}`,
+      text: `The certificate of ${host} ${expiryText(leftMs)} and was not renewed${why}`,
     });
   }
 
-  async #lookAtDisks({ troubles, unsure, ends }: Found, open: ReadonlySet<string>): Promise<void> {
+  async #checkDisks({ troubles, unsure, ends }: Found, open: ReadonlySet<string>): Promise<void> {
     const { home, data, instances, logs } = this.#parts.paths;
     const seen = new Set<string>();
     for (const folder of [home, data, instances, logs]) {
-      const found = await this.#roomAt(folder);
+      const found = await this.#freeSpaceAt(folder);
       // The directory's file system is unknown, so leave all disk incidents unchanged.
       if (found === 'late') unsure.add('disk');
       if (found === undefined || found === 'late' || seen.has(found.path)) continue;
@@ -473,10 +473,10 @@ export class Observer {
    * Queries free space with a timeout. A network file system may hang, so it is not queried again
    * until the last query returns.
    */
-  async #roomAt(folder: string): Promise<Room | undefined | 'late'> {
-    if (this.#asked.has(folder)) return 'late';
-    this.#asked.add(folder);
-    const answer = roomAt(folder).finally(() => this.#asked.delete(folder));
+  async #freeSpaceAt(folder: string): Promise<FreeSpace | undefined | 'late'> {
+    if (this.#pendingQueries.has(folder)) return 'late';
+    this.#pendingQueries.add(folder);
+    const answer = freeSpaceAt(folder).finally(() => this.#pendingQueries.delete(folder));
     const found = await withTimeout(
       this.#parts.clock,
       DISK_TIMEOUT_MS,
@@ -485,7 +485,7 @@ export class Observer {
     return found ? found.room : 'late';
   }
 
-  #lookAtBackup({ troubles, ends }: Found): void {
+  #checkBackup({ troubles, ends }: Found): void {
     const settings = readBackupSettings(this.#parts.paths.home);
     if (!settings?.failure) return void ends.set('backup', 'Backups are succeeding again');
     const text = `The backup failed: ${settings.failure.message} ${lastGoodText(settings)}`;
@@ -499,7 +499,7 @@ export class Observer {
     });
   }
 
-  #lookAtMachines({ troubles, ends }: Found, { hasMajority, silent }: Contact): void {
+  #checkMachines({ troubles, ends }: Found, { hasMajority, silent }: Contact): void {
     const { machines, machine: here } = this.#parts;
     if (machines === undefined) return;
     const about = { kind: 'machine', app: null, command: 'mesh node ls', isShared: true } as const;
@@ -523,14 +523,14 @@ export class Observer {
   }
 }
 
-interface Room {
+interface FreeSpace {
   /** The mount point, by which users know the file system. */
   readonly path: string;
   readonly room: StatsFs;
 }
 
 /** Returns the mount point and free space of a directory, or undefined if it does not exist. */
-async function roomAt(folder: string): Promise<Room | undefined> {
+async function freeSpaceAt(folder: string): Promise<FreeSpace | undefined> {
   try {
     const { dev } = await stat(folder);
     let path = await realpath(folder);
@@ -551,7 +551,7 @@ function originText(origin: Origin | undefined): string {
     : ` By ${by}${commit === undefined ? '' : `: ${commit}`}.`;
 }
 
-const endText = (leftMs: number): string =>
+const expiryText = (leftMs: number): string =>
   leftMs > 0 ? `expires in ${span(leftMs)}` : 'has expired';
 
 const bytesText = (bytes: number): string =>

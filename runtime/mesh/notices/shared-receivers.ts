@@ -41,7 +41,7 @@ export class SharedReceivers {
   readonly #parts: MeshParts;
   /** Since when quorum has been lost with the same set of reachable servers. */
   #awaySinceMs: number | undefined;
-  #there = '';
+  #reachable = '';
   /** The version of the newest known list. */
   #version = 0;
 
@@ -65,7 +65,7 @@ export class SharedReceivers {
       const there = [machine, ...neighbours.alive.map((one) => one.machine)];
       return { hasMajority: true, silent, there, teller: neighbours.records.get('leader') ?? null };
     }
-    const answers = await Promise.all(others.map(({ name }) => this.#isThere(name)));
+    const answers = await Promise.all(others.map(({ name }) => this.#isReachable(name)));
     const silent = others.filter((_, at) => answers[at] === false).map(({ name }) => name);
     const there = [
       machine,
@@ -73,14 +73,14 @@ export class SharedReceivers {
     ].toSorted();
     const [first = machine] = there;
     // Restart the wait when the reachable set changes, because quorum may be about to return.
-    if (this.#awaySinceMs === undefined || this.#there !== there.join())
+    if (this.#awaySinceMs === undefined || this.#reachable !== there.join())
       this.#awaySinceMs = clock.monotonicNow();
-    this.#there = there.join();
+    this.#reachable = there.join();
     const isLong = clock.monotonicNow() - this.#awaySinceMs >= AWAY_MS;
     return { hasMajority: false, silent, there, teller: isLong ? first : null };
   }
 
-  async #isThere(machine: string): Promise<boolean> {
+  async #isReachable(machine: string): Promise<boolean> {
     const call = { timeoutMs: ANSWER_MS, signal: AbortSignal.timeout(ANSWER_MS) };
     try {
       return (await this.#parts.machines?.links.json<boolean>(machine, '/alive', call)) === true;

@@ -25,14 +25,14 @@ const NTFY_BYTES_MAX = 4_000;
 /** The Discord message flag that disables link previews. */
 const SUPPRESS_EMBEDS = 4;
 
-const inSlack = (text: string): string =>
+const escapeSlack = (text: string): string =>
   text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;');
 /** Escapes markup and mentions. */
-const inDiscord = (text: string): string => text.replace(/[\\*_~`|<>#@[\]]/g, String.raw`\$&`);
+const escapeDiscord = (text: string): string => text.replace(/[\\*_~`|<>#@[\]]/g, String.raw`\$&`);
 const bytesOf = (text: string): number => Buffer.byteLength(text);
 
 /** Prefixes chat messages with the server name, because many users run several servers. */
-const headed = ({ machine, lines }: Message): readonly string[] => [
+const withServerPrefix = ({ machine, lines }: Message): readonly string[] => [
   `[${machine}] ${lines[0] ?? ''}`,
   ...lines.slice(1),
 ];
@@ -44,14 +44,14 @@ interface Post {
 
 /** Builds the request. The URL always has the same host as the configured address. */
 export function postOf({ kind, url }: WebhookTarget, message: Message): Post {
-  const lines = headed(message);
+  const lines = withServerPrefix(message);
   switch (kind) {
     case 'slack': {
-      const text = linesWithin(lines.map(inSlack), SLACK_CHARS_MAX);
+      const text = linesWithin(lines.map(escapeSlack), SLACK_CHARS_MAX);
       return { url, body: { text, mrkdwn: false, unfurl_links: false, unfurl_media: false } };
     }
     case 'discord': {
-      const content = linesWithin(lines.map(inDiscord), DISCORD_CHARS_MAX);
+      const content = linesWithin(lines.map(escapeDiscord), DISCORD_CHARS_MAX);
       return { url, body: { content, allowed_mentions: { parse: [] }, flags: SUPPRESS_EMBEDS } };
     }
     case 'ntfy': {
@@ -150,13 +150,13 @@ function refusal(
     const problem = `${hostname} redirects to ${to}; add the channel with the final URL instead`;
     return { problem, isRefused: true };
   }
-  const said = wordsIn(text, target);
+  const said = errorTextIn(text, target);
   const problem = `${hostname} responded with status ${statusCode}${said === '' ? '' : ` (${said})`}`;
   const isBusy = statusCode === 429 || statusCode === 408 || statusCode === 425;
   return {
     problem,
     isRefused: statusCode < 500 && !isBusy,
-    retryAfterMs: pauseIn(headers['retry-after'], text),
+    retryAfterMs: retryAfterIn(headers['retry-after'], text),
   };
 }
 
@@ -176,7 +176,7 @@ function answerIn(text: string): Answer {
 }
 
 /** Extracts a short error text from a response, unless it repeats part of the secret URL. */
-function wordsIn(text: string, { url }: WebhookTarget): string {
+function errorTextIn(text: string, { url }: WebhookTarget): string {
   const { message, error } = answerIn(text);
   const found = [message, error, text].find((one) => typeof one === 'string') as string;
   const words = found.trim();
@@ -189,7 +189,7 @@ function wordsIn(text: string, { url }: WebhookTarget): string {
  * Parses Retry-After as seconds or a date (RFC 9110 §10.2.3). Discord gives a more precise value in
  * the body.
  */
-function pauseIn(header: string | undefined, text: string): number | undefined {
+function retryAfterIn(header: string | undefined, text: string): number | undefined {
   const { retry_after: seconds } = answerIn(text);
   if (typeof seconds === 'number' && seconds > 0) return seconds * 1_000;
   if (header === undefined) return undefined;

@@ -103,7 +103,7 @@ export class MachineLinks {
   /**
    * The connection options for a call. Connections of a replaced agent close when they become idle.
    */
-  #wayTo(machine: string, isKept: boolean) {
+  #connectionOptions(machine: string, isKept: boolean) {
     const { host, port, ...tls } = this.#options(machine);
     if (!isKept) return { host, port, ...tls, agent: false };
     // Disable session resumption, because a resumed session presents no certificate.
@@ -127,7 +127,12 @@ export class MachineLinks {
     try {
       response = await new Promise<IncomingMessage>((resolve, reject) => {
         const request = httpsRequest(
-          { ...this.#wayTo(machine, isRepeated), path, method, ...(signal && { signal }) },
+          {
+            ...this.#connectionOptions(machine, isRepeated),
+            path,
+            method,
+            ...(signal && { signal }),
+          },
           (answer) => {
             clearTimeout(timer);
             resolve(answer);

@@ -30,8 +30,8 @@ const INSTANCE_BYTES_MAX = 201;
  * How long other servers take to learn that an endpoint was removed. Their requests are still
  * served until then.
  */
-const NEWS_MS = 500;
-const DRAIN_LOOK_MS = 20;
+const PROPAGATION_MS = 500;
+const DRAIN_POLL_MS = 20;
 const SWITCHED = 'HTTP/1.1 101';
 
 /**
@@ -232,7 +232,7 @@ export class MachineServer {
       return undefined;
     });
     if (found === undefined || socket.destroyed) {
-      turnAway(socket);
+      rejectTunnel(socket);
       return;
     }
     const { instance, port, socket: path } = found;
@@ -246,7 +246,7 @@ export class MachineServer {
       if (left === 0) this.#tunnels.delete(instance);
       else this.#tunnels.set(instance, left);
       if (isReached) socket.destroySoon();
-      else turnAway(socket);
+      else rejectTunnel(socket);
     });
     socket.allowHalfOpen = true;
     local.on('error', () => local.destroy());
@@ -266,9 +266,9 @@ export class MachineServer {
     const beganMs = performance.now();
     const isOver = (): boolean => {
       const passedMs = performance.now() - beganMs;
-      return passedMs > timeoutMs || (passedMs > NEWS_MS && !this.#tunnels.has(instance));
+      return passedMs > timeoutMs || (passedMs > PROPAGATION_MS && !this.#tunnels.has(instance));
     };
-    while (!isOver()) await pause(systemClock, DRAIN_LOOK_MS);
+    while (!isOver()) await pause(systemClock, DRAIN_POLL_MS);
   }
 
   /**
@@ -282,8 +282,9 @@ export class MachineServer {
     const patienceMs = (): number => (this.#requests.size > 0 ? deadlineMs : othersMs);
     while (this.#sockets.size > 0 && performance.now() - beganMs < patienceMs()) {
       // Long-running calls, such as following logs, reconnect by themselves.
-      if (performance.now() - beganMs > NEWS_MS) for (const call of this.#calls) call.destroy();
-      await pause(systemClock, DRAIN_LOOK_MS);
+      if (performance.now() - beganMs > PROPAGATION_MS)
+        for (const call of this.#calls) call.destroy();
+      await pause(systemClock, DRAIN_POLL_MS);
     }
     for (const socket of this.#sockets) socket.destroy();
   }
@@ -293,7 +294,7 @@ export class MachineServer {
  * Closes a tunnel that reached no instance. Input is still drained, because a TCP reset could
  * overtake the reply.
  */
-function turnAway(socket: TLSSocket): void {
+function rejectTunnel(socket: TLSSocket): void {
   if (socket.destroyed || socket.alpnProtocol !== TOLD_TUNNEL_PROTOCOL) {
     socket.destroy();
     return;

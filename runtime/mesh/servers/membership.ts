@@ -304,7 +304,8 @@ export class Membership {
     const { identity, process } = this.#parts;
     const { name } = identity.settings;
     const wanted = votersOf(this.machines);
-    if (this.hasLostPlans && this.voters.has(name) && this.voters.size > 1) return this.#stepBack();
+    if (this.hasLostPlans && this.voters.has(name) && this.voters.size > 1)
+      return this.#leaveToRejoin();
     if (wanted.includes(name)) {
       if (this.voters.has(name) || this.#isLeaving) return;
       this.#isJoiningEtcd = true;
@@ -332,7 +333,7 @@ export class Membership {
    * Leaves the cluster in order to rejoin. A member that has forgotten its votes must not return
    * under the same identity.
    */
-  async #stepBack(): Promise<void> {
+  async #leaveToRejoin(): Promise<void> {
     const { identity, etcd, process } = this.#parts;
     const { name, address } = identity.settings;
     this.#members.use([...this.voters.values()].filter((one) => one !== address));

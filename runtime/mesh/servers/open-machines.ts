@@ -61,7 +61,7 @@ export interface OpenMachines {
 export async function openMachines(given: OpenMachines): Promise<Servers | undefined> {
   const { paths, clock, warn } = given;
   const before = MachineIdentity.read(paths.home);
-  const identity = before === undefined ? await begin(given) : await goOn(before, given);
+  const identity = before === undefined ? await begin(given) : await resume(before, given);
   if (identity === undefined) return undefined;
   const { name: machine, nodes } = identity.settings;
   renameNodes(paths.fabric, clock, { machine, nodes });
@@ -79,11 +79,11 @@ export async function openMachines(given: OpenMachines): Promise<Servers | undef
 }
 
 /** Applies whatever has changed since the last start of a server that already belongs to a mesh. */
-async function goOn(identity: MachineIdentity, given: OpenMachines): Promise<MachineIdentity> {
+async function resume(identity: MachineIdentity, given: OpenMachines): Promise<MachineIdentity> {
   const { paths, clock, wanted, warn } = given;
-  checkSame(identity, wanted);
+  assertSameMesh(identity, wanted);
   const process = new EtcdProcess({ identity, processes: createProcesses({ clock }), clock, warn });
-  const anew = await joinAgain(identity, process, given);
+  const anew = await rejoin(identity, process, given);
   if (anew !== undefined) return anew;
   await takeAddress(identity, process, wanted);
   // Test only changed settings: a known etcd may be down right now, and apps must start without it.
@@ -107,7 +107,7 @@ async function goOn(identity: MachineIdentity, given: OpenMachines): Promise<Mac
 }
 
 /** A removed server that presents an invitation joins as a new server. */
-async function joinAgain(identity: MachineIdentity, process: EtcdProcess, given: OpenMachines) {
+async function rejoin(identity: MachineIdentity, process: EtcdProcess, given: OpenMachines) {
   const { paths, wanted, warn } = given;
   if (wanted.invitation === undefined) return undefined;
   const links = new MachineLinks(identity, () => undefined);
@@ -218,7 +218,7 @@ async function begin(given: OpenMachines): Promise<MachineIdentity | undefined> 
 /**
  * Repeating the original command restarts a server, but options for a different mesh are an error.
  */
-function checkSame(identity: MachineIdentity, { invitation, etcd }: MachineOptions): void {
+function assertSameMesh(identity: MachineIdentity, { invitation, etcd }: MachineOptions): void {
   const { mesh, name } = identity.settings;
   if (etcd !== undefined && identity.store === undefined)
     throw machineError(

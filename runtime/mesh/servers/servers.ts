@@ -60,7 +60,7 @@ const LEASE_LOOK_MS = 100;
 const LEAVING_MS = 5_000;
 /** Allows time for an etcd leader election, as fabric writes do. */
 const ELECTION_MS = 5_000;
-const AGAIN_MS = 250;
+const RETRY_MS = 250;
 
 export type { MachineView };
 
@@ -131,7 +131,7 @@ export class Servers {
   readonly #membership: Membership;
   readonly #trust: SharedList<TrustEntry>;
   readonly #people: SharedList<PersonRecord>;
-  readonly #hearing: Heartbeats;
+  readonly #heartbeats: Heartbeats;
   #services: MachineServices | undefined;
   #fence: Fence | undefined;
   readonly #roots: SharedList<KeptRoots>;
@@ -175,7 +175,7 @@ export class Servers {
       (machine) => this.#membership.addressOf(machine),
       (certificate) => this.#membership.nameOf(certificate),
     );
-    this.#hearing = new Heartbeats({
+    this.#heartbeats = new Heartbeats({
       name,
       address,
       links: this.links,
@@ -222,8 +222,8 @@ export class Servers {
   async start(isLast = false): Promise<void> {
     await this.#renew().catch(leaveToChildren);
     if (this.identity.store === undefined) {
-      if (isLast) await this.#goOnAlone();
-      await (this.#process.hasData ? this.#startEtcd(isLast) : this.#beginAlone());
+      if (isLast) await this.#continueAsLastMember();
+      await (this.#process.hasData ? this.#startEtcd(isLast) : this.#bootstrapSingleMember());
     }
   }
 
@@ -234,7 +234,7 @@ export class Servers {
   }
 
   /** Creates or recreates a single-member etcd from this server's local state. */
-  async #beginAlone(): Promise<void> {
+  async #bootstrapSingleMember(): Promise<void> {
     if (this.identity.settings.voters.length > 1 || !this.#membership.hasLostPlans) return;
     await this.#process.setAside();
     await this.#startEtcd();
@@ -244,7 +244,7 @@ export class Servers {
    * Prepares to continue as the only member. Refuses if another member is reachable, because a
    * split brain could never be merged.
    */
-  async #goOnAlone(): Promise<void> {
+  async #continueAsLastMember(): Promise<void> {
     const { name, address, voters } = this.identity.settings;
     const refuse = (found: string): Error => machineError('MESH_ERR_MACHINE_VOTERS', found);
     if (!this.#process.hasData) throw refuse(`${name} was not an etcd member.`);
@@ -305,7 +305,7 @@ export class Servers {
   others(): readonly string[] {
     const { name } = this.identity.settings;
     const leased = this.agreement.neighbours.alive.map(({ machine }) => machine);
-    const heard = [...this.#membership.known.keys()].filter((one) => this.#hearing.isHeard(one));
+    const heard = [...this.#membership.known.keys()].filter((one) => this.#heartbeats.isHeard(one));
     return [...new Set([...leased, ...heard])].filter((machine) => machine !== name);
   }
 
@@ -319,13 +319,13 @@ export class Servers {
    */
   isSilent(machine: string): boolean {
     if (machine === this.identity.settings.name) return false;
-    if (!this.#hasMajority) return !this.#hearing.isHeard(machine);
+    if (!this.#hasMajority) return !this.#heartbeats.isHeard(machine);
     const isLeased = this.agreement.neighbours.records.has(`here/${machine}`);
-    return !isLeased || this.#hearing.isUnreachable(machine);
+    return !isLeased || this.#heartbeats.isUnreachable(machine);
   }
 
   hasFullDisk(machine: string): boolean {
-    return !this.isSilent(machine) && isDiskFull(this.#hearing.of(machine).freeBytes);
+    return !this.isSilent(machine) && isDiskFull(this.#heartbeats.of(machine).freeBytes);
   }
 
   #condition(): Condition {
@@ -358,7 +358,7 @@ export class Servers {
         voters: ({ certificate }) => membership.findVoters(requireCertificate(certificate)),
         condition: async ({ machine = '', url }) => {
           membership.hear(machine, url.searchParams.get('address') ?? '');
-          return this.#hearing.answer(machine);
+          return this.#heartbeats.answer(machine);
         },
         rename: async ({ body }) => {
           await this.rename(this.identity.settings.name, String(body));
@@ -422,7 +422,7 @@ export class Servers {
     const { records } = this.agreement.neighbours;
     const deadlineMs = performance.now() + LEASE_END_MS;
     const isEnding = (): boolean =>
-      this.#hearing.isUnreachable(name) && records.has(`here/${name}`);
+      this.#heartbeats.isUnreachable(name) && records.has(`here/${name}`);
     while (isEnding() && performance.now() < deadlineMs)
       await pause(this.#options.clock, LEASE_LOOK_MS);
     await retryEtcd(() => this.#membership.remove(name));
@@ -501,7 +501,7 @@ export class Servers {
     const { settings, store } = this.identity;
     const all = [...known].map(([name, { address }]) => {
       const [isHere, isSilent] = [name === settings.name, this.isSilent(name)];
-      const heard = this.#hearing.of(name);
+      const heard = this.#heartbeats.of(name);
       const isVoter = machines.size > 0 ? voters.has(name) : settings.voters.includes(address);
       return {
         name,
@@ -515,7 +515,7 @@ export class Servers {
           ? { version: VERSION, commit: this.#commit ?? null }
           : releaseOf(isSilent ? undefined : about.get(name))),
         foreignKeys: isHere ? [...this.#etcd.foreign.keys()] : [],
-        isHeard: isHere || this.#hearing.isHeard(name),
+        isHeard: isHere || this.#heartbeats.isHeard(name),
         ...heard,
       };
     });
@@ -552,7 +552,7 @@ export class Servers {
     ];
     return [
       ...(this.identity.store === undefined ? ownEtcd : []),
-      periodic(clock, { id: 'heartbeats', everyMs: ROUND_MS, run: () => this.#hearing.round() }),
+      periodic(clock, { id: 'heartbeats', everyMs: ROUND_MS, run: () => this.#heartbeats.round() }),
       ...Object.entries(tasks).map(([id, work]) =>
         periodic(clock, {
           id,
@@ -571,7 +571,7 @@ export class Servers {
   async #followMembership(): Promise<void> {
     if (this.agreement.isAway) await this.#membership.lookForVoters();
     if (this.isRemoved) return this.#leave();
-    await this.#beginAlone();
+    await this.#bootstrapSingleMember();
     if (this.agreement.isAway) return;
     // The rename succeeded in etcd, but the response was lost.
     const { ownName = this.identity.settings.name } = this.#membership;
@@ -645,7 +645,7 @@ export class Servers {
     this.#fence?.close(isStopping);
     // A task waits for etcd, which may wait for other servers.
     await withTimeout(this.#options.clock, ROUND_MS, Promise.allSettled(this.#running.values()));
-    this.#hearing.close();
+    this.#heartbeats.close();
     if (!this.#isLingering) await this.#disconnect(this.#server?.close());
     await (isStopping ? this.#process.stop() : this.#process.detach());
   }
@@ -659,7 +659,7 @@ export class Servers {
    * Tells the other edges to drop their idle tunnels. Otherwise this process might close one in the
    * middle of a request.
    */
-  async #sayLeaving(): Promise<void> {
+  async #announceLeaving(): Promise<void> {
     // A server that is unreachable or runs an older release keeps its tunnels until they are
     // closed.
     await Promise.allSettled(
@@ -681,7 +681,7 @@ export class Servers {
         const closed = edge.close(deadlineMs, idleMs);
         const othersMs = isWaitedFor ? Math.min(deadlineMs, idleMs ?? 0) : deadlineMs;
         const ended = this.#server?.close(deadlineMs, othersMs);
-        await this.#disconnect(closed, ended, (said ??= this.#sayLeaving()));
+        await this.#disconnect(closed, ended, (said ??= this.#announceLeaving()));
         return closed;
       },
       keepSockets: () => {
@@ -697,12 +697,12 @@ export class Servers {
  * writes do.
  */
 async function retryEtcd<Result>(work: () => Promise<Result>, againMs = 0): Promise<Result> {
-  for (const deadlineMs = performance.now() + againMs; ; await pause(systemClock, AGAIN_MS))
+  for (const deadlineMs = performance.now() + againMs; ; await pause(systemClock, RETRY_MS))
     try {
       return await work();
     } catch (cause) {
       if (!(cause instanceof EtcdError)) throw cause;
-      if (cause.isFull || performance.now() + AGAIN_MS > deadlineMs) throw unavailable(cause);
+      if (cause.isFull || performance.now() + RETRY_MS > deadlineMs) throw unavailable(cause);
     }
 }
 

@@ -62,7 +62,7 @@ export interface ServicesOptions extends Pick<RelayOptions, 'machines'> {
 /** With `direct`, the instance listens on the address itself. */
 type RoutingMode = 'edge' | 'relay' | 'direct';
 
-function wayOf({ strategy, max }: Plan, { type, port, serve }: SporeManifest): RoutingMode {
+function routingModeOf({ strategy, max }: Plan, { type, port, serve }: SporeManifest): RoutingMode {
   if (type !== 'tcp') return serve === undefined ? 'edge' : 'relay';
   return port === undefined && strategy === 'stop_first' && max <= 1 ? 'direct' : 'relay';
 }
@@ -85,12 +85,12 @@ export class Services implements PortPicker, Routes {
   /** The last routes published for each app, and the additional ports that have routes. */
   readonly #published = new Map<string, { said: Parameters<Routes['publish']>; ports: string[] }>();
   /** Clean-up functions that run when the edge closes. */
-  readonly #ends: (() => void)[] = [];
+  readonly #cleanups: (() => void)[] = [];
   #adopt: ((socket: Socket, app: string) => void) | undefined;
   /** Plans and endpoints are both keyed by app. */
   #plans: ReadonlyMap<string, Plan> = new Map();
   #endpoints: ReadonlyMap<string, readonly Endpoint[]> = new Map();
-  #ways = new Map<string, { readonly plan: Plan; readonly way: RoutingMode }>();
+  #modes = new Map<string, { readonly plan: Plan; readonly way: RoutingMode }>();
   readonly #inTurn = serialize();
   #next: Promise<void> | undefined;
   #retry: TimerId;
@@ -101,7 +101,7 @@ export class Services implements PortPicker, Routes {
     this.#relays = new Relays({
       ...options,
       endpointsOf: (app) =>
-        this.#ways.get(app)?.plan.intent === 'run' ? this.#endpointsOf(app) : undefined,
+        this.#modes.get(app)?.plan.intent === 'run' ? this.#endpointsOf(app) : undefined,
     });
   }
 
@@ -112,9 +112,9 @@ export class Services implements PortPicker, Routes {
   async open(adopt: (socket: Socket, app: string) => void): Promise<void> {
     const { fabric, machines } = this.#options;
     this.#adopt = adopt;
-    const settle = (): void => void this.#settle();
+    const settle = (): void => void this.#reconcile();
     watchFile(MACHINE_HOSTS, { persistent: false }, settle);
-    this.#ends.push(
+    this.#cleanups.push(
       () => unwatchFile(MACHINE_HOSTS, settle),
       fabric.watchPlans((plans) => {
         this.#plans = new Map(plans.map((plan) => [plan.app, plan]));
@@ -132,14 +132,14 @@ export class Services implements PortPicker, Routes {
         settle();
       }),
     );
-    await this.#settleAll(OPEN_WAIT_MS);
+    await this.#reconcileAll(OPEN_WAIT_MS);
   }
 
-  /** Runs `#settle` once the packages of all plans have been read, or after `waitMs`. */
-  async #settleAll(waitMs: number): Promise<void> {
+  /** Runs `#reconcile` once the packages of all plans have been read, or after `waitMs`. */
+  async #reconcileAll(waitMs: number): Promise<void> {
     const read = Promise.all(this.#plans.values().map((plan) => this.#read(plan)));
     await withTimeout(this.#options.clock, waitMs, read);
-    await this.#settle();
+    await this.#reconcile();
   }
 
   /**
@@ -148,10 +148,10 @@ export class Services implements PortPicker, Routes {
    */
   async close(deadlineMs: number): Promise<void> {
     this.#adopt = undefined;
-    for (const end of this.#ends.splice(0)) end();
+    for (const end of this.#cleanups.splice(0)) end();
     this.#options.clock.clearTimeout(this.#retry);
     await this.#inTurn.idle();
-    const closed = [...this.#listeners.values()].map((door) => once(door.close(), 'close'));
+    const closed = [...this.#listeners.values()].map((listener) => once(listener.close(), 'close'));
     this.#listeners.clear();
     this.#options.tls?.close();
     await Promise.all([...closed, this.#relays.drain(deadlineMs)]);
@@ -159,9 +159,9 @@ export class Services implements PortPicker, Routes {
 
   /** The MESH_SERVICE_NAME variables, with values such as `127.0.0.1:10300`. */
   async environment(): Promise<Record<string, string>> {
-    await this.#settleAll(PACKAGES_WAIT_MS);
+    await this.#reconcileAll(PACKAGES_WAIT_MS);
     return Object.fromEntries(
-      [...this.#ways.keys()].flatMap((name) => {
+      [...this.#modes.keys()].flatMap((name) => {
         const port = this.#ports.get(name);
         return port === undefined
           ? []
@@ -174,15 +174,15 @@ export class Services implements PortPicker, Routes {
     const plan = service === undefined ? undefined : this.#plans.get(service);
     if (plan === undefined) return this.#ports.free();
     await this.#read(plan);
-    await this.#settle();
+    await this.#reconcile();
     return this.#inTurn(async () => {
       const { app } = plan;
       const port = this.#ports.get(app);
-      if (port === undefined || this.#ways.get(app)?.way !== 'direct') return this.#ports.free();
+      if (port === undefined || this.#modes.get(app)?.way !== 'direct') return this.#ports.free();
       // A previous instance still holds the port. The mesh listens on it once that instance has
       // exited.
       if (await this.#isHeld(app, port)) return this.#ports.free();
-      this.#shut(app);
+      this.#closeListener(app);
       return listeningPorts().has(port) ? this.#move(app) : port;
     });
   }
@@ -282,7 +282,7 @@ export class Services implements PortPicker, Routes {
         );
     for (const name of [app, ...names.map((port) => portService(app, port))]) {
       if (!isName(name)) throw refusal(`the name ${name} is too long`, 'Rename the port.');
-      const other = this.#ways.get(name)?.plan ?? this.#plans.get(name);
+      const other = this.#modes.get(name)?.plan ?? this.#plans.get(name);
       if (other !== undefined && other.app !== app)
         throw refusal(
           `${name} would be the name of both an app and a port of ${name === app ? other.app : app}`,
@@ -296,8 +296,8 @@ export class Services implements PortPicker, Routes {
    * Idempotent.
    */
   async forget(app: string): Promise<readonly string[]> {
-    await this.#settle();
-    const isLeft = (name: string): boolean => !this.#ways.has(name) && !this.#plans.has(name);
+    await this.#reconcile();
+    const isLeft = (name: string): boolean => !this.#modes.has(name) && !this.#plans.has(name);
     const further = this.#ports
       .names()
       .filter((name) => name.startsWith(`${app}-`) && isName(name) && isLeft(name));
@@ -315,12 +315,12 @@ export class Services implements PortPicker, Routes {
         (manifest) => {
           this.#reading.delete(digest);
           this.#manifests.set(digest, manifest);
-          void this.#settle();
+          void this.#reconcile();
         },
         (error: unknown) => {
           warn(`assigning an address to ${app}`, error);
           const timer = clock.setTimeout(() => this.#reading.delete(digest), PACKAGE_RETRY_MS);
-          this.#ends.push(() => clock.clearTimeout(timer));
+          this.#cleanups.push(() => clock.clearTimeout(timer));
         },
       );
     this.#reading.set(digest, reading);
@@ -328,7 +328,7 @@ export class Services implements PortPicker, Routes {
   }
 
   /** Reconciles addresses, routes and host names with the current plans. Never rejects. */
-  #settle(): Promise<void> {
+  #reconcile(): Promise<void> {
     this.#next ??= this.#inTurn(async () => {
       this.#next = undefined;
       if (this.#adopt === undefined) return;
@@ -336,7 +336,7 @@ export class Services implements PortPicker, Routes {
       const failed = (about: string) => (error: unknown) => {
         if (!isUnavailable(error)) warn(about, error);
       };
-      this.#findWays();
+      this.#findModes();
       let seen: ReadonlySet<number> | undefined;
       // One scan is enough for all free ports. A port that was taken is checked again, because it
       // may have been released.
@@ -345,8 +345,8 @@ export class Services implements PortPicker, Routes {
       // In parallel, because each new address waits for a disk write and every starting instance
       // waits for the last one.
       await Promise.all(
-        [...this.#ways].map(([name, { plan, way }]) =>
-          this.#settleDoor(name, plan, way, isTaken).catch(
+        [...this.#modes].map(([name, { plan, way }]) =>
+          this.#reconcileListener(name, plan, way, isTaken).catch(
             failed(`assigning an address to ${name}`),
           ),
         ),
@@ -355,7 +355,7 @@ export class Services implements PortPicker, Routes {
       try {
         for (const [app, { said, ports }] of this.#published)
           if (ports.length > 0 || this.#manifestOf(app)?.ports) this.publish(...said);
-        if (this.#plans.size > 0) await writeHosts(paths.instances, [...this.#ways.keys()]);
+        if (this.#plans.size > 0) await writeHosts(paths.instances, [...this.#modes.keys()]);
       } catch (error) {
         warn('publishing the names of apps', error);
       }
@@ -371,9 +371,9 @@ export class Services implements PortPicker, Routes {
     return this.#endpoints.get(app) ?? [];
   }
 
-  #findWays(): void {
-    const before = this.#ways;
-    this.#ways = new Map();
+  #findModes(): void {
+    const before = this.#modes;
+    this.#modes = new Map();
     for (const plan of this.#plans.values()) {
       if (plan.ties?.partOf !== undefined) continue;
       void this.#read(plan);
@@ -381,18 +381,18 @@ export class Services implements PortPicker, Routes {
       if (manifest === undefined) {
         // Keep the existing routing until the new version's package is available.
         for (const [name, one] of before)
-          if (one.plan.app === plan.app) this.#ways.set(name, { ...one, plan });
+          if (one.plan.app === plan.app) this.#modes.set(name, { ...one, plan });
         continue;
       }
       if (manifest.type !== 'worker' && manifest.schedule === undefined)
-        this.#ways.set(plan.app, { plan, way: wayOf(plan, manifest) });
+        this.#modes.set(plan.app, { plan, way: routingModeOf(plan, manifest) });
       for (const name of Object.keys(manifest.ports ?? {}))
-        this.#ways.set(portService(plan.app, name), { plan, way: 'edge' });
+        this.#modes.set(portService(plan.app, name), { plan, way: 'edge' });
     }
-    for (const name of before.keys()) if (!this.#ways.has(name)) this.#shut(name);
+    for (const name of before.keys()) if (!this.#modes.has(name)) this.#closeListener(name);
   }
 
-  async #settleDoor(
+  async #reconcileListener(
     name: string,
     { app, intent }: Plan,
     way: RoutingMode,
@@ -405,11 +405,11 @@ export class Services implements PortPicker, Routes {
     const isOnOtherPort = this.#endpointsOf(app).some(({ url }) => !url.endsWith(`:${port}`));
     const isWanted =
       way !== 'direct' || isOnOtherPort || (intent === 'run' && (await isElsewhere()));
-    if (!isWanted) return this.#shut(name);
+    if (!isWanted) return this.#closeListener(name);
     if (this.#listeners.has(name)) return;
     if (await this.#isHeld(app, port)) {
       clock.clearTimeout(this.#retry);
-      this.#retry = clock.setTimeout(() => void this.#settle(), RETRY_MS);
+      this.#retry = clock.setTimeout(() => void this.#reconcile(), RETRY_MS);
       return;
     }
     // Check explicitly: with `reusePort`, a mesh running from a copy of the state directory would
@@ -433,15 +433,15 @@ export class Services implements PortPicker, Routes {
 
   /** Resolves to false if the port is in use. */
   async #listen(name: string, port: number): Promise<boolean> {
-    const door = createServer({ pauseOnConnect: true, noDelay: true }, (socket) => {
+    const listener = createServer({ pauseOnConnect: true, noDelay: true }, (socket) => {
       // `close` follows.
       socket.on('error', () => undefined);
       const pass = (): void => {
-        if (this.#ways.get(name)?.way === 'edge' && this.#adopt) return this.#adopt(socket, name);
+        if (this.#modes.get(name)?.way === 'edge' && this.#adopt) return this.#adopt(socket, name);
         socket.allowHalfOpen = true;
         return void this.#relays.pass(socket, name);
       };
-      const { plan: { app = name } = {}, way } = this.#ways.get(name) ?? {};
+      const { plan: { app = name } = {}, way } = this.#modes.get(name) ?? {};
       const { type, serve } = this.#manifestOf(app) ?? {};
       // Do not sniff other protocols for TLS: they may wait for the server to speak first, or start
       // with any byte.
@@ -449,21 +449,21 @@ export class Services implements PortPicker, Routes {
       if (this.#options.tls === undefined || !(speaksTls || way === 'edge')) return pass();
       return this.#options.tls.accept(socket, { app, port, speaksTls }, pass);
     });
-    door.maxConnections = CONNECTIONS_MAX;
+    listener.maxConnections = CONNECTIONS_MAX;
     try {
       // `reusePort` lets the next runtime listen before this one stops.
-      await once(door.listen({ host: '127.0.0.1', port, reusePort: true }), 'listening');
+      await once(listener.listen({ host: '127.0.0.1', port, reusePort: true }), 'listening');
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'EADDRINUSE') return false;
       throw error;
     }
-    door.on('error', (error) => this.#options.warn(`accepting a connection to ${name}`, error));
-    this.#listeners.set(name, door);
+    listener.on('error', (error) => this.#options.warn(`accepting a connection to ${name}`, error));
+    this.#listeners.set(name, listener);
     return true;
   }
 
   /** Stops listening. Accepted connections stay open. */
-  #shut(name: string): void {
+  #closeListener(name: string): void {
     this.#listeners.get(name)?.close();
     this.#listeners.delete(name);
   }

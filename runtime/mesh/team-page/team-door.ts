@@ -125,7 +125,7 @@ export class TeamDoor implements Door {
   addRoutes(app: Hono<Env>): void {
     app.get('/api/session', (context) => {
       const owner = this.#ownerOf(context.req.header());
-      return context.json(owner ? this.#told(owner) : null);
+      return context.json(owner ? this.#loginInfo(owner) : null);
     });
     app.post('/api/session/challenge', async (context) =>
       context.json(await this.#passkeys.optionsToLogIn(this.#siteOf(context.req.header()))),
@@ -147,7 +147,7 @@ export class TeamDoor implements Door {
             : "This passkey is not registered here, or its owner's access was revoked.",
         );
       context.header('Set-Cookie', cookieOf(found.session));
-      return context.json(this.#told(found.owner));
+      return context.json(this.#loginInfo(found.owner));
     });
     app.delete('/api/session', async (context) => {
       const owner = this.#ownerOf(context.req.header());
@@ -175,14 +175,14 @@ export class TeamDoor implements Door {
         body.success &&
         (await proved(() => this.#passkeys.add(owner, body.data.passkey, site))) === true;
       return isAdded
-        ? context.json(this.#told(owner), 201)
+        ? context.json(this.#loginInfo(owner), 201)
         : refuse(context, 'MESH_ERR_INSPECT_LOGIN', 'This passkey cannot be added.');
     });
     app.delete('/api/passkeys/:id', async (context) => {
       const owner = this.#ownerOf(context.req.header());
       if (owner === undefined) return notLoggedIn(context);
       await this.#logins.removePasskey(owner, context.req.param('id'));
-      return context.json(this.#told(owner));
+      return context.json(this.#loginInfo(owner));
     });
   }
 
@@ -200,7 +200,7 @@ export class TeamDoor implements Door {
     return found === undefined ? undefined : this.#logins.ownerOf(found.slice(COOKIE.length + 1));
   }
 
-  #told(owner: Owner): LoggedIn {
+  #loginInfo(owner: Owner): LoggedIn {
     const person = this.#logins.personOf(owner);
     return {
       name: owner.name,

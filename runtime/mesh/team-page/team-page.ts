@@ -112,7 +112,7 @@ class ServedPage implements TeamPage {
         everyMs: PEOPLE_MS,
         firstDelayMs: PEOPLE_MS,
         shutdown: 'brutal_kill',
-        run: () => this.#tellPeople(),
+        run: () => this.#syncUsers(),
       }),
     ];
   }
@@ -128,7 +128,7 @@ class ServedPage implements TeamPage {
   async pageLink(request: PageLinkRequest) {
     const calls = await this.#calls();
     const owner = await this.#ownerOf(request);
-    await this.#tellPeople();
+    await this.#syncUsers();
     const { secret, untilMs } = await answered(calls.invite(owner));
     const { address, problem } = await this.#address();
     return {
@@ -241,7 +241,7 @@ class ServedPage implements TeamPage {
     }
   }
 
-  async #tellPeople(): Promise<void> {
+  async #syncUsers(): Promise<void> {
     const people = await this.#readPeople();
     const text = JSON.stringify(people);
     if (text === this.#people) return;

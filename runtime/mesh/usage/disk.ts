@@ -17,12 +17,12 @@ import { broadcast } from '../servers/broadcast.ts';
 import type { DiskUsage } from './usage-control.ts';
 
 /** After this long, a caller gets the previous figures instead of waiting. */
-const PATIENCE_MS = 1_000;
+const WAIT_MS = 1_000;
 /**
  * Figures are cached for this multiple of the time they took to measure, unless something is
  * deployed.
  */
-const REST_TIMES = 20;
+const CACHE_FACTOR = 20;
 /** Allows for millions of files on a slow disk. */
 const MEASURE_TIMEOUT_MS = 600_000;
 /** The number of paths per `du` call, far below the command line limit. */
@@ -52,7 +52,7 @@ export class Disk {
         if (!this.#ending.signal.aborted) this.#parts.ports.warn('measuring disk usage', error);
       })
       .finally(() => (this.#measuring = undefined));
-    await withTimeout(this.#parts.clock, PATIENCE_MS, this.#measuring);
+    await withTimeout(this.#parts.clock, WAIT_MS, this.#measuring);
     return this.#last?.apps ?? null;
   }
 
@@ -64,7 +64,9 @@ export class Disk {
     const answers = [[this.#parts.machine, own] as const, ...others.answers];
     const rows = answers.flatMap(([, apps]) => apps ?? []);
     return {
-      apps: [...Map.groupBy(rows, ({ app }) => app)].map(([app, all]) => together(app, all)),
+      apps: [...Map.groupBy(rows, ({ app }) => app)].map(([app, all]) =>
+        sumAcrossServers(app, all),
+      ),
       missing: [...others.silent, ...answers.flatMap(([name, apps]) => (apps ? [] : [name]))],
     };
   }
@@ -118,7 +120,7 @@ export class Disk {
       }),
     );
     const nowMs = performance.now();
-    this.#last = { apps, changes, untilMs: nowMs + REST_TIMES * (nowMs - startMs) };
+    this.#last = { apps, changes, untilMs: nowMs + CACHE_FACTOR * (nowMs - startMs) };
   }
 
   async #fixedBytes(wanted: readonly string[]): Promise<ReadonlyMap<string, number>> {
@@ -175,7 +177,7 @@ const withTotal = (disk: Omit<AppDisk, 'totalBytes'>): AppDisk => ({
 });
 
 /** Sums an app's usage across servers. */
-function together(app: string, all: readonly AppDisk[]): AppDisk {
+function sumAcrossServers(app: string, all: readonly AppDisk[]): AppDisk {
   const versions = new Map<string, VersionDisk>();
   for (const one of all.flatMap((disk) => disk.versions)) {
     const { packageBytes = 0, filesBytes = 0 } = versions.get(one.digest) ?? {};

@@ -217,8 +217,8 @@ export class Measurements {
     const address = addressOf(name);
     return {
       machines: [{ name, address, nodes, load: own.load, lostSinceMs: null }, ...states],
-      apps: together(measured.map(({ apps }) => apps)),
-      instances: together(measured.map(({ instances }) => instances)),
+      apps: sumAcrossServers(measured.map(({ apps }) => apps)),
+      instances: sumAcrossServers(measured.map(({ instances }) => instances)),
     };
   }
 
@@ -318,7 +318,7 @@ export class Measurements {
   }
 }
 
-function together(all: readonly UsageByName[]): ReadonlyMap<string, UsageLine> {
+function sumAcrossServers(all: readonly UsageByName[]): ReadonlyMap<string, UsageLine> {
   const names = new Set(all.flatMap((one) => Object.keys(one)));
   return new Map(
     [...names].map((name) => [name, usageOfAll(all.flatMap((one) => one[name] ?? []))]),

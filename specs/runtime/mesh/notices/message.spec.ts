@@ -59,8 +59,11 @@ describe('messageOf', () => {
 
 describe('testMessage', () => {
   it('says what is told there, and what fails now', () => {
-    const about = 'This channel will receive an alert when something fails on web-1, and when it recovers.';
-    expect(testMessage([], 'web-1', beganMs).lines).toEqual([`${about} There are no open incidents.`]);
+    const about =
+      'This channel will receive an alert when something fails on web-1, and when it recovers.';
+    expect(testMessage([], 'web-1', beganMs).lines).toEqual([
+      `${about} There are no open incidents.`,
+    ]);
     expect(testMessage([newsOf('begun')], 'web-1', beganMs).lines).toEqual([
       `${about} Open incidents:`,
       'shop fails: its process exited with code 1. See: mesh logs shop',

@@ -113,7 +113,10 @@ describe('Notices', () => {
     await at.restart();
     await at.report('crash_looping');
     await at.passUntil(() => at.texts().length > 1);
-    expect(at.texts()).toEqual(['hello 1.0.0 was deployed.', expect.stringContaining('keeps crashing')]);
+    expect(at.texts()).toEqual([
+      'hello 1.0.0 was deployed.',
+      expect.stringContaining('keeps crashing'),
+    ]);
   });
 
   it('shows whom it cannot tell, and tells him later', async () => {

@@ -38,7 +38,11 @@ describe('machineNotes', () => {
     ],
     ['that one answers without a majority', [{}, { hasMajority: false }], ['b is reachable, but']],
     ['which disks are full', [{ freeBytes: 0 }, { freeBytes: 2 ** 26 }], ['a is full', '64 MiB']],
-    ['whose etcd has lost its data', [{}, {}, { storeTrouble: 'lost' }], ['c has lost its etcd data']],
+    [
+      'whose etcd has lost its data',
+      [{}, {}, { storeTrouble: 'lost' }],
+      ['c has lost its etcd data'],
+    ],
     ['whose clock is off', [{}, { clockOffsetMs: HOUR_MS }], ['b is 60 minutes ahead']],
     [
       'that it is its own clock where the others agree',
