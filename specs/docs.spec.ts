@@ -7,7 +7,7 @@ import { describe, expect, it } from 'vitest';
 import { parseManifestSource } from '../machines/workload/manifest.schema.ts';
 import { COMMANDS } from '../runtime/cli/command-table.ts';
 import { parseProjectFile } from '../runtime/cli/config.schema.ts';
-import { ALIASES } from '../runtime/cli/other-words.ts';
+import { ALIASES, synonymsOf } from '../runtime/cli/other-words.ts';
 import { commandsPage } from './support/docs/commands-page.ts';
 import { anchorsOf, blocksOf, linksOf, type Block } from './support/docs/markdown.ts';
 import { runDocument } from './support/docs/run-document.ts';
@@ -158,7 +158,11 @@ describe('the reference', () => {
     const named = documents.flatMap(({ text }) =>
       [...text.matchAll(/`mesh (?!needs Node)([a-z]+)/g)].map(([, name = '']) => name),
     );
-    const known = [...COMMANDS.map(({ name }) => name), ...Object.keys(ALIASES)];
+    const withSynonyms = COMMANDS.flatMap(({ name }) => {
+      const [first = '', ...rest] = name.split(' ');
+      return [first, ...synonymsOf(first)].map((word) => [word, ...rest].join(' '));
+    });
+    const known = [...withSynonyms, ...Object.keys(ALIASES)];
     const words = new Set(known.map((name) => name.split(/[ :]/)[0]));
     expect(named.filter((name) => !words.has(name))).toEqual([]);
   });

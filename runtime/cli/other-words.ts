@@ -3,6 +3,22 @@
  * here.
  */
 
+/** Standard names for top-level commands, including all their subcommands. The help shows them. */
+export const SYNONYMS: Readonly<Record<string, string>> = {
+  alerts: 'notify',
+  dashboard: 'inspect',
+  server: 'node',
+};
+
+export const synonymsOf = (name: string): string[] =>
+  Object.keys(SYNONYMS).filter((word) => SYNONYMS[word] === name);
+
+/** Replaces a synonym in the first word: `server ls` becomes `node ls`. */
+export const withoutSynonym = (words: readonly string[]): string[] =>
+  words.map((word, at) =>
+    at === 0 && Object.hasOwn(SYNONYMS, word) ? (SYNONYMS[word] ?? word) : word,
+  );
+
 /** Exact equivalents. They work as commands, but are hidden from the help. */
 export const ALIASES: Readonly<Record<string, string>> = {
   deploy: 'run',
@@ -51,7 +67,6 @@ const INSTEAD: Readonly<Record<string, string>> = {
   release: RUN,
   update: `${RUN}, or for the mesh itself: mesh upgrade`,
   open: 'mesh inspect',
-  dashboard: 'mesh inspect',
   ui: 'mesh inspect',
   tail: 'mesh logs APP -f',
   attach: 'mesh logs APP -f',
@@ -75,7 +90,6 @@ const INSTEAD: Readonly<Record<string, string>> = {
   jobs: 'mesh job ls APP',
   nodes: 'mesh node ls',
   servers: 'mesh node ls',
-  server: 'mesh node ls',
   join: 'mesh up --join INVITATION',
   install: SERVICE,
   enable: SERVICE,

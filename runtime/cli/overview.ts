@@ -1,4 +1,5 @@
 import { COMMANDS, inOrder, TOPICS, topicOf } from './command-table.ts';
+import { synonymsOf } from './other-words.ts';
 
 /** The commands that a new user needs first. */
 const FIRST: readonly (readonly [command: string, does: string])[] = [
@@ -6,7 +7,7 @@ const FIRST: readonly (readonly [command: string, does: string])[] = [
   ['mesh run shop ./shop', 'deploy a folder or program, or a new version of it'],
   ['mesh status', 'show the status of all apps'],
   ['mesh logs shop -f', "follow an app's logs"],
-  ['mesh inspect', 'open the dashboard in a browser'],
+  ['mesh dashboard', 'open the dashboard in a browser'],
 ];
 
 /** The output of `mesh` without arguments: all command names on one screen of 80 by 24. */
@@ -18,7 +19,10 @@ export function overview(): string {
   );
   const topics = Object.keys(TOPICS).map(
     (topic) =>
-      `  ${topic.padEnd(12)}${[...names].filter((name = '') => topicOf(name) === topic).join(', ')}`,
+      `  ${topic.padEnd(12)}${[...names]
+        .filter((name = '') => topicOf(name) === topic)
+        .map((name = '') => [name, ...synonymsOf(name)].join('|'))
+        .join(', ')}`,
   );
   return `${['Run your apps on your own Linux servers. Start with these commands:', '', ...FIRST.map(([command, does]) => `  ${command.padEnd(24)}${does}`), '', 'All commands:', '', ...topics, '', 'Help for one command: mesh help COMMAND. For all commands: mesh --help.', 'On a remote server, over SSH: mesh --host USER@SERVER COMMAND.'].join('\n')}\n`;
 }

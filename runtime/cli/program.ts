@@ -17,7 +17,14 @@ import { findHome, loadSettings } from './config.ts';
 import { CLI_ERRORS, cliError } from './errors.ts';
 import { EXIT, exitCodeOf, type ExitCode } from './exit-code.ts';
 import { becomeOwner } from './machine-owner.ts';
-import { ALIASES, MISSING, insteadOf, optionInstead } from './other-words.ts';
+import {
+  ALIASES,
+  MISSING,
+  insteadOf,
+  optionInstead,
+  synonymsOf,
+  withoutSynonym,
+} from './other-words.ts';
 import { Output, type OutputOptions, type ProgressMode } from './output/output.ts';
 import { overview } from './overview.ts';
 import { targetOf } from './remote/host.ts';
@@ -39,7 +46,7 @@ export async function runCli(argv: readonly string[]): Promise<ExitCode> {
   process.stderr.on('error', () => undefined);
   const program = buildProgram({
     json: out.json,
-    firstWord: argv[0] ?? '',
+    firstWord: withoutSynonym(argv)[0] ?? '',
     onResult: (result) => {
       exitCode = result;
     },
@@ -121,6 +128,7 @@ export function buildProgram(options: ProgramOptions): Command {
     const spec = COMMANDS.find((known) => known.name === command);
     if (spec !== undefined) addCommand(program, { ...spec, name, isHidden: true }, options);
   }
+  for (const command of program.commands) command.aliases(synonymsOf(command.name()));
   program.addHelpText('after', ({ error }) =>
     error
       ? ''

@@ -1,6 +1,7 @@
 /** Parses a command line locally before it is sent to a server. */
 import { type Command, type Option } from 'commander';
 import { type OptionValue } from '../command.ts';
+import { ALIASES } from '../other-words.ts';
 import { Output, type ProgressMode } from '../output/output.ts';
 import { buildProgram } from '../program.ts';
 
@@ -11,8 +12,10 @@ export interface NamedFile {
 }
 
 export interface CommandLine {
-  /** The command's words, such as `ps` or `trust add`. */
+  /** The command's name in the command table, such as `ps` or `trust add`, even for an alias. */
   readonly name: string;
+  /** Whether the command was given by an alias, which an older server may not know. */
+  readonly isAlias: boolean;
   readonly operands: readonly string[];
   readonly options: Readonly<Record<string, OptionValue>>;
   readonly out: Output;
@@ -60,10 +63,15 @@ export function parseCommandLine(args: readonly string[]): CommandLine | undefin
 function lineOf(command: Command): CommandLine {
   const chain = [command];
   for (let parent = command.parent; parent; parent = parent.parent) chain.unshift(parent);
-  const name = chain.slice(1).map((one) => one.name());
+  const found = chain
+    .slice(1)
+    .map((one) => one.name())
+    .join(' ');
+  const name = ALIASES[found] ?? found;
   const options = command.optsWithGlobals<Record<string, OptionValue>>();
   return {
-    name: name.join(' '),
+    name,
+    isAlias: name !== found || chain[0]?.args[0] !== chain[1]?.name(),
     operands: command.args,
     options,
     out: new Output({
@@ -82,7 +90,7 @@ function lineOf(command: Command): CommandLine {
       }),
     ],
     with: (operands, changes) => [
-      ...name,
+      ...name.split(' '),
       ...chain
         .flatMap((one) => one.options)
         .flatMap((option) => wordsOf(option, { ...options, ...changes }[option.attributeName()])),

@@ -51,7 +51,8 @@ export async function runOverSsh(target: Target): Promise<ExitCode | readonly st
     line && (await runWithFiles(host, line, (given, options) => runThere(host, given, options)));
   // Hiding typed input requires a remote terminal.
   const isTyped = /^(secret set|backup|restore)/.test(line?.name ?? '') && process.stdin.isTTY;
-  return withFiles ?? runThere(host, args, isTyped ? { isTerminal: true } : {});
+  const sent = line?.isAlias === true ? line.with(line.operands, {}) : args;
+  return withFiles ?? runThere(host, sent, isTyped ? { isTerminal: true } : {});
 }
 
 async function deploy(host: string, line: CommandLine): Promise<ExitCode> {

@@ -18,7 +18,7 @@ describe('mesh', () => {
     const listed = stdout.split('All commands:')[1]?.split('\n\n')[1];
     for (const { name, isHidden } of COMMANDS) {
       const [word = ''] = name.split(' ');
-      const isShown = new RegExp(`  .*\\b${word}(?:,|$)`, 'm').test(listed);
+      const isShown = new RegExp(`  .*\\b${word}(?:[,|]|$)`, 'm').test(listed);
       const isGroupShown = COMMANDS.some((one) => one.name.startsWith(word) && !one.isHidden);
       expect([name, isShown]).toEqual([name, !isHidden || isGroupShown]);
     }
@@ -40,6 +40,29 @@ describe('mesh', () => {
       ({ name }) => name.split(' ')[0],
     );
     expect(words.filter((word) => !known.includes(word))).toEqual([]);
+  });
+});
+
+describe('synonyms', () => {
+  it.each([
+    ['alerts ls --json', 'notify ls --json'],
+    ['--json server ls', '--json node ls'],
+    ['dashboard --json', 'inspect --json'],
+    ['help server drain', 'node drain --help'],
+  ])('`mesh %s` does what `mesh %s` does', async (synonym, command) => {
+    using dir = scratch();
+    const [given, wanted] = await Promise.all(
+      [synonym, command].map((line) => mesh(line.split(' '), { cwd: dir.path })),
+    );
+    expect(given).toEqual(wanted);
+    expect(given?.exitCode).not.toBe(2);
+  });
+
+  it.each(['help', '--help'])('are listed by `mesh %s`', async (word) => {
+    using dir = scratch();
+    const { stdout } = await mesh([word], { cwd: dir.path });
+    for (const names of ['notify|alerts', 'node|server', 'inspect|dashboard'])
+      expect(stdout).toContain(names);
   });
 });
 
@@ -80,7 +103,7 @@ describe('mesh --help', () => {
     expect([exitCode, stderr]).toEqual([0, '']);
     expect(stdout).toMatch(/^Usage: mesh \[options\] \[command\]\n/);
     const missing = COMMANDS.filter(({ isHidden }) => !isHidden).filter(
-      ({ name }) => !new RegExp(`^  ${name.split(' ')[0]} `, 'm').test(stdout),
+      ({ name }) => !new RegExp(`^  ${name.split(' ')[0]}[ |]`, 'm').test(stdout),
     );
     expect(missing).toEqual([]);
     expect(stdout).not.toMatch(/^ {2}(?:deploy|version) /m);

@@ -1,7 +1,7 @@
 /** Generates `docs/commands.md` from the command table. */
 import type { CommandSpec, OptionSpec } from '../../../runtime/cli/command.ts';
 import { COMMANDS, GLOBAL_OPTIONS, inOrder, TOPICS } from '../../../runtime/cli/command-table.ts';
-import { ALIASES } from '../../../runtime/cli/other-words.ts';
+import { ALIASES, synonymsOf } from '../../../runtime/cli/other-words.ts';
 
 /** The text above this marker is written by hand and is preserved. */
 const MARK =
@@ -27,7 +27,11 @@ const optionRow = ({
 
 function entry({ name, args = [], summary, options = [], examples = [] }: CommandSpec): string {
   const words = args.map((arg) => arg.name);
-  const others = Object.keys(ALIASES).filter((word) => ALIASES[word] === name);
+  const [first = '', ...rest] = name.split(' ');
+  const others = [
+    ...synonymsOf(first).map((word) => [word, ...rest].join(' ')),
+    ...Object.keys(ALIASES).filter((word) => ALIASES[word] === name),
+  ];
   const table = rows([
     ...args.map((arg) => [arg.name, arg.summary] as const),
     ...options.filter(isShown).map(optionRow),

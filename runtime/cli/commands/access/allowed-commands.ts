@@ -13,7 +13,7 @@ import { isDigestOrBeginning } from '../../../deploy/digests.ts';
 import { cliError } from '../../errors.ts';
 import { appOfRepository } from '../../../deploy/git/repository.ts';
 import type { GitRequest } from '../git/hook.ts';
-import { ALIASES } from '../../other-words.ts';
+import { ALIASES, withoutSynonym } from '../../other-words.ts';
 
 interface Allowed {
   /** The permission required for the app in the first operand. Null if the command takes no app. */
@@ -116,7 +116,7 @@ function argumentsFor(person: Person, words: readonly string[]): readonly string
   // `mesh --json ps` is `mesh ps --json`.
   let at = 0;
   while (words[at]?.startsWith('-') === true) at += words[at] === '--progress' ? 2 : 1;
-  const { spec, given } = commandIn(words.slice(at));
+  const { spec, given } = commandIn(withoutSynonym(words.slice(at)));
   const allowed = ALLOWED.get(spec.name);
   if (allowed === undefined) throw refusal(person, `use \`mesh ${spec.name}\``);
   const known = [...(spec.options ?? []), ...GLOBAL_OPTIONS];

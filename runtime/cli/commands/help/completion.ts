@@ -2,6 +2,7 @@ import type { CommandSpec, Invocation, OptionSpec, Run } from '../../command.ts'
 import { COMMANDS, GLOBAL_OPTIONS, GROUPS, inOrder } from '../../command-table.ts';
 import { findHome } from '../../config.ts';
 import { cliError } from '../../errors.ts';
+import { synonymsOf, withoutSynonym } from '../../other-words.ts';
 import { Output } from '../../output/output.ts';
 
 /**
@@ -110,12 +111,12 @@ async function candidates(
 
 /** Splits the words into positional words, option values, and the option whose value comes next. */
 function wordsOf(before: readonly string[]) {
-  const words: string[] = [];
+  let words: string[] = [];
   const values: Record<string, string> = {};
   let isValue: OptionSpec | undefined;
   for (const word of before) {
     if (isValue !== undefined) values[longFlag(isValue).slice(2)] = word;
-    else if (!word.startsWith('-')) words.push(word);
+    else if (!word.startsWith('-')) words = withoutSynonym([...words, word]);
     const options = [...(commandOf(words)?.options ?? []), ...GLOBAL_OPTIONS];
     const option = options.find(({ flags }) => flags.split(/[ ,]+/).includes(word));
     isValue = isValue === undefined && option?.flags.includes('<') === true ? option : undefined;
@@ -134,9 +135,11 @@ function nextWords(words: readonly string[]): readonly Candidate[] {
   const start = words.map((word) => `${word} `).join('');
   return inOrder(COMMANDS)
     .filter((spec) => isShown(spec) && spec.name.startsWith(start))
-    .map(({ name, summary }) => {
+    .flatMap(({ name, summary }) => {
       const [word = '', ...more] = name.slice(start.length).split(' ');
-      return [word, more.length > 0 ? (GROUPS[word] ?? '') : summary];
+      const about = more.length > 0 ? (GROUPS[word] ?? '') : summary;
+      const names = words.length === 0 ? [word, ...synonymsOf(word)] : [word];
+      return names.map((one): Candidate => [one, about]);
     });
 }
 

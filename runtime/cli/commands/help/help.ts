@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import type { Run } from '../../command.ts';
 import { nearest } from '../../../../machines/kernel/did-you-mean.ts';
 import { cliError } from '../../errors.ts';
-import { insteadOf } from '../../other-words.ts';
+import { insteadOf, withoutSynonym } from '../../other-words.ts';
 
 /** Prints the same text as `mesh COMMAND --help`, or the overview if no command is given. */
 export const run: Run = async ({ args, out }) => {
@@ -14,7 +14,7 @@ export const run: Run = async ({ args, out }) => {
   const { buildProgram } = await import('../../program.ts');
   let command = buildProgram({ json: false, onResult: () => undefined, onOutput: () => out });
   const words = [args['command'], args['subcommand']].filter((word) => word !== undefined);
-  for (const word of words) {
+  for (const word of withoutSynonym(words)) {
     const found = command.commands.find((known) => known.name() === word);
     if (found === undefined) throw unknown(words, word, command);
     command = found;

@@ -20,6 +20,15 @@ describe('parseCommandLine', () => {
       ['exec', '--', 'shop', 'ls', '--json'],
     ],
     [['ps'], ['ps']],
+    [['dashboard'], ['inspect']],
+    [
+      ['deploy', 'shop', './shop'],
+      ['run', '--', 'shop', './shop'],
+    ],
+    [
+      ['config:set', 'shop', 'A=1'],
+      ['env', 'set', '--', 'shop', 'A=1'],
+    ],
   ])('writes %j with the same meaning', (args, written) => {
     const line = parseCommandLine(args);
     expect(line?.with(line.operands, {})).toEqual(written);

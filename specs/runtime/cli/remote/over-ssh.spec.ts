@@ -36,6 +36,13 @@ describe('mesh --host', () => {
     });
   });
 
+  it('sends the original name of an alias, which older servers know too', async () => {
+    put('ssh', SSH);
+    put('mesh', REMOTE_MESH);
+    const { stdout } = await run('root@alpha', '--json', 'server', 'drain', 'server');
+    expect(stdout).toBe('<node><drain><--json><--><server>');
+  });
+
   it('says what is missing', async () => {
     const missing = async (...args: string[]) => {
       const { exitCode, stderr } = await run(...args);

@@ -21,6 +21,9 @@ const complete = async (words, home) => {
 describe('mesh complete', () => {
   it.each([
     [['hist'], ['history']],
+    [['dash'], ['dashboard']],
+    [['server', 'dr'], ['drain']],
+    [['alerts', 'add', '--unt'], ['--untested']],
     [
       ['trust', ''],
       ['add', 'ls', 'rm'],
