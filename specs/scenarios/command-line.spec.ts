@@ -33,7 +33,7 @@ describe('mesh COMMAND -', () => {
   // What an argument says can be read by everybody on the machine.
   it.each([
     [['up', '--join', '-'], 'mesh1.x', 'That is no invitation: a part of it is missing or changed'],
-    [['msg', 'post', '-'], 'x'.repeat(70_000), 'Reading stdin: it has more than 65536 bytes.'],
+    [['msg', 'post', '-'], 'x'.repeat(70_000), 'The input on stdin is larger than 65536 bytes.'],
   ])('reads stdin: %s', async (args, text, expected) => {
     using dir = scratch();
     const child = startMeshCommand(args, { cwd: dir.path, stdin: 'pipe' });
@@ -150,8 +150,8 @@ describe('mesh', () => {
     const { stdout } = await at.mesh('status');
     expect(stdout.split('\n').map((line) => line.split(/ +/).slice(0, 5).join(' '))).toEqual([
       'APP STATE SERVING VERSION DIGEST',
-      'another running 0 1.0.0 222222222222',
-      'hello running 0 1.0.0 111111111111',
+      'another healthy 0 1.0.0 222222222222',
+      'hello healthy 0 1.0.0 111111111111',
       '',
     ]);
     const { stdout: rows } = await at.mesh('status', '--json');

@@ -33,3 +33,7 @@ export const age = (since: string | number, nowMs: number): string =>
 
 /** Quotes text as a single shell word. */
 export const quoted = (text: string): string => `'${text.replaceAll("'", `'\\''`)}'`;
+
+/** Names an app's state as the dashboard does. JSON output keeps the raw value. */
+export const stateText = (state: string): string =>
+  state === 'running' ? 'healthy' : state.replaceAll('_', ' ');

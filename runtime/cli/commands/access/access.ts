@@ -380,5 +380,6 @@ export const rm: Run = async ({ args, home, out }) => {
         `warning: The key can still log in as ${login.user}. See line ${line} of ${login.file}.`,
       );
   if (failure !== undefined) throw failure;
+  out.note(`Removed user ${name}.`);
   noteSigned(out, apps);
 };

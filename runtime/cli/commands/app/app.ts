@@ -102,6 +102,7 @@ export const rm: Run = async ({ args, options, home, out }) => {
   const control = connectControl(home);
   await control.remove(app, withData);
   out.data({ app, removed: true }, () => app);
+  out.note(`Removed ${app}${withData ? ' and its data' : ''}.`);
   const data = join(homePaths(home).data, app);
   if (!withData && existsSync(data))
     out.note(

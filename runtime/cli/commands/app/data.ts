@@ -18,7 +18,7 @@ import { EXIT, type ExitCode } from '../../exit-code.ts';
 import { text } from '../../option-values.ts';
 import { eventPrinter } from '../../output/deploy-events.ts';
 import { followDeployment } from '../../output/follow-deployment.ts';
-import { duration, byteCount } from '../../output/format.ts';
+import { duration, byteCount, stateText } from '../../output/format.ts';
 import type { Output } from '../../output/output.ts';
 import { createProgress } from '../../output/progress.ts';
 
@@ -87,7 +87,9 @@ export const move: Run = async ({ args, home, out }) => {
     progress.update(`${name} is stopped while its data moves from ${from} to ${machine}.`),
   ).finally(() => progress.end());
   for (const [user, state] of states)
-    out.note(`The data of ${user} is now stored on ${machine}, and the app is ${state}.`);
+    out.note(
+      `The data of ${user} is now stored on ${machine}, and the app is ${stateText(state)}.`,
+    );
   const [first = 'stopped'] = states.values();
   out.data({ app, machine, state: states.get(app) ?? first }, () => machine);
 };

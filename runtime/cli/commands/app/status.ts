@@ -12,7 +12,14 @@ import { noteMissing } from '../../output/all-machines.ts';
 import { claimText } from '../../output/app-address.ts';
 import { hintFor } from '../../../deploy/deployment-error.ts';
 import { disksOf, diskText, versionBytes } from '../../output/disk-text.ts';
-import { age, byteCount, duration, logFailureText, shortDigest } from '../../output/format.ts';
+import {
+  age,
+  byteCount,
+  duration,
+  logFailureText,
+  shortDigest,
+  stateText,
+} from '../../output/format.ts';
 import { servingText } from '../../output/history-text.ts';
 import { hasIdentities, identityText } from '../../output/identity-text.ts';
 import type { Output } from '../../output/output.ts';
@@ -141,8 +148,6 @@ const troubleText = ({ node, state, reason }: SlotReport): string[] => [
   `${node} ${state.replaceAll('_', ' ')}: ${reason?.message ?? ''}`,
   ...(reason?.logTail ?? []).slice(-LOG_LINES).map((line) => `  ${line}`),
 ];
-
-const stateText = (state: AppStatus['state']): string => state.replaceAll('_', ' ');
 
 function certificateText(certificate: HostCertificate, nowMs: number): string {
   const { host, validUntil, problem, nextTryAt } = certificate;

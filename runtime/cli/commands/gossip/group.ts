@@ -5,6 +5,14 @@ import type { Run } from '../../command.ts';
 import { peerName } from './message-lines.ts';
 import { messageRequest } from './msg.ts';
 
+const DONE: Readonly<Record<GroupRequest['change'], string>> = {
+  create: 'Created',
+  invite: 'Queued an invitation to',
+  join: 'Joined',
+  rotate: 'Replaced the key of',
+  leave: 'Left',
+};
+
 /** Creates, joins, leaves or changes a group. */
 export const changing =
   (change: GroupRequest['change']): Run =>
@@ -14,6 +22,7 @@ export const changing =
     const request = { name: args['group'] ?? '', change, ...(peer === undefined ? {} : { peer }) };
     const group = await withPeerApi(home, meshId, (api) => api.group(request));
     out.data(group, () => groupLine(group));
+    out.note(`${DONE[change]} the group ${request.name}.`);
   };
 
 export const list: Run = async ({ home, out, settings }) => {
@@ -30,6 +39,7 @@ export const send: Run = async (invocation) => {
   const { meshId } = await settings();
   const sent = await withPeerApi(home, meshId, (api) => api.send(request));
   out.data(sent, () => sent.id);
+  out.note(`Queued the message for the group ${request.group}.`);
 };
 
 export function groupLine({ name, members, error }: GroupView): string {

@@ -27,6 +27,7 @@ export const post: Run = async (invocation) => {
   const { meshId } = await settings();
   const posted = await withPeerApi(home, meshId, (api) => api.post(request));
   out.data(posted, () => posted.id);
+  out.note('Posted the message.');
 };
 
 /** Stores the message durably on this peer. It is sent once a running peer reaches the relay. */
@@ -39,6 +40,7 @@ export const send: Run = async (invocation) => {
     api.send({ ...request, to: args['peer'] ?? '', ...(group === undefined ? {} : { group }) }),
   );
   out.data(sent, () => sent.id);
+  out.note(`Queued the message for ${args['peer'] ?? ''}.`);
 };
 
 /** Replies on the original message's channel: publicly, to its author, or to its group. */
@@ -49,6 +51,7 @@ export const reply: Run = async (invocation) => {
   const id = args['id'] ?? '';
   const sent = await withPeerApi(home, meshId, (api) => api.reply({ ...request, id }));
   out.data(sent, () => sent.id);
+  out.note('Queued the reply.');
 };
 
 /** Immediately retries a message that has not been delivered. */
@@ -69,6 +72,7 @@ export const keep: Run = async ({ args, options, home, out, settings }) => {
   const request = { id: args['id'] ?? '', isKept: options['off'] !== true };
   const kept = await withPeerApi(home, meshId, (api) => api.keep(request));
   out.data(kept, () => kept.id);
+  out.note(`The message will ${request.isKept ? 'be kept after' : 'be deleted when'} it expires.`);
 };
 
 const KINDS = ['public', 'direct', 'group'] as const;

@@ -110,6 +110,7 @@ export const ruling =
     const who = args['peer'] ?? '';
     const done = await withPeerApi(home, meshId, (api) => api.setRule({ who, rule }));
     out.data(done, () => done.peerId);
+    out.note(`${who} is ${rule === null ? 'no longer muted or blocked' : `now ${rule}`}.`);
   };
 
 const REFUSED_SHOWN = 10;

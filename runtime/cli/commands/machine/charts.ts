@@ -68,6 +68,7 @@ export const graph: Run = async (invocation) => {
     throw cliError('MESH_ERR_CLI_OUTPUT', `Cannot write the statechart to ${path}.`, { cause });
   });
   out.data({ machine: machine.id, format, path }, () => path);
+  out.note(`Saved the statechart of ${machine.id} to ${path}.`);
 };
 
 /** For a user's machine, adds the sample records that `mesh machine check` needs. */

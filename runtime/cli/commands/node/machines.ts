@@ -126,6 +126,7 @@ export const replace: Run = async ({ args, home, out }) => {
   const { invitation } = await control.invite();
   const command = `mesh up --join ${invitation} --name ${name}`;
   out.data({ invitation, command }, () => command);
+  out.note(`Removed ${name} from the mesh.`);
   out.note('Run this command on the replacement server. It works once, within an hour.');
   out.note(AS_SERVICE);
 };

@@ -11,6 +11,7 @@ import type { Run } from '../../command.ts';
 import { isDigestOrBeginning, publishedDigest } from '../../../deploy/digests.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
+import { shortDigest } from '../../output/format.ts';
 import { paint } from '../../output/output.ts';
 import { createByteProgress } from '../../output/progress.ts';
 import { publishFile } from '../../../deploy/publish.ts';
@@ -80,4 +81,5 @@ async function digestOf(said: string | undefined, home: string): Promise<Digest 
 export const publish: Run = async ({ args, home, out }) => {
   const digest = await withPool((pool) => publishFile({ home, pool }, args['file'] ?? ''));
   out.data({ digest }, () => digest);
+  out.note(`Published ${args['file'] ?? ''}. To deploy it: mesh run APP ${shortDigest(digest)}`);
 };

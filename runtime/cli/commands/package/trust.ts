@@ -54,6 +54,7 @@ export const rm: Run = async ({ args, options, home, out }) => {
         ),
       ].join('\n'),
   );
+  out.note(`Removed the trusted key ${name}.`);
   if (apps.length > 0 && !isStopped)
     out.note(
       'These apps keep running, but cannot restart once they exit. To stop them now:\n' +
