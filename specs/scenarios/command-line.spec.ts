@@ -32,7 +32,11 @@ const json = (text: string): unknown => JSON.parse(text) as unknown;
 describe('mesh COMMAND -', () => {
   // What an argument says can be read by everybody on the machine.
   it.each([
-    [['up', '--join', '-'], 'mesh1.x', 'That is no invitation: a part of it is missing or changed'],
+    [
+      ['up', '--join', '-'],
+      'mesh1.x',
+      'The invitation is invalid: part of it is missing or was changed',
+    ],
     [['msg', 'post', '-'], 'x'.repeat(70_000), 'The input on stdin is larger than 65536 bytes.'],
   ])('reads stdin: %s', async (args, text, expected) => {
     using dir = scratch();

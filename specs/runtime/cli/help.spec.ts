@@ -52,7 +52,11 @@ describe('synonyms', () => {
   ])('`mesh %s` does what `mesh %s` does', async (synonym, command) => {
     using dir = scratch();
     const [given, wanted] = await Promise.all(
-      [synonym, command].map((line) => mesh(line.split(' '), { cwd: dir.path })),
+      [synonym, command].map(async (line) => {
+        const run = await mesh(line.split(' '), { cwd: dir.path });
+        // The hint lists whichever other meshes are running at that moment.
+        return { ...run, stdout: run.stdout.replace(/"hint":"[^"]*"/, '') };
+      }),
     );
     expect(given).toEqual(wanted);
     expect(given?.exitCode).not.toBe(2);
