@@ -27,15 +27,15 @@ export const MACHINE_FILE = '/etc/mycelium-mesh/mesh.toml';
 export const MACHINE_HOME = '/var/lib/mesh';
 
 /** Commands that use the working directory even if the server has a system-wide mesh. */
-const STARTS_HERE = /^(dev|up|\w+ (start|init))$/;
+const USES_WORKING_DIRECTORY = /^(dev|up|\w+ (start|init))$/;
 
 /**
  * Returns the absolute path of the state directory for `command`. Parses `mesh.toml` only if it can
  * affect the result, because most commands need no other setting and finish in a tenth of a second.
  */
 export async function findHome(flags: Flags, command = ''): Promise<string> {
-  const said = textOf(flags['home']) ?? textOf(process.env['MESH_HOME']);
-  if (said !== undefined) return typedPath(said);
+  const given = textOf(flags['home']) ?? textOf(process.env['MESH_HOME']);
+  if (given !== undefined) return typedPath(given);
   const file = projectFile(flags, command);
   if (file === undefined) return resolve(HOME_DEFAULT);
   if (file === MACHINE_FILE && !/^\s*home\s*=/m.test(readSavedText(file, { isLenient: true })))
@@ -68,12 +68,12 @@ export async function loadSettings(flags: Flags, command = ''): Promise<Settings
  * system-wide one.
  */
 function projectFile(flags: Flags, command: string): string | undefined {
-  const said = textOf(flags['config']) ?? textOf(process.env['MESH_CONFIG']);
-  if (said !== undefined) return typedPath(said);
+  const given = textOf(flags['config']) ?? textOf(process.env['MESH_CONFIG']);
+  if (given !== undefined) return typedPath(given);
   const found = resolve(PROJECT_FILE);
   if (existsSync(found)) return found;
   const isOfFolder =
-    STARTS_HERE.test(command) ||
+    USES_WORKING_DIRECTORY.test(command) ||
     (textOf(flags['home']) ?? textOf(process.env['MESH_HOME'])) !== undefined ||
     existsSync(HOME_DEFAULT);
   return !isOfFolder && existsSync(MACHINE_FILE) ? MACHINE_FILE : undefined;

@@ -7,7 +7,7 @@ import { freePort } from './free-port.ts';
 const RELAY_PORT = 7070;
 
 /** Unless `announce` is set explicitly, announcements are posted only if a peer was invited. */
-const newsOf = ({ meshId, announce, sources }: Settings): MeshPeerOptions => ({
+const announceOptionsOf = ({ meshId, announce, sources }: Settings): MeshPeerOptions => ({
   meshId,
   announce: sources['announce'] === 'default' ? 'invited' : announce,
 });
@@ -17,13 +17,16 @@ export async function devPeer(settings: Settings): Promise<MeshPeerOptions> {
   const { relay, port } = settings;
   const at =
     relay.length === 0 ? { relayPort: port === 0 ? 0 : await freePort(RELAY_PORT) } : { relay };
-  return { ...at, ...newsOf(settings) };
+  return { ...at, ...announceOptionsOf(settings) };
 }
 
 /** `mesh up` runs a peer if a relay is configured, `announce` is set, or a peer was invited. */
 export function upPeer(settings: Settings): { readonly peer: MeshPeerOptions } {
   const { relay, announce } = settings;
   return {
-    peer: { ...(relay.length === 0 ? { isOnDemand: !announce } : { relay }), ...newsOf(settings) },
+    peer: {
+      ...(relay.length === 0 ? { isOnDemand: !announce } : { relay }),
+      ...announceOptionsOf(settings),
+    },
   };
 }

@@ -22,7 +22,7 @@ export function checkIsOurs(path: string, what: string): void {
   if (isAllowed(path)) return;
   for (const part of partsOf(path)) {
     const stats = statsOf(part);
-    const found = stats && objection(stats);
+    const found = stats && violationOf(stats);
     if (found === undefined) continue;
     const where = part === path ? `${what} ${path}` : `${what} ${path} is in ${part}, which`;
     throw cliError('MESH_ERR_CLI_UNSAFE_FOLDER', `${where} ${found.found}.`, {
@@ -64,13 +64,13 @@ function statsOf(path: string): Stats | undefined {
   }
 }
 
-interface Objection {
+interface Violation {
   /** The rest of the sentence that starts with the directory's name. */
   readonly found: string;
   readonly advice: (folder: string) => string;
 }
 
-function objection(stats: Stats): Objection | undefined {
+function violationOf(stats: Stats): Violation | undefined {
   const { uid, gid, mode } = stats;
   if (!ownUsers().has(uid))
     return {

@@ -299,11 +299,8 @@ const adminOf = (mesh: Mesh): AdminSource => ({
 
 async function stop(mesh: Mesh, home: string, signals: Signals): Promise<void> {
   const stopped = mesh.stop();
-  const isImpatient = await Promise.race([
-    stopped.then(() => false),
-    signals.second.then(() => true),
-  ]);
-  if (isImpatient) await killInstances(home);
+  const isForced = await Promise.race([stopped.then(() => false), signals.second.then(() => true)]);
+  if (isForced) await killInstances(home);
   await stopped;
 }
 

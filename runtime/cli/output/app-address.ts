@@ -30,7 +30,7 @@ export async function noteAddress(
   const host = publicHost(status.plan);
   // Skip the DNS check in a multi-server mesh, where a name may point to any of the servers.
   if (host !== undefined && info.httpPort !== undefined && !existsSync(homePaths(home).machine)) {
-    const warning = await misledName(host);
+    const warning = await dnsWarning(host);
     if (warning !== undefined) out.note(warning);
   }
   await noteOpenPorts(out, status.instances);
@@ -101,7 +101,7 @@ export function addressIn(info: MeshAddresses, status: Reached): string | undefi
  * Returns a warning if the name does not resolve or points elsewhere, or undefined if it may be
  * correct.
  */
-async function misledName(host: string): Promise<string | undefined> {
+async function dnsWarning(host: string): Promise<string | undefined> {
   try {
     const found = (await withTimeout(systemClock, LOOKUP_MS, lookup(host, { all: true }))) ?? [];
     const own = Object.values(networkInterfaces()).flatMap((of) => of ?? []);

@@ -47,8 +47,8 @@ export async function targetOf(argv: readonly string[]): Promise<Target | undefi
 function projectFileOf(words: readonly string[]): string {
   const at = words.findIndex((word) => /^--config(=|$)/.test(word));
   const word = words[at] ?? '';
-  const said = word.includes('=') ? word.slice(word.indexOf('=') + 1) : words[at + 1];
-  return typedPath((at === -1 ? undefined : said) ?? (process.env['MESH_CONFIG'] || 'mesh.toml'));
+  const given = word.includes('=') ? word.slice(word.indexOf('=') + 1) : words[at + 1];
+  return typedPath((at === -1 ? undefined : given) ?? (process.env['MESH_CONFIG'] || 'mesh.toml'));
 }
 
 function checked(target: Target): Target {

@@ -115,10 +115,10 @@ const appOf = ({ name, operands: [first], options: { app } }: CommandLine): stri
 function writtenBy(line: CommandLine): string | undefined {
   const path = WRITTEN[line.name]?.(line);
   if (path === undefined) return undefined;
-  const said = line.options['out'];
+  const given = line.options['out'];
   // If the directory does not exist locally, the path refers to the server.
-  if (typeof said === 'string' && !existsSync(dirname(said))) return undefined;
-  const written = typeof said === 'string' ? said : path;
+  if (typeof given === 'string' && !existsSync(dirname(given))) return undefined;
+  const written = typeof given === 'string' ? given : path;
   if (!existsSync(written)) return written;
   throw cliError('MESH_ERR_CLI_OUTPUT', `${written} already exists.`);
 }

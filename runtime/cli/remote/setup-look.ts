@@ -138,13 +138,13 @@ export function factsIn(text: string, host: string, nowS: number): ServerFacts {
     throw cliError('MESH_ERR_CLI_HOST', `${host} does not run SSH commands in a Unix shell.`, {
       hint: 'A mesh requires Linux. Choose another server, or a user with a standard shell.',
     });
-  const said = new Map<string, string[]>();
+  const given = new Map<string, string[]>();
   for (const line of (answer[0] ?? '').split('\n')) {
     const at = line.indexOf('=');
     const key = line.slice(0, at);
-    said.set(key, [...(said.get(key) ?? []), line.slice(at + 1)]);
+    given.set(key, [...(given.get(key) ?? []), line.slice(at + 1)]);
   }
-  const first = (key: string): string => said.get(key)?.[0] ?? '';
+  const first = (key: string): string => given.get(key)?.[0] ?? '';
   const kilobytes = (key: string): number => Number(first(key)) * 1_024;
   const isRoot = first('uid') === '0';
   const bySudo = first('sudo') === '' ? 'never' : 'password';
@@ -170,7 +170,7 @@ export function factsIn(text: string, host: string, nowS: number): ServerFacts {
     hasSandbox: first('bwrap') !== '' || (first('apt') === '' ? null : false),
     room: kilobytes('room'),
     roomAtHome: kilobytes('roomAtHome'),
-    releases: said.get('release') ?? [],
+    releases: given.get('release') ?? [],
     current: first('current') || null,
     command: command || null,
     isCommandOurs: link.startsWith(`${RELEASES}/`),
@@ -181,7 +181,7 @@ export function factsIn(text: string, host: string, nowS: number): ServerFacts {
     start: first('start'),
     mayRunMesh: first('rule') !== '',
     isPending: first('pending') !== '',
-    settings: said.has('settings') ? `${said.get('settings')?.join('\n')}\n` : null,
+    settings: given.has('settings') ? `${given.get('settings')?.join('\n')}\n` : null,
     ports: new Map(owners),
   };
 }

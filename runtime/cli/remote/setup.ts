@@ -106,9 +106,9 @@ async function ask(host: string, command: string, input = ''): Promise<string> {
   });
   // The command may exit without reading all of its input.
   child.stdin?.on('error', () => undefined).end(input);
-  const said = child.stdout === null ? '' : await textOf(child.stdout);
+  const given = child.stdout === null ? '' : await textOf(child.stdout);
   const status = await ended;
-  if (status === 0) return said;
+  if (status === 0) return given;
   throw cliError('MESH_ERR_CLI_SETUP', `A command on ${host} failed with exit code ${status}.`, {
     hint: 'See the output above. Completed steps are kept, so run setup again to finish.',
   });

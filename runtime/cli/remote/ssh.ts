@@ -155,15 +155,15 @@ export async function startSsh(
     stdio: [...stdio, 'pipe'] as StdioOptions,
     env: { ...process.env, MESH_TO: hash('sha256', host).slice(0, 8) },
   });
-  let said = '';
+  let given = '';
   let isHeld = isSilent === true;
   // This includes the remote command's stderr, unless it has a terminal.
   child.stderr?.on('data', (bytes: Buffer) => {
     if (!isHeld) process.stderr.write(rewrite ? rewrite(bytes.toString()) : bytes);
-    said = (said + bytes.toString('latin1')).slice(-SAID_MAX);
+    given = (given + bytes.toString('latin1')).slice(-SAID_MAX);
   });
   const speak = (): void => {
-    if (isHeld) process.stderr.write(Buffer.from(said, 'latin1'));
+    if (isHeld) process.stderr.write(Buffer.from(given, 'latin1'));
     isHeld = false;
   };
   const ended = (async () => {
@@ -174,7 +174,7 @@ export async function startSsh(
     child.stderr?.destroy();
     if (status === SSH_FAILED) {
       speak();
-      throw connectionError(host, said);
+      throw connectionError(host, given);
     }
     // A command run by `mesh exec` can also exit with 127, and prints its own error.
     if (status === NOT_FOUND && command?.includes(` 'exec'`) === false) throw missingError(host);
@@ -227,8 +227,8 @@ const REASONS: readonly (readonly [RegExp, string, string])[] = [
   ],
 ];
 
-function connectionError(host: string, said: string): CodedError {
-  const [, reason, hint] = REASONS.find(([pattern]) => pattern.test(said)) ?? [];
+function connectionError(host: string, given: string): CodedError {
+  const [, reason, hint] = REASONS.find(([pattern]) => pattern.test(given)) ?? [];
   return cliError(
     'MESH_ERR_CLI_HOST',
     `Could not connect to ${host} over SSH${reason === undefined ? '' : `: ${reason}`}.`,

@@ -29,9 +29,9 @@ export async function inspectThere(host: string, line: CommandLine): Promise<Exi
   const { out } = line;
   const command = meshCommand(line.with([], { json: true }));
   const asked = await startSsh(host, command, { stdio: ['ignore', 'pipe'], isSilent: true });
-  const said = asked.child.stdout === null ? '' : await text(asked.child.stdout);
+  const given = asked.child.stdout === null ? '' : await text(asked.child.stdout);
   const status = await asked.ended;
-  const invitation = JSON.parse(said || '{}') as Partial<Invitation> & { error?: unknown };
+  const invitation = JSON.parse(given || '{}') as Partial<Invitation> & { error?: unknown };
   if (invitation.error !== undefined) throw CodedError.fromJSON(invitation.error);
   if (invitation.url === undefined) {
     asked.speak();

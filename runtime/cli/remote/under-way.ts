@@ -56,9 +56,9 @@ export async function reportEnds(host: string, out: Output): Promise<void> {
       stdio: ['ignore', 'pipe'],
       isSilent: true,
     });
-    const said = child.stdout === null ? '' : await text(child.stdout);
+    const given = child.stdout === null ? '' : await text(child.stdout);
     const isKnown = (await ended) === 0;
-    const history = isKnown ? (JSON.parse(said) as readonly Deployment[]) : [];
+    const history = isKnown ? (JSON.parse(given) as readonly Deployment[]) : [];
     const last = history.find((one) => one.digest === digest && one.startedAtMs >= sinceMs);
     if (last?.outcome === 'pending') {
       out.note(`The earlier deployment of ${app} ${last.version} is still in progress.`);

@@ -36,7 +36,7 @@ const SOCKETS_FD = 5;
  * Timeout for each handover step. Long enough to read the settings, or to open the databases and
  * adopt the instances, on a busy server.
  */
-const WORD_MS = 60_000;
+const STEP_TIMEOUT_MS = 60_000;
 
 /** The Node binary and the script to run. */
 export type Program = readonly [node: string, script: string];
@@ -71,19 +71,19 @@ export function findPredecessor(): Predecessor | null {
   const drained = new Promise<void>((resolve) => void pipe.once('close', resolve));
   const wordOf = wordsFrom(pipe);
   const turn = wordOf('go');
-  process.once('exit', (code) => say(LIFE_FD, `exit ${process.pid} ${code}`));
+  process.once('exit', (code) => writeLine(LIFE_FD, `exit ${process.pid} ${code}`));
   const tell = (line: string): void => {
     // Once the pipe is closed, its descriptor may be reused for another file, such as a database.
-    if (!pipe.destroyed) say(PIPE_FD, line);
+    if (!pipe.destroyed) writeLine(PIPE_FD, line);
   };
   return {
     sockets: socketsFrom(SOCKETS_FD, Number(count)),
     takeTurn: async () => {
       tell(`ready ${process.pid}`);
-      if ((await turn) === 'names' && isManaged()) wordOf('named', null).catch(giveWay);
+      if ((await turn) === 'names' && isManaged()) wordOf('named', null).catch(exitForRestart);
     },
     serving: () => {
-      say(LIFE_FD, `serving ${process.pid}`);
+      writeLine(LIFE_FD, `serving ${process.pid}`);
       tell('serving');
       // This runtime may exit before the predecessor has drained.
       pipe.unref();
@@ -98,15 +98,15 @@ export function findPredecessor(): Predecessor | null {
  * third runtime, which needs the state directory, so this one exits. The third adopts the
  * instances, as after any crash.
  */
-function giveWay(): void {
-  say(
+function exitForRestart(): void {
+  writeLine(
     process.stderr.fd,
     'The previous runtime died during the upgrade. The service will be restarted.',
   );
   process.kill(process.pid, 'SIGKILL');
 }
 
-function say(fd: number, line: string): void {
+function writeLine(fd: number, line: string): void {
   try {
     writeSync(fd, `${line.replaceAll('\n', ' ')}\n`);
   } catch {
@@ -136,13 +136,13 @@ function wordsFrom(pipe: Socket): (word: string, withinMs?: number | null) => Pr
   // emitters report the same error.
   for (const emitter of [pipe, lines]) emitter.on('error', () => undefined);
   pipe.once('end', () => pipe.destroy());
-  return async (word, withinMs = WORD_MS) => {
+  return async (word, withinMs = STEP_TIMEOUT_MS) => {
     const late = Promise.withResolvers<void>();
     const timer = withinMs === null ? undefined : setTimeout(late.resolve, withinMs);
     const why = Promise.race([
       wordOf('failed').promise,
       ended.then(() => 'it exited'),
-      late.promise.then(() => `it did not respond for ${WORD_MS / 1_000} s`),
+      late.promise.then(() => `it did not respond for ${STEP_TIMEOUT_MS / 1_000} s`),
     ]);
     try {
       return await Promise.race([
@@ -239,12 +239,12 @@ export async function startSuccessor(
     },
     drained: () => void pipe.end(),
     signal,
-    ended: stays ? followLife(child.stdio[LIFE_FD] as Socket, runtime) : null,
+    ended: stays ? waitForLastExit(child.stdio[LIFE_FD] as Socket, runtime) : null,
   };
 }
 
 /** Resolves to the exit code of the last runtime, once every runtime has closed the pipe. */
-async function followLife(
+async function waitForLastExit(
   pipe: Socket,
   runtime: { pid: number; exitCode: number },
 ): Promise<number> {

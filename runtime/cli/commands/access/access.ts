@@ -84,14 +84,14 @@ function readKeys(file: string): Buffer {
  * Returns the explicit name, or else the first valid candidate (`Alice` becomes alice;
  * `Alice Smith` is invalid).
  */
-function nameFor(said: string | undefined, found: readonly string[]): string {
-  const name = said ?? found.map((one) => one.toLowerCase().replaceAll(/[_.]/g, '-')).find(isName);
+function nameFor(given: string | undefined, found: readonly string[]): string {
+  const name = given ?? found.map((one) => one.toLowerCase().replaceAll(/[_.]/g, '-')).find(isName);
   if (name !== undefined && isName(name)) return name;
   throw cliError(
     'MESH_ERR_CLI_USAGE',
-    said === undefined
+    given === undefined
       ? 'Could not derive a user name from the file name or the key. Add --name NAME.'
-      : `"${said}" is not a valid name. Use lower-case letters, digits and inner hyphens.`,
+      : `"${given}" is not a valid name. Use lower-case letters, digits and inner hyphens.`,
   );
 }
 

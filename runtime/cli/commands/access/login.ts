@@ -31,8 +31,8 @@ export interface Login {
  */
 export async function findLogin(): Promise<Login> {
   const { username: user, homedir, shell } = whoIsHere();
-  const said = process.env[FILE_VARIABLE] ?? '';
-  if (said !== '') return { user, file: resolve(said), problems: [] };
+  const given = process.env[FILE_VARIABLE] ?? '';
+  if (given !== '') return { user, file: resolve(given), problems: [] };
   const file = join(homedir, '.ssh/authorized_keys');
   const problems = /\/(?:nologin|false)$/.test(shell ?? '')
     ? [

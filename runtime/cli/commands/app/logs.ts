@@ -62,7 +62,7 @@ export const run: Run = async (invocation) => {
   for await (const line of source.files.follow(source.group, { lines, sinceMs }))
     if (source.isShown(line)) all.push(line);
   if (isAccess) all.splice(0, all.length - lines);
-  noteCut(all, lines, since === undefined ? undefined : out);
+  noteTruncated(all, lines, since === undefined ? undefined : out);
   if (all.length === 0) out.note(`The logs of ${app ?? 'all apps'} are empty.`);
   if (all.length > 0 || out.json)
     out.data(all.map(source.value), () => all.map(source.text).join('\n'));
@@ -93,7 +93,7 @@ async function onlyApp(home: string): Promise<string> {
 }
 
 /** Notes the instances whose output in the requested period was cut off by the line limit. */
-function noteCut(all: readonly LogLine[], lines: number, out: Output | undefined): void {
+function noteTruncated(all: readonly LogLine[], lines: number, out: Output | undefined): void {
   const found = new Map<string, number>();
   for (const { instance } of all) found.set(instance, (found.get(instance) ?? 0) + 1);
   for (const [instance, number] of found)

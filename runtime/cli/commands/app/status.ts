@@ -102,14 +102,14 @@ function listApps(out: Output, apps: readonly Shown[]): void {
       }),
     ),
   );
-  for (const status of sorted.slice(0, ADVISED)) {
+  for (const status of sorted.slice(0, ADVICE_MAX)) {
     const advice = adviceFor(status);
     if (advice !== undefined) out.note(`${status.app}: ${advice}`);
   }
 }
 
 /** Maximum number of failing apps for which the list prints advice. */
-const ADVISED = 3;
+const ADVICE_MAX = 3;
 const TROUBLED: readonly AppStatus['state'][] = ['crash_looping', 'failed', 'degraded'];
 
 /** Sorts failing apps first. */
@@ -132,12 +132,12 @@ function adviceFor({ app, state, why, plan, slots, deployments }: AppStatus): st
       : undefined;
   const reason = slots.find((slot) => slot.reason !== null)?.reason ?? deployments[0]?.reason;
   const last = deployments.find(({ outcome }) => outcome === 'succeeded');
-  const isWorse = deployments.some(
+  const canRollBack = deployments.some(
     ({ outcome, digest }) => outcome === 'succeeded' && digest !== last?.digest,
   );
   return (
     hintFor(reason ?? null).hint?.replaceAll(/\bAPP\b/g, app) ??
-    `Check its logs: mesh logs ${app}${isWorse ? `. Roll back to the previous version: mesh rollback ${app}` : ''}`
+    `Check its logs: mesh logs ${app}${canRollBack ? `. Roll back to the previous version: mesh rollback ${app}` : ''}`
   );
 }
 

@@ -11,11 +11,11 @@ import { table } from '../../output/table.ts';
 import { onSignals } from '../../signals.ts';
 
 /** CPU time is counted in 10 ms ticks, so a shorter sampling interval would be imprecise. */
-const SPACING_MS = 1_000;
+const INTERVAL_MS = 1_000;
 /** Disk usage is measured once per this many samples. */
-const DISK_LOOKS = 10;
+const SAMPLES_PER_DISK_CHECK = 10;
 
-interface Look {
+interface Sample {
   readonly rows: readonly InstanceView[];
   /** Keyed by instance. `atMs` uses the clock of the instance's server. */
   readonly usage: ReadonlyMap<string, GroupUsage & { readonly atMs: number }>;
@@ -40,7 +40,7 @@ interface UsageRow extends Pick<InstanceView, 'app' | 'node' | 'instance' | 'pid
  */
 export const run: Run = async ({ home, out }) => {
   const control = connectControl(home);
-  const look = async (): Promise<Look> => {
+  const sample = async (): Promise<Sample> => {
     const [rows, { answers, silent }] = await Promise.all([control.ps(), control.instanceUsage()]);
     const usage = answers.flatMap(({ answer: { atMs, instances } }) =>
       Object.entries(instances).map(([name, used]) => [name, { ...used, atMs }] as const),
@@ -50,15 +50,15 @@ export const run: Run = async ({ home, out }) => {
   const isLive = process.stdout.isTTY && !out.json;
   const signals = onSignals();
   try {
-    let before = await look();
+    let before = await sample();
     let disks: Disks = new Map();
-    for (let looks = 0; ; looks++) {
+    for (let samples = 0; ; samples++) {
       // This rejects only when the signal aborts it.
-      const pause = wait(SPACING_MS, undefined, { signal: signals.signal }).catch(() => undefined);
-      if (looks % DISK_LOOKS === 0) disks = await disksOf(control);
+      const pause = wait(INTERVAL_MS, undefined, { signal: signals.signal }).catch(() => undefined);
+      if (samples % SAMPLES_PER_DISK_CHECK === 0) disks = await disksOf(control);
       await pause;
       if (signals.signal.aborted) return signals.exitCode();
-      const now = await look();
+      const now = await sample();
       const usage = usageBetween(before, now, disks);
       before = now;
       if (isLive) {
@@ -85,7 +85,7 @@ export const run: Run = async ({ home, out }) => {
 const linesFree = (notes: number): number => Math.max(1, (process.stdout.rows || 24) - 2 - notes);
 
 /** Computes the usage between two samples, busiest instance first. */
-function usageBetween(before: Look, now: Look, disks: Disks): readonly UsageRow[] {
+function usageBetween(before: Sample, now: Sample, disks: Disks): readonly UsageRow[] {
   const rows = now.rows.map(({ app, node, instance, pid, digest }) => {
     const [old, usage] = [before.usage.get(instance), now.usage.get(instance)];
     const cpuPercent =

@@ -158,13 +158,13 @@ async function amend(
   return { ...outcome, isNew: changed !== undefined };
 }
 
-interface InForce {
+interface ActiveManifest {
   readonly manifest: MeshManifest;
   readonly transition: string;
 }
 
 /** Returns the active manifest, or undefined if none has been set. */
-async function inForceAt({ userApi }: UserApiClient): Promise<InForce | undefined> {
+async function activeManifestOf({ userApi }: UserApiClient): Promise<ActiveManifest | undefined> {
   if ((await userApi.getStatus({})).state === 'empty') return undefined;
   const { manifests, transitionHashes } = await userApi.getManifests({});
   const transition = Buffer.from(transitionHashes.at(-1) ?? []).toString('hex');
@@ -175,10 +175,10 @@ async function inForceAt({ userApi }: UserApiClient): Promise<InForce | undefine
  * Asks the Coordinator for the active manifest. If it is unreachable, returns the last one that the
  * owner verified.
  */
-async function lastKnown(invocation: Invocation): Promise<InForce | undefined> {
+async function lastKnown(invocation: Invocation): Promise<ActiveManifest | undefined> {
   try {
     await using client = await connectTo(await addressOf(invocation));
-    return await inForceAt(client);
+    return await activeManifestOf(client);
   } catch (error) {
     if (codeOf(error)?.startsWith('MESH_ERR_') !== true) throw error;
     const kept = join(folderOf(invocation), 'verified');
@@ -206,13 +206,12 @@ async function nextStep(
   again: readonly string[],
 ): Promise<string> {
   const path = manifestPathOf(invocation);
-  const inForce = await lastKnown(invocation);
-  if (inForce === undefined)
-    return `To apply it: ${commandFor(invocation, ['set-manifest', path])}`;
-  if (change(inForce.manifest) === undefined)
+  const active = await lastKnown(invocation);
+  if (active === undefined) return `To apply it: ${commandFor(invocation, ['set-manifest', path])}`;
+  if (change(active.manifest) === undefined)
     return 'The active manifest already includes this entry.';
-  const set = commandFor(invocation, ['set-manifest', path, '--previous', inForce.transition]);
-  if (contains(wanted, inForce.manifest)) return `To apply it: ${set}`;
+  const set = commandFor(invocation, ['set-manifest', path, '--previous', active.transition]);
+  if (contains(wanted, active.manifest)) return `To apply it: ${set}`;
   const file = invocation.options['manifest'] === undefined ? [] : ['--manifest', path];
   return [
     'The active manifest has entries that this file lacks.',
@@ -232,11 +231,11 @@ async function setChange(invocation: Invocation, wanted: MeshManifest, change: C
   const identity = key && createTlsIdentity(systemClock.now(), key);
   await using client = await connectTo(await addressOf(invocation), identity);
   await prove(client, wanted);
-  const inForce = await inForceAt(client);
-  const next = inForce ? change(inForce.manifest) : wanted;
+  const active = await activeManifestOf(client);
+  const next = active ? change(active.manifest) : wanted;
   if (next === undefined)
     return {
-      transition: inForce?.transition ?? '',
+      transition: active?.transition ?? '',
       next: 'The active manifest already includes this entry.',
     };
   const { answer, files } = await setAndKeep(client, {
@@ -244,10 +243,10 @@ async function setChange(invocation: Invocation, wanted: MeshManifest, change: C
     shares: join(folder, 'seed-shares'),
     manifest: new TextEncoder().encode(manifestText(next)),
     policies: [],
-    previous: inForce?.transition ?? '',
+    previous: active?.transition ?? '',
     out: invocation.out,
   });
-  const hasNewShares = inForce?.manifest.seedShareOwnerKeys.length !== files.length;
+  const hasNewShares = active?.manifest.seedShareOwnerKeys.length !== files.length;
   const shares = hasNewShares ? files.map(({ path }) => `\nSeed share: ${path}`) : [];
   return {
     transition: Buffer.from(answer.transitionHash).toString('hex'),

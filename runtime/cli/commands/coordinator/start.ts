@@ -22,7 +22,7 @@ export const run: Run = async (invocation) => {
   const config = readCoordinatorConfig(folder);
   const options = {
     ...optionsOf(folder, config, () => etcdOfMesh(invocation.home)),
-    ...saidIn(invocation),
+    ...overridesOf(invocation),
   };
   const logger = createLogger({ level: (await invocation.settings()).log });
   const signals = onSignals();
@@ -53,7 +53,7 @@ async function serveMetrics({ view }: Coordinator, port: number) {
   return serveAdmin({ metrics: () => registry.metrics(), notReady }, port);
 }
 
-function saidIn(invocation: Invocation) {
+function overridesOf(invocation: Invocation) {
   const listen = text(invocation.options['listen']);
   const waitMs = count(invocation, 'recoveryWaitMs', { min: 10, max: WAIT_MS_MAX });
   return {
@@ -75,12 +75,12 @@ async function serve(
     `Coordinator ${name} listens on https://${host}:${String(port)}, with its state in ${folder}.`,
   );
   if (!out.json) out.note(`Node key: ${coordinator.nodeKey}`);
-  let said = '';
+  let given = '';
   const notify = async (): Promise<void> => {
     const { state, reason, generation } = await coordinator.view();
     const text = `${state}: ${reason ?? `generation ${String(generation)}`}`;
-    if (text !== said) out.note(text);
-    said = text;
+    if (text !== given) out.note(text);
+    given = text;
   };
   const stop = coordinator.onStatus(() => void notify());
   await notify();

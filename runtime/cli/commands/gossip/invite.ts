@@ -89,7 +89,7 @@ export const join: Run = async (invocation) => {
   const info = await running?.info();
   const used =
     info?.relays.map(({ url }) => url) ?? (relay.length > 0 ? relay : keptRelay(paths)?.urls);
-  refuseOther(invitation, info?.meshId ?? ownMeshId, used);
+  assertSameMeshAndRelay(invitation, info?.meshId ?? ownMeshId, used);
   const { startPeer } = await import('../../../gossip/peer/start-peer.ts');
   const peer: RunningPeer & Partial<Pick<Peer, 'stop'>> =
     running ?? (await startPeer({ home, meshId, relay: relays }));
@@ -102,7 +102,7 @@ export const join: Run = async (invocation) => {
     if (!(await isAnswered(peer, row.peerId, id, waitS)))
       throw peerError(
         'MESH_ERR_PEER_INVITATION',
-        `${shown} has not added this peer: ${await whyNot(peer)}.`,
+        `${shown} has not added this peer: ${await failureReason(peer)}.`,
       );
     out.data(row, () => row.peerId);
     out.note(`${shown} and this peer are now contacts.`);
@@ -119,7 +119,7 @@ export const join: Run = async (invocation) => {
  * A peer sends through the first of its relays that responds, so all of its contacts must use the
  * same relays.
  */
-function refuseOther(
+function assertSameMeshAndRelay(
   { relays, meshId }: PeerInvitation,
   ownMeshId: string,
   used: readonly string[] | undefined,
@@ -149,7 +149,7 @@ async function isAnswered(peer: RunningPeer, from: string, id: string, waitS: nu
   return false;
 }
 
-async function whyNot(peer: RunningPeer): Promise<string> {
+async function failureReason(peer: RunningPeer): Promise<string> {
   const [sent] = await peer.messages({ from: 'me', kind: 'direct', limit: 1 });
   const [delivery] = sent?.deliveries ?? [];
   if (delivery?.arrivedAt) return 'the invitation has already been used';

@@ -105,21 +105,21 @@ export const ls: Run = async (invocation) => {
   const { home, out, settings } = invocation;
   const query = queryOf(invocation);
   const { meshId } = await settings();
-  const { rows, buried } = await withPeerApi(home, meshId, async (api) => {
+  const { rows, unlisted } = await withPeerApi(home, meshId, async (api) => {
     const found = await api.messages(query);
     // Messages are marked as read up to a row, so a search marks nothing: the messages it skips
     // must stay unread.
-    if (isSearch(query) || !found.some((row) => row.isUnread)) return { rows: found, buried: [] };
+    if (isSearch(query) || !found.some((row) => row.isUnread)) return { rows: found, unlisted: [] };
     const [first] = await api.messages({ isUnread: true, limit: 1 });
     // Mark nothing if older unread messages are missing from this list.
     if (found.some(({ row }) => row === first?.row))
       await api.markRead(Math.max(...found.map(({ row }) => row)));
-    return { rows: found, buried: await buriedKinds(api, found) };
+    return { rows: found, unlisted: await unlistedUnread(api, found) };
   });
   if (rows.length === 0) out.note(noneText(query));
   const sorted = rows.toSorted((a, b) => a.createdAt.localeCompare(b.createdAt) || a.row - b.row);
   if (rows.length > 0 || out.json) out.data(sorted, (all) => all.map(messageLine).join('\n'));
-  for (const { kind, length } of buried)
+  for (const { kind, length } of unlisted)
     out.note(
       `Not shown: ${counted(length, `unread ${kind} message`)}. To list them: mesh msg ls --unread --kind ${kind}`,
     );
@@ -132,7 +132,7 @@ function noneText(query: MessageQuery): string {
 }
 
 /** Counts the unread direct and group messages that are missing from a list. */
-async function buriedKinds(api: PeerApi, listed: readonly MessageView[]) {
+async function unlistedUnread(api: PeerApi, listed: readonly MessageView[]) {
   const rows = new Set(listed.map(({ row }) => row));
   const counts = [];
   for (const kind of ['direct', 'group'] as const) {
@@ -180,9 +180,9 @@ export async function messageRequest(invocation: Invocation): Promise<PostReques
       'MESH_ERR_CLI_USAGE',
       `--keep only accepts "forever". Use --ttl for a shorter lifetime.`,
     );
-  const said = args['text'] ?? '';
+  const given = args['text'] ?? '';
   return {
-    text: said === '-' ? await fromStdin() : said.replaceAll('\r\n', '\n'),
+    text: given === '-' ? await fromStdin() : given.replaceAll('\r\n', '\n'),
     ...(ttlSeconds === undefined ? {} : { ttlSeconds }),
     ...(replyTo === undefined ? {} : { replyTo }),
     ...(keep === undefined ? {} : { isKept: true }),
@@ -202,7 +202,7 @@ async function fromStdin(): Promise<string> {
 
 const LINES_DEFAULT = 10;
 /** How long to wait for a restarting peer before giving up, in milliseconds. */
-const AWAY_MAX_MS = 30_000;
+const RESTART_WAIT_MS = 30_000;
 const PAUSE_MS = 200;
 
 /** Prints new messages until Ctrl-C, and resumes at the last row if the peer restarts. */
@@ -244,14 +244,14 @@ async function follow(
     }
     if (signals.signal.aborted) break;
     out.note('The peer has stopped. Waiting for it to start again.');
-    peer = await untilBack(home, signals.signal);
+    peer = await waitForPeer(home, signals.signal);
     if (peer === undefined) break;
   }
   return signals.exitCode();
 }
 
-async function untilBack(home: string, signal: AbortSignal): Promise<RunningPeer | undefined> {
-  const deadlineMs = performance.now() + AWAY_MAX_MS;
+async function waitForPeer(home: string, signal: AbortSignal): Promise<RunningPeer | undefined> {
+  const deadlineMs = performance.now() + RESTART_WAIT_MS;
   while (!signal.aborted) {
     const peer = await runningPeer(home);
     if (peer !== undefined) return peer;

@@ -16,7 +16,7 @@ const releaseOf = ({ version, commit }: MachineView): string =>
   commit === null ? (version ?? '-') : `${version ?? '-'} (${commit})`;
 
 /** Older releases do not report when a server was last seen. */
-function heardOf({ isHere, heardAt, heardBy }: MachineView): string {
+function lastSeenOf({ isHere, heardAt, heardBy }: MachineView): string {
   if (isHere) return 'here';
   return heardAt ? `${age(heardAt, Date.now())} ago by ${heardBy}` : '-';
 }
@@ -38,7 +38,7 @@ export const run: Run = async ({ home, out }) => {
         row.state,
         roleOf(row),
         releaseOf(row),
-        heardOf(row),
+        lastSeenOf(row),
       ]),
     ),
   );

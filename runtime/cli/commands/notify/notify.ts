@@ -142,7 +142,7 @@ const stateOf = ({ problem, lastSentAt, nextTryAt }: ReceiverView, nowMs: number
   return lastSentAt === null ? 'no messages yet' : `last message ${age(lastSentAt, nowMs)} ago`;
 };
 
-const interestOf = ({ apps, only }: ReceiverView): string =>
+const filterText = ({ apps, only }: ReceiverView): string =>
   [apps?.join(', '), only?.join(', ')].filter(Boolean).join('; ') || 'everything';
 
 /** Formats the output of `mesh notify ls`. */
@@ -152,7 +152,7 @@ function textOf({ receivers, troubles }: NoticesView, nowMs: number): string {
     parts.push(
       table(
         ['name', 'address', 'alerts', 'state'],
-        receivers.map((one) => [one.name, one.address, interestOf(one), stateOf(one, nowMs)]),
+        receivers.map((one) => [one.name, one.address, filterText(one), stateOf(one, nowMs)]),
       ),
     );
   if (troubles.length > 0)

@@ -84,12 +84,12 @@ async function packProgram(
 }
 
 function creationTime(options: Invocation['options']): string | undefined {
-  const said = text(options['createdAt']);
-  if (said === undefined) return undefined;
-  if (CREATED_AT.test(said) && !Number.isNaN(Date.parse(said))) return said;
+  const given = text(options['createdAt']);
+  if (given === undefined) return undefined;
+  if (CREATED_AT.test(given) && !Number.isNaN(Date.parse(given))) return given;
   throw cliError(
     'MESH_ERR_CLI_USAGE',
-    `--created-at must be a time such as 2026-01-02T03:04:05Z, not "${said}".`,
+    `--created-at must be a time such as 2026-01-02T03:04:05Z, not "${given}".`,
   );
 }
 

@@ -68,12 +68,12 @@ function lineOf({ name, ok, code, message }: SporeCheck): string {
  * An abbreviated digest is resolved against the published packages, because a prefix alone proves
  * too little.
  */
-async function digestOf(said: string | undefined, home: string): Promise<Digest | undefined> {
-  if (said === undefined) return undefined;
-  if (isDigestOrBeginning(said)) return withPool((pool) => publishedDigest({ home, pool }, said));
+async function digestOf(given: string | undefined, home: string): Promise<Digest | undefined> {
+  if (given === undefined) return undefined;
+  if (isDigestOrBeginning(given)) return withPool((pool) => publishedDigest({ home, pool }, given));
   throw cliError(
     'MESH_ERR_CLI_USAGE',
-    `--digest must be a digest in lower-case hex, not "${said}".`,
+    `--digest must be a digest in lower-case hex, not "${given}".`,
   );
 }
 

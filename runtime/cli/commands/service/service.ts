@@ -40,7 +40,7 @@ import { run as upgrade } from './upgrade.ts';
  * Options for the first start only. The server stores their effect, and repeating them would undo
  * later changes.
  */
-const ONCE = new Set(['address', 'advertise', 'name', 'join', 'lastStore']);
+const FIRST_START_OPTIONS = new Set(['address', 'advertise', 'name', 'join', 'lastStore']);
 
 /**
  * Returns only the `mesh up` options that were given, so that `mesh.toml` still controls the
@@ -61,7 +61,7 @@ function settingsOf(invocation: Invocation, settings: Settings): ServiceSettings
   const runAs = text(invocation.options['runAs']);
   // With `--print` the user does the first start, so the units keep the first-start options.
   const lasting = Object.entries(invocation.options).filter(
-    ([key]) => invocation.options['print'] === true || !ONCE.has(key),
+    ([key]) => invocation.options['print'] === true || !FIRST_START_OPTIONS.has(key),
   );
   const same = ['--home', home, ...(projectFile ? ['--config', projectFile] : [])];
   // Keep SUDO_UID: the user who ran sudo may own the state directory, and the ownership check needs
@@ -98,7 +98,9 @@ async function firstStart(
   { command }: ServiceSettings,
 ): Promise<FirstStart | null> {
   const input = await invitationOf(options);
-  const once = Object.fromEntries(Object.entries(options).filter(([key]) => ONCE.has(key)));
+  const once = Object.fromEntries(
+    Object.entries(options).filter(([key]) => FIRST_START_OPTIONS.has(key)),
+  );
   const words = typed({ ...once, ...(input !== undefined && { join: '-' }) });
   return words.length === 0 ? null : { command: [...command, ...words], input: input ?? '' };
 }
