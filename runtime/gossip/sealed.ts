@@ -1,12 +1,12 @@
 /**
- * Bodies of direct and group messages, sealed with NaCl.
+ * Encrypts the bodies of direct and group messages with NaCl.
  *
- *     direct := 0x01, 24 bytes of nonce, crypto_box(text)           X25519, XSalsa20-Poly1305
- *     group  := 0x02, 24 bytes of nonce, crypto_secretbox(text)     XSalsa20-Poly1305
+ *     direct := 0x01, 24-byte nonce, crypto_box(text)           X25519, XSalsa20-Poly1305
+ *     group  := 0x02, 24-byte nonce, crypto_secretbox(text)     XSalsa20-Poly1305
  *
- * A peer has one key, the one that it signs with; for sealing both halves are taken to Curve25519,
- * as libsodium does (RFC 7748 §4.1). Who may open a direct body are its two ends. The envelope around
- * it is signed and names both, so nothing is bound here once more.
+ * A peer has only its signing key pair, which is converted to Curve25519 for encryption as
+ * libsodium does (RFC 7748 §4.1). Both the sender and the recipient can decrypt a direct message.
+ * The signed envelope names both, so the ciphertext does not bind them again.
  */
 import { constants, closeSync, fstatSync, openSync, readFileSync } from 'node:fs';
 import { ed25519 } from '@noble/curves/ed25519.js';
@@ -19,44 +19,46 @@ const DIRECT = 1;
 const GROUP = 2;
 const NONCE_BYTES = nacl.box.nonceLength;
 const SEED_BYTES = 32;
-/** Bytes that sealing adds: the mark, the nonce, the authenticator. */
+/** Bytes that encryption adds: the type byte, the nonce and the authenticator. */
 export const SEALED_OVERHEAD_BYTES = 1 + NONCE_BYTES + nacl.box.overheadLength;
 
-/** The two ends of a direct message, as one of them has them. */
+/** The keys of a direct message, from one side's point of view. */
 export interface DirectEnds {
-  /** Own Ed25519 pair as tweetnacl has it: 32 bytes of seed, 32 of public key. */
+  /**
+   * This peer's Ed25519 secret key in tweetnacl's format: the 32-byte seed, then the public key.
+   */
   readonly secretKey: Uint8Array;
-  /** The other's Ed25519 public key. */
+  /** The other peer's Ed25519 public key. */
   readonly otherKey: Uint8Array;
 }
 
-/** Seals a text for one peer. MESH_ERR_SEALED_KEY. */
+/** Encrypts a text for one peer. Throws MESH_ERR_SEALED_KEY. */
 export function sealDirect(text: Uint8Array, ends: DirectEnds): Uint8Array {
   const nonce = nacl.randomBytes(NONCE_BYTES);
   return joined(DIRECT, nonce, nacl.box.after(text, nonce, sharedKey(ends)));
 }
 
-/** Opens it at either end. MESH_ERR_SEALED_KEY, MESH_ERR_SEALED_OPEN. */
+/** Decrypts a direct message on either side. Throws MESH_ERR_SEALED_KEY or MESH_ERR_SEALED_OPEN. */
 export function openDirect(body: Uint8Array, ends: DirectEnds): Uint8Array {
   const { nonce, box } = partsOf(DIRECT, body);
   return opened(nacl.box.open.after(box, nonce, sharedKey(ends)));
 }
 
-/** Seals a text for all who have the group's key. */
+/** Encrypts a text with a group key. */
 export function sealGroup(text: Uint8Array, groupKey: Uint8Array): Uint8Array {
   const nonce = nacl.randomBytes(NONCE_BYTES);
   return joined(GROUP, nonce, nacl.secretbox(text, nonce, groupKey));
 }
 
-/** Opens it with the group's key. MESH_ERR_SEALED_OPEN. */
+/** Decrypts a group message. Throws MESH_ERR_SEALED_OPEN. */
 export function openGroup(body: Uint8Array, groupKey: Uint8Array): Uint8Array {
   const { nonce, box } = partsOf(GROUP, body);
   return opened(nacl.secretbox.open(box, nonce, groupKey));
 }
 
 /**
- * Reads a group's key, and former ones below it: 64 lower-case hex digits in each line of a file of mode 0600.
- * MESH_ERR_SEALED_GROUP_KEY.
+ * Reads a group's current and former keys from a file with mode 0600, one key of 64 lower-case hex
+ * digits per line. Throws MESH_ERR_SEALED_GROUP_KEY.
  */
 export function readGroupKeys(path: string): readonly Uint8Array[] {
   const lines = trimmedLines(readSmallPrivateFile(path).trim());
@@ -66,8 +68,8 @@ export function readGroupKeys(path: string): readonly Uint8Array[] {
 }
 
 /**
- * The key that both ends of a direct message compute. Exported for the vectors; `secret` and
- * `publicKey` are Curve25519. MESH_ERR_SEALED_KEY where the shared secret is all zero (RFC 7748 §6.1).
+ * The shared key of a direct message, from Curve25519 keys. Exported for the test vectors. Throws
+ * MESH_ERR_SEALED_KEY if the shared secret is all zeros (RFC 7748 §6.1).
  */
 export function sharedKeyOf(secret: Uint8Array, publicKey: Uint8Array): Uint8Array {
   const isZero = nacl.scalarMult(secret, publicKey).every((byte) => byte === 0);
@@ -82,7 +84,10 @@ function sharedKey({ secretKey, otherKey }: DirectEnds): Uint8Array {
   return sharedKeyOf(secret, toCurve25519(otherKey));
 }
 
-/** The Curve25519 key of an Ed25519 public key. MESH_ERR_SEALED_KEY for what is no point. */
+/**
+ * Converts an Ed25519 public key to Curve25519. Throws MESH_ERR_SEALED_KEY if it is not a curve
+ * point.
+ */
 export function toCurve25519(publicKey: Uint8Array): Uint8Array {
   try {
     return ed25519.utils.toMontgomery(publicKey);
@@ -116,7 +121,7 @@ function opened(text: Uint8Array | null): Uint8Array {
 const openError = (found: string): Error =>
   peerError('MESH_ERR_SEALED_OPEN', `Opening a sealed body: ${found}.`);
 
-/** A key in hex and a newline have 65 bytes; some former ones follow. */
+/** Each key takes 65 bytes with its newline, and the file also holds former keys. */
 const GROUP_FILE_BYTES_MAX = 2048;
 
 function readSmallPrivateFile(path: string): string {

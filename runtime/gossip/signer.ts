@@ -5,7 +5,7 @@ import { TTL_SECONDS_MAX } from '../../machines/gossip/limits.ts';
 import { isAcceptableKey, verifyEd25519 } from '../system/ed25519.ts';
 import { createPeerKey, makeEnvelope, bodyOf, peerIdOf, type PeerKey } from './envelope-crypto.ts';
 
-/** The port that signs with one peer's key; the key itself does not leave it. */
+/** Creates a signer for one key, without exposing the key. */
 export function createSigner(meshId: string, key: PeerKey): Signer {
   return {
     meshId,
@@ -25,12 +25,15 @@ export function createSigner(meshId: string, key: PeerKey): Signer {
 
 interface OwnKey {
   readonly key: PeerKey;
-  /** Ed25519, 64 bytes; for sealing. */
+  /** The 64-byte Ed25519 secret key, for encryption. */
   readonly secretKey: Uint8Array;
   readonly signer: Signer;
 }
 
-/** All keys that a peer has had: it signs with the newest, and reads what was sealed for any of them. */
+/**
+ * A peer's current and former keys. It signs with the newest, and can decrypt messages for any of
+ * them.
+ */
 export class OwnKeys implements Signer {
   readonly meshId: string;
   #newest: OwnKey;
@@ -80,7 +83,7 @@ export class OwnKeys implements Signer {
     });
   }
 
-  /** Of the present or a former id; undefined for those of others. */
+  /** The secret key for a current or former ID; undefined for any other ID. */
   secretKeyOf(peerId: string): Uint8Array | undefined {
     return this.#of(peerId)?.secretKey;
   }
@@ -102,8 +105,8 @@ export class OwnKeys implements Signer {
 }
 
 /*
- * How a peer tells that it has a new key: a public message of its former key, whose body is signed by the new one as
- * well, so that nobody can name the key of somebody else.
+ * A key change is announced in a public message signed by the former key. The new key also signs
+ * the body, so that nobody can claim another peer's key.
  *
  *     {"mesh":"key/1","key":"<the new public key, 64 hex digits>","proof":"<its signature, base64>"}
  */
@@ -114,7 +117,7 @@ const changeSchema = z.strictObject({
   proof: z.base64().length(88),
 });
 
-/** What every such body begins with; 15 octets are 20 characters of base64. */
+/** The base64 prefix of every key change body. Its 15 bytes encode to exactly 20 characters. */
 const BEGINNING = Buffer.from('{"mesh":"key/1"').toString('base64');
 
 const signedBytes = (formerId: string, key: string): Buffer =>
@@ -127,7 +130,7 @@ export function keyChangeBody(formerId: string, next: PeerKey): Buffer {
   return Buffer.from(JSON.stringify({ mesh: 'key/1', key, proof }));
 }
 
-/** The key that the sender of a verified envelope has from now on, in hex; undefined for all other messages. */
+/** The new key, in hex, that a verified envelope announces; undefined for any other message. */
 export function newKeyIn({ header, body }: Envelope): string | undefined {
   if (header.kind !== 'public' || !body.startsWith(BEGINNING)) return undefined;
   try {
@@ -138,7 +141,7 @@ export function newKeyIn({ header, body }: Envelope): string | undefined {
       isAcceptableKey(publicKey) && verifyEd25519(publicKey, signed, Buffer.from(proof, 'base64'));
     return isProven && peerIdOf(publicKey) !== header.sender_id ? key : undefined;
   } catch {
-    // Somebody wrote a text that begins like one.
+    // An ordinary message that merely starts like a key change.
     return undefined;
   }
 }

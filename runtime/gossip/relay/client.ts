@@ -1,4 +1,4 @@
-/** A peer's way to its relay: signed requests over HTTP, and a socket that says when to look. */
+/** A peer's relay client: signed HTTP requests, plus a WebSocket for wake-ups. */
 import {
   Agent as HttpAgent,
   request as httpRequest,
@@ -27,22 +27,22 @@ import { RELAY_LIMITS } from './limits.ts';
 import { addressedLine, linesOf } from './lines.ts';
 
 export interface RelayClientOptions {
-  /** The relay, `http://HOST:PORT` or `https://HOST`, also with a path below which it is found. */
+  /** The relay's URL: `http://HOST:PORT` or `https://HOST`, optionally with a base path. */
   readonly url: string;
   readonly key: PeerKey;
   readonly clock: Clock;
   readonly random: Random;
-  /** Told the relay's time with each answer. */
+  /** Called with the relay's time after each response. */
   readonly onTime?: (relayNowMs: number) => void;
-  /** Told when the connection for wake-ups stands again: the relay may have been restarted. */
+  /** Called when the wake-up socket reconnects, which may mean that the relay restarted. */
   readonly onReopened?: (() => void) | undefined;
-  /** Milliseconds for one request. Default 15,000. */
+  /** Timeout per request. Default: 15,000 ms. */
   readonly timeoutMs?: number;
 }
 
-/** Also ends its connections. */
+/** A relay client whose connections can be closed. */
 export interface ClosableRelayClient extends RelayClient {
-  /** Idempotent; calls under way reject. */
+  /** Idempotent. In-flight calls reject. */
   close(): void;
 }
 
@@ -52,37 +52,40 @@ interface HttpAnswer {
   readonly body: Buffer;
 }
 
-/** Connections to one relay: one that waits for mail, and some for what is to be sent. */
+/** Connections per relay: one for polling the inbox, and the rest for sending. */
 const CONNECTIONS_MAX = 8;
-/** Kept this long; a relay keeps them a little longer. */
+/** Keep-alive time, slightly shorter than the relay's. */
 const KEEP_MS = 60_000;
 const TIMEOUT_MS_DEFAULT = 15_000;
-/** As much as the relay takes at once. */
+/** The relay's request size limit. */
 const POST_BYTES_MAX = RELAY_LIMITS.bodyBytesMax;
-/** More than any relay gives at once; earlier versions gave 4 MiB. */
+/** Larger than any relay's response. Earlier releases sent up to 4 MiB. */
 const ANSWER_BYTES_MAX = 6 * 1024 * 1024;
 const NONCE_BYTES = 16;
 const OK = 200;
 const ACCEPTED = 202;
 const TOO_LARGE = 413;
 
-/** First wait after a lost socket, doubled up to the longest; by lot between half and all of it. */
+/** Reconnect backoff, which doubles up to the maximum. Jitter picks 50–100% of it. */
 const BACKOFF_MIN_MS = 1000;
 const BACKOFF_MAX_MS = 60_000;
-/** A relay pings twice as often; what is silent longer is gone. */
+/**
+ * The relay pings more than twice in this time, so a longer silence means that the connection is
+ * dead.
+ */
 const SILENCE_MAX_MS = 75_000;
 const HANDSHAKE_TIMEOUT_MS = 10_000;
-/** A relay says one word. */
+/** A wake-up message is a single word. */
 const MESSAGE_BYTES_MAX = 1024;
 
-/** Codes that a relay answers with: whoever counts them must not be made to count without end. */
+/** The error codes accepted from a relay. They become counter keys, so the set must be bounded. */
 const CODES: ReadonlySet<string> = new Set([
   ...Object.keys(RELAY_ERRORS),
   ...Object.keys(ENVELOPE_ERRORS),
   ...Object.keys(DATABASE_ERRORS),
   'MESH_ERR_KERNEL_UNKNOWN',
 ]);
-/** Characters of what a relay says that are repeated. */
+/** A relay's error messages are truncated to this length. */
 const MESSAGE_MAX = 500;
 const RETRY_AFTER_MAX_MS = 3_600_000;
 
@@ -103,7 +106,9 @@ const itemSchema = z.object({
   envelope: z.unknown(),
 });
 
-/** Makes the port; throws MESH_ERR_RELAY_REQUEST for an address that is none of HTTP. */
+/**
+ * Creates a relay client. Throws MESH_ERR_RELAY_REQUEST unless `url` is an HTTP or HTTPS address.
+ */
 export function createRelayClient(options: RelayClientOptions): ClosableRelayClient {
   return new Client(options);
 }
@@ -115,7 +120,7 @@ class Client implements ClosableRelayClient {
   readonly #listeners = new Set<() => void>();
   readonly #closing = new AbortController();
   #wakes: { close(): void } | undefined;
-  /** How far the clock of the relay is ahead, as far as it matters for its window. */
+  /** The relay's clock offset. It is updated only when the relay rejects a request's timestamp. */
   #skewMs = 0;
 
   constructor(options: RelayClientOptions) {
@@ -170,7 +175,7 @@ class Client implements ClosableRelayClient {
     return `/inbox/${this.#options.key.id}`;
   }
 
-  /** Keeps a WebSocket to the relay open, as long as somebody listens to it. */
+  /** Keeps a WebSocket to the relay open while there are listeners. */
   #openWakes(): { close(): void } {
     const { clock, random } = this.#options;
     const path = `${this.#inbox()}/wake`;
@@ -198,11 +203,11 @@ class Client implements ClosableRelayClient {
         failures = 0;
         if (!isFirst) this.#options.onReopened?.();
         isFirst = false;
-        // What came while nobody was told is found by looking.
+        // Poll for messages that arrived while the socket was down.
         wake();
       });
       socket.on('message', wake).on('ping', heard);
-      // The close that follows does what is to be done: the inbox is polled meanwhile.
+      // The close handler reconnects, and the inbox is polled in the meantime.
       socket.on('error', () => socket.terminate());
       socket.on('close', () => {
         const fullMs = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** failures++);
@@ -231,7 +236,7 @@ class Client implements ClosableRelayClient {
       throw this.#answer(`it gave ${results.length} results for ${batch.length} messages`);
     } catch (error) {
       if (!isRefusal(error)) throw error;
-      // The relay's own limit, or a smaller one of a proxy in front of it.
+      // Split the batch, because the relay or a proxy in front of it has a smaller size limit.
       if (error.code === 'MESH_ERR_RELAY_TOO_LARGE' && batch.length > 1) {
         const half = Math.ceil(batch.length / 2);
         return [
@@ -244,7 +249,7 @@ class Client implements ClosableRelayClient {
     }
   }
 
-  /** Once more where only the clocks differ. */
+  /** Makes a request, retrying once with a corrected time if the relay rejects its timestamp. */
   async #call(
     method: 'GET' | 'POST',
     path: string,
@@ -308,7 +313,7 @@ class Client implements ClosableRelayClient {
     } finally {
       clock.clearTimeout(timer);
     }
-    // A relay of an earlier release says its time as all servers do, in whole seconds.
+    // Relays from earlier releases send only the standard Date header, in whole seconds.
     const { [TIME_FIELD]: time, date = '' } = answer.headers;
     const relayNowMs = time === undefined ? Date.parse(date) : Number(time);
     if (Number.isSafeInteger(relayNowMs) && relayNowMs >= 0) this.#options.onTime?.(relayNowMs);
@@ -377,13 +382,15 @@ function addressOf(text: string): string {
   );
 }
 
-/** What the relay said itself, beside what this side found. */
+/**
+ * Whether the relay itself rejected the request, as opposed to a connection or protocol failure.
+ */
 const isRefusal = (error: unknown): error is CodedError =>
   error instanceof CodedError &&
   error.code !== 'MESH_ERR_RELAY_UNAVAILABLE' &&
   error.code !== 'MESH_ERR_RELAY_ANSWER';
 
-/** As few requests as the relay's bounds allow. */
+/** Splits lines into as few requests as the relay's limits allow. */
 function batchesOf(encoded: readonly Uint8Array[]): Uint8Array[][] {
   const batches: Uint8Array[][] = [];
   let bytes = Number.POSITIVE_INFINITY;
@@ -399,12 +406,12 @@ function batchesOf(encoded: readonly Uint8Array[]): Uint8Array[][] {
   return batches;
 }
 
-/** Undefined, which no form allows, for what is no JSON. */
+/** Returns undefined for invalid JSON, which no schema accepts. */
 function jsonOf(bytes: Buffer): unknown {
   try {
     return JSON.parse(bytes.toString());
   } catch {
-    // Whoever asked says that the answer has another form.
+    // The caller reports a malformed response.
     return undefined;
   }
 }

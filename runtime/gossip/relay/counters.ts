@@ -1,8 +1,8 @@
-/** What a relay did, as numbers: for its operator, never with an id. */
+/** Prometheus metrics of a relay. They never contain peer or message IDs. */
 import { Counter, Gauge, Registry } from 'prom-client';
 import type { RelayStoreCounts } from './relay-store.sqlite.ts';
 
-/** What counters ask when they are read. */
+/** Gauge values, read at scrape time. */
 export interface RelayGauges {
   store(): RelayStoreCounts;
   connections(): number;
@@ -10,7 +10,7 @@ export interface RelayGauges {
   nonces(): number;
 }
 
-/** Counts from the start of this program; only goes up. */
+/** Counters are cumulative since the process started. */
 export class RelayCounters {
   readonly #registry = new Registry();
   readonly #requests: Counter<'status'>;
@@ -66,7 +66,7 @@ export class RelayCounters {
     this.#envelopes.inc({ result });
   }
 
-  /** `code` is one of a table, so there are few. */
+  /** Codes come from the error tables, so the label's cardinality is bounded. */
   refused(code: string): void {
     this.#refusals.inc({ code });
     this.#byCode.set(code, (this.#byCode.get(code) ?? 0) + 1);

@@ -1,62 +1,64 @@
-/** Every bound of a relay. Times in milliseconds, sizes in octets. */
+/** The limits of a relay. Times are in milliseconds and sizes in bytes. */
 export interface RelayLimits {
-  /** Connections at once; a further one is closed unheard. */
+  /** Concurrent connections. Further ones are closed immediately. */
   readonly connectionsMax: number;
-  /** From the first octet of a head to its end. */
+  /** Time allowed for receiving a request's headers. */
   readonly headTimeoutMs: number;
-  /** From the first octet of a request to its last. */
+  /** Time allowed for receiving a whole request. */
   readonly requestTimeoutMs: number;
-  /** Without an octet either way. */
+  /** An idle connection is closed after this long. */
   readonly idleTimeoutMs: number;
-  /** Body of one request: two full deliveries. */
+  /** Size of one request body: enough for two full deliveries. */
   readonly bodyBytesMax: number;
-  /** Bodies that are being read and stored, together. */
+  /** Total size of the request bodies being processed at once. */
   readonly bodiesBytesMax: number;
-  /** Longest wait for room among them. A client waits three times as long. */
+  /** How long a request waits for room under `bodiesBytesMax`. Clients wait three times as long. */
   readonly bodyWaitMs: number;
-  /** Envelopes of one request. */
+  /** Envelopes per request. */
   readonly batchMax: number;
-  /** Messages leased at once, and their octets unless the first alone is longer. */
+  /** Messages per lease, and their total size. The first message is always included. */
   readonly leaseMax: number;
   readonly leaseBytesMax: number;
-  /** Answers with mail that their readers have not taken yet; the last one may exceed it. */
+  /**
+   * Total size of inbox responses that clients have not read yet. The last response may exceed it.
+   */
   readonly answersBytesMax: number;
-  /** How long a leased message is nobody else's. */
+  /** How long a leased message is withheld from other readers. */
   readonly leaseMs: number;
-  /** Longest wait for the first message of an empty inbox. */
+  /** The longest long poll on an empty inbox. */
   readonly waitMaxMs: number;
-  /** Requests that wait so. */
+  /** Concurrent long polls. */
   readonly waitersMax: number;
-  /** Acknowledgements of one request. */
+  /** Acknowledgements per request. */
   readonly acksMax: number;
-  /** How far the time of a request may be behind and ahead of the relay's. */
+  /** How far a request's timestamp may be behind or ahead of the relay's clock. */
   readonly behindMs: number;
   readonly aheadMs: number;
-  /** Nonces remembered; beyond that the window in which a request counts becomes shorter. */
+  /** Size of the nonce cache. When it is full, the accepted time window shrinks. */
   readonly noncesMax: number;
-  /** Requests and envelopes a second of one peer, in the long run and at once. */
+  /** Per-peer rate limits for requests and envelopes: the sustained rate and the burst size. */
   readonly requestsPerSecond: number;
   readonly requestsBurst: number;
   readonly envelopesPerSecond: number;
   readonly envelopesBurst: number;
-  /** Peers whose rate is remembered; the one that was silent longest is forgotten first. */
+  /** Peers tracked by the rate limiter. The least recently seen is evicted first. */
   readonly ratedPeersMax: number;
-  /** What waits in one inbox, of all and of one sender. */
+  /** Quotas for one inbox, in total and per sender. */
   readonly inboxItemsMax: number;
   readonly inboxBytesMax: number;
   readonly inboxItemsOfSenderMax: number;
-  /** What waits of one sender in all inboxes. */
+  /** Quotas for one sender, across all inboxes. */
   readonly senderItemsMax: number;
   readonly senderBytesMax: number;
-  /** Wake-up sockets of one peer, and of all. */
+  /** Wake-up sockets per peer, and in total. */
   readonly wakesOfPeerMax: number;
   readonly wakesMax: number;
-  /** A wake-up socket that answers no ping within this is closed. */
+  /** A wake-up socket that does not answer a ping within this time is closed. */
   readonly pingIntervalMs: number;
-  /** Expired messages are removed so often, that many at once. */
+  /** How often expired messages are removed, and how many per batch. */
   readonly pruneIntervalMs: number;
   readonly pruneBatchMax: number;
-  /** How long requests in flight may take at the end. */
+  /** Time allowed for in-flight requests to finish on shutdown. */
   readonly drainMs: number;
 }
 

@@ -1,6 +1,6 @@
 /**
- * A line of `POST /envelopes` for a public envelope, which names no recipient itself:
- * `{"envelope":…,"to":"PEER"}`, canonical as the envelope in it.
+ * A public envelope has no recipient, so its line in `POST /envelopes` is wrapped as canonical
+ * JSON: `{"envelope":…,"to":"PEER"}`.
  */
 const [BEFORE, BETWEEN, AFTER] = ['{"envelope":', ',"to":"', '"}'];
 const TAIL = /^,"to":"([0-9a-f]{64})"\}$/;
@@ -9,7 +9,7 @@ const TAIL_BYTES = BETWEEN.length + 64 + AFTER.length;
 export const addressedLine = (envelope: Uint8Array, recipient: string): Uint8Array =>
   Buffer.concat([Buffer.from(BEFORE), envelope, Buffer.from(`${BETWEEN}${recipient}${AFTER}`)]);
 
-/** The envelope of a line, and for whom it is where the line says so. */
+/** Splits a line into its envelope and, for a wrapped line, its recipient. */
 export function readLine(line: Uint8Array): { envelope: Uint8Array; recipient?: string } {
   const bytes = Buffer.from(line.buffer, line.byteOffset, line.length);
   const end = bytes.length - TAIL_BYTES;
@@ -20,7 +20,7 @@ export function readLine(line: Uint8Array): { envelope: Uint8Array; recipient?: 
   return { envelope: bytes.subarray(BEFORE.length, end), recipient };
 }
 
-/** Non-empty lines, as they are. */
+/** Splits a body into its non-empty lines, without copying. */
 export function linesOf(body: Buffer): Buffer[] {
   const lines: Buffer[] = [];
   for (let from = 0; from < body.length;) {

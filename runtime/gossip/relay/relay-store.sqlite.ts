@@ -1,7 +1,7 @@
 /**
- * The inboxes of a relay in one SQLite file: what is accepted is on disk (write-ahead log, every
- * commit synced), and all requests of one turn share a commit. Leases are in memory: after a restart
- * everything that was not acknowledged is there again, which is what at least once means.
+ * A relay's inboxes in one SQLite file. Accepted messages are durable (WAL, with every commit
+ * synced), and requests in the same turn share a commit. Leases are only in memory, so
+ * unacknowledged messages are redelivered after a restart: delivery is at least once.
  */
 import type { EnvelopeHeader } from '../../../machines/gossip/envelope.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
@@ -12,12 +12,15 @@ import { hexIn, numberIn, octets, envelopeOf } from '../store/rows.ts';
 import type { RelayLimits } from './limits.ts';
 
 export interface SqliteRelayStoreOptions {
-  /** The file, made where it is missing; its folder must exist. `:memory:` for one that is lost. */
+  /**
+   * The database file, created if missing. Its directory must exist. `:memory:` gives a temporary
+   * store.
+   */
   readonly path: string;
   readonly clock: Clock;
-  /** Largest size of the file, in octets; a commit beyond it is refused. Default 8 GiB. */
+  /** Size limit of the file. A commit beyond it is rejected. Default: 8 GiB. */
   readonly bytesMax?: number;
-  /** Is told of a damaged file that was renamed and replaced. Default: a warning of the process. */
+  /** Called when a corrupt file was renamed and replaced. Default: emit a process warning. */
   readonly onCorrupt?: (error: CodedError) => void;
 }
 
@@ -29,11 +32,14 @@ export interface Mail {
   /** Raw public key, lower-case hex. */
   readonly senderKey: string;
   readonly expiresAtMs: number;
-  /** The envelope as it came: canonical. Octets, as a large one would take several strings. */
+  /**
+   * The canonical envelope as received. Kept as bytes to avoid several string copies of a large
+   * one.
+   */
   readonly envelope: Uint8Array;
 }
 
-/** What became of one message. */
+/** The result of storing one message. */
 export type MailResult = 'accepted' | 'duplicate' | 'inboxFull' | 'senderFull';
 
 export interface LeasedMail {
@@ -42,7 +48,7 @@ export interface LeasedMail {
   readonly envelope: Uint8Array;
 }
 
-/** Most that waits, in messages and octets. */
+/** Inbox and sender quotas, in messages and bytes. */
 type MailQuotas = Pick<RelayLimits, keyof RelayLimits & `${'inbox' | 'sender'}${string}`>;
 
 interface LeaseRequest {
@@ -61,37 +67,37 @@ export interface RelayStoreCounts {
 }
 
 /**
- * Every method rejects or throws MESH_ERR_DATABASE_UNAVAILABLE when the database cannot be used,
- * MESH_ERR_DATABASE_CORRUPT when it is damaged.
+ * Every method fails with MESH_ERR_DATABASE_UNAVAILABLE if the database is unusable, or
+ * MESH_ERR_DATABASE_CORRUPT if it is damaged.
  */
 export interface RelayStore {
   /** One result per message, in order; durable when it resolves. */
   accept(mail: readonly Mail[], quotas: MailQuotas): Promise<readonly MailResult[]>;
-  /** Alive and not leased, those that were leased least often first, then the oldest. */
+  /**
+   * Leases unexpired messages that are not leased now: least often leased first, then oldest first.
+   */
   lease(peer: string, request: LeaseRequest): readonly LeasedMail[];
-  /** Removes what the peer has; leases that are not its own, or unknown, are left alone. Durable. */
+  /** Durably removes acknowledged messages. Unknown leases and those of other peers are ignored. */
   ack(peer: string, leases: readonly string[]): Promise<number>;
-  /** Headers of what waits for the peer, oldest first, without leasing it. */
+  /** Returns the headers of the peer's waiting messages, oldest first, without leasing them. */
   headers(peer: string, limit: number): readonly EnvelopeHeader[];
   hasMail(peer: string, nowMs: number): boolean;
-  /** Removes expired rows, at most `limit`; gives how many. */
+  /** Removes up to `limit` expired rows and returns the count. */
   prune(nowMs: number, limit: number): Promise<number>;
   counts(): RelayStoreCounts;
   /** Idempotent. */
   close(): void;
 }
 
-/* Tables of a relay. Ids are raw octets; times are milliseconds of the wall clock. */
+/* The relay's tables. IDs are raw bytes, and times are wall-clock milliseconds. */
 
-/** `Myre` in ASCII: the file is a relay's. */
+/** `Myre` in ASCII, which marks the file as a relay database. */
 const APPLICATION_ID = 0x4d797265;
 
 /**
- * `usage` holds how much waits for a recipient (`r`), of a sender (`s`) and of a sender for a recipient
- * (`p`), changed in the transactions that change `items`. `settled` are acknowledged messages that have
- * not ended: a copy of them is a duplicate.
- *
- * History: 1, the first.
+ * Schema version 1. `usage` tracks waiting messages per recipient (`r`), sender (`s`) and pair
+ * (`p`), and is updated in the same transactions as `items`. `settled` lists acknowledged messages
+ * until they expire, so that copies are recognised as duplicates.
  */
 const VERSION_1 = `
   CREATE TABLE items (
@@ -127,13 +133,16 @@ const VERSION_1 = `
 const MIGRATIONS = [VERSION_1];
 
 const BYTES_MAX_DEFAULT = 8 * 1024 ** 3;
-/** Texts are written once and read once, so only the indexes gain by it. */
+/** A small cache is enough: bodies are written and read once, so only the indexes benefit. */
 const CACHE_BYTES = 4 * 1024 * 1024;
-/** Acknowledged messages that are remembered; a copy of an older one is taken again, and dropped by its reader. */
+/**
+ * Acknowledged messages remembered. A copy of an older one is accepted again, and its recipient
+ * discards it.
+ */
 const SETTLED_MAX = 1_000_000;
 
 /**
- * Opens the inboxes. Throws MESH_ERR_DATABASE_LOCKED where another relay has the file, else
+ * Opens the store. Throws MESH_ERR_DATABASE_LOCKED if another relay is using the file,
  * MESH_ERR_DATABASE_SCHEMA_NEWER or MESH_ERR_DATABASE_UNAVAILABLE.
  */
 export function openRelayStore(options: SqliteRelayStoreOptions): RelayStore {
@@ -158,7 +167,7 @@ interface Lease {
 
 class SqliteRelayStore implements RelayStore {
   readonly #db: GroupDatabase;
-  /** By row; each is of a row that is there. */
+  /** Keyed by row. An entry is removed with its row. */
   readonly #leases = new Map<number, Lease>();
 
   constructor(db: GroupDatabase) {
@@ -304,7 +313,7 @@ class SqliteRelayStore implements RelayStore {
     return 'accepted';
   }
 
-  /** Rows of the inbox that nobody has, in the order in which they are given. */
+  /** The inbox's unleased rows, in delivery order. */
   #leasable(peer: string, nowMs: number): { readonly row: number; readonly count: number }[] {
     return this.#db
       .lists(

@@ -1,10 +1,10 @@
 /**
- * A relay: inboxes for peers that cannot reach each other, or not now. It is trusted with nothing but
- * keeping: it sees headers, and it may lose, repeat and delay, which every peer reckons with.
+ * A relay stores and forwards messages for peers that are offline or cannot reach each other. Peers
+ * do not trust it: it sees headers, and may lose, repeat or delay messages.
  *
  *     relay          one_for_one
- *     ├─ listener    the port
- *     └─ pruner      removes what has expired
+ *     ├─ listener    watches the HTTP port
+ *     └─ pruner      removes expired messages
  */
 import { hostname, networkInterfaces } from 'node:os';
 import { fromPromise } from 'xstate';
@@ -19,38 +19,38 @@ import { RELAY_LIMITS, type RelayLimits } from './limits.ts';
 import { openRelayStore, type RelayStoreCounts } from './relay-store.sqlite.ts';
 import { listenRelay, Wakes, type RelayAppOptions, type RelayListener } from './server.ts';
 
-/** All but the file have a default. */
+/** Options for `startRelay`. Only `path` is required. */
 export interface RelayOptions {
-  /** The database, made where it is missing; its folder must exist. */
+  /** The database file, created if missing. Its directory must exist. */
   readonly path: string;
   /**
-   * Default 127.0.0.1: whoever should come from outside comes through something that ends TLS. With
-   * 0.0.0.0 or :: clients may use any address of this machine, and its name.
+   * The address to listen on. Default: 127.0.0.1, for use behind a proxy that terminates TLS. With
+   * 0.0.0.0 or ::, clients may use any of this server's addresses or its host name.
    */
   readonly host?: string;
-  /** Default 0, a free one. */
+  /** Default: 0, which picks a free port. */
   readonly port?: number;
   /**
-   * Further addresses under which clients know this relay (`https://relay.example/mesh`), without a
-   * slash at the end: each request is signed for one. A proxy may pass their paths on, or cut them
-   * off. Default: none but those of the port.
+   * Additional URLs by which clients reach this relay, such as `https://relay.example/mesh`,
+   * without a trailing slash. They must be listed because request signatures cover the URL. A proxy
+   * may keep or strip the base path. Default: none.
    */
   readonly publicUrls?: readonly string[];
-  /** Takes envelopes of this mesh only. Default: of any. */
+  /** Accept only envelopes of this mesh. Default: any mesh. */
   readonly meshId?: string;
   readonly limits?: Partial<RelayLimits>;
-  /** Largest size of the database, in octets. Default 8 GiB. */
+  /** Size limit of the database, in bytes. Default: 8 GiB. */
   readonly bytesMax?: number;
   readonly clock?: Clock;
-  /** Where lines for the operator go. Default: nowhere. */
+  /** Receives log lines. Default: they are discarded. */
   readonly logger?: Logger;
-  /** Told of a damaged database that was set aside. Default: a warning of the process. */
+  /** Called when a corrupt database was renamed and replaced. Default: emit a process warning. */
   readonly onCorrupt?: (error: CodedError) => void;
 }
 
-/** A relay that runs. */
+/** A running relay. */
 export interface Relay {
-  /** `http://HOST:PORT`: what a client is given. */
+  /** The URL for clients: `http://HOST:PORT`. */
   readonly url: string;
   readonly port: number;
   counts(): RelayStoreCounts;
@@ -59,19 +59,20 @@ export interface Relay {
   /** Prometheus text exposition format, as at `/metrics`. */
   metrics(): Promise<string>;
   describe(): TreeNode;
-  /** Resolves with the reason when all of it has ended, asked to or not. */
+  /** Resolves with the exit reason when the relay has stopped, whether or not `stop` was called. */
   readonly ended: Promise<unknown>;
-  /** Lets requests in flight end for a moment. Idempotent. */
+  /** Stops the relay after a short wait for in-flight requests. Idempotent. */
   stop(): Promise<void>;
 }
 
-/** Restarts within a minute: a disk that is full for a while comes so far, and no further. */
+/** Restarts allowed per minute: enough to ride out a temporarily full disk. */
 const INTENSITY = 30;
 const PERIOD_MS = 60_000;
 const BACKOFF = { minMs: 100, maxMs: 10_000, factor: 2, jitter: 0.5, resetAfterMs: 60_000 };
 
 /**
- * Opens the inboxes and the port. Rejects with MESH_ERR_RELAY_LISTEN and what `openRelayStore` throws.
+ * Opens the store and starts listening. Rejects with MESH_ERR_RELAY_LISTEN or the errors of
+ * `openRelayStore`.
  *
  * @example
  * const relay = await startRelay({ path: 'relay.sqlite', port: 7070 });
@@ -97,7 +98,7 @@ export async function startRelay(options: RelayOptions): Promise<Relay> {
   const app = { admission, meshId, store, wakes, counters, limits, clock };
   const listen = async (): Promise<RelayListener> =>
     (listener ??= await listenRelay(app, { host, port, prefixes: prefixesOf(publicUrls) }));
-  // Watches over the port that is open; its restart opens it anew.
+  // Crashes if the port closes, so that the restart reopens it.
   const listening = fromPromise<void>(async ({ signal }) => {
     const { closed } = await listen();
     await Promise.race([closed, aborted(signal)]);
@@ -126,7 +127,7 @@ export async function startRelay(options: RelayOptions): Promise<Relay> {
     );
     let stopped: Promise<void> | undefined;
     const stop = (): Promise<void> => (stopped ??= tree.stop().then(close));
-    // A tree that gave up must not leave a port behind that nobody watches over.
+    // If the tree gives up, close the port too, so that it is not left unsupervised.
     const ended = tree.ended.then(async (reason) => {
       await stop();
       return reason;
@@ -147,7 +148,7 @@ export async function startRelay(options: RelayOptions): Promise<Relay> {
   }
 }
 
-/** Paths below which clients find this relay. */
+/** The base paths of the public URLs. */
 const prefixesOf = (urls: readonly string[]): string[] =>
   urls.flatMap((url) => {
     const path = URL.canParse(url) ? new URL(url).pathname.replace(/\/+$/, '') : '';
@@ -156,14 +157,14 @@ const prefixesOf = (urls: readonly string[]): string[] =>
 
 const LOOPBACK = ['127.0.0.1', 'localhost', '[::1]'];
 const EVERY_ADDRESS = ['0.0.0.0', '[::]'];
-/** A request is checked against each of them. */
+/** Limited because a request's signature is tried against each host. */
 const HOSTS_MAX = 16;
 
 const inUrl = (host: string): string => (host.includes(':') ? `[${host}]` : host);
 
 /**
- * By what clients may know a port that listens on `host`, as it stands in a URL. The first one works from as far as any
- * does: for 0.0.0.0 and :: an address of this machine in its network.
+ * The URL hosts by which clients may reach a listener on `host`, most widely reachable first. For
+ * 0.0.0.0 and ::, that is one of this server's network addresses.
  */
 export function hostsOf(host: string): readonly string[] {
   const own = inUrl(host);
@@ -178,7 +179,7 @@ export function hostsOf(host: string): readonly string[] {
   return [...outside.slice(0, HOSTS_MAX - LOOPBACK.length - 1), ...LOOPBACK, name];
 }
 
-/** Addresses of a machine change while it runs. */
+/** Cache time for the server's addresses, which can change while the relay runs. */
 const HOSTS_KEPT_MS = 10_000;
 
 function ownHosts(host: string, clock: Clock): () => readonly string[] {
@@ -191,7 +192,7 @@ function ownHosts(host: string, clock: Clock): () => readonly string[] {
   };
 }
 
-/** Expired messages, in portions, so that nobody waits for long. */
+/** Removes expired messages in batches, so that requests are not blocked for long. */
 const pruning = ({ store, limits, clock }: RelayAppOptions) =>
   fromPromise<void>(async ({ signal }) => {
     while (!signal.aborted) {

@@ -1,15 +1,15 @@
 /**
- * The HTTP side of a relay.
+ * The relay's HTTP API.
  *
- *     POST /envelopes               one envelope a line        202 and one result a line, in order
- *     GET  /inbox/PEER?max=&wait=   leases what waits          200 and one message a line
+ *     POST /envelopes               one envelope per line      202, one result per line, in order
+ *     GET  /inbox/PEER?max=&wait=   leases waiting messages    200, one message per line
  *     POST /inbox/PEER/ack          {"leases":[…]}             200 {"acknowledged":n}
- *     GET  /inbox/PEER/headers      what waits, without bodies 200 and one header a line
- *     GET  /inbox/PEER/wake         a WebSocket that says when to look
- *     GET  /livez, /metrics         unsigned
+ *     GET  /inbox/PEER/headers      lists without leasing      200, one header per line
+ *     GET  /inbox/PEER/wake         a WebSocket that signals new messages
+ *     GET  /livez, /metrics         unauthenticated
  *
- * A refusal is `{"code","message","hint","retryable"}`. Lines are JSON without a line feed in them,
- * so a broken one is one broken line.
+ * An error response is `{"code","message","hint","retryable"}`. Each line is a separate JSON value,
+ * so a malformed line does not affect the others.
  */
 import { STATUS_CODES, createServer, type IncomingMessage, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -35,7 +35,7 @@ type RelayContext = Context<Env>;
 
 export interface RelayAppOptions {
   readonly admission: Admission;
-  /** Envelopes of another mesh are refused; default: any mesh. */
+  /** Reject envelopes of other meshes. Undefined accepts any mesh. */
   readonly meshId: string | undefined;
   readonly store: RelayStore;
   readonly wakes: Wakes;
@@ -82,7 +82,7 @@ export function createRelayApp(options: RelayAppOptions): Hono<Env> {
   app.get(INBOX, async (context) => {
     const peer = own(context);
     const asked = leaseQuery(context, limits);
-    // Slow readers must not fill the memory.
+    // Bound the memory that slow readers can hold.
     if (sending >= limits.answersBytesMax)
       throw relayError('MESH_ERR_RELAY_BUSY', `Giving mail: ${sending} octets are on their way.`);
     const leased = await leaseOrWait(options, peer, asked, context.req.raw.signal);
@@ -118,7 +118,7 @@ export function createRelayApp(options: RelayAppOptions): Hono<Env> {
   return app;
 }
 
-/** One line of the answer to a post. */
+/** One line of the response to `POST /envelopes`. */
 type PostedResult =
   | { readonly result: 'accepted' | 'duplicate' }
   | {
@@ -128,7 +128,7 @@ type PostedResult =
       readonly retryable: boolean;
     };
 
-/** One result per line, in order. What is accepted is durable when this resolves. */
+/** Returns one result per line, in order. Accepted messages are durable when this resolves. */
 async function post(
   options: RelayAppOptions,
   sender: Admitted,
@@ -270,7 +270,7 @@ function leasesIn(body: Uint8Array, limits: RelayLimits): readonly string[] {
   return parsed.data.leases;
 }
 
-/** Reads bodies whose length and hash are known beforehand, as many at once as there is room for. */
+/** Reads request bodies of known length and hash, within a shared memory budget. */
 class BodyReader {
   readonly #limits: RelayLimits;
   readonly #clock: Clock;
@@ -282,7 +282,7 @@ class BodyReader {
     this.#clock = clock;
   }
 
-  /** Its room is free again when `act` has done with the body. */
+  /** Reads a body and passes it to `act`. Its memory is released when `act` finishes. */
   async read<Result>(
     context: RelayContext,
     { bodyHash }: Admitted,
@@ -306,7 +306,7 @@ class BodyReader {
     }
   }
 
-  /** MESH_ERR_RELAY_BUSY where there is none in time. */
+  /** Reserves memory. Rejects with MESH_ERR_RELAY_BUSY if none becomes free in time. */
   async #takeRoom(length: number): Promise<void> {
     const { bodiesBytesMax, bodyWaitMs } = this.#limits;
     const deadline = Promise.withResolvers<void>();
@@ -338,14 +338,17 @@ class BodyReader {
   }
 }
 
-/** What comes, in one piece; HTTP does not let it be longer than announced. */
+/** Reads the body into one buffer. HTTP guarantees that it does not exceed its Content-Length. */
 async function readInto(memory: Buffer, incoming: AsyncIterable<Buffer>): Promise<Buffer> {
   let at = 0;
   for await (const piece of incoming) at += piece.copy(memory, at);
   return memory.subarray(0, at);
 }
 
-/** Gives large memory back at once: until garbage is collected, that of many requests would add up. */
+/**
+ * Frees a large buffer immediately. Buffers from many requests would otherwise pile up until
+ * garbage collection.
+ */
 const release = ({ buffer }: Uint8Array): void => void (buffer as ArrayBuffer).transfer(0);
 
 function refuse(context: RelayContext, error: unknown, counters: RelayCounters): Response {
@@ -361,14 +364,14 @@ function refuse(context: RelayContext, error: unknown, counters: RelayCounters):
   return context.json(publicPartOf(error), statusOf(error) as ContentfulStatusCode);
 }
 
-/** Where the relay's file lies is the operator's to know. */
+/** Hides causes and database paths from clients. */
 function publicPartOf(error: CodedError): object {
   const said = { ...error.toJSON(), cause: undefined };
   if (!error.code.startsWith('MESH_ERR_DATABASE_')) return said;
   return { ...said, message: 'The inboxes cannot be used now.', details: undefined };
 }
 
-/** Status by code (RFC 9110 §15); a code without a row is a fault of the relay. */
+/** HTTP status by error code (RFC 9110 §15). Any other code is a 500. */
 const STATUS: Readonly<Record<string, number>> = {
   MESH_ERR_RELAY_REQUEST: 400,
   MESH_ERR_RELAY_PROOF: 401,
@@ -382,37 +385,36 @@ const STATUS: Readonly<Record<string, number>> = {
   MESH_ERR_DATABASE_UNAVAILABLE: 503,
 };
 
-/** The status with which a refusal is answered. */
 const statusOf = ({ code }: CodedError): number => STATUS[code] ?? 500;
 
-/* The port of a relay: bounds of HTTP, and the upgrade to a wake-up socket. */
+/* The relay's listener: HTTP limits and the WebSocket upgrade. */
 
 export interface RelayAddress {
   readonly host: string;
   /** 0 for a free one. */
   readonly port: number;
-  /** Paths that are cut off the beginning of what is asked for. */
+  /** Base paths to strip from request URLs. */
   readonly prefixes?: readonly string[];
 }
 
 export interface RelayListener {
   readonly port: number;
   connections(): number;
-  /** Resolves when it is closed, by whom ever. */
+  /** Resolves when the listener has closed, for any reason. */
   readonly closed: Promise<void>;
-  /** Takes nothing more, lets requests in flight end for a moment, and closes. Idempotent. */
+  /** Stops accepting connections, waits briefly for in-flight requests, and closes. Idempotent. */
   close(): Promise<void>;
 }
 
-/** Longest head: the proof is 400 octets of it. */
+/** Header size limit. The signature takes about 400 bytes. */
 const HEAD_BYTES_MAX = 8 * 1024;
-/** How often deadlines of heads and requests are looked at. */
+/** How often header and request timeouts are checked. */
 const POLL_MS = 1000;
-/** A client of a wake-up socket says nothing. */
+/** Clients send nothing on a wake-up socket. */
 const MESSAGE_BYTES_MAX = 64;
 const WAKE = /^\/inbox\/([0-9a-f]{64})\/wake$/;
 
-/** Opens the port; MESH_ERR_RELAY_LISTEN. */
+/** Starts listening. Rejects with MESH_ERR_RELAY_LISTEN. */
 export async function listenRelay(
   options: RelayAppOptions,
   { host, port, prefixes = [] }: RelayAddress,
@@ -489,7 +491,7 @@ function upgrade(
   head: Buffer,
 ): void {
   const { admission, wakes, store, counters, clock } = options;
-  // A client may leave at any moment; there is nobody to tell.
+  // The client may disconnect at any time, which is not worth reporting.
   socket.on('error', () => socket.destroy());
   try {
     const peer = watcherOf(admission, request);
@@ -509,7 +511,7 @@ function upgrade(
   }
 }
 
-/** MESH_ERR_RELAY_NOT_FOUND, and all that admission refuses. */
+/** Authenticates a wake-up request. Throws MESH_ERR_RELAY_NOT_FOUND or an admission error. */
 function watcherOf(admission: Admission, request: IncomingMessage): string {
   const path = request.url ?? '';
   const [, inbox] = WAKE.exec(path) ?? [];
@@ -523,7 +525,7 @@ const rawAnswer = (status: number, body: string): string =>
   `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ''}\r\ncontent-type: application/json\r\n` +
   `content-length: ${Buffer.byteLength(body)}\r\nconnection: close\r\n\r\n${body}`;
 
-/* Who wants to hear that something is in an inbox: open sockets, and requests that wait. */
+/* Inbox notifications, for wake-up sockets and long polls. */
 
 type Waiter = (hasMail: boolean) => void;
 
@@ -532,9 +534,9 @@ interface Watcher {
   answered: boolean;
 }
 
-/** Close code of a socket whose other end is gone: RFC 6455 §7.4.1. */
+/** The "going away" close code (RFC 6455 §7.4.1). */
 const GOING_AWAY = 1001;
-/** A policy is violated: RFC 6455 §7.4.1. */
+/** The "policy violation" close code (RFC 6455 §7.4.1). */
 const POLICY = 1008;
 
 export class Wakes {
@@ -555,7 +557,7 @@ export class Wakes {
     return this.#sockets;
   }
 
-  /** MESH_ERR_RELAY_BUSY before a socket is opened that there is no room for. */
+  /** Throws MESH_ERR_RELAY_BUSY if another socket would exceed a limit. */
   refuseBeyond(peer: string): void {
     const { wakesMax, wakesOfPeerMax } = this.#limits;
     const ofPeer = this.#watchers.get(peer)?.size ?? 0;
@@ -566,14 +568,17 @@ export class Wakes {
     );
   }
 
-  /** A peer that proved itself; `isAwaited` says that something is there already. */
+  /**
+   * Registers an authenticated peer's socket. `isAwaited` means that its inbox already has
+   * messages.
+   */
   join(peer: string, socket: WebSocket, isAwaited: boolean): void {
     const watcher = { socket, answered: true };
     const all = this.#watchers.get(peer) ?? new Set();
     this.#watchers.set(peer, all.add(watcher));
     this.#sockets++;
     socket.on('pong', () => (watcher.answered = true));
-    // Nobody has anything to say here; the close that follows an error does what is to be done.
+    // Clients must not send messages. After an error, the close handler cleans up.
     socket.on('message', () => socket.close(POLICY));
     socket.on('error', () => socket.terminate());
     socket.on('close', () => {
@@ -585,7 +590,10 @@ export class Wakes {
     this.#timer ??= this.#clock.setTimeout(() => this.#ping(), this.#limits.pingIntervalMs);
   }
 
-  /** Resolves with true when something comes, with false after `waitMs`, on abort, or without room. */
+  /**
+   * Resolves to true when a message arrives, or to false on timeout, on abort, or if there are too
+   * many waiters.
+   */
   wait(peer: string, waitMs: number, signal: AbortSignal): Promise<boolean> {
     if (this.#waiting >= this.#limits.waitersMax || signal.aborted) return Promise.resolve(false);
     return new Promise((resolve) => {
@@ -609,11 +617,11 @@ export class Wakes {
   wake(peer: string): void {
     for (const end of this.#waiters.get(peer) ?? []) end(true);
     for (const { socket } of this.#watchers.get(peer) ?? [])
-      // What a slow reader has not taken says the same.
+      // A wake-up that is still buffered makes another one unnecessary.
       if (socket.bufferedAmount === 0) socket.send('mail');
   }
 
-  /** Ends all of them. */
+  /** Finishes all long polls and closes all sockets. */
   close(): void {
     this.#clock.clearTimeout(this.#timer);
     this.#timer = undefined;

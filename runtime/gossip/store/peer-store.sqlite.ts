@@ -1,6 +1,6 @@
 /**
- * A peer's messages, keys, sessions and mail in one SQLite file: write-ahead log, every commit
- * synced, one program. Writes that are asked for in one turn share one sync.
+ * A peer's messages, keys, sessions and outbox in one SQLite file: WAL, every commit synced, one
+ * process. Writes in the same turn share one sync.
  */
 import type {
   PeerStore,
@@ -53,56 +53,60 @@ import {
 } from './rows.ts';
 import { APPLICATION_ID, MIGRATIONS, KINDS, RULES, DELIVERY_STATES } from './schema.ts';
 
-/** What a store knows of the time. */
+/** The store's time sources, for detecting messages written with a wrong clock. */
 export interface PeerStoreTime {
-  /** Time since the start of the machine. Default: the system's. */
+  /** Returns the boot ID and the time since boot. Default: the system's. */
   readonly boot?: () => BootTime | null;
-  /** Whether somebody has confirmed what the clock says. Default: nobody has. */
+  /** Whether a relay has confirmed the clock. Default: false. */
   readonly isTimeKnown?: () => boolean;
 }
 
-/** Where a peer's store is, and what it works with. */
 export interface SqlitePeerStoreOptions extends PeerStoreTime {
-  /** The file, made where it is missing; its folder must exist. `:memory:` for one that is lost. */
+  /**
+   * The database file, created if missing. Its directory must exist. `:memory:` gives a temporary
+   * store.
+   */
   readonly path: string;
   readonly clock: Clock;
   /** Default: the system's. */
   readonly random?: Random;
-  /** Largest size of the file, in bytes; a commit beyond it is refused. Default 8 GiB. */
+  /** Size limit of the file. A commit beyond it is rejected. Default: 8 GiB. */
   readonly bytesMax?: number;
-  /** Whether to look through the whole file for damage first. Default true. */
+  /** Whether to run an integrity check on open. Default: true. */
   readonly isChecked?: boolean;
   /**
-   * Is told of a damaged file that was renamed and replaced: MESH_ERR_DATABASE_CORRUPT. Default: a
-   * warning of the process.
+   * Called with MESH_ERR_DATABASE_CORRUPT when a corrupt file was renamed and replaced. Default:
+   * emit a process warning.
    */
   readonly onCorrupt?: (error: CodedError) => void;
 }
 
 const BYTES_MAX_DEFAULT = 8 * 1024 ** 3;
-/** Of the number that tells this file from another: what fits into a safe integer. */
+/** Size of the random number that identifies this file. It must fit in a safe integer. */
 const EPOCH_BYTES = 6;
 /** Messages that may wait for the relay, one per recipient: a week of one a minute. */
 export const OUTBOX_MAX = 10_000;
-/** Rows of the outbox in all; beyond that the oldest that were handed over or refused are forgotten. */
+/** Total outbox rows. Beyond this, the oldest sent or refused rows are removed. */
 const DELIVERIES_MAX = 50_000;
-/** Refused messages that are listed, the newest. */
+/** Only this many of the newest refused deliveries are listed. */
 const REFUSED_LISTED_MAX = 1000;
-/** Own messages of an unknown time that are remembered as such. */
+/** The number of own messages whose boot time is recorded because the clock was unconfirmed. */
 const POST_TIMES_MAX = 1000;
-/** Characters of a reason. */
+/** Failure reasons are truncated to this length. */
 const REASON_MAX = 500;
 
 const [WAITING, SENT, REFUSED] = [0, 1, 2];
-/** Rows of the outbox that wait for the relay or for a receipt; word for word as in the index `outbox_due`. */
+/**
+ * Selects outbox rows that await the relay or a receipt. Must match the `outbox_due` index exactly.
+ */
 const UNDER_WAY = "state <> 2 AND text <> ''";
 
-/** Tombstones kept; one more takes the place of the oldest, which then costs one verification again. */
+/** Tombstones kept. Evicting the oldest costs at most one repeated verification. */
 export const TOMBSTONES_MAX = 65_536;
 
 /**
- * Opens a peer's store. Rejects with MESH_ERR_DATABASE_LOCKED where another program has the file,
- * else MESH_ERR_DATABASE_SCHEMA_NEWER or MESH_ERR_DATABASE_UNAVAILABLE.
+ * Opens a peer's store. Rejects with MESH_ERR_DATABASE_LOCKED if another process is using the file,
+ * MESH_ERR_DATABASE_SCHEMA_NEWER or MESH_ERR_DATABASE_UNAVAILABLE.
  */
 export async function openPeerStore(
   options: SqlitePeerStoreOptions,
@@ -125,12 +129,12 @@ export async function openPeerStore(
   const { boot: readBoot = bootTime, isTimeKnown = () => false } = options;
   const feedListeners = new Set<(row: number) => void>();
   const outgoingListeners = new Set<() => void>();
-  /** Heard by `tailOf` (the page, `mesh msg tail`), by `followGroups`, and by the reconciler. */
+  /** Notifies `tailOf` (the web feed and `mesh msg tail`), `followGroups` and the reconciler. */
   const tellFeed = (row: number): void =>
     db.afterCommit(() => {
       for (const listener of feedListeners) listener(row);
     });
-  /** Heard by `actors/gossip/outbox.actor.ts`, which then posts to the relay. Nobody else tells it of a post. */
+  /** Notifies `actors/gossip/outbox.actor.ts`, which has no other way to learn of a new message. */
   const tellOutbox = (): void =>
     db.afterCommit(() => {
       for (const listener of outgoingListeners) listener();
@@ -139,7 +143,8 @@ export async function openPeerStore(
   return {
     nextSeq: () =>
       db.write(() => {
-        // Where the clock may be wrong, this tells later how old the message is.
+        // If the clock may be wrong, record the time since boot, which later gives the message's
+        // real age.
         const at = isTimeKnown() ? null : readBoot();
         const seq = counter(db, 'seq') + 1;
         setCounter(db, 'seq', seq);
@@ -216,7 +221,7 @@ export async function openPeerStore(
           const where = `attempts = attempts + 1 WHERE id = ? AND recipient = ? AND ${UNDER_WAY}`;
           const dueAtMs = result.type === 'dead' ? undefined : result.dueAtMs;
           if (result.type === 'sent') {
-            // Its author has it in the feed: the text is needed here only to send it again.
+            // The feed has its own copy, so the outbox keeps the text only for resending.
             const text = dueAtMs === undefined ? "''" : 'text';
             const set = `state = ?, due_at = ?, text = ${text}, code = NULL, reason = NULL`;
             db.run(`UPDATE outbox SET ${set}, ${where}`, SENT, dueAtMs ?? 0, ...pair);
@@ -281,9 +286,9 @@ export async function openPeerStore(
       ),
 
     /**
-     * Those that are of the future, and those that have expired only by a clock that was wrong, or may have been:
-     * what was made before this start of the machine, at a time that nobody has confirmed, is as old as this start, but
-     * not surely older.
+     * Selects messages that are future-dated, or that look expired only because the clock was or
+     * may have been wrong. A message written before this boot at an unconfirmed time is known only
+     * to be as old as the boot.
      */
     misdated: async (ownId, nowMs, limit) =>
       db.read(() => {
@@ -308,7 +313,8 @@ export async function openPeerStore(
       }),
     replaceOwn: (items, nowMs) =>
       db.write(() => {
-        // What was stored at a wrong time must not make everything that follows look as late as that.
+        // Clamp future timestamps, because `stored_at` never decreases and later messages would
+        // inherit them.
         db.run('UPDATE messages SET stored_at = ?1 WHERE stored_at > ?1', nowMs);
         for (const { id, envelope } of items) {
           const row = db.get('SELECT row FROM messages WHERE id = ?', octets(id))?.[
@@ -428,7 +434,7 @@ const INSERT_TOMBSTONE =
   'INSERT INTO tombstones (id, signature, via, expires_at) VALUES (?, ?, ?, ?) ' +
   'ON CONFLICT (id, signature) DO UPDATE SET expires_at = max(expires_at, excluded.expires_at)';
 
-/** Within a write: what becomes of each envelope of a batch. `onGrown` gets the newest row, if there is a new one. */
+/** Stores a batch; call it inside a write. `onGrown` gets the newest row if any was added. */
 function settle(
   db: GroupDatabase,
   { nowMs, keys, verified, quarantined, rejected }: Settlement,
@@ -447,7 +453,7 @@ function settle(
   const hasQuarantined = db.get('SELECT 1 AS one FROM quarantine LIMIT 1') !== undefined;
   const isEnded = (id: Buffer): boolean =>
     db.get('SELECT 1 AS one FROM ended WHERE id = ?', id) !== undefined;
-  /** A batch is of a few authors. A key is kept as long as the longest-lived message of its owner. */
+  /** Caches the batch's few authors. A key is kept until its owner's last message expires. */
   const authors = new Map<string, { id: Buffer; messages: number; neededUntil: number }>();
   const readAuthor = (id: Buffer) => {
     const found = db.get('SELECT messages FROM keys WHERE peer_id = ?', id);
@@ -464,7 +470,7 @@ function settle(
     if (hasMessage(db, header.message_id, id)) return 'duplicate';
     if (hasEnded && isEnded(id)) return 'duplicate';
     if (blocked.has(header.sender_id) || author.messages >= AUTHOR_MESSAGES_MAX) {
-      // Known as ended, it is not asked for again.
+      // Mark the ID as ended, so that it is not requested again.
       db.run(INSERT_ENDED, id, expiresAt(header) + 2 * CLOCK_SKEW_MS);
       return 'unwanted';
     }
@@ -539,7 +545,7 @@ function kindNumber({ kind, message_id: id }: EnvelopeHeader): number {
 /** Rows of the outbox in that state. */
 const countOutgoing = (db: GroupDatabase, state: (typeof DELIVERY_STATES)[number]): number =>
   numberIn(
-    // A partial index serves only a constant.
+    // Inline the state, because SQLite uses a partial index only for a constant.
     db.get(`SELECT count(*) AS n FROM outbox WHERE state = ${DELIVERY_STATES.indexOf(state)}`) ?? {
       n: 0,
     },

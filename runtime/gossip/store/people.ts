@@ -1,4 +1,4 @@
-/** What the owner of a peer decides about authors and messages, and how far he has read. */
+/** The user's own state: rules for authors, kept messages and read positions. */
 import type { FeedItem } from '../../../actors/gossip/ports/peer-store.ts';
 import { CLOCK_SKEW_MS } from '../../../machines/gossip/session-limits.ts';
 import type { GroupDatabase } from '../../system/sqlite/group-database.ts';
@@ -18,35 +18,42 @@ import { KINDS, RULES } from './schema.ts';
 
 type Rule = (typeof RULES)[number];
 
-/** How far somebody has got in the feed, by row. */
+/** A named position in the feed. */
 type Mark = 'read' | 'groups';
 
-/** Beside what a peer needs for its protocol; every write is one transaction. */
+/**
+ * Store operations that the gossip protocol itself does not need. Every write is one transaction.
+ */
 export interface PeopleStore {
   successors(): Promise<readonly Successor[]>;
-  /** Gives a contact the key that replaces the one of that id. */
+  /** Replaces the key of the contact with `formerId`. */
   succeed(formerId: string, publicKey: string, nowMs: number): Promise<void>;
-  /** `name`: what a blocked contact was called. */
+  /** `name` is a blocked contact's former name. */
   rules(): Promise<
     readonly { readonly peerId: string; readonly rule: Rule; readonly name: string | null }[]
   >;
-  /** `blocked` also removes what is there; a contact is none for as long as that lasts. Null ends the rule. Idempotent. */
+  /**
+   * Sets or clears (null) an author's rule. `blocked` also deletes the author's messages and
+   * suspends the contact until unblocked. Idempotent.
+   */
   setRule(peerId: string, rule: Rule | null): Promise<void>;
-  /** Keeps a message beyond the end of its life, or no longer. False for one that is not here. */
+  /** Sets whether a message is kept after it expires. Resolves to false for an unknown message. */
   keep(messageId: string, isKept: boolean): Promise<boolean>;
-  /** Of these ids, those that are kept. */
+  /** Returns the IDs that are marked as kept. */
   keptAmong(messageIds: readonly string[]): Promise<ReadonlySet<string>>;
-  /** Ids of authors whose key is known and whose id begins like this, at most `limit`. */
+  /** Returns up to `limit` IDs of known authors that start with `prefix`. */
   findAuthors(prefix: string, limit: number): Promise<readonly string[]>;
-  /** Verified messages whose id begins like this, with 6 digits at least, at most `limit`. */
+  /**
+   * Returns up to `limit` verified messages whose ID starts with `prefix` (at least six digits).
+   */
   findMessages(prefix: string, limit: number): Promise<readonly FeedItem[]>;
-  /** Verified messages of that kind after that row, oldest first, at most `limit`. */
+  /** Returns up to `limit` verified messages of one kind after `row`, oldest first. */
   sealedAfter(kind: 'direct' | 'group', row: number, limit: number): Promise<readonly FeedItem[]>;
-  /** Messages after the mark `read` that are of none of these authors, counted up to `max`. */
+  /** Counts messages from other authors after the `read` mark, up to `max`. */
   countUnread(ownIds: readonly string[], max: number): Promise<number>;
   /** 0 before the first `setMark`. */
   mark(name: Mark): Promise<number>;
-  /** Never goes back. */
+  /** A mark only moves forward. */
   setMark(name: Mark, row: number): Promise<void>;
 }
 
@@ -134,7 +141,7 @@ export const peopleOf = (db: GroupDatabase): PeopleStore => ({
 
 function setRule(db: GroupDatabase, peerId: string, rule: Rule | null): void {
   const id = octets(peerId);
-  // Its name may have been given to another one meanwhile.
+  // Restore a blocked contact. Its name may have been reused in the meantime.
   db.run(
     "INSERT OR IGNORE INTO peers (peer_id, name) SELECT peer_id, iif(contact = '' OR " +
       'EXISTS (SELECT 1 FROM peers WHERE name = contact), NULL, contact) ' +
@@ -161,7 +168,7 @@ function setRule(db: GroupDatabase, peerId: string, rule: Rule | null): void {
   db.run('UPDATE keys SET messages = 0 WHERE peer_id = ?', id);
 }
 
-/** Digits that the index of ids has. */
+/** The number of leading ID digits in the index. */
 const INDEXED_DIGITS = 12;
 
 function findMessages(db: GroupDatabase, prefix: string, limit: number): FeedItem[] {
@@ -181,17 +188,19 @@ function findMessages(db: GroupDatabase, prefix: string, limit: number): FeedIte
     .map((row) => feedItemOf({ ...row, verified: 1 }));
 }
 
-/** A contact that changed its key, with the id that it has now. */
+/** Maps a contact's former ID to its current ID. */
 interface Successor {
   readonly formerId: string;
   readonly peerId: string;
-  /** The newest row of the feed when the key was changed: what the former key signed later is doubtful. */
+  /**
+   * The newest feed row at the time of the change. Later messages from the former key are suspect.
+   */
   readonly row: number;
 }
 
 /**
- * Within a write. The peer that was added with the former id, or has a rule, has this key from now on. Nothing changes
- * for anybody else.
+ * Moves a contact or a rule from `formerId` to the new key. Does nothing for unknown peers. Call it
+ * inside a write.
  */
 export function succeed(
   db: GroupDatabase,

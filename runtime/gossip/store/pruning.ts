@@ -1,13 +1,13 @@
-/** The end of what has expired. */
+/** Removes expired rows. */
 import { CLOCK_SKEW_MS } from '../../../machines/gossip/session-limits.ts';
 import type { GroupDatabase } from '../../system/sqlite/group-database.ts';
 import { numberIn } from './rows.ts';
 
-/** Of these, a row that has expired is simply removed. */
+/** Tables whose expired rows need no further cleanup. */
 const OTHERS = ['quarantine', 'tombstones', 'outbox'] as const;
 const BY_ID = ['ended', 'seen'] as const;
 
-/** Within a write. Removes at most `limit` rows; gives how many. */
+/** Removes up to `limit` rows and returns the count. Call it inside a write. */
 export function prune(db: GroupDatabase, nowMs: number, limit: number): number {
   let removed = endMessages(db, nowMs, limit);
   for (const table of OTHERS) removed += remove(db, table, 'rowid', nowMs, limit - removed);
@@ -17,7 +17,10 @@ export function prune(db: GroupDatabase, nowMs: number, limit: number): number {
   return removed;
 }
 
-/** Their ids are remembered as long as a peer with a slow clock may still offer them. */
+/**
+ * Removes expired messages, but remembers their IDs while a peer with a slow clock may still offer
+ * them.
+ */
 function endMessages(db: GroupDatabase, nowMs: number, limit: number): number {
   const expired = db.all(
     'SELECT row, id, sender, expires_at FROM messages ' +
@@ -56,7 +59,7 @@ const remove = (
         limit,
       );
 
-/** Keys that no living or kept message and no peer of the owner needs. */
+/** Removes keys that no contact, rule, or unexpired or kept message needs. */
 const removeKeys = (db: GroupDatabase, nowMs: number, limit: number): number =>
   limit <= 0
     ? 0

@@ -1,4 +1,4 @@
-/** What a peer has, and what of it others and the feed may see. */
+/** Read-only queries for sync sessions and the feed. */
 import type { FeedItem, FeedKind, PeerStore } from '../../../actors/gossip/ports/peer-store.ts';
 import type { Envelope } from '../../../machines/gossip/envelope.ts';
 import { gossipError } from '../../../machines/gossip/gossip-errors.ts';
@@ -17,7 +17,7 @@ import {
 } from './rows.ts';
 import { KINDS } from './schema.ts';
 
-/** Rows read before others get a turn: some milliseconds of work. */
+/** Rows read before yielding to the event loop: a few milliseconds of work. */
 const SLICE_ROWS = 4096;
 const PUBLIC = KINDS.indexOf('public');
 
@@ -37,7 +37,7 @@ const FEED =
 const ofKind = (kind: FeedKind | undefined) =>
   kind === undefined ? { kind: null, kindAt: null } : { kind, kindAt: KINDS.indexOf(kind) };
 
-/** `epoch` is that of this file: a cursor of another one leads nowhere. */
+/** `epoch` identifies this file, so that cursors from another file are rejected. */
 export const queriesOf = (db: GroupDatabase, epoch: string) =>
   ({
     missingOf: async (ids) =>
@@ -116,7 +116,7 @@ export const queriesOf = (db: GroupDatabase, epoch: string) =>
         }
         return { envelopes, senderKeys, gone, left: [] };
       }),
-    // Read in slices: others get their turn in between.
+    // Read in slices, yielding to the event loop in between.
     publicSet: async (nowMs) => {
       const all: (readonly [string, number])[] = [];
       for (let after = 0; ;) {
@@ -171,7 +171,10 @@ function rowOf(epoch: string, cursor: string): number {
   );
 }
 
-/** The first row that was stored at `storedAtMs` or later, or one beyond the last; by bisection. */
+/**
+ * Binary search for the first row stored at or after `storedAtMs`. Returns one past the last row if
+ * there is none.
+ */
 function firstRowSince(db: GroupDatabase, storedAtMs: number): number {
   let [low, high] = [0, counter(db, 'row') + 1];
   while (low < high) {

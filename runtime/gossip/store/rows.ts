@@ -1,4 +1,4 @@
-/** Values of rows, and back. */
+/** Helpers for reading and writing SQLite rows. */
 import type { Envelope } from '../../../machines/gossip/envelope.ts';
 import { TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
 import { UnsoundFile } from '../../system/sqlite/database.ts';
@@ -8,18 +8,18 @@ export type Row = Readonly<Record<string, unknown>>;
 
 export const octets = (hex: string): Buffer => Buffer.from(hex, 'hex');
 
-/** Hex digits of an id that its index has: six octets, which a safe integer holds. */
+/** The indexed prefix of an ID: six bytes, which fit in a safe integer. */
 const PREFIX_DIGITS = 12;
 
-/** What the index of ids has of one. */
+/** The index key of an ID. */
 export const prefixOf = (id: string): number => Number.parseInt(id.slice(0, PREFIX_DIGITS), 16);
 
-/** Whether a verified message is there. */
+/** Whether a verified message with this ID is stored. */
 export const hasMessage = (db: GroupDatabase, id: string, bytes: Uint8Array): boolean =>
   db.get('SELECT 1 AS one FROM messages WHERE prefix = ? AND id = ?', prefixOf(id), bytes) !==
   undefined;
 
-/** Hex digits of a column of octets. */
+/** Reads a blob column as hex. */
 export function hexIn(row: Row, column: string): string {
   const bytes = row[column];
   if (!(bytes instanceof Uint8Array)) throw new UnsoundFile(`${column} holds no octets`);
@@ -32,7 +32,7 @@ export const numberOrNull = (row: Row, column: string): number | null =>
   row[column] as number | null;
 export const textOrNull = (row: Row, column: string): string | null => row[column] as string | null;
 
-/** What was written as the canonical text of a checked envelope. */
+/** Parses a stored envelope, which was validated before it was written. */
 export function envelopeOf(text: unknown): Envelope {
   try {
     return JSON.parse(text as string) as Envelope;
@@ -41,7 +41,7 @@ export function envelopeOf(text: unknown): Envelope {
   }
 }
 
-/** A number that only grows; 0 before its first use. */
+/** Reads a monotonic counter; 0 before its first use. */
 export const counter = (db: GroupDatabase, name: string): number =>
   Number(db.get('SELECT value FROM counters WHERE name = ?', name)?.['value'] ?? 0);
 
@@ -57,10 +57,13 @@ export function setCounter(db: GroupDatabase, name: string, value: number): void
 export const countIn = (db: GroupDatabase, table: string): number =>
   Number(db.get(`SELECT count(*) AS rows FROM ${table}`)?.['rows'] ?? 0);
 
-/** How long a key is kept that no stored message needs: as long as any message lives. */
+/** How long an unused key is kept: the maximum message lifetime. */
 const KEY_LIFE_MS = 1000 * TTL_SECONDS_MAX;
 
-/** Within a write of the database. A key never changes: it hashes to its owner's id. */
+/**
+ * Stores a key or extends its expiry; call it inside a write. The key for an ID never changes,
+ * because the ID is its hash.
+ */
 export function keepKey(db: GroupDatabase, peerId: string, publicKey: string, nowMs: number): void {
   db.run(
     'INSERT INTO keys (peer_id, public_key, expires_at) VALUES (?, ?, ?) ' +

@@ -1,31 +1,35 @@
-/** Tables of a peer. Ids, keys and signatures are raw octets; times are milliseconds of the wall clock. */
+/** A peer's tables. IDs and keys are raw bytes, and times are wall-clock milliseconds. */
 
-/** `Mype` in ASCII: the file is a peer's. */
+/** `Mype` in ASCII, which marks the file as a peer database. */
 export const APPLICATION_ID = 0x4d797065;
 
-/** Public, direct, group; meta messages are never kept. */
+/** Meta messages are never stored. */
 export const KINDS = ['public', 'direct', 'group'] as const;
 
 /**
- * Of `rules.rule`, by number. `muted`: not shown, but passed on. `blocked`: neither kept nor passed on, whoever
- * delivers it.
+ * Values of `rules.rule`, by index. A `muted` author's messages are hidden but still forwarded. A
+ * `blocked` author's are neither stored nor forwarded, whoever delivers them.
  */
 export const RULES = ['muted', 'blocked'] as const;
 
 /**
- * `messages` is narrow, so that asking what there is since a moment reads a fortieth of the pages
- * that the texts in `envelopes` fill. `row` is shared with `quarantine`, only grows and is never used
- * again: it is the feed's sequence number. `stored_at` never falls with `row`, whatever the clock does,
- * so a moment is found by bisection and needs no index. Ids are random, so each insert changes another
- * page of their index; `prefix`, their first six octets as a number, makes its entries a third as long
- * and a batch change a third of the pages. Whoever looks for an id compares all of it.
+ * `messages` is kept narrow, so that a time query reads a fortieth of the pages that `envelopes`
+ * occupies. `row` is the feed's sequence number: it is shared with `quarantine`, only increases and
+ * is never reused. `stored_at` never decreases with `row`, whatever the clock does, so a time can
+ * be found by binary search without an index.
  *
- * History: 1, the first. 2: `outbox` has a row for each recipient, which stays, without its text, after the
- * relay took or refused the message; `dead_letters` went into it. 3: `rules` about authors, `kept`
- * messages, and how many `messages` each author has. 4: `successors` of contacts that changed their key, and when
- * since the start of the machine own `posts` were made whose time nobody had confirmed. 5: a direct or
- * group message keeps its text in `outbox` until its receipt has come, at `arrived_at`; `rules.contact` is the name
- * of a blocked contact, or empty for one without.
+ * IDs are random, so each insert touches a different index page. Indexing only `prefix` (the first
+ * six bytes) makes entries a third as long, so a batch touches a third as many pages. Lookups still
+ * compare the full ID.
+ *
+ * Schema versions:
+ * - 2: `outbox` has one row per recipient, kept without its text after the relay accepts or rejects
+ *   the message. It replaces `dead_letters`.
+ * - 3: adds `rules` for authors, `kept` messages, and a `messages` count per author.
+ * - 4: adds `successors` for contacts that changed keys, and `posts` for the time since boot of own
+ *   messages written with an unconfirmed clock.
+ * - 5: direct and group messages keep their text in `outbox` until the receipt arrives
+ *   (`arrived_at`). `rules.contact` is a blocked contact's name, or empty if it had none.
  */
 const VERSION_1 = `
   CREATE TABLE messages (
@@ -137,7 +141,7 @@ const VERSION_2 = `
   DROP TABLE dead_letters;
 `;
 
-/** Of \`outbox.state\`, by number. */
+/** Values of `outbox.state`, by index. */
 export const DELIVERY_STATES = ['waiting', 'sent', 'refused'] as const;
 
 const VERSION_3 = `
