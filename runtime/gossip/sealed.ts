@@ -92,14 +92,14 @@ export function toCurve25519(publicKey: Uint8Array): Uint8Array {
   try {
     return ed25519.utils.toMontgomery(publicKey);
   } catch (cause) {
-    throw keyError('it is no point of the curve', cause);
+    throw keyError('it is not a point on the curve', cause);
   }
 }
 
 const keyError = (found: string, cause?: unknown): Error =>
   peerError(
     'MESH_ERR_SEALED_KEY',
-    `Sealing for a key: ${found}.`,
+    `The peer's key cannot be used for encryption: ${found}.`,
     cause === undefined ? {} : { cause },
   );
 
@@ -109,17 +109,17 @@ function joined(mark: number, nonce: Uint8Array, box: Uint8Array): Uint8Array {
 
 function partsOf(mark: number, body: Uint8Array) {
   if (body[0] !== mark || body.length < SEALED_OVERHEAD_BYTES)
-    throw openError('it is not sealed in this way, or cut off');
+    throw openError('it is truncated or of a different type');
   return { nonce: body.slice(1, 1 + NONCE_BYTES), box: body.slice(1 + NONCE_BYTES) };
 }
 
 function opened(text: Uint8Array | null): Uint8Array {
-  if (text === null) throw openError('it does not open with this key');
+  if (text === null) throw openError('the key does not match');
   return text;
 }
 
 const openError = (found: string): Error =>
-  peerError('MESH_ERR_SEALED_OPEN', `Opening a sealed body: ${found}.`);
+  peerError('MESH_ERR_SEALED_OPEN', `Cannot decrypt the message: ${found}.`);
 
 /** Each key takes 65 bytes with its newline, and the file also holds former keys. */
 const GROUP_FILE_BYTES_MAX = 2048;
@@ -135,7 +135,7 @@ function readSmallPrivateFile(path: string): string {
     const { mode, size } = fstatSync(fd);
     if ((mode & constants.S_IFMT) !== constants.S_IFREG || size > GROUP_FILE_BYTES_MAX)
       throw groupKeyError(path, 'it is not a small regular file');
-    if ((mode & 0o077) !== 0) throw groupKeyError(path, 'others than its owner may use it');
+    if ((mode & 0o077) !== 0) throw groupKeyError(path, 'other users can access it');
     return savedText(readFileSync(fd), path, { isLenient: true });
   } finally {
     closeSync(fd);
@@ -143,4 +143,4 @@ function readSmallPrivateFile(path: string): string {
 }
 
 const groupKeyError = (path: string, found: string, cause?: unknown): Error =>
-  peerError('MESH_ERR_SEALED_GROUP_KEY', `Reading the group key ${path}: ${found}.`, { cause });
+  peerError('MESH_ERR_SEALED_GROUP_KEY', `Cannot read the group key ${path}: ${found}.`, { cause });

@@ -141,7 +141,7 @@ class Client implements ClosableRelayClient {
     const { body } = await this.#call('GET', `${this.#inbox()}?max=${max}`, undefined, OK, signal);
     const items = linesOf(body).map((line) => this.#itemOf(line));
     if (items.length <= max) return items;
-    throw this.#answer(`it gave ${items.length} messages, asked for ${max}`);
+    throw this.#answer(`it returned ${items.length} messages, but at most ${max} were requested`);
   }
 
   async ack(leases: readonly string[], signal: AbortSignal): Promise<void> {
@@ -233,7 +233,7 @@ class Client implements ClosableRelayClient {
       const answer = await this.#call('POST', '/envelopes', body, ACCEPTED, signal);
       const results = linesOf(answer.body).map((line) => this.#resultOf(line));
       if (results.length === batch.length) return results;
-      throw this.#answer(`it gave ${results.length} results for ${batch.length} messages`);
+      throw this.#answer(`it returned ${results.length} results for ${batch.length} messages`);
     } catch (error) {
       if (!isRefusal(error)) throw error;
       // Split the batch, because the relay or a proxy in front of it has a smaller size limit.
@@ -276,7 +276,7 @@ class Client implements ClosableRelayClient {
   ): Promise<HttpAnswer> {
     const { clock, timeoutMs = TIMEOUT_MS_DEFAULT } = this.#options;
     const url = new URL(`${this.#url}${path}`);
-    const what = `${method} ${(url.pathname + url.search).slice(0, 100)} of ${url.origin}`;
+    const what = `${method} ${url.origin}${(url.pathname + url.search).slice(0, 100)}`;
     const late = new AbortController();
     const timer = clock.setTimeout(() => late.abort(), timeoutMs);
     let answer: HttpAnswer;
@@ -299,7 +299,7 @@ class Client implements ClosableRelayClient {
       for await (const chunk of response as AsyncIterable<Buffer>) {
         bytes += chunk.length;
         if (bytes > ANSWER_BYTES_MAX)
-          throw relayError('MESH_ERR_RELAY_ANSWER', `${what}: the answer is too long.`);
+          throw relayError('MESH_ERR_RELAY_ANSWER', `${what}: the response is too large.`);
         chunks.push(chunk);
       }
       const { statusCode: status = 0, headers } = response;
@@ -307,7 +307,7 @@ class Client implements ClosableRelayClient {
     } catch (cause) {
       if (cause instanceof CodedError) throw cause;
       const found = late.signal.aborted
-        ? `no answer within ${timeoutMs} ms`
+        ? `no response within ${timeoutMs} ms`
         : causeOf(cause).message;
       throw relayError('MESH_ERR_RELAY_UNAVAILABLE', `${what}: ${found}.`, { cause });
     } finally {
@@ -335,7 +335,7 @@ class Client implements ClosableRelayClient {
 
   #resultOf(line: Buffer): PostResult {
     const parsed = postedSchema.safeParse(jsonOf(line));
-    if (!parsed.success) throw this.#answer('one of its results has another form');
+    if (!parsed.success) throw this.#answer('one of its results is malformed');
     const posted = parsed.data;
     if (posted.result !== 'refused') return { type: posted.result };
     const { code, message, retryable } = posted;
@@ -344,7 +344,7 @@ class Client implements ClosableRelayClient {
 
   #itemOf(line: Buffer): InboxItem {
     const parsed = itemSchema.safeParse(jsonOf(line));
-    if (!parsed.success) throw this.#answer('one of its messages has another form');
+    if (!parsed.success) throw this.#answer('one of its messages is malformed');
     const { lease, envelope, sender_key: senderKey } = parsed.data;
     return { lease, envelope, ...(senderKey === undefined ? {} : { senderKey }) };
   }
@@ -354,14 +354,14 @@ class Client implements ClosableRelayClient {
     if (!parsed.success && status === TOO_LARGE)
       return relayError(
         'MESH_ERR_RELAY_TOO_LARGE',
-        `Asking ${this.#url}: it, or a proxy in front of it, takes no request of this size.`,
+        `The request is too large for the relay at ${this.#url}, or for a proxy in front of it.`,
       );
     if (!parsed.success) return this.#answer(`its status is ${status}`);
     return CodedError.fromJSON(parsed.data);
   }
 
   #answer(found: string): CodedError {
-    return relayError('MESH_ERR_RELAY_ANSWER', `Asking ${this.#url}: ${found}.`);
+    return relayError('MESH_ERR_RELAY_ANSWER', `Unexpected response from ${this.#url}: ${found}.`);
   }
 }
 
@@ -378,7 +378,7 @@ function addressOf(text: string): string {
     return `${url.origin}${url.pathname.replace(/\/+$/, '')}`;
   throw relayError(
     'MESH_ERR_RELAY_REQUEST',
-    `Finding a relay at ${JSON.stringify(text.slice(0, 200))}: it is not like http://HOST:PORT.`,
+    `The relay address ${JSON.stringify(text.slice(0, 200))} is not of the form http://HOST:PORT.`,
   );
 }
 

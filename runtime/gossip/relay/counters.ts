@@ -25,20 +25,16 @@ export class RelayCounters {
     const counter = <Label extends string>(name: string, help: string, label: Label) =>
       new Counter({ name: `mesh_relay_${name}`, help, labelNames: [label], registers });
     this.#requests = counter('requests_total', 'Answered requests by status.', 'status');
-    this.#envelopes = counter(
-      'envelopes_total',
-      'Posted envelopes by what became of them.',
-      'result',
-    );
+    this.#envelopes = counter('envelopes_total', 'Posted envelopes by result.', 'result');
     this.#refusals = counter('refusals_total', 'Refused requests and envelopes by code.', 'code');
     this.#delivered = new Counter({
       name: 'mesh_relay_delivered_total',
-      help: 'Messages handed out, again ones included.',
+      help: 'Messages delivered, including redeliveries.',
       registers,
     });
     this.#acknowledged = new Counter({
       name: 'mesh_relay_acknowledged_total',
-      help: 'Messages that their recipients have.',
+      help: 'Messages acknowledged by their recipients.',
       registers,
     });
     const gauge = (name: string, help: string, read: () => number) =>
@@ -51,11 +47,11 @@ export class RelayCounters {
         },
       });
     gauge('waiting_messages', 'Messages in inboxes.', () => gauges.store().items);
-    gauge('waiting_bytes', 'Octets in inboxes.', () => gauges.store().bytes);
+    gauge('waiting_bytes', 'Bytes in inboxes.', () => gauges.store().bytes);
     gauge('inboxes', 'Inboxes with a message.', () => gauges.store().inboxes);
     gauge('connections', 'Open connections.', gauges.connections);
     gauge('watchers', 'Open wake-up sockets.', gauges.watchers);
-    gauge('nonces', 'Remembered requests.', gauges.nonces);
+    gauge('nonces', 'Nonces held for replay protection.', gauges.nonces);
   }
 
   answered(status: number): void {

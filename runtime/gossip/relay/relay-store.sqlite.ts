@@ -375,5 +375,5 @@ class SqliteRelayStore implements RelayStore {
 function bytesIn(row: Record<string, unknown>, column: string): Uint8Array {
   const bytes = row[column];
   if (bytes instanceof Uint8Array) return bytes;
-  throw new UnsoundFile(`${column} holds no octets`);
+  throw new UnsoundFile(`${column} is not a blob`);
 }

@@ -72,7 +72,7 @@ export function createRelayApp(options: RelayAppOptions): Hono<Env> {
     const results = await reader.read(context, sender, async (body) => {
       const lines = linesOf(body);
       if (lines.length > limits.batchMax)
-        throw badRequest(`${lines.length} envelopes, at most ${limits.batchMax} may be`);
+        throw badRequest(`it has ${lines.length} envelopes, and the limit is ${limits.batchMax}`);
       admission.takeEnvelopes(sender, lines.length);
       return post(options, sender, lines);
     });
@@ -84,7 +84,10 @@ export function createRelayApp(options: RelayAppOptions): Hono<Env> {
     const asked = leaseQuery(context, limits);
     // Bound the memory that slow readers can hold.
     if (sending >= limits.answersBytesMax)
-      throw relayError('MESH_ERR_RELAY_BUSY', `Giving mail: ${sending} octets are on their way.`);
+      throw relayError(
+        'MESH_ERR_RELAY_BUSY',
+        `The relay is busy sending ${sending} bytes to other clients.`,
+      );
     const leased = await leaseOrWait(options, peer, asked, context.req.raw.signal);
     counters.delivered(leased.length);
     const answer = Buffer.concat(leased.flatMap(leasedLine));
@@ -164,15 +167,15 @@ function look(
     if (header.sender_id !== sender.peer)
       throw relayError(
         'MESH_ERR_RELAY_SENDER',
-        `Taking ${header.message_id} of ${header.sender_id}: ${sender.peer} posts it.`,
+        `Message ${header.message_id} is from ${header.sender_id}, but was posted by ${sender.peer}.`,
       );
     const isPublic = header.recipient_id === EVERYBODY;
     if (isPublic !== (addressed !== undefined))
       throw relayError(
         'MESH_ERR_RELAY_RECIPIENT',
         isPublic
-          ? `Taking ${header.message_id}: it is public, and no inbox is named for it.`
-          : `Taking ${header.message_id}: it names its recipient itself.`,
+          ? `Message ${header.message_id} is public, so the request must specify an inbox.`
+          : `Message ${header.message_id} has its own recipient, so the request must not specify an inbox.`,
       );
     refuseUntimely(header, meshId ?? header.mesh_id, clock.now());
     proveEnvelope(envelope, Buffer.from(sender.key, 'hex'));
@@ -199,13 +202,15 @@ const refusal = ({ code, message, retryable }: CodedError): PostedResult => ({
 
 const FULL = {
   inboxFull: ['MESH_ERR_RELAY_INBOX_FULL', 'the inbox of its recipient is full'],
-  senderFull: ['MESH_ERR_RELAY_SENDER_FULL', 'too much of its sender waits'],
+  senderFull: ['MESH_ERR_RELAY_SENDER_FULL', 'its sender has too many undelivered messages'],
 } as const;
 
 function resultOf(mail: Mail, result: MailResult): PostedResult {
   if (result === 'accepted' || result === 'duplicate') return { result };
   const [code, found] = FULL[result];
-  return refusal(relayError(code, `Taking ${mail.messageId} for ${mail.recipient}: ${found}.`));
+  return refusal(
+    relayError(code, `Cannot accept message ${mail.messageId} for ${mail.recipient}: ${found}.`),
+  );
 }
 
 const asLines = (lines: readonly string[]): string => lines.map((line) => `${line}\n`).join('');
@@ -217,7 +222,7 @@ const leasedLine = ({ lease, senderKey, envelope }: LeasedMail): Uint8Array[] =>
 ];
 
 const badRequest = (found: string): CodedError =>
-  relayError('MESH_ERR_RELAY_REQUEST', `Reading a request: ${found}.`);
+  relayError('MESH_ERR_RELAY_REQUEST', `Invalid request: ${found}.`);
 
 const query = z.strictObject({
   max: z.coerce.number().int().min(1).exactOptional(),
@@ -256,17 +261,13 @@ function leasesIn(body: Uint8Array, limits: RelayLimits): readonly string[] {
   try {
     value = JSON.parse(Buffer.from(body).toString());
   } catch (cause) {
-    throw relayError(
-      'MESH_ERR_RELAY_REQUEST',
-      'Reading an acknowledgement: it is not valid JSON.',
-      {
-        cause,
-      },
-    );
+    throw relayError('MESH_ERR_RELAY_REQUEST', 'The acknowledgement is not valid JSON.', {
+      cause,
+    });
   }
   const parsed = ackBody.safeParse(value);
   if (!parsed.success || parsed.data.leases.length > limits.acksMax)
-    throw badRequest(`it is not {"leases":[…]} with at most ${limits.acksMax} of them`);
+    throw badRequest(`the body must be {"leases":[…]} with at most ${limits.acksMax} leases`);
   return parsed.data.leases;
 }
 
@@ -294,10 +295,7 @@ class BodyReader {
     try {
       const body = await readInto(memory, context.env.incoming);
       if (requestBodyHash(body) === bodyHash) return await act(body);
-      throw relayError(
-        'MESH_ERR_RELAY_PROOF',
-        'Reading a body: it is not the one that was signed.',
-      );
+      throw relayError('MESH_ERR_RELAY_PROOF', 'The request body does not match its signed hash.');
     } finally {
       release(memory);
       this.#held -= length;
@@ -321,19 +319,20 @@ class BodyReader {
     if (this.#held + length > bodiesBytesMax)
       throw relayError(
         'MESH_ERR_RELAY_BUSY',
-        `Reading a body: ${this.#held} octets of others are being handled.`,
+        `The relay is busy processing ${this.#held} bytes of other requests.`,
       );
     this.#held += length;
   }
 
   #lengthOf(field: string | undefined): number {
-    if (field === undefined || !/^[0-9]{1,15}$/.test(field)) throw badRequest('it has no length');
+    if (field === undefined || !/^[0-9]{1,15}$/.test(field))
+      throw badRequest('it has no Content-Length');
     const length = Number(field);
     const { bodyBytesMax } = this.#limits;
     if (length <= bodyBytesMax) return length;
     throw relayError(
       'MESH_ERR_RELAY_TOO_LARGE',
-      `Reading a body: it has ${length} octets, at most ${bodyBytesMax} may be.`,
+      `The request body is ${length} bytes; the limit is ${bodyBytesMax}.`,
     );
   }
 }
@@ -356,7 +355,7 @@ function refuse(context: RelayContext, error: unknown, counters: RelayCounters):
   context.header('connection', 'close');
   if (!(error instanceof CodedError)) {
     counters.refused('MESH_ERR_KERNEL_UNKNOWN');
-    return context.json({ code: 'MESH_ERR_KERNEL_UNKNOWN', message: 'A fault of the relay.' }, 500);
+    return context.json({ code: 'MESH_ERR_KERNEL_UNKNOWN', message: 'Internal relay error.' }, 500);
   }
   counters.refused(error.code);
   if (error.retryAfterMs !== undefined)
@@ -368,7 +367,7 @@ function refuse(context: RelayContext, error: unknown, counters: RelayCounters):
 function publicPartOf(error: CodedError): object {
   const said = { ...error.toJSON(), cause: undefined };
   if (!error.code.startsWith('MESH_ERR_DATABASE_')) return said;
-  return { ...said, message: 'The inboxes cannot be used now.', details: undefined };
+  return { ...said, message: "The relay's storage is unavailable.", details: undefined };
 }
 
 /** HTTP status by error code (RFC 9110 §15). Any other code is a 500. */
@@ -564,7 +563,7 @@ export class Wakes {
     if (this.#sockets < wakesMax && ofPeer < wakesOfPeerMax) return;
     throw relayError(
       'MESH_ERR_RELAY_BUSY',
-      `Watching the inbox of ${peer}: ${ofPeer} sockets of it are open, ${this.#sockets} in all.`,
+      `Too many wake-up sockets: ${peer} has ${ofPeer}, and the relay has ${this.#sockets} in total.`,
     );
   }
 

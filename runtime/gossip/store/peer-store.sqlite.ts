@@ -172,7 +172,7 @@ export async function openPeerStore(
         if (countOutgoing(db, 'waiting') + fresh.length > max)
           throw gossipError(
             'MESH_ERR_GOSSIP_OUTBOX_FULL',
-            `Keeping ${header.message_id} to be sent to ${fresh.length}: at most ${max} messages may wait.`,
+            `Cannot queue message ${header.message_id} for ${fresh.length} recipients: the outbox is limited to ${max} messages.`,
           );
         const text = canonicalEnvelope(envelope);
         for (const recipient of fresh)
@@ -538,7 +538,7 @@ function settle(
 
 function kindNumber({ kind, message_id: id }: EnvelopeHeader): number {
   const number = KINDS.findIndex((known) => known === kind);
-  if (number < 0) throw new TypeError(`Storing ${id}: a ${kind} message is never kept.`);
+  if (number < 0) throw new TypeError(`Cannot store ${id}: ${kind} messages are never stored.`);
   return number;
 }
 

@@ -167,7 +167,7 @@ function rowOf(epoch: string, cursor: string): number {
   if (own === epoch && row !== undefined && /^[0-9]{1,15}$/.test(row)) return Number(row);
   throw gossipError(
     'MESH_ERR_GOSSIP_CURSOR',
-    `Reading a page from ${JSON.stringify(cursor.slice(0, 60))}: it is no cursor of this store.`,
+    `The cursor ${JSON.stringify(cursor.slice(0, 60))} does not belong to this store.`,
   );
 }
 

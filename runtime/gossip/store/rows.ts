@@ -22,7 +22,7 @@ export const hasMessage = (db: GroupDatabase, id: string, bytes: Uint8Array): bo
 /** Reads a blob column as hex. */
 export function hexIn(row: Row, column: string): string {
   const bytes = row[column];
-  if (!(bytes instanceof Uint8Array)) throw new UnsoundFile(`${column} holds no octets`);
+  if (!(bytes instanceof Uint8Array)) throw new UnsoundFile(`${column} is not a blob`);
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('hex');
 }
 
