@@ -97,7 +97,7 @@ export interface MeshOptions {
   readonly allowedHosts?: readonly string[];
   /** The settings of the edge (the reverse proxy), such as limits and trusted proxies. */
   readonly edge?: EdgeSettings;
-  /** What happens to instances if this process dies without stopping them. Default: `keep`. */
+  /** Whether instances keep running if this process dies without stopping them. Default: `keep`. */
   readonly onRuntimeDeath?: 'keep' | 'kill';
   /** Apps that may run as root if their manifest asks for it. Default: none. */
   readonly rootApps?: readonly string[];

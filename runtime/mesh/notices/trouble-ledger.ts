@@ -55,7 +55,7 @@ export interface Observation {
   readonly ends: ReadonlyMap<string, string | null>;
 }
 
-/** What a channel has been told about an incident. */
+/** The last alert that a channel received for an incident. */
 type Told = 'begun' | 'ended';
 
 /** A problem tracked from its start to its resolution. */
@@ -71,7 +71,7 @@ export interface Incident extends Problem {
   readonly endedMs: number | null;
   /** The recovery message, or null to send none. */
   readonly end: string | null;
-  /** What has been sent, by channel name. */
+  /** The last alert sent, by channel name. */
   readonly told: Readonly<Record<string, Told>>;
   /** For a mesh-wide incident, the server that sent the first alert. */
   readonly by?: string;

@@ -51,7 +51,7 @@ describe('a machine', () => {
     });
     await expect(asked.finally(() => server.close())).rejects.toMatchObject({
       code: 'MESH_ERR_MACHINE_REFUSED',
-      message: expect.stringMatching(/alpha.*\/cake.*There is no cake/),
+      message: expect.stringMatching(/alpha.*\/cake.*There is no route named cake/),
     });
   });
 

@@ -29,7 +29,7 @@ describe('machineNotes', () => {
     [
       'who heard a silent one last, and nothing of how it was then',
       [{}, { ...SILENT, heardAt: '2027-03-01T09:14:07.123Z', heardBy: 'c', freeBytes: 0 }],
-      ['b is silent. It was last heard by c at 2027-03-01T09:14:07Z.'],
+      ['b is unreachable. It was last seen by c at 2027-03-01T09:14:07Z.'],
     ],
     [
       'that a machine is alone',
