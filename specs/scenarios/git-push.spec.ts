@@ -54,7 +54,7 @@ async function pushWorld() {
   const create = async (...options: readonly string[]): Promise<{ readonly url: string }> => {
     const args = ['git', 'create', 'shop', '--machine', machine, '--json', ...options];
     const { stdout, stderr } = await here(...args);
-    expect(stderr).toContain('Each push');
+    expect(stderr).toContain('each push');
     return JSON.parse(stdout);
   };
   await git('init', '-q', '-b', 'main');
