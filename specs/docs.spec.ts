@@ -138,7 +138,7 @@ function fieldsOf(value: object, prefix = ''): [path: string, value: string][] {
 const EMPTY_ENV = {};
 
 describe('the reference', () => {
-  const manifest = read('docs/manifest.md');
+  const manifest = read('docs/configuration.md');
   const required = { name: 'a', version: '1.0.0' };
 
   it('lists every field of the manifest with its default', () => {
@@ -168,7 +168,7 @@ describe('the reference', () => {
   });
 
   it('lists every setting of the mesh, and none that is not there', () => {
-    const page = read('docs/configuration.md');
+    const page = read('docs/configuration.md').split('\n## Server configuration')[1] ?? '';
     let error = '';
     try {
       parseProjectFile('no_setting_is_called_so = 1', 'mesh.toml');
@@ -209,9 +209,7 @@ describe.each([
 });
 
 it('names a spec of `npm test` for each guarantee', () => {
-  const list = /Guaranteed, each with a spec[^\n]*\n\n([\s\S]*?)\n\n/.exec(
-    read('docs/deployments.md'),
-  );
+  const list = /## Guarantees\n\n[^\n]*\n\n([\s\S]*?)\n\n/.exec(read('docs/concepts.md'));
   const guarantees = (list?.[1] ?? '').split(/^- /m).slice(1);
   expect(guarantees.length).toBeGreaterThan(5);
   const unshown = guarantees.filter((text) => !/specs\/(?!deep|scenarios)\S+\.spec\.ts/.test(text));

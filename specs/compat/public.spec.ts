@@ -12,7 +12,7 @@ import { publicLines } from './public.ts';
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const WHAT_TO_DO = `
 Somebody's program or script depends on each of these lines. Keep the old name, default or field beside the new one. If a
-wrong result was corrected, or no program can notice the change, take the line out of the file, and say in docs/upgrading.md
+wrong result was corrected, or no program can notice the change, take the line out of the file, and say in docs/install.md
 what changes for whom.`;
 
 /**

@@ -18,7 +18,7 @@ interface Example {
 
 /** The files of the service in the page on deployments, packed and trusted in `.mesh`. */
 async function buildSpore(folder: Scratch): Promise<void> {
-  for (const { path, text } of blocksOf(readFileSync(`${root}docs/deployments.md`, 'utf8')))
+  for (const { path, text } of blocksOf(readFileSync(`${root}docs/deploy.md`, 'utf8')))
     if (path === 'hello.mjs' || path === 'manifest.json') writeFileSync(folder.file(path), text);
   const mesh = (...args: string[]) =>
     execa(process.execPath, [`${root}runtime/cli/main.ts`, ...args], {

@@ -1,4 +1,4 @@
-/** What happens when: the rows of the table in `docs/machines.md`, with an hour between the clocks. */
+/** The failure scenarios in `docs/high-availability.md`, with clocks that differ by an hour. */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';

@@ -14,12 +14,14 @@ const root = fileURLToPath(new URL('../..', import.meta.url));
 const PAGES = [
   'README.md',
   'docs/first-app.md',
-  'docs/settings.md',
-  'docs/data.md',
-  'docs/programs.md',
-  'docs/deployments.md',
-  'docs/look.md',
-  'docs/certificates.md',
+  'docs/environment.md',
+  'docs/volumes.md',
+  'docs/languages.md',
+  'docs/concepts.md',
+  'docs/deploy.md',
+  'docs/monitoring.md',
+  'docs/inspector.md',
+  'docs/coordinator.md',
   'docs/gossip.md',
 ];
 const COMMAND = `${root}runtime/cli/main.ts`;

@@ -19,7 +19,7 @@ const wordsOf = (lines: string): string[] => lines.replaceAll(/#.*/g, '').trim()
 
 describe('the edge behind nginx', () => {
   it('has the same lines in the manual, in its README and from `mesh setup`', () => {
-    const ofManual = wordsOf(linesIn('docs/hosts.md'));
+    const ofManual = wordsOf(linesIn('docs/domains.md'));
     expect(wordsOf(linesIn('runtime/edge/README.md'))).toEqual(ofManual);
     expect(wordsOf(nginxText(8080).replace(/^.*\n/, ''))).toEqual(ofManual);
   });
@@ -40,7 +40,7 @@ describe('the edge behind nginx', () => {
       );
       world.routes.publish('shop', [target], { hosts: [{ host: 'shop.example.com', path: '/' }] });
       const front = await freePort();
-      const server = linesIn('docs/hosts.md')
+      const server = linesIn('docs/domains.md')
         .replace('listen 80', `listen 127.0.0.1:${front}`)
         .replace(':8080', `:${world.port}`);
       const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']

@@ -9,7 +9,7 @@ import { scratch } from '../scratch.ts';
 import { shiftedClock } from '../shifted-clock.ts';
 
 const MANUAL = blocksOf(
-  readFileSync(new URL('../../../docs/certificates.md', import.meta.url), 'utf8'),
+  readFileSync(new URL('../../../docs/projects.md', import.meta.url), 'utf8'),
 );
 
 /** The caller and the server that the manual shows in a language. */

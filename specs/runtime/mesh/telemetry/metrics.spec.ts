@@ -61,7 +61,8 @@ describe('createMetrics', () => {
       }),
     }).text();
     expect(text).toContain('mesh_app_serving{app="shop"} 0');
-    const page = readFileSync(new URL('../../../../docs/metrics.md', import.meta.url), 'utf8');
+    const manual = readFileSync(new URL('../../../../docs/monitoring.md', import.meta.url), 'utf8');
+    const page = manual.split('\n## Prometheus metrics')[1];
     const found = (where, pattern) =>
       [...where.matchAll(pattern)].map((one) => one.slice(1).join(' '));
     expect(found(page, /^\| `(\w+)` \| (\w+)/gm).toSorted()).toEqual(
