@@ -75,11 +75,21 @@ const FAILURES = {
   MESH_ERR_INSTANCE_PREPARE_TIMEOUT: 'Verifying and unpacking the package timed out.',
   MESH_ERR_CERTIFICATE_TIMEOUT: 'The Coordinator did not issue a mesh certificate in time.',
   MESH_ERR_INSTANCE_SPAWN_TIMEOUT: 'The process could not be started in time.',
-  MESH_ERR_INSTANCE_NOT_HEALTHY:
-    'The instance did not pass a health check within health.startTimeoutMs.',
+  MESH_ERR_INSTANCE_NOT_HEALTHY: 'The instance passed no health check in time.',
   MESH_ERR_INSTANCE_PORT_HIJACKED: "Another process is listening on this instance's port.",
   MESH_ERR_INSTANCE_UNHEALTHY: 'The instance stopped passing its health checks.',
 };
+
+function failureMessage(code: FailureCode, { settings, lastProbe }: InstanceContext): string {
+  const limit =
+    code === 'MESH_ERR_INSTANCE_NOT_HEALTHY'
+      ? ` The limit is ${settings.startTimeoutMs / 1000} s (health.startTimeoutMs).`
+      : '';
+  const notFound = /^HTTP 40[45]$/.test(lastProbe ?? '')
+    ? ` GET ${settings.healthPath} returned ${lastProbe}.`
+    : '';
+  return FAILURES[code] + limit + notFound;
+}
 
 function healthWatchOf({
   context: { record, process, port, toldPort, settings },
@@ -226,9 +236,7 @@ export const instanceMachine = setup({
     assignFailure: assign(({ context }, { code }: { code: FailureCode }) => ({
       failure: {
         code,
-        message: /^HTTP 40[45]$/.test(context.lastProbe ?? '')
-          ? `${FAILURES[code]} GET ${context.settings.healthPath} returned ${context.lastProbe ?? ''}. Set health.path in mesh.json to a path that the app serves.`
-          : FAILURES[code],
+        message: failureMessage(code, context),
         instance: context.record.instance,
         lastProbe: context.lastProbe,
       },
