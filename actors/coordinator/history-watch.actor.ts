@@ -15,7 +15,7 @@ const POLL_MS = 5_000;
  * Reads the history, and raises the minimum generation to the held state in case an earlier attempt
  * failed.
  */
-async function look(ports: Ports): Promise<void> {
+async function refresh(ports: Ports): Promise<void> {
   await lookAtHistory(ports);
   const { held } = ports.cell;
   if (held !== null && isRaised(await ports.minimum.read(), minimumOf(held)))
@@ -28,7 +28,7 @@ export function createHistoryWatchLogic(ports: Ports) {
   return fromCallback<EventObject>(() => {
     let stopWatching: (() => void) | undefined;
     let timer: unknown;
-    let isLooking = false;
+    let isRefreshing = false;
     let isDue = false;
     let isOver = false;
 
@@ -57,17 +57,17 @@ export function createHistoryWatchLogic(ports: Ports) {
     // Any number of events during a read trigger just one more read.
     const run = async (): Promise<void> => {
       isDue = true;
-      if (isLooking) return;
-      isLooking = true;
+      if (isRefreshing) return;
+      isRefreshing = true;
       while (isDue && !isOver) {
         isDue = false;
-        await lookOnce();
+        await refreshOnce();
       }
-      isLooking = false;
+      isRefreshing = false;
     };
-    const lookOnce = async (): Promise<void> => {
+    const refreshOnce = async (): Promise<void> => {
       try {
-        await look(ports);
+        await refresh(ports);
         if (isOver || stopWatching === undefined) return;
         cell.historyFailure = '';
         wait();

@@ -134,14 +134,14 @@ export const minimumOf = ({ record, generation, engine }: CoordinatorState): Min
  */
 export async function lookAtHistory(ports: Reading): Promise<void> {
   try {
-    ports.cell.observe(await judgedLatest(ports));
+    ports.cell.observe(await checkedLatest(ports));
   } catch (error) {
     ports.cell.fail(messageOf(error));
     throw error;
   }
 }
 
-async function judgedLatest(ports: Reading): Promise<LatestRecord | null> {
+async function checkedLatest(ports: Reading): Promise<LatestRecord | null> {
   const { held, observed } = ports.cell;
   // With no state in memory to compare with, check against the minimum generation.
   if (held === null && !observed) return (await readUnverified(ports))?.record ?? null;

@@ -113,8 +113,8 @@ class Waiting {
       if (change.type === 'held') return resolve(change.certificate);
       last = errorOf(instance, change.failure);
       const { code, isFinal } = change.failure;
-      const isPatient = isRequired || (isBuiltIn && code !== 'MESH_ERR_CERTIFICATE_IO');
-      return isFinal || !isPatient ? reject(last) : undefined;
+      const waitsForRetry = isRequired || (isBuiltIn && code !== 'MESH_ERR_CERTIFICATE_IO');
+      return isFinal || !waitsForRetry ? reject(last) : undefined;
     });
     const timer = clock.setTimeout(() => reject(last), timeoutMs);
     const abort = (): void => reject(signal.reason as Error);

@@ -40,7 +40,7 @@ const subjectText = (subject: CertificateSubject): string =>
   subject.kind === 'edge' ? 'the edge' : `instance ${subject.instance}`;
 
 /** Logs only the 1st, 2nd, 4th, 8th, … consecutive failure. */
-const isTold = (failures: number): boolean => Number.isInteger(Math.log2(failures));
+const shouldLog = (failures: number): boolean => Number.isInteger(Math.log2(failures));
 
 /**
  * Calls back when the mesh's trust domain or roots no longer match the certificate. Returns a
@@ -75,20 +75,20 @@ const createLifeWatch = (ports: Pick<CertificateActorPorts, 'certificates' | 'cl
       if (certificate === null) return undefined;
       const { clock } = ports;
       const dueAtMs = renewAtMs(certificate);
-      let isDueTold = false;
+      let isDueSent = false;
       let timer: unknown;
       const stopWatching = watchOutdated(ports, certificate, () => {
-        isDueTold = true;
+        isDueSent = true;
         sendBack({ type: 'renewal.due' });
       });
       const look = (): void => {
         const nowMs = clock.now();
         if (nowMs >= certificate.notAfterMs) return sendBack({ type: 'certificate.expired' });
-        if (nowMs >= dueAtMs && !isDueTold) {
-          isDueTold = true;
+        if (nowMs >= dueAtMs && !isDueSent) {
+          isDueSent = true;
           sendBack({ type: 'renewal.due' });
         }
-        const nextMs = (isDueTold ? certificate.notAfterMs : dueAtMs) - nowMs;
+        const nextMs = (isDueSent ? certificate.notAfterMs : dueAtMs) - nowMs;
         timer = clock.setTimeout(look, Math.min(LOOK_MS_MAX, nextMs));
       };
       // Defer the first check, so that its event arrives after the state has been entered.
@@ -119,7 +119,7 @@ export function createCertificateLogic(ports: CertificateActorPorts) {
         if (failure === null) return;
         onChange?.(subject, { type: 'failed', failure });
         const { code, message } = failure;
-        if (isTold(failures))
+        if (shouldLog(failures))
           warn(`getting a certificate for ${subjectText(subject)}`, `${code}: ${message}`);
       },
       tellExpired: (_, { subject }) => {

@@ -29,13 +29,13 @@ const CONNECT_WITHIN_MS = 300;
 /** The longest gap between probes of an idle instance, in intervals. */
 const IDLE_INTERVALS_MAX = 15;
 
-interface Sight {
+interface StartProbe {
   readonly fact: InstanceFact;
   readonly isLast: boolean;
 }
 
 /** The target, path and expected certificate of a probe. */
-const askedOf = ({
+const probeTargetOf = ({
   owner,
   settings,
 }: HealthWatch): Pick<ProbeRequest, 'socket' | 'path' | 'tlsApp' | 'headers'> => ({
@@ -51,7 +51,7 @@ const askedOf = ({
  * case a replacement could not start either. An instance that failed to load its renewed
  * certificate is to blame.
  */
-async function saysNothing(
+async function isInconclusive(
   { certificates, paused }: WorkloadPorts,
   { owner }: HealthWatch,
   { fault }: Extract<ProbeResult, { ok: false }>,
@@ -88,7 +88,7 @@ function createPlace(
   const place: Place = {
     address: { host: '127.0.0.1', port: watch.port ?? 0 },
     request: (timeoutMs, at = place.address) => ({
-      ...askedOf(watch),
+      ...probeTargetOf(watch),
       ...(at.host === '::1' && { host: at.host }),
       port: settings.healthPort ?? at.port,
       timeoutMs,
@@ -132,26 +132,26 @@ function createPlace(
  * Probes a starting instance once. A response counts only if the instance's process group owns the
  * port, because another process could be answering.
  */
-async function lookAtStart(
+async function probeStarting(
   ports: WorkloadPorts,
   { watch, place }: { readonly watch: HealthWatch; readonly place: Place },
-  isPatient: boolean,
+  waitsForListener: boolean,
   signal: AbortSignal,
-): Promise<Sight> {
+): Promise<StartProbe> {
   const { process, settings } = watch;
-  const failed = (message: string): Sight => ({
+  const failed = (message: string): StartProbe => ({
     fact: { type: 'health.failed', message },
     isLast: false,
   });
   if (process === null || watch.port === null)
     return { ...failed('There is no process.'), isLast: true };
-  if (settings.type === 'worker') return commanded(ports, watch, signal);
+  if (settings.type === 'worker') return checkHealthCommand(ports, watch, signal);
   const timeoutMs = Math.min(PROBE_TIMEOUT_MS, settings.startTimeoutMs);
   // An adopted instance keeps its port, but its host address must be detected.
   if (watch.toldPort === null) await place.findHost();
-  const connectWithinMs = isPatient ? Math.min(timeoutMs, CONNECT_WITHIN_MS) : 0;
+  const connectWithinMs = waitsForListener ? Math.min(timeoutMs, CONNECT_WITHIN_MS) : 0;
   const here = await ports.health.probe({ ...place.request(timeoutMs), connectWithinMs }, signal);
-  const isSilent = !here.ok && here.status === null && isPatient;
+  const isSilent = !here.ok && here.status === null && waitsForListener;
   const seen = (isSilent && (await place.move(timeoutMs, false, signal))) || here;
   if (!seen.ok) return failed(seen.message + (seen.isRefused ? place.refusal() : ''));
   const { host, port } = place.address;
@@ -164,16 +164,16 @@ async function lookAtStart(
   }
   const isReady = await ready(ports, watch, place.request(timeoutMs), signal);
   return isReady.ok
-    ? commanded(ports, { ...watch, port }, signal)
+    ? checkHealthCommand(ports, { ...watch, port }, signal)
     : failed(`not ready: ${isReady.message}`);
 }
 
 /** Runs the app's health command, if it has one. */
-async function commanded(
+async function checkHealthCommand(
   ports: WorkloadPorts,
   watch: HealthWatch,
   signal: AbortSignal,
-): Promise<Sight> {
+): Promise<StartProbe> {
   const seen = watch.settings.healthCommand && (await probeByCommand(ports, watch, signal));
   return seen?.ok === false
     ? { fact: { type: 'health.failed', message: seen.message }, isLast: false }
@@ -204,7 +204,7 @@ export const createStartWatch = (ports: WorkloadPorts) =>
     let timer: unknown;
     const place = createPlace(ports, input, sendBack);
     const look = async (): Promise<void> => {
-      const { fact, isLast } = await lookAtStart(
+      const { fact, isLast } = await probeStarting(
         ports,
         { watch: input, place },
         lastMessage !== null,
@@ -269,9 +269,9 @@ async function ask(
  * idle. The next real request triggers a probe within one normal interval. A custom interval or a
  * readiness path disables this.
  */
-function createPace({ requests }: WorkloadPorts, { owner, settings }: HealthWatch) {
+function createProbeSchedule({ requests }: WorkloadPorts, { owner, settings }: HealthWatch) {
   const { type = 'web', intervalMs, readyPath } = settings;
-  const mayRest =
+  const mayBackOff =
     type === 'web' && intervalMs === DEFAULT_SETTINGS.intervalMs && readyPath === undefined;
   let [rest, waited, begun] = [1, 0, 0];
   return {
@@ -279,7 +279,7 @@ function createPace({ requests }: WorkloadPorts, { owner, settings }: HealthWatc
     isDue(): boolean {
       const before = begun;
       begun = requests.begun?.(owner.instance) ?? before + 1;
-      return !mayRest || ++waited >= rest || begun !== before;
+      return !mayBackOff || ++waited >= rest || begun !== before;
     },
     note(isHealthy: boolean): void {
       rest = isHealthy ? Math.min(IDLE_INTERVALS_MAX, rest * 2) : 1;
@@ -289,7 +289,7 @@ function createPace({ requests }: WorkloadPorts, { owner, settings }: HealthWatc
 }
 
 /** Per-interval upkeep for an instance that chose its own port. */
-function createPortCare(
+function createPortUpkeep(
   ports: WorkloadPorts,
   { owner, process, settings }: HealthWatch,
   place: Place,
@@ -319,9 +319,9 @@ export const createHealthWatch = (ports: WorkloadPorts) =>
     // A worker without a health command is healthy for as long as it runs.
     if (settings.type === 'worker' && !settings.healthCommand) return undefined;
     const ending = new AbortController();
-    const pace = createPace(ports, input);
+    const pace = createProbeSchedule(ports, input);
     const place = createPlace(ports, input, sendBack);
-    const care = createPortCare(ports, input, place);
+    const care = createPortUpkeep(ports, input, place);
     const warn = (error: unknown): void => {
       if (!ending.signal.aborted)
         ports.warn(`checking the health of ${input.owner.instance}`, error);
@@ -337,7 +337,7 @@ export const createHealthWatch = (ports: WorkloadPorts) =>
         answer.ok && settings.healthCommand
           ? await probeByCommand(ports, input, ending.signal)
           : answer;
-      if (!seen.ok && (await saysNothing(ports, input, seen))) return;
+      if (!seen.ok && (await isInconclusive(ports, input, seen))) return;
       if (ending.signal.aborted) return;
       pace.note(seen.ok);
       sendBack(

@@ -14,12 +14,12 @@ import type { WorkloadPorts } from './ports/instance.ts';
 import type { Address } from './ports/process.ts';
 
 /** Listing a process's ports reads all of /proc, so scans are limited to this share of the time. */
-const LOOK = { everyMs: 250, everyMsMax: 3_000, share: 0.05 } as const;
+const SCAN = { everyMs: 250, everyMsMax: 3_000, share: 0.05 } as const;
 /**
  * A program may open another port before PORT. If that stays its only port for this long, it is
  * taken as the serving port.
  */
-const PATIENCE_MS = { usual: 250, ephemeral: 2_000, doubtful: 10_000 } as const;
+const ADOPT_PORT_AFTER_MS = { usual: 250, ephemeral: 2_000, doubtful: 10_000 } as const;
 /** Well-known debugger and metrics ports. */
 const SIDE_PORTS = new Set([2112, 5005, 6060, 9090, 9091, 9100, 9229, 9394, 9404, 9464]);
 const WEB_PORTS = new Set([80, 3000, 4000, 5000, 8000, 8080]);
@@ -161,9 +161,9 @@ export function createPortSearch(ports: WorkloadPorts, watch: HealthWatch) {
   let seen: readonly number[] = [];
   let nextAtMs = 0;
 
-  const patienceWith = (port: number, readsPort: boolean): number => {
-    if (readsPort || SIDE_PORTS.has(port)) return PATIENCE_MS.doubtful;
-    return port >= EPHEMERAL_FROM ? PATIENCE_MS.ephemeral : PATIENCE_MS.usual;
+  const adoptionDelayOf = (port: number, readsPort: boolean): number => {
+    if (readsPort || SIDE_PORTS.has(port)) return ADOPT_PORT_AFTER_MS.doubtful;
+    return port >= EPHEMERAL_FROM ? ADOPT_PORT_AFTER_MS.ephemeral : ADOPT_PORT_AFTER_MS.usual;
   };
 
   const likely = async (all: readonly Address[]): Promise<readonly Address[]> => {
@@ -177,7 +177,7 @@ export function createPortSearch(ports: WorkloadPorts, watch: HealthWatch) {
       .filter(({ port }) => {
         const sinceMs = seenAtMs.get(port) ?? nowMs;
         seenAtMs.set(port, sinceMs);
-        const waitMs = others.includes(port) ? 0 : patienceWith(port, others.includes(null));
+        const waitMs = others.includes(port) ? 0 : adoptionDelayOf(port, others.includes(null));
         return nowMs - sinceMs >= Math.min(waitMs, settings.startTimeoutMs / 2);
       })
       .toSorted((a, b) => rank(a) - rank(b))
@@ -193,7 +193,7 @@ export function createPortSearch(ports: WorkloadPorts, watch: HealthWatch) {
       if (process === null || beganAtMs < nextAtMs) return;
       seen = await ports.processes.portsOf(process);
       const tookMs = clock.monotonicNow() - beganAtMs;
-      nextAtMs = beganAtMs + Math.min(LOOK.everyMsMax, Math.max(LOOK.everyMs, tookMs / LOOK.share));
+      nextAtMs = beganAtMs + Math.min(SCAN.everyMsMax, Math.max(SCAN.everyMs, tookMs / SCAN.share));
       if (
         ownPorts === undefined ||
         toldPort === null ||

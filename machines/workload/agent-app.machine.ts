@@ -120,7 +120,7 @@ const SERVED_BACKOFF_MAX_MS = 1_000;
 /**
  * Failures of the server or runtime. They prevent a start, but do not count as an app's crash loop.
  */
-const OWN_TROUBLE: ReadonlySet<string> = new Set([
+const INFRASTRUCTURE_ERRORS: ReadonlySet<string> = new Set([
   'MESH_ERR_FABRIC_UNAVAILABLE',
   'MESH_ERR_PROCESS_SPAWN_FAILED',
   'MESH_ERR_SPORE_NO_SPACE',
@@ -191,7 +191,7 @@ export const isCrashLooping = ({
   failures,
   reason,
 }: Pick<AgentAppContext, 'failures' | 'reason'>): boolean =>
-  failures >= CRASH_LOOP_FAILURES && !OWN_TROUBLE.has(reason?.code ?? '');
+  failures >= CRASH_LOOP_FAILURES && !INFRASTRUCTURE_ERRORS.has(reason?.code ?? '');
 
 /** How long an instance must serve before the failure count resets. */
 export function stableAfterMs(

@@ -139,7 +139,7 @@ const failError = {
 } as const;
 
 /** Signals go to the whole process group. */
-const askToEnd = {
+const sendStopSignal = {
   type: 'signalProcess',
   params: ({ context: { process, settings } }: Given) => ({
     process,
@@ -514,7 +514,7 @@ export const instanceMachine = setup({
           after: { drainTimeout: 'terminating' },
         },
         terminating: {
-          entry: askToEnd,
+          entry: sendStopSignal,
           on: { abort: { actions: 'assignAsked' } },
           after: { stopTimeout: 'killing' },
         },

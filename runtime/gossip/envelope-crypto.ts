@@ -141,11 +141,11 @@ export const encodeEnvelope = (envelope: Envelope): Buffer =>
  * the size limit. Throws MESH_ERR_ENVELOPE_MALFORMED, _TOO_LARGE, _VERSION or _KIND.
  */
 export function decodeForm(bytes: Uint8Array): Envelope {
-  refuseLonger(bytes.length, META_ENVELOPE_BYTES_MAX);
+  checkSize(bytes.length, META_ENVELOPE_BYTES_MAX);
   // Non-ASCII bytes decode to characters that no field allows, so they are rejected below.
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');
   const envelope = checkEnvelope(parse(text));
-  refuseLonger(bytes.length, encodedBytesMax(envelope.header.kind));
+  checkSize(bytes.length, encodedBytesMax(envelope.header.kind));
   // This rejects duplicate keys, whitespace, escapes and alternative spellings of numbers.
   if (isCanonical(text, envelope)) return envelope;
   throw envelopeError(
@@ -169,7 +169,7 @@ export function proveEnvelope(envelope: Envelope, publicKey: Uint8Array): void {
     throw faultOf('MESH_ERR_ENVELOPE_SIGNATURE', envelope);
 }
 
-function refuseLonger(bytes: number, bytesMax: number): void {
+function checkSize(bytes: number, bytesMax: number): void {
   if (bytes <= bytesMax) return;
   throw envelopeError(
     'MESH_ERR_ENVELOPE_TOO_LARGE',

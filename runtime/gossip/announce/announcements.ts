@@ -15,7 +15,7 @@ export interface Announcement {
 }
 
 /** Deployments that finished longer ago than this are not announced. */
-const NEWS_AGE_MAX_MS = 60 * 60_000;
+const EVENT_AGE_MAX_MS = 60 * 60_000;
 /** A continuing crash loop is announced again after this long. */
 const LOOP_REPEAT_MS = 60 * 60_000;
 const DIGEST_SHOWN = 12;
@@ -29,7 +29,7 @@ export function announcementsOf(
   at: { readonly nowMs: number; readonly sinceMs: number; readonly looping: Looping },
 ): { readonly announcements: readonly Announcement[]; readonly looping: Looping } {
   const { nowMs, looping } = at;
-  const fromMs = Math.max(at.sinceMs, nowMs - NEWS_AGE_MAX_MS);
+  const fromMs = Math.max(at.sinceMs, nowMs - EVENT_AGE_MAX_MS);
   const ended = view.deployments
     .filter(({ endedAtMs }) => endedAtMs !== null && endedAtMs >= fromMs)
     .toReversed()

@@ -36,7 +36,7 @@ export const POST_PERIOD_MS = 60_000;
 /** Matches how often alerts check for incidents. */
 export const TROUBLES_EVERY_MS = 5_000;
 /** The number of announced keys cached in memory. */
-const SAID_MAX = 10_000;
+const ANNOUNCED_MAX = 10_000;
 
 /**
  * Watches every app in the fabric. Announcements are derived from the current state, so a slow
@@ -48,15 +48,15 @@ class Announcer {
   readonly #looping = new Map<string, Looping>();
   /** The latest unprocessed view of each app. */
   readonly #waiting = new Map<string, AppView>();
-  readonly #said = new Set<string>();
+  readonly #announced = new Set<string>();
   /** The announcement to post when each open incident is resolved, by key. */
-  #ends = new Map<string, string>();
+  #resolutions = new Map<string, string>();
   readonly #sinceMs: number;
   #troublesDueAtMs: number;
   #tokens = BURST_MAX;
   #filledAtMs: number;
   /** Announcements dropped by the rate limit since the last post. */
-  #untold = 0;
+  #dropped = 0;
 
   constructor(parts: AnnouncerParts) {
     this.#parts = parts;
@@ -106,7 +106,7 @@ class Announcer {
       );
     }
     if (clock.monotonicNow() >= this.#troublesDueAtMs) {
-      await this.#sayTroubles((await troubles?.()) ?? [], signal);
+      await this.#announceIncidents((await troubles?.()) ?? [], signal);
       this.#troublesDueAtMs = clock.monotonicNow() + TROUBLES_EVERY_MS;
     }
     return Math.max(0, this.#troublesDueAtMs - clock.monotonicNow());
@@ -121,18 +121,21 @@ class Announcer {
       looping: before,
     });
     this.#looping.set(app, looping);
-    await this.#say(announcements, signal);
+    await this.#announce(announcements, signal);
   }
 
-  async #sayTroubles(troubles: readonly NoticedTrouble[], signal: AbortSignal): Promise<void> {
+  async #announceIncidents(
+    troubles: readonly NoticedTrouble[],
+    signal: AbortSignal,
+  ): Promise<void> {
     const open = troubles.flatMap((trouble) => {
       const news = announcementsOfTrouble(trouble);
       return news ? [{ ...news, isNew: Date.parse(trouble.since) >= this.#sinceMs }] : [];
     });
-    const before = this.#ends;
-    this.#ends = new Map(open.map(({ key, end }) => [key, end]));
-    const ended = [...before].filter(([key]) => !this.#ends.has(key));
-    await this.#say(
+    const before = this.#resolutions;
+    this.#resolutions = new Map(open.map(({ key, end }) => [key, end]));
+    const ended = [...before].filter(([key]) => !this.#resolutions.has(key));
+    await this.#announce(
       [
         ...ended.map(([key, text]) => ({ key: `end of ${key}`, text })),
         ...open.filter(({ isNew }) => isNew),
@@ -141,23 +144,24 @@ class Announcer {
     );
   }
 
-  async #say(announcements: readonly Announcement[], signal: AbortSignal): Promise<void> {
+  async #announce(announcements: readonly Announcement[], signal: AbortSignal): Promise<void> {
     const { store, clock, api } = this.#parts;
     const expiresAtMs = clock.now() + TTL_SECONDS_MAX * 1_000;
     for (const { key, text } of announcements) {
       if (signal.aborted) return;
-      if (this.#said.has(key)) continue;
+      if (this.#announced.has(key)) continue;
       const mark = { messageId: hash('sha256', `announcement ${key}`), expiresAtMs };
       const isNew = (await store.markSeen([mark])).length > 0;
-      this.#said.add(key);
-      if (this.#said.size > SAID_MAX) this.#said.delete(this.#said.values().next().value ?? '');
+      this.#announced.add(key);
+      if (this.#announced.size > ANNOUNCED_MAX)
+        this.#announced.delete(this.#announced.values().next().value ?? '');
       if (!isNew) continue;
       if (!this.#takeToken()) {
-        this.#untold++;
+        this.#dropped++;
         continue;
       }
-      const rest = this.#untold === 0 ? '' : `\n(${this.#untold} further events were not posted)`;
-      this.#untold = 0;
+      const rest = this.#dropped === 0 ? '' : `\n(${this.#dropped} further events were not posted)`;
+      this.#dropped = 0;
       await api.post({ text: text + rest });
     }
   }

@@ -27,7 +27,7 @@ import { namesIn, rowsOf, textOf, type RowParts } from './rows.ts';
 
 const KEY_BYTES = 32;
 /** Messages read per batch. */
-const LOOKED_AT_MAX = 1_000;
+const BATCH_MAX = 1_000;
 
 export const memberId = (publicKey: string): string => peerIdOf(Buffer.from(publicKey, 'hex'));
 
@@ -115,7 +115,7 @@ export async function changeGroup(
 
 /** Verified messages of one kind after a row, oldest first. */
 async function* sealedMessages({ store }: RowParts, kind: 'direct' | 'group', after = 0) {
-  for (let items; (items = await store.sealedAfter(kind, after, LOOKED_AT_MAX)).length > 0;)
+  for (let items; (items = await store.sealedAfter(kind, after, BATCH_MAX)).length > 0;)
     for (const item of items) {
       after = item.row;
       yield item;
@@ -191,9 +191,9 @@ export function followGroups(
     if (from === undefined) await findMembers(parts);
     from ??= await store.mark('groups');
     for (;;) {
-      const items = await store.sealedAfter('direct', from, LOOKED_AT_MAX);
+      const items = await store.sealedAfter('direct', from, BATCH_MAX);
       for (const { envelope } of items) {
-        await takeUpdate(parts, envelope);
+        await applyUpdate(parts, envelope);
         await onDirect(envelope);
       }
       const last = items.at(-1);
@@ -225,7 +225,7 @@ async function findMembers(parts: RowParts): Promise<void> {
     ({ name, error }) => error === null && !existsSync(join(paths.groups, `${name}.members`)),
   );
   if (unlisted.length === 0) return;
-  const rows = await rowsOf(parts, await store.feedTail(LOOKED_AT_MAX));
+  const rows = await rowsOf(parts, await store.feedTail(BATCH_MAX));
   for (const group of unlisted) {
     const messages = rows.filter((row) => row.group === group.name && row.isVerified);
     const ids = new Set(messages.flatMap(({ author, recipient }) => [author, recipient ?? author]));
@@ -237,7 +237,7 @@ async function findMembers(parts: RowParts): Promise<void> {
   }
 }
 
-async function takeUpdate(parts: RowParts, envelope: Envelope): Promise<void> {
+async function applyUpdate(parts: RowParts, envelope: Envelope): Promise<void> {
   const { own, paths } = parts;
   const told = await invitationOf(parts, envelope);
   const group = told && groupsIn(paths.groups).find(({ name }) => name === told.invitation.name);

@@ -60,12 +60,12 @@ export function createPeerApi(parts: PeerApiParts): PeerApi {
       return { peerId: own.peerId, publicKey: own.publicKey };
     },
     replacePeer: async ({ who, publicKey }) => {
-      refuseKey(parts, publicKey);
+      checkPeerKey(parts, publicKey);
       return rowOfPeer(parts, await replaceContactKey(parts, { who, publicKey }, sendText));
     },
     post: async (request) => {
       const body = bytesOf(request.text, BODY_BYTES_MAX);
-      const replyTo = await answered(parts, request);
+      const replyTo = await resolveReplyTo(parts, request);
       const id = await publisher.post(body, { ttlSeconds: lifetimeOf(request), ...replyTo });
       if (request.isKept === true) await store.keep(id, true);
       return { id };
@@ -125,7 +125,7 @@ const NEVER_ASKED = {
 } as const;
 
 /** Resolves `replyTo` to a full message ID. Rejects with MESH_ERR_PEER_MESSAGE_UNKNOWN. */
-async function answered(
+async function resolveReplyTo(
   { store }: PeerApiParts,
   { replyTo }: PostRequest,
 ): Promise<Pick<PostRequest, 'replyTo'>> {
@@ -156,7 +156,7 @@ async function sendSealed(
   const envelope = await sign(
     parts,
     { kind: group ? 'group' : 'direct', recipientId: peerId ?? EVERYBODY, body },
-    { ...request, ...(await answered(parts, request)) },
+    { ...request, ...(await resolveReplyTo(parts, request)) },
   );
   if (recipients.length > 0 && !isNote) await store.addOutgoing(envelope, recipients);
   // Queue before storing, so that a crash in between loses only the local copy.
@@ -191,7 +191,7 @@ async function addPeer(
 ): Promise<PeerView> {
   const name = said?.normalize('NFC');
   const { store } = parts;
-  const peerId = refuseKey(parts, publicKey);
+  const peerId = checkPeerKey(parts, publicKey);
   const named = (await store.peers()).find((one) => one.name === name && one.peerId !== peerId);
   if (name !== undefined && named !== undefined)
     throw keyError(
@@ -211,7 +211,7 @@ const keyError = (publicKey: string, found: string): Error =>
   peerError('MESH_ERR_PEER_KEY', `Cannot add the peer ${publicKey.slice(0, 64)}: ${found}.`);
 
 /** Validates another peer's public key and returns its ID. */
-function refuseKey({ own }: PeerApiParts, publicKey: string): string {
+function checkPeerKey({ own }: PeerApiParts, publicKey: string): string {
   const raw = Buffer.from(publicKey, 'hex');
   if (!/^[0-9a-f]{64}$/.test(publicKey))
     throw keyError(publicKey, 'the key is not 64 lower-case hex digits');

@@ -77,11 +77,11 @@ export const postToFirst =
   (relays: readonly RelayWatch[]): RelayClient['post'] =>
   async (mail, signal) => {
     const results = new Map<Outgoing, PostResult>();
-    const isAway = (relay: RelayWatch): boolean => relay.row().state === 'unreachable';
+    const isUnreachable = (relay: RelayWatch): boolean => relay.row().state === 'unreachable';
     let failure: unknown;
     for (const relay of [
-      ...relays.filter((one) => !isAway(one)),
-      ...relays.filter((one) => isAway(one)),
+      ...relays.filter((one) => !isUnreachable(one)),
+      ...relays.filter((one) => isUnreachable(one)),
     ]) {
       const left = mail.filter((one) => !isSettled(results.get(one)));
       if (left.length === 0 || signal.aborted) break;
@@ -105,7 +105,10 @@ const isSettled = (result: PostResult | undefined): boolean =>
   result !== undefined && (result.type !== 'refused' || isFinalRefusal(result.code));
 
 /** MESH_ERR_RELAY_ANSWER is what a reverse proxy in front of a stopped relay causes. */
-const AWAY: ReadonlySet<string> = new Set(['MESH_ERR_RELAY_UNAVAILABLE', 'MESH_ERR_RELAY_ANSWER']);
+const UNREACHABLE_CODES: ReadonlySet<string> = new Set([
+  'MESH_ERR_RELAY_UNAVAILABLE',
+  'MESH_ERR_RELAY_ANSWER',
+]);
 
 /** A relay client that remembers whether the relay answered the last time it was asked. */
 export class RelayWatch {
@@ -114,16 +117,16 @@ export class RelayWatch {
   readonly #clock: Clock;
   #row: RelayRow;
   /** The monotonic start time of the last inbox poll that was empty or failed. */
-  #lookedAtMs = -1;
+  #drainedAtMs = -1;
 
   constructor(url: string, client: RelayClient, clock: Clock) {
     this.#clock = clock;
     this.#client = client;
     this.#row = { url: withoutPasswords(url), state: 'unknown', since: null };
     this.client = {
-      post: (mail, signal) => this.#asked(client.post(mail, signal)),
+      post: (mail, signal) => this.#track(client.post(mail, signal)),
       lease: (max, signal) => this.#lease(max, signal),
-      ack: (leases, signal) => this.#asked(client.ack(leases, signal)),
+      ack: (leases, signal) => this.#track(client.ack(leases, signal)),
       onWake: (listener) => client.onWake(listener),
     };
   }
@@ -137,28 +140,28 @@ export class RelayWatch {
    * unreachable.
    */
   isReadSince(monotonicMs: number): boolean {
-    return this.#lookedAtMs >= monotonicMs;
+    return this.#drainedAtMs >= monotonicMs;
   }
 
   async #lease(max: number, signal: AbortSignal): ReturnType<RelayClient['lease']> {
     const beganAtMs = this.#clock.monotonicNow();
     let isOver = true;
     try {
-      const items = await this.#asked(this.#client.lease(max, signal));
+      const items = await this.#track(this.#client.lease(max, signal));
       isOver = items.length === 0;
       return items;
     } finally {
-      if (isOver) this.#lookedAtMs = beganAtMs;
+      if (isOver) this.#drainedAtMs = beganAtMs;
     }
   }
 
-  async #asked<Value>(answer: Promise<Value>): Promise<Value> {
+  async #track<Value>(answer: Promise<Value>): Promise<Value> {
     try {
       const value = await answer;
       this.#note('reachable');
       return value;
     } catch (error) {
-      if (AWAY.has(codeOf(error) ?? '')) this.#note('unreachable');
+      if (UNREACHABLE_CODES.has(codeOf(error) ?? '')) this.#note('unreachable');
       throw error;
     }
   }

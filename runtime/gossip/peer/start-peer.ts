@@ -142,15 +142,15 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
         return { tallies: { ...tallies }, refusals: Object.fromEntries(counted) };
       },
     });
-    const andAsk = <Row>(row: Row): Row => {
+    const triggerSync = <Row>(row: Row): Row => {
       tree.send(`${root}/${SYNC_ID}`, { type: 'peers.changed' });
       return row;
     };
     const round = { ...parts, tree, root, notes, counters };
     const control: PeerControl = {
       ...api,
-      addPeer: async (peer) => andAsk(await api.addPeer(peer)),
-      replacePeer: async (peer) => andAsk(await api.replacePeer(peer)),
+      addPeer: async (peer) => triggerSync(await api.addPeer(peer)),
+      replacePeer: async (peer) => triggerSync(await api.replacePeer(peer)),
       tail: (after, signal) => tailOf(parts, after, signal),
       sync: (request, signal) => syncRound(round, request, signal),
       syncNow: (request, signal) => syncRound(round, { ...request, isNow: true }, signal),

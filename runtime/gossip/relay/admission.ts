@@ -50,7 +50,7 @@ const EMPTY_BODY = hash('sha256', '');
 export const requestBodyHash = (body: Uint8Array | undefined): string =>
   body === undefined ? EMPTY_BODY : hash('sha256', body);
 
-function signedOctets(facts: RequestFacts): Uint8Array {
+function signedBytes(facts: RequestFacts): Uint8Array {
   const { relay, method, path, bodyHash, timeMs, nonce } = facts;
   const lines = [relay, method, path, bodyHash, String(timeMs), nonce];
   return preAuthEncoding(REQUEST_PAYLOAD_TYPE, Buffer.from(lines.join('\n')));
@@ -58,7 +58,7 @@ function signedOctets(facts: RequestFacts): Uint8Array {
 
 /** Returns the value of the `authorization` header. */
 export function signRequest(facts: RequestFacts, key: PeerKey): string {
-  const signature = Buffer.from(key.sign(signedOctets(facts))).toString('base64');
+  const signature = Buffer.from(key.sign(signedBytes(facts))).toString('base64');
   const publicKey = Buffer.from(key.publicKey).toString('hex');
   return (
     `Mesh-Ed25519 key=${publicKey},time=${facts.timeMs},nonce=${facts.nonce}` +
@@ -97,7 +97,7 @@ function provePeer(
   const isSigned =
     isKeyOf(key, peer) &&
     relays.some((relay) =>
-      verifyEd25519(key, signedOctets({ ...proof, ...request, relay }), proof.signature),
+      verifyEd25519(key, signedBytes({ ...proof, ...request, relay }), proof.signature),
     );
   if (isSigned) return peer;
   throw relayError(

@@ -138,15 +138,15 @@ async function post(
   lines: readonly Uint8Array[],
 ): Promise<readonly PostedResult[]> {
   const { store, limits, counters, wakes } = options;
-  const looked = lines.map((line) => look(options, sender, line));
-  const mail = looked.filter((one): one is Mail => !(one instanceof CodedError));
+  const validated = lines.map((line) => validateLine(options, sender, line));
+  const mail = validated.filter((one): one is Mail => !(one instanceof CodedError));
   const kept = mail.length === 0 ? [] : await store.accept(mail, limits);
   const recipients = new Set<string>();
   for (const [at, one] of mail.entries())
     if (kept[at] === 'accepted') recipients.add(one.recipient);
   for (const peer of recipients) wakes.wake(peer);
   const results = kept.values();
-  return looked.map((one) => {
+  return validated.map((one) => {
     const posted =
       one instanceof CodedError ? refusal(one) : resultOf(one, results.next().value ?? 'inboxFull');
     counters.envelope(posted.result);
@@ -155,7 +155,7 @@ async function post(
   });
 }
 
-function look(
+function validateLine(
   { clock, meshId }: RelayAppOptions,
   sender: Admitted,
   line: Uint8Array,
@@ -495,10 +495,10 @@ function upgrade(
   try {
     const peer = watcherOf(admission, request);
     wakes.refuseBeyond(peer);
-    const isAwaited = store.hasMail(peer, clock.now());
+    const hasPending = store.hasMail(peer, clock.now());
     sockets.handleUpgrade(request, socket, head, (open) => {
       counters.answered(101);
-      wakes.join(peer, open, isAwaited);
+      wakes.join(peer, open, hasPending);
     });
   } catch (error) {
     const status = error instanceof CodedError ? statusOf(error) : 500;
@@ -568,10 +568,10 @@ export class Wakes {
   }
 
   /**
-   * Registers an authenticated peer's socket. `isAwaited` means that its inbox already has
+   * Registers an authenticated peer's socket. `hasPending` means that its inbox already has
    * messages.
    */
-  join(peer: string, socket: WebSocket, isAwaited: boolean): void {
+  join(peer: string, socket: WebSocket, hasPending: boolean): void {
     const watcher = { socket, answered: true };
     const all = this.#watchers.get(peer) ?? new Set();
     this.#watchers.set(peer, all.add(watcher));
@@ -585,7 +585,7 @@ export class Wakes {
       all.delete(watcher);
       if (all.size === 0 && this.#watchers.get(peer) === all) this.#watchers.delete(peer);
     });
-    if (isAwaited) socket.send('mail');
+    if (hasPending) socket.send('mail');
     this.#timer ??= this.#clock.setTimeout(() => this.#ping(), this.#limits.pingIntervalMs);
   }
 

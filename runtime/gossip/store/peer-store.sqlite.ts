@@ -130,12 +130,12 @@ export async function openPeerStore(
   const feedListeners = new Set<(row: number) => void>();
   const outgoingListeners = new Set<() => void>();
   /** Notifies `tailOf` (the web feed and `mesh msg tail`), `followGroups` and the reconciler. */
-  const tellFeed = (row: number): void =>
+  const notifyFeed = (row: number): void =>
     db.afterCommit(() => {
       for (const listener of feedListeners) listener(row);
     });
   /** Notifies `actors/gossip/outbox.actor.ts`, which has no other way to learn of a new message. */
-  const tellOutbox = (): void =>
+  const notifyOutbox = (): void =>
     db.afterCommit(() => {
       for (const listener of outgoingListeners) listener();
     });
@@ -152,7 +152,7 @@ export async function openPeerStore(
         db.run('DELETE FROM posts WHERE seq <= ?', seq - POST_TIMES_MAX);
         return seq;
       }),
-    settle: (settlement) => db.write(() => settle(db, settlement, tellFeed)),
+    settle: (settlement) => db.write(() => settle(db, settlement, notifyFeed)),
     addOutgoing: (envelope, recipients) =>
       db.write(() => {
         const { header } = envelope;
@@ -187,7 +187,7 @@ export async function openPeerStore(
           'DELETE FROM outbox WHERE state <> 0 AND seq <= (SELECT max(seq) FROM outbox) - ?',
           DELIVERIES_MAX,
         );
-        tellOutbox();
+        notifyOutbox();
       }),
     dueOutgoing: async (nowMs, limit) =>
       db.read(() =>
@@ -269,7 +269,7 @@ export async function openPeerStore(
                 "UPDATE outbox SET state = iif(state = 1, 1, 0), due_at = 0 WHERE text <> '' AND id = ?",
                 octets(messageId),
               );
-        if (count > 0) tellOutbox();
+        if (count > 0) notifyOutbox();
         return count;
       }),
     markSeen: (entries) =>
@@ -337,8 +337,8 @@ export async function openPeerStore(
           envelope,
           from: envelope.header.sender_id,
         }));
-        settle(db, { nowMs, keys: {}, verified, quarantined: [], rejected: [] }, tellFeed);
-        tellOutbox();
+        settle(db, { nowMs, keys: {}, verified, quarantined: [], rejected: [] }, notifyFeed);
+        notifyOutbox();
       }),
 
     keysOf: async (peerIds) =>
