@@ -86,7 +86,7 @@ describe('news of a mesh', () => {
     expect(await at.data('peer', 'ls', '--home', 'server')).toMatchObject([{ name: 'alice' }]);
     for (const [said, why] of [
       [line, 'the invitation has already been used'],
-      [line.slice(0, -9), 'no whole line'],
+      [line.slice(0, -9), 'not a complete invitation'],
     ])
       await until(async () => {
         const refused = await at.mesh('peer', 'join', said, '--timeout', '2', '--home', 'eve');
@@ -229,11 +229,11 @@ describe('a node that announces', () => {
       for await (const { isEnded } of operator.sync({})) if (isEnded) break;
       const texts = (await operator.messages()).map(({ text }) => text ?? '');
       const due = [
-        /^deployed hello 1\.0\.0 \([0-9a-f]{12}\), generation 1, 3 of 3 serve$/,
+        /^deployed hello 1\.0\.0 \([0-9a-f]{12}\), generation 1, 3 of 3 healthy$/,
         /^reverted hello 2\.0\.0 \([0-9a-f]{12}\), generation 2: MESH_ERR_/,
         /^hello is in a crash loop on node-1, restarted \d+ times/,
-        /^hello serves again on node-1 after its crash loop$/,
-        /^deployed hello 1\.0\.0 \([0-9a-f]{12}\), generation 4, 3 of 3 serve$/,
+        /^hello has recovered from its crash loop on node-1$/,
+        /^deployed hello 1\.0\.0 \([0-9a-f]{12}\), generation 4, 3 of 3 healthy$/,
       ];
       // The last two happen at once.
       expect(texts).toHaveLength(due.length);

@@ -31,13 +31,13 @@ describe('changesOf and changesText', () => {
   it.each([
     ['the first version', { last: undefined }, 'first version'],
     ['another digest', {}, 'new version'],
-    ['the same digest', { last: plan }, 'the same again'],
+    ['the same digest', { last: plan }, 'no changes'],
     ['an app that was stopped', { last: { ...plan, intent: 'stop' } }, 'start'],
     ['a restart', { last: plan, isRestart: true }, 'restart'],
     ['fewer instances', { last: { ...plan, max: 3 } }, '1 instance'],
     ['a range', { last: plan, plan: { ...plan, max: 3 } }, '1 to 3 instances'],
     ['a host', { last: plan, hosts: [shop] }, 'at shop.example.com'],
-    ['the host that it has', { last: { ...plan, hosts: [shop] }, hosts: [shop] }, 'the same again'],
+    ['the host that it has', { last: { ...plan, hosts: [shop] }, hosts: [shop] }, 'no changes'],
     ['no host any more', { last: { ...plan, hosts: [shop] }, hosts: [] }, 'no host'],
     [
       'code and settings at once',

@@ -86,7 +86,7 @@ describe('deploymentError', () => {
     expect(hintFor(reason).hint).toMatch(/port in PORT.*"type": "worker"/);
     const taken = { ...reason, code: 'MESH_ERR_INSTANCE_PORT_HIJACKED' };
     expect(hintFor(taken).hint).toContain('ss -ltnp');
-    const lastProbe = 'connection refused: it listens on port 4173, and PORT is 20000';
+    const lastProbe = 'connection refused: it listens on port 4173, but PORT is 20000';
     expect(hintFor({ ...reason, lastProbe }).hint).toContain('"port": 4173');
   });
 });

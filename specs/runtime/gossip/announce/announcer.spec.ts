@@ -115,8 +115,8 @@ describe('Announcer', () => {
     world.troubles.length = 0;
     expect(await look()).toEqual([
       ...begun,
-      'the job dump on one fails no more',
-      'over: two is silent',
+      'the job dump on one is no longer failing',
+      'resolved: two is silent',
     ]);
   });
 
@@ -127,7 +127,7 @@ describe('Announcer', () => {
     expect(await world.said()).toEqual([]);
     await world.fabric.endDeployment('hello', 1, 'succeeded', null);
     const text = expect.stringMatching(
-      /^deployed hello 1\.0\.0 \([0-9a-f]{12}\), generation 1, 1 of 1 serve$/,
+      /^deployed hello 1\.0\.0 \([0-9a-f]{12}\), generation 1, 1 of 1 healthy$/,
     ) as string;
     expect(await world.said()).toEqual([text]);
     await world.restart();
@@ -165,7 +165,7 @@ describe('Announcer', () => {
     await world.fabric.reportSlot(slotReport({ restarts: 6 }));
     await world.fabric.reportSlot(slotReport({ restarts: 6, updatedAtMs: 1 }));
     expect((await world.said()).slice(1)).toEqual([
-      'hello serves again on node-1 after its crash loop',
+      'hello has recovered from its crash loop on node-1',
     ]);
   });
 
