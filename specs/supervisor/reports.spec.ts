@@ -116,9 +116,9 @@ describe('the log of a tree', () => {
         '(MESH_ERR_SUPERVISOR_CHILD_CRASHED)',
       'warn: root/a crashed and will be restarted: Error: crashed on request. Use the stack trace to find and fix the error. ' +
         '(MESH_ERR_SUPERVISOR_CHILD_CRASHED)',
-      'error: root has ended: Supervisor root gave up: root/a needed more ' +
-        'than 1 restart within 5000 ms. Cause: crashed on request. Fix the crash in the cause; ' +
-        'raise intensity only if such bursts are expected. ' +
+      'error: root has exited: Supervisor root gave up: root/a needed more ' +
+        'than 1 restart within 5000 ms. Cause: crashed on request. Fix the crash shown in the cause. ' +
+        'Raise intensity only if such bursts are expected. ' +
         '(MESH_ERR_SUPERVISOR_INTENSITY_REACHED)',
     ]);
   });

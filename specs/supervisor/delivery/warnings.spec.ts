@@ -32,15 +32,15 @@ async function shop(options = {}) {
 
 describe('an event for nobody', () => {
   it.each([
-    ['shop/ordre', 'no actor has that path. The nearest is shop/order.'],
-    ['shop/stock', 'no actor has that path. The nearest is shop/back/stock.'],
-    ['order', 'no actor has that path. The nearest is shop/order.'],
+    ['shop/ordre', 'no actor has that path. Did you mean shop/order?'],
+    ['shop/stock', 'no actor has that path. Did you mean shop/back/stock?'],
+    ['order', 'no actor has that path. Did you mean shop/order?'],
     ['shop/warehouse', 'no actor has that path.'],
-    ['shop/back', 'a supervisor takes no events.'],
+    ['shop/back', 'a supervisor does not accept events.'],
   ])('at %s is warned of once', async (path, why) => {
     await using world = await shop();
     for (const type of ['pay', 'ship']) world.tree.send(path, { type });
-    expect(world.warnings).toEqual([`The event pay for ${path} reached nobody: ${why}`]);
+    expect(world.warnings).toEqual([`The event pay for ${path} was not delivered: ${why}`]);
   });
 
   it('is warned of within a bound for each minute', async () => {
