@@ -321,7 +321,7 @@ function begin(child: Child, answer: AnswerStart, isNew: boolean): void {
     else if (!child.member?.note) answer({ ok: true, path, incarnation });
     else
       supervisor.scope.ledger?.afterCommit((error) => {
-        if (error && isNew) void takeBack(child, error, answer);
+        if (error && isNew) void rollBackStart(child, error, answer);
         else answer({ ok: true, path, incarnation });
       });
   };
@@ -342,7 +342,7 @@ function startError(child: Child, isNew: boolean, cause: unknown): Refused<'star
 }
 
 /** Rolls back a start that could not be committed. */
-async function takeBack(child: Child, cause: unknown, answer: AnswerStart): Promise<void> {
+async function rollBackStart(child: Child, cause: unknown, answer: AnswerStart): Promise<void> {
   if (child.member) child.member.hasFailed = true;
   await terminateChild(child.supervisor, child.id);
   answer(startError(child, true, cause));

@@ -177,13 +177,13 @@ export class Reports extends Listeners<SupervisorReport> {
     type: Type,
     build: (subject: Subject) => BodyOf<Extract<SupervisorReport, { readonly type: Type }>>,
   ): void {
-    if (!this.#isHeard(type)) return;
+    if (!this.#hasConsumer(type)) return;
     const { path, incarnation } = subject;
     const head = { type, atMs: this.#clock.now(), path, incarnation };
     this.emit({ ...head, ...build(subject) } as unknown as SupervisorReport);
   }
 
-  #isHeard(type: SupervisorReportType): boolean {
+  #hasConsumer(type: SupervisorReportType): boolean {
     if (!this.isEmpty) return true;
     const level = this.#logger && levelOf(type);
     if (level === undefined || level === 'debug') return false;

@@ -389,7 +389,10 @@ export class Supervisor {
     const { durable } = child;
     // A fresh start would repeat side effects, such as charging for an order twice. A new release
     // must never reset an actor either.
-    if (durable?.isAboutToStartFresh && ((child.isAdded && isAlone(child)) || durable.isOnTrial)) {
+    if (
+      durable?.isAboutToStartFresh &&
+      ((child.isAdded && countsOwnRestarts(child)) || durable.isOnTrial)
+    ) {
       this.#setAside(child, causeOf(reason), 'it crashes every time it resumes');
       return;
     }
@@ -428,7 +431,7 @@ export class Supervisor {
    */
   #admit(child: Child, reason: ExitReason): boolean {
     const { intensity, periodMs, scope } = this;
-    const own = isAlone(child) ? child.member : undefined;
+    const own = countsOwnRestarts(child) ? child.member : undefined;
     const window = own ? (own.window ??= new RestartWindow(intensity, periodMs)) : this.#window;
     if (isJournalDown(reason) || window.admit(scope.clock.monotonicNow())) return true;
     if (own) {
@@ -656,7 +659,7 @@ export class Supervisor {
    * later child.
    */
   #awaitsStart(child: Child): boolean {
-    return child.status === 'starting' && !(child.isAdded && isAlone(child));
+    return child.status === 'starting' && !(child.isAdded && countsOwnRestarts(child));
   }
 
   #startOne(child: Child): void {
@@ -787,13 +790,13 @@ export function isRestarted(restart: RestartType, reason: ExitReason): boolean {
 
 /** A temporary durable child must not lose its state because the disk is full. */
 const needsRestart = (child: Child, reason: ExitReason): boolean =>
-  isRestarted(child.restart, reason) || (isJournalDown(reason) && isAlone(child));
+  isRestarted(child.restart, reason) || (isJournalDown(reason) && countsOwnRestarts(child));
 
 /**
  * Whether a child has its own restart count. A durable child does, unless its siblings or
  * supervisor depend on it.
  */
-const isAlone = ({ member, spec, supervisor }: Child): boolean =>
+const countsOwnRestarts = ({ member, spec, supervisor }: Child): boolean =>
   member !== undefined && isRemembered(spec) && !supervisor.isGroup && !spec.significant;
 
 /** Returns the delay before consecutive restart number `attempt`, counted from 0. */

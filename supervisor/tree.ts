@@ -301,7 +301,7 @@ export class RootedTree implements Tree {
   }
 
   on(path: string, type: string, listener: (emitted: EventObject) => void): () => void {
-    return this.#scope.refs.listen(path, this.#scope.refs.hearer(type, listener));
+    return this.#scope.refs.listen(path, this.#scope.refs.listenerFor(type, listener));
   }
 
   subscribe(path: string, listener: (snapshot: Snapshot<unknown>) => void): () => void {

@@ -8,7 +8,7 @@ const WINDOW_MS = 15_000;
  */
 const SPACING_MS = 900;
 
-interface Look {
+interface Sample {
   readonly atMs: number;
   readonly idleMs: number;
   readonly allMs: number;
@@ -16,7 +16,7 @@ interface Look {
 
 /** Measures this server's CPU usage across all processes. */
 export class CpuLoad {
-  #looks: readonly Look[] = [];
+  #samples: readonly Sample[] = [];
   readonly cores = cpus().length;
 
   /**
@@ -24,7 +24,7 @@ export class CpuLoad {
    * for the first sample.
    */
   percent(atMs: number): number | null {
-    const kept = this.#looks.filter((look) => atMs - look.atMs <= WINDOW_MS);
+    const kept = this.#samples.filter((sample) => atMs - sample.atMs <= WINDOW_MS);
     const times = cpus().map((core) => core.times);
     const sumOf = (values: readonly number[]): number => values.reduce((sum, one) => sum + one, 0);
     const now = {
@@ -33,7 +33,7 @@ export class CpuLoad {
       allMs: sumOf(times.flatMap((one) => Object.values(one))),
     };
     const last = kept.at(-1);
-    if (last === undefined || atMs - last.atMs >= SPACING_MS) this.#looks = [...kept, now];
+    if (last === undefined || atMs - last.atMs >= SPACING_MS) this.#samples = [...kept, now];
     const [oldest] = kept;
     if (oldest === undefined || now.allMs <= oldest.allMs) return null;
     return 100 * (1 - (now.idleMs - oldest.idleMs) / (now.allMs - oldest.allMs));

@@ -47,7 +47,7 @@ export class Snapshots {
       this.#rows = new Map();
       this.#chars = 0;
     }
-    if (this.#observers.has(path)) this.#tell(newest);
+    if (this.#observers.has(path)) this.#notify(newest);
   }
 
   last(path: string): Snapshot<unknown> | undefined {
@@ -104,7 +104,7 @@ export class Snapshots {
     return pollMs;
   }
 
-  #tell(row: ActorRow): void {
+  #notify(row: ActorRow): void {
     const observers = this.#observers.get(row.path);
     for (const [observer, rev] of observers ?? []) {
       if (rev >= row.rev) continue;

@@ -242,7 +242,7 @@ export class Owner {
       this.#fireTimers(letters, storedMs, readMs);
       await this.#deliver(letters, storedMs);
     }
-    await this.#sleep([...this.#sleepy(), ...this.#held]);
+    await this.#sleep([...this.#dueToSleep(), ...this.#held]);
     if (wanted.size > 0) return 0;
 
     let nextMs = Math.min(earliestOf(this.#backingOff), earliestOf(this.#leaving));
@@ -358,7 +358,7 @@ export class Owner {
         if (slot < kind.firstSlot || slot >= kind.firstSlot + SLOTS) continue;
         this.inboxes[slot] = inboxes.get(owner);
         const wanted = ownerOf(one);
-        if (wanted === undefined && isOffered) this.#remind(kind, versionOlder, version);
+        if (wanted === undefined && isOffered) this.#reportThrottled(kind, versionOlder, version);
         if (wanted !== this.node) {
           if (owner === this.node && inboxes.has(owner)) give.push(slot);
         } else if (owner === this.node) {
@@ -384,7 +384,7 @@ export class Owner {
       if (isFull || !isRunning) slots.fill(0, kind.firstSlot, kind.firstSlot + SLOTS);
       if (!isFull || !isRunning) continue;
       this.#isCrowded = true;
-      this.#remind(kind, awakeFull, '');
+      this.#reportThrottled(kind, awakeFull, '');
       for (const actor of actors) if (!waiting.has(actor)) also.push(actor.path);
     }
     // The timers of an excluded kind are still due.
@@ -453,7 +453,7 @@ export class Owner {
       else if (actor.child.cell && (actor.outlook.wakeAtMs ?? Infinity) <= wallMs)
         this.#host.tree.host.expireTimers(actor.child.cell, wallMs);
     }
-    await this.#supervised();
+    await this.#supervisorsIdle();
     return held;
   }
 
@@ -552,7 +552,7 @@ export class Owner {
       const { child } = actor;
       if (!child?.cell || child.cell.exit) {
         const end = endOf(actor);
-        if (end !== undefined) this.#bury(letter, end);
+        if (end !== undefined) this.#deadLetter(letter, end);
         continue;
       }
       if (child.status === 'stopping' || overdueSince(actor) <= storedMs(letter)) {
@@ -567,7 +567,7 @@ export class Owner {
       };
       const event = eventOf(letter, this.#host.tree);
       if (!event) {
-        this.#bury(letter, 'The stored message is not a valid event.');
+        this.#deadLetter(letter, 'The stored message is not a valid event.');
         continue;
       }
       open++;
@@ -577,10 +577,10 @@ export class Owner {
     }
     resolve();
     await all.promise;
-    await this.#supervised();
+    await this.#supervisorsIdle();
     for (const [actor, [first, ...others]] of failed) {
       if (others.length > 0) actor.suspects = others.length + 1;
-      else if (first) this.#bury(first[0], (first[1] as Error).message);
+      else if (first) this.#deadLetter(first[0], (first[1] as Error).message);
       // One message caused the crash, so the following messages need not wait for the backoff.
       actor.failures = Math.min(actor.failures, 1);
       if (this.#backingOff.has(actor)) this.#backingOff.set(actor, 0);
@@ -588,7 +588,7 @@ export class Owner {
     await this.settled();
   }
 
-  #bury(letter: StoredLetter, why: string): void {
+  #deadLetter(letter: StoredLetter, why: string): void {
     const { seq, path, event } = letter;
     const changes = this.#commits.next(event.length);
     changes.consumed.push(seq);
@@ -603,7 +603,7 @@ export class Owner {
   }
 
   /** Resolves when the supervisors have processed their queue. */
-  #supervised(): Promise<void> {
+  #supervisorsIdle(): Promise<void> {
     return new Promise((resolve) => this.#host.tree.queue.post({ run: () => (resolve(), 1) }));
   }
 
@@ -616,7 +616,7 @@ export class Owner {
     actor.pool.actors.add(actor);
   }
 
-  #sleepy(): Loaded[] {
+  #dueToSleep(): Loaded[] {
     const nowMs = this.#scope.clock.monotonicNow();
     const sleepy: Loaded[] = [];
     this.#ledger.flush();
@@ -695,7 +695,7 @@ export class Owner {
     const { slot } = actor;
     const { kind } = actor.pool;
     const chars = record?.length ?? 0;
-    if (chars > RECORD_CHARS_WARNED) this.#remind(kind, recordLarge, path);
+    if (chars > RECORD_CHARS_WARNED) this.#reportThrottled(kind, recordLarge, path);
     actor.record = record;
     actor.outlook = outlookOf(kind, record);
     const { wakeAtMs, isFinished } = actor.outlook;
@@ -723,7 +723,11 @@ export class Owner {
   }
 
   /** Reports a problem with a kind, at most once per `REMIND_MS`. */
-  #remind(kind: Kind, trouble: (kind: Kind, detail: string) => CodedError, detail: string): void {
+  #reportThrottled(
+    kind: Kind,
+    trouble: (kind: Kind, detail: string) => CodedError,
+    detail: string,
+  ): void {
     const key = `${trouble.name} ${kind.path}`;
     const nowMs = this.#scope.clock.monotonicNow();
     if (nowMs - (this.#reportedMs.get(key) ?? -Infinity) < REMIND_MS) return;

@@ -84,9 +84,9 @@ export class RunQueue {
   /** Whether the last clock read was past the deadline. */
   #isOver = false;
   #isYielding = false;
-  #lookedMs = 0;
-  #lookEvery = 1;
-  #unlooked = 1;
+  #clockReadMs = 0;
+  #clockReadEvery = 1;
+  #eventsToClockRead = 1;
 
   /** Without a clock, a slice is limited only by its number of events. */
   constructor(defer: Defer = microtask, clock?: Clock, attribution?: AsyncAttribution) {
@@ -100,17 +100,17 @@ export class RunQueue {
    * event.
    */
   get isLate(): boolean {
-    if (--this.#unlooked > 0) return this.#isOver;
+    if (--this.#eventsToClockRead > 0) return this.#isOver;
     if (this.#isYielding) {
       this.#isYielding = false;
       return true;
     }
     if (!this.#clock) return this.#isOver;
     const nowMs = this.#clock.monotonicNow();
-    const isQuick = nowMs - this.#lookedMs < QUICK_MS;
-    this.#lookEvery = isQuick ? Math.min(this.#lookEvery * 2, LOOK_EVERY_MAX) : 1;
-    this.#unlooked = this.#lookEvery;
-    this.#lookedMs = nowMs;
+    const isQuick = nowMs - this.#clockReadMs < QUICK_MS;
+    this.#clockReadEvery = isQuick ? Math.min(this.#clockReadEvery * 2, LOOK_EVERY_MAX) : 1;
+    this.#eventsToClockRead = this.#clockReadEvery;
+    this.#clockReadMs = nowMs;
     return (this.#isOver = nowMs >= this.#deadlineMs);
   }
 
@@ -120,7 +120,7 @@ export class RunQueue {
    */
   yieldTurn(): void {
     this.#isYielding = this.#isRunning;
-    this.#unlooked = 0;
+    this.#eventsToClockRead = 0;
   }
 
   /**
@@ -243,9 +243,9 @@ export class RunQueue {
     this.#deadlineMs = nowMs + sliceMs - this.#spentMs;
     this.#isOver = false;
     this.#isYielding = false;
-    this.#lookedMs = nowMs;
-    this.#lookEvery = 1;
-    this.#unlooked = 1;
+    this.#clockReadMs = nowMs;
+    this.#clockReadEvery = 1;
+    this.#eventsToClockRead = 1;
     return nowMs;
   }
 

@@ -26,7 +26,7 @@ interface Fault {
 }
 
 /** The state of one validation pass. */
-interface Look {
+interface Scan {
   /** The IDs of the actors that the value may refer to. */
   readonly actorIds: ReadonlySet<string>;
   /** Whether any part of the value needs a `$type` mark. */
@@ -40,20 +40,20 @@ interface Look {
  * preserved in a context and omitted elsewhere, where that makes no difference.
  */
 export function toPlainJson(owner: string, value: unknown, actorIds: ReadonlySet<string>): string {
-  const look: Look = { actorIds, hasMarks: false };
-  const fault = faultOf(value, 0, look);
+  const scan: Scan = { actorIds, hasMarks: false };
+  const fault = faultOf(value, 0, scan);
   if (fault) throw unserialisable(owner, fault.at, fault.found);
-  return JSON.stringify(look.hasMarks ? marked(value) : value);
+  return JSON.stringify(scan.hasMarks ? marked(value) : value);
 }
 
 const NO_ACTORS: ReadonlySet<string> = new Set();
 
 /** Like `toPlainJson` for a value without actor refs, but returns undefined instead of throwing. */
 export function plainJsonOf(value: unknown): string | undefined {
-  const look: Look = { actorIds: NO_ACTORS, hasMarks: false };
-  return faultOf(value, 0, look)
+  const scan: Scan = { actorIds: NO_ACTORS, hasMarks: false };
+  return faultOf(value, 0, scan)
     ? undefined
-    : JSON.stringify(look.hasMarks ? marked(value) : value);
+    : JSON.stringify(scan.hasMarks ? marked(value) : value);
 }
 
 /** In a stored event, an object with this field is a placeholder for the actor at a path. */
@@ -106,27 +106,27 @@ export function fromPlainJson(text: string): unknown {
   return text.includes(`"${MARK}"`) ? unmarked(value) : value;
 }
 
-function faultOf(value: unknown, depth: number, look: Look): Fault | undefined {
+function faultOf(value: unknown, depth: number, scan: Scan): Fault | undefined {
   if (isAtom(value)) return undefined;
   if (typeof value === 'bigint') {
-    look.hasMarks = true;
+    scan.hasMarks = true;
     return undefined;
   }
   if (typeof value !== 'object' || value === null) return { at: '', found: kindOf(value) };
   if (depth > DEPTH_MAX) return { at: '', found: 'part of a cycle, or nested too deeply' };
-  if (Array.isArray(value)) return faultInArray(value, depth, look);
+  if (Array.isArray(value)) return faultInArray(value, depth, scan);
   if (value instanceof Error) {
-    look.hasMarks = true;
+    scan.hasMarks = true;
     return undefined;
   }
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype === Object.prototype || prototype === null)
-    return faultInObject(value as Readonly<Record<string, unknown>>, depth, look);
+    return faultInObject(value as Readonly<Record<string, unknown>>, depth, scan);
   if (!MARKED.includes(prototype)) return { at: '', found: kindOf(value) };
-  look.hasMarks = true;
+  scan.hasMarks = true;
   return value instanceof Date
     ? undefined
-    : faultInArray([...(value as Set<unknown>)], depth, look);
+    : faultInArray([...(value as Set<unknown>)], depth, scan);
 }
 
 /** Subclasses are not supported. */
@@ -135,15 +135,15 @@ const MARKED: readonly unknown[] = [Date.prototype, Map.prototype, Set.prototype
 function faultInObject(
   object: Readonly<Record<string, unknown>>,
   depth: number,
-  look: Look,
+  scan: Scan,
 ): Fault | undefined {
-  if (ACTOR_MARK in object && !look.actorIds.has(String(object['id'])))
+  if (ACTOR_MARK in object && !scan.actorIds.has(String(object['id'])))
     return { at: '', found: 'an actor that is not its own child' };
-  if (MARK in object || hasUndefined(object['context'])) look.hasMarks = true;
+  if (MARK in object || hasUndefined(object['context'])) scan.hasMarks = true;
   for (const key in object) {
     const inner = object[key];
     if (isAtom(inner) || inner === undefined) continue;
-    const fault = faultOf(inner, depth + 1, look);
+    const fault = faultOf(inner, depth + 1, scan);
     if (!fault) continue;
     fault.at = fault.at.startsWith('[') || fault.at === '' ? key + fault.at : `${key}.${fault.at}`;
     return fault;
@@ -151,9 +151,9 @@ function faultInObject(
   return undefined;
 }
 
-function faultInArray(array: readonly unknown[], depth: number, look: Look): Fault | undefined {
+function faultInArray(array: readonly unknown[], depth: number, scan: Scan): Fault | undefined {
   for (let index = 0; index < array.length; index++) {
-    const fault = faultOf(array[index], depth + 1, look);
+    const fault = faultOf(array[index], depth + 1, scan);
     if (!fault) continue;
     const rest = fault.at.startsWith('[') || fault.at === '' ? fault.at : `.${fault.at}`;
     fault.at = `[${index}]${rest}`;

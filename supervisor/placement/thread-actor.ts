@@ -29,7 +29,7 @@ const THREAD_BACKLOG_MAX = 10_000;
  * Wraps a message from the thread as an event for its proxy. The class is private, so it cannot be
  * forged.
  */
-class Told implements EventObject {
+class ThreadEvent implements EventObject {
   readonly type = 'xstate.thread';
   readonly fact: ThreadFact;
   constructor(fact: ThreadFact) {
@@ -38,7 +38,7 @@ class Told implements EventObject {
 }
 
 /** Whether the event is an internal message from a thread to its proxy. */
-export const isTold = (event: EventObject): boolean => event instanceof Told;
+export const isThreadEvent = (event: EventObject): boolean => event instanceof ThreadEvent;
 
 export class ThreadActor {
   readonly logic: ActorLogic<Snapshot<unknown>, EventObject>;
@@ -132,7 +132,7 @@ export class ThreadActor {
         scope.logger?.(fact.line);
         return;
       default:
-        cell?.post(self, new Told(fact));
+        cell?.post(self, new ThreadEvent(fact));
     }
   }
 
@@ -143,7 +143,7 @@ export class ThreadActor {
   }
 
   #receive(mirror: Snapshot<unknown>, event: EventObject, scope: AnyActorScope): Snapshot<unknown> {
-    if (event instanceof Told) return this.#apply(mirror, event.fact, scope);
+    if (event instanceof ThreadEvent) return this.#apply(mirror, event.fact, scope);
     if (event.type === STOP_SIGNAL.type) this.#link?.end();
     else if (isStopCommand(event)) {
       this.#flush();

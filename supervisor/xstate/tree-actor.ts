@@ -55,7 +55,7 @@ const observable = (Symbol as { observable?: symbol }).observable ?? '@@observab
 
 type Next = (snapshot: Snapshot<unknown>) => void;
 type OnError = (error: unknown) => void;
-type Hearer = (emitted: EventObject) => void;
+type EmitListener = (emitted: EventObject) => void;
 
 /** Creates a tree's refs, and keeps the data they need after a child is removed. */
 export class Refs {
@@ -64,8 +64,8 @@ export class Refs {
    * The listeners of removed children. Events that a durable child emits in its last step arrive
    * after its exit.
    */
-  readonly lastHearers = new WeakMap<object, Hearer[]>();
-  readonly #hearers = new Map<string, Set<Hearer>>();
+  readonly lastListeners = new WeakMap<object, EmitListener[]>();
+  readonly #listeners = new Map<string, Set<EmitListener>>();
   /** An entry lives as long as any ref for its path. */
   readonly #places = new Map<string, WeakRef<Place>>();
   readonly #collected = new FinalizationRegistry<string>((path) => {
@@ -143,7 +143,7 @@ export class Refs {
   }
 
   /** Filters events by type. `*` matches all types. */
-  hearer(type: string, listener: Hearer): Hearer {
+  listenerFor(type: string, listener: EmitListener): EmitListener {
     const notify = this.asFromHere(listener);
     return (event) => {
       if (type === '*' || type === event.type) notify(event);
@@ -151,17 +151,19 @@ export class Refs {
   }
 
   /** Returns an unsubscribe function. */
-  listen(path: string, hearer: Hearer): () => void {
-    const hearers = this.#hearers.get(path) ?? new Set();
-    this.#hearers.set(path, hearers.add(hearer));
+  listen(path: string, listener: EmitListener): () => void {
+    const listeners = this.#listeners.get(path) ?? new Set();
+    this.#listeners.set(path, listeners.add(listener));
     return () => {
-      if (hearers.delete(hearer) && hearers.size === 0) this.#hearers.delete(path);
+      if (listeners.delete(listener) && listeners.size === 0) this.#listeners.delete(path);
     };
   }
 
   emitted(cell: Cell, event: EventObject): void {
-    if (this.#hearers.size > 0) this.#hearers.get(cell.path)?.forEach((hear) => hear(event));
-    if (cell.exit && cell.owner) this.lastHearers.get(cell.owner)?.forEach((hear) => hear(event));
+    if (this.#listeners.size > 0)
+      this.#listeners.get(cell.path)?.forEach((listener) => listener(event));
+    if (cell.exit && cell.owner)
+      this.lastListeners.get(cell.owner)?.forEach((listener) => listener(event));
   }
 }
 
@@ -267,19 +269,20 @@ class TreeActor extends PathRef {
    * Also receives events emitted while the actor starts. The subscription lasts until the child is
    * removed.
    */
-  on(type: string, handler: Hearer): Subscription {
+  on(type: string, handler: EmitListener): Subscription {
     const refs = this.#refs;
     let isWanted = true;
-    const hearer = refs.hearer(type, (event) => {
+    const listener = refs.listenerFor(type, (event) => {
       if (isWanted) handler(event);
     });
-    const unlisten = refs.listen(this.id, hearer);
+    const unlisten = refs.listen(this.id, listener);
     const unwatch = this.#watch(undefined, (child) => {
       // `restartChild` may still restart the child.
       if (this.#port.childAt(this.id)) return;
       unlisten();
       unwatch();
-      if (child) refs.lastHearers.set(child, [...(refs.lastHearers.get(child) ?? []), hearer]);
+      if (child)
+        refs.lastListeners.set(child, [...(refs.lastListeners.get(child) ?? []), listener]);
     });
     return {
       unsubscribe: () => {

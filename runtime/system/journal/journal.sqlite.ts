@@ -101,7 +101,7 @@ const SCHEMA = `
 
 const BYTES_MAX_DEFAULT = 8 * 1024 ** 3;
 /** The number of appends to wait after a failed compaction. */
-const SWEEP_PAUSE = 1000;
+const COMPACTION_RETRY_APPENDS = 1000;
 
 /** One row, without its `seq`. */
 interface Row {
@@ -137,7 +137,7 @@ class SqliteJournal implements Journal {
   /** The sequence number of the newest row. */
   #seq = 0;
   /** The number of appends left before compaction is tried again. */
-  #appendsToSweep = 0;
+  #appendsToCompaction = 0;
   /** Caches the last row read. Rows never change, and starting an actor reads its row twice. */
   #lastRead: { readonly seq: number; readonly row: Row | undefined } | undefined;
 
@@ -186,7 +186,7 @@ class SqliteJournal implements Journal {
   quarantine(path: string, code: string, atMs: number): void {
     const entry = this.load(path);
     if (!entry) return;
-    this.#append([rowOf(path, 'forget')], () => this.#keepAside(path, entry, code, atMs));
+    this.#append([rowOf(path, 'forget')], () => this.#addToQuarantine(path, entry, code, atMs));
   }
 
   restore(path: string, atMs: number): boolean {
@@ -198,12 +198,12 @@ class SqliteJournal implements Journal {
     const rows = [rowOf(path, 'forget'), rowOf(path, 'write', record, ids)];
     this.#append(rows, () => {
       this.db.statement('DELETE FROM quarantine WHERE seq = ?').run(seq);
-      if (present) this.#keepAside(path, present, 'replaced', atMs);
+      if (present) this.#addToQuarantine(path, present, 'replaced', atMs);
     });
     return true;
   }
 
-  #keepAside(path: string, { record, ids }: JournalEntry, code: string, atMs: number): void {
+  #addToQuarantine(path: string, { record, ids }: JournalEntry, code: string, atMs: number): void {
     this.db
       .statement('INSERT INTO quarantine (path, code, at_ms, record, ids) VALUES (?, ?, ?, ?, ?)')
       .run(path, code, atMs, record ?? '', JSON.stringify(ids));
@@ -244,17 +244,17 @@ class SqliteJournal implements Journal {
   #append(rows: readonly Row[], also?: () => void): void {
     this.#write(rows, also);
     for (const row of rows) this.#index.add(++this.#seq, row, true);
-    if (!this.#index.isWasteful || this.#appendsToSweep-- > 0) return;
+    if (!this.#index.isWasteful || this.#appendsToCompaction-- > 0) return;
     try {
-      this.#sweep();
+      this.#compact();
     } catch {
       // The commit itself succeeded. A full disk only delays compaction.
-      this.#appendsToSweep = SWEEP_PAUSE;
+      this.#appendsToCompaction = COMPACTION_RETRY_APPENDS;
     }
   }
 
   /** Compacts the file: appends one row for each live path, then deletes all older rows. */
-  #sweep(): void {
+  #compact(): void {
     const rows: Row[] = [];
     for (const path of this.#index.live.keys()) {
       const entry = this.load(path);

@@ -177,7 +177,7 @@ class ThreadLane {
     };
     // Run before Piscina's own listeners, which dismiss the worker and make its exit look
     // deliberate.
-    worker.prependListener('error', (thrown: Error) => notify(wordsOf(thrown)));
+    worker.prependListener('error', (thrown: Error) => notify(messageOf(thrown)));
     worker.prependListener('exit', (code) => {
       this.#live.delete(worker);
       notify(`exit code ${code}`);
@@ -215,7 +215,7 @@ function exited(worker: Worker): Promise<void> {
  * Returns an error's message. A DataCloneError from another thread has lost its name and message,
  * but its stack still has them.
  */
-function wordsOf(thrown: unknown): string {
+function messageOf(thrown: unknown): string {
   const { name, message, stack } = thrown as Error;
   return message === '' ? (stack?.split('\n', 1)[0] ?? name) : message;
 }
@@ -223,7 +223,7 @@ function wordsOf(thrown: unknown): string {
 /** Converts a Piscina rejection to a pool error. */
 function failureOf(thrown: unknown, { module }: WorkerOrder): CodedError {
   const { name } = thrown as Error;
-  const words = wordsOf(thrown);
+  const words = messageOf(thrown);
   const task = module.slice(module.lastIndexOf('/') + 1);
   if (name === 'AbortError')
     return poolError(

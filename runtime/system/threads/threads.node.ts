@@ -34,9 +34,9 @@ export interface ThreadsOptions {
 const THREADS_MAX_DEFAULT = 128;
 
 /** The number of heartbeat checks per heartbeat timeout. */
-const LOOKS = 4;
+const CHECKS = 4;
 /** The number of heartbeats between checks, so that a check never narrowly misses one. */
-const BEATS_PER_LOOK = 2;
+const BEATS_PER_CHECK = 2;
 
 /** A timeout above Node's timer limit (24.8 days) disables the heartbeat check. */
 const LIMIT_MS_MAX = 2 ** 31 - 1;
@@ -132,7 +132,7 @@ class NodeThread implements ThreadLink {
   #worker: Worker | undefined;
   /** Messages queued before the worker existed. */
   #early: ToThread[] = [];
-  #looks: NodeJS.Timeout | undefined;
+  #heartbeatCheck: NodeJS.Timeout | undefined;
   #turn: NodeJS.Timeout | undefined;
 
   constructor(order: ThreadOrder, listener: (fact: ThreadFact) => void, started: () => void) {
@@ -151,11 +151,11 @@ class NodeThread implements ThreadLink {
   begin(): void {
     const { place } = this.#order;
     const limitMs = place.heartbeatTimeoutMs;
-    const lookMs = limitMs > LIMIT_MS_MAX ? 0 : Math.max(1, limitMs / LOOKS);
+    const checkMs = limitMs > LIMIT_MS_MAX ? 0 : Math.max(1, limitMs / CHECKS);
     const data: ThreadData = {
       order: this.#order,
       counters: this.#counters,
-      beatMs: lookMs / BEATS_PER_LOOK,
+      beatMs: checkMs / BEATS_PER_CHECK,
     };
     const worker = this.#startWorker(data);
     if (worker === undefined) return;
@@ -167,7 +167,7 @@ class NodeThread implements ThreadLink {
     worker.on('exit', (code) => this.#exited(code));
     for (const message of this.#early) worker.postMessage(message, []);
     this.#early = [];
-    if (lookMs > 0) this.#watch(lookMs, limitMs);
+    if (checkMs > 0) this.#watch(checkMs, limitMs);
   }
 
   #startWorker(workerData: ThreadData): Worker | undefined {
@@ -209,7 +209,7 @@ class NodeThread implements ThreadLink {
   end(): void {
     if (this.isEnded) return;
     this.isEnded = true;
-    clearInterval(this.#looks);
+    clearInterval(this.#heartbeatCheck);
     this.#leaveStart();
     if (this.#worker) void this.#worker.terminate();
     else this.#left();
@@ -241,14 +241,14 @@ class NodeThread implements ThreadLink {
   }
 
   /** Checks apply only after the first heartbeat. Until then, the start timeout is the limit. */
-  #watch(lookMs: number, limitMs: number): void {
+  #watch(checkMs: number, limitMs: number): void {
     let last = 0;
     let missed = 0;
-    this.#looks = setInterval(() => {
+    this.#heartbeatCheck = setInterval(() => {
       const beats = Atomics.load(this.#counters, BEATS);
       missed = beats === last && beats > 0 ? missed + 1 : 0;
       last = beats;
-      if (missed < LOOKS) return;
+      if (missed < CHECKS) return;
       const { path } = this.#order;
       this.#fail(
         supervisorError(
@@ -257,8 +257,8 @@ class NodeThread implements ThreadLink {
           { details: { path, heartbeatTimeoutMs: limitMs } },
         ),
       );
-    }, lookMs);
-    this.#looks.unref();
+    }, checkMs);
+    this.#heartbeatCheck.unref();
   }
 
   #fail(cause: unknown): void {
