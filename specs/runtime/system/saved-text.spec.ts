@@ -19,8 +19,8 @@ describe('savedText', () => {
   it.each([
     [latin1('A=1\r\nB=caf\u00E9\r\n'), 'line 2 is not UTF-8'],
     [Buffer.concat([latin1('A=1\n'), utf16('B=2\r\n')]), 'line 2 is UTF-16'],
-    [Buffer.concat([utf16('\uFEFFA=1\r\n'), latin1('B=2\n')]), 'begins as UTF-16LE'],
-    [utf16('\uFEFFA=1').subarray(0, -1), 'begins as UTF-16LE'],
+    [Buffer.concat([utf16('\uFEFFA=1\r\n'), latin1('B=2\n')]), 'starts as UTF-16LE'],
+    [utf16('\uFEFFA=1').subarray(0, -1), 'starts as UTF-16LE'],
   ])('names the encoding of what it cannot read', (bytes, found) => {
     expect(thrownBy(() => savedText(bytes, '.env'))).toEqual(
       errorWith('MESH_ERR_FILE_ENCODING', found),

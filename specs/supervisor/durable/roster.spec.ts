@@ -164,7 +164,7 @@ describe('a durable child that startChild added', () => {
     const next = await program(afterCrash(journal), [], {
       logger: ({ message }) => lines.push(message),
     });
-    expect(lines).toEqual([expect.stringMatching(/a \(1 in all\).*templates/)]);
+    expect(lines).toEqual([expect.stringMatching(/a \(1 in total\).*templates/)]);
     await next.tree.startChild('root', tally);
     expect(contextOf(next)).toEqual({ count: 1 });
   });

@@ -87,7 +87,7 @@ describe('modelTests', () => {
     const outcomes = await Promise.allSettled(jammed.cases.map(({ run }) => run()));
     expect(outcomes.map(({ status }) => status)).toEqual(['fulfilled', 'fulfilled', 'rejected']);
     await expect(jammed.cases[2]?.run()).rejects.toThrow('expected "closed", found open');
-    await expect(jammed.cases[2]?.run()).rejects.toThrow(`The way there:
+    await expect(jammed.cases[2]?.run()).rejects.toThrow(`Path to the failure:
 
 stateDiagram-v2
   state "closed" as s0
