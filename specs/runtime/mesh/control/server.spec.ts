@@ -177,7 +177,13 @@ describe('serveControl', () => {
       ['GET', '/v1/apps/hello/deployments/0', '', 400, 'generation:'],
       ['GET', '/v1/nothing', '', 404, 'GET /v1/nothing'],
       ['GET', '/v1/apps/%zz', '', 404, 'no operation'],
-      ['PUT', '/v1/apps/hello', `{"app":"other","digest":"${DIGEST_2}"}`, 400, 'app belongs into'],
+      [
+        'PUT',
+        '/v1/apps/hello',
+        `{"app":"other","digest":"${DIGEST_2}"}`,
+        400,
+        'app belongs in the path',
+      ],
       ['POST', '/v1/apps/hello/stop', '[]', 400, 'JSON object'],
       ['POST', '/v1/apps/hello/stop', 'x'.repeat(1_048_577), 413, '1048576'],
     ];
