@@ -40,9 +40,9 @@ const LISTS = [
   [/^(type \w+View\.readonly \w+: Pick<\w+, )([\w' |]+)> \| null$/, ' | '],
 ];
 
-/** The hint of an error is prose, which may be reworded. Programs depend on its code. */
+/** An error's hint and explanation are prose, which may be reworded. Programs depend on its code. */
 const withoutHints = (line) =>
-  line.replaceAll(/readonly hint: (['"])(?:\\.|(?!\1).)*\1;/g, 'readonly hint: string;');
+  line.replaceAll(/readonly (hint|explain): (['"])(?:\\.|(?!\2).)*\2;/g, 'readonly $1: string;');
 
 const listsMore = (today, line) =>
   LISTS.some(([list, between]) => {
