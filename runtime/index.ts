@@ -37,6 +37,10 @@ export * from './actors.ts';
 export type { InstanceView as InstanceRow } from './workload/mesh-status.ts';
 /** @deprecated Use `MessageView` and `PeerView`. */
 export type { MessageView as MessageRow, PeerView as PeerRow } from './gossip/message-view.ts';
+export { listFlows, waitForFlow } from './inspector/flows.ts';
+export type { FlowFilter, WaitForFlowOptions } from './inspector/flows.ts';
+export { flowToMermaid } from './inspector/ui/flows/flow-diagram.ts';
+export type * from './system/flows/flow.types.ts';
 export type { Mesh } from './mesh/mesh.ts';
 export type { MeshOptions } from './mesh/compose.ts';
 export type { CoordinatorLink } from './coordinator/client/coordinator-link.ts';

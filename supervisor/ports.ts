@@ -33,6 +33,8 @@ export interface AsyncAttribution {
    * events are handled in the context of whichever caller woke the tree.
    */
   current?(): unknown;
+  /** The owner of the current asynchronous context. The inspector uses it to name the sender of `tree.send`. */
+  owner?(): object | undefined;
   /** Captures the current context unchanged. */
   capture?(): AsyncScope;
   /** A context that belongs to no caller, for background work such as a restart. */

@@ -2,6 +2,7 @@ import type { AnyActor, AnyActorRef, EventObject, Snapshot } from 'xstate';
 import type { Child } from './child.ts';
 import { checkNotKeyed, checkSupervisorSpec } from './check-spec.ts';
 import type { AnyChildSpec, SupervisorSpec, TemplateChild } from './child-spec.ts';
+import { Cell } from './delivery/cell.ts';
 import { Asks, type AskOptions } from './delivery/asks.ts';
 import { DeadLetters, type DeadLetterReason } from './delivery/dead-letters.ts';
 import { MailWarnings } from './delivery/warnings.ts';
@@ -250,7 +251,15 @@ export class RootedTree implements Tree {
 
   send(path: string, event: EventObject): boolean {
     assertEvent(path, event);
+    if (!this.#scope.inspection.isEmpty) this.#noteSender(event);
     return this.mail(path, event, undefined);
+  }
+
+  /** The sender is only shown. The event is still delivered as one from outside the tree. */
+  #noteSender(event: EventObject): void {
+    const owner = this.#options.attribute?.owner?.();
+    const isActor = owner instanceof Cell && owner.host === this.#scope.host;
+    this.#scope.inspection.sent(event, isActor ? owner.top.path : undefined);
   }
 
   async ask(path: string, event: EventObject, options: AskOptions = {}): Promise<EventObject> {

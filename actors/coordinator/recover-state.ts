@@ -29,14 +29,14 @@ export async function recoverFromPeer(
   peer: string,
   signal: AbortSignal,
 ): Promise<StateSummary> {
-  return resetState(ports, signal, async (unverified) => {
-    const response = await askPeer(ports, peer, unverified, signal);
+  return reportedReset(ports, peer, signal, async (unverified, traced) => {
+    const response = await askPeer(traced, peer, unverified, signal);
     const found = response.transition;
-    ports.trace?.('answered', found);
+    traced.trace?.('answered', found);
     if (found !== unverified.record.transition || response.generation !== unverified.generation)
       throw changed(`the peer ${peer} serves transition ${found}`, unverified);
     const engine = ports.keys.engineOf(response.seed, response.salt);
-    ports.trace?.('engine', found);
+    traced.trace?.('engine', found);
     return { engine, meshKey: response.meshKey };
   });
 }
@@ -73,7 +73,7 @@ export async function recoverByUser(
   // Check this before any expensive work, because anyone can connect.
   if (callerKey === null) throw notSeedOwner();
   const engine = ports.keys.engineOf(seed, salt);
-  return resetState(ports, signal, async ({ manifest, chain }) => {
+  return reportedReset(ports, null, signal, async ({ manifest, chain }) => {
     authoriseSeedOwner(manifest, callerKey);
     if (known !== undefined && !chain.includes(known)) throw olderThan(known);
     if (!isForced) await refuseWithPeers(ports, signal);
@@ -83,7 +83,30 @@ export async function recoverByUser(
 
 type Source = (
   unverified: UnverifiedState,
+  traced: CoordinatorPorts,
 ) => Promise<{ readonly engine: SeedEngine; readonly meshKey: Secret }>;
+
+/** Each recovery reports its steps separately, because an owner's recovery may overlap with one from a peer. */
+async function reportedReset(
+  ports: CoordinatorPorts,
+  peer: string | null,
+  signal: AbortSignal,
+  source: Source,
+): Promise<StateSummary> {
+  const report = ports.reportRecovery?.(peer);
+  const trace: CoordinatorPorts['trace'] = (step, transition) => {
+    ports.trace?.(step, transition);
+    report?.step(step);
+  };
+  try {
+    const state = await resetState({ ...ports, trace }, signal, source);
+    report?.end();
+    return state;
+  } catch (error) {
+    report?.end({ error });
+    throw error;
+  }
+}
 
 async function resetState(
   ports: CoordinatorPorts,
@@ -101,7 +124,8 @@ async function resetState(
     );
   const { transition } = unverified.record;
   ports.trace?.('unverified', transition);
-  const keys = await source(unverified);
+  const keys = await source(unverified, ports);
+  ports.trace?.('keyed', transition);
   const again = await readUnverified(ports);
   ports.trace?.('reread', again?.record.transition ?? '');
   if (again === null || !isSameRecord(again.record, unverified.record))
@@ -132,6 +156,7 @@ async function askPeer(
       ports.trace?.('requested', transition);
     },
   };
+  ports.trace?.('connecting', transition);
   try {
     return await ports.transport.recover(peer, appraisal, signal);
   } catch (cause) {

@@ -104,7 +104,10 @@ async function verifyDelivery(
     },
   };
   try {
-    return await examine(ports, delivered, signal);
+    const examined = await examine(ports, delivered, signal);
+    const { verified, keys } = examined.settlement;
+    ports.report?.({ type: 'verified', peer, valid: verified.length, authors: Object.keys(keys) });
+    return examined;
   } catch (error) {
     if (!isPoolBusy(error)) throw error;
     ports.warn(`verifying a delivery from ${peer}`, error);
@@ -133,7 +136,12 @@ export function createRequesterLogic(ports: GossipPorts) {
   const actors: Bindings = {
     crash,
     askAvailable: fromPromise(({ input, signal }) => askAvailable(ports, input, signal)),
-    findMissing: fromPromise(({ input: { session, page } }) => findMissing(ports, session, page)),
+    findMissing: fromPromise(async ({ input: { session, page } }) => {
+      const found = await findMissing(ports, session, page);
+      if (page !== null && found.type === 'found')
+        ports.report?.({ type: 'compared', peer: page.peer_id, missing: found.missing.length });
+      return found;
+    }),
     askMessages: fromPromise(({ input: { peer, session, cursor, ids }, signal }) => {
       const request: MeshRequest = {
         type: 'mesh_request',
@@ -147,10 +155,13 @@ export function createRequesterLogic(ports: GossipPorts) {
     verifyDelivery: fromPromise(async ({ input: { peer, asked, delivery }, signal }) =>
       delivery === null ? UNDECIDED : verifyDelivery(ports, peer, { asked, delivery }, signal),
     ),
-    storeAccepted: fromPromise(({ input: { accepted }, signal }) =>
-      storeAccepted(ports, accepted ?? UNDECIDED, signal),
-    ),
+    storeAccepted: fromPromise(async ({ input: { peer, accepted }, signal }) => {
+      const counts = await storeAccepted(ports, accepted ?? UNDECIDED, signal);
+      ports.report?.({ type: 'stored', peer, counts });
+      return counts;
+    }),
     closeSession: fromPromise(async ({ input: { peer, session, outcome } }) => {
+      ports.report?.({ type: 'closed', peer, outcome });
       await store.closeSession(peer, session, outcome);
       reconciler?.forget(session);
       counters.count(TALLY_OF[outcome]);

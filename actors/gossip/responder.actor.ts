@@ -34,9 +34,10 @@ export function createResponderLogic(
   const { counters } = ports;
   const actors: Bindings = {
     admitQuestion: fromPromise(async ({ input: { peer, session, hasAnswersLeft } }) => {
-      if (!hasAnswersLeft) counters.refuse('MESH_ERR_GOSSIP_ANSWERS', peer);
-      else if (sessions.admit(peer, session)) return { isAdmitted: true };
-      else counters.refuse('MESH_ERR_GOSSIP_SESSIONS', peer);
+      if (hasAnswersLeft && sessions.admit(peer, session)) return { isAdmitted: true };
+      const code = hasAnswersLeft ? 'MESH_ERR_GOSSIP_SESSIONS' : 'MESH_ERR_GOSSIP_ANSWERS';
+      counters.refuse(code, peer);
+      ports.report?.({ type: 'refused', peer, session, code });
       return { isAdmitted: false };
     }),
     readAnswer: fromPromise(async ({ input: { peer, question } }) => ({
@@ -65,7 +66,7 @@ export const respondersSpec = (logic: ReturnType<typeof createResponderLogic>): 
 /**
  * Returns a function that passes a request to its session's responder, starting one if necessary.
  */
-export function createResponderKeeper({ tree, root, counters }: GossipPorts) {
+export function createResponderKeeper({ tree, root, counters, report }: GossipPorts) {
   const supervisor = `${root}/${RESPONDERS_ID}`;
   /** Each peer's sessions, oldest first, with their cleanup functions. */
   const running = new Map<string, Map<string, () => void>>();
@@ -105,7 +106,9 @@ export function createResponderKeeper({ tree, root, counters }: GossipPorts) {
     const { peer_id: peer, session_id: session } = question;
     const path = responderPath(root, peer, session);
     const isThere = tree.snapshotOf(path)?.status === 'active' || (await start(peer, session));
-    if (isThere) tree.send(path, { type: 'question.received', question });
+    if (!isThere) return;
+    tree.send(path, { type: 'question.received', question });
+    report?.({ type: 'received', peer, message: question });
   };
 }
 

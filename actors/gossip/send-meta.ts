@@ -3,7 +3,7 @@
  * they need a response.
  */
 import { codeOf } from '../../machines/kernel/coded-error.ts';
-import type { MetaMessage } from '../../machines/gossip/meta-message.schema.ts';
+import type { MetaAnswer, MetaQuestion } from '../../machines/gossip/meta-message.schema.ts';
 import { isFinalRefusal } from '../../machines/gossip/outbox.machine.ts';
 import type { Posted } from '../../machines/gossip/session-rules.ts';
 import { META_TTL_SECONDS } from '../../machines/gossip/session-limits.ts';
@@ -11,9 +11,15 @@ import type { PostResult } from './ports/relay-client.ts';
 import type { GossipPorts } from './ports/services.ts';
 
 export async function sendMeta(
-  { clock, signer, meta, relay }: Pick<GossipPorts, 'clock' | 'signer' | 'meta' | 'relay'>,
+  {
+    clock,
+    signer,
+    meta,
+    relay,
+    report,
+  }: Pick<GossipPorts, 'clock' | 'signer' | 'meta' | 'relay' | 'report'>,
   recipientId: string,
-  message: MetaMessage,
+  message: MetaQuestion | MetaAnswer,
   signal: AbortSignal,
 ): Promise<Posted> {
   const envelope = signer.sign({
@@ -24,12 +30,17 @@ export async function sendMeta(
     seq: 0,
     ttlSeconds: META_TTL_SECONDS,
   });
+  report?.({ type: 'sending', peer: recipientId, message });
+  let posted: Posted;
   try {
     const [result] = await relay.post([{ envelope, recipient: recipientId }], signal);
-    return postedOf(result);
+    posted = postedOf(result);
   } catch (error) {
-    return { type: 'lost', code: relayCodeOf(error) };
+    posted = { type: 'lost', code: relayCodeOf(error) };
   }
+  if (posted.type !== 'posted')
+    report?.({ type: 'unsent', peer: recipientId, message, code: posted.code });
+  return posted;
 }
 
 function postedOf(result: PostResult | undefined): Posted {

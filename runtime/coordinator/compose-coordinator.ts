@@ -37,6 +37,7 @@ import { createProcessIssuer } from './attest/process-evidence.ts';
 import { createValidatorSource } from './attest/validator.ts';
 import type { ListenerLimits } from './attested-tls/limits.ts';
 import { createTlsIdentity } from './attested-tls/tls-identity.ts';
+import { CoordinatorFlows } from './coordinator-flows.ts';
 import {
   coordinatorFacts,
   coordinatorPaths,
@@ -213,7 +214,7 @@ export function composeWith(
   { key, name, history, minimum, peers }: CoordinatorStores,
   options: CoordinatorOptions,
   place: CoordinatorPlace,
-): CoordinatorParts & Pick<CoordinatorFront, 'issue'> {
+): CoordinatorParts & Pick<CoordinatorFront, 'issue'> & { readonly flows: CoordinatorFlows } {
   const { clock = systemClock, random = systemRandom, logger } = options;
   const paths = coordinatorPaths(options.folder);
   const collateral = createCollateral({
@@ -224,6 +225,9 @@ export function composeWith(
   const issuer = chooseIssuer(createProcessIssuer(key, coordinatorFacts(name), clock), () =>
     createHardwareIssuer(collateral),
   );
+  const { supervision, path = COORDINATOR_ID } = place;
+  const flows = new CoordinatorFlows(name, supervision, path);
+  const identity = createTlsIdentity(clock.now());
   const ports: CoordinatorPorts = {
     cell: new StateCell(),
     history,
@@ -233,7 +237,7 @@ export function composeWith(
     validators: createValidatorSource({ clock, collateral }),
     directory: peers,
     transport: createRecoveryTransport({
-      identity: createTlsIdentity(clock.now()),
+      identity,
       issuer,
       clock,
       addressOf: peers.addressOf,
@@ -241,12 +245,12 @@ export function composeWith(
     clock,
     random,
     ...(options.recoveryWaitMs !== undefined && { recoveryWaitMs: options.recoveryWaitMs }),
+    reportRecovery: (peer) => flows.recovery(peer, identity.publicKey),
     trace: (step, transition) =>
       logger?.({ level: 'debug', message: `${name}: recover: ${step} ${transition}`.trim() }),
     warn: (about, error) =>
       logger?.({ level: 'warn', message: `${name}: ${about}: ${String(error)}`, details: error }),
   };
-  const { supervision, path = COORDINATOR_ID } = place;
   const view = createViewReader({
     name,
     ports,
@@ -272,6 +276,7 @@ export function composeWith(
       attested: { kind: 'process', claims },
     },
     userApi: createUserApi(ports, view),
+    flows,
     onIssued: (...issued) =>
       logger?.({ level: 'info', message: `${name}: ${issuedText(...issued)}` }),
     onRefused: (what, error) =>
@@ -289,7 +294,7 @@ export function composeWith(
     await front.close();
     await history.close();
   };
-  return { name, ports, view, spec, nodeKey, issue: front.issue, close };
+  return { name, ports, view, spec, nodeKey, issue: front.issue, flows, close };
 }
 
 /**

@@ -11,7 +11,7 @@
 import type { CoordinatorState } from '../../actors/coordinator/state-cell.ts';
 import type { ProvenIdentity } from '../../actors/coordinator/ports/attestation.ts';
 import type { Front, OpenFront } from '../../actors/coordinator/ports/front.ts';
-import type { CoordinatorPorts } from '../../actors/coordinator/ports/services.ts';
+import type { CoordinatorPorts, RecoverStep } from '../../actors/coordinator/ports/services.ts';
 import { serveRecover } from '../../actors/coordinator/serve-requests.ts';
 import { messageOf, coordinatorError } from '../../machines/coordinator/errors.ts';
 import { policyFor, spiffeIdOf } from '../../machines/coordinator/mesh-manifest.schema.ts';
@@ -28,6 +28,7 @@ import { refuse, type AttestedPeer } from './attested-tls/exchange.ts';
 import { createTlsIdentity, pemOf } from './attested-tls/tls-identity.ts';
 import { authoritiesAt } from './x509/certificate-authority.ts';
 import type { IssuedIdentity } from './client/identity-files.ts';
+import type { ConnectionFlow, CoordinatorFlows } from './coordinator-flows.ts';
 import type { CoordinatorView } from './coordinator-view.ts';
 import { createAnswerer } from './rpc/answerer.ts';
 import { rpcError } from './rpc/errors.ts';
@@ -44,6 +45,7 @@ export interface FrontOptions extends Pick<ListenOptions, 'host' | 'port' | 'iss
   /** This Coordinator's own identity, which selects its policy. */
   readonly proven: ProvenIdentity;
   readonly userApi: UserApiHandlers;
+  readonly flows: Pick<CoordinatorFlows, 'accept'>;
   readonly rpcLimits?: Partial<RpcLimits>;
   /** Called for each certificate issued to a peer. Must not throw. */
   readonly onIssued?: (issued: ReturnType<typeof issueMeshCert>, to: ProvenIdentity) => void;
@@ -55,6 +57,7 @@ export interface FrontOptions extends Pick<ListenOptions, 'host' | 'port' | 'iss
 interface Connection {
   readonly state: CoordinatorState;
   readonly session: RpcSession;
+  readonly flow: ConnectionFlow;
   /** Aborts with the reason passed to `end`. */
   readonly ended: AbortSignal;
   /** Starts the deadline of the next step. */
@@ -100,8 +103,10 @@ export function createFront(options: FrontOptions): CoordinatorFront {
   let [issued, refused] = [0, 0];
   let listener: TlsListener | undefined;
   const meshApi: MeshApiHandlers = {
-    newMeshCert: async (_, { peer }) => newMeshCert(peer.attested),
-    recover: async (_, { peer }) => recover(peer.attested),
+    newMeshCert: async (_, { peer }) =>
+      connectionOf(peer.attested).flow.newMeshCert(() => newMeshCert(peer.attested)),
+    recover: async (_, { peer }) =>
+      connectionOf(peer.attested).flow.recover((onStep) => recover(peer.attested, onStep)),
   };
   const server = createRpcServer({ meshApi, userApi, clock, limits, onRefused });
 
@@ -158,6 +163,7 @@ export function createFront(options: FrontOptions): CoordinatorFront {
       timer = clock.setTimeout(() => end(`slow_${step}`), STEP_TIMEOUT_MS);
     };
     socket.once('close', () => end('closed'));
+    const flow = options.flows.accept(socket);
     try {
       const state = cell.take();
       const check = (): void => {
@@ -166,22 +172,30 @@ export function createFront(options: FrontOptions): CoordinatorFront {
       stops.push(cell.onStatus(check), cell.onFact(check));
       expect('handshake');
       const validator = validators.validatorFor(state.manifest.referenceValues);
+      flow.configured();
       const attested = await accepted.attest(validator, over.signal);
+      flow.attested(attested);
       const answer = createAnswerer(socket, own);
       session = server.serve(socket, { attested, publicKey: attested.publicKey, answer });
-      connections.set(attested, { state, session, ended: over.signal, expect, end });
+      connections.set(attested, { state, session, flow, ended: over.signal, expect, end });
       expect('request');
     } catch (error) {
+      flow.handshakeFailed(error);
       end(reasonOf(error));
       if (session) session.close();
       else refuse(socket, refusalOf(error));
     }
   }
 
-  /** Each connection gets one certificate, and is closed once that is sent. */
-  function newMeshCert(peer: AttestedPeer) {
+  function connectionOf(peer: AttestedPeer): Connection {
     const connection = connections.get(peer);
     if (connection === undefined) throw new Error('An attested call has no connection.');
+    return connection;
+  }
+
+  /** Each connection gets one certificate, and is closed once that is sent. */
+  function newMeshCert(peer: AttestedPeer) {
+    const connection = connectionOf(peer);
     const { state, session, ended, expect, end } = connection;
     try {
       ended.throwIfAborted();
@@ -219,8 +233,12 @@ export function createFront(options: FrontOptions): CoordinatorFront {
   }
 
   /** The peer closes the connection after it receives the response. */
-  function recover(peer: AttestedPeer) {
-    const { seed, salt, meshKey, transition, generation } = serveRecover(ports, peer);
+  function recover(peer: AttestedPeer, onStep: (step: RecoverStep) => void) {
+    const trace: CoordinatorPorts['trace'] = (step, found) => {
+      ports.trace?.(step, found);
+      onStep(step);
+    };
+    const { seed, salt, meshKey, transition, generation } = serveRecover({ cell, trace }, peer);
     return {
       seed: seed.reveal(),
       salt: salt.reveal(),

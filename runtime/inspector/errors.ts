@@ -8,6 +8,11 @@ export const INSPECT_ERRORS = {
       'The inspector could not listen on the port: it is in use, or not allowed for this ' +
       'user.',
   },
+  MESH_ERR_INSPECT_FLOW_TIMED_OUT: {
+    hint: 'Call `listFlows()` to see what was recorded, or raise `timeoutMs`.',
+    explain:
+      '`waitForFlow` found no matching flow before its timeout. It sees only the flows of its own process.',
+  },
   MESH_ERR_INSPECT_PAGE: {
     hint: 'Install the package again; in a clone, look at the cause.',
     explain:

@@ -33,7 +33,7 @@ export async function startInspector(
     recorder?.close();
     throw error;
   });
-  const session = new Session(tree, worker, sources, recorder);
+  const session = new Session(tree, worker, { ...sources, flows: options.flows }, recorder);
   return {
     port,
     invite: () => inviteTo(worker, port),

@@ -8,6 +8,11 @@ export interface InspectorOptions {
   /** What the page is headed with. Default the tree's root. */
   readonly title?: string;
   /**
+   * What the Flows view lists: the flows in which this tree took part, or those of every mesh, Coordinator and peer in
+   * this process. Default `tree`.
+   */
+  readonly flows?: 'tree' | 'process';
+  /**
    * Host names that the page may be opened by, beside `localhost` and IP addresses: `mesh.example`, or
    * `.example` with all names below it. Default none. Others are refused: a website could have made
    * its own name resolve to this machine.

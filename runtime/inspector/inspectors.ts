@@ -29,6 +29,8 @@ export class Inspectors {
   readonly #tree: Tree;
   readonly #sources: InspectorSources;
   readonly #running = new Map<boolean, Promise<Inspector>>();
+  /** The option `flows` that each inspector was started with. Asking for another value restarts the inspector. */
+  readonly #flows = new Map<boolean, InspectorOptions['flows']>();
 
   constructor(tree: Tree, sources: InspectorSources = {}) {
     this.#tree = tree;
@@ -58,7 +60,8 @@ export class Inspectors {
   async invite({ stately = false, ...options }: InvitationOptions = {}): Promise<Invitation> {
     const mode = options.allowSend ?? false;
     const running = await this.#running.get(mode);
-    if (running && (options.port ?? running.port) !== running.port) {
+    const hasOtherFlows = options.flows !== undefined && options.flows !== this.#flows.get(mode);
+    if (running && (hasOtherFlows || (options.port ?? running.port) !== running.port)) {
       this.#running.delete(mode);
       await running.close();
     }
@@ -72,6 +75,7 @@ export class Inspectors {
   #start(mode: boolean, options: InspectorOptions): Promise<Inspector> {
     const started = startInspector(this.#tree, options, this.#sources);
     this.#running.set(mode, started);
+    this.#flows.set(mode, options.flows ?? 'tree');
     const forget = (): void => {
       if (this.#running.get(mode) === started) this.#running.delete(mode);
     };

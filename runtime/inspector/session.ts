@@ -6,6 +6,7 @@ import type { Plan } from '../../machines/workload/plan.ts';
 import type { Tree } from '../../supervisor/index.ts';
 import { drawnChart } from '../charts/layout.ts';
 import { inspectError } from './errors.ts';
+import type { InspectorOptions } from './inspector.types.ts';
 import { DELTA_PERIOD_MS } from './recorder/ring.ts';
 import { Recorder } from './recorder/recorder.ts';
 import type { AppChange, Question, ToMain, ToServer } from './server/link.types.ts';
@@ -13,6 +14,7 @@ import { feedStately } from './stately.ts';
 import type { ActorDetails, Json, ServerMessage } from './ui/wire.types.ts';
 import { coverageView, FollowedViews, viewOf } from './views/views.ts';
 import { clusterView, savedDetails } from './views/cluster-view.ts';
+import { answerFlows } from './views/flows-view.ts';
 import type { MeshSource } from './views/mesh-source.types.ts';
 
 /** What an inspector shows beside the tree. */
@@ -21,6 +23,7 @@ export interface InspectorSources {
   readonly mesh?: MeshSource;
   /** Folder of coverage files, which the charts are painted with. */
   readonly coverageDir?: string;
+  readonly flows?: InspectorOptions['flows'];
   /** Whether the log begins before anybody looks at actors, which costs a constant for each event. Default true. */
   readonly recordsAtOnce?: boolean;
   /** Told of what somebody did on the page, beside the line in the log of viewers. Default: nobody. */
@@ -208,6 +211,10 @@ export class Session {
       }
       case 'view':
         return viewOf(question.view, this.#sources.mesh);
+      case 'flows':
+      case 'flow':
+      case 'flowChart':
+        return answerFlows(question, this.#sources.flows === 'process' ? undefined : this.#tree);
       case 'members':
         return this.#sources.mesh?.members?.() ?? null;
       case 'inspector':

@@ -3,6 +3,8 @@
  * builds the supervision tree.
  */
 import type { WorkerPool } from '../../actors/pool/ports.ts';
+import { statSync } from 'node:fs';
+import { join } from 'node:path';
 import { workerPoolSpec } from '../../actors/pool/worker-pool.actor.ts';
 import { agentChildSpec, createAgentLogic } from '../../actors/workload/agent.actor.ts';
 import { edgeChildSpec } from '../../actors/workload/edge.actor.ts';
@@ -61,6 +63,7 @@ import {
   createVariables,
   type Secrets,
 } from '../workload/secrets.fs.ts';
+import { DeploymentFlows } from '../workload/deployment-flow.ts';
 import { createRepo } from '../workload/spore/repo.fs.ts';
 import { createSporeFiles, type SporeFilesOnDisk } from '../workload/spore/spore-files.fs.ts';
 import { createTrustStore } from '../workload/spore/trust.fs.ts';
@@ -218,7 +221,7 @@ async function createPorts(
     ? { share: machines?.syncRoots.bind(machines), fabric, tree }
     : undefined;
   const basics = { paths, repo, clock, random, warn, logger, machine };
-  const identities = await identitiesOf({ ...basics, link, own: coordinator, builtIn });
+  const identities = await identitiesOf({ ...basics, tree, link, own: coordinator, builtIn });
   stack.defer(() => identities?.builtIn?.close());
   const secrets = createSecrets(paths.secrets);
   const picker = createPortPicker({ clock, random });
@@ -338,6 +341,10 @@ function nodesOf(machines: Servers | undefined, { nodes }: MeshOptions): readonl
   return machines.isRemoved ? [] : machines.identity.settings.nodes;
 }
 
+/** When a package was written to this server's repo. */
+const storedAtMs = ({ repo }: HomePaths, digest: string): number | undefined =>
+  statSync(join(repo, `${digest}.spore`), { throwIfNoEntry: false })?.mtimeMs;
+
 const journalOf = (paths: HomePaths, { clock, warn }: WorkloadPorts): Journal =>
   openJournal({
     path: paths.journal,
@@ -390,13 +397,15 @@ export async function composeMesh(
   if (options.edge?.pageHost !== undefined) publishPage(routes, options.edge.pageHost);
   const { fabric, clock, random } = ports;
   await machines?.contact();
+  const flows = new DeploymentFlows(ports, (digest) => storedAtMs(paths, digest));
+  const recorded = flows.agentPorts(ports);
   const nodes = nodesOf(machines, options);
   const capacity = options.nodeCapacity ?? { cpuMilli: 0, memoryMb: 0 };
-  const instanceLogic = createInstanceLogic(ports);
-  const ofAgents = machines?.fence(ports, repo) ?? ports;
+  const instanceLogic = createInstanceLogic(recorded);
+  const ofAgents = machines?.fence(recorded, repo) ?? recorded;
   const edgeParts = { ports, routes, services, identities, repo, paths, machines, https };
   const { edgeLogic, ...edgeOfMesh } = composeEdge(
-    { ...edgeParts, settings: options.edge ?? {} },
+    { ...edgeParts, settings: options.edge ?? {}, onRoutes: flows.onRoutes },
     options.port ?? EDGE_PORT_DEFAULT,
     stack,
   );
@@ -434,7 +443,7 @@ export async function composeMesh(
       return tree();
     },
     describe: () => describe(),
-    fabric,
+    fabric: flows.commandFabric(),
     journal,
     ports,
     ...kept,

@@ -118,6 +118,7 @@ const contextsByResources = (): Contexts => ({
  */
 export const nodeAttribution: Required<AsyncAttribution> = {
   ...(frames ? contextsByFrames(frames) : contextsByResources()),
+  owner: () => owners.getStore(),
   bind: (fn) => {
     const owner = owners.getStore();
     return (...args) => owners.run(owner, fn, ...args);

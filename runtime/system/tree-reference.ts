@@ -13,16 +13,22 @@ export interface TreeReference {
   fill(tree: Tree): void;
 }
 
+const supervisions = new WeakMap<Tree, Supervision>();
+
+/** The port through which a tree's actors reach it, or the tree itself if it has no reference. */
+export const supervisionOf = (tree: Tree): Supervision => supervisions.get(tree) ?? tree;
+
 export function createTreeReference(): TreeReference {
   let made: Tree | undefined;
   const tree = (): Tree => {
     if (made === undefined) throw new Error('The tree was used before it was created.');
     return made;
   };
-  return {
+  const reference: TreeReference = {
     tree,
     fill: (filled) => {
       made = filled;
+      supervisions.set(filled, reference.supervision);
     },
     supervision: {
       send: (path, event) => tree().send(path, event),
@@ -33,4 +39,5 @@ export function createTreeReference(): TreeReference {
       watch: (path, listener) => tree().watch(path, listener),
     },
   };
+  return reference;
 }

@@ -25,7 +25,7 @@ import { scratch } from '../support/scratch.ts';
 import { inspectorWorld, recordingOf } from '../support/inspector/inspector-world.ts';
 import { needs } from '../support/needs.ts';
 
-const MENU = ['Apps', 'Nodes', 'Messages', 'Actors'];
+const MENU = ['Apps', 'Nodes', 'Messages', 'Actors', 'Flows'];
 const PAGES = [...MENU, 'Machines', 'Events'];
 
 /** What the focus stands on, as a person hears it. */

@@ -13,20 +13,28 @@ import type { PeerDirectory, RecoveryTransport } from './peers.ts';
  * RecoverRequest, RecoverResponse, build the seed engine, reread the history, verify it with the
  * seed, swap.
  */
-type RecoverStep =
+export type RecoverStep =
   | 'reset'
   | 'unverified'
+  | 'connecting'
   | 'attested'
   | 'authorised'
   | 'requested'
   | 'answered'
   | 'engine'
+  | 'keyed'
   | 'reread'
   | 'verified'
   | 'swapped'
   | 'serving.requested'
   | 'serving.authorised'
   | 'serving.answered';
+
+/** Receives the steps of one recovery, for the inspector's Flows view. Its methods must not throw. */
+export interface RecoveryReport {
+  step(step: RecoverStep): void;
+  end(failure?: { readonly error: unknown }): void;
+}
 
 /** The dependencies of a Coordinator's services. */
 export interface CoordinatorPorts {
@@ -44,6 +52,8 @@ export interface CoordinatorPorts {
   readonly recoveryWaitMs?: number;
   /** Called for each recovery step, for logging. Must not throw. */
   readonly trace?: (step: RecoverStep, transition: string) => void;
+  /** Called when a recovery starts. `peer` is null for a recovery from a seed share. */
+  readonly reportRecovery?: (peer: string | null) => RecoveryReport;
   /** Reports a non-fatal error to the operator. Must not throw. */
   readonly warn: (what: string, error: unknown) => void;
 }

@@ -5,6 +5,7 @@ import type { PeerClock } from '../peer-clock.ts';
 import type { EnvelopeVerifier, Signer } from './envelopes.ts';
 import type { PeerStore } from './peer-store.ts';
 import type { Inbox, RelayClient } from './relay-client.ts';
+import type { SyncReport } from './sync-report.ts';
 
 /** The part of the supervision tree that gossip uses; everything is named by path. */
 export interface Supervision extends Pick<
@@ -40,6 +41,8 @@ export interface GossipPorts {
   /** Path of the supervisor that `gossipTree` describes. */
   readonly root: string;
   readonly counters: GossipCounters;
+  /** Receives each step of a sync. Must not throw. */
+  readonly report?: (report: SyncReport) => void;
   /** Reports errors that have no caller to receive them. */
   readonly warn: (what: string, error: unknown) => void;
 }

@@ -64,7 +64,7 @@ export class BuiltInCoordinator implements Certifier {
     this.#due = pause(options.clock, START_AFTER_MS, this.#needed.signal);
   }
 
-  readonly ask: Certifier['ask'] = async (facts, key, signal) => {
+  readonly ask: Certifier['ask'] = async (facts, key, signal, actors) => {
     const { app, signer } = facts;
     if (app !== undefined && signer !== undefined) {
       await (this.#planned ??= this.#admitPlanned());
@@ -73,7 +73,7 @@ export class BuiltInCoordinator implements Certifier {
     await this.#due;
     const isNamed = (running: MemoryCoordinator): boolean =>
       app === undefined || signer === undefined || running.allows(app, signer);
-    return this.#use((running) => running.issue(facts, key), isNamed, signal);
+    return this.#use((running) => running.issue(facts, key, actors), isNamed, signal);
   };
 
   readonly standing: Certifier['standing'] = async () => {

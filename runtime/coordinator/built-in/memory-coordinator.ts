@@ -56,7 +56,7 @@ export interface MemoryCoordinator {
    * because the signer and the verifier would be the same process. Throws the same errors as
    * `askCoordinator`.
    */
-  issue(facts: ProcessFacts, key: KeyObject): IssuedIdentity;
+  issue(facts: ProcessFacts, key: KeyObject, actors?: readonly string[]): IssuedIdentity;
   /** Sets a manifest with these apps and their signers, unless it is already current. */
   name(apps: ReadonlyMap<string, readonly string[]>): Promise<void>;
   /** Whether the current manifest lists the app with this signer. */
@@ -223,15 +223,17 @@ export async function startMemoryCoordinator(
       named = apps;
     },
     allows: (app, signer) => named?.get(app)?.includes(signer) === true,
-    issue: (facts, key) => {
+    issue: (facts, key, actors = []) => {
       const issuedAtMs = clock.now();
       const claims = claimsOf({ ...facts, nodeKey: keys.nodeKey, issuedAtMs });
       const publicKey = createPublicKey(key).export({ type: 'spki', format: 'der' });
       try {
-        const state = cell.take();
-        const { referenceValues } = state.manifest;
-        const proven = appraise({ kind: 'process', claims }, referenceValues, issuedAtMs);
-        return parts.issue(state, proven, publicKey);
+        return parts.flows.issueInProcess(facts.instance, actors, () => {
+          const state = cell.take();
+          const { referenceValues } = state.manifest;
+          const proven = appraise({ kind: 'process', claims }, referenceValues, issuedAtMs);
+          return parts.issue(state, proven, publicKey);
+        });
       } catch (error) {
         throw explained(error, 'the built-in Coordinator', true);
       }

@@ -5,9 +5,11 @@ import { COORDINATOR_IDENTITY } from '../../../machines/coordinator/identities.t
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import { certificateError } from '../../../machines/workload/certificate-errors.ts';
+import type { FlowSource } from '../../system/flows/flow-log.ts';
 import { createProcessIssuer, type ProcessFacts } from '../attest/process-evidence.ts';
 import { createValidator } from '../attest/validator.ts';
 import { createTlsIdentity } from '../attested-tls/tls-identity.ts';
+import { recordCertificateRequest } from '../coordinator-flows.ts';
 import { connectMeshApi, connectUserApi } from '../rpc/client.ts';
 import type { Certifier, Standing } from './certifier.ts';
 import type { CoordinatorSource } from './coordinator-link.ts';
@@ -15,6 +17,8 @@ import type { IssuedIdentity } from './identity-files.ts';
 
 export interface Asking extends CoordinatorSource {
   readonly clock: Clock;
+  /** The tree whose Flows view shows the requests. */
+  readonly tree?: FlowSource | undefined;
 }
 
 /** The timeout for the handshake with one address, and separately for the call. */
@@ -81,8 +85,9 @@ export async function askCoordinator(
   facts: ProcessFacts,
   key: KeyObject,
   signal: AbortSignal,
+  actors: readonly string[] = [],
 ): Promise<IssuedIdentity> {
-  const { keys, nodeKey, clock } = asking;
+  const { keys, nodeKey, clock, tree: source = { snapshotOf: () => undefined } } = asking;
   const identity = createTlsIdentity(clock.now(), key);
   const issuer = createProcessIssuer(nodeKey, facts, clock);
   const validator = createValidator(
@@ -97,10 +102,18 @@ export async function askCoordinator(
     if (at >= addresses.length && !hasMoved(last)) break;
     let isAttested = false;
     try {
-      await using client = await connectMeshApi({ ...options, host, port });
-      if (client.peer.identity !== COORDINATOR_IDENTITY) throw noCoordinator(`${host}:${port}`);
-      isAttested = true;
-      return await newMeshCert(client, signal);
+      const request = {
+        holder: facts.instance,
+        coordinator: `${host}:${port}`,
+        publicKey: identity.publicKey,
+      };
+      return await recordCertificateRequest({ source, actors }, request, async (onAttested) => {
+        await using client = await connectMeshApi({ ...options, host, port });
+        if (client.peer.identity !== COORDINATOR_IDENTITY) throw noCoordinator(`${host}:${port}`);
+        isAttested = true;
+        onAttested();
+        return await newMeshCert(client, signal);
+      });
     } catch (error) {
       const found = isRefusedForClock(error) ? await clockFault({ ...options, host, port }) : null;
       last = explained(found ?? error, `the Coordinator at ${host}:${port}`, isAttested);

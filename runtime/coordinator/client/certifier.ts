@@ -18,7 +18,12 @@ export interface Certifier {
   /** Whether the Coordinator runs in this process and allows every deployed app. */
   readonly isBuiltIn: boolean;
   /** See `askCoordinator`. */
-  ask(facts: ProcessFacts, key: KeyObject, signal: AbortSignal): Promise<IssuedIdentity>;
+  ask(
+    facts: ProcessFacts,
+    key: KeyObject,
+    signal: AbortSignal,
+    actors?: readonly string[],
+  ): Promise<IssuedIdentity>;
   /** Resolves with undefined if no Coordinator responds. Never rejects. */
   standing(): Promise<Standing | undefined>;
 }

@@ -58,6 +58,7 @@ export interface MeshIdentitiesOptions extends Pick<
   'paths' | 'repo' | 'clock'
 > {
   readonly link: CoordinatorLink | undefined;
+  readonly tree?: BuiltInOptions['tree'];
   readonly own: (CoordinatorParts & Pick<MeshCoordinator, 'replaceRoot'>) | undefined;
   readonly builtIn?:
     | (Pick<BuiltInOptions, 'share' | 'tree'> & { readonly fabric: Fabric })
@@ -76,7 +77,11 @@ async function certifierFor(options: MeshIdentitiesOptions): Promise<Certifier |
     ? await sourceOf(link, paths.home)
     : own && (await sourceOfOwn(own, paths.home));
   if (source !== undefined)
-    return (await import('./ask-coordinator.ts')).certifierOf({ ...source, clock });
+    return (await import('./ask-coordinator.ts')).certifierOf({
+      ...source,
+      clock,
+      tree: options.tree,
+    });
   if (builtIn === undefined) return undefined;
   const planned = () => plannedIn(builtIn.fabric, options.repo);
   if (!hasOwnCoordinator(paths.home))

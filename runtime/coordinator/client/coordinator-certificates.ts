@@ -2,6 +2,7 @@
  * Obtains mesh certificates from a Coordinator and writes them to files. Loaded only if the mesh
  * has a Coordinator.
  */
+import { EDGE_CERTIFICATE, certificatePath } from '../../../actors/workload/paths.ts';
 import type { KeyObject } from 'node:crypto';
 import { join } from 'node:path';
 import type { Certificates } from '../../../actors/workload/ports/certificates.ts';
@@ -143,7 +144,12 @@ export function createCertificates(options: CertificatesOptions): MeshCertificat
     const own =
       subject.kind === 'edge' ? { key: await newKey(), isNew: true } : await keyIn(folder);
     const facts = await factsOf(subject);
-    const issued = await semaphore.run(() => certifier.ask(facts, own.key, signal), signal);
+    const actor =
+      subject.kind === 'edge' ? EDGE_CERTIFICATE : certificatePath(subject.node, subject.instance);
+    const issued = await semaphore.run(
+      () => certifier.ask(facts, own.key, signal, [actor]),
+      signal,
+    );
     const held = { ...checkIssued(issued, own.key, clock.now()), isRenewed: !own.isNew };
     const pem = await writeIdentity(folder, issued, own, signal);
     if (subject.kind === 'edge') onEdge(pem, held.spiffeId);

@@ -21,6 +21,7 @@ import { gossipTree } from '../gossip-tree.ts';
 import { metaCodec } from '../meta-codec.ts';
 import { createReconciler } from '../reconcile/reconciler.ts';
 import { openPeerStore } from '../store/peer-store.sqlite.ts';
+import { SyncFlows } from '../sync-flow.ts';
 import { PEER_API } from './control-socket.ts';
 import { followGroups } from './group-api.ts';
 import { acceptedBy } from './invitations.ts';
@@ -112,10 +113,12 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
     const peerHost = host === undefined ? ownHost(paths, options) : hostIn(host);
     const root = `${peerHost.path}/${GOSSIP_ID}`;
     const notes = new SessionNotes(peerHost.supervision, root);
+    const flows = new SyncFlows(peerHost.supervision, root, own);
+    const { report } = flows;
     const ports: GossipPorts = {
       clock,
       random,
-      store: notes.listenTo(store),
+      store: flows.listenTo(notes.listenTo(store)),
       relay: { post: postToFirst(relays.watches) },
       inboxes: relays.watches.map(({ client }) => client),
       signer: own,
@@ -125,6 +128,7 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
       tree: peerHost.supervision,
       root,
       counters,
+      report,
       warn,
     };
     const tree = await peerHost.start(gossipTree(ports));
@@ -146,7 +150,7 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
       tree.send(`${root}/${SYNC_ID}`, { type: 'peers.changed' });
       return row;
     };
-    const round = { ...parts, tree, root, notes, counters };
+    const round = { ...parts, tree, root, notes, counters, report };
     const control: PeerControl = {
       ...api,
       addPeer: async (peer) => triggerSync(await api.addPeer(peer)),

@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import type { GossipCounters } from '../../../actors/gossip/counters.ts';
 import { SYNC_ID, inboxId, requesterPath } from '../../../actors/gossip/paths.ts';
 import type { PeerRecord, PeerStore } from '../../../actors/gossip/ports/peer-store.ts';
-import type { Supervision } from '../../../actors/gossip/ports/services.ts';
+import type { GossipPorts, Supervision } from '../../../actors/gossip/ports/services.ts';
 import type { RequesterContext, SessionTally } from '../../../machines/gossip/requester.machine.ts';
 import {
   QUERY_INTERVAL_MS,
@@ -19,7 +19,7 @@ import type { SyncPeer, SyncStep } from './peer-control.ts';
 import type { OpenedRelays } from './relays.ts';
 import { iso } from './rows.ts';
 
-export interface RoundParts {
+export interface RoundParts extends Pick<GossipPorts, 'report'> {
   readonly store: PeerStore;
   readonly tree: Pick<Supervision, 'send'>;
   readonly root: string;
@@ -111,6 +111,10 @@ export async function* syncRound(
       relay: relayInUse(relays.watches.map((relay) => relay.row()))?.state ?? 'unknown',
       isEnded: isRead && isSent && peers.every(({ state }) => state === 'ended'),
     };
+    if (step.isEnded)
+      for (const { peerId, outcome, nextAt } of peers)
+        if (outcome === 'interval' && nextAt !== null)
+          parts.report?.({ type: 'limited', peer: peerId, nextAt });
     const text = JSON.stringify(step);
     if (text !== last) yield step;
     last = text;

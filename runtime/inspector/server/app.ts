@@ -186,6 +186,13 @@ function look(app: Hono<Env>, options: AppOptions): void {
   app.get('/api/actors/:path{.+}', (context) =>
     answered(context, ask(context, { what: 'actor', path: context.req.param('path') })),
   );
+  app.get('/api/flows', (context) => answered(context, ask(context, { what: 'flows' })));
+  app.get('/api/flows/:id', (context) =>
+    answered(context, ask(context, { what: 'flow', id: Number(context.req.param('id')) })),
+  );
+  app.get('/api/flows/charts/:name', (context) =>
+    answered(context, ask(context, { what: 'flowChart', machine: context.req.param('name') })),
+  );
   app.get('/api/cluster', (context) =>
     answered(context, ask(context, { what: 'cluster', find: context.req.query('find') ?? '' })),
   );

@@ -32,7 +32,13 @@ export type ToServer =
   | { readonly type: 'invite' | 'inviteStately'; readonly token: string }
   | { readonly type: 'stately'; readonly receiver: number; readonly frames: readonly string[] };
 
+export type FlowsQuestion =
+  | { readonly what: 'flows' }
+  | { readonly what: 'flow'; readonly id: number }
+  | { readonly what: 'flowChart'; readonly machine: string };
+
 export type Question =
+  | FlowsQuestion
   | { readonly what: 'tree' | 'log' | 'machines' | 'members' }
   | { readonly what: 'inspector'; readonly machine: string }
   | { readonly what: 'traffic'; readonly app: string; readonly startsMs: readonly number[] }

@@ -1,4 +1,5 @@
 import { render } from 'preact';
+import { followFlows } from './flows/flow-store.ts';
 import { connect } from './live.ts';
 import { Page } from './parts/page.tsx';
 import { followTheme } from './parts/theme.ts';
@@ -10,6 +11,7 @@ import './style/frame.css';
 import './style/actors.css';
 import './style/chart.css';
 import './style/log.css';
+import './style/flows.css';
 import './style/pages.css';
 import './style/posts.css';
 import './style/apps.css';
@@ -24,4 +26,5 @@ if (place)
     </WithSession>,
     place,
   );
+followFlows();
 void enter().then(connect);

@@ -1,6 +1,14 @@
 /** The view in the address, so that a link shows what its writer saw. */
 
-export type PageName = 'apps' | 'nodes' | 'messages' | 'actors' | 'machines' | 'events' | 'cluster';
+export type PageName =
+  | 'apps'
+  | 'nodes'
+  | 'messages'
+  | 'actors'
+  | 'machines'
+  | 'events'
+  | 'cluster'
+  | 'flows';
 
 export interface Route {
   readonly page: PageName;
@@ -22,7 +30,16 @@ export const PINS_MAX = 3;
 
 /** Views of the same actors. */
 export const ACTOR_PAGES: readonly PageName[] = ['actors', 'machines', 'events'];
-export const PAGES: readonly PageName[] = ['apps', 'nodes', 'messages', ...ACTOR_PAGES, 'cluster'];
+export const PAGES: readonly PageName[] = [
+  'apps',
+  'nodes',
+  'messages',
+  ...ACTOR_PAGES,
+  'cluster',
+  'flows',
+];
+/** Pages that show one server at a time. */
+export const SERVER_PAGES: readonly PageName[] = [...ACTOR_PAGES, 'flows'];
 
 /** Reads `#/actors/mesh/agents/node-1/hello?at=812&filter=restarts%3E0`; what is not known is home. */
 export function routeOf(hash: string): Route {
@@ -31,7 +48,7 @@ export function routeOf(hash: string): Route {
   const page = PAGES.find((one) => one === name) ?? (name === 'mesh' ? 'nodes' : 'actors');
   const parameters = new URLSearchParams(query);
   const at = Number(parameters.get('at') ?? Number.NaN);
-  const machine = ACTOR_PAGES.includes(page) ? parameters.get('machine') : null;
+  const machine = SERVER_PAGES.includes(page) ? parameters.get('machine') : null;
   return {
     ...(machine !== null && { machine }),
     page,
@@ -61,7 +78,7 @@ export function hashOf({ page, subject, at, filter, pins, recording, machine }: 
   if (filter !== '') parameters.set('filter', filter);
   for (const pin of pins) parameters.append('pin', pin);
   if (recording !== null) parameters.set('recording', recording);
-  if (machine !== undefined && ACTOR_PAGES.includes(page)) parameters.set('machine', machine);
+  if (machine !== undefined && SERVER_PAGES.includes(page)) parameters.set('machine', machine);
   const query = parameters.toString().replaceAll('%2F', '/');
   return `#/${page}${path}${query === '' ? '' : `?${query}`}`;
 }

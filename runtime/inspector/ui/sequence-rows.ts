@@ -22,7 +22,10 @@ export interface SequenceRows {
 
 const WANTED: readonly string[] = ['event', 'crash', 'restart', 'start', 'stop'];
 
-/** The newest messages of these actors, oldest first. */
+/** Lanes for the actors that exchange the most messages with the selected ones. */
+const PARTNERS_MAX = 4;
+
+/** Returns the newest messages of these actors, oldest first. */
 export function sequenceOf(rows: readonly LogRow[], paths: readonly string[]): SequenceRows {
   const own = new Set(paths);
   const found: LogRow[] = [];
@@ -32,16 +35,31 @@ export function sequenceOf(rows: readonly LogRow[], paths: readonly string[]): S
       found.push(row);
   }
   found.reverse();
-  const hasOthers = found.some(
-    ({ path, source, kind }) => !own.has(path) || (kind === 'event' && !own.has(source ?? '')),
+  const ends = found.map((row) => ({ row, from: senderOf(row, own), to: row.path }));
+  const counts = Map.groupBy(
+    ends.flatMap(({ from, to }) => [from, to]),
+    (path) => path,
   );
-  const lanes = hasOthers ? [OTHERS, ...paths] : [...paths];
-  const placeOf = (path: string | undefined): number => Math.max(0, lanes.indexOf(path ?? OTHERS));
+  const partners = [...counts]
+    .filter(([path]) => path !== OTHERS && !own.has(path))
+    .toSorted(([, a], [, b]) => b.length - a.length)
+    .slice(0, PARTNERS_MAX)
+    .map(([path]) => path)
+    .toSorted();
+  const named = [...paths, ...partners];
+  const lanes = [...counts.keys()].every((path) => named.includes(path))
+    ? named
+    : [OTHERS, ...named];
+  const placeOf = (path: string): number => Math.max(0, lanes.indexOf(path));
   return {
     lanes,
-    messages: found.map((row) => {
-      const to = placeOf(row.path);
-      return { row, to, from: row.kind === 'event' ? placeOf(row.source) : to };
-    }),
+    messages: ends.map(({ row, from, to }) => ({ row, from: placeOf(from), to: placeOf(to) })),
   };
+}
+
+/** What a machine has invoked or spawned shares the machine's lane, unless it is selected itself. */
+function senderOf({ kind, path, source }: LogRow, own: ReadonlySet<string>): string {
+  if (kind !== 'event') return path;
+  if (source === undefined) return OTHERS;
+  return source.startsWith(`${path}/`) && !own.has(source) ? path : source;
 }

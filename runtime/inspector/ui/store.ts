@@ -4,7 +4,15 @@ import type { Chart } from '../../charts/chart.ts';
 import type { Layout } from '../../charts/geometry.ts';
 import { filterOf } from './filter.ts';
 import { isInternal, childrenOf, treeRows } from './tree-rows.ts';
-import { ACTOR_PAGES, PAGES, PINS_MAX, hashOf, routeOf, type Route } from './route.ts';
+import {
+  ACTOR_PAGES,
+  PAGES,
+  PINS_MAX,
+  SERVER_PAGES,
+  hashOf,
+  routeOf,
+  type Route,
+} from './route.ts';
 import type { ClusterView, CoverageView, Members, RecordingInfo, Views } from './views.types.ts';
 import type { ActorDetails, ActorRow, LogRow, MachineRow } from './wire.types.ts';
 
@@ -38,6 +46,8 @@ export const seesAll = signal(true);
 export const hasMesh = signal(false);
 /** Whether the tree has keyed actors. */
 export const hasCluster = signal(false);
+/** Whether the tree records flows. */
+export const hasFlows = signal(false);
 export const cluster = signal<ClusterView | undefined>(undefined);
 /** Why the chosen actor could not be read. */
 export const whyAbsent = signal<string | undefined>(undefined);
@@ -84,6 +94,7 @@ export const mayChangeApps = computed(() => canChange.value && recording.value =
 export const pages = computed(() =>
   PAGES.filter((page) => {
     if (!seesAll.value) return page === 'apps';
+    if (page === 'flows') return recording.value === null && (hasMesh.value || hasFlows.value);
     return page === 'cluster' ? hasCluster.value : hasMesh.value || ACTOR_PAGES.includes(page);
   }),
 );
@@ -159,7 +170,7 @@ export function go(change: Partial<Route>): void {
   if (isElse && !('at' in change)) Object.assign(next, { at: momentElsewhere() });
   // Another subject is a place to come back to; a step or a letter of a filter is not.
   history[isElse ? 'pushState' : 'replaceState'](null, '', hashOf(next));
-  route.value = ACTOR_PAGES.includes(next.page) ? next : { ...next, machine: undefined };
+  route.value = SERVER_PAGES.includes(next.page) ? next : { ...next, machine: undefined };
 }
 
 /** The address of a page, with what is looked at kept where it means something there. */

@@ -2,7 +2,7 @@
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
 import { createEdgeLogic } from '../../../actors/workload/edge.actor.ts';
-import type { EdgeAppSettings } from '../../../actors/workload/ports/edge.ts';
+import type { EdgeTarget, EdgeAppSettings } from '../../../actors/workload/ports/edge.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
 import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
 import type { Repo } from '../../../actors/workload/ports/spore.ts';
@@ -67,6 +67,8 @@ export interface EdgeParts {
   readonly paths: HomePaths;
   readonly settings: EdgeSettings;
   readonly https: Https | undefined;
+  /** Called after the routes of an app were published. */
+  readonly onRoutes?: (app: string, targets: readonly EdgeTarget[]) => void;
 }
 
 /**
@@ -218,7 +220,12 @@ export function composeEdge(parts: EdgeParts, port: number, stack: AsyncDisposab
   let edge: Edge | undefined;
   const edgeLogic = createEdgeLogic({
     fabric,
-    routes: parts.services ?? routes,
+    routes: {
+      publish: (app, targets, settings) => {
+        (parts.services ?? routes).publish(app, targets, settings);
+        parts.onRoutes?.(app, targets ?? []);
+      },
+    },
     machineOf: (node) => machines?.machineOf(node),
     settingsOf: settingsOf(parts),
     warn: ports.warn,

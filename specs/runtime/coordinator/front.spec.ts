@@ -27,6 +27,7 @@ import {
   COORDINATOR_IDENTITY,
 } from '../../support/coordinator/coordinator-world.ts';
 import { until } from '../../support/until.ts';
+import { CoordinatorFlows } from '../../../runtime/coordinator/coordinator-flows.ts';
 
 const { signal } = new AbortController();
 const coded = (code) => ({ code: `MESH_ERR_${code}` });
@@ -46,6 +47,7 @@ async function front({ isSet = true, ...options } = {}) {
     ports: member.ports,
     issuer: issuerOf(SERVER_SPORE),
     userApi: {},
+    flows: new CoordinatorFlows('front', { snapshotOf: () => undefined }, 'coordinator'),
     limits: { handshakeTimeoutMs: 60_000 },
     onRefused: () => undefined,
     ...options,

@@ -92,6 +92,7 @@ const IMPORT_TABLE: readonly ImportRow[] = [
       'runtime/charts/',
       'runtime/coordinator/',
       'runtime/gossip/',
+      'runtime/system/flows/flow.types.ts',
       'runtime/workload/',
     ],
     packages: ['preact', '@preact/signals'],

@@ -16,7 +16,7 @@ import {
   pages,
   title,
 } from '../store.ts';
-import { ACTOR_PAGES, type PageName } from '../route.ts';
+import { ACTOR_PAGES, SERVER_PAGES, type PageName } from '../route.ts';
 import { hasLogins } from '../login.ts';
 import { Account } from './account.tsx';
 import { Icon, IconButton, Mark } from './icon.tsx';
@@ -30,6 +30,7 @@ const NAMES: Readonly<Record<PageName, string>> = {
   machines: 'Machines',
   events: 'Events',
   cluster: 'Cluster',
+  flows: 'Flows',
 };
 
 /** Whether what is seen moves: live, held, recorded, or cut off. */
@@ -147,7 +148,7 @@ export function Header() {
             Close recording
           </button>
         )}
-        {!recording.value && isOfActors && <MachineChoice />}
+        {!recording.value && SERVER_PAGES.includes(present) && <MachineChoice />}
         {!recording.value && isOfActors && <Hold />}
         <IconButton
           icon="keys"

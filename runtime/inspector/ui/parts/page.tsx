@@ -1,5 +1,6 @@
 import type { ComponentChild } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
+import { FlowsPage } from '../flows/flows-page.tsx';
 import { hasLogins } from '../login.ts';
 import { heardAtMs, isHelpOpen, isLive, members, notice, route, title } from '../store.ts';
 import { timeOfDay } from '../names.ts';
@@ -49,6 +50,7 @@ const CONTENTS: Readonly<Record<PageName, () => ComponentChild>> = {
   ),
   machines: () => <MachineList />,
   cluster: () => <ClusterPage />,
+  flows: () => <FlowsPage />,
   messages: () => <MessagesPage />,
   events: () => <EventLog isWhole={true} />,
 };

@@ -28,12 +28,21 @@ describe('sequenceOf', () => {
     );
   });
 
-  it('puts everybody else into one lane', () => {
+  it('gives senders and receivers a lane, and draws only unknown senders from others', () => {
     const rows = [row(1, 'a', { source: 'x' }), row(2, 'y', { source: 'a' }), row(3, 'a')];
     expect(drawn(rows, ['a'])).toEqual({
-      lanes: ['others', 'a'],
-      messages: ['1: others → a', '2: a → others', '3: others → a'],
+      lanes: ['others', 'a', 'x', 'y'],
+      messages: ['1: x → a', '2: a → y', '3: others → a'],
     });
+  });
+
+  it("draws the events of a machine's own children on the machine's lane", () => {
+    expect(drawn([row(1, 'a', { source: 'a/0.probe' })], ['a']).messages).toEqual(['1: a → a']);
+  });
+
+  it('has lanes for only the four busiest partners', () => {
+    const rows = [...'bcdeffedc'].map((source, index) => row(index, 'a', { source }));
+    expect(drawn(rows, ['a']).lanes).toEqual(['others', 'a', 'c', 'd', 'e', 'f']);
   });
 
   it('marks what happens to an actor on its own lane, and leaves out timers and strangers', () => {

@@ -1,0 +1,17 @@
+import type { MetaAnswer, MetaQuestion } from '../../../machines/gossip/meta-message.schema.ts';
+import type { StoredCounts } from '../../../machines/gossip/requester.machine.ts';
+import type { SessionOutcome } from '../../../machines/gossip/session-rules.ts';
+
+/** One step of a sync with `peer`, for the inspector's Flows view. */
+export type SyncReport = { readonly peer: string } & (
+  | { readonly type: 'sending' | 'received'; readonly message: MetaQuestion | MetaAnswer }
+  | { readonly type: 'unsent'; readonly message: MetaQuestion | MetaAnswer; readonly code: string }
+  | { readonly type: 'compared'; readonly missing: number }
+  | { readonly type: 'verified'; readonly valid: number; readonly authors: readonly string[] }
+  | { readonly type: 'stored'; readonly counts: StoredCounts }
+  | { readonly type: 'closed'; readonly outcome: SessionOutcome }
+  /** This peer does not answer, because `peer` has exceeded a limit. */
+  | { readonly type: 'refused'; readonly session: string; readonly code: string }
+  /** A sync was requested, but `peer` was already queried in this interval. */
+  | { readonly type: 'limited'; readonly nextAt: string }
+);
