@@ -103,7 +103,7 @@ describe('createHomeOwner', () => {
       admit({ digest: 'cd'.repeat(32), app: 'No App' }),
     );
     expect(after).toMatchObject({ state: 'ready', generation: 1 });
-    expect(after.warnings.join()).toContain('naming No App in the mesh manifest');
+    expect(after.warnings.join()).toContain('adding No App to the mesh manifest');
   });
 
   it('fetches its share again when it was lost before it was kept', async () => {

@@ -237,7 +237,7 @@ describe('AcmeOrders', { ...needs('pebble', 'openssl'), tags: ['slow'] }, () => 
     for (const [text, options, problem] of [
       ['', {}, /external account binding: set `acme_eab_kid`/],
       ['hmac = hunter2', { binding }, /^(?!.*hunter2).*eab\.key must contain only the HMAC key/],
-      ['A'.repeat(64), { binding }, /no account: check `acme_eab_kid`/],
+      ['A'.repeat(64), { binding }, /not create an account: check `acme_eab_kid`/],
     ] as const) {
       writeFileSync(world.keyFile, text);
       const orders = world.order(options);

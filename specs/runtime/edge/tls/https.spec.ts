@@ -253,7 +253,7 @@ describe('a certificate', needs('openssl'), () => {
     const causes = ['certificate 2 of 2 in the file is damaged', 'is binary', 'ENOENT', 'expired on'];
     expect(told).toEqual(causes.map((cause) => expect.stringContaining(cause)));
     expect(https?.certificates.covers('old.test')).toBe(true);
-    expect(https?.certificateOf('old.test').problem).toMatch(/has ended/);
+    expect(https?.certificateOf('old.test').problem).toMatch(/has expired/);
     expect(https?.certificateOf('cut.test').problem).toMatch(/cut\.pem.*damaged/);
     expect(() => checkCertificateFiles(files)).toThrow(
       errorWith('MESH_ERR_EDGE_CERTIFICATE', /cut\.pem.*2 of 2/),

@@ -100,7 +100,7 @@ describe('HeadParser', () => {
     };
     expect(found('get / HTTP/1.1\r\n')).toMatch(/upper-case/);
     expect(found('GET / HTTP/1.1\r\n X: a\r\n')).toMatch(/whitespace/);
-    expect(found('GET / HTTP/1.1\r\nX : a\r\n')).toMatch(/no token/);
+    expect(found('GET / HTTP/1.1\r\nX : a\r\n')).toMatch(/invalid header name/);
     expect(found('GET / HTTP/1.1\r\nX: a\nb\r\n')).toMatch(/LF without CR/);
     expect(found('GET / HTTP/1.1\r\nX: a\0b\r\n')).toMatch(/control character/);
     expect(found('GET / HTTP/3.0\r\n')).toMatch(/version other/);
