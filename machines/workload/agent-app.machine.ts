@@ -23,7 +23,7 @@ export interface Live extends Revision {
   readonly version: string;
 }
 
-/** What the slot should run now, and whether it may take traffic as soon as it is ready. */
+/** The revision that the slot should run now, and whether it may take traffic as soon as it is ready. */
 export interface Goal extends Revision {
   readonly generation: number;
   readonly version: string;

@@ -130,7 +130,7 @@ export const FABRIC_ERRORS = {
       'renamed and kept (see the details), and the mesh starts with an empty state.',
   },
   MESH_ERR_FABRIC_SCHEMA_NEWER: {
-    hint: 'Use the newer version of `mesh`, or another state folder.',
+    hint: 'Use the newer version of `mesh`, or another state directory.',
     explain: 'The database was written by a newer version of `mesh`. It was not changed.',
   },
 } as const;

@@ -279,7 +279,7 @@ const optional = {
     .max(168 * HOUR_MS)
     .exactOptional(),
   /**
-   * What a job or worker does on a server that has lost quorum. Default: `stop`. With `run`, it may
+   * Behaviour of a job or worker on a server without quorum. Default: `stop`. With `run`, it may
    * run twice.
    */
   withoutMajority: z.enum(['stop', 'run']).exactOptional(),

@@ -237,7 +237,7 @@ export interface Deployment {
 }
 
 /**
- * What a slot is allowed to do. `hold`: change nothing yet. `launch`: start a candidate, and leave
+ * The permission of a slot. `hold`: change nothing yet. `launch`: start a candidate, and leave
  * the traffic where it is. `serve`: a candidate that is ready takes the traffic.
  */
 export type Permission = 'hold' | 'launch' | 'serve';

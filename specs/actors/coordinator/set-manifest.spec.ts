@@ -200,12 +200,12 @@ describe('setManifest refuses, and changes nothing:', () => {
     ['a wildcard', manifestBytes(withPolicy({ san: ['*.local'] })), 'host name'],
     ['a URI as SAN', manifestBytes(withPolicy({ san: ['spiffe://a/b'] })), 'host name'],
     ['half an address', manifestBytes(withPolicy({ san: ['10.0.0'] })), 'host name'],
-    ['a SAN twice', manifestBytes(withPolicy({ san: ['a', 'a'] })), 'twice'],
+    ['a SAN twice', manifestBytes(withPolicy({ san: ['a', 'a'] })), 'duplicate'],
     ['another role', manifestBytes(withPolicy({ role: 'root' })), 'role'],
     [
       'a seed owner whose key is none',
       manifestBytes({ seedShareOwnerKeys: [Buffer.alloc(300).toString('base64')] }),
-      'no RSA key',
+      'must be an RSA key',
     ],
     [
       'hardware required beside process evidence',

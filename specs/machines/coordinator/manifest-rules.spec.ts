@@ -42,13 +42,13 @@ describe('checkManifestRules', () => {
       'a Coordinator that any node could be',
       { [COORDINATOR]: open },
       software,
-      'any node could take it',
+      'any node could claim it',
     ],
     [
       'an edge that any node could be',
       { [OTHER]: { ...open, role: 'edge' } },
       software,
-      'any node could take it',
+      'any node could claim it',
     ],
     [
       'a Coordinator whose key counts for nothing',
@@ -60,19 +60,19 @@ describe('checkManifestRules', () => {
       'a Coordinator by its key where hardware is required',
       { [COORDINATOR]: coordinator },
       hardware,
-      'names no measurement',
+      'lists no measurement',
     ],
     [
       'a workload without a measurement where hardware is required',
       { [APP]: app },
       hardware,
-      'names no measurement',
+      'lists no measurement',
     ],
     [
       'a measurement that nobody defines',
       { [APP]: { ...app, measurements: ['other'] } },
       hardware,
-      'names the measurement other',
+      'lists the measurement other',
     ],
     [
       'two apps that share an address',

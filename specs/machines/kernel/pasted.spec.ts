@@ -5,7 +5,7 @@ describe('pastedIn', () => {
   it.each([
     ['```json\n{}\n```', 'code fence'],
     ['{\n"a":\u00A01}', 'no-break space'],
-    ['{}\u200B', 'cannot be seen'],
+    ['{}\u200B', 'invisible character'],
     ['{“a”: 1}', 'curly quotes'],
     ['{"“a”": 1,\n"b"}', /expected ":"\.$/],
   ])('names what was pasted into the line of a fault: %j', (text, found) => {
