@@ -207,7 +207,7 @@ describe('createAuthorities', () => {
     const other = ofCurve('P-256').privateKey.export({ type: 'pkcs8', format: 'der' });
     for (const bytes of [other, new Uint8Array(), randomBytes(185)])
       expect(() => authorities.create(nodeKeyring.createSeed(), new Secret(bytes))).toThrow(
-        errorWith('MESH_ERR_COORDINATOR_PEER_REFUSED', ` ${bytes.length} bytes`),
+        errorWith('MESH_ERR_COORDINATOR_PEER_REFUSED', `(${bytes.length} bytes)`),
       );
   });
 });

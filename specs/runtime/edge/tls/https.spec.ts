@@ -250,7 +250,12 @@ describe('a certificate', needs('openssl'), () => {
       random: systemRandom,
       warn: (_, error) => void told.push(String(error)),
     });
-    const causes = ['certificate 2 of 2 in the file is damaged', 'is binary', 'ENOENT', 'expired on'];
+    const causes = [
+      'certificate 2 of 2 in the file is damaged',
+      'is binary',
+      'ENOENT',
+      'expired on',
+    ];
     expect(told).toEqual(causes.map((cause) => expect.stringContaining(cause)));
     expect(https?.certificates.covers('old.test')).toBe(true);
     expect(https?.certificateOf('old.test').problem).toMatch(/has expired/);
