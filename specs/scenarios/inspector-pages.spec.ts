@@ -436,7 +436,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await using at = await world({ hash: '#/actors/house/door', sources: { mesh: sampleMesh() } });
     await at.page.locator('svg.chart').waitFor();
     const seen: string[] = [];
-    for (let presses = 0; presses < 18; presses++) {
+    for (let presses = 0; presses < 19; presses++) {
       await at.page.keyboard.press('Tab');
       seen.push(await focused(at.page));
     }
