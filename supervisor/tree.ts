@@ -251,15 +251,14 @@ export class RootedTree implements Tree {
 
   send(path: string, event: EventObject): boolean {
     assertEvent(path, event);
-    if (!this.#scope.inspection.isEmpty) this.#noteSender(event);
-    return this.mail(path, event, undefined);
+    const caller = this.#scope.inspection.isEmpty ? undefined : this.#caller();
+    return this.mail(path, event, undefined, caller);
   }
 
-  /** The sender is only shown. The event is still delivered as one from outside the tree. */
-  #noteSender(event: EventObject): void {
+  /** The actor of this tree in whose asynchronous context the current code runs. */
+  #caller(): Cell | undefined {
     const owner = this.#options.attribute?.owner?.();
-    const isActor = owner instanceof Cell && owner.host === this.#scope.host;
-    this.#scope.inspection.sent(event, isActor ? owner.top.path : undefined);
+    return owner instanceof Cell && owner.host === this.#scope.host ? owner.top : undefined;
   }
 
   async ask(path: string, event: EventObject, options: AskOptions = {}): Promise<EventObject> {
@@ -285,9 +284,14 @@ export class RootedTree implements Tree {
     );
   }
 
-  protected mail(path: string, event: EventObject, source: AnyActorRef | undefined): boolean {
+  protected mail(
+    path: string,
+    event: EventObject,
+    source: AnyActorRef | undefined,
+    caller?: Cell,
+  ): boolean {
     const found = this.#find(path);
-    if (found && !(found instanceof Supervisor)) return sendToChild(found, event, source);
+    if (found && !(found instanceof Supervisor)) return sendToChild(found, event, source, caller);
     const { asks } = this.#scope;
     if (asks.answer(path, event)) return true;
     const absent = asks.isAddress(path) ? 'late_answer' : 'not_found';

@@ -46,6 +46,7 @@ import {
   type Letter,
   type StoredLetter,
 } from './store.ts';
+import type { Cell } from '../delivery/cell.ts';
 
 /**
  * The polling interval for messages, replies and observed actors. A notification triggers an early
@@ -260,10 +261,16 @@ class KeyedTree extends RootedTree {
     return child?.durable && !child.placed ? LOCAL_SLOT : undefined;
   }
 
-  protected override mail(path: string, event: EventObject, source: AnyActorRef | undefined) {
+  protected override mail(
+    path: string,
+    event: EventObject,
+    source: AnyActorRef | undefined,
+    caller?: Cell,
+  ) {
     const kind = this.#kindAt(path);
     const { inbox } = this.#cluster;
-    if (!kind && (this.#inboxAt(path) ?? inbox) === inbox) return super.mail(path, event, source);
+    if (!kind && (this.#inboxAt(path) ?? inbox) === inbox)
+      return super.mail(path, event, source, caller);
     const reject = (error: CodedError | undefined): void => {
       this.scope.asks.lost(event);
       this.scope.letter(path, event, error?.code.endsWith('_FULL') ? 'mailbox_full' : 'ended');

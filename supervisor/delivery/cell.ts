@@ -11,6 +11,8 @@ import type { Lane, LaneScope, SenderContext } from './run-queue.ts';
 /** A queued event. */
 export interface Letter {
   readonly source: AnyActorRef | undefined;
+  /** The actor that called `tree.send`. It is set only during inspection, and does not affect delivery. */
+  readonly caller: Cell | undefined;
   readonly event: EventObject;
   /** The ID of the actor's own timer, if a timer sent the event. */
   readonly timer: string | undefined;
@@ -160,9 +162,10 @@ export class Cell implements Lane {
     return this.#head?.context;
   }
 
-  post(source: AnyActorRef | undefined, event: EventObject, timer?: string): void {
+  post(source: AnyActorRef | undefined, event: EventObject, timer?: string, caller?: Cell): void {
     const letter: Letter = {
       source,
+      caller,
       event,
       timer,
       context: this.host.senderContext(),

@@ -93,6 +93,7 @@ export function sendToChild(
   child: Child,
   event: EventObject,
   source: AnyActorRef | undefined,
+  caller?: Cell,
 ): boolean {
   if (child.isSupervisor) return refuse(child, event, 'supervisor');
   const { cell, mailbox, spec } = child;
@@ -101,7 +102,7 @@ export function sendToChild(
   if (cell && !cell.exit) {
     if (mailbox?.isStash && child.status === 'starting') return keep(child, event);
     if (mailbox && !hasRoom(child, mailbox, cell, event)) return false;
-    cell.post(source, event);
+    cell.post(source, event, undefined, caller);
     return true;
   }
   if (cell || child.status === 'restarting') return hold(child, event);

@@ -58,8 +58,6 @@ export class Inspection {
    * that costs as much as the event.
    */
   readonly #taken = new WeakMap<Inspected, readonly TransitionDefinition[] | undefined>();
-  /** The paths of actors that called `tree.send`, by event. */
-  #senders: WeakMap<EventObject, string> | undefined;
   #seq = 0;
 
   constructor(options: InspectionOptions) {
@@ -135,18 +133,11 @@ export class Inspection {
     const seq = ++this.#seq;
     const atMs = this.#options.clock.now();
     const type = 'event.delivered';
-    const sender = source ? source.path : this.#senders?.get(event);
     this.#add(
-      sender !== undefined
-        ? { type, seq, atMs, path, incarnation, event, source: sender }
+      source
+        ? { type, seq, atMs, path, incarnation, event, source: source.path }
         : { type, seq, atMs, path, incarnation, event },
     );
-  }
-
-  /** `tree.send` was called by the actor at `path`, or from outside the tree. */
-  sent(event: EventObject, path: string | undefined): void {
-    if (path === undefined) this.#senders?.delete(event);
-    else (this.#senders ??= new WeakMap()).set(event, path);
   }
 
   emitted({ path, incarnation }: Inspected, event: EventObject): void {
