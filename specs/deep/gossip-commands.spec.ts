@@ -144,7 +144,7 @@ describe('messages from the shell', () => {
       0,
       'alice: up to date\n1 message received\n',
     ]);
-    expect(synced.stderr).toContain('1 of 1 peer, 1 received, 0 to come');
+    expect(synced.stderr).toContain('1 of 1 peer, 1 received, 0 remaining');
     const rows = await at.data<MessageView[]>('msg', 'ls', '--home', 'bob');
     expect(rows.map((row) => [row.id, row.text, row.authorName])).toEqual([
       [id, 'hello, bob', 'alice'],
@@ -191,7 +191,7 @@ describe('messages from the shell', () => {
     const { exitCode, stdout } = await at.mesh(...line);
     const { error } = JSON.parse(stdout) as { error: { code: string; message: string } };
     expect([exitCode, error.code]).toEqual([1, 'MESH_ERR_PEER_SYNC']);
-    expect(error.message).toMatch(/away: .*answer/);
+    expect(error.message).toMatch(/away: no response/);
   });
 });
 

@@ -53,6 +53,6 @@ describe('the next step of mesh coordinator', () => {
     await server.end('SIGKILL');
     await server.start();
     await server.says('recovering');
-    expect((await own('recover')).stderr).toContain('Recovered: generation 3');
+    expect((await own('recover')).stderr).toContain('Recovered generation 3');
   });
 });

@@ -8,7 +8,10 @@ import { table } from '../../output/table.ts';
 import { upgradeOrder } from './upgrade-order.ts';
 
 const roleOf = ({ isVoter, hasStore, isLeading }: MachineView): string =>
-  [isVoter ? (hasStore ? 'issues certificates' : 'etcd member') : '', isLeading ? 'leads' : '']
+  [
+    isVoter ? (hasStore ? 'issues certificates' : 'etcd member (keeps plans)') : '',
+    isLeading ? 'leads' : '',
+  ]
     .filter(Boolean)
     .join(', ') || '-';
 
