@@ -116,6 +116,15 @@ export async function findMachine(name: string): Promise<AnyStateMachine> {
   throw chartError('MESH_ERR_CHART_UNKNOWN', `Cannot find the machine ${name}: ${why}.`);
 }
 
+/** The test models of a built-in machine, or undefined for any other name. */
+export async function builtInModels(
+  name: string,
+): Promise<readonly ModelOptions<AnyStateMachine>[] | undefined> {
+  if (!Object.hasOwn(MACHINES, name)) return undefined;
+  const { machines } = await import('./models/index.ts');
+  return machines[name as keyof typeof machines].models as readonly ModelOptions<AnyStateMachine>[];
+}
+
 /** Checks the shape, so that machines from another copy of XState are recognized too. */
 function isMachine(value: unknown): value is AnyStateMachine {
   const { root, config, implementations } = (value ?? {}) as Partial<AnyStateMachine>;

@@ -1,6 +1,10 @@
 import { describe, expect, it, beforeEach } from 'vitest';
 import { LEASE_MS, ONLY_MACHINE, type Plan } from '../../machines/workload/plan.ts';
-import { DIGEST_A, DIGEST_B, instanceRecord } from '../support/workload-samples.ts';
+import {
+  DIGEST_A,
+  DIGEST_B,
+  instanceRecord,
+} from '../../runtime/charts/models/workload-samples.ts';
 import {
   join,
   planRequest,

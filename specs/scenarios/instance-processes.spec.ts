@@ -4,7 +4,7 @@ import { instanceMachine } from '../../machines/workload/instance.machine.ts';
 import { coveringPaths } from '../support/model/covering-paths.ts';
 import { chartTransitions } from '../support/model/noting.ts';
 import { walkInstance } from '../support/model/real-instance.ts';
-import { instanceModel } from '../support/model/workload-models.ts';
+import { instanceModel } from '../../runtime/charts/models/workload-models.ts';
 
 const LANES = 3;
 

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { EventObject } from 'xstate';
+import { supervisorModel } from '../../runtime/charts/models/supervisor-model.ts';
 import { modelTests } from '../../runtime/charts/testing/index.ts';
 import { supervisorMachine, type SupervisorSpec } from '../../supervisor/index.ts';
 import { machineSuite } from '../support/machine.suite.ts';
@@ -7,20 +8,8 @@ import { iff, when } from '../support/model/invariants.ts';
 import { SupervisedWorld, child, deafMachine } from '../support/supervised.ts';
 import { settle } from '../support/virtual-clock.ts';
 
-const options = {
-  input: undefined,
-  samples: [
-    { type: 'start' },
-    { type: 'children.started' },
-    { type: 'group.ended' },
-    { type: 'stop' },
-    { type: 'children.stopped' },
-    { type: 'kill' },
-  ],
-} as const;
-
 machineSuite(supervisorMachine, {
-  ...options,
+  ...supervisorModel,
   invariants: {
     'runs only after its children have started': when(
       (s) => s.is('running') && !s.was('running'),
@@ -111,7 +100,7 @@ const UNTAKEN: Readonly<Record<string, string>> = {
 
 describe('supervisor, the real one,', () => {
   const tests = modelTests(supervisorMachine, {
-    events: options.samples,
+    events: supervisorModel.samples,
     // The other events are caused through a child or a new supervisor, and only where they are due.
     sendIgnored: (_, { type }) => type === 'stop',
     sut: async () => {

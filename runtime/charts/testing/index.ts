@@ -6,8 +6,8 @@
 export { modelTests } from './model-tests.ts';
 export type { ModelTest, ModelTestOptions, ModelTests, SystemUnderTest } from './model-tests.ts';
 export { testMachine, type MachineFailure, type MachineTest } from './test-machine.ts';
-export { edgePaths, exploreMachine, stateName } from './model-paths.ts';
-export type { EdgePath, Model, ModelOptions, ThrownStep } from './model-paths.ts';
+export { edgePaths, exploreMachine, graphOptions, stateName } from './model-paths.ts';
+export type { EdgePath, GraphOptions, Model, ModelOptions, ThrownStep } from './model-paths.ts';
 export { createProbe, startTestTree } from './test-tree.ts';
 export type { Probe, TestTools, TestTree } from './test-tree.ts';
 export { checkRelease } from '../releases/check-release.ts';

@@ -22,8 +22,9 @@ export class ModelCoverage {
   }
 
   /** Records a step. */
-  add(from: AnyMachineSnapshot, event: EventObject): void {
-    for (const id of takenBy(from, event)) this.#counts.set(id, (this.#counts.get(id) ?? 0) + 1);
+  add(from: AnyMachineSnapshot, event: EventObject, actorId?: string): void {
+    for (const id of takenBy(from, event, actorId))
+      this.#counts.set(id, (this.#counts.get(id) ?? 0) + 1);
   }
 
   coverage(): Coverage {
@@ -54,9 +55,13 @@ export class ModelCoverage {
  * The ids of the transitions that a step takes, including eventless ones and those triggered by
  * raised events.
  */
-export function takenBy(from: AnyMachineSnapshot, event: EventObject): readonly string[] {
+export function takenBy(
+  from: AnyMachineSnapshot,
+  event: EventObject,
+  actorId?: string,
+): readonly string[] {
   const taken: string[] = [];
-  const scope = inertScope(from, (seen) => {
+  const scope = inertScope(from, actorId, (seen) => {
     if (seen.type === '@xstate.microstep') taken.push(...seen._transitions.map(transitionIdOf));
   });
   from.machine.transition(from, event, scope);
@@ -71,10 +76,11 @@ const nothing = (): void => undefined;
  */
 export function inertScope(
   from?: AnyMachineSnapshot,
+  actorId?: string,
   inspect: (seen: InspectionEvent) => void = nothing,
 ): AnyActorScope {
   const self = createEmptyActor();
-  Object.assign(self, { _parent: self });
+  Object.assign(self, { _parent: self, id: actorId ?? self.id });
   const spawned = self.system.get;
   const children = Object.values<{ systemId?: string } | undefined>(from?.children ?? {});
   const get = (id: string): unknown => spawned(id) ?? children.find((one) => one?.systemId === id);

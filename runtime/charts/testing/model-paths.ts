@@ -27,6 +27,8 @@ import { inertScope, takenBy } from './model-coverage.ts';
 
 export interface ModelOptions<TMachine extends AnyStateMachine> {
   readonly input: InputFrom<TMachine>;
+  /** The actor's id, which the machine reads as `self.id`. For a keyed actor, this is its key. */
+  readonly id?: string;
   /** At least one sample of every external event that the machine handles. */
   readonly samples: readonly EventFrom<TMachine>[];
   /**
@@ -130,8 +132,11 @@ export function exploreMachine<TMachine extends AnyStateMachine>(
   machine: TMachine,
   options: ModelOptions<TMachine>,
 ): Model<TMachine> {
-  const { statesMax, onThrow } = options;
-  const initial = machine.getInitialSnapshot(inertScope(), options.input) as AnyMachineSnapshot;
+  const { id, statesMax, onThrow } = options;
+  const initial = machine.getInitialSnapshot(
+    inertScope(undefined, id),
+    options.input,
+  ) as AnyMachineSnapshot;
   const states: AnyMachineSnapshot[] = [];
   const steps: Step[] = [];
   const before = new Map<AnyMachineSnapshot, Step>();
@@ -145,7 +150,7 @@ export function exploreMachine<TMachine extends AnyStateMachine>(
   const transition = (from: AnyMachineSnapshot, event: EventObject): AnyMachineSnapshot => {
     try {
       if (isIgnored(from, event)) return from;
-      const step = { from, event, to: machine.transition(from, event, inertScope(from)) };
+      const step = { from, event, to: machine.transition(from, event, inertScope(from, id)) };
       steps.push(step);
       if (step.to !== from) before.set(step.to, step);
       return step.to;
@@ -181,7 +186,7 @@ export function exploreMachine<TMachine extends AnyStateMachine>(
   const serializeEvent = ({ type }: EventObject): string => type;
   getAdjacencyMap(logic, { fromState: initial, events, serializeState, serializeEvent });
 
-  const kept = isComplete ? steps : withoutRepeats(steps, options.samples);
+  const kept = isComplete ? steps : withoutRepeats(steps, options);
   const names = new Map<string, number>();
   const edges = kept.flatMap((step) => {
     const { from, event, to, thrown } = step;
@@ -238,10 +243,13 @@ function fieldsOf(value: unknown, path: string, depth: number): (readonly [strin
 }
 
 /** A step is a repeat if the same sample takes the same transitions in the same state nodes. */
-function withoutRepeats(steps: readonly Step[], samples: readonly unknown[]): Step[] {
+function withoutRepeats(
+  steps: readonly Step[],
+  { samples, id: actorId }: { readonly samples: readonly unknown[]; readonly id?: string },
+): Step[] {
   const counts = new Map<string, number>();
   return steps.filter(({ from, event, to, thrown }) => {
-    const outcome = thrown ? 'thrown' : takenBy(from, event).join();
+    const outcome = thrown ? 'thrown' : takenBy(from, event, actorId).join();
     const keys = [...new Set([...leavesOf(from), ...leavesOf(to)])].map(
       ({ id }) => `${id} ${event.type} ${samples.indexOf(event)} ${outcome}`,
     );
@@ -256,6 +264,34 @@ export function edgePaths<TMachine extends AnyStateMachine>(
   options: ModelOptions<TMachine>,
 ): readonly EdgePath<TMachine>[] {
   return exploreMachine(machine, options).edges;
+}
+
+/** The traversal options that the functions of `@xstate/graph` take. */
+export interface GraphOptions<TMachine extends AnyStateMachine> {
+  readonly input: InputFrom<TMachine>;
+  readonly events: (state: AnyMachineSnapshot) => EventFrom<TMachine>[];
+  readonly serializeState: (state: AnyMachineSnapshot) => string;
+  readonly serializeEvent: (event: EventObject) => string;
+}
+
+/**
+ * Converts a model into options for `getShortestPaths`, `getAdjacencyMap` and the other traversals
+ * of `@xstate/graph`. The events include the results of invoked actors and elapsed delays. The
+ * model's `id` does not apply, because that package creates its own actor.
+ *
+ * @example
+ * const paths = getShortestPaths(doorMachine, graphOptions(doorModel));
+ */
+export function graphOptions<TMachine extends AnyStateMachine>(
+  model: ModelOptions<TMachine>,
+): GraphOptions<TMachine> {
+  return {
+    input: model.input,
+    events: (state) =>
+      eventsIn(state, model).filter((event) => !isIgnored(state, event)) as EventFrom<TMachine>[],
+    serializeState: (state) => stateKey(state, model),
+    serializeEvent: keyOf,
+  };
 }
 
 /**

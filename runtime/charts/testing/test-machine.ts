@@ -46,43 +46,50 @@ export interface MachineTest {
 
 /**
  * Takes every reachable transition, including those for invoked actors that finish, fail or time
- * out. Without samples, events have only a type. Throws MESH_ERR_CHART_MODEL if the machine cannot
- * start or has more than `statesMax` states.
+ * out. Without samples, events have only a type. The results of several models are summed. Throws
+ * MESH_ERR_CHART_MODEL if the machine cannot start or has more than `statesMax` states.
  */
-export function testMachine(machine: AnyStateMachine, given: AnyModel = {}): MachineTest {
+export function testMachine(
+  machine: AnyStateMachine,
+  given: AnyModel | readonly AnyModel[] = {},
+): MachineTest {
   const failures: MachineFailure[] = [];
-  const { found, model } = begin(machine, given, failures);
-  for (const { from, event } of model.edges) found.add(from, event);
+  const { found, graphs } = explore(machine, [given].flat(), failures);
   return {
     machine: machine.id,
-    states: model.states.length,
-    steps: model.edges.length,
+    states: graphs.reduce((sum, { states }) => sum + states.length, 0),
+    steps: graphs.reduce((sum, { edges }) => sum + edges.length, 0),
     coverage: found.coverage(),
     uncovered: found.uncovered(),
     failures,
-    isComplete: model.isComplete,
+    isComplete: graphs.every(({ isComplete }) => isComplete),
   };
 }
 
-function begin(machine: AnyStateMachine, given: AnyModel, failures: MachineFailure[]) {
+function explore(machine: AnyStateMachine, models: AnyModel[], failures: MachineFailure[]) {
   try {
+    if (models.length === 0) throw new Error('the list of models is empty.');
     const found = new ModelCoverage(machine);
-    const options: ModelOptions<AnyStateMachine> = {
-      ...given,
-      input: given.input,
-      samples: given.samples ?? bareEvents(found.chart),
-      onThrow: ({ from, event, error, mermaid }) =>
-        failures.push({
-          state: stateName(from),
-          event: eventName(from, event),
-          message: errorMessage(error),
-          mermaid,
-        }),
-    };
-    const model: Model<AnyStateMachine> = exploreMachine(machine, options);
-    const [start] = model.states;
-    if (start?.status === 'error') throw start.error;
-    return { found, model };
+    const graphs = models.map((given) => {
+      const options: ModelOptions<AnyStateMachine> = {
+        ...given,
+        input: given.input,
+        samples: given.samples ?? bareEvents(found.chart),
+        onThrow: ({ from, event, error, mermaid }) =>
+          failures.push({
+            state: stateName(from),
+            event: eventName(from, event),
+            message: errorMessage(error),
+            mermaid,
+          }),
+      };
+      const model: Model<AnyStateMachine> = exploreMachine(machine, options);
+      const [start] = model.states;
+      if (start?.status === 'error') throw start.error;
+      for (const { from, event } of model.edges) found.add(from, event, given.id);
+      return model;
+    });
+    return { found, graphs };
   } catch (cause) {
     const why = errorMessage(cause);
     throw chartError('MESH_ERR_CHART_MODEL', `Exploring ${machine.id} failed: ${why}`, { cause });

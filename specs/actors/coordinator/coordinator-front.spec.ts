@@ -7,7 +7,10 @@ import {
 } from '../../../actors/coordinator/coordinator-front.actor.ts';
 import type { OpenFront } from '../../../actors/coordinator/ports/front.ts';
 import { coordinatorFrontMachine } from '../../../machines/coordinator/coordinator-front.machine.ts';
-import { coordinatorFrontModel, type FRONT_ADDRESS } from '../../support/coordinator/samples.ts';
+import {
+  coordinatorFrontModel,
+  type FRONT_ADDRESS,
+} from '../../../runtime/charts/models/coordinator-models.ts';
 import type { Gates } from '../../support/model/gates.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
 

@@ -6,7 +6,7 @@ import {
   recoveryMachine,
   type RecoveryResult,
 } from '../../../machines/coordinator/recovery.machine.ts';
-import { recoveryModel } from '../../support/coordinator/samples.ts';
+import { recoveryModel } from '../../../runtime/charts/models/coordinator-models.ts';
 import type { Gates } from '../../support/model/gates.ts';
 import { held } from '../../support/model/held.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';

@@ -31,7 +31,7 @@ import {
   requesterModel,
   responderModel,
   syncModel,
-} from '../../support/gossip/samples.ts';
+} from '../../../runtime/charts/models/gossip-models.ts';
 import type { Gates } from '../../support/model/gates.ts';
 import { held } from '../../support/model/held.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';

@@ -15,7 +15,7 @@ import { createSupervisedWorkerPool } from '../../../runtime/system/pool/worker-
 import { startTree } from '../../../runtime/start-tree.ts';
 import type { SupervisorReport } from '../../../supervisor/index.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
-import { workerPoolModel } from '../../support/model/pool-model.ts';
+import { workerPoolModel } from '../../../runtime/charts/models/pool-model.ts';
 import { ONCE, REPEATABLE, createCells } from '../../support/pool-world.ts';
 import { until } from '../../support/until.ts';
 

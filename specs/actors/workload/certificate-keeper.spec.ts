@@ -15,10 +15,10 @@ import {
 } from '../../../machines/workload/instance-rules.ts';
 import { createTreeReference } from '../../../runtime/system/tree-reference.ts';
 import { createTree } from '../../../supervisor/index.ts';
-import { HELD, REFUSED, UNAVAILABLE } from '../../support/model/certificate-model.ts';
+import { HELD, REFUSED, UNAVAILABLE } from '../../../runtime/charts/models/certificate-model.ts';
 import { seededRandom } from '../../support/supervised.ts';
 import { VirtualClock, settle } from '../../support/virtual-clock.ts';
-import { instanceRecord } from '../../support/workload-samples.ts';
+import { instanceRecord } from '../../../runtime/charts/models/workload-samples.ts';
 
 const RECORD = instanceRecord();
 const PATH = certificatePath(RECORD.node, RECORD.instance);

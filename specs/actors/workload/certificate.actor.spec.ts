@@ -13,7 +13,7 @@ import {
   SUBJECT,
   UNAVAILABLE,
   certificateModel,
-} from '../../support/model/certificate-model.ts';
+} from '../../../runtime/charts/models/certificate-model.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
 import { VirtualClock } from '../../support/virtual-clock.ts';
 

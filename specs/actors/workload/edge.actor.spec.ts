@@ -6,9 +6,9 @@ import { edgeMachine } from '../../../machines/workload/edge.machine.ts';
 import type { Endpoint, Plan } from '../../../machines/workload/plan.ts';
 import { RoutingTable } from '../../../runtime/edge/routing-table.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
-import { edgeModel } from '../../support/model/workload-models.ts';
+import { edgeModel } from '../../../runtime/charts/models/workload-models.ts';
 import { until } from '../../support/until.ts';
-import { SLOT } from '../../support/workload-samples.ts';
+import { SLOT } from '../../../runtime/charts/models/workload-samples.ts';
 
 const endpoint: Endpoint = {
   app: SLOT.app,

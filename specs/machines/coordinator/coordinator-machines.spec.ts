@@ -10,10 +10,10 @@ import {
   FRONT_ADDRESS,
   FRONT_CERTIFICATE,
   GUARD_VIEWS,
-  recoveryModel,
+  successfulRecoveryModel,
   stateguardModel,
   SUMMARY,
-} from '../../support/coordinator/samples.ts';
+} from '../../../runtime/charts/models/coordinator-models.ts';
 
 const { EMPTY, ONLY_STORED, HELD, SUPERSEDED } = GUARD_VIEWS;
 
@@ -81,14 +81,7 @@ const askedPeers = (s) =>
 const knownPeers = (s) => roundOf(s)[0].event.output;
 
 machineSuite(recoveryMachine, {
-  ...recoveryModel,
-  outputs: {
-    ...recoveryModel.outputs,
-    recoverFromPeer: [
-      { type: 'recovered', state: SUMMARY },
-      ...RECOVERY_FAILURES.map((reason) => ({ type: 'failed', reason, message: 'It failed.' })),
-    ],
-  },
+  ...successfulRecoveryModel,
   variants: [
     {
       outputs: {

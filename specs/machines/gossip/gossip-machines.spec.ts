@@ -11,7 +11,7 @@ import {
   requesterModel,
   responderModel,
   syncModel,
-} from '../../support/gossip/samples.ts';
+} from '../../../runtime/charts/models/gossip-models.ts';
 import { machineSuite } from '../../support/machine.suite.ts';
 import { given, has, iff, when } from '../../support/model/invariants.ts';
 

@@ -1,7 +1,12 @@
 import { describe } from 'vitest';
 import { metaMessageSchema } from '../../../machines/gossip/meta-message.schema.ts';
 import { hexList, itChecksFields } from '../../support/field-cases.ts';
-import { PEER, SESSION, available, delivery } from '../../support/gossip/samples.ts';
+import {
+  PEER,
+  SESSION,
+  available,
+  delivery,
+} from '../../../runtime/charts/models/gossip-models.ts';
 
 const isValid = (message) => metaMessageSchema.safeParse(message).success;
 const session = { peer_id: PEER, session_id: SESSION, cursor: null };

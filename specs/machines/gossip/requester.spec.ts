@@ -9,7 +9,7 @@ import {
 } from '../../../machines/gossip/requester.machine.ts';
 import { ATTEMPTS_MAX, PAGES_MAX } from '../../../machines/gossip/session-limits.ts';
 import { hexList } from '../../support/field-cases.ts';
-import { available, idOf, requesterInput } from '../../support/gossip/samples.ts';
+import { available, idOf, requesterInput } from '../../../runtime/charts/models/gossip-models.ts';
 
 type Told = { readonly type: string; readonly output?: unknown };
 

@@ -8,10 +8,14 @@ import {
   stableAfterMs,
   isCrashLooping,
 } from '../../../machines/workload/agent-app.machine.ts';
-import { SLOT, assignment, instanceRecord } from '../../support/workload-samples.ts';
+import {
+  SLOT,
+  assignment,
+  instanceRecord,
+} from '../../../runtime/charts/models/workload-samples.ts';
 import { machineSuite } from '../../support/machine.suite.ts';
 import { has, iff, when } from '../../support/model/invariants.ts';
-import { SERVED, agentAppModel } from '../../support/model/workload-models.ts';
+import { SERVED, agentAppModel } from '../../../runtime/charts/models/workload-models.ts';
 import { contextAfter, timersAfter } from '../../support/model/steps.ts';
 
 const instancesOf = ({ active, candidate, standby }) =>

@@ -17,7 +17,7 @@ import {
   SUBJECT,
   UNAVAILABLE,
   certificateModel,
-} from '../../support/model/certificate-model.ts';
+} from '../../../runtime/charts/models/certificate-model.ts';
 
 const FAILURES = ['error obtainCertificate', 'after OBTAIN_TIMEOUT_MS'];
 

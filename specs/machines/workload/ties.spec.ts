@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { followed, manifestFor } from '../../../machines/workload/ties.ts';
 import { inMemory, join } from '../../support/fabric-world.ts';
-import { DIGEST_A, DIGEST_B } from '../../support/workload-samples.ts';
+import { DIGEST_A, DIGEST_B } from '../../../runtime/charts/models/workload-samples.ts';
 
 const ONE = { min: 1, max: 1, strategy: 'blue_green' };
 const BROKEN = { code: 'MESH_ERR_INSTANCE_EXITED', message: 'It ended.' };

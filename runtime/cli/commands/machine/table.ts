@@ -79,8 +79,12 @@ export const MACHINE_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'machine test',
     summary: 'run model-based tests on a state machine; no running mesh needed',
-    args: [{ name: '<machine>', summary: 'name from `mesh machine ls`, or MODULE#EXPORT' }],
+    args: [{ name: '[machine]', summary: 'name from `mesh machine ls`, or MODULE#EXPORT' }],
     options: [
+      {
+        flags: '--all',
+        summary: 'test every built-in machine, and save the coverage for the inspector',
+      },
       {
         flags: '--model <module>',
         summary: 'test model as MODULE#EXPORT: input, sample events, outputs of effects',
@@ -93,6 +97,8 @@ export const MACHINE_COMMANDS: readonly CommandSpec[] = [
       { flags: '--min <percent>', summary: 'fail if transition coverage is below this percentage' },
     ],
     examples: [
+      'mesh machine test rollout',
+      'mesh machine test --all',
       'mesh machine test ./door.machine.ts',
       'mesh machine test ./door.machine.ts --model ./door.model.ts#doorModel --coverage',
       'mesh machine test ./door.machine.ts --coverage door.info && genhtml door.info -o html',

@@ -1,7 +1,13 @@
 import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { AnyStateMachine } from 'xstate';
-import { findMachine, looksLikePath, modelOf } from '../../../charts/catalog.ts';
+import {
+  MACHINES,
+  builtInModels,
+  findMachine,
+  looksLikePath,
+  modelOf,
+} from '../../../charts/catalog.ts';
 import { chartOf } from '../../../charts/chart.ts';
 import { writeCoverage, writeText } from '../../../charts/coverage.ts';
 import { chartError } from '../../../charts/errors.ts';
@@ -9,16 +15,59 @@ import { lcovOf } from '../../../charts/lcov.ts';
 import { testMachine, type MachineTest } from '../../../charts/testing/test-machine.ts';
 import { homePaths } from '../../../system/home.ts';
 import type { Invocation, Run } from '../../command.ts';
+import { cliError } from '../../errors.ts';
 import { count, text } from '../../option-values.ts';
+import { table } from '../../output/table.ts';
 
 /** Explores a machine's whole state graph without running its effects. */
 export const run: Run = async (invocation) => {
   const { args, options, out } = invocation;
+  const name = args['machine'];
+  if (options['all'] === true) return testAll(invocation);
+  if (name === undefined)
+    throw cliError('MESH_ERR_CLI_USAGE', 'Specify a machine, or --all for every built-in machine.');
+  const { facts, tested } = await testOne(invocation, name);
+  out.data(facts, () => summary(tested, facts.covered, facts.file ?? undefined));
+};
+
+/** Tests every built-in machine, even after a failure, and then throws the first error. */
+async function testAll(invocation: Invocation): Promise<void> {
+  const { args, options, out, home } = invocation;
+  if ((args['machine'] ?? options['model'] ?? text(options['coverage'])) !== undefined)
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      '--all cannot be combined with a machine, --model or a coverage file.',
+    );
+  const saving = { ...invocation, options: { ...options, coverage: true } };
+  const rows = [];
+  const errors: unknown[] = [];
+  for (const name of Object.keys(MACHINES))
+    try {
+      rows.push((await testOne(saving, name)).facts);
+    } catch (error) {
+      errors.push(error);
+    }
+  if (errors.length > 0) throw errors[0];
+  out.data(rows, (rows) =>
+    table(
+      ['machine', 'states', 'steps', 'transitions taken'],
+      rows.map((row) => [row.machine, row.states, row.steps, `${row.covered} of ${row.total}`]),
+    ),
+  );
+  out.note(
+    `Saved the coverage in ${homePaths(home).coverage}. To see it, run \`mesh inspect\` and choose Machines, then Coverage.`,
+  );
+}
+
+/** Tests a machine and saves its coverage. Throws if a step fails or the coverage is too low. */
+async function testOne(invocation: Invocation, name: string) {
   const min = count(invocation, 'min', { min: 0, max: 100 }) ?? 0;
-  const name = args['machine'] ?? '';
   const machine = await findMachine(name);
-  const wanted = text(options['model']);
-  const tested = testMachine(machine, wanted === undefined ? {} : await modelOf(wanted));
+  const wanted = text(invocation.options['model']);
+  const tested = testMachine(
+    machine,
+    await (wanted === undefined ? builtInModels(name) : modelOf(wanted)),
+  );
   const file = coverageFile(invocation, tested.machine);
   if (file?.endsWith('.info')) await writeText(file, await tracefileOf(name, machine, tested));
   else if (file !== undefined) await writeCoverage(file, tested.coverage);
@@ -34,10 +83,8 @@ export const run: Run = async (invocation) => {
   const covered = transitions.filter(({ count }) => count > 0).length;
   checkMin(min, covered, transitions.length, tested);
   const { coverage: _, failures: __, ...facts } = tested;
-  out.data({ ...facts, covered, total: transitions.length, file: file ?? null }, () =>
-    summary(tested, covered, file),
-  );
-};
+  return { tested, facts: { ...facts, covered, total: transitions.length, file: file ?? null } };
+}
 
 /** Throws MESH_ERR_CHART_COVERAGE_LOW if coverage is below `min` percent. */
 function checkMin(

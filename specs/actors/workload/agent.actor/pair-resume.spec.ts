@@ -9,7 +9,12 @@ import { createTree } from '../../../../supervisor/index.ts';
 import { MemoryJournal } from '../../../support/memory-journal.ts';
 import { seededRandom } from '../../../support/supervised.ts';
 import { VirtualClock } from '../../../support/virtual-clock.ts';
-import { DIGEST_B, SLOT, assignment, instanceRecord } from '../../../support/workload-samples.ts';
+import {
+  DIGEST_B,
+  SLOT,
+  assignment,
+  instanceRecord,
+} from '../../../../runtime/charts/models/workload-samples.ts';
 
 const PATH = 'mesh/agents/node-1/hello';
 

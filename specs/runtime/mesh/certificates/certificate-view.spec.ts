@@ -8,8 +8,8 @@ import {
   certificateWarnings,
 } from '../../../../runtime/mesh/certificates/certificate-view.ts';
 import type { MeshParts } from '../../../../runtime/mesh/compose.ts';
-import { HELD, SUBJECT } from '../../../support/model/certificate-model.ts';
-import { instanceRecord } from '../../../support/workload-samples.ts';
+import { HELD, SUBJECT } from '../../../../runtime/charts/models/certificate-model.ts';
+import { instanceRecord } from '../../../../runtime/charts/models/workload-samples.ts';
 
 const NONE: CertificateContext = {
   subject: SUBJECT,

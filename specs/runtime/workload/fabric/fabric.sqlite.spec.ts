@@ -20,7 +20,11 @@ import {
   type FabricWorld,
 } from '../../../support/fabric-world.ts';
 import { VirtualClock } from '../../../support/virtual-clock.ts';
-import { DIGEST_A, DIGEST_B, instanceRecord } from '../../../support/workload-samples.ts';
+import {
+  DIGEST_A,
+  DIGEST_B,
+  instanceRecord,
+} from '../../../../runtime/charts/models/workload-samples.ts';
 import { thrownBy } from '../../../support/thrown-code.ts';
 import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
 

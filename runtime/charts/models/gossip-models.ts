@@ -1,4 +1,4 @@
-/** How each gossip machine may begin, what may happen to it, and what tells two of its states apart. */
+/** The test models of the gossip machines. */
 import type { inboxMachine } from '../../../machines/gossip/inbox.machine.ts';
 import type {
   MeshAvailable,
@@ -16,14 +16,14 @@ import type {
   responderMachine,
 } from '../../../machines/gossip/responder.machine.ts';
 import type { syncMachine } from '../../../machines/gossip/sync.machine.ts';
-import type { ModelOptions } from '../../../runtime/charts/testing/model-paths.ts';
+import type { ModelOptions } from '../testing/model-paths.ts';
 
-/** A peer id, by a digit. */
+/** A peer id that repeats one digit. */
 export const idOf = (digit: string): string => digit.repeat(64);
 export const PEER = idOf('b');
 export const SESSION = '5'.repeat(32);
 
-/** A page of the one who is asked. */
+/** A page of message ids from the responder. */
 export const available = (fields: Partial<MeshAvailable> = {}): MeshAvailable => ({
   type: 'mesh_available',
   peer_id: PEER,
@@ -37,7 +37,7 @@ export const available = (fields: Partial<MeshAvailable> = {}): MeshAvailable =>
   ...fields,
 });
 
-/** What the one who is asked delivers. */
+/** A delivery from the responder. */
 export const delivery = (fields: Partial<MeshDelivery> = {}): MeshDelivery => ({
   type: 'mesh_delivery',
   peer_id: PEER,
@@ -62,7 +62,7 @@ export const requesterInput = (fields: Partial<RequesterInput> = {}): RequesterI
 });
 
 const COUNTS = { stored: 1, duplicates: 0, quarantined: 0, refused: 0 };
-/** The page after the first. */
+/** The cursor of the second page. */
 const SECOND = 'page-2';
 
 const POSTS = [
@@ -93,7 +93,7 @@ const ROUNDS: readonly RequesterEvent[] = [
   { type: 'delivery.received', answer: delivery() },
 ];
 
-/** A session whose pages and rounds are two, and whose first page may miss two messages. */
+/** A session with up to two pages or reconciliation rounds. */
 export const requesterModel = (
   input: Partial<RequesterInput> = {},
 ): ModelOptions<typeof requesterMachine> => ({
@@ -143,10 +143,9 @@ const REQUEST: MessageRequest = {
   cursor: null,
   capabilities: [],
 };
-/** Another question of the same session. */
+/** A second request in the same session. */
 const MORE = { ...REQUEST, cursor: SECOND };
 
-/** One who is asked. */
 export const responderModel: ModelOptions<typeof responderMachine> = {
   input: { peer: PEER, session: SESSION },
   samples: [
@@ -166,7 +165,7 @@ export const responderModel: ModelOptions<typeof responderMachine> = {
 
 const START = { peer: PEER, completedAtMs: null, open: null, isSilent: false };
 
-/** A loop with one peer, due or not. */
+/** A sync loop with one peer, which may or may not be due. */
 export const syncModel: ModelOptions<typeof syncMachine> = {
   input: undefined,
   samples: [
@@ -183,7 +182,7 @@ export const syncModel: ModelOptions<typeof syncMachine> = {
   },
 };
 
-/** An inbox with a message or none, and a relay that can be away. */
+/** An inbox with at most one message, and a relay that may be unreachable. */
 export const inboxModel: ModelOptions<typeof inboxMachine> = {
   input: undefined,
   samples: [{ type: 'relay.woke' }],
@@ -198,7 +197,7 @@ export const inboxModel: ModelOptions<typeof inboxMachine> = {
   serialize: ({ failures, ...context }) => ({ ...context, failures: Math.min(failures, 2) }),
 };
 
-/** An outbox in which something waits, or nothing. */
+/** An outbox that is empty or has a message to retry. */
 export const outboxModel: ModelOptions<typeof outboxMachine> = {
   input: undefined,
   samples: [{ type: 'mail.added' }],

@@ -1,5 +1,5 @@
 import type { etcdMachine } from '../../../machines/servers/etcd.machine.ts';
-import type { ModelOptions } from '../../../runtime/charts/testing/model-paths.ts';
+import type { ModelOptions } from '../testing/model-paths.ts';
 
 export const etcdModel: ModelOptions<typeof etcdMachine> = {
   input: undefined,

@@ -1,5 +1,5 @@
 import type { periodicMachine } from '../../../machines/background/periodic.machine.ts';
-import type { ModelOptions } from '../../../runtime/charts/testing/model-paths.ts';
+import type { ModelOptions } from '../testing/model-paths.ts';
 
 export const periodicModel: ModelOptions<typeof periodicMachine> = {
   input: { delayMs: 1_000, timeoutMs: 9_000 },

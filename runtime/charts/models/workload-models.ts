@@ -1,7 +1,4 @@
-/**
- * How each workload machine may begin, what may happen to it, and what tells two of its states
- * apart: one model for the suite of any machine, for the walks on fake ports and on real parts.
- */
+/** The test models of the workload machines. */
 import {
   CRASH_LOOP_FAILURES,
   hasFailed,
@@ -24,12 +21,12 @@ import type {
   Strategy,
 } from '../../../machines/workload/plan.ts';
 import type { RolloutEvent, rolloutMachine } from '../../../machines/workload/rollout.machine.ts';
-import type { ModelOptions } from '../../../runtime/charts/testing/model-paths.ts';
-import { DIGEST_B, SLOT, assignment, instanceRecord } from '../workload-samples.ts';
+import type { ModelOptions } from '../testing/model-paths.ts';
+import { DIGEST_B, SLOT, assignment, instanceRecord } from './workload-samples.ts';
 
-/** A process that runs, as far as a model cares. */
+/** A running process. */
 export const PROCESS = { pid: 7, startTicks: 7, bootId: 'b', token: '00'.repeat(16) };
-/** The instance that a slot finds when it begins. */
+/** The instance that a slot adopts when it starts. */
 export const SERVED = instanceRecord({
   instance: 'hello-old',
   role: 'active',
@@ -37,28 +34,29 @@ export const SERVED = instanceRecord({
   port: 9,
 });
 
-/** What the id of an instance ends in: one for each digest. */
+/** The suffix of an instance id, which differs for each digest. */
 export const suffixOf = ({ digest }: Pick<Goal, 'digest'>): string => digest.slice(0, 1);
 const INSTANCES = [SERVED.instance, 'hello-a', 'hello-b'];
 
 const toB = (permission: Permission, strategy: Strategy = 'blue_green') =>
   assignment({ digest: DIGEST_B, generation: 2, permission, strategy });
-/** Long enough for all that is to happen within it. */
+/** The trial period outlasts every other timer of the machine. */
 const TRIAL_MS = 600_000;
 const SWITCHED = { trialMs: 0, holdsPort: false };
 const EXITED = { code: 'MESH_ERR_INSTANCE_EXITED', message: 'It exited.' };
 
-/** Where each failure counts: one way to a crash loop is enough, and each takes five times as many. */
+/** Failures are counted exactly only in these states, because counting them everywhere would make
+ * the graph five times as large. */
 const isAlone = ({ desired, active, candidate, lastServed, retiring }: AgentAppContext): boolean =>
   desired?.generation === 1 &&
   [active, candidate, lastServed].every((one) => one === null) &&
   retiring.length === 0;
 
-/** One way to an instance that serves in a crash loop is enough, too. */
+/** Likewise, only the first generation tracks whether a serving instance is in a crash loop. */
 const isFirst = ({ desired, retiring }: AgentAppContext): boolean =>
   desired?.generation === 1 && retiring.length === 0;
 
-/** A slot that wants the first revision, whether it finds an instance of it or none. */
+/** A slot that is assigned the first revision, with or without an instance to adopt. */
 export const agentAppModel: ModelOptions<typeof agentAppMachine> = {
   input: { slot: SLOT, desired: assignment() },
   samples: [
@@ -104,7 +102,7 @@ export const agentAppModel: ModelOptions<typeof agentAppMachine> = {
 const FILES = { settings: DEFAULT_SETTINGS, command: '/x', args: [], env: {}, folder: '/' };
 const CERTIFIED_FILES = { ...FILES, settings: { ...DEFAULT_SETTINGS, identity: 'required' } };
 
-/** An instance that is launched, or a process that is taken over. */
+/** An instance that launches a new process or adopts a running one. */
 export const instanceModel = (adopt: boolean): ModelOptions<typeof instanceMachine> => ({
   input: { record: instanceRecord({ process: adopt ? PROCESS : null, port: 9 }), adopt },
   samples: [
@@ -138,7 +136,7 @@ export const instanceModel = (adopt: boolean): ModelOptions<typeof instanceMachi
     mayRetry,
   }: InstanceContext) => ({
     mayRetry,
-    // How a process was started changes nothing of what may become of it.
+    // Once the process has started, its certificate does not affect any transition.
     isCertified: process === null && files?.settings.identity === 'required',
     failedProbes: Math.min(failedProbes, 3),
     failure: failure?.code,
@@ -148,7 +146,7 @@ export const instanceModel = (adopt: boolean): ModelOptions<typeof instanceMachi
   }),
 });
 
-/** The agent of a node without limits. */
+/** An agent without resource limits. */
 export const agentModel: ModelOptions<typeof agentMachine> = {
   input: { node: SLOT.node, cpuMilli: 0, memoryMb: 0 },
   samples: [
@@ -160,7 +158,6 @@ export const agentModel: ModelOptions<typeof agentMachine> = {
   ],
 };
 
-/** The edge, which is given a port. */
 export const edgeModel: ModelOptions<typeof edgeMachine> = {
   input: undefined,
   samples: [

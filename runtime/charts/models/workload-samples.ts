@@ -1,7 +1,7 @@
-/** Records that specs of the workload machines share; ids and digests are arbitrary. */
-import type { Digest } from '../../machines/kernel/ids.ts';
-import type { InstanceRecord } from '../../machines/workload/instance-record.ts';
-import type { Assignment, Slot } from '../../machines/workload/plan.ts';
+/** Sample records for the workload machines. The ids and digests are arbitrary. */
+import type { Digest } from '../../../machines/kernel/ids.ts';
+import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
+import type { Assignment, Slot } from '../../../machines/workload/plan.ts';
 
 export const DIGEST_A = 'a'.repeat(64) as Digest;
 export const DIGEST_B = 'b'.repeat(64) as Digest;

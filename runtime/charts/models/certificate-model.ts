@@ -1,11 +1,11 @@
-/** How a certificate may begin, and what may happen to it. */
+/** The test model of the certificate machine. */
 import type { certificateMachine } from '../../../machines/workload/certificate.machine.ts';
 import type {
   CertificateContext,
   CertificateSubject,
   HeldCertificate,
 } from '../../../machines/workload/certificate-rules.ts';
-import type { ModelOptions } from '../../../runtime/charts/testing/model-paths.ts';
+import type { ModelOptions } from '../testing/model-paths.ts';
 
 export const SUBJECT: CertificateSubject = {
   kind: 'instance',
@@ -15,7 +15,7 @@ export const SUBJECT: CertificateSubject = {
   digest: 'ab'.repeat(32),
 };
 
-/** A certificate of an hour, issued at the beginning of time. */
+/** A certificate that is issued at time 0 and is valid for one hour. */
 export const HELD: HeldCertificate = {
   spiffeId: 'spiffe://mesh.local/workload/hello',
   serialNumber: '4a',
@@ -23,12 +23,12 @@ export const HELD: HeldCertificate = {
   notAfterMs: 3_600_000,
 };
 
-/** A refusal that a retry does not change, and a failure that it may. */
-export const REFUSED = Object.assign(new Error('It has no policy.'), {
+/** A permanent error and a retryable error. */
+export const REFUSED = Object.assign(new Error('The app has no policy.'), {
   code: 'MESH_ERR_CERTIFICATE_REFUSED',
   retryable: false,
 });
-export const UNAVAILABLE = Object.assign(new Error('Nobody listens.'), {
+export const UNAVAILABLE = Object.assign(new Error('The Coordinator is unreachable.'), {
   code: 'MESH_ERR_CERTIFICATE_UNAVAILABLE',
   retryable: true,
 });

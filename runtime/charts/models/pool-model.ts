@@ -1,11 +1,10 @@
-/** What may happen to the worker pool: for the suite of any machine, and for the walk. */
+/** The test model of the worker pool. */
 import { poolError } from '../../../machines/pool/errors.ts';
 import type { workerPoolMachine } from '../../../machines/pool/worker-pool.machine.ts';
-import type { ModelOptions } from '../../../runtime/charts/testing/model-paths.ts';
+import type { ModelOptions } from '../testing/model-paths.ts';
 
 const cause = poolError('MESH_ERR_POOL_BROKEN', 'Broken.').toJSON();
 
-/** A pool that begins. */
 export const workerPoolModel: ModelOptions<typeof workerPoolMachine> = {
   input: {},
   samples: [

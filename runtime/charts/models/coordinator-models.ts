@@ -1,4 +1,4 @@
-/** What the machines of a Coordinator can be told, and what its effects may answer. */
+/** The test models of the Coordinator's machines. */
 import type { Digest } from '../../../machines/kernel/ids.ts';
 import { RECOVERY_FAILURES } from '../../../machines/coordinator/errors.ts';
 import type { coordinatorFrontMachine } from '../../../machines/coordinator/coordinator-front.machine.ts';
@@ -8,9 +8,9 @@ import type {
   StateguardEvent,
   stateguardMachine,
 } from '../../../machines/coordinator/stateguard.machine.ts';
-import type { ModelOptions } from '../../../runtime/charts/testing/model-paths.ts';
+import type { ModelOptions } from '../testing/model-paths.ts';
 
-/** The state that a Coordinator of these samples holds. */
+/** The state of the sample Coordinator. */
 export const SUMMARY = { transition: 'ab'.repeat(32) as Digest, generation: 1 };
 
 type ViewName = 'EMPTY' | 'ONLY_STORED' | 'HELD' | 'SUPERSEDED';
@@ -31,14 +31,13 @@ const GUARD_SAMPLES: readonly StateguardEvent[] = [
   { type: 'mesh.stop' },
 ];
 
-/** A guard that begins. */
 export const stateguardModel: ModelOptions<typeof stateguardMachine> = {
   input: undefined,
   samples: GUARD_SAMPLES,
   outputs: { readHistory: Object.values(GUARD_VIEWS) },
 };
 
-/** A recovery that begins. One that succeeds takes the way of one that finds the store unreadable. */
+/** A recovery in which every peer fails. */
 export const recoveryModel: ModelOptions<typeof recoveryMachine> = {
   input: { jitter: 0.5 },
   samples: [{ type: 'mesh.stop' }],
@@ -56,20 +55,31 @@ export const recoveryModel: ModelOptions<typeof recoveryMachine> = {
   },
 };
 
-/** What the front of these samples is given. */
+/** A recovery in which a peer may also hand over its state. */
+export const successfulRecoveryModel: ModelOptions<typeof recoveryMachine> = {
+  ...recoveryModel,
+  outputs: {
+    ...recoveryModel.outputs,
+    recoverFromPeer: [
+      { type: 'recovered', state: SUMMARY },
+      ...RECOVERY_FAILURES.map((reason) => ({ type: 'failed', reason, message: 'It failed.' })),
+    ],
+  },
+};
+
+/** The address and certificate of the sample listener. */
 export const FRONT_ADDRESS = { host: '127.0.0.1', port: 7443 };
 export const FRONT_CERTIFICATE = {
   spiffeId: 'spiffe://mesh.local/workload/a',
   notAfterMs: 1,
 };
 
-/** A front that opens. */
 export const coordinatorFrontModel: ModelOptions<typeof coordinatorFrontMachine> = {
   input: undefined,
   samples: [
     { type: 'front.ended' },
     { type: 'certificate.renewed', certificate: FRONT_CERTIFICATE },
-    { type: 'certificate.failed', message: 'It is not named.' },
+    { type: 'certificate.failed', message: 'The manifest does not list this Coordinator.' },
     { type: 'mesh.stop' },
   ],
   outputs: { openFront: [FRONT_ADDRESS] },
