@@ -1,18 +1,23 @@
 // Takes the screenshots for the documentation from a real mesh in a real Chromium: `npm run
 // screenshot`. The run takes 15 minutes so that the graphs have data. The mesh uses a temporary
-// state directory.
+// state directory. With `--only-flows`, the script takes just flows.webp, in a few seconds.
 import { spawn, type ChildProcessByStdio } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { Agent, get } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
+import { parseArgs } from 'node:util';
 import { execa } from 'execa';
 import type { Page } from 'playwright-core';
 import { launchBrowser, openPage } from '../specs/support/browser.ts';
 import { ROOT } from './manifest.ts';
 
-const out = process.argv[2] ?? join(ROOT, 'runtime', 'inspector');
+const { values: flags, positionals } = parseArgs({
+  options: { 'only-flows': { type: 'boolean' } },
+  allowPositionals: true,
+});
+const out = positionals[0] ?? join(ROOT, 'runtime', 'inspector');
 const MESH = join(ROOT, 'runtime', 'cli', 'main.ts');
 const READY_MS = 60_000;
 const SETTLED_MS = 1_500;
@@ -102,6 +107,23 @@ async function composeActor(page: Page, home: string): Promise<void> {
   await page.waitForTimeout(SETTLED_MS);
 }
 
+/** Shows the sample app's first deployment, with the statechart at its first passed health check. */
+async function composeFlows(page: Page): Promise<void> {
+  await page.getByRole('link', { name: 'Flows' }).click();
+  await page
+    .getByRole('link', { name: /^Deploy hello.*succeeded/ })
+    .last()
+    .click();
+  await page
+    .getByRole('button', { name: /^HealthOK/ })
+    .first()
+    .click();
+  await page.locator('svg.chart').waitFor();
+  await page.evaluate('document.activeElement.blur()');
+  await page.mouse.move(0, 0);
+  await page.waitForTimeout(SETTLED_MS);
+}
+
 async function deploy(
   home: string,
   folder: string,
@@ -173,11 +195,16 @@ try {
   const { url, edge, home } = await upAt(running);
   const { page } = await openPage(url, browser, { viewport: SIZE });
   await page.getByRole('link', { name: 'hello', exact: true }).waitFor();
-  await composeApps(page, home, edge);
-  await take(page, 'apps.webp');
-  await page.getByRole('link', { name: 'Actors' }).click();
-  await composeActor(page, home);
-  await take(page, 'screenshot.webp');
+  await composeFlows(page);
+  await take(page, 'flows.webp');
+  if (!flags['only-flows']) {
+    await page.getByRole('link', { name: 'Apps' }).click();
+    await composeApps(page, home, edge);
+    await take(page, 'apps.webp');
+    await page.getByRole('link', { name: 'Actors' }).click();
+    await composeActor(page, home);
+    await take(page, 'screenshot.webp');
+  }
 } finally {
   await browser.close();
   running.kill('SIGINT');

@@ -15,6 +15,8 @@ import {
   recoveredPair,
   sync,
 } from '../../support/inspector/flows-world.ts';
+import { certifiedWorld } from '../../support/mesh/certified-world.ts';
+import { until } from '../../support/until.ts';
 
 const stateAt = (flow: Flow, name: string, machine: string) =>
   flow.steps
@@ -157,6 +159,24 @@ describe('Coordinator flows', () => {
       'meshapi → initializer: Refused',
     ]);
     expect(listFlows({ tree: two.tree, kind: 'certificate' })).toEqual([]);
+  });
+
+  it('records one flow if a mesh requests a certificate from a Coordinator in the same process', async () => {
+    await using world = await certifiedWorld();
+    await world.certify([]);
+    const mesh = await world.start({ coordinator: world.link, nodes: 1 });
+    const isGranted = ({ outcome }: Flow): boolean => outcome === 'succeeded';
+    await until(() => listFlows({ tree: mesh.tree }).some(isGranted));
+    const flow = listFlows({ tree: mesh.tree }).find(isGranted);
+    expect(listFlows({ tree: world.coordinator.tree }).filter(isGranted)).toEqual([flow]);
+    expect(flow.steps.map(({ name, states }) => `${name}: ${states[0].machine}`)).toEqual([
+      'start aTLS handshake: certificate',
+      'configure handler with state: stateguard',
+      'finish aTLS handshake: certificate',
+      'NewMeshCertRequest: certificate',
+      'create cert with CA from state: stateguard',
+      'NewMeshCertResponse: certificate',
+    ]);
   });
 
   it('records a recovery from a seed share without the seed', async () => {

@@ -46,7 +46,15 @@ export function Sequence({ rows }: { readonly rows: readonly LogRow[] }) {
         aria-label={`Messages of ${paths.join(', ')}`}
       >
         <defs>
-          <marker id="seq-tip" viewBox="0 0 8 8" refX="7" refY="4" markerWidth="7" markerHeight="7">
+          <marker
+            id="seq-tip"
+            orient="auto"
+            viewBox="0 0 8 8"
+            refX="7"
+            refY="4"
+            markerWidth="7"
+            markerHeight="7"
+          >
             <path d="M0 0 8 4 0 8Z" />
           </marker>
         </defs>

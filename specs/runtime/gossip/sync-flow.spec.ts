@@ -1,0 +1,29 @@
+import { expect, it } from 'vitest';
+import { SyncFlows } from '../../../runtime/gossip/sync-flow.ts';
+import { listFlows } from '../../../runtime/inspector/flows.ts';
+
+it('marks the arrows of a peer in another process as inferred, and ignores an unsolicited response', () => {
+  const { report } = new SyncFlows({ snapshotOf: () => undefined }, 'gossip', { peerId: 'alice' });
+  const message = (type: string, session = 'asked') => ({
+    type,
+    session_id: session,
+    message_ids: [],
+  });
+  const before = listFlows().length;
+  report({ type: 'sending', peer: 'bob', message: message('message_request') });
+  report({ type: 'received', peer: 'bob', message: message('mesh_available', 'unsolicited') });
+  report({ type: 'received', peer: 'bob', message: message('mesh_available') });
+  const flows = listFlows().slice(before);
+  expect(
+    flows.map(({ steps }) =>
+      steps.map(({ from, to, name, isInferred = false }) => [from, to, name, isInferred]),
+    ),
+  ).toEqual([
+    [
+      ['requester', 'relay', 'MessageRequest', false],
+      ['relay', 'responder', 'MessageRequest', true],
+      ['responder', 'relay', 'MeshAvailable', true],
+      ['relay', 'requester', 'MeshAvailable', false],
+    ],
+  ]);
+});
