@@ -427,7 +427,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await at.page.keyboard.press('Escape');
     for (const name of PAGES) {
       await at.open(name);
-      await at.page.locator('table, .posts, .list').first().waitFor();
+      await at.page.locator('table, .posts, .list, .flow-list').first().waitFor();
       expect(await faultsOf(at.page), name).toEqual([]);
     }
   });

@@ -246,8 +246,9 @@ export class Recorder {
     actor.events++;
     this.#table.changed(actor);
     const row = this.#eventLine(seen, 'event');
+    if (seen.source !== undefined) row.source = seen.source;
     // Its state is filled in when the event has been handled.
-    actor.row = this.#log.write(seen.source === undefined ? row : { ...row, source: seen.source });
+    actor.row = this.#log.write(row);
   }
 
   #step(seen: Taken): void {
@@ -411,7 +412,9 @@ class Log {
 
   /** Its state and guard may be filled in as long as `isOpen`. */
   write(row: Omit<LogRow, 'seq'>): OpenRow {
-    const numbered: OpenRow = { ...row, seq: ++this.#seq };
+    // The row is numbered in place, because a copy would be made for every event.
+    const numbered = row as OpenRow;
+    numbered.seq = ++this.#seq;
     this.#rows.push(numbered);
     this.#fresh.push(numbered);
     return numbered;
