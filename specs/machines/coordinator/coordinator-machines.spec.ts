@@ -85,7 +85,7 @@ machineSuite(recoveryMachine, {
   variants: [
     {
       outputs: {
-        ...recoveryModel.outputs,
+        ...successfulRecoveryModel.outputs,
         recoverFromPeer: [],
         discoverPeers: [Array.from({ length: 33 }, (_, at) => `peer-${at}`)],
       },
