@@ -79,7 +79,7 @@ export interface CellDurability {
   /**
    * Called when a timer is due. Returns true if it must fire later, after older stored messages.
    */
-  deferTimer(timer: Timer): boolean;
+  deferTimer(timer: Pick<Timer, 'dueAtMs' | 'fire'>): boolean;
   /** Called when something changes outside a turn. */
   changed(): void;
   readonly deadlines: {

@@ -68,22 +68,31 @@ export function eventJsonOf(
   event: object,
   pathOf: (value: object) => string | undefined,
 ): string {
-  const toMark = (value: object): object | undefined => {
+  return plainJsonOf(event) ?? toPlainJson(owner, refsToPaths(event, pathOf), NO_ACTORS);
+}
+
+/** Copies an event, with a placeholder for each ref that has a path. */
+export const refsToPaths = <Event>(
+  event: Event,
+  pathOf: (value: object) => string | undefined,
+): Event =>
+  replaced(event, (value) => {
     const path = pathOf(value);
     return path === undefined ? undefined : { [PATH_MARK]: path };
-  };
-  return plainJsonOf(event) ?? toPlainJson(owner, replaced(event, toMark), NO_ACTORS);
-}
+  }) as Event;
+
+/** Reverses `refsToPaths`. */
+export const pathsToRefs = <Event>(event: Event, refAt: (path: string) => unknown): Event =>
+  replaced(event, (value) =>
+    PATH_MARK in value ? refAt(String(value[PATH_MARK])) : undefined,
+  ) as Event;
 
 /**
  * Reverses `eventJsonOf`, resolving each path with `refAt`. Throws a SyntaxError for invalid text.
  */
 export function fromEventJson(text: string, refAt: (path: string) => unknown): unknown {
   const event = fromPlainJson(text);
-  if (!text.includes(PATH_MARK)) return event;
-  return replaced(event, (value) =>
-    PATH_MARK in value ? refAt(String(value[PATH_MARK])) : undefined,
-  );
+  return text.includes(PATH_MARK) ? pathsToRefs(event, refAt) : event;
 }
 
 /**

@@ -6,10 +6,11 @@
 import { createActor, type AnyActorLogic, type EventObject, type Snapshot } from 'xstate';
 import { CodedError } from '../../machines/kernel/coded-error.ts';
 import type { Cell, CellHost } from '../delivery/cell.ts';
+import { isInternal } from '../delivery/commands.ts';
 import type { Deadlines } from '../durable/deadlines.ts';
 import type { DurableActor } from '../durable/durable-actor.ts';
 import { ANSWERS } from '../reply.ts';
-import { unserialisable } from '../durable/plain-json.ts';
+import { pathsToRefs, refsToPaths, unserialisable } from '../durable/plain-json.ts';
 import type { DurableRecord, MachineTag, SavedDeadline, SavedLetter } from '../durable/record.ts';
 import { isThreadLogic } from '../placement/thread-logic.ts';
 import { codedCause } from '../exit-reason.ts';
@@ -154,7 +155,10 @@ export function stateOf(
     if (!of || !to)
       throw unserialisable(path, 'deadlines', 'a delayed event for an external actor');
     const leftMs = Math.max(0, Math.min(delayMs, dueAtMs - nowMs));
-    saved.push({ of, to, ...(id === undefined ? {} : { id }), event, dueAtMs, leftMs });
+    const stored = isInternal(event.type)
+      ? event
+      : refsToPaths(event, (one) => pathOfRef(one, cell.host));
+    saved.push({ of, to, ...(id === undefined ? {} : { id }), event: stored, dueAtMs, leftMs });
   }
   const release = releaseOf(root.logic);
   const waits = release === undefined ? [] : waitsOf(root);
@@ -305,7 +309,8 @@ export function restoreFamily(
   const root = internals(cell.actor);
   const system = host.system as SystemInternals;
   for (const deadline of deadlines) {
-    const { of, to, id, event } = deadline;
+    const { of, to, id } = deadline;
+    const event = pathsToRefs(deadline.event, (path) => system.get(path));
     const source = actorAt(root, of);
     const target =
       typeof to === 'string' ? (system.get(to) as Target | undefined) : actorAt(root, to);
