@@ -3,9 +3,10 @@
  * session is sent as a header, or as a subprotocol of a WebSocket, and never as a cookie: browsers send
  * those to every port of a host (RFC 6265, section 8.5), so each app on this machine would be given it.
  */
-import { hash, timingSafeEqual } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import { SESSION_PROTOCOL } from '../ui/session-protocols.ts';
+import { isSameSecret } from '../../system/untrusted-input.ts';
 
 /** Pages that were invited; beyond that the oldest needs another invitation. */
 const SESSIONS_MAX = 64;
@@ -29,7 +30,7 @@ export class OneTimeToken {
 
   /** True for the first who brings it. */
   use(token: string): boolean {
-    if (this.#token === undefined || !isSame(token, this.#token)) return false;
+    if (this.#token === undefined || !isSameSecret(token, this.#token)) return false;
     this.#token = undefined;
     return true;
   }
@@ -86,8 +87,3 @@ function sessionIn(headers: AccessHeaders): string | undefined {
 /** A browser sends the Origin of a page that changes something or opens a WebSocket. */
 export const isSameOrigin = ({ origin, host }: AccessHeaders): boolean =>
   origin === undefined || origin.replace(/^https?:\/\//, '') === host;
-
-function isSame(a: string, b: string): boolean {
-  const [left, right] = [Buffer.from(a), Buffer.from(b)];
-  return left.length === right.length && timingSafeEqual(left, right);
-}

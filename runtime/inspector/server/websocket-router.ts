@@ -2,12 +2,16 @@
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { WebSocketServer, type WebSocket } from 'ws';
+import { requestUrl } from '../../system/untrusted-input.ts';
 import { LIVE_PROTOCOL } from '../ui/session-protocols.ts';
 import type { Door } from './door.ts';
 import type { Visitor } from './visitor.ts';
 
-/** Sockets at once; each page costs a copy of every delta. */
-const SOCKETS_MAX = 64;
+/**
+ * Limits on open WebSockets. Administrators are counted separately, so that limited users cannot
+ * lock them out. Each administrator's socket receives a copy of every actor update.
+ */
+const SOCKETS_MAX = { administrators: 64, limitedUsers: 256, oneLimitedUser: 16 };
 /** A message of a page is a click. */
 const FRAME_BYTES_MAX = 65_536;
 
@@ -36,6 +40,8 @@ export class WebSocketRouter {
     // The other one that is offered is the session, which is not to be repeated.
     handleProtocols: (offered) => offered.has(LIVE_PROTOCOL) && LIVE_PROTOCOL,
   });
+  /** The open sockets of limited users, with each user's name. */
+  readonly #limited = new Map<WebSocket, string | undefined>();
 
   constructor(options: WebSocketRouterOptions) {
     this.#options = options;
@@ -47,24 +53,44 @@ export class WebSocketRouter {
       this.#server.handleUpgrade(request, socket, head, found);
       return;
     }
+    // Node removes its own error listener from an upgraded socket.
+    socket.on('error', () => socket.destroy()).once('finish', () => socket.destroy());
     socket.end(`HTTP/1.1 ${found}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`);
   }
 
   /** Whoever takes the socket, or the status of the refusal. */
-  #find({ headers, url: target = '/' }: IncomingMessage): ((socket: WebSocket) => void) | string {
+  #find(request: IncomingMessage): ((socket: WebSocket) => void) | string {
+    const { headers } = request;
     const { door, routes } = this.#options;
     if (!door.isOwnHost(headers) || !door.isSameOrigin(headers)) return '403 Forbidden';
-    const url = new URL(target, 'http://inspector');
+    const url = requestUrl(request);
+    if (url === null) return '400 Bad Request';
     const route = routes[url.pathname];
     const visitor = door.visitorOf(headers);
     if (visitor === undefined && route?.allows?.(url) !== true) return '401 Unauthorized';
-    if (this.#server.clients.size >= SOCKETS_MAX) return '503 Service Unavailable';
+    const overLimit = this.#overLimit(visitor);
+    if (overLimit !== undefined) return overLimit;
     const found = route?.find(url, visitor);
     if (found === undefined) return '404 Not Found';
     return (socket) => {
+      if (visitor?.seesAll === false) this.#limited.set(socket, visitor.name);
+      socket.once('close', () => this.#limited.delete(socket));
       visitor?.keep?.(socket);
       found(socket);
     };
+  }
+
+  /** The status that refuses one more socket, if a limit is reached. */
+  #overLimit(visitor: Visitor | undefined): string | undefined {
+    const names = [...this.#limited.values()];
+    const full = '503 Service Unavailable';
+    if (visitor?.seesAll !== false)
+      return this.#server.clients.size - names.length >= SOCKETS_MAX.administrators
+        ? full
+        : undefined;
+    if (names.filter((name) => name === visitor.name).length >= SOCKETS_MAX.oneLimitedUser)
+      return '429 Too Many Requests';
+    return names.length >= SOCKETS_MAX.limitedUsers ? full : undefined;
   }
 }
 

@@ -5,6 +5,7 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type OnReadOpts, type Socket } from 'node:net';
+import { jsonIn } from '../../../machines/kernel/json.ts';
 import { edgeError } from '../../edge/errors.ts';
 import type { Target } from '../../edge/routing-table.ts';
 import {
@@ -13,6 +14,7 @@ import {
   type UpstreamTls,
   type UpstreamTunnels,
 } from '../../edge/upstream-tls.ts';
+import { isSameSecret } from '../../system/untrusted-input.ts';
 
 /**
  * The relay's port, and the token that a client must send first because any local user could
@@ -29,6 +31,7 @@ interface Asked {
 }
 
 const ASKED_BYTES_MAX = 16 * 1024;
+const ASKED_TIMEOUT_MS = 10_000;
 const READ_BYTES = 64 * 1024;
 const TOKEN_BYTES = 32;
 /** The first byte of the reply reports whether the upstream connection was authenticated. */
@@ -50,13 +53,15 @@ export async function openRelay(
       if (said.length > ASKED_BYTES_MAX) socket.destroy();
       if (!said.endsWith('\n')) return;
       socket.off('data', read);
-      const asked = JSON.parse(said) as Asked;
-      const target = asked.token === token ? targetOf(asked.instance) : undefined;
+      const asked = jsonIn(said) as Asked | null | undefined;
+      const target = asked && isSameSecret(asked.token, token) ? targetOf(asked.instance) : null;
+      socket.setTimeout(0);
       if (target) join(socket, target, connections);
       else socket.destroy();
     };
     // `close` always follows.
     socket.on('data', read).on('error', () => {});
+    socket.setTimeout(ASKED_TIMEOUT_MS, () => socket.destroy());
   }).listen(0, '127.0.0.1');
   await once(server, 'listening');
   server.unref();

@@ -13,6 +13,7 @@ import { fileURLToPath } from 'node:url';
 import type { CommandLine } from '../../../actors/workload/ports/process.ts';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { programOnPath } from '../../workload/process/program.ts';
+import { isSameSecret } from '../../system/untrusted-input.ts';
 import type { ExecRequest } from '../control/mesh-control.ts';
 import type { MachineLinks } from '../servers/machine-links.ts';
 
@@ -78,7 +79,7 @@ export async function* execOn(
       const said = socket.read(token.length) as Buffer | null;
       if (said === null) return;
       socket.off('readable', read);
-      if (said.toString() === token) join(socket);
+      if (isSameSecret(said.toString(), token)) join(socket);
       else socket.destroy();
     });
   });

@@ -15,6 +15,7 @@ import { pause } from '../../../machines/kernel/clock.ts';
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { NOBODY_LISTENS } from '../../edge/upstream-tls.ts';
 import { systemClock } from '../../system/clock.system.ts';
+import { requestUrl } from '../../system/untrusted-input.ts';
 import { machineError } from './errors.ts';
 import { offerMachineSocket, openMachineSocket } from './machine-socket.ts';
 import { MACHINE_PORT, type MachineIdentity } from './machine-identity.ts';
@@ -162,8 +163,8 @@ export class MachineServer {
   }
 
   async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const url = new URL(request.url ?? '/', 'http://machine');
-    const name = url.pathname.split('/')[1] ?? '';
+    const url = requestUrl(request);
+    const name = url?.pathname.split('/')[1] ?? '';
     const { machine, certificate } = this.#callers.get(request.socket)?.() ?? {};
     const route = Object.hasOwn(this.#options.routes, name)
       ? this.#options.routes[name]
@@ -175,6 +176,10 @@ export class MachineServer {
           .writeHead(status, { 'content-type': 'application/json' })
           .end(JSON.stringify(answer));
     };
+    if (url === null) {
+      say(400, { message: 'The request target is not a valid URL.' });
+      return;
+    }
     if (machine === undefined && !this.#options.open.includes(name)) {
       say(403, { message: 'A certificate issued by this mesh is required.' });
       return;

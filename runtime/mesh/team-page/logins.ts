@@ -18,6 +18,9 @@ export const SESSION_MS = 7 * 24 * 3_600_000;
 /** Beyond these limits, the oldest entries are dropped. */
 const LINKS_MAX = 1_000;
 const SESSIONS_MAX = 10_000;
+/** Per owner, so that one user cannot push out the entries of the others. */
+const LINKS_OF_ONE_MAX = 20;
+const SESSIONS_OF_ONE_MAX = 50;
 const PASSKEYS_OF_ONE_MAX = 20;
 
 /** The owner of a login. */
@@ -65,6 +68,12 @@ export const ownerOf = ({ name, isOperator, since }: Owner): Owner => ({
   ...(since !== undefined && { since }),
 });
 const hashOf = (secret: string): string => hash('sha256', secret);
+
+/** Appends an entry, and drops its owner's oldest entries beyond `max`. */
+function withEntry<Entry extends Owner>(all: readonly Entry[], entry: Entry, max: number): Entry[] {
+  const dropped = new Set(all.filter((one) => isSame(one, entry)).slice(0, 1 - max));
+  return [...all.filter((one) => !dropped.has(one)), entry];
+}
 
 export class Logins {
   readonly #path: string;
@@ -121,7 +130,7 @@ export class Logins {
     const [link, entry] = this.#issue(owner, LINK_MS);
     await this.#change(({ links, ...rest }) => ({
       ...rest,
-      links: [...links, entry].slice(-LINKS_MAX),
+      links: withEntry(links, entry, LINKS_OF_ONE_MAX).slice(-LINKS_MAX),
     }));
     return link;
   }
@@ -151,7 +160,7 @@ export class Logins {
     const [session, entry] = this.#issue(owner, SESSION_MS);
     await this.#change(({ sessions, ...rest }) => ({
       ...rest,
-      sessions: [...sessions, entry].slice(-SESSIONS_MAX),
+      sessions: withEntry(sessions, entry, SESSIONS_OF_ONE_MAX).slice(-SESSIONS_MAX),
     }));
     return session;
   }
@@ -208,9 +217,7 @@ export class Logins {
   putPasskey(passkey: Passkey): Promise<void> {
     return this.#change(({ passkeys, ...rest }) => {
       const others = passkeys.filter(({ id }) => id !== passkey.id);
-      const own = [...others.filter((one) => isSame(one, passkey)), passkey];
-      const strangers = others.filter((one) => !isSame(one, passkey));
-      return { ...rest, passkeys: [...strangers, ...own.slice(-PASSKEYS_OF_ONE_MAX)] };
+      return { ...rest, passkeys: withEntry(others, passkey, PASSKEYS_OF_ONE_MAX) };
     });
   }
 

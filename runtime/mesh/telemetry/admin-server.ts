@@ -3,6 +3,7 @@ import type { AddressInfo } from 'node:net';
 import { isAllowedHost } from '../../system/allowed-hosts.ts';
 import { closeServer } from '../../system/close-server.ts';
 import { controlError } from '../../system/socket/errors.ts';
+import { requestUrl } from '../../system/untrusted-input.ts';
 
 /** The data served on the admin port. */
 export interface AdminSource {
@@ -38,7 +39,11 @@ export async function serveAdmin(
       say(response, 403, 'This Host header is not allowed. See allowed_hosts.\n');
       return;
     }
-    const path = new URL(request.url ?? '/', 'http://admin').pathname;
+    const path = requestUrl(request)?.pathname;
+    if (path === undefined) {
+      say(response, 400, 'The request target is not a valid URL.\n');
+      return;
+    }
     answer(source, path, response).catch((error: unknown) => {
       if (!response.headersSent) say(response, 500, `${String(error)}\n`);
     });

@@ -10,6 +10,7 @@ import {
   type ErrorDetails,
 } from '../../../machines/kernel/coded-error.ts';
 import { systemClock } from '../clock.system.ts';
+import { requestUrl } from '../untrusted-input.ts';
 import { controlError } from './errors.ts';
 import { argumentsIn, type Arguments, type Operation, type SocketApi } from './operation.ts';
 import { openSocketPath, type SocketPath } from './socket-path.ts';
@@ -97,7 +98,7 @@ async function answer<Api extends object>(
 
 function operationOf<Api>({ operations, program }: Served<Api>, request: IncomingMessage) {
   const method = request.method ?? '';
-  const path = new URL(request.url ?? '/', 'http://socket').pathname;
+  const path = requestUrl(request)?.pathname ?? String(request.url);
   for (const [name, operation] of Object.entries<Operation>(operations)) {
     const inPath = operation.method === method ? argumentsIn(operation.path, path) : undefined;
     if (inPath !== undefined) return { name: name as keyof Api, operation, inPath };

@@ -60,6 +60,19 @@ describe('TeamDoor', () => {
     expect((await request('GET', '/api/workloads', others)).status).toBe(200);
   });
 
+  it("limits one user's links and sessions, so that they cannot push out the others'", async () => {
+    const link = await logins.invite(ALICE);
+    const root = { name: 'root', isOperator: true };
+    const [own, other] = [await logins.begin(ALICE), await logins.begin(root)];
+    await Promise.all(Array.from({ length: 50 }, () => logins.begin(ALICE)));
+    await Promise.all(Array.from({ length: 20 }, () => logins.invite(ALICE)));
+    expect([logins.ownerOf(own.secret), await logins.redeem(link.secret)]).toEqual([
+      undefined,
+      undefined,
+    ]);
+    expect(logins.ownerOf(other.secret)).toMatchObject(root);
+  });
+
   it('says of a link that was used how to get another one', async () => {
     const { secret } = await logins.invite(ALICE);
     const body = JSON.stringify({ link: secret });
