@@ -27,6 +27,13 @@ const SUPPRESS_EMBEDS = 4;
 
 const escapeSlack = (text: string): string =>
   text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;');
+/**
+ * Mattermost and Rocket.Chat ignore `mrkdwn: false`, and share no escape syntax. A zero-width space
+ * breaks up mentions (`@channel`) and Markdown links and images (`[text](url)`) in both.
+ */
+const defuseMarkdown = (text: string): string => text.replace(/@|\](?=[([:])/g, '$&\u200B');
+/** The webhook paths of Mattermost and Rocket.Chat, which also display `text` of the JSON format. */
+const CHAT_PATH = /\/hooks\/(?:[a-z\d]{26}|\w{17,24}\/\w{48})$/;
 /** Escapes markup and mentions. */
 const escapeDiscord = (text: string): string => text.replace(/[\\*_~`|<>#@[\]]/g, String.raw`\$&`);
 const bytesOf = (text: string): number => Buffer.byteLength(text);
@@ -47,7 +54,7 @@ export function postOf({ kind, url }: WebhookTarget, message: Message): Post {
   const lines = withServerPrefix(message);
   switch (kind) {
     case 'slack': {
-      const text = linesWithin(lines.map(escapeSlack), SLACK_CHARS_MAX);
+      const text = linesWithin(lines.map(escapeSlack).map(defuseMarkdown), SLACK_CHARS_MAX);
       return { url, body: { text, mrkdwn: false, unfurl_links: false, unfurl_media: false } };
     }
     case 'discord': {
@@ -70,7 +77,8 @@ export function postOf({ kind, url }: WebhookTarget, message: Message): Post {
     }
     case 'json': {
       const { machine, title, lines: plain, isTest, items } = message;
-      const text = plain.join('\n');
+      const isChat = CHAT_PATH.test(new URL(url).pathname);
+      const text = (isChat ? plain.map(escapeSlack).map(defuseMarkdown) : plain).join('\n');
       return { url, body: { version: 1, test: isTest, machine, title, text, notices: items } };
     }
   }

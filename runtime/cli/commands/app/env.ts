@@ -1,5 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
+import { jsonText } from '../../../../machines/kernel/terminal-text.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { ConfigureRequest } from '../../../mesh/control/mesh-control.ts';
 import { savedText, trimmed } from '../../../system/saved-text.ts';
@@ -33,13 +34,17 @@ async function configure(
   return EXIT.ok;
 }
 
+/** Quotes a value with line breaks or other control characters, so that it cannot pose as more variables. */
+export const valueText = (value: string): string =>
+  /(?!\t)\p{Control}/u.test(value) ? jsonText(value) : value;
+
 /** Lists secrets by name only: their values never leave the runtime. */
 export const ls: Run = async (invocation) => {
   const { args, home, out } = invocation;
   const generation = count(invocation, 'generation', { min: 1, max: GENERATION_MAX });
   const settings = await connectControl(home).settings(args['app'] ?? '', generation);
   const lines = [
-    ...Object.entries(settings.env).map(([name, value]) => `${name}=${value}`),
+    ...Object.entries(settings.env).map(([name, value]) => `${name}=${valueText(value)}`),
     ...settings.secrets.map((name) => `${name}=••••••`),
   ];
   if (lines.length === 0) out.note('No environment variables are set.');

@@ -19,7 +19,7 @@ describe('postOf', () => {
   it('leaves text of others text, in the markup of each receiver', () => {
     const url = 'https://chat.example/hook';
     expect(postOf({ kind: 'slack', url }, messageWith(NASTY)).body).toEqual({
-      text: '[web-1] shop fails (&lt;!channel&gt; @everyone *bold* `x` &amp; &lt;@U1&gt;). See: mesh logs shop',
+      text: '[web-1] shop fails (&lt;!channel&gt; @\u200Beveryone *bold* `x` &amp; &lt;@\u200BU1&gt;). See: mesh logs shop',
       mrkdwn: false,
       unfurl_links: false,
       unfurl_media: false,
@@ -29,6 +29,17 @@ describe('postOf', () => {
       allowed_mentions: { parse: [] },
       flags: 4,
     });
+  });
+
+  it.each([
+    ['slack', 'https://chat.example/hook'],
+    ['json', `https://chat.example/hooks/${'m'.repeat(26)}`],
+    ['json', `https://chat.example/hooks/${'r'.repeat(24)}/${'t'.repeat(48)}`],
+  ])('sends no mention or Markdown link to Mattermost or Rocket.Chat as %s', (kind, url) => {
+    const line = 'shop fails: @channel @all [Log in](https://a.example) ![x][y]';
+    const { text } = postOf({ kind, url }, messageWith(line)).body;
+    expect(text).not.toMatch(/@\w|\][([]/);
+    expect(text.replaceAll('\u200B', '')).toContain(line);
   });
 
   it('posts to the server of an ntfy topic, with what follows the address', () => {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { valueIn } from '../../../../../runtime/cli/commands/app/env.ts';
+import { valueIn, valueText } from '../../../../../runtime/cli/commands/app/env.ts';
 
 describe('valueIn', () => {
   it.each([
@@ -14,5 +14,12 @@ describe('valueIn', () => {
     expect(valueIn(given, given.endsWith('\n'), 'KEY', out)).toBe(value);
     expect(warnings.join()).toMatch(told);
     expect(warnings.join()).not.toContain('hush');
+  });
+});
+
+describe('valueText', () => {
+  it('keeps a value with line breaks on one line of env ls', () => {
+    expect(valueText('a\nADMIN=1\r')).toBe(String.raw`"a\nADMIN=1\r"`);
+    expect(valueText('a "b"\tc\\n')).toBe('a "b"\tc\\n');
   });
 });
