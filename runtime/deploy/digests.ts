@@ -1,11 +1,15 @@
 /** Resolves digests typed by users: either a full digest or the prefix that tables print. */
 import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { isDigest, type Digest } from '../../machines/kernel/ids.ts';
 import { sporeError } from '../../machines/workload/spore-errors.ts';
+import { currentPerson } from '../mesh/access/current-person.ts';
+import { mayLook } from '../mesh/access/rights.ts';
 import { connectControl } from '../mesh/control/client.ts';
 import { homePaths } from '../system/home.ts';
 import { isLiving } from '../system/socket/living.ts';
+import { glanceAt } from '../workload/spore/pieces.ts';
 import { createRepo } from '../workload/spore/repo.fs.ts';
 import type { DeployContext } from './deploy-context.ts';
 import { deployError } from './errors.ts';
@@ -64,7 +68,14 @@ export async function publishedDigest(
 ): Promise<Digest> {
   if (isDigest(given)) return given;
   const repo = await createRepo(homePaths(home).repo, pool);
-  const stored = (await repo.ls()).map(({ digest }) => digest);
+  const person = currentPerson();
+  // A limited user must not learn the digests of other apps from an ambiguous prefix.
+  const isVisible = (digest: Digest): boolean =>
+    person === undefined ||
+    mayLook(person, String(glanceAt(join(homePaths(home).repo, `${digest}.spore`))?.name));
+  const stored = (await repo.ls())
+    .map(({ digest }) => digest)
+    .filter((digest) => digest.startsWith(given) && isVisible(digest));
   const known = [...new Set([...stored, ...(await deployedElsewhere(home))])];
   const found = await wholeDigest(given, known, async (digest) => {
     try {

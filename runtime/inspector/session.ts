@@ -264,16 +264,16 @@ const messageOf = (path: string, details: ActorDetails | undefined): ServerMessa
   details ? { type: 'details', details } : { type: 'absent', path };
 
 function carryOut(mesh: MeshSource, change: AppChange): Promise<Pick<Plan, 'generation'>> {
-  const { app, by } = change;
+  const { app, by, since } = change;
   switch (change.what) {
     case 'restart':
-      return mesh.restart(app, by);
+      return mesh.restart(app, by, since);
     case 'stop':
-      return mesh.stopApp(app, by);
+      return mesh.stopApp(app, by, since);
     case 'rollback':
-      return mesh.rollback(app, change.generation, by);
+      return mesh.rollback(app, change.generation, by, since);
     case 'scale':
-      return mesh.scale({ app, min: change.instances, max: change.instances }, by);
+      return mesh.scale({ app, min: change.instances, max: change.instances }, by, since);
   }
 }
 

@@ -6,6 +6,9 @@ import type { Digest } from '../../machines/kernel/ids.ts';
 import type { Origin } from '../../machines/workload/plan.ts';
 import { FOLDER_PLACEHOLDER, SITE_PLACEHOLDER } from '../../machines/workload/manifest.schema.ts';
 import { AppLog } from '../workload/logs/app-log.ts';
+import { limitedControl } from './access/limited-control.ts';
+import { readPeople } from './access/people.ts';
+import { activeUser } from './access/revocation.ts';
 import type { MeshParts } from './compose.ts';
 import type { JobRun, MeshControl } from './control/mesh-control.ts';
 import { machineNotes } from './servers/machine-notes.ts';
@@ -28,17 +31,23 @@ export function inspectorSource(
 ): MeshSource {
   const { paths, ports } = parts;
   const manifests = new Map<string, AppManifest>();
+  /** Only a limited user has a `since`. */
+  const controlFor = async (name = '', since?: string): Promise<MeshControl> =>
+    since === undefined
+      ? mesh()
+      : limitedControl(mesh(), activeUser(await readPeople(paths.home), { name, since }));
   return {
     info: () => mesh().info(),
     apps: () => mesh().apps(),
     status: (app) => mesh().status(app),
-    rollback: (app, generation, by) => mesh().rollback(app, generation, false, originOf(by)),
-    restart: (app, by) => mesh().restart(app, originOf(by)),
-    scale: (request, by) => {
+    rollback: async (app, generation, by, since) =>
+      (await controlFor(by, since)).rollback(app, generation, false, originOf(by)),
+    restart: async (app, by, since) => (await controlFor(by, since)).restart(app, originOf(by)),
+    scale: async (request, by, since) => {
       const origin = originOf(by);
-      return mesh().scale({ ...request, ...(origin && { origin }) });
+      return (await controlFor(by, since)).scale({ ...request, ...(origin && { origin }) });
     },
-    stopApp: (app, by) => mesh().stopApp(app, originOf(by)),
+    stopApp: async (app, by, since) => (await controlFor(by, since)).stopApp(app, originOf(by)),
     settings: (app) => mesh().settings(app),
     manifest: async (digest) => {
       const found = manifests.get(digest) ?? (await manifestOf(parts, digest));

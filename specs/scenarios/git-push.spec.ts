@@ -1,10 +1,11 @@
 /** `git push` to a repository of a mesh, over a real sshd. */
-import { execFile } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { serveControl } from '../../runtime/mesh/control/server.ts';
-import { mesh } from '../support/mesh/command.ts';
+import { mesh, watchStderr } from '../support/mesh/command.ts';
 import { meshWorld } from '../support/mesh/world.ts';
 import { needs } from '../support/needs.ts';
 import { startSshd } from '../support/ssh/server.ts';
@@ -179,6 +180,23 @@ describe('git push', needs('git', 'sshd'), () => {
     expect(lost?.text).toMatch(/Someone else pushed|\(fetch first\)|non-fast-forward/);
     expect(await at.get()).toBe(both[0] === won ? 'one' : 'two');
     expect(await at.control.history('shop')).toHaveLength(2);
+  });
+
+  it('ends the push and the build of a user who is removed', async () => {
+    await using at = await pushWorld();
+    await at.create('--build', 'echo building; while :; do sleep 1; done');
+    await at.mesh('access', 'add', at.sshd.keyOf('alice'), '--name', 'alice', '--app', 'shop');
+    await at.commit('Open the shop', 'hers');
+    const env = { ...at.env, GIT_SSH_COMMAND: `ssh -F ${at.sshd.configOf('alice')}` };
+    const push = spawn('git', ['push', 'ssh://mesh.example/shop', 'main'], { cwd: at.clone, env });
+    const ended = once(push, 'exit');
+    await watchStderr(push)('  building');
+    await at.mesh('access', 'rm', 'alice');
+    expect(await ended).not.toEqual([0, null]);
+    // The next push gets the deployment lock, which the hook held during the build.
+    await at.create('--build', 'true');
+    expect(await at.git('push', 'mesh', 'main')).toMatchObject({ exitCode: 0 });
+    expect(await at.control.history('shop')).toHaveLength(1);
   });
 
   it('lets a person push to the repositories of his apps alone, also a branch `master`', async () => {

@@ -4,12 +4,14 @@
  * wrote.
  */
 import { existsSync, readdirSync, statSync } from 'node:fs';
-import { mkdir, open, rm, statfs } from 'node:fs/promises';
+import { mkdir, open, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { type Digest } from '../../../machines/kernel/ids.ts';
-import { sporeError } from '../../../machines/workload/spore-errors.ts';
+import { FOLDER_BYTES_MAX } from '../../../machines/workload/spore-limits.ts';
 import { accessError } from '../../mesh/access/errors.ts';
+import { authorize } from '../../mesh/access/authorize.ts';
+import { activeUser } from '../../mesh/access/revocation.ts';
 import { mayChange } from '../../mesh/access/rights.ts';
 import { trustSigner } from '../../mesh/access/signers.ts';
 import { connectControl } from '../../mesh/control/client.ts';
@@ -19,6 +21,7 @@ import { VERSION } from '../../system/version.ts';
 import { glanceAt } from '../../workload/spore/pieces.ts';
 import { RepoFolder } from '../../workload/spore/repo-folder.fs.ts';
 import { removeLeftovers, tempName } from '../../workload/spore/repo-temp.fs.ts';
+import { sizeLimits } from '../../workload/spore/verify.ts';
 import { type Invocation, type Run } from '../command.ts';
 import { currentPerson } from '../../mesh/access/current-person.ts';
 import { EXIT, exitCodeOf } from '../exit-code.ts';
@@ -26,14 +29,13 @@ import { byteCount } from '../output/format.ts';
 import { asCoded } from '../../deploy/errors.ts';
 import { withDeployContext } from '../worker-pool.ts';
 import { publishReceived, trustFor } from '../../deploy/publish.ts';
+import { assertRoom, pushTooLarge, sizeOnDisk } from '../../deploy/push-limits.ts';
 import { Channel } from './channel.ts';
 import { requestSchema, type Answer, type PackageRequest } from './messages.ts';
 import { receiveFile, sendFile, type Offer } from './transfer.ts';
 
 /** How many earlier packages are searched for reusable pieces. */
 const KNOWN_MAX = 8;
-/** Disk space to leave free. */
-const ROOM_BYTES = 16 * 1024 * 1024;
 
 export const run: Run = async (invocation) => {
   // For a non-root user, reading `home` reruns the command as root in a child process. That must
@@ -147,6 +149,8 @@ class ReceivedFiles {
     const digest = offer.digest as Digest;
     const stored = join(this.#paths.repo, `${digest}.spore`);
     const temp = join(this.#paths.repo, tempName());
+    if (offer.bytes > sizeLimits({}).sporeBytesMax)
+      throw pushTooLarge(`The package (${byteCount(offer.bytes)})`, byteCount(FOLDER_BYTES_MAX));
     try {
       const isStored = new RepoFolder(this.#paths.repo).want(digest);
       if (!isStored && !(await this.#take(offer, temp))) return { state: 'damaged' };
@@ -157,10 +161,13 @@ class ReceivedFiles {
           'MESH_ERR_ACCESS_REFUSED',
           `This package does not belong to ${app ?? 'an app'}.`,
         );
+      if (!isStored) this.#assertFits(file, offer.bytes);
       const trust = async (publicKey: Uint8Array): Promise<void> =>
         person === undefined
           ? trustFor(home, app ?? '', { publicKey, signer: signer ?? '' })
-          : trustSigner(home, person.name, publicKey, app ?? null);
+          : trustSigner(home, person.name, publicKey, app ?? null, (people) =>
+              authorize(activeUser(people, person), 'run', { app: app ?? '' }),
+            );
       const by = signer === null || app === undefined ? {} : { trustSigner: trust };
       const what = { file, digest, app, ownPath, ...by };
       const { programs } = await withDeployContext({ home, out }, (context) =>
@@ -174,17 +181,30 @@ class ReceivedFiles {
     }
   }
 
+  /**
+   * Checks the sizes in the manifest before anything is unpacked. Verification later rejects a
+   * package that is larger than its manifest says.
+   */
+  #assertFits(file: string, packedBytes: number): void {
+    const { binary_size: size, files } = glanceAt(file)?.integrity ?? {};
+    const bytes = Number(size) || 0;
+    if (bytes > FOLDER_BYTES_MAX)
+      throw pushTooLarge(`The unpacked package (${byteCount(bytes)})`, byteCount(FOLDER_BYTES_MAX));
+    // The package is copied while it is verified.
+    assertRoom('The package', packedBytes, this.#paths.repo);
+    assertRoom(
+      'The unpacked package',
+      sizeOnDisk(bytes, Number(files) || 0),
+      this.#paths.instances,
+    );
+  }
+
   /** Receives a file and returns whether it matches the offer. */
   async #take(offer: Offer, path: string): Promise<boolean> {
     const { repo } = this.#paths;
     await mkdir(repo, { recursive: true, mode: 0o700 });
     removeLeftovers(repo);
-    const { bavail, bsize } = await statfs(repo);
-    if (offer.bytes + ROOM_BYTES > bavail * bsize)
-      throw sporeError(
-        'MESH_ERR_SPORE_NO_SPACE',
-        `Cannot receive ${byteCount(offer.bytes)}: the disk that holds ${repo} has only ${byteCount(bavail * bsize)} free.`,
-      );
+    assertRoom('The upload', offer.bytes, repo);
     try {
       await using out = await open(path, 'wx+', 0o600);
       await this.#channel.send({ state: 'wanted' });

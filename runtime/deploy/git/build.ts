@@ -26,6 +26,7 @@ import {
 import { packageIn, scriptOf, workspacesOf } from '../../workload/workspace.ts';
 import { note, type ProgressOptions } from '../deploy-context.ts';
 import { deployError } from '../errors.ts';
+import { killGroup } from './repository.ts';
 
 /** Large programs take minutes to compile. */
 const BUILD_TIMEOUT_MS = 1_800_000;
@@ -206,12 +207,13 @@ async function runIn(options: ProgressOptions, place: Workplace, command: string
   });
   const end = (): void => {
     // Kill the whole group, because a shell does not forward signals.
-    if (child.pid !== undefined) killGroup(child.pid);
+    if (child.pid !== undefined) killGroup(child.pid, 'SIGKILL');
   };
   const deadline = setTimeout(end, BUILD_TIMEOUT_MS);
   // Background processes left by the command would keep the streams open.
   child.once('exit', end);
-  process.once('exit', end);
+  // Runs first, so that the build has stopped before its files are removed.
+  process.prependOnceListener('exit', end);
   for (const stream of [child.stdout, child.stderr])
     createInterface({ input: stream }).on('line', (text) =>
       note(options, `  ${logLineText(text)}`),
@@ -227,13 +229,4 @@ async function runIn(options: ProgressOptions, place: Workplace, command: string
         ? 'Install that program on this server, or deploy from a computer that has it: mesh --host USER@MACHINE run APP FOLDER'
         : `Fix the error and push again. To use a different build command: mesh git create ${app} --build COMMAND`,
   });
-}
-
-function killGroup(pid: number): void {
-  try {
-    process.kill(-pid, 'SIGKILL');
-  } catch (error) {
-    // ESRCH means that the whole group has already exited.
-    if (codeOf(error) !== 'ESRCH') throw error;
-  }
 }

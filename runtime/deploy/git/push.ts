@@ -5,13 +5,16 @@ import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { setTimeout as pause } from 'node:timers/promises';
+import { byteCount } from '../../../machines/kernel/quantities.ts';
 import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import { type Origin } from '../../../machines/workload/plan.ts';
+import { FILES_MAX, FOLDER_BYTES_MAX } from '../../../machines/workload/spore-limits.ts';
 import { connectControl } from '../../mesh/control/client.ts';
 import { tryLock } from '../../system/sqlite/file-lock.sqlite.ts';
 import { note, type ProgressOptions } from '../deploy-context.ts';
 import { deployError } from '../errors.ts';
+import { assertRoom, pushTooLarge, roomIn, sizeOnDisk } from '../push-limits.ts';
 import { build, clearWorkplace, makeWorkplace } from './build.ts';
 import { pointersIn, removeOuter } from './pushed-files.ts';
 import { SETTINGS, branchOf, git, gitMaybe, gitProgram, repositoryOf } from './repository.ts';
@@ -117,12 +120,17 @@ async function deployCommit(options: Push, repository: string, deploy: Deploy): 
   const [subject = '', committedAt = ''] = (
     await git(repository, 'log', '-1', '--format=%s%n%cI', commit)
   ).split('\n');
-  await refuseSubmodules(repository, commit);
+  const entries = await listCommit(repository, commit);
+  refuseSubmodules(entries);
   // This fails before the build if the mesh is not running.
   const isNew = !(await isKnown(home, app));
   const host = isNew ? await gitMaybe(repository, 'config', SETTINGS.host) : undefined;
   const place = makeWorkplace(home, app);
+  const clear = (): void => clearWorkplace(place);
+  process.once('exit', clear);
   try {
+    // The files are written twice: for the build, and for the app.
+    assertRoom('The commit', 2 * sizeOnDisk(bytesOf(entries), entries.length), place.files);
     await unpack(repository, commit, place.files);
     removeEscapingLinks(options, place.files);
     refusePointers(place.files);
@@ -136,7 +144,8 @@ async function deployCommit(options: Push, repository: string, deploy: Deploy): 
   } catch (error) {
     throw asPushed(error, place.files);
   } finally {
-    clearWorkplace(place);
+    process.off('exit', clear);
+    clear();
   }
 }
 
@@ -168,9 +177,20 @@ async function unpack(repository: string, commit: string, folder: string): Promi
   for (const { stderr } of [archive, tar])
     stderr.on('data', (bytes: Buffer) => void (said.length < 100 && said.push(bytes)));
   const ends = Promise.all([archive, tar].map((child) => once(child, 'close')));
+  // Attributes such as `ident` make the files larger than the commit says.
+  const bytesMax = Math.min(sizeOnDisk(FOLDER_BYTES_MAX, FILES_MAX), roomIn(folder));
+  let bytes = 0;
+  async function* limited(chunks: AsyncIterable<Buffer>) {
+    for await (const chunk of chunks) {
+      if ((bytes += chunk.length) > bytesMax) return;
+      yield chunk;
+    }
+  }
   // Ignore pipe errors: the process that fails reports its own reason on stderr.
-  await pipeline(archive.stdout, tar.stdin).catch(() => undefined);
-  if ((await ends).every(([status]) => status === 0)) return;
+  await pipeline(archive.stdout, limited, tar.stdin).catch(() => undefined);
+  const statuses = await ends;
+  if (bytes > bytesMax) throw pushTooLarge('The unpacked commit', byteCount(bytesMax));
+  if (statuses.every(([status]) => status === 0)) return;
   throw deployError('MESH_ERR_CLI_OUTPUT', 'The files of the commit could not be written.', {
     cause: new Error(Buffer.concat(said).toString('utf8').trim()),
     hint: 'Check whether the disk on the server is full (df -h), then push again.',
@@ -183,11 +203,44 @@ const namesText = (names: readonly string[]): string =>
 
 const FROM_A_CLONE = 'Deploy from a clone that has them: mesh --host USER@MACHINE run APP FOLDER';
 
-async function refuseSubmodules(repository: string, commit: string): Promise<void> {
-  const entries = (await git(repository, 'ls-tree', '-rz', commit)).split('\0');
-  const modules = entries
-    .filter((one) => one.startsWith('160000 '))
-    .map((one) => one.split('\t')[1] ?? '');
+interface TreeEntry {
+  readonly type: string;
+  readonly bytes: number;
+  readonly path: string;
+}
+
+const bytesOf = (entries: readonly TreeEntry[]): number =>
+  entries.reduce((sum, { bytes }) => sum + bytes, 0);
+
+/**
+ * Lists the files and folders of a commit. Rejects with MESH_ERR_SPORE_TOO_LARGE, because a push of
+ * a few kilobytes can refer to the same file or folder any number of times.
+ */
+async function listCommit(repository: string, commit: string): Promise<readonly TreeEntry[]> {
+  const tooMany = (): Error =>
+    pushTooLarge('The commit', `${FILES_MAX.toLocaleString('en')} files or folders`);
+  const list = async (flags: string): Promise<readonly TreeEntry[]> => {
+    const listing = await git(repository, 'ls-tree', flags, commit).catch((error: unknown) => {
+      throw codeOf(error) === 'ERR_CHILD_PROCESS_STDIO_MAXBUFFER' ? tooMany() : error;
+    });
+    return Array.from(
+      listing.matchAll(/\d+ (\w+) \w+(?: +(\S+))?\t([^\0]*)\0/gy),
+      ([, type = '', size, path = '']) => ({ type, bytes: Number(size) || 0, path }),
+    );
+  };
+  // Count first, because looking up the sizes takes ten times as long.
+  const all = await list('-rtz');
+  const folders = all.filter(({ type }) => type === 'tree').length;
+  if (Math.max(folders, all.length - folders) > FILES_MAX) throw tooMany();
+  const entries = await list('-rtzl');
+  const bytes = bytesOf(entries);
+  if (bytes > FOLDER_BYTES_MAX)
+    throw pushTooLarge(`The commit (${byteCount(bytes)})`, byteCount(FOLDER_BYTES_MAX));
+  return entries;
+}
+
+function refuseSubmodules(entries: readonly TreeEntry[]): void {
+  const modules = entries.filter(({ type }) => type === 'commit').map(({ path }) => path);
   if (modules.length === 0) return;
   throw deployError(
     'MESH_ERR_CLI_INPUT',

@@ -6,6 +6,7 @@ import { execFile } from 'node:child_process';
 import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
+import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { ensureHome } from '../../system/home.ts';
@@ -16,6 +17,8 @@ const ENDING = '.git';
 const BRANCH_DEFAULT = 'main';
 const GIT_TIMEOUT_MS = 60_000;
 const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
+/** The size limit of one push, as Git sends it. */
+export const PACK_BYTES_MAX = 2 * 1024 ** 3;
 
 /** The Git config keys that store the options of `mesh git create`. */
 export const SETTINGS = { build: 'mesh.build', host: 'mesh.host' } as const;
@@ -104,6 +107,9 @@ export async function openRepository(
   // Validate incoming objects, and allow force pushes.
   await git(repository, 'config', 'receive.fsckObjects', 'true');
   await git(repository, 'config', 'receive.denyNonFastForwards', 'false');
+  await git(repository, 'config', 'receive.maxInputSize', String(PACK_BYTES_MAX));
+  // Store each push as the pack that was received, because a few small deltas can expand to any size.
+  await git(repository, 'config', 'receive.unpackLimit', '1');
   for (const [name, value] of Object.entries(settings))
     if (value !== undefined)
       await git(repository, 'config', SETTINGS[name as keyof typeof SETTINGS], value);
@@ -120,4 +126,13 @@ export function removeRepository(home: string, app: string): void {
       hint: 'List them with `mesh git ls`.',
     });
   rmSync(repository, { recursive: true });
+}
+
+/** Signals a process group, if it still exists. */
+export function killGroup(pid: number, signal: NodeJS.Signals): void {
+  try {
+    process.kill(-pid, signal);
+  } catch (error) {
+    if (codeOf(error) !== 'ESRCH') throw error;
+  }
 }

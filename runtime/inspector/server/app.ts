@@ -231,7 +231,7 @@ function change(app: Hono<Env>, { ask, recordings }: AppOptions): void {
       const body = schema.safeParse(await smallJson(context));
       if (!body.success)
         return refuse(context, 'MESH_ERR_INSPECT_REQUEST', `The body says no ${what}.`);
-      const by = visitor.name === undefined ? {} : { by: visitor.name };
+      const by = visitor.name === undefined ? {} : { by: visitor.name, since: visitor.since };
       return answered(context, ask({ what, app: name, ...body.data, ...by } as Question));
     });
 }

@@ -49,7 +49,11 @@ export type Question =
   | { readonly what: 'actor'; readonly path: string };
 
 /** What somebody does to an app. `by`: who, where it is not somebody on this machine. */
-export type AppChange = { readonly app: string; readonly by?: string } & (
+export type AppChange = {
+  readonly app: string;
+  readonly by?: string;
+  readonly since?: string | undefined;
+} & (
   | { readonly what: 'restart' | 'stop' }
   | { readonly what: 'rollback'; readonly generation?: number }
   | { readonly what: 'scale'; readonly instances: number }

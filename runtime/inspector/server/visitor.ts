@@ -12,6 +12,8 @@ export type DoorHeaders = Pick<
 export interface Visitor {
   /** Who changed something, as the history has it. Undefined: somebody who may do everything on this machine. */
   readonly name?: string;
+  /** Identifies a limited user together with `name`, so that the mesh can authorize their changes. */
+  readonly since?: string | undefined;
   /** Whether he is shown everything: actors, machines, settings, recordings and all apps. Else only what `mayLook` says. */
   readonly seesAll: boolean;
   /** Whether the page has buttons that change apps. */

@@ -53,13 +53,14 @@ export interface MeshSource {
    * To `generation`, by default the last succeeded one with another digest. `by`, here and below: whose doing it is,
    * where it is not that of somebody on this machine.
    */
-  rollback(app: string, generation?: number, by?: string): Promise<Plan>;
-  restart(app: string, by?: string): Promise<Plan>;
+  rollback(app: string, generation?: number, by?: string, since?: string): Promise<Plan>;
+  restart(app: string, by?: string, since?: string): Promise<Plan>;
   scale(
     request: { readonly app: string; readonly min: number; readonly max: number },
     by?: string,
+    since?: string,
   ): Promise<Plan>;
-  stopApp(app: string, by?: string): Promise<Plan>;
+  stopApp(app: string, by?: string, since?: string): Promise<Plan>;
   /** Variables that were set for an app, and names of its secrets. */
   settings(app: string): Promise<{
     readonly env: Readonly<Record<string, string>>;

@@ -1,35 +1,19 @@
 /**
- * Restricts the control API to one user's permissions. Operations not listed here are denied,
- * including ones added later.
+ * Restricts the control API to one user: authorizes each call, and removes other apps from results
+ * and errors.
  */
-import { codeOf } from '../../../machines/kernel/coded-error.ts';
-import type { HostClaim } from '../../../machines/workload/plan.ts';
+import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
+import type { Plan } from '../../../machines/workload/plan.ts';
 import type { LogRequest, LogStep, MeshControl, RunRequest } from '../control/mesh-control.ts';
 import { MESH_API } from '../control/operations.ts';
+import { authorize, RULES } from './authorize.ts';
 import { accessError } from './errors.ts';
-import { mayLook, refuseOther, type Need, type Person } from './rights.ts';
+import type { UserOrigin } from './revocation.ts';
+import { mayLook, refuseOther, type Person } from './rights.ts';
 
 type Method = (...given: readonly unknown[]) => unknown;
-
-/** The permission that each operation requires on the app named in its first argument. */
-const NEEDS: { readonly [Name in keyof MeshControl]?: Need } = {
-  status: 'look',
-  history: 'look',
-  follow: 'look',
-  job: 'look',
-  traffic: 'look',
-  // Environment variables often contain passwords.
-  settings: 'change',
-  run: 'change',
-  configure: 'change',
-  scale: 'change',
-  rollback: 'change',
-  restart: 'change',
-  stopApp: 'change',
-  runJob: 'change',
-  // A user who can deploy an app can already make it run any code.
-  exec: 'change',
-};
+type Name = keyof MeshControl;
+type Filtered = { [One in Name]: (typeof RULES)[One] extends 'filtered' ? One : never }[Name];
 
 /**
  * The index of the `origin` argument. Other operations take `origin` as a field of the first
@@ -41,9 +25,45 @@ const ORIGIN_AT: { readonly [Name in keyof MeshControl]?: number } = {
   rollback: 3,
 };
 
-export function limitedControl(control: MeshControl, person: Person): MeshControl {
+/** `assertCurrent` rejects if the user's permissions have changed since `person` was read. */
+export function limitedControl(
+  control: MeshControl,
+  person: Person,
+  assertCurrent: () => Promise<void> = async () => undefined,
+): MeshControl {
+  const filtered: Partial<Record<Name, unknown>> = filteredControl(control, person, assertCurrent);
+  const start = async (name: Name, given: readonly unknown[]): Promise<unknown> => {
+    await assertCurrent();
+    const app = appIn(given[0]);
+    // Check the app first, so that nothing is looked up for a user who may not change it.
+    authorize(person, name, { app });
+    const isChange = RULES[name] === 'change';
+    const plan = isChange && person.apps !== null ? await planOf(control, app) : undefined;
+    authorize(person, name, { app, ties: [plan?.ties] });
+    const allowed = name === 'run' ? [limitedRun(person, given[0] as RunRequest, plan)] : given;
+    const method = (filtered[name] ?? control[name]) as Method;
+    return method.call(control, ...withAuthor(allowed, ORIGIN_AT[name], person));
+  };
+  const methods = Object.entries(MESH_API.operations).map(([name, { timeoutMs }]) => {
+    const call = (...given: readonly unknown[]) =>
+      start(name as Name, given).catch((error: unknown) => {
+        throw withoutOtherApps(error, person);
+      });
+    async function* stream(...given: readonly unknown[]) {
+      yield* (await call(...given)) as AsyncIterable<unknown>;
+    }
+    return [name, timeoutMs === null ? stream : call];
+  });
+  return Object.fromEntries(methods) as MeshControl;
+}
+
+function filteredControl(
+  control: MeshControl,
+  person: Person,
+  assertCurrent: () => Promise<void>,
+): Pick<MeshControl, Filtered> {
   const isVisible = ({ app }: { readonly app: string }): boolean => mayLook(person, app);
-  const lists: Partial<MeshControl> = {
+  return {
     info: () => control.info(),
     silentMachines: () => control.silentMachines(),
     ps: async () => (await control.ps()).filter(isVisible),
@@ -71,38 +91,15 @@ export function limitedControl(control: MeshControl, person: Person): MeshContro
       ),
     }),
     // Always act on the calling user, whatever the request specifies.
-    pageLink: () => control.pageLink({ person: person.name }),
+    async pageLink() {
+      const link = await control.pageLink({ person: person.name });
+      // If the key was replaced during the call, the link belongs to the holder of the new key.
+      await assertCurrent();
+      return link;
+    },
     pageLogOut: () => control.pageLogOut({ person: person.name }),
     logs: (request, signal) => logsOf(control, person, request, signal),
   };
-  const all = control as unknown as Readonly<Record<string, Method>>;
-  const methods = Object.keys(MESH_API.operations).map((key): [string, Method] => {
-    const name = key as keyof MeshControl;
-    const need = NEEDS[name];
-    const call: Method = (...given) =>
-      all[name]?.call(control, ...withAuthor(given, ORIGIN_AT[name], person));
-    if (name in lists) return [name, lists[name] as Method];
-    if (need === undefined) return [name, () => refuse(person, `use ${name}`)];
-    if (name === 'run')
-      return [
-        name,
-        async (...given) => {
-          await assertWithinApp(control, person, given[0] as RunRequest);
-          return call({
-            ...(given[0] as RunRequest),
-            ...(person.apps && { onlyData: person.apps }),
-          });
-        },
-      ];
-    return [
-      name,
-      (...given) => {
-        refuseOther(person, appIn(given[0]), need);
-        return call(...given);
-      },
-    ];
-  });
-  return Object.fromEntries(methods) as unknown as MeshControl;
 }
 
 /**
@@ -112,10 +109,11 @@ export function limitedControl(control: MeshControl, person: Person): MeshContro
 function withAuthor(
   given: readonly unknown[],
   at: number | undefined,
-  { name }: Person,
+  { name, since }: Person,
 ): readonly unknown[] {
+  const author: UserOrigin = { by: name, ...(since !== undefined && { userSince: since }) };
   const by = (origin: unknown): unknown =>
-    typeof origin === 'object' && origin !== null ? { ...origin, by: name } : origin;
+    typeof origin === 'object' && origin !== null ? { ...origin, ...author } : origin;
   if (at !== undefined) return given.map((one, index) => (index === at ? by(one) : one));
   const [first, ...rest] = given;
   const hasOrigin = typeof first === 'object' && first !== null && 'origin' in first;
@@ -123,7 +121,7 @@ function withAuthor(
 }
 
 const appIn = (given: unknown): string =>
-  typeof given === 'string' ? given : (given as { readonly app: string }).app;
+  typeof given === 'string' ? given : ((given as { readonly app?: string } | undefined)?.app ?? '');
 
 function refuse(person: Person, what: string): never {
   throw accessError('MESH_ERR_ACCESS_REFUSED', `${person.name} may not ${what}.`);
@@ -133,22 +131,18 @@ function refuse(person: Person, what: string): never {
  * Rejects a deployment that would take another app's host or name, or change the app's resource
  * budget.
  */
-async function assertWithinApp(
-  control: MeshControl,
-  person: Person,
-  { app, anyName, budget, takesHosts, hosts = [] }: RunRequest,
-): Promise<void> {
-  refuseOther(person, app, 'change');
+function limitedRun(person: Person, request: RunRequest, plan: Plan | undefined): RunRequest {
+  const { app, anyName, budget, takesHosts, hosts = [] } = request;
   if (anyName === true) refuse(person, `deploy a package with a different name as ${app}`);
   if (budget !== undefined) refuse(person, `change the budget of ${app}`);
-  if (hosts.length === 0 || person.apps === null) return;
-  if (takesHosts === true) refuse(person, 'take a host from another app');
-  const own = await hostsOf(control, app);
-  const isFree = ({ host, path }: HostClaim): boolean =>
-    person.hosts?.includes(host) === true ||
-    own.some((one) => one.host === host && one.path === path);
-  const claimed = hosts.find((one) => !isFree(one));
-  if (claimed === undefined) return;
+  if (person.apps === null) return request;
+  if (hosts.length > 0 && takesHosts === true) refuse(person, 'take a host from another app');
+  const claimed = hosts.find(
+    ({ host, path }) =>
+      person.hosts?.includes(host) !== true &&
+      plan?.hosts?.some((one) => one.host === host && one.path === path) !== true,
+  );
+  if (claimed === undefined) return { ...request, onlyData: person.apps };
   const { host, path } = claimed;
   throw accessError(
     'MESH_ERR_ACCESS_REFUSED',
@@ -159,13 +153,29 @@ async function assertWithinApp(
   );
 }
 
-async function hostsOf(control: MeshControl, app: string): Promise<readonly HostClaim[]> {
+async function planOf(control: MeshControl, app: string): Promise<Plan | undefined> {
   try {
-    return (await control.status(app)).plan.hosts ?? [];
+    return (await control.status(app)).plan;
   } catch (error) {
-    if (codeOf(error) === 'MESH_ERR_FABRIC_UNKNOWN_APP') return [];
+    if (codeOf(error) === 'MESH_ERR_FABRIC_UNKNOWN_APP') return undefined;
     throw error;
   }
+}
+
+/**
+ * Rewrites an error that names an app which the user may not view. Such errors carry that name in
+ * `details.other`, or in `details.name` for the name of a package.
+ */
+function withoutOtherApps(error: unknown, person: Person): unknown {
+  if (!(error instanceof CodedError)) return error;
+  const { other, name, ...details } = error.details ?? {};
+  const isPackage = error.code === 'MESH_ERR_FABRIC_NAME_MISMATCH';
+  const named = isPackage ? name : other;
+  if (typeof named !== 'string' || mayLook(person, named)) return error;
+  const { app, host } = details as { readonly app: string; readonly host?: string };
+  const what = isPackage ? 'the package' : host === undefined ? 'its name' : `the host ${host}`;
+  const message = `Cannot deploy ${app}: ${what} belongs to another app.`;
+  return CodedError.fromJSON({ ...error.toJSON(), message, details });
 }
 
 /**

@@ -53,6 +53,9 @@ const fileSchema = z.strictObject({
 /** Validates a user list received from another server. Throws if it is invalid. */
 export const peopleIn = (value: unknown): readonly PersonRecord[] => listSchema.parse(value);
 
+/** The file with the dashboard's sessions, login links and passkeys. */
+export const loginsIn = (home: string): string => join(home, 'logins.json');
+
 const fileIn = (home: string): string => join(home, 'people.json');
 
 /**

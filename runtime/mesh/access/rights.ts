@@ -17,8 +17,8 @@ export interface Person {
   /** Additional hosts that the user may assign to their apps. Default: none. */
   readonly hosts?: readonly string[];
   /**
-   * When the user was added (RFC 3339). Distinguishes a user from an earlier one with the same
-   * name.
+   * When the user was added or their key was last replaced (RFC 3339). Sessions and logins are
+   * bound to it, so they do not pass to a later user with the same name or outlive a key.
    */
   readonly since?: string;
 }

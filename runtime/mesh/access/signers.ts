@@ -6,7 +6,7 @@ import type { TrustEntry } from '../../../machines/workload/spore-rules.ts';
 import { homePaths } from '../../system/home.ts';
 import { createTrustStore } from '../../workload/spore/trust.fs.ts';
 import { keyId } from '../../workload/spore/signing.ts';
-import { changePeople, personIn } from './people.ts';
+import { changePeople, personIn, type PersonRecord } from './people.ts';
 import { mayChange, type Person } from './rights.ts';
 
 /** How many characters of the key ID go into the trust entry's name. */
@@ -16,13 +16,14 @@ const PERSON_CHARS_MAX = 54;
 
 /**
  * Trusts a raw Ed25519 key for one app, or for all apps, until the user is removed. Does nothing if
- * the key is already trusted.
+ * the key is already trusted. `assertAllowed` runs while the user list is locked.
  */
 export async function trustSigner(
   home: string,
   person: string,
   publicKey: Uint8Array,
   app: string | null,
+  assertAllowed?: (people: readonly PersonRecord[]) => void,
 ): Promise<void> {
   const store = createTrustStore(homePaths(home).trust);
   const hex = Buffer.from(publicKey).toString('hex');
@@ -34,6 +35,7 @@ export async function trustSigner(
   await changePeople(
     home,
     (people) => {
+      assertAllowed?.(people);
       const { signers } = personIn(people, person);
       if (signers.includes(name)) return people;
       return people.map((one) =>

@@ -25,6 +25,7 @@ import { dataNameIn, usersOf } from '../../workload/data/names.ts';
 import { removeData } from '../../workload/data/records.ts';
 import { faultOf } from '../../workload/schedule.ts';
 import { accessError } from '../access/errors.ts';
+import { watchAccess, type UserOrigin } from '../access/revocation.ts';
 import { refuseDowngrade } from '../certificates/certificate-control.ts';
 import type { MeshParts } from '../compose.ts';
 import type {
@@ -39,6 +40,7 @@ import { refuseWithoutData, rescueDatabases } from '../data/data-guards.ts';
 import { refuseFullDisks } from '../server-api/machine-views.ts';
 import { instanceRows, progressOf, unknownApp, viewOf } from './mesh-view.ts';
 import { release } from '../jobs/one-offs.ts';
+import { authorizeChange } from './authorize-change.ts';
 import { pruneVersions } from './orphans.ts';
 import { refusePageHost } from '../team-page/page-host.ts';
 import { packageOfProcess, processesFor, processesOf, tiesFor, twinOf } from './processes.ts';
@@ -97,6 +99,8 @@ async function publishKept(mesh: MeshParts, request: Wanted, counts: Counts): Pr
       ? undefined
       : await processesFor(mesh, request.app, manifest, counts);
   const apps = [request, ...(others?.processes ?? [])].map(({ app }) => app);
+  const authorized = () => authorizeChange(mesh, request, { manifest, ties, apps });
+  await authorized();
   const settings = request.configuration ?? (await fabric.configuration(request.app));
   refuseMissing(request.app, manifest, settings);
   await refuseWithoutData(mesh, request.app, manifest);
@@ -108,8 +112,12 @@ async function publishKept(mesh: MeshParts, request: Wanted, counts: Counts): Pr
     for (const app of apps) await coordinator?.admit({ app, digest: request.digest });
   if (identity !== 'none') await refuseDowngrade(mesh, request);
   await machines?.syncTrust();
-  if (manifest.release) await release(mesh, { ...request, version }, manifest.release, settings);
+  if (manifest.release) {
+    using access = watchAccess(mesh.clock, authorized);
+    await release(mesh, { ...request, version }, manifest.release, settings, access.signal);
+  }
   const rescued = await rescueDatabases(mesh, request.app);
+  await authorized();
   const plan = await fabric.publishPlan({
     ...request,
     ties,
@@ -170,6 +178,7 @@ async function configureApp(
     sealed[name] = await secrets.seal(value, asFiles);
   const change = { env, secrets: sealed, remove, ...(origin && { origin }) };
   const rescued = plan && (await rescueDatabases(mesh, app));
+  await authorizeChange(mesh, { app, ...(origin && { origin }) });
   const next = await fabric.configure(app, change);
   return next === null ? undefined : { ...next, ...rescued };
 }
@@ -214,11 +223,11 @@ async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
   const digest = ofApp ?? said;
   const packed = await mesh.repo.manifest(digest);
   const manifest = manifestFor(app, packed, await tiesFor(mesh, { app, digest }, packed));
-  refuseOthersData(request, manifest);
   const { name, data = false, type, port, ports = {}, schedule, timeZone } = manifest;
   const zone = timeZone !== undefined && { timeZone };
   if (name !== app && request.anyName !== true && ofApp === undefined)
     throw nameMismatch(app, digest, name);
+  refuseOthersData(request, manifest);
   if (request.newerOnly === true) await refuseOlder(mesh, app, digest);
   const { app: _, ...before } = (await mesh.fabric.budget(app)) ?? { app, ...NO_LIMITS };
   const budget = { ...before, ...request.budget };
@@ -246,14 +255,16 @@ async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
   const twin = last === null ? await twinOf(mesh, manifest) : undefined;
   const wanted = { ...what, ...hosts, ...configuration, ...origin };
   const plan = await publish(mesh, wanted, request.processes);
-  if (twin === undefined) return plan;
+  if (twin === undefined || request.onlyData?.includes(twin.ties?.partOf ?? '') === false)
+    return plan;
   // A script that deploys each Procfile line separately has just created that process
   // unintentionally.
   const isUnwanted =
-    twin.generation === 1 &&
-    plan.publishedAtMs - twin.publishedAtMs < SAME_SCRIPT_MS &&
-    (request.onlyData?.includes(twin.ties?.partOf ?? '') ?? true);
-  if (isUnwanted) await scaleApp(mesh, { app: twin.app, min: 0, max: 0, ...origin });
+    twin.generation === 1 && plan.publishedAtMs - twin.publishedAtMs < SAME_SCRIPT_MS;
+  // The user may change the parent app, but need not have access to the process by its own name.
+  const { userSince: _since, ...author }: UserOrigin = request.origin ?? {};
+  if (isUnwanted)
+    await scaleApp(mesh, { app: twin.app, min: 0, max: 0, ...(origin && { origin: author }) });
   const replaced = isUnwanted
     ? `${twin.app} ran the same Procfile line and was scaled to 0. To undo that: mesh scale ${twin.app} 1`
     : `${twin.app} runs the same Procfile line. If you need only one of them: mesh scale ${twin.app} 0`;

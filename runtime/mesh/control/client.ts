@@ -19,6 +19,11 @@ export interface ControlClient extends MeshControl {
 export function connectControl(home: string): ControlClient {
   const control = connectSocket(homePaths(home).socket, MESH_API);
   const person = currentPerson();
-  const limited = person === undefined ? control : limitedControl(control, person);
+  const assertCurrent = async (): Promise<void> => {
+    // Imported lazily, because loading zod would slow down every short command.
+    if (person?.since !== undefined)
+      await (await import('../access/revocation.ts')).assertUnchanged(home, person);
+  };
+  const limited = person === undefined ? control : limitedControl(control, person, assertCurrent);
   return { ...limited, home, close: () => undefined };
 }

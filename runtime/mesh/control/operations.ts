@@ -58,6 +58,7 @@ const origin = (z: Z) =>
       commit: z.string().optional(),
       subject: z.string().optional(),
       isChanged: z.boolean().optional(),
+      userSince: z.string().optional(),
     })
     .optional();
 

@@ -6,6 +6,7 @@ import { execa } from 'execa';
 import { pause } from '../../../machines/kernel/clock.ts';
 import { errorMessage, RetryableError } from '../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
+import { peerPaths } from '../../gossip/peer/peer-home.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import { lockHome } from '../../system/home-lock.ts';
 import { homePaths, type HomePaths } from '../../system/home.ts';
@@ -15,6 +16,7 @@ import { renewDataFolder } from '../../workload/data-folder.fs.ts';
 import { dataError } from '../../workload/data/errors.ts';
 import { lonelyState } from '../../workload/fabric/own-nodes.ts';
 import { createSecrets } from '../../workload/secrets.fs.ts';
+import { loginsIn, readPeople } from '../access/people.ts';
 import { connectControl } from '../control/client.ts';
 import type { UpgradeRequest } from '../control/mesh-control.ts';
 import { FORMATS, finishRestore, meshIdOf, restoredIn } from './backup-format.ts';
@@ -40,6 +42,8 @@ export interface RestoredMesh {
   readonly isRunning: boolean;
   /** The apps that failed to start in that mesh. */
   readonly failing: readonly string[];
+  /** The users in the backup, who have access again even if they were removed since. */
+  readonly users: readonly string[];
   /** The backup schedule of the original mesh. It is turned off in the restored one. */
   readonly schedule: string | null;
 }
@@ -159,6 +163,11 @@ async function installBackup(
   if (settings === undefined || !existsSync(saved.fabric) || !existsSync(join(folder, 'data')))
     throw dataError('MESH_ERR_BACKUP_REFUSED', `The backup ${id} is incomplete.`);
   const { apps } = lonelyState(saved.fabric, systemClock);
+  // An unreadable list grants no access, and must not prevent the restore.
+  const users = (await readPeople(saved.home).catch(() => [])).map(({ name }) => name);
+  // Sessions and passkeys may have been revoked after the backup was made.
+  for (const file of [loginsIn(saved.home), peerPaths(saved.home).pages])
+    await rm(file, { force: true });
   const sealed = await createSecrets(saved.secrets).seal(JSON.stringify(access));
   // Disable the schedule, or the backups of a trial restore would be mistaken for those of the
   // original mesh.
@@ -176,7 +185,7 @@ async function installBackup(
   await rename(folder, restoredIn(paths));
   if (lock !== undefined) await finishRestore(paths).finally(() => lock.release());
   const failing = isRunning ? await restartMesh(paths, upgrade) : [];
-  return { apps, isRunning, failing, schedule: settings.schedule };
+  return { apps, users, isRunning, failing, schedule: settings.schedule };
 }
 
 /**

@@ -26,13 +26,15 @@ import { unknownApp } from '../apps/mesh-view.ts';
 
 /**
  * Runs the release command once per version, with that version's variables, while the previous
- * version keeps running. Rejects with MESH_ERR_FABRIC_RELEASE.
+ * version keeps running. Rejects with MESH_ERR_FABRIC_RELEASE, or with the reason of `revoked`, which
+ * stops a command that runs on this server.
  */
 export async function release(
   mesh: MeshParts,
   { app, digest, version }: Pick<PlanRequest, 'app' | 'digest' | 'version'>,
   command: readonly string[],
   settings: Configuration | null,
+  revoked = new AbortController().signal,
 ): Promise<void> {
   const { fabric, nodes } = mesh;
   const { variables } = mesh.ports;
@@ -51,8 +53,9 @@ export async function release(
   const [node = ''] = nodes;
   const one: OneOff = { app, digest, version, restart, node, kind: 'release', command };
   const instance = nameOneOff(ports, one);
-  const deadline = AbortSignal.timeout(RELEASE_TIMEOUT_MS);
+  const deadline = AbortSignal.any([AbortSignal.timeout(RELEASE_TIMEOUT_MS), revoked]);
   const { exitCode, signal } = await runOnce(ports, one, instance, deadline);
+  revoked.throwIfAborted();
   if (exitCode === 0) return;
   const logTail = await ports.logs.tail(app, instance, LOG_TAIL_LINES);
   const how = signal === null ? `exited with code ${exitCode}` : `was terminated by ${signal}`;

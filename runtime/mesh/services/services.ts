@@ -68,7 +68,7 @@ function routingModeOf({ strategy, max }: Plan, { type, port, serve }: SporeMani
 }
 
 /** The service name of an app's additional port, which is routed like a separate app. */
-const portService = (app: string, port: string): string => `${app}-${port}`;
+export const portService = (app: string, port: string): string => `${app}-${port}`;
 /** The name by which the edge and other servers refer to that port of one instance. */
 const portOfInstance = (instance: string, port: string): string => `${instance}+${port}`;
 /** Strips the port suffix, if any, from an instance name. */
@@ -271,8 +271,8 @@ export class Services implements PortPicker, Routes {
     { app, hosts }: Pick<PlanRequest, 'app' | 'hosts'>,
     { ports = {} }: SporeManifest,
   ): Promise<void> {
-    const refusal = (found: string, hint: string): Error =>
-      fabricError('MESH_ERR_FABRIC_INVALID', `Cannot deploy ${app}: ${found}.`, { hint });
+    const refusal = (found: string, hint: string, more = {}): Error =>
+      fabricError('MESH_ERR_FABRIC_INVALID', `Cannot deploy ${app}: ${found}.`, { hint, ...more });
     const names = Object.keys(ports);
     for (const { host, port } of hosts ?? (await this.#options.fabric.plan(app))?.hosts ?? [])
       if (port !== undefined && !names.includes(port))
@@ -287,6 +287,7 @@ export class Services implements PortPicker, Routes {
         throw refusal(
           `${name} would be the name of both an app and a port of ${name === app ? other.app : app}`,
           'Rename the app or the port.',
+          { details: { app, other: other.app } },
         );
     }
   }

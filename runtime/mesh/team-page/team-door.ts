@@ -106,6 +106,7 @@ export class TeamDoor implements Door {
     }
     return {
       name: person.name,
+      since: person.since,
       seesAll: false,
       canChange: person.may === 'deploy',
       canSend: false,

@@ -17,7 +17,7 @@ import { type InspectorSources, Session } from '../../inspector/session.ts';
 import { openSocketPath } from '../../system/socket/socket-path.ts';
 import type { Remote } from '../../system/process-calls.ts';
 import type { MeshInfo } from '../../workload/mesh-status.ts';
-import { readPeople } from '../access/people.ts';
+import { loginsIn, readPeople } from '../access/people.ts';
 import type { Person } from '../access/rights.ts';
 import type { MeshParts } from '../compose.ts';
 import type { Owner } from './logins.ts';
@@ -212,7 +212,7 @@ class ServedPage implements TeamPage {
       pageDir: await pageDir(),
       host: this.#host,
       socket: this.#socket.path,
-      logins: join(paths.home, 'logins.json'),
+      logins: loginsIn(paths.home),
       people,
       port: port2,
     };

@@ -4,6 +4,7 @@
  */
 import { readFileSync, statSync } from 'node:fs';
 import { basename } from 'node:path';
+import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../../machines/kernel/ids.ts';
 import { accessError } from '../../../mesh/access/errors.ts';
 import {
@@ -247,20 +248,58 @@ export const set: Run = async (invocation) => {
       'You cannot combine --app with --all-apps, or --look with --deploy.',
     );
   const file = text(options['key']);
-  const keys = file === undefined ? undefined : (await keysOf(file)).keys;
-  const record = await put(invocation, name, (known) => ({
-    ...personIn(known === undefined ? [] : [known], name),
-    ...(isAll ? { apps: null } : apps && { apps }),
-    ...(isLook && { may: 'look' }),
-    ...(isDeploy && { may: 'deploy' }),
-    ...(hosts && { hosts }),
-    ...(keys && { keys }),
-  }));
-  const { apps: signed } = await takeBackTrust(home, record.signers, record);
+  const given = file === undefined ? undefined : await keysOf(file);
+  let isReplaced = false;
+  const record = await put(invocation, name, (known) => {
+    const before = personIn(known === undefined ? [] : [known], name);
+    isReplaced =
+      given !== undefined &&
+      (given.signing !== null || before.keys.some((key) => !given.keys.includes(key)));
+    return {
+      ...before,
+      ...(isAll ? { apps: null } : apps && { apps }),
+      ...(isLook && { may: 'look' }),
+      ...(isDeploy && { may: 'deploy' }),
+      ...(hosts && { hosts }),
+      ...(given && { keys: given.keys }),
+      // The old key may be stolen. A new `since` ends every session and login that it started.
+      ...(isReplaced && { since: new Date().toISOString() }),
+    };
+  });
+  const { apps: signed } = await takeBackTrust(home, record.signers, isReplaced ? null : record);
+  if (given?.signing && record.may === 'deploy')
+    for (const app of record.apps ?? [null]) await trustSigner(home, name, given.signing, app);
   out.data(shown(record), () => name);
   out.note(`Updated user ${name}, who may ${rightsText(record)}, and nothing else.`);
+  if (isReplaced)
+    out.note(`Revoked the sessions, dashboard logins, passkeys and signing keys of ${name}.`);
   noteSigned(out, signed);
+  if (isReplaced) noteDeployed(out, name, await deployedBy(home, name));
 };
+
+/** The apps whose history has a change by the user, or null if the mesh is not running. */
+async function deployedBy(home: string, name: string): Promise<readonly string[] | null> {
+  try {
+    return (await connectControl(home).apps())
+      .filter(({ deployments }) => deployments.some(({ origin }) => origin?.by === name))
+      .map(({ app }) => app);
+  } catch (error) {
+    if (codeOf(error) === 'MESH_ERR_CONTROL_UNREACHABLE') return null;
+    throw error;
+  }
+}
+
+function noteDeployed(out: Output, name: string, apps: readonly string[] | null): void {
+  if (apps === null)
+    out.note(
+      `The mesh is not running, so the apps that ${name} deployed cannot be listed. After you start it, check: mesh history APP`,
+    );
+  else if (apps.length > 0)
+    out.note(
+      `${name} deployed or changed these apps, which may still run their code or use their variables. Review them, and rotate their secrets:\n` +
+        apps.map((app) => `  mesh history ${app}`).join('\n'),
+    );
+}
 
 /**
  * Stops trusting a user's signing keys. Returns the removed keys and the apps that run packages
@@ -371,8 +410,14 @@ export const rm: Run = async ({ args, home, out }) => {
   );
   const { keys = [], signers = [] } = record ?? {};
   const { removed, apps } = await takeBackTrust(home, signers, null);
-  out.data({ name, signers: removed.map(({ id }) => id), apps }, () =>
-    [name, ...apps.map((app) => `${app}: still running, signed by ${name}`)].join('\n'),
+  const deployed = await deployedBy(home, name);
+  const unsigned = deployed?.filter((app) => !apps.includes(app)) ?? [];
+  out.data({ name, signers: removed.map(({ id }) => id), apps, deployed }, () =>
+    [
+      name,
+      ...apps.map((app) => `${app}: still running, signed by ${name}`),
+      ...unsigned.map((app) => `${app}: deployed by ${name}`),
+    ].join('\n'),
   );
   for (const { key, line } of keyLinesIn(readAuthorizedKeys(login.file)))
     if (keys.includes(key))
@@ -382,4 +427,5 @@ export const rm: Run = async ({ args, home, out }) => {
   if (failure !== undefined) throw failure;
   out.note(`Removed user ${name}.`);
   noteSigned(out, apps);
+  noteDeployed(out, name, deployed);
 };

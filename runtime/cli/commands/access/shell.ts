@@ -2,12 +2,12 @@
  * `mesh access shell NAME`: the forced command that sshd runs for a user's key, whatever the client
  * requested.
  */
-import { setInterval } from 'node:timers';
-import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { accessError } from '../../../mesh/access/errors.ts';
-import { readPeople, readPerson } from '../../../mesh/access/people.ts';
+import { readPerson } from '../../../mesh/access/people.ts';
+import { assertUnchanged, watchAccess } from '../../../mesh/access/revocation.ts';
 import { rightsText, type Person } from '../../../mesh/access/rights.ts';
 import { fingerprintOf } from '../../../mesh/access/ssh-keys.ts';
+import { systemClock } from '../../../system/clock.system.ts';
 import { COMMANDS } from '../../command-table.ts';
 import type { Run } from '../../command.ts';
 import { asPerson } from '../../../mesh/access/current-person.ts';
@@ -16,8 +16,6 @@ import { serveGit } from '../git/hook.ts';
 import { Output } from '../../output/output.ts';
 import { ALLOWED, requestIn, wordsIn } from './allowed-commands.ts';
 
-/** The longest that a session keeps running after its user's permissions change. */
-const POLL_MS = 1_000;
 /** Column of the summaries in the help. */
 const SUMMARY_AT = 38;
 /** These environment variables would redirect the command to another mesh or server. */
@@ -44,7 +42,7 @@ export const run: Run = async ({ args, options, home }) => {
     Object.assign(process.env, asPerson(person));
     // Make sure that a digest is never mistaken for a file in the home directory.
     process.chdir('/');
-    endWithRights(home, person, out);
+    using _ = endWithRights(home, person, out);
     if (request.kind === 'git') return await serveGit({ home, ...request });
     const { argv } = request;
     const { runCli } = await import('../../program.ts');
@@ -68,35 +66,15 @@ function helpFor(person: Person): string {
 }
 
 /**
- * Exits when the user is removed or their permissions change, so that long sessions such as
- * `logs -f` end too.
+ * Exits when the user is removed or their key or permissions change, so that long sessions such as
+ * `logs -f` and `git push` end too.
  */
-function endWithRights(home: string, person: Person, out: Output): void {
-  const timer = setInterval(() => {
-    void readPeople(home).then(
-      (people) => {
-        const now = people.find(({ name }) => name === person.name);
-        const isSame =
-          now !== undefined &&
-          (['since', 'may', 'apps', 'hosts'] as const).every(
-            (key) => JSON.stringify(now[key]) === JSON.stringify(person[key]),
-          );
-        if (!isSame)
-          end(
-            accessError(
-              'MESH_ERR_ACCESS_REFUSED',
-              `The permissions of ${person.name} have changed.`,
-            ),
-          );
-      },
-      (error: unknown) => {
-        if (codeOf(error) !== undefined) end(error);
-      },
-    );
-  }, POLL_MS);
-  timer.unref();
-  const end = (error: unknown): never => {
-    out.error(error);
-    process.exit(exitCodeOf(error));
-  };
+function endWithRights(home: string, person: Person, out: Output): Disposable {
+  const access = watchAccess(systemClock, () => assertUnchanged(home, person));
+  const { signal } = access;
+  signal.addEventListener('abort', () => {
+    out.error(signal.reason);
+    process.exit(exitCodeOf(signal.reason));
+  });
+  return access;
 }

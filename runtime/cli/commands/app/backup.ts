@@ -171,11 +171,15 @@ export const restore: Run = async (invocation) => {
   if (app !== undefined)
     return withAppData(source, app, (extract) => importWith(invocation, app, extract));
   const program = [process.execPath, resolve(process.argv[1] ?? '')] as const;
-  const { apps, isRunning, failing, schedule } = await restoreMesh(source, { program });
-  out.data({ id, at, apps, isRunning, failing }, () => id);
+  const { apps, users, isRunning, failing, schedule } = await restoreMesh(source, { program });
+  out.data({ id, at, apps, users, isRunning, failing }, () => id);
   out.note(
     `Restored: ${apps.join(', ') || 'a mesh without apps'}.${isRunning ? '' : ' Start the mesh: mesh up'}`,
   );
+  if (users.length > 0)
+    out.warn(
+      `These users have the access and the keys that they had at the time of the backup: ${users.join(', ')}. Review them with \`mesh access ls\`. Dashboard logins and passkeys were not restored.`,
+    );
   if (schedule !== null)
     out.note(
       `Scheduled backups are off. If this mesh replaces the original: mesh backup --schedule "${schedule}"`,

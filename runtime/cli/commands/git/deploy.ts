@@ -16,6 +16,8 @@ export const deploy: Run = async (invocation) => {
   const [app = '', ref = '', old = '', commit = ''] = invocation.operands;
   const { home, out } = invocation;
   let exitCode: ExitCode = EXIT.ok;
+  // Unlike the default handler, an exit stops the build and removes its files.
+  process.once('SIGTERM', () => process.exit(EXIT.terminated));
   await receivePush(
     { home, app, ref, old, commit, onProgress: eventPrinter(out) },
     async (checkout) => {

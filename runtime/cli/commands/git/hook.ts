@@ -7,7 +7,14 @@ import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { constants } from 'node:os';
 import { join } from 'node:path';
-import { gitProgram, openRepository, repositoriesIn } from '../../../deploy/git/repository.ts';
+import {
+  gitProgram,
+  killGroup,
+  openRepository,
+  PACK_BYTES_MAX,
+  repositoriesIn,
+} from '../../../deploy/git/repository.ts';
+import { assertRoom, roomIn } from '../../../deploy/push-limits.ts';
 import { cliError } from '../../errors.ts';
 import type { ExitCode } from '../../exit-code.ts';
 import { quoted } from '../../output/format.ts';
@@ -56,9 +63,16 @@ export async function serveGit({ home, service, app }: GitRequest): Promise<Exit
       hint: 'The first `git push` creates the repository.',
     });
   const repository = await openWithHook(home, app);
-  const child = spawn(gitProgram(), [service.replace('git-', ''), repository], {
+  if (service === 'git-receive-pack') assertRoom('A push', 1, repository);
+  const limit = `receive.maxInputSize=${Math.max(1, Math.min(PACK_BYTES_MAX, roomIn(repository)))}`;
+  const child = spawn(gitProgram(), ['-c', limit, service.replace('git-', ''), repository], {
     stdio: 'inherit',
+    detached: true,
   });
+  // This process exits when the user's access is revoked. Git and its hook must not outlive it.
+  const end = (): void => void (child.pid !== undefined && killGroup(child.pid, 'SIGTERM'));
+  process.once('exit', end);
+  child.once('exit', () => process.off('exit', end));
   const [status, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals | null];
   return (status ?? 128 + constants.signals[signal ?? 'SIGKILL']) as ExitCode;
 }

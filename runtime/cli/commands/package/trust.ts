@@ -58,7 +58,6 @@ export const rm: Run = async ({ args, options, home, out }) => {
   if (apps.length > 0 && !isStopped)
     out.note(
       'These apps keep running, but cannot restart once they exit. To stop them now:\n' +
-        apps.map((app) => `  mesh stop ${app}`).join('\n') +
         apps.map((app) => `  mesh stop ${app}`).join('\n'),
     );
 };

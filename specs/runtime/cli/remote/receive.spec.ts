@@ -27,7 +27,7 @@ describe('mesh receive, for a user who may only deploy site', () => {
   });
 
   /** Offers the package of shop as a package of `app`, and resolves to the final answer. */
-  async function sendShopAs(app) {
+  async function sendShopAs(app, claimed = {}) {
     const env = { MESH_HOME: paths().home, ...asPerson(ALICE) };
     const child = startMeshCommand(['receive', app], { cwd: folder.path, env, stdin: 'pipe' });
     const exited = once(child, 'exit');
@@ -37,7 +37,12 @@ describe('mesh receive, for a user who may only deploy site', () => {
       await channel.receive(helloSchema);
       let answer;
       const offer = async (file) => {
-        await channel.send({ do: 'package', ownPath: null, signer: 'alice', offer: file });
+        await channel.send({
+          do: 'package',
+          ownPath: null,
+          signer: 'alice',
+          offer: { ...file, ...claimed },
+        });
         answer = await channel.receive(answerSchema);
         return answer.state === 'wanted';
       };
@@ -59,5 +64,16 @@ describe('mesh receive, for a user who may only deploy site', () => {
     if (isStored) copyFileSync(shop(), join(repo, `${await digestOf(shop())}.spore`));
     await expectRefusal(sendShopAs(app), 'MESH_ERR_ACCESS_REFUSED');
     expect(await createTrustStore(trust).list()).toEqual([]);
+  });
+
+  it('refuses a package over the size limit before it is sent', async () => {
+    await expectRefusal(sendShopAs('site', { bytes: 3 * 1024 ** 3 }), 'MESH_ERR_SPORE_TOO_LARGE');
+  });
+
+  it('refuses a package that would not fit on the disk when it is unpacked', async () => {
+    const manifest = manifestFor(BINARY, keyOf(1), { name: 'site', version: '1.0.0' });
+    const integrity = { ...manifest.integrity, files: 2 ** 50 };
+    writeFileSync(shop(), zipOf(draftOf({ ...manifest, integrity })));
+    await expectRefusal(sendShopAs('site'), 'MESH_ERR_SPORE_NO_SPACE');
   });
 });

@@ -1,7 +1,10 @@
+import { writeFileSync } from 'node:fs';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { rm, set } from '../../../../runtime/cli/commands/access/access.ts';
-import { changePeople } from '../../../../runtime/mesh/access/people.ts';
+import { changePeople, readPeople } from '../../../../runtime/mesh/access/people.ts';
+import { assertUnchanged } from '../../../../runtime/mesh/access/revocation.ts';
 import { trustSigner } from '../../../../runtime/mesh/access/signers.ts';
+import { Logins } from '../../../../runtime/mesh/team-page/logins.ts';
 import { homePaths } from '../../../../runtime/system/home.ts';
 import { createTrustStore } from '../../../../runtime/workload/spore/trust.fs.ts';
 import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
@@ -40,5 +43,34 @@ describe("a user's signing keys", () => {
     const trust = createTrustStore(homePaths(home).trust);
     for (const key of KEYS)
       for (const app of BOTH) expect(await trust.isTrusted(key, app), app).toBe(left.includes(app));
+  });
+
+  it.each([
+    { change: 'replacing the SSH key', keys: [2], isKept: false },
+    { change: 'adding an SSH key', keys: [1, 2], isKept: true },
+  ])('and their sessions and logins are kept after $change: $isKept', async ({ keys, isKept }) => {
+    const sshKey = (seed) =>
+      `ssh-ed25519 ${Buffer.concat([Buffer.from('\0\0\0\vssh-ed25519\0\0\0 '), keyOf(seed).publicKey]).toString('base64')}`;
+    const home = folder.file('home');
+    const alice = { name: 'alice', apps: BOTH, may: 'deploy', since: '2026-01-01T00:00:00Z' };
+    await changePeople(home, () => [{ ...alice, keys: [sshKey(1)], signers: [] }]);
+    await trustSigner(home, 'alice', KEYS[0], 'site');
+    const logins = await Logins.open(folder.file('logins.json'));
+    const owner = { name: 'alice', isOperator: false, since: alice.since };
+    const { secret } = await logins.begin(owner);
+    await logins.putPasskey({ ...owner, id: 'phone' });
+    writeFileSync(folder.file('new.pub'), keys.map(sshKey).join('\n'));
+
+    const options = { key: folder.file('new.pub') };
+    await set({ args: { name: 'alice' }, options, home, out: { data() {}, note() {} } });
+
+    await logins.setPeople(await readPeople(home));
+    const [session] = await Promise.allSettled([assertUnchanged(home, alice)]);
+    expect([
+      session.status === 'fulfilled',
+      logins.ownerOf(secret) !== undefined,
+      logins.hasPasskey('phone'),
+      await createTrustStore(homePaths(home).trust).isTrusted(KEYS[0], 'site'),
+    ]).toEqual([isKept, isKept, isKept, isKept]);
   });
 });

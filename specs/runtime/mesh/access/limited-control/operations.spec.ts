@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { RULES } from '../../../../../runtime/mesh/access/authorize.ts';
 import { limitedControl } from '../../../../../runtime/mesh/access/limited-control.ts';
 import { MESH_API } from '../../../../../runtime/mesh/control/operations.ts';
 
@@ -7,10 +8,15 @@ const BOB = { name: 'bob', apps: ['site'], may: 'look' };
 const REFUSED = expect.objectContaining({ code: 'MESH_ERR_ACCESS_REFUSED' });
 const HOST = { host: 'site.example.com', path: '/' };
 
+const isStream = (name) => MESH_API.operations[name].timeoutMs === null;
+
 /** Answers each call with its name and arguments, and lists as a mesh with two apps does. */
-function meshWithTwoApps() {
+function meshWithTwoApps(ties) {
   const names = Object.keys(MESH_API.operations);
-  const answers = names.map((name) => [name, async (...given) => [name, ...given]]);
+  const answers = names.map((name) => [
+    name,
+    async (...given) => (isStream(name) ? [[name, ...given]] : [name, ...given]),
+  ]);
   const rows = ['site', 'shop'].map((app) => ({ app, instance: `${app}-1` }));
   return {
     ...Object.fromEntries(answers),
@@ -18,7 +24,7 @@ function meshWithTwoApps() {
     apps: async () => rows,
     notices: async () => ({ receivers: [{ name: 'ops' }], troubles: [...rows, { app: null }] }),
     machines: async () => [{ name: 'alpha', data: rows }],
-    status: async (app) => ({ app, plan: { hosts: [HOST] } }),
+    status: async (app) => ({ app, plan: { hosts: [HOST], ties } }),
     diskUsage: async () => ({ apps: rows, missing: [] }),
     instanceUsage: async () => ({
       answers: [{ machine: 'alpha', answer: { atMs: 1, instances: { 'site-1': 1, 'shop-1': 2 } } }],
@@ -87,29 +93,15 @@ describe('limitedControl', () => {
     ]);
   });
 
+  it('withholds a login link if the key was replaced while it was created', async () => {
+    const checks = [async () => undefined, () => Promise.reject(new Error('replaced'))];
+    const limited = limitedControl(meshWithTwoApps(), ALICE, () => checks.shift()());
+    await expect(limited.pageLink({})).rejects.toThrow('replaced');
+  });
+
   it('lets nobody log in to the page as somebody else', async () => {
     expect(await control.pageLink({ person: 'bob' })).toEqual(['pageLink', { person: 'alice' }]);
     expect(await control.pageLogOut({})).toEqual(['pageLogOut', { person: 'alice' }]);
-  });
-
-  it('refuses a person who may look each change', async () => {
-    const limited = limitedControl(meshWithTwoApps(), BOB);
-    expect(await limited.history('site')).toEqual(['history', 'site']);
-    for (const name of ['restart', 'stopApp', 'rollback', 'settings', 'runJob'])
-      await expect(attempt(() => limited[name]('site'))).rejects.toEqual(REFUSED);
-  });
-
-  it('refuses each operation about the whole mesh, and all that nobody has thought about', async () => {
-    const known =
-      'info silentMachines ps apps machines instanceUsage diskUsage logs notices pageLink pageLogOut'.split(
-        ' ',
-      );
-    const limited = limitedControl(meshWithTwoApps(), { ...ALICE, apps: [] });
-    for (const name of Object.keys(MESH_API.operations).filter((one) => !known.includes(one)))
-      await expect(
-        attempt(() => limited[name]({ app: 'site' })),
-        name,
-      ).rejects.toEqual(REFUSED);
   });
 
   it('deploys to hosts that the app has, or that the person may give it', async () => {
@@ -127,5 +119,47 @@ describe('limitedControl', () => {
       { budget: { memoryMb: 9 } },
     ])
       await expect(run(ALICE, more)).rejects.toEqual(REFUSED);
+  });
+});
+
+describe('the authorization of every operation', () => {
+  const FILTERED =
+    'info silentMachines ps apps machines instanceUsage diskUsage logs notices pageLink pageLogOut';
+  const VIEWING = 'status history follow job traffic';
+  const CHANGING = 'settings run configure scale rollback restart stopApp runJob exec';
+  const ALL_APPS = { ...ALICE, apps: null };
+
+  async function isAllowed(name, person, ties) {
+    const argument = MESH_API.operations[name].takes?.[0] === 'app' ? 'site' : { app: 'site' };
+    const called = limitedControl(meshWithTwoApps(ties), person)[name](argument);
+    return (isStream(name) ? Array.fromAsync(called) : called).then(
+      () => true,
+      (error) => (expect(error).toEqual(REFUSED), false),
+    );
+  }
+
+  it.each(Object.keys(MESH_API.operations))('%s has a rule that is enforced', async (name) => {
+    expect(RULES).toHaveProperty(name);
+    const [isOpen, isViewing, isChanging] = [FILTERED, VIEWING, CHANGING].map((names) =>
+      names.split(' ').includes(name),
+    );
+    const both = { ...ALICE, apps: ['site', 'shop'] };
+    expect({
+      stranger: await isAllowed(name, { ...ALICE, apps: ['shop'] }),
+      viewer: await isAllowed(name, BOB),
+      deployer: await isAllowed(name, ALICE),
+      deployerOfAll: await isAllowed(name, ALL_APPS),
+      withOthersVolume: await isAllowed(name, ALICE, { dataName: 'shop' }),
+      asOthersProcess: await isAllowed(name, ALICE, { partOf: 'shop' }),
+      withOwnVolume: await isAllowed(name, both, { partOf: 'shop', dataName: 'shop' }),
+    }).toEqual({
+      stranger: isOpen && name !== 'logs',
+      viewer: isOpen || isViewing,
+      deployer: isOpen || isViewing || isChanging,
+      deployerOfAll: isOpen || isViewing || isChanging,
+      withOthersVolume: isOpen || isViewing,
+      asOthersProcess: isOpen || isViewing,
+      withOwnVolume: isOpen || isViewing || isChanging,
+    });
   });
 });

@@ -1,0 +1,27 @@
+import { existsSync, mkdirSync } from 'node:fs';
+import { describe, expect, it } from 'vitest';
+import { changePeople, loginsIn } from '../../../../../runtime/mesh/access/people.ts';
+import { findBackup, restoreMesh } from '../../../../../runtime/mesh/data/restore.ts';
+import { Logins } from '../../../../../runtime/mesh/team-page/logins.ts';
+import { meshWorld } from '../../../../support/mesh/world.ts';
+import { needs } from '../../../../support/needs.ts';
+
+describe('restoreMesh', { ...needs('restic'), tags: ['slow'] }, () => {
+  it('restores no dashboard login, and names the users who have access again', async () => {
+    await using world = await meshWorld();
+    const mesh = await world.start({ nodes: 1 });
+    const alice = { name: 'alice', since: '2026-01-01T00:00:00Z' };
+    await changePeople(world.home, () => [
+      { ...alice, apps: null, may: 'look', keys: [], signers: [] },
+    ]);
+    await (await Logins.open(loginsIn(world.home))).begin({ ...alice, isOperator: false });
+    const access = { target: world.file('vault'), variables: { RESTIC_PASSWORD: 'four words' } };
+    await mesh.backup(access);
+
+    const home = world.file('restored');
+    mkdirSync(home, { mode: 0o700 });
+    const { users } = await restoreMesh({ home, access, backup: await findBackup(access) });
+
+    expect([users, existsSync(loginsIn(home))]).toEqual([['alice'], false]);
+  });
+});
