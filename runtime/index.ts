@@ -29,10 +29,19 @@ import type { Peer, PeerOptions } from './gossip/peer/start-peer.ts';
 import type { Relay, RelayOptions } from './gossip/relay/relay.ts';
 import type { MeshOptions } from './mesh/compose.ts';
 import type { DeploymentProgress } from './mesh/control/mesh-control.ts';
+import type { OpenInspector } from './mesh/inspection.ts';
 import type { Mesh } from './mesh/mesh.ts';
+import { inspected, type InspectOption, type WithInspector } from './start-inspected.ts';
+import type { Inspected } from './start-tree.ts';
 import { systemClock } from './system/clock.system.ts';
 
 export * from './actors.ts';
+export * from './coordinator-calls.ts';
+export * from './gossip-calls.ts';
+export * from './spore-calls.ts';
+export { agentPath } from '../actors/workload/paths.ts';
+export type { Budget, Endpoint, Plan } from '../machines/workload/plan.ts';
+export type { InspectOption, WithInspector } from './start-inspected.ts';
 /** @deprecated Use `InstanceView`. */
 export type { InstanceView as InstanceRow } from './workload/mesh-status.ts';
 /** @deprecated Use `MessageView` and `PeerView`. */
@@ -51,7 +60,12 @@ export type {
   ScaleRequest,
 } from './mesh/control/mesh-control.ts';
 export type { ApplyProjectOptions, ApplyProjectResult } from './deploy/apply.ts';
-export type { DeployEvent, DeployTarget } from './deploy/deploy-context.ts';
+export type {
+  DeployEvent,
+  DeployTarget,
+  HomeOptions,
+  ProgressOptions,
+} from './deploy/deploy-context.ts';
 export type { DeployFolderOptions } from './deploy/deploy-folder.ts';
 export type { MeshInfo } from './workload/mesh-status.ts';
 export type {
@@ -87,8 +101,14 @@ export type { Relay, RelayOptions } from './gossip/relay/relay.ts';
  * await mesh.run({ app: 'hello', digest });
  * await mesh.stop();
  */
-export const startMesh = async (options: MeshOptions): Promise<Mesh> =>
-  (await import('./mesh/mesh.ts')).startMesh(options);
+export function startMesh(options: MeshOptions & WithInspector): Promise<Mesh & Inspected>;
+export function startMesh(options: MeshOptions & InspectOption): Promise<Mesh>;
+export async function startMesh(options: MeshOptions & InspectOption): Promise<Mesh> {
+  let open: OpenInspector | undefined;
+  const module = await import('./mesh/mesh.ts');
+  const mesh = await module.startMesh(options, (own) => (open = own));
+  return inspected(mesh, options, open);
+}
 
 /**
  * Connects to the mesh that runs in the state directory `home` on this server. Each call opens its own connection, so
@@ -153,12 +173,14 @@ export const applyProject = async (
  * await peer.post({ text: 'hello, everybody' });
  * for await (const message of peer.tail(0)) console.log(message.text);
  */
-export async function startPeer(options: PeerOptions): Promise<Peer> {
+export function startPeer(options: PeerOptions & WithInspector): Promise<Peer & Inspected>;
+export function startPeer(options: PeerOptions & InspectOption): Promise<Peer>;
+export async function startPeer(options: PeerOptions & InspectOption): Promise<Peer> {
   const [peer, { createFeed }] = await Promise.all([
     import('./gossip/peer/start-peer.ts'),
     import('./inspector/feed/feed.ts'),
   ]);
-  return peer.startPeer({ createFeed, ...options });
+  return inspected(await peer.startPeer({ createFeed, ...options }), options);
 }
 
 /**
@@ -172,9 +194,11 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
  * const relay = await startRelay({ path: 'relay.sqlite', port: 7070 });
  * await relay.stop();
  */
-export async function startRelay(options: RelayOptions): Promise<Relay> {
+export function startRelay(options: RelayOptions & WithInspector): Promise<Relay & Inspected>;
+export function startRelay(options: RelayOptions & InspectOption): Promise<Relay>;
+export async function startRelay(options: RelayOptions & InspectOption): Promise<Relay> {
   const module = await import('./gossip/relay/relay.ts');
-  return module.startRelay(options);
+  return inspected(await module.startRelay(options), options);
 }
 
 type WithoutClock<Options extends { readonly clock: unknown }> = Omit<Options, 'clock'> &
@@ -193,8 +217,16 @@ type WithoutClock<Options extends { readonly clock: unknown }> = Omit<Options, '
  * const { state } = await coordinator.view();
  * await coordinator.stop();
  */
-export const startCoordinator = async (options: CoordinatorOptions): Promise<Coordinator> =>
-  (await import('./coordinator/start-coordinator.ts')).startCoordinator(options);
+export function startCoordinator(
+  options: CoordinatorOptions & WithInspector,
+): Promise<Coordinator & Inspected>;
+export function startCoordinator(options: CoordinatorOptions & InspectOption): Promise<Coordinator>;
+export async function startCoordinator(
+  options: CoordinatorOptions & InspectOption,
+): Promise<Coordinator> {
+  const module = await import('./coordinator/start-coordinator.ts');
+  return inspected(await module.startCoordinator(options), options);
+}
 
 /**
  * Opens a TLS 1.3 connection on which both ends exchange attestation evidence before any

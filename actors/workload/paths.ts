@@ -13,6 +13,7 @@ export const nodePath = (node: string): string => `${AGENTS}/${node}`;
 /** Ids of a node's own children start with `@`, which no app name can. */
 export const AGENT_ID = '@agent';
 export const INSTANCES_ID = '@instances';
+/** Returns the path of an agent in `mesh.tree`, for example for `mesh.tree.kill(agentPath('node-1'))`. */
 export const agentPath = (node: string): string => `${nodePath(node)}/${AGENT_ID}`;
 
 /**

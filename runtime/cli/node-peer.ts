@@ -1,7 +1,7 @@
 /** The gossip options of a mesh that is started from the CLI. */
 import type { MeshPeerOptions } from '../mesh/mesh-peer.ts';
 import type { Settings } from './config.ts';
-import { freePort } from './free-port.ts';
+import { freePort } from '../system/free-port.ts';
 
 /** Preferred port of the built-in relay. */
 const RELAY_PORT = 7070;

@@ -14,6 +14,7 @@ import {
 } from '../../actors/coordinator/history-watch.actor.ts';
 import { COORDINATOR_ID } from '../../actors/coordinator/paths.ts';
 import type { ProvenIdentity } from '../../actors/coordinator/ports/attestation.ts';
+import type { PeerRegister } from '../../actors/coordinator/ports/front.ts';
 import type { History, MinimumGenerationStore } from '../../actors/coordinator/ports/history.ts';
 import type { CoordinatorPorts } from '../../actors/coordinator/ports/services.ts';
 import { createRecoveryLogic, recoveryChildSpec } from '../../actors/coordinator/recovery.actor.ts';
@@ -121,6 +122,8 @@ export interface CoordinatorParts {
    * manifest's `nodeKeys`.
    */
   readonly nodeKey: string;
+  /** Resolves after the first attempt to announce the address, by which owners and peers find the Coordinator. */
+  readonly announced: Promise<void>;
   view(): Promise<CoordinatorView>;
   /**
    * Closes the history and unlocks the directory. Call this after the tree has stopped. Idempotent.
@@ -288,13 +291,18 @@ export function composeWith(
     });
     return front.open();
   };
-  const logic = createCoordinatorFrontLogic({ ...ports, front: { open }, register: peers });
+  const { promise: announced, resolve } = Promise.withResolvers<void>();
+  const register: PeerRegister = {
+    announce: (announcement) => peers.announce(announcement).finally(resolve),
+    withdraw: () => peers.withdraw(),
+  };
+  const logic = createCoordinatorFrontLogic({ ...ports, front: { open }, register });
   const spec = coordinatorTree(ports, path.split('/').at(-1), [coordinatorFrontChildSpec(logic)]);
   const close = async (): Promise<void> => {
     await front.close();
     await history.close();
   };
-  return { name, ports, view, spec, nodeKey, issue: front.issue, flows, close };
+  return { name, ports, view, spec, nodeKey, announced, issue: front.issue, flows, close };
 }
 
 /**

@@ -1,4 +1,5 @@
 import type { PublishedStatus } from '../../actors/coordinator/state-cell.ts';
+import { withTimeout } from '../../machines/kernel/clock.ts';
 import { createTree, type ExitReason, type Tree } from '../../supervisor/index.ts';
 import { nodeAttribution } from '../system/attribution.node.ts';
 import { systemClock } from '../system/clock.system.ts';
@@ -8,6 +9,9 @@ import { systemRandom } from '../system/random.system.ts';
 import { composeCoordinator, type CoordinatorOptions } from './compose-coordinator.ts';
 import { coordinatorPaths } from './coordinator-identity.ts';
 import type { CoordinatorView } from './coordinator-view.ts';
+
+/** The local announcement takes milliseconds. An unreachable etcd must not delay the start for long. */
+const ANNOUNCE_TIMEOUT_MS = 2_000;
 
 /** A running Coordinator. */
 export interface Coordinator extends AsyncDisposable {
@@ -71,6 +75,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     await parts.close();
     throw error;
   }
+  await withTimeout(systemClock, ANNOUNCE_TIMEOUT_MS, parts.announced);
   const { address } = await parts.view();
   if (address === null) throw new Error('The Coordinator started without an address.');
   let stopping: Promise<void> | undefined;

@@ -4,8 +4,9 @@
  */
 import { createWorkerPool } from '../system/pool/worker-pool.piscina.ts';
 import type { DeployContext, DeployTarget } from './deploy-context.ts';
-import { TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX, type WaitOptions } from './deployment.ts';
+import { TIMEOUT_MS_DEFAULT, type WaitOptions } from './deployment.ts';
 import { asCoded, deployError, fileError } from './errors.ts';
+import { assertTimeout } from './script-call.ts';
 
 /** Rejects with MESH_ERR_DEPLOY_CANCELLED if `work` is aborted while the mesh is still unchanged. */
 export async function deployCall<Result>(
@@ -13,11 +14,7 @@ export async function deployCall<Result>(
   { onProgress, signal, timeoutMs = TIMEOUT_MS_DEFAULT }: WaitOptions,
   work: (context: DeployContext) => Promise<Result>,
 ): Promise<Result> {
-  if (!Number.isInteger(timeoutMs) || timeoutMs < 1 || timeoutMs > TIMEOUT_MS_MAX)
-    throw deployError(
-      'MESH_ERR_CLI_USAGE',
-      `timeoutMs must be an integer from 1 to ${TIMEOUT_MS_MAX}, got ${timeoutMs}.`,
-    );
+  assertTimeout(timeoutMs);
   const pool = mesh.pool ?? createWorkerPool();
   try {
     signal?.throwIfAborted();

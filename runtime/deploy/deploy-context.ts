@@ -14,6 +14,11 @@ export interface DeployTarget extends MeshControl {
   readonly pool?: WorkerPool;
 }
 
+export interface HomeOptions {
+  /** The state directory, which holds the trust store, the repo and the peer. No mesh needs to run in it. */
+  readonly home: string;
+}
+
 /** The differences between a project and the mesh. */
 export interface ProjectChanges {
   /**
@@ -29,9 +34,9 @@ export interface ProjectChanges {
 export type DeployEvent =
   /** A human-readable message, such as which files were excluded. */
   | { readonly type: 'note' | 'warning'; readonly message: string }
-  /** Not sent for small folders, which are packed in one step. */
+  /** Not sent for small sources, which are handled in one step. */
   | {
-      readonly type: 'packing.progressed';
+      readonly type: 'packing.progressed' | 'verifying.progressed' | 'extracting.progressed';
       readonly path: string;
       readonly doneBytes: number;
       readonly totalBytes: number;

@@ -13,7 +13,6 @@ import { originHere, withOrigin } from './origin.ts';
 
 /** Long enough for a few instances to start one after the other, each within its own deadline. */
 export const TIMEOUT_MS_DEFAULT = 600_000;
-export const TIMEOUT_MS_MAX = 86_400_000;
 
 /** How long the mesh may be unreachable while `mesh upgrade` or a restart replaces its process. */
 const REPLACED_MS = 10_000;

@@ -68,7 +68,12 @@ export const DEPLOY_ERRORS = {
   MESH_ERR_DEPLOY_CANCELLED: {
     hint: 'Repeat the call to deploy.',
     explain:
-      'The signal given to `deployFolder` or `applyProject` was aborted before a deployment had started. No app was changed.',
+      'The signal given to `deployFolder`, `deploySpore` or `applyProject` was aborted before a deployment had started. No app was changed.',
+  },
+  MESH_ERR_CALL_ABORTED: {
+    hint: 'Repeat the call.',
+    explain:
+      'The signal given to a library function was aborted. No partial file remains. A request that had already been sent to a Coordinator or a peer may still take effect.',
   },
 } as const;
 

@@ -239,7 +239,7 @@ export async function publishSource(
  * `app` is the name it is about to run under.
  */
 export async function publishFile(
-  { home, pool, signal }: DeployContext,
+  { home, pool, signal, onProgress }: DeployContext,
   file: string,
   app?: string,
 ): Promise<Digest> {
@@ -248,6 +248,8 @@ export async function publishFile(
   return withUnpacked(paths, !existsSync(paths.machine) && app, async (unpackTo) => {
     const repo = await createRepo(paths.repo, pool, { trust });
     return repo.put(file, {
+      onProgress: (doneBytes, totalBytes) =>
+        onProgress?.({ type: 'verifying.progressed', path: file, doneBytes, totalBytes }),
       ...(unpackTo !== undefined && { unpackTo }),
       ...(signal && { signal }),
     });

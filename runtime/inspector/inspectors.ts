@@ -58,6 +58,13 @@ export class Inspectors {
 
   /** Starts one, or invites to the one that runs already, unless another port is wanted. */
   async invite({ stately = false, ...options }: InvitationOptions = {}): Promise<Invitation> {
+    const inspector = await this.open(options);
+    const invitation = { url: inspector.invite(), port: inspector.port };
+    return stately ? { ...invitation, statelyUrl: inspector.inviteStately() } : invitation;
+  }
+
+  /** Returns the inspector that `invite` links to. */
+  async open(options: InspectorOptions): Promise<Inspector> {
     const mode = options.allowSend ?? false;
     const running = await this.#running.get(mode);
     const hasOtherFlows = options.flows !== undefined && options.flows !== this.#flows.get(mode);
@@ -65,10 +72,7 @@ export class Inspectors {
       this.#running.delete(mode);
       await running.close();
     }
-    const started = this.#running.get(mode) ?? this.#start(mode, options);
-    const inspector = await started;
-    const invitation = { url: inspector.invite(), port: inspector.port };
-    return stately ? { ...invitation, statelyUrl: inspector.inviteStately() } : invitation;
+    return this.#running.get(mode) ?? this.#start(mode, options);
   }
 
   /** Remembers it until it ends, also by itself: then the next invitation starts another. */

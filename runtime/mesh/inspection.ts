@@ -3,6 +3,7 @@
  * actors.
  */
 import { inspectError } from '../inspector/errors.ts';
+import type { Inspector, InspectorOptions } from '../inspector/inspector.types.ts';
 import { Inspectors, type SendRequest } from '../inspector/inspectors.ts';
 import { recordTree } from '../inspector/recording/record-tree.ts';
 import type { MeshSource } from '../inspector/views/mesh-source.types.ts';
@@ -15,13 +16,15 @@ import { openTeamPage, type TeamPage } from './team-page/team-page.ts';
 
 export type InspectionControl = Pick<MeshControl, 'inspect' | 'record' | 'send'> & PageControl;
 
+export type OpenInspector = (options: InspectorOptions) => Promise<Inspector>;
+
 /** `source` provides the dashboard's data. Registers the clean-up on `stack`. */
 export function openInspection(
   parts: MeshParts,
   { allowSend = false, allowedHosts = [], logger }: MeshOptions,
   source: MeshSource,
   stack: AsyncDisposableStack,
-): { readonly control: InspectionControl; readonly page: TeamPage } {
+): { readonly control: InspectionControl; readonly page: TeamPage; readonly open: OpenInspector } {
   const title = parts.machines && { title: `mesh on ${parts.machine}` };
   const onAudit = (path: string, text: string): void =>
     logger?.({ level: 'warn', message: `audit: ${path}: ${text}` });
@@ -55,7 +58,9 @@ export function openInspection(
       await inspectors().send(request);
     },
   };
-  return { control, page };
+  const open: OpenInspector = (options) =>
+    inspectors().open({ allowedHosts, ...title, ...options });
+  return { control, page, open };
 }
 
 const readOnly = ({ path, event }: SendRequest) =>

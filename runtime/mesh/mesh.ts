@@ -20,7 +20,7 @@ import { backgroundSpec, openFeatures, type Features } from './background.ts';
 import { MeshResources, composeMesh, type MeshOptions, type MeshParts } from './compose.ts';
 import type { MeshControl } from './control/mesh-control.ts';
 import { finishRestore } from './data/backup-format.ts';
-import { openInspection, type InspectionControl } from './inspection.ts';
+import { openInspection, type InspectionControl, type OpenInspector } from './inspection.ts';
 import { inspectorSource } from './inspector-source.ts';
 import type { LastEdge } from './ingress/last-edge.ts';
 import { leaveFabric, machineControl, serveMachines } from './server-api/machine-control.ts';
@@ -33,7 +33,7 @@ import { retireAgents } from './apps/retire-agents.ts';
 import { meshMetrics } from './telemetry/metrics.ts';
 
 /** A running mesh. */
-export interface Mesh extends MeshControl {
+export interface Mesh extends MeshControl, AsyncDisposable {
   /** The edge's local URL, `http://127.0.0.1:PORT`. Each app is served at `/{app}/`. */
   readonly edgeUrl: string;
   /** The absolute path of the state directory. */
@@ -64,8 +64,14 @@ export interface Mesh extends MeshControl {
   handOver(leaveMs?: number): Promise<Edge | undefined>;
 }
 
-/** Starts a mesh in this process. See the public wrapper in `runtime/index.ts`. */
-export async function startMesh(options: MeshOptions): Promise<Mesh> {
+/**
+ * Starts a mesh in this process. See the public wrapper in `runtime/index.ts`. `onInspectable` receives a function that
+ * opens the mesh's own inspector, which includes the dashboard.
+ */
+export async function startMesh(
+  options: MeshOptions,
+  onInspectable?: (open: OpenInspector) => void,
+): Promise<Mesh> {
   const stack = new MeshResources();
   stack.adopt(lockHome(options.home), (lock) => lock.release());
   const advice = initAdvice(process.pid);
@@ -75,7 +81,7 @@ export async function startMesh(options: MeshOptions): Promise<Mesh> {
       message: `The mesh is running as PID 1 in its container. ${advice}`,
     });
   try {
-    return await openMesh(options, stack);
+    return await openMesh(options, stack, onInspectable);
   } catch (error) {
     await stack.disposeAsync().catch((details: unknown) => {
       options.logger?.({
@@ -92,7 +98,11 @@ export async function startMesh(options: MeshOptions): Promise<Mesh> {
  * Each resource is registered on `stack` as it is opened, so shutdown runs through this function
  * from the bottom up.
  */
-async function openMesh(options: MeshOptions, stack: MeshResources): Promise<Mesh> {
+async function openMesh(
+  options: MeshOptions,
+  stack: MeshResources,
+  onInspectable?: (open: OpenInspector) => void,
+): Promise<Mesh> {
   keepReserve(homePaths(options.home).reserve);
   await finishRestore(homePaths(options.home));
   const { parts, buildTree } = await composeMesh(options, stack);
@@ -115,6 +125,7 @@ async function openMesh(options: MeshOptions, stack: MeshResources): Promise<Mes
   const features = openFeatures(parts, stack);
   const source = inspectorSource(parts, features.measurements, () => control);
   const inspection = openInspection(parts, options, source, stack);
+  onInspectable?.(inspection.open);
   const tree = buildTree(backgroundSpec(parts, features, inspection.page));
   treeStack.defer(() => tree.stop());
   treeStack.defer(() => (stack.reason === 'stop' ? retireAgents(parts) : undefined));
@@ -216,7 +227,7 @@ const withoutPeer = (): Promise<never> =>
 function endingsOf(
   parts: MeshParts,
   stack: MeshResources,
-): Pick<Mesh, 'stop' | 'detach' | 'handOver'> {
+): Pick<Mesh, 'stop' | 'detach' | 'handOver' | typeof Symbol.asyncDispose> {
   let ending: Promise<void> | undefined;
   const end = (reason: MeshResources['reason'], first?: () => Promise<void>): Promise<void> => {
     if (ending !== undefined) return ending;
@@ -226,6 +237,7 @@ function endingsOf(
   };
   return {
     stop: () => end('stop'),
+    [Symbol.asyncDispose]: () => end('stop'),
     detach: () => end('detach'),
     handOver: async (leaveMs = 0) => {
       if (leaveMs > 0) await parts.edge()?.leave(leaveMs);
@@ -267,6 +279,7 @@ function controlOf(
       Promise.all((await appStatuses(parts)).map((one) => withLastRun(one, control.job))),
     status: async (app) => withLastRun(await appStatus(parts, app), control.job),
     history: async (app) => (await appStatus(parts, app)).deployments,
+    endpoints: async (app) => (await appStatus(parts, app)).endpoints,
     describe: () => Promise.resolve(parts.describe()),
     metrics: () => metrics.text(),
     coordinator: async () => (parts.coordinator ?? parts.identities?.builtIn)?.view(),

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { cpSync, existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { freePort } from '../../runtime/cli/free-port.ts';
+import { freePort } from '../../runtime/system/free-port.ts';
 import { listFolder } from '../../runtime/workload/spore/list-folder.ts';
 import { appWorld } from '../support/apps/app-world.ts';
 import { scratch } from '../support/scratch.ts';

@@ -29,6 +29,13 @@ async function buildSpore(folder: Scratch): Promise<void> {
   await mesh('build', '-m', 'manifest.json', 'hello.mjs', '--key', 'me.key', '-o', 'hello-1.spore');
 }
 
+async function writeShop(folder: Scratch): Promise<void> {
+  const manifest = { name: 'shop', version: '1.0.0', health: { warmupMs: 20, stableMs: 20 } };
+  mkdirSync(folder.file('shop'));
+  writeFileSync(folder.file('shop/index.html'), '<h1>shop</h1>');
+  writeFileSync(folder.file('shop/mesh.json'), JSON.stringify(manifest));
+}
+
 /** Programs for plain XState, each also with its actor in a tree: what both print. */
 const MOVED: Readonly<Record<string, string>> = {
   'order-process':
@@ -49,14 +56,14 @@ const EXAMPLES: Readonly<Record<string, Example>> = {
     says: '…\nsucceeded: 2 of 2 serve\nhello from node-…, version 1.0.0',
     prepare: buildSpore,
   },
+  'pack-and-deploy.ts': { says: 'deploying\n2 endpoints, status 200', prepare: writeShop },
+  'certify-and-recover.ts': {
+    says: 'spiffe://mesh.local/workload/shop\nready at generation 3',
+    prepare: writeShop,
+  },
   'deploy-folder.ts': {
     says: 'Found …; packing 2 files, …\ngeneration 1 succeeded',
-    async prepare(folder) {
-      const manifest = { name: 'shop', version: '1.0.0', health: { warmupMs: 20, stableMs: 20 } };
-      mkdirSync(folder.file('shop'));
-      writeFileSync(folder.file('shop/index.html'), '<h1>shop</h1>');
-      writeFileSync(folder.file('shop/mesh.json'), JSON.stringify(manifest));
-    },
+    prepare: writeShop,
   },
   'look-inside.ts': {
     says: 'Open http://127.0.0.1:…/?token=…\nThe crossing ended: shutdown',
@@ -109,7 +116,7 @@ const EXAMPLES: Readonly<Record<string, Example>> = {
   'once-or-again.ts': { says: 'parcel shipped\nsign shown' },
   'new-release.ts': { says: 'sent: a book, parcels: 1' },
   'public-messages.ts': {
-    says: 'alice: done, 1 received\nalice: the door is open (verified)',
+    says: 'alice: done\nalice: the door is open (verified)',
   },
   'start-tree.ts': {
     says: 'house/door crashed: error\nhouse/door is closed again, restarts: 1',

@@ -51,6 +51,8 @@ export interface StoredSpore {
 }
 
 export interface PutOptions {
+  /** Called with the number of bytes verified so far. */
+  readonly onProgress?: (done: number, total: number) => void;
   readonly signal?: AbortSignal;
   /** A private, empty directory into which a folder spore is unpacked during verification. */
   readonly unpackTo?: string;

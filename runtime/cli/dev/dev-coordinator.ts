@@ -8,7 +8,7 @@ import { coordinatorPaths } from '../../coordinator/coordinator-identity.ts';
 import { ensureOwnerKeys } from '../../coordinator/home-owner.ts';
 import type { OwnCoordinatorOptions } from '../../coordinator/mesh-coordinator.ts';
 import { etcdOfMesh } from '../../mesh/servers/mesh-etcd.ts';
-import { freePort } from '../free-port.ts';
+import { freePort } from '../../system/free-port.ts';
 
 const TRUST_DOMAIN = 'mesh.local';
 /** The first port to try. */

@@ -4,10 +4,10 @@ import type { Plan } from '../../../machines/workload/plan.ts';
 import {
   deploymentName,
   TIMEOUT_MS_DEFAULT,
-  TIMEOUT_MS_MAX,
   waitForDeployment,
   type WaitOptions,
 } from '../../deploy/deployment.ts';
+import { TIMEOUT_MS_MAX } from '../../deploy/script-call.ts';
 import type { DeploymentProgress, MeshControl } from '../../mesh/control/mesh-control.ts';
 import type { Invocation } from '../command.ts';
 import { EXIT, type ExitCode } from '../exit-code.ts';

@@ -11,7 +11,7 @@ import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { programOnPath } from '../../workload/process/program.ts';
 import { cliError } from '../errors.ts';
 import { EXIT, type ExitCode } from '../exit-code.ts';
-import { freePort } from '../free-port.ts';
+import { freePort } from '../../system/free-port.ts';
 import { onSignals, serviceExitCode } from '../signals.ts';
 import { type CommandLine } from './command-line.ts';
 import { meshCommand, startSsh } from './ssh.ts';

@@ -62,7 +62,7 @@ export interface PeerOptions {
 }
 
 /** A gossip peer running in this process. */
-export interface Peer extends RunningPeer {
+export interface Peer extends RunningPeer, AsyncDisposable {
   /** The supervision tree that contains the peer's actors. */
   readonly tree: Tree;
   /** Durable deduplication for actions that must happen only once. */
@@ -187,7 +187,8 @@ export async function startPeer(options: PeerOptions): Promise<Peer> {
       await unfollow();
       await store.close();
     };
-    return { ...running, tree, store, ended: peerHost.ended, stop: () => (ending ??= end()) };
+    const stop = (): Promise<void> => (ending ??= end());
+    return { ...running, tree, store, ended: peerHost.ended, stop, [Symbol.asyncDispose]: stop };
   } catch (error) {
     await started?.stop();
     await opened?.close();

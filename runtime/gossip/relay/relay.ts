@@ -10,7 +10,7 @@ import { hostname, networkInterfaces } from 'node:os';
 import { fromPromise } from 'xstate';
 import { pause, type Clock } from '../../../machines/kernel/clock.ts';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
-import { childSpec, type Logger, type TreeNode } from '../../../supervisor/index.ts';
+import { childSpec, type Logger, type Tree, type TreeNode } from '../../../supervisor/index.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import { startSystemTree } from '../../system/system-tree.ts';
 import { Admission } from './admission.ts';
@@ -49,7 +49,7 @@ export interface RelayOptions {
 }
 
 /** A running relay. */
-export interface Relay {
+export interface Relay extends AsyncDisposable {
   /** The URL for clients: `http://HOST:PORT`. */
   readonly url: string;
   readonly port: number;
@@ -58,6 +58,7 @@ export interface Relay {
   refusals(): Readonly<Record<string, number>>;
   /** Prometheus text exposition format, as at `/metrics`. */
   metrics(): Promise<string>;
+  readonly tree: Tree;
   describe(): TreeNode;
   /** Resolves with the exit reason when the relay has stopped, whether or not `stop` was called. */
   readonly ended: Promise<unknown>;
@@ -139,8 +140,10 @@ export async function startRelay(options: RelayOptions): Promise<Relay> {
       refusals: () => counters.refusals,
       metrics: () => counters.text(),
       describe: () => tree.describe(),
+      tree,
       ended,
       stop,
+      [Symbol.asyncDispose]: stop,
     };
   } catch (error) {
     await close();

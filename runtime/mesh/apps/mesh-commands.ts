@@ -63,6 +63,7 @@ const NO_LIMITS: Omit<Budget, 'app'> = { maxInstances: 0, cpuMilli: 0, memoryMb:
 export const appCommands = (mesh: MeshParts) =>
   ({
     run: (...request) => runApp(mesh, ...request),
+    setBudget: (...request) => setBudget(mesh, ...request),
     scale: (...request) => scaleApp(mesh, ...request),
     rollback: (...request) => rollbackApp(mesh, ...request),
     restart: (...request) => restartApp(mesh, ...request),
@@ -71,6 +72,15 @@ export const appCommands = (mesh: MeshParts) =>
     follow: (...request) => followDeployment(mesh, ...request),
     stopApp: (app, origin) => mesh.fabric.stopApp(app, origin),
   }) satisfies Partial<MeshControl>;
+
+async function setBudget(
+  { fabric }: MeshParts,
+  given: Parameters<MeshControl['setBudget']>[0],
+): Promise<Budget> {
+  const budget = { ...NO_LIMITS, ...(await fabric.budget(given.app)), ...given };
+  await fabric.setBudget(budget);
+  return budget;
+}
 
 async function planOf({ fabric }: MeshParts, app: string): Promise<Plan> {
   const plan = await fabric.plan(app);

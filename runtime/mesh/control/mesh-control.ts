@@ -5,6 +5,7 @@
 import type {
   Budget,
   Deployment,
+  Endpoint,
   HostClaim,
   Origin,
   Plan,
@@ -251,6 +252,13 @@ export interface MeshControl
    * a different name, MESH_ERR_FABRIC_OLDER, MESH_ERR_FABRIC_NEEDS or MESH_ERR_FABRIC_RELEASE.
    */
   run(request: RunRequest): Promise<Plan>;
+  /**
+   * Changes the given limits of an app's budget, and resolves to the whole budget. 0 means no limit. The app need not be
+   * deployed yet. The budget applies from the next deployment, and running instances are not affected.
+   */
+  setBudget(budget: Pick<Budget, 'app'> & Partial<Budget>): Promise<Budget>;
+  /** Lists the instances that the edge routes an app's requests to. Rejects with MESH_ERR_FABRIC_UNKNOWN_APP. */
+  endpoints(app: string): Promise<readonly Endpoint[]>;
   /**
    * Changes environment variables and secrets, and redeploys the app if it is running. For a
    * stopped app, resolves to undefined and the changes apply at its next start.

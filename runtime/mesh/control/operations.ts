@@ -43,6 +43,12 @@ const app = (z: Z) =>
       'an app name consists of at most 63 lower-case letters, digits and inner hyphens',
     );
 
+const limits = (z: Z) => ({
+  maxInstances: count(z).optional(),
+  cpuMilli: amount(z).optional(),
+  memoryMb: amount(z).optional(),
+});
+
 /** Names and sizes are validated when the variables are stored. */
 const variables = (z: Z) => z.record(z.string(), z.string());
 
@@ -165,6 +171,13 @@ export const MESH_API: SocketApi<MeshControl> = {
     coordinator: question('/v1/coordinator'),
     status: ofApp('GET', '/v1/apps/:app'),
     history: ofApp('GET', '/v1/apps/:app/deployments'),
+    endpoints: ofApp('GET', '/v1/apps/:app/endpoints'),
+    setBudget: {
+      method: 'PUT',
+      path: '/v1/apps/:app/budget',
+      timeoutMs: TIMEOUT_MS,
+      input: (z) => z.strictObject({ app: app(z), ...limits(z) }),
+    },
     restart: changeOfApp('/v1/apps/:app/restart'),
     stopApp: changeOfApp('/v1/apps/:app/stop'),
     remove: {
@@ -229,13 +242,7 @@ export const MESH_API: SocketApi<MeshControl> = {
               )
               .optional(),
             processes: z.record(z.string(), count(z)).optional(),
-            budget: z
-              .strictObject({
-                maxInstances: count(z).optional(),
-                cpuMilli: amount(z).optional(),
-                memoryMb: amount(z).optional(),
-              })
-              .optional(),
+            budget: z.strictObject(limits(z)).optional(),
           })
           .refine(isRange, RANGE),
     },

@@ -213,7 +213,7 @@ export async function judgeKnown(
  * Returns the manifest, or throws the most informative failed check. UNCHECKED results only follow
  * from other failures.
  */
-function passed(path: string, report: SporeReport): SporeManifest {
+export function passed(path: string, report: SporeReport): SporeManifest {
   const failed = report.checks.filter((check) => !check.ok);
   const first = failed.find((check) => check.code !== 'MESH_ERR_SPORE_UNCHECKED') ?? failed[0];
   if (!first) return report.manifest as SporeManifest;

@@ -125,6 +125,13 @@ const questions = (store: Store) => ({
   apps: async () => [...store.apps].map(([app, history]) => statusOf(app, history)),
   status: async (app: string) => statusOf(app, store.history(app)),
   history: async (app: string) => store.history(app),
+  endpoints: async (app: string) => statusOf(app, store.history(app)).endpoints,
+  setBudget: async (budget: { app: string }) => ({
+    maxInstances: 0,
+    cpuMilli: 0,
+    memoryMb: 0,
+    ...budget,
+  }),
   inspect: async () => ({ url: 'http://127.0.0.1:9091/?token=once', port: 9091 }),
   describe: async () => TREE,
   trees: async () => ({ answers: [{ machine: 'local', answer: TREE }], silent: [] }),

@@ -3,14 +3,12 @@ import { createHash } from 'node:crypto';
 import { existsSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { readManifest } from '../../../../actors/coordinator/read-history.ts';
 import {
   parseMeshManifest,
   type MeshManifest,
 } from '../../../../machines/coordinator/mesh-manifest.schema.ts';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
-import { createTlsIdentity } from '../../../coordinator/attested-tls/tls-identity.ts';
 import { coordinatorPaths } from '../../../coordinator/coordinator-identity.ts';
 import { allowing, manifestText } from '../../../coordinator/manifest-template.ts';
 import {
@@ -20,25 +18,21 @@ import {
   readOwnerKey,
   type Owner,
 } from '../../../coordinator/owner-keys.ts';
-import type { UserApiClient } from '../../../coordinator/rpc/client.ts';
-import { systemClock } from '../../../system/clock.system.ts';
+import {
+  activeManifestIfAny,
+  amendActive,
+  type Change,
+} from '../../../deploy/coordinator/amend.ts';
+import { connectTo, readManifestFile } from '../../../deploy/coordinator/connection.ts';
+import { keptTransitions } from '../../../deploy/coordinator/owner-files.ts';
+import { checkSpore } from '../../../deploy/spores.ts';
 import { writeFileAtomic } from '../../../system/durable.ts';
-import { homePaths } from '../../../system/home.ts';
-import { createRepo } from '../../../workload/spore/repo.fs.ts';
-import { createTrustStore } from '../../../workload/spore/trust.fs.ts';
-import { verifySpore } from '../../../workload/spore/verify.ts';
 import type { Invocation, Run } from '../../command.ts';
-import { isDigestOrBeginning, publishedDigest } from '../../../deploy/digests.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
 import { shortDigest } from '../../output/format.ts';
 import { withPool } from '../../worker-pool.ts';
-import { keptTransitions } from './owner-files.ts';
-import { ownerKeyOf, setAndKeep } from './set-manifest.ts';
-import { addressOf, commandFor, connectTo, folderOf, prove, readManifestFile } from './target.ts';
-
-/** Returns the manifest with the entry added, or `undefined` if it already has the entry. */
-type Change = (manifest: MeshManifest) => MeshManifest | undefined;
+import { commandFor, folderOf, notesTo, targetOf } from './target.ts';
 
 /**
  * Adds a policy for a package, given as a file or as the digest of a published package. Throws
@@ -58,15 +52,7 @@ export const allow: Run = async (invocation) => {
 };
 
 async function verified(given: string, home: string) {
-  const paths = homePaths(home);
-  const isPublished = !existsSync(given) && isDigestOrBeginning(given);
-  const digest = isPublished
-    ? await withPool((pool) => publishedDigest({ home, pool }, given))
-    : undefined;
-  const report = await withPool(async (pool) => {
-    const file = digest ? await (await createRepo(paths.repo, pool)).path(digest) : given;
-    return verifySpore(pool, file, { trust: createTrustStore(paths.trust) });
-  });
+  const { report } = await withPool((pool) => checkSpore({ home, spore: given }, pool));
   if (report.ok && report.manifest) return { digest: report.digest, app: report.manifest.name };
   throw cliError(
     'MESH_ERR_CLI_VERIFICATION_FAILED',
@@ -125,9 +111,7 @@ const manifestPathOf = (invocation: Invocation): string =>
  * receives the active manifest.
  */
 export async function amendInForce(invocation: Invocation, change: Change): Promise<void> {
-  const { manifest } = readManifestFile(manifestPathOf(invocation));
-  const options = { ...invocation.options, set: true };
-  await amend({ ...invocation, options }, manifest, change, []);
+  await setChange(invocation, change);
 }
 
 interface Amended {
@@ -146,29 +130,16 @@ async function amend(
   change: Change,
   again: readonly string[],
 ): Promise<Amended> {
-  const path = manifestPathOf(invocation);
+  if (invocation.options['set'] === true) return setChange(invocation, change);
   const changed = change(manifest);
-  const wanted = changed ?? manifest;
-  // Do the step that can be rejected first, so that a failure leaves the file unchanged.
-  const outcome =
-    invocation.options['set'] === true
-      ? await setChange(invocation, wanted, change)
-      : { next: await nextStep(invocation, wanted, change, again) };
-  if (changed) await writeFileAtomic(path, manifestText(changed));
-  return { ...outcome, isNew: changed !== undefined };
+  const next = await nextStep(invocation, changed ?? manifest, change, again);
+  if (changed) await writeFileAtomic(manifestPathOf(invocation), manifestText(changed));
+  return { next, isNew: changed !== undefined };
 }
 
 interface ActiveManifest {
   readonly manifest: MeshManifest;
   readonly transition: string;
-}
-
-/** Returns the active manifest, or undefined if none has been set. */
-async function activeManifestOf({ userApi }: UserApiClient): Promise<ActiveManifest | undefined> {
-  if ((await userApi.getStatus({})).state === 'empty') return undefined;
-  const { manifests, transitionHashes } = await userApi.getManifests({});
-  const transition = Buffer.from(transitionHashes.at(-1) ?? []).toString('hex');
-  return { manifest: readManifest(manifests.at(-1) ?? new Uint8Array()), transition };
 }
 
 /**
@@ -177,8 +148,8 @@ async function activeManifestOf({ userApi }: UserApiClient): Promise<ActiveManif
  */
 async function lastKnown(invocation: Invocation): Promise<ActiveManifest | undefined> {
   try {
-    await using client = await connectTo(await addressOf(invocation));
-    return await activeManifestOf(client);
+    await using client = await connectTo(targetOf(invocation));
+    return await activeManifestIfAny(client);
   } catch (error) {
     if (codeOf(error)?.startsWith('MESH_ERR_') !== true) throw error;
     const kept = join(folderOf(invocation), 'verified');
@@ -220,36 +191,20 @@ async function nextStep(
   ].join('\n');
 }
 
-/**
- * Applies only this change to the active manifest. The whole file is used only if no manifest has
- * been set yet.
- */
-async function setChange(invocation: Invocation, wanted: MeshManifest, change: Change) {
-  const folder = folderOf(invocation);
-  const keyPath = ownerKeyOf(invocation, folder);
-  const key = keyPath === undefined ? undefined : readOwnerKey(keyPath, 'workload-owner');
-  const identity = key && createTlsIdentity(systemClock.now(), key);
-  await using client = await connectTo(await addressOf(invocation), identity);
-  await prove(client, wanted);
-  const active = await activeManifestOf(client);
-  const next = active ? change(active.manifest) : wanted;
-  if (next === undefined)
-    return {
-      transition: active?.transition ?? '',
-      next: 'The active manifest already includes this entry.',
-    };
-  const { answer, files } = await setAndKeep(client, {
-    folder,
-    shares: join(folder, 'seed-shares'),
-    manifest: new TextEncoder().encode(manifestText(next)),
-    policies: [],
-    previous: active?.transition ?? '',
-    out: invocation.out,
-  });
-  const hasNewShares = active?.manifest.seedShareOwnerKeys.length !== files.length;
-  const shares = hasNewShares ? files.map(({ path }) => `\nSeed share: ${path}`) : [];
-  return {
-    transition: Buffer.from(answer.transitionHash).toString('hex'),
-    next: `The change is active as generation ${String(answer.generation)}.${shares.join('')}`,
+async function setChange(invocation: Invocation, change: Change): Promise<Amended> {
+  const options = {
+    ...targetOf(invocation),
+    manifest: manifestPathOf(invocation),
+    key: text(invocation.options['key']),
+    onProgress: notesTo(invocation.out),
   };
+  const { transition, generation, isFileChanged, isSet, newShares } = await amendActive(
+    options,
+    change,
+  );
+  const shares = newShares.map(({ path }) => `\nSeed share: ${path}`);
+  const next = isSet
+    ? `The change is active as generation ${String(generation)}.${shares.join('')}`
+    : 'The active manifest already includes this entry.';
+  return { isNew: isFileChanged, transition, next };
 }

@@ -9,7 +9,7 @@ import { cliError } from '../../errors.ts';
 import { duration } from '../../output/format.ts';
 import { paint } from '../../output/output.ts';
 import { readStdin } from '../../stdin.ts';
-import { readBytes } from './target.ts';
+import { readBytes } from '../../../deploy/coordinator/connection.ts';
 
 /** Larger than any realistic certificate chain. */
 const BYTES_MAX = 1024 * 1024;

@@ -3,21 +3,18 @@ import { resolve, dirname, basename } from 'node:path';
 import { readManifest } from '../../../../actors/coordinator/read-history.ts';
 import { coordinatorPaths } from '../../../coordinator/coordinator-identity.ts';
 import { ownerKeyPath, readOwnerKey, signSet } from '../../../coordinator/owner-keys.ts';
+import { readPrepared, writeTo } from '../../../deploy/coordinator/owner-files.ts';
+import { getManifest } from '../../../deploy/coordinator/set-manifest.ts';
 import type { Run } from '../../command.ts';
 import { text } from '../../option-values.ts';
 import { shortDigest } from '../../output/format.ts';
-import { writeTo, readPrepared } from './owner-files.ts';
-import { addressOf, commandFor, connectTo, folderOf } from './target.ts';
+import { commandFor, folderOf, targetOf } from './target.ts';
 
 /** Prints the active manifest exactly as it was set. */
 export const show: Run = async (invocation) => {
   const { out } = invocation;
-  await using client = await connectTo(await addressOf(invocation));
-  const { manifests, transitionHashes, generation } = await client.userApi.getManifests({});
-  const manifest = Buffer.from(manifests.at(-1) ?? []).toString('utf8');
-  const transition = Buffer.from(transitionHashes.at(-1) ?? []).toString('hex');
-  const shown = { generation: Number(generation), transition, manifest };
-  out.data(shown, () => manifest.trimEnd());
+  const { generation, transition, text: manifest } = await getManifest(targetOf(invocation));
+  out.data({ generation, transition, manifest }, () => manifest.trimEnd());
   out.note(
     `Generation ${String(generation)}, transition ${shortDigest(transition)}. To replace it: ` +
       commandFor(invocation, ['set-manifest', 'FILE', '--previous', transition]),

@@ -1,5 +1,6 @@
 import type { Run } from '../../command.ts';
-import { addressOf, commandFor, connectTo } from './target.ts';
+import { connectTo } from '../../../deploy/coordinator/connection.ts';
+import { addressOf, commandFor, folderOf } from './target.ts';
 import { age, duration, shortDigest } from '../../output/format.ts';
 import { table } from '../../output/table.ts';
 import type { GetStatusResponse } from '../../../coordinator/rpc/generated/user-api.ts';
@@ -11,7 +12,7 @@ const POLICIES_PRINTED_MAX = 32;
 export const run: Run = async (invocation) => {
   const { out } = invocation;
   const address = await addressOf(invocation);
-  await using client = await connectTo(address);
+  await using client = await connectTo({ folder: folderOf(invocation), address });
   const status = plain(await client.userApi.getStatus({}), address);
   out.data(status, (status) => textOf(status, Date.now()));
   if (status.state === 'empty')

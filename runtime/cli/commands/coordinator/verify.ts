@@ -1,16 +1,10 @@
-import { createHash } from 'node:crypto';
 import { join, resolve } from 'node:path';
-import { encodeTransition } from '../../../../machines/coordinator/transition.ts';
-import { codeOf, errorMessage } from '../../../../machines/kernel/coded-error.ts';
-import type { Digest } from '../../../../machines/kernel/ids.ts';
-import type { GetManifestsResponse } from '../../../coordinator/rpc/generated/user-api.ts';
-import { readCertificate } from '../../../coordinator/x509/certificate-profile.ts';
+import { verifyCoordinator, type MeshCheck } from '../../../deploy/coordinator/verify.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
 import { paint } from '../../output/output.ts';
-import { keepMesh, keptTransitions, wholeHistory, checkRoot } from './owner-files.ts';
-import { addressOf, connectTo, folderOf, prove, readManifestFile } from './target.ts';
+import { targetOf } from './target.ts';
 
 /**
  * Checks a Coordinator against the owner's expected manifest, and saves its history and
@@ -18,25 +12,11 @@ import { addressOf, connectTo, folderOf, prove, readManifestFile } from './targe
  */
 export const run: Run = async (invocation) => {
   const { options, out } = invocation;
-  const folder = folderOf(invocation);
-  const { bytes, manifest } = readManifestFile(
-    text(options['manifest']) ?? join(folder, 'manifest.json'),
-  );
-  const target = resolve(text(options['out']) ?? join(folder, 'verified'));
-  await using client = await connectTo(await addressOf(invocation));
-  const evidence = await checked('evidence', () => prove(client, manifest));
-  const answer = await wholeHistory(client);
-  const checks: MeshCheck[] = [
-    evidence,
-    await checked('history', () => checkHistory(answer, keptTransitions(target))),
-    await checked('manifest', () => checkManifest(answer, bytes)),
-    await checked('authority', () => checkAuthority(answer)),
-    await checked('root', () => checkRoot(answer, join(target, 'root-ca.pem'))),
-  ];
-  const ok = checks.every((check) => check.ok);
-  // Save nothing if a check failed, so that unverified data cannot be mistaken for verified data.
-  const files = ok ? await keepMesh(target, answer) : null;
-  const report = { ok, checks, files };
+  const coordinator = targetOf(invocation);
+  const target = resolve(text(options['out']) ?? join(coordinator.folder, 'verified'));
+  const manifest = text(options['manifest']);
+  const report = await verifyCoordinator({ ...coordinator, manifest, out: target });
+  const { ok, checks } = report;
   if (ok || !out.json) out.data(report, ({ checks }) => checks.map(lineOf).join('\n'));
   if (ok) {
     out.note(
@@ -60,72 +40,3 @@ const lineOf = ({ name, ok, message, code }: MeshCheck): string =>
     ? `${paint(process.stdout, 'green', 'ok  ')}  ${name}`
     : `${paint(process.stdout, 'red', 'FAIL')}  ${name}: ${message ?? ''}` +
       (code === undefined ? '' : ` (${code})`);
-
-/** The result of one check, with the reason if it failed. */
-export interface MeshCheck {
-  readonly name: 'evidence' | 'history' | 'manifest' | 'authority' | 'root';
-  readonly ok: boolean;
-  readonly message?: string;
-  readonly code?: string;
-}
-
-const sha256 = (bytes: Uint8Array): Digest =>
-  createHash('sha256').update(bytes).digest('hex') as Digest;
-
-/** Runs one check and turns an error into a failed result. */
-export async function checked(name: MeshCheck['name'], check: () => unknown): Promise<MeshCheck> {
-  try {
-    await check();
-    return { name, ok: true };
-  } catch (error) {
-    const message = errorMessage(error);
-    const code = codeOf(error);
-    return { name, ok: false, message, ...(code !== undefined && { code }) };
-  }
-}
-
-/**
- * Checks that each transition is the hash of its manifest and its predecessor, and that the history
- * extends the one saved earlier.
- */
-export function checkHistory(
-  { manifests, transitionHashes }: GetManifestsResponse,
-  kept: readonly string[] = [],
-): void {
-  if (manifests.length === 0 || manifests.length !== transitionHashes.length)
-    throw new Error('The history has different numbers of manifests and transitions.');
-  const ids = transitionHashes.map((hash) => Buffer.from(hash).toString('hex') as Digest);
-  for (const [index, manifest] of manifests.entries()) {
-    const previous = ids[index - 1] ?? null;
-    const expected = sha256(encodeTransition({ manifest: sha256(manifest), previous }));
-    if (expected !== ids[index])
-      throw new Error(
-        `Transition ${String(ids[index])} does not match its manifest and predecessor.`,
-      );
-  }
-  const lost = kept.find((id, index) => ids[index] !== id);
-  if (lost !== undefined)
-    throw new Error(`Transition ${lost} was saved earlier but is missing from the history.`);
-}
-
-/** Checks that the active manifest is identical to the expected one, byte for byte. */
-export function checkManifest({ manifests }: GetManifestsResponse, expected: Uint8Array): void {
-  const found = manifests.at(-1) ?? new Uint8Array();
-  if (Buffer.compare(found, expected) === 0) return;
-  const at = manifests.findIndex((one) => Buffer.compare(one, expected) === 0);
-  const place =
-    at === -1 ? 'which was never set' : `which was set earlier, as generation ${at + 1}`;
-  throw new Error(`The active manifest is ${sha256(found)}, not ${sha256(expected)}, ${place}.`);
-}
-
-/** Checks that both CA certificates match the certificate profile and are self-signed. */
-export function checkAuthority({ rootCaCert, meshCaCert }: GetManifestsResponse): void {
-  for (const [der, kind] of [
-    [rootCaCert, 'root'],
-    [meshCaCert, 'mesh'],
-  ] as const) {
-    const certificate = readCertificate(der, kind);
-    if (!certificate.verify(certificate.publicKey) || !certificate.checkIssued(certificate))
-      throw new Error(`The ${kind} certificate is not signed by its own key.`);
-  }
-}

@@ -1,25 +1,22 @@
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import type { SporeCheck } from '../../../../actors/workload/ports/spore.ts';
-import type { Digest } from '../../../../machines/kernel/ids.ts';
 import { manifestView } from '../../../../machines/workload/manifest.schema.ts';
 import { SPORE_ERRORS } from '../../../../machines/workload/spore-errors.ts';
-import { homePaths } from '../../../system/home.ts';
-import { verifySpore } from '../../../workload/spore/verify.ts';
-import { generateKey } from '../../../workload/spore/keys.fs.ts';
-import { createTrustStore } from '../../../workload/spore/trust.fs.ts';
+import type { OnProgress } from '../../../deploy/deploy-context.ts';
+import { generateKey } from '../../../deploy/keys.ts';
+import { publishSpore, verifySpore } from '../../../deploy/spores.ts';
 import type { Run } from '../../command.ts';
-import { isDigestOrBeginning, publishedDigest } from '../../../deploy/digests.ts';
+import { isDigestOrBeginning } from '../../../deploy/digests.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
 import { shortDigest } from '../../output/format.ts';
 import { paint } from '../../output/output.ts';
 import { createByteProgress } from '../../output/progress.ts';
-import { publishFile } from '../../../deploy/publish.ts';
 import { withPool } from '../../worker-pool.ts';
 
 /** Creates NAME.key and NAME.pub in the working directory. Never overwrites a file. */
 export const keygen: Run = async ({ args, out }) => {
-  const { name, id, keyPath, publicKeyPath } = await generateKey(args['name'] ?? '');
+  const { name, id, keyPath, publicKeyPath } = await generateKey({ name: args['name'] ?? '' });
   out.data({ name, id, keyPath, publicKeyPath }, () => `${keyPath}\n${publicKeyPath}`);
   out.note(
     `Created the key pair. Keep ${keyPath} secret. To trust the packages it signs: mesh trust add ${shellWord(publicKeyPath)}`,
@@ -30,17 +27,20 @@ export const keygen: Run = async ({ args, out }) => {
 export const verify: Run = async ({ args, options, home, out }) => {
   const file = args['file'] ?? '';
   const app = text(options['app']);
-  const expectedDigest = await digestOf(text(options['digest']), home);
-  const trust = createTrustStore(homePaths(home).trust);
-  const { onProgress, end } = createByteProgress(out, `Verifying ${file}`);
+  const digest = text(options['digest']);
+  if (digest !== undefined && !isDigestOrBeginning(digest))
+    throw cliError(
+      'MESH_ERR_CLI_USAGE',
+      `--digest must be a digest in lower-case hex, not "${digest}".`,
+    );
+  const progress = createByteProgress(out, `Verifying ${file}`);
+  const onProgress: OnProgress = (event) => {
+    if (event.type === 'verifying.progressed')
+      progress.onProgress(event.doneBytes, event.totalBytes);
+  };
   const { manifest, ...found } = await withPool((pool) =>
-    verifySpore(pool, file, {
-      trust,
-      onProgress,
-      ...(app === undefined ? {} : { app }),
-      ...(expectedDigest === undefined ? {} : { expectedDigest }),
-    }),
-  ).finally(end);
+    verifySpore({ home, file, app, digest, onProgress }, pool),
+  ).finally(progress.end);
   const report = manifest ? { ...found, manifest: manifestView(manifest) } : found;
   if (report.ok || !out.json) out.data(report, ({ checks }) => checks.map(lineOf).join('\n'));
   if (report.ok) return;
@@ -64,22 +64,11 @@ function lineOf({ name, ok, code, message }: SporeCheck): string {
   return `${paint(process.stdout, 'red', 'FAIL')}  ${name}: ${message ?? ''} (${code ?? ''})`;
 }
 
-/**
- * An abbreviated digest is resolved against the published packages, because a prefix alone proves
- * too little.
- */
-async function digestOf(given: string | undefined, home: string): Promise<Digest | undefined> {
-  if (given === undefined) return undefined;
-  if (isDigestOrBeginning(given)) return withPool((pool) => publishedDigest({ home, pool }, given));
-  throw cliError(
-    'MESH_ERR_CLI_USAGE',
-    `--digest must be a digest in lower-case hex, not "${given}".`,
-  );
-}
-
 /** Prints only the digest on stdout. Works without a running mesh. */
 export const publish: Run = async ({ args, home, out }) => {
-  const digest = await withPool((pool) => publishFile({ home, pool }, args['file'] ?? ''));
+  const { digest } = await withPool((pool) =>
+    publishSpore({ home, file: args['file'] ?? '' }, pool),
+  );
   out.data({ digest }, () => digest);
   out.note(`Published ${args['file'] ?? ''}. To deploy it: mesh run APP ${shortDigest(digest)}`);
 };

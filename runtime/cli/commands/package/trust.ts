@@ -3,25 +3,20 @@ import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { isTrustedBy, type TrustEntry } from '../../../../machines/workload/spore-rules.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { MeshControl } from '../../../mesh/control/mesh-control.ts';
-import { ensureHome, homePaths } from '../../../system/home.ts';
-import { readPublicKey } from '../../../workload/spore/keys.fs.ts';
-import { createTrustStore } from '../../../workload/spore/trust.fs.ts';
+import { listTrustedKeys, nameOrIdOf, trustKey, untrustKey } from '../../../deploy/keys.ts';
 import type { Run } from '../../command.ts';
-import { isDigestOrBeginning, wholeDigest } from '../../../deploy/digests.ts';
 import { text } from '../../option-values.ts';
 import { table } from '../../output/table.ts';
 
 export const add: Run = async ({ args, options, home, out }) => {
-  const { name, publicKey } = readPublicKey(args['file'] ?? '');
   const app = text(options['app']);
-  const store = createTrustStore(ensureHome(home).trust);
-  const entry = await store.add(publicKey, { name, ...(app === undefined ? {} : { app }) });
+  const entry = await trustKey({ home, publicKey: args['file'] ?? '', app });
   out.data(entry, () => entry.id);
-  out.note(`${name} is trusted for ${app ?? 'all apps'}.`);
+  out.note(`${entry.name} is trusted for ${app ?? 'all apps'}.`);
 };
 
 export const ls: Run = async ({ home, out }) => {
-  const entries = await createTrustStore(homePaths(home).trust).list();
+  const entries = await listTrustedKeys({ home });
   if (entries.length === 0) out.note('There are no trusted keys. Add one: mesh trust add NAME.pub');
   if (entries.length === 0 && !out.json) return;
   out.data(entries, (entries) =>
@@ -37,11 +32,10 @@ export const ls: Run = async ({ home, out }) => {
  * them.
  */
 export const rm: Run = async ({ args, options, home, out }) => {
-  const store = createTrustStore(homePaths(home).trust);
-  const name = await nameOf(args['name'] ?? '', await store.list());
-  const removed = await store.remove(name);
+  const name = await nameOrIdOf(args['name'] ?? '', await listTrustedKeys({ home }));
+  const removed = await untrustKey({ home, key: name });
   const control = connectControl(home);
-  const apps = await appsBy(removed, await store.list(), control);
+  const apps = await appsBy(removed, await listTrustedKeys({ home }), control);
   if (options['stop'] === true) await attemptAll(apps, (app) => control.stopApp(app));
   const isStopped = options['stop'] === true;
   out.data(
@@ -61,14 +55,6 @@ export const rm: Run = async ({ args, options, home, out }) => {
         apps.map((app) => `  mesh stop ${app}`).join('\n'),
     );
 };
-
-/** Resolves a key name or an abbreviated key id. */
-async function nameOf(given: string, entries: readonly TrustEntry[]): Promise<string> {
-  const isName = entries.some(({ name }) => name === given);
-  if (isName || !isDigestOrBeginning(given)) return given;
-  const ids = [...new Set(entries.map(({ id }) => id))];
-  return (await wholeDigest(given, ids)) ?? given;
-}
 
 /**
  * Returns the running apps that were signed by a removed key and that no remaining entry trusts it

@@ -15,7 +15,7 @@ import {
 } from '../../dev/dev-coordinator.ts';
 import { deployDemo, prepareDemo, type Demo } from '../../dev/demo.ts';
 import type { ExitCode } from '../../exit-code.ts';
-import { freePort } from '../../free-port.ts';
+import { freePort } from '../../../system/free-port.ts';
 import { devPeer } from '../../node-peer.ts';
 import { count } from '../../option-values.ts';
 import { shortDigest } from '../../output/format.ts';

@@ -5,13 +5,13 @@ import { describe, expect, it } from 'vitest';
 import { coordinatorError } from '../../../../../machines/coordinator/errors.ts';
 import { encodeTransition } from '../../../../../machines/coordinator/transition.ts';
 import type { Digest } from '../../../../../machines/kernel/ids.ts';
-import { checkRoot } from '../../../../../runtime/cli/commands/coordinator/owner-files.ts';
+import { checkRoot } from '../../../../../runtime/deploy/coordinator/owner-files.ts';
 import {
   checkAuthority,
   checkHistory,
   checkManifest,
   checked,
-} from '../../../../../runtime/cli/commands/coordinator/verify.ts';
+} from '../../../../../runtime/deploy/coordinator/verify.ts';
 import {
   createTlsIdentity,
   pemOf,

@@ -13,17 +13,17 @@ import { X509Certificate, createHash } from 'node:crypto';
 import { existsSync, readFileSync, readdirSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
-import { isDigest } from '../../../../machines/kernel/ids.ts';
-import { pemOf } from '../../../coordinator/attested-tls/tls-identity.ts';
-import type { UserApiClient } from '../../../coordinator/rpc/client.ts';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
+import { isDigest } from '../../../machines/kernel/ids.ts';
+import { pemOf } from '../../coordinator/attested-tls/tls-identity.ts';
+import type { UserApiClient } from '../../coordinator/rpc/client.ts';
 import type {
   GetManifestsResponse,
   SetManifestResponse,
-} from '../../../coordinator/rpc/generated/user-api.ts';
-import { writeFileAtomic } from '../../../system/durable.ts';
-import { readSavedText } from '../../../system/saved-text.ts';
-import { cliError } from '../../errors.ts';
+} from '../../coordinator/rpc/generated/user-api.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
+import { readSavedText } from '../../system/saved-text.ts';
+import { deployError } from '../errors.ts';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const manifestName = (generation: number): string => `manifest-${String(generation)}.json`;
@@ -75,7 +75,7 @@ export function readKeptMesh(folder: string) {
   const latest = join(folder, 'latest');
   const missing = [latest, ...manifests].find((path) => !existsSync(path));
   if (transitions.length === 0 || missing !== undefined)
-    throw cliError(
+    throw deployError(
       'MESH_ERR_CLI_INPUT',
       `Cannot read the history in ${folder}: ${missing ?? 'transitions'} is missing.`,
       { hint: 'Specify the folder written by `mesh coordinator verify`.' },
@@ -156,7 +156,7 @@ export async function refuseSecondMesh(folder: string, client: UserApiClient): P
   if (sharesIn(folder).length === 0) return;
   const { state } = await client.userApi.getStatus({});
   if (state !== 'empty') return;
-  throw cliError(
+  throw deployError(
     'MESH_ERR_CLI_USAGE',
     `Cannot set a first manifest: ${folder} contains the seed share of a mesh whose history is lost.`,
     {
@@ -233,7 +233,7 @@ function read<Schema extends z.ZodType>(path: string, schema: Schema, hint: stri
     return schema.parse(JSON.parse(readSavedText(path)));
   } catch (cause) {
     const found = `${path} is not the kind of file that this command expects.`;
-    throw cliError('MESH_ERR_CLI_INPUT', found, { cause, hint });
+    throw deployError('MESH_ERR_CLI_INPUT', found, { cause, hint });
   }
 }
 
@@ -257,7 +257,7 @@ export function makeFolder(folder: string): void {
     mkdirSync(folder, { recursive: true, mode: 0o700 });
   } catch (cause) {
     const found = errorMessage(cause);
-    throw cliError('MESH_ERR_CLI_OUTPUT', `Cannot create the folder ${folder}: ${found}.`, {
+    throw deployError('MESH_ERR_CLI_OUTPUT', `Cannot create the folder ${folder}: ${found}.`, {
       cause,
     });
   }
@@ -275,7 +275,7 @@ export async function writeTo(
     await writeFileAtomic(path, content, { mode });
     return path;
   } catch (cause) {
-    throw cliError('MESH_ERR_CLI_OUTPUT', `Cannot write ${path}.`, { cause });
+    throw deployError('MESH_ERR_CLI_OUTPUT', `Cannot write ${path}.`, { cause });
   }
 }
 

@@ -1,0 +1,233 @@
+/** Creates a Coordinator's folder. Documented in `runtime/coordinator-calls.ts`. */
+import { mkdirSync, existsSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { nodeKeyOf } from '../../coordinator/client/coordinator-link.ts';
+import {
+  CONFIG_DEFAULTS,
+  historyOf,
+  optionsOf,
+  writeCoordinatorConfig,
+  readCoordinatorConfig,
+  runningIn,
+  type CoordinatorConfig,
+} from '../../coordinator/coordinator-config.ts';
+import {
+  coordinatorPaths,
+  ensureNodeKey,
+  coordinatorName,
+} from '../../coordinator/coordinator-identity.ts';
+import { createEtcdHistory } from '../../coordinator/history/history.etcd.ts';
+import { manifestOf, manifestText, withCoordinator } from '../../coordinator/manifest-template.ts';
+import { generateOwnerKey, ownerKeyPath, readOwnerKey } from '../../coordinator/owner-keys.ts';
+import { etcdOfMesh } from '../../mesh/servers/mesh-etcd.ts';
+import { writeFileAtomic } from '../../system/durable.ts';
+import { readPublicKey } from '../../workload/spore/keys.fs.ts';
+import type { CoordinatorOptions } from '../../coordinator/compose-coordinator.ts';
+import { freePort } from '../../system/free-port.ts';
+import { note, type HomeOptions, type ProgressOptions } from '../deploy-context.ts';
+import { deployError } from '../errors.ts';
+import { scriptCall } from '../script-call.ts';
+import { connectTo, prove, readBytes, readManifestFile } from './connection.ts';
+import { activeManifestOf, setAndKeep } from './set-manifest.ts';
+
+const TRUST_DOMAIN = 'mesh.local';
+const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
+
+export interface CoordinatorFolderOptions extends HomeOptions {
+  /** The Coordinator's folder. Default: `coordinator` in the state directory. */
+  readonly folder?: string | undefined;
+}
+
+export interface InitCoordinatorOptions extends CoordinatorFolderOptions, ProgressOptions {
+  /**
+   * The folder of an existing Coordinator. The new one shares its history and gets no owner keys. If the existing one is
+   * running, the new node key is added to its manifest. Default: start a new mesh.
+   */
+  readonly join?: string | undefined;
+  /** A DNS label that is unique among the peers. Default: derived from the node key. */
+  readonly name?: string | undefined;
+  /** The address to listen on. Default: 127.0.0.1, or this server's address with the `etcd` store. */
+  readonly host?: string | undefined;
+  /** The port to listen on, or 0 for any free port. Default: 7443, or the next free port with `join`. */
+  readonly port?: number | undefined;
+  /** The folder of the manifest history. Default: `history` in `folder`, or the history of `join`. */
+  readonly history?: string | undefined;
+  /** `etcd` stores the history in the etcd of a multi-server mesh. Default: `sqlite`, or the store of `join`. */
+  readonly store?: 'sqlite' | 'etcd' | undefined;
+  /** The trust domain of the SPIFFE IDs. Default: `mesh.local`. */
+  readonly trustDomain?: string | undefined;
+  /** The paths of other Coordinators' `node.pub` files, to list in the first manifest. Default: none. */
+  readonly peerKeys?: readonly string[] | undefined;
+  /** Lists no workload owner, so that the first manifest can never be replaced. Default: false. */
+  readonly immutable?: boolean | undefined;
+}
+
+export interface CoordinatorFolder {
+  readonly folder: string;
+  readonly name: string;
+  /** The public key that signs the Coordinator's evidence, as 64 hex digits. */
+  readonly nodeKey: string;
+  /** The folder of the manifest history. */
+  readonly history: string;
+  /** The path of the first manifest, which is not set yet. Null with `join`. */
+  readonly manifest: string | null;
+  /** The paths of the owners' private keys. Null with `join`. */
+  readonly owners: { readonly workloadOwner: string; readonly seedShareOwner: string } | null;
+  /** Set with `join`: whether the node key was added to the active manifest. */
+  readonly isNamed?: boolean;
+  /** The options for `startCoordinator`. */
+  readonly options: CoordinatorOptions;
+}
+
+const folderOf = ({ home, folder }: CoordinatorFolderOptions): string =>
+  resolve(folder ?? join(home, 'coordinator'));
+
+export const readCoordinatorOptions = (options: CoordinatorFolderOptions) =>
+  scriptCall('readCoordinatorOptions', options, ['home'], async () => {
+    const folder = folderOf(options);
+    return optionsOf(folder, readCoordinatorConfig(folder), () => etcdOfMesh(options.home));
+  });
+
+export const initCoordinator = (options: InitCoordinatorOptions): Promise<CoordinatorFolder> =>
+  scriptCall('initCoordinator', options, ['home'], async () => ({
+    ...(await createFolder(options)),
+    options: await readCoordinatorOptions(options),
+  }));
+
+export async function createFolder(
+  options: InitCoordinatorOptions,
+): Promise<Omit<CoordinatorFolder, 'options'>> {
+  const { home, join: owner } = options;
+  const folder = folderOf(options);
+  const paths = coordinatorPaths(folder);
+  const config = await configOf(options);
+  const peerKeys = (options.peerKeys ?? []).map((file) => hex(readPublicKey(file).publicKey));
+  mkdirSync(folder, { recursive: true, mode: 0o700 });
+  await writeCoordinatorConfig(folder, config);
+  const key = await ensureNodeKey(paths.keys);
+  const made = {
+    folder,
+    name: config.name ?? coordinatorName(key),
+    nodeKey: hex(key.publicKey),
+    history: historyOf(folder, config).folder,
+  };
+  if (owner !== undefined) {
+    const isNamed = await admitCoordinator(owner, made.nodeKey, options);
+    return { ...made, manifest: null, owners: null, isNamed };
+  }
+  const owners = await ownersOf(paths.keys);
+  const manifest = join(folder, 'manifest.json');
+  const template = manifestOf({
+    trustDomain: options.trustDomain ?? TRUST_DOMAIN,
+    coordinatorKeys: [made.nodeKey, ...peerKeys],
+    nodeKeys: [hex((await nodeKeyOf(home)).publicKey)],
+    workloads: [],
+    workloadOwner: owners.workload.publicKey,
+    seedShareOwner: owners.seedShare.publicKey,
+  });
+  const first =
+    options.immutable === true ? { ...template, workloadOwnerKeyDigests: [] } : template;
+  await writeFileAtomic(manifest, manifestText(first));
+  const files = {
+    workloadOwner: owners.workload.keyPath,
+    seedShareOwner: owners.seedShare.keyPath,
+  };
+  return { ...made, manifest, owners: files };
+}
+
+async function configOf(options: InitCoordinatorOptions): Promise<CoordinatorConfig> {
+  const { home, join: owner, name } = options;
+  const joined = (owner !== undefined && historyToJoin(owner)) || CONFIG_DEFAULTS.history;
+  const history = {
+    store: options.store ?? joined.store,
+    // The option is relative to the working directory, not to the Coordinator's folder.
+    folder: options.history === undefined ? joined.folder : resolve(options.history),
+  };
+  const isEtcd = history.store === 'etcd';
+  // Coordinators on other servers must be able to reach this one.
+  const host = options.host ?? (isEtcd ? etcdOfMesh(home).address : CONFIG_DEFAULTS.host);
+  if (owner !== undefined) await checkHistoryToJoin(history, home);
+  const isSecond = owner !== undefined && !isEtcd;
+  const port =
+    options.port ?? (isSecond ? await freePort(CONFIG_DEFAULTS.port + 1) : CONFIG_DEFAULTS.port);
+  return { ...CONFIG_DEFAULTS, ...(name !== undefined && { name }), host, port, history };
+}
+
+async function ownersOf(keys: string) {
+  const [workload, seedShare] = await Promise.all([
+    generateOwnerKey(keys, 'workload-owner'),
+    generateOwnerKey(keys, 'seed-share-owner'),
+  ]);
+  return { workload, seedShare };
+}
+
+/* Adding a Coordinator to a mesh whose owner's folder is on this server. */
+
+/**
+ * Returns the history location of the owner's Coordinator, if that Coordinator is on this server.
+ */
+function historyToJoin(owner: string): CoordinatorConfig['history'] | undefined {
+  if (!existsSync(coordinatorPaths(owner).config)) return undefined;
+  return historyOf(owner, readCoordinatorConfig(owner));
+}
+
+/**
+ * Checks that the history exists. Otherwise the joining Coordinator would start a separate mesh.
+ */
+async function checkHistoryToJoin(
+  { folder, store }: CoordinatorConfig['history'],
+  home: string,
+): Promise<void> {
+  if (store === 'etcd') {
+    if ((await createEtcdHistory(etcdOfMesh(home)).latest()) !== null) return;
+    throw deployError(
+      'MESH_ERR_CLI_INPUT',
+      'Cannot join the mesh: its etcd contains no manifest history.',
+      {
+        hint: 'Create the first Coordinator without --join, and set a manifest.',
+      },
+    );
+  }
+  if (existsSync(join(folder, 'history.sqlite'))) return;
+  throw deployError(
+    'MESH_ERR_CLI_INPUT',
+    `Cannot join the mesh: ${folder} contains no manifest history.`,
+    {
+      hint: 'Specify the history folder with --history.',
+    },
+  );
+}
+
+/**
+ * Adds the node key to the active manifest. Returns false if the owner's key or a running
+ * Coordinator is not on this server, in which case the owner must add it. Throws the errors of
+ * `setAndKeep`.
+ */
+async function admitCoordinator(
+  owner: string,
+  nodeKey: string,
+  options: ProgressOptions,
+): Promise<boolean> {
+  const keyPath = ownerKeyPath(coordinatorPaths(owner).keys, 'workload-owner');
+  const address = existsSync(keyPath) ? await runningIn(owner) : undefined;
+  if (address === undefined) return false;
+  const { onProgress, signal } = options;
+  const key = readOwnerKey(keyPath, 'workload-owner');
+  await using client = await connectTo({ folder: owner, address, signal }, key);
+  const expected = join(owner, 'manifest.json');
+  const { manifest: active, transition: previous, text } = await activeManifestOf(client);
+  // Use the owner's key only with a Coordinator that the owner's own manifest lists.
+  await prove(client, readManifestFile(expected).manifest);
+  const next = withCoordinator(active, nodeKey);
+  if (next === undefined) return true;
+  const manifest = new TextEncoder().encode(manifestText(next));
+  const shares = join(owner, 'seed-shares');
+  await setAndKeep(client, { folder: owner, shares, manifest, policies: [], previous, onProgress });
+  if (Buffer.from(text).equals(readBytes(expected))) writeFileSync(expected, manifest);
+  else
+    note(
+      options,
+      `${expected} differs from the active manifest. To print the active one: mesh coordinator manifest`,
+    );
+  return true;
+}

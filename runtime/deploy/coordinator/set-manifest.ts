@@ -1,0 +1,225 @@
+/** Sets and reads a Coordinator's manifest. Documented in `runtime/coordinator-calls.ts`. */
+import { createHash, randomBytes } from 'node:crypto';
+import { existsSync, readFileSync, rmSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import { readManifest } from '../../../actors/coordinator/read-history.ts';
+import type { MeshManifest } from '../../../machines/coordinator/mesh-manifest.schema.ts';
+import { isDigest } from '../../../machines/kernel/ids.ts';
+import type { UserApiClient } from '../../coordinator/rpc/client.ts';
+import { warn, type ProgressOptions } from '../deploy-context.ts';
+import { wholeDigest } from '../digests.ts';
+import { deployError } from '../errors.ts';
+import { scriptCall } from '../script-call.ts';
+import {
+  connectTo,
+  manifestFor,
+  prove,
+  readBytes,
+  workloadOwnerKey,
+  type CoordinatorTarget,
+} from './connection.ts';
+import {
+  checkRoot,
+  keepMesh,
+  keepShares,
+  keptTransitions,
+  makeFolder,
+  readSignature,
+  refuseSecondMesh,
+  wholeHistory,
+  writeAuthority,
+  writeTo,
+  type ManifestSignature,
+} from './owner-files.ts';
+
+export interface SetManifestOptions extends CoordinatorTarget {
+  /** A manifest, or the path of one. Default: `manifest.json` in `folder`. */
+  readonly manifest?: string | MeshManifest | undefined;
+  /** The transition of the active manifest, or its first digits. Required for every manifest except the first. */
+  readonly previous?: string | undefined;
+  /** The path of a workload owner's key. Default: the key in `folder`. */
+  readonly key?: string | undefined;
+  /** The paths of policy documents that the manifest refers to. Default: none. */
+  readonly policies?: readonly string[] | undefined;
+  /** The path of a signature from `mesh coordinator sign`, instead of `key` and `previous`. */
+  readonly signature?: string | undefined;
+  /** The folder for the seed shares and CA certificates. Default: `seed-shares` in `folder`. */
+  readonly out?: string | undefined;
+}
+
+export interface SetManifestResult {
+  /** The hash that identifies the manifest in the history. Pass it as `previous` to replace the manifest. */
+  readonly transition: string;
+  readonly generation: number;
+  /** The paths of the CA certificates. Both are absent if the same call had already succeeded. */
+  readonly rootCa?: string;
+  readonly meshCa?: string;
+  /** The saved seed shares, each with the SHA-256 of its owner's key. */
+  readonly shares: readonly { readonly owner: string; readonly path: string }[];
+}
+
+export const setManifest = (options: SetManifestOptions): Promise<SetManifestResult> =>
+  scriptCall('setManifest', options, ['folder'], async () => {
+    const { folder, onProgress } = options;
+    const { bytes, manifest } = manifestFor(folder, options.manifest);
+    const policies = (options.policies ?? []).map(readBytes);
+    const shares = resolve(options.out ?? join(folder, 'seed-shares'));
+    await using client = await connectTo(options, workloadOwnerKey(folder, options.key));
+    await prove(client, manifest);
+    const signature =
+      options.signature === undefined ? undefined : readSignature(options.signature);
+    const previous = signature?.previous ?? (await previousOf(options.previous ?? '', client));
+    const done = previous === '' ? await setBefore(client, join(folder, 'verified'), bytes) : null;
+    if (done !== null) return { ...done, shares: [] };
+    const request = { folder, shares, manifest: bytes, policies, previous, signature, onProgress };
+    return await setAndKeep(client, request);
+  });
+
+export interface ActiveManifest {
+  readonly generation: number;
+  readonly transition: string;
+  readonly manifest: MeshManifest;
+  /** The manifest exactly as it was set. */
+  readonly text: string;
+}
+
+export const getManifest = (options: CoordinatorTarget): Promise<ActiveManifest> =>
+  scriptCall('getManifest', options, ['folder'], async () => {
+    await using client = await connectTo(options);
+    return await activeManifestOf(client);
+  });
+
+/** Rejects with MESH_ERR_COORDINATOR_NO_MANIFEST if no manifest has been set. */
+export async function activeManifestOf({ userApi }: UserApiClient): Promise<ActiveManifest> {
+  const { manifests, transitionHashes, generation } = await userApi.getManifests({});
+  const bytes = Buffer.from(manifests.at(-1) ?? []);
+  return {
+    generation: Number(generation),
+    transition: Buffer.from(transitionHashes.at(-1) ?? []).toString('hex'),
+    manifest: readManifest(bytes),
+    text: bytes.toString('utf8'),
+  };
+}
+
+/**
+ * Detects a repeated command: this owner already set these exact bytes, they are active, and the
+ * seed shares are saved.
+ */
+async function setBefore(client: UserApiClient, kept: string, bytes: Uint8Array) {
+  const transitions = keptTransitions(kept);
+  const transition = transitions.at(-1);
+  const generation = transitions.length;
+  const file = join(kept, `manifest-${String(generation)}.json`);
+  if (transition === undefined || !existsSync(file) || !readFileSync(file).equals(bytes))
+    return null;
+  const hasShares = existsSync(join(dirname(kept), 'seed-shares', 'root-ca.pem'));
+  return hasShares && transition === (await latestOf(client)) ? { transition, generation } : null;
+}
+
+/**
+ * Returns the latest transition, which a newly prepared manifest replaces. Empty if no manifest is
+ * set.
+ */
+export async function latestOf({ userApi }: UserApiClient): Promise<string> {
+  const { transitionHash } = await userApi.getStatus({});
+  return Buffer.from(transitionHash).toString('hex');
+}
+
+/** Expands an abbreviated transition hash against the Coordinator's history. */
+export async function previousOf(given: string, client: UserApiClient): Promise<string> {
+  if (given === '' || isDigest(given)) return given;
+  const { transitionHashes } = await client.userApi.getManifests({});
+  const known = transitionHashes.map((hash) => Buffer.from(hash).toString('hex'));
+  const found = await wholeDigest(given, known);
+  if (found !== undefined) return found;
+  throw deployError('MESH_ERR_CLI_USAGE', `No transition hash starts with ${given}.`);
+}
+
+const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex');
+
+/** A manifest to set, and the folders in which to save the response. */
+interface ManifestToSet extends ProgressOptions {
+  /** The folder of the Coordinator or its owner. */
+  readonly folder: string;
+  readonly shares: string;
+  /** The manifest's exact bytes. */
+  readonly manifest: Uint8Array<ArrayBuffer>;
+  readonly policies: Uint8Array<ArrayBuffer>[];
+  /** The transition to replace, as 64 hex digits; empty for the first manifest. */
+  readonly previous: string;
+  /** The owner's offline signature, if the owner's key is on another computer. */
+  readonly signature?: ManifestSignature | undefined;
+}
+
+/**
+ * Sets the manifest on a Coordinator that was already attested. Throws the RPC's errors and
+ * MESH_ERR_CLI_OUTPUT.
+ */
+export async function setAndKeep(
+  client: UserApiClient,
+  { folder, shares, manifest, policies, previous, signature, onProgress }: ManifestToSet,
+) {
+  makeFolder(shares);
+  if (previous === '' && !existsSync(join(shares, PENDING))) await refuseSecondMesh(shares, client);
+  const idempotencyKey = await idempotencyKeyOf(shares, sha256(manifest), previous);
+  const answer = await client.userApi.setManifest({
+    manifest,
+    policies,
+    previousTransitionHash: Buffer.from(previous, 'hex'),
+    idempotencyKey,
+    ...(signature && {
+      ownerKey: Buffer.from(signature.ownerKey, 'base64'),
+      ownerSignature: Buffer.from(signature.ownerSignature, 'base64'),
+    }),
+  });
+  const files = await keepShares(shares, answer);
+  if (files.length > 0) await client.userApi.confirmSeedShares({ idempotencyKey });
+  const authority = await writeAuthority(shares, answer);
+  await keepHistory(join(folder, 'verified'), client, { onProgress });
+  rmSync(join(shares, PENDING), { force: true });
+  const transition = Buffer.from(answer.transitionHash).toString('hex');
+  return { transition, generation: Number(answer.generation), ...authority, shares: files };
+}
+
+/**
+ * Saves the history as `verify` does. Together with a seed share, the copy can restore a lost
+ * history.
+ */
+async function keepHistory(
+  kept: string,
+  client: UserApiClient,
+  options: ProgressOptions,
+): Promise<void> {
+  try {
+    const history = await wholeHistory(client);
+    checkRoot(history, join(kept, 'root-ca.pem'));
+    await keepMesh(kept, history);
+  } catch (error) {
+    // Not fatal: the manifest is already set.
+    warn(
+      options,
+      `Cannot save the history in ${kept}: ${String(error)} Run mesh coordinator verify.`,
+    );
+  }
+}
+
+const PENDING = '.set-manifest';
+const IDEMPOTENCY_BYTES = 32;
+
+/**
+ * Returns the same key for every retry of a request until it succeeds. If the response to the first
+ * SetManifest is lost, this key is what retrieves its seed shares.
+ */
+async function idempotencyKeyOf(
+  folder: string,
+  manifest: string,
+  previous: string,
+): Promise<string> {
+  const about = `${manifest}:${previous}:`;
+  const path = join(folder, PENDING);
+  const kept = existsSync(path) ? readFileSync(path, 'utf8') : '';
+  if (kept.startsWith(about)) return kept.slice(about.length);
+  const key = randomBytes(IDEMPOTENCY_BYTES).toString('hex');
+  await writeTo(folder, PENDING, `${about}${key}`, 0o600);
+  return key;
+}

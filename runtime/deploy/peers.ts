@@ -1,0 +1,161 @@
+/** Invitations and sync rounds of gossip peers, for the CLI and for scripts. Documented in `runtime/gossip-calls.ts`. */
+import { hostname } from 'node:os';
+import { setTimeout as pause } from 'node:timers/promises';
+import { peerError } from '../gossip/errors.ts';
+import type { PeerView } from '../gossip/message-view.ts';
+import { PEER_NAME, needRunningPeer } from '../gossip/peer/control-socket.ts';
+import {
+  answerText,
+  invite,
+  keepRelay,
+  keptRelay,
+  readInvitation,
+  type PeerInvitation,
+} from '../gossip/peer/invitations.ts';
+import type { PeerApi, PeerControl, RunningPeer, SyncStep } from '../gossip/peer/peer-control.ts';
+import { ensurePeerFolder } from '../gossip/peer/peer-home.ts';
+import { note, type HomeOptions, type ProgressOptions } from './deploy-context.ts';
+import { deployError } from './errors.ts';
+import { deadlineOf, scriptCall } from './script-call.ts';
+
+const JOIN_TIMEOUT_MS = 30_000;
+const SYNC_TIMEOUT_MS = 600_000;
+const POLL_MS = 100;
+
+export const connectPeer = (options: HomeOptions): Promise<RunningPeer> =>
+  scriptCall('connectPeer', options, ['home'], () => needRunningPeer(options.home));
+
+/** Throws MESH_ERR_CLI_USAGE if `name` is not a valid contact name. */
+export function checkedName(name: string): string {
+  if (PEER_NAME.test(name)) return name.normalize('NFC');
+  throw deployError('MESH_ERR_CLI_USAGE', `"${name}" is not a valid peer name.`);
+}
+
+/** Returns the name for a new contact. Rejects with MESH_ERR_CLI_USAGE if it is invalid or taken. */
+export async function unusedName(peer: PeerApi, given: string): Promise<string> {
+  const guest = checkedName(given);
+  if ((await peer.peers()).every(({ name }) => name !== guest)) return guest;
+  throw deployError('MESH_ERR_CLI_USAGE', `A peer named ${guest} already exists.`, {
+    hint: 'Choose another name, or remove the existing peer first: mesh peer rm NAME',
+  });
+}
+
+export interface InvitePeerOptions {
+  /** The contact name that the guest gets. */
+  readonly name: string;
+  /** The relay URLs as the guest reaches them. Default: the relays of the inviting peer. */
+  readonly relays?: readonly string[] | undefined;
+}
+
+export interface InvitedPeer {
+  readonly name: string;
+  /** One line of text for the guest. It is a secret, works once, and expires after seven days. */
+  readonly invitation: string;
+  readonly relays: readonly string[];
+}
+
+export const invitePeer = (peer: PeerApi, options: InvitePeerOptions): Promise<InvitedPeer> =>
+  scriptCall('invitePeer', options, ['name'], async () => {
+    const name = await unusedName(peer, options.name);
+    const { publicKey: key, meshId, home, ...info } = await peer.info();
+    const { relays = info.relays.map(({ url }) => url) } = options;
+    if (relays.length === 0)
+      throw peerError('MESH_ERR_PEER_RELAY', `Cannot invite ${name}: no relay is specified.`);
+    const from = { key, name: hostname().slice(0, 63), meshId, relays: [...relays] };
+    return { name, invitation: await invite(ensurePeerFolder(home), name, from), relays };
+  });
+
+export interface JoinPeerOptions extends ProgressOptions {
+  /** The line that `invitePeer` or `mesh peer invite` created. */
+  readonly invitation: string;
+  /** The contact name that the inviting peer gets. Default: its host name. */
+  readonly name?: string | undefined;
+  /** How long to wait for the inviting peer's confirmation. Default: 30 s. */
+  readonly timeoutMs?: number | undefined;
+}
+
+export const joinPeer = (peer: PeerControl, options: JoinPeerOptions): Promise<PeerView> =>
+  scriptCall('joinPeer', options, ['invitation'], async () => {
+    const invitation = readInvitation(options.invitation);
+    const over = deadlineOf(options.timeoutMs ?? JOIN_TIMEOUT_MS, options.signal);
+    const { name = PEER_NAME.test(invitation.name) ? invitation.name : 'mesh' } = options;
+    const { home, meshId, relays } = await peer.info();
+    const used = relays.map(({ url }) => url);
+    assertSameMeshAndRelay(invitation, meshId, used);
+    const contact = await peer.addPeer({ publicKey: invitation.key, name: checkedName(name) });
+    const paths = ensurePeerFolder(home);
+    if (keptRelay(paths) === undefined) await keepRelay(paths, { urls: invitation.relays });
+    const { id } = await peer.send({ to: contact.peerId, text: answerText(invitation.token) });
+    note(options, `Accepted the invitation. Waiting for ${name} to confirm.`);
+    for (; !over.aborted; await pause(POLL_MS)) {
+      const answers = await peer.messages({ from: contact.peerId, kind: 'direct' });
+      if (answers.some(({ replyTo }) => replyTo === id)) return contact;
+    }
+    throw peerError(
+      'MESH_ERR_PEER_INVITATION',
+      `${name} has not added this peer: ${await failureReason(peer, used)}.`,
+    );
+  });
+
+/**
+ * A peer sends through the first of its relays that responds, so all of its contacts must use the
+ * same relays.
+ */
+export function assertSameMeshAndRelay(
+  { relays, meshId }: PeerInvitation,
+  ownMeshId: string,
+  used: readonly string[] | undefined,
+): void {
+  if (meshId !== ownMeshId)
+    throw peerError(
+      'MESH_ERR_PEER_INVITATION',
+      `The invitation is for a different mesh, "${meshId}".`,
+      { hint: 'Set mesh_id in mesh.toml, or MESH_ID, to that name.' },
+    );
+  if (used?.some((url) => relays.includes(url.replace(/\/$/, ''))) === false)
+    throw peerError(
+      'MESH_ERR_PEER_INVITATION',
+      `The invitation uses the relay ${relays.join(', ')}, but this peer uses ${used.join(', ')}.`,
+      { hint: 'Join with a separate peer: mesh --home FOLDER peer join LINE' },
+    );
+}
+
+async function failureReason(peer: PeerApi, relays: readonly string[]): Promise<string> {
+  const [sent] = await peer.messages({ from: 'me', kind: 'direct', limit: 1 });
+  const [delivery] = sent?.deliveries ?? [];
+  if (delivery?.arrivedAt) return 'the invitation has already been used';
+  const later = 'The join completes automatically during a later `mesh sync`';
+  return delivery?.state === 'sent'
+    ? `its peer is not running. ${later}`
+    : `the relay ${relays.join(', ')} is not responding. ${later}`;
+}
+
+export interface SyncPeerOptions {
+  /** The name or id of the only contact to query. Default: all contacts. */
+  readonly peer?: string | undefined;
+  /** Also queries contacts that were queried recently, up to twenty times in ten minutes. Default: false. */
+  readonly now?: boolean | undefined;
+  /** Called synchronously with each step of the round. It must not throw. */
+  readonly onProgress?: ((step: SyncStep) => void) | undefined;
+  readonly signal?: AbortSignal | undefined;
+  /** How long to wait for the round. Default: 10 minutes. */
+  readonly timeoutMs?: number | undefined;
+}
+
+export const syncPeer = (peer: PeerControl, options: SyncPeerOptions = {}): Promise<SyncStep> =>
+  scriptCall('syncPeer', options, [], async () => {
+    const { timeoutMs = SYNC_TIMEOUT_MS } = options;
+    const over = deadlineOf(timeoutMs, options.signal);
+    const request = options.peer === undefined ? {} : { peer: options.peer };
+    let last: SyncStep | undefined;
+    try {
+      for await (last of peer[options.now === true ? 'syncNow' : 'sync'](request, over))
+        options.onProgress?.(last);
+    } catch (error) {
+      if (!over.aborted) throw error;
+    }
+    if (last?.isEnded === true) return last;
+    throw peerError('MESH_ERR_PEER_SYNC', `The sync round did not end within ${timeoutMs} ms.`, {
+      details: { ...last },
+    });
+  });
