@@ -36,6 +36,7 @@ const LISTS = [
   [/^(type \w+Error: const \w+: \(code: )([\w" |]+), message: string, options\?: /, ' | '],
   [/^(type \w+Report: type \w+ = )\((.*)\)$/, ') | ('],
   [/^(type \w+Options\.readonly \w+\?: )([\w' |]+)$/, ' | '],
+  [/^(type testMachine: .*given\?: )(.*)\): MachineTest$/, ' | '],
   [/^(type Change: type Change = )(.*)$/, /(?<=[})]) \| (?=[{(])/],
   [/^(type \w+View\.readonly \w+: Pick<\w+, )([\w' |]+)> \| null$/, ' | '],
 ];
@@ -72,6 +73,8 @@ const saysOtherwise = (today, line) => {
   const some = (holds) => [...today].some(holds);
   // What was null or empty has fields.
   if (line.startsWith('JSON of ')) return some((one) => one.startsWith(`${line}.`));
+  // A required argument has become optional.
+  if (line.startsWith('command: ')) return today.has(line.replace(/<([\w-]+)>$/, '[$1]'));
   // An object has got members that may be left out.
   const withoutNew = (one) =>
     one.replaceAll(/ readonly \w+\?: [^;{}]+;/g, (found) => (line.includes(found) ? found : ''));
@@ -79,6 +82,7 @@ const saysOtherwise = (today, line) => {
 };
 
 it.each([
+  ['command: mesh a <b>', ['command: mesh a [b]'], ['command: mesh a']],
   ['JSON of a: .b', ['JSON of a: .b.c'], ['JSON of a: .bc']],
   [
     'type A: { b: B; } | C',

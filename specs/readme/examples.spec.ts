@@ -110,6 +110,12 @@ const EXAMPLES: Readonly<Record<string, Example>> = {
       'ok  locked: coin → open\nok  open: coin → open\nok  open: push → locked\n' +
       'not covered: open: audit',
   },
+  'model-test-of-timers-and-messages.ts': {
+    says: 'ok  unpaid: pay → paid\nok  unpaid: after 15 min → expired',
+  },
+  'test-built-in-machines.ts': {
+    says: 'xstate.init → deployment.ended\n0 failures, 0 transitions not taken',
+  },
   'counter-that-survives.ts': {
     says: 'run 1: 2, the bonus counted (SIGKILL)\nrun 2: 3 (SIGKILL)\nrun 3: 4 (SIGKILL)',
   },

@@ -103,6 +103,12 @@ describe('the published package', () => {
     expect(result.stdout).toMatch(/\b0\.\d+\.\d+\b/);
   });
 
+  it('tests a built-in machine with its model', async () => {
+    const command = join(installed, manifest.bin['mesh'] ?? '');
+    const { stdout } = await node(command, 'machine', 'test', 'rollout', '--json');
+    expect(JSON.parse(stdout)).toMatchObject({ machine: 'rollout', uncovered: [] });
+  });
+
   it('can be imported by its names, and runs a tree', async () => {
     const script = join(project, 'script.mjs');
     await writeFile(
@@ -283,7 +289,7 @@ describe('what is supported', () => {
   it('XState 6 is refused by name, by every entry', registry, async () => {
     using made = await projectWith('xstate@6.0.0-alpha.52');
     cpSync(installed, made.file('node_modules/mycelium-mesh'), { recursive: true });
-    for (const entry of ['actors', 'actors/testing', 'mesh', 'mesh/supervisor']) {
+    for (const entry of ['actors', 'actors/testing', 'mesh', 'mesh/supervisor', 'mesh/machines']) {
       const args = ['--eval', `import 'mycelium-${entry}'`];
       const { stderr } = await execa(process.execPath, args, { cwd: made.path, reject: false });
       expect(stderr, entry).toContain('XState 6.0.0-alpha.52 is not supported: it has no assign');

@@ -25,6 +25,7 @@ import { instanceMachine } from '../../../machines/workload/instance.machine.ts'
 import { rolloutMachine } from '../../../machines/workload/rollout.machine.ts';
 import { supervisorMachine } from '../../../supervisor/supervisor.machine.ts';
 import type { ModelOptions } from '../testing/model-paths.ts';
+import type { MachineTypes } from './built-in.types.ts';
 import { certificateModel } from './certificate-model.ts';
 import {
   coordinatorFrontModel,
@@ -62,42 +63,22 @@ export interface BuiltInMachine<TMachine extends AnyStateMachine = AnyStateMachi
   readonly models: readonly ModelOptions<TMachine>[];
 }
 
-/** The built-in machines, by the names that `mesh machine ls` prints. */
-export interface BuiltInMachines {
-  readonly agent: BuiltInMachine<typeof agentMachine>;
-  readonly 'agent-app': BuiltInMachine<typeof agentAppMachine>;
-  readonly certificate: BuiltInMachine<typeof certificateMachine>;
-  readonly 'coordinator-front': BuiltInMachine<typeof coordinatorFrontMachine>;
-  readonly edge: BuiltInMachine<typeof edgeMachine>;
-  readonly etcd: BuiltInMachine<typeof etcdMachine>;
-  readonly inbox: BuiltInMachine<typeof inboxMachine>;
-  readonly instance: BuiltInMachine<typeof instanceMachine>;
-  readonly outbox: BuiltInMachine<typeof outboxMachine>;
-  readonly periodic: BuiltInMachine<typeof periodicMachine>;
-  readonly recovery: BuiltInMachine<typeof recoveryMachine>;
-  readonly requester: BuiltInMachine<typeof requesterMachine>;
-  readonly responder: BuiltInMachine<typeof responderMachine>;
-  readonly rollout: BuiltInMachine<typeof rolloutMachine>;
-  readonly stateguard: BuiltInMachine<typeof stateguardMachine>;
-  readonly supervisor: BuiltInMachine<typeof supervisorMachine>;
-  readonly sync: BuiltInMachine<typeof syncMachine>;
-  readonly 'worker-pool': BuiltInMachine<typeof workerPoolMachine>;
-}
-
 const withModels = <TMachine extends AnyStateMachine>(
   machine: TMachine,
   ...models: [ModelOptions<NoInfer<TMachine>>, ...ModelOptions<NoInfer<TMachine>>[]]
 ): BuiltInMachine<TMachine> => ({ machine, model: models[0], models });
 
 /**
- * Every built-in machine with its test models.
+ * Every built-in machine with its test models, by the name that `mesh machine ls` prints.
  *
  * @example
  * const { machine, model, models } = machines.rollout;
  * const paths = getShortestPaths(machine, graphOptions(model));
  * const { failures, uncovered } = testMachine(machine, models);
  */
-export const machines: BuiltInMachines = {
+export const machines: {
+  readonly [Name in keyof MachineTypes]: BuiltInMachine<MachineTypes[Name]>;
+} = {
   agent: withModels(agentMachine, agentModel),
   'agent-app': withModels(agentAppMachine, agentAppModel),
   certificate: withModels(certificateMachine, certificateModel),

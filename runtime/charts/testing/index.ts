@@ -5,6 +5,7 @@
  */
 export { modelTests } from './model-tests.ts';
 export type { ModelTest, ModelTestOptions, ModelTests, SystemUnderTest } from './model-tests.ts';
+export type { SentMessage } from './model-run.ts';
 export { testMachine, type MachineFailure, type MachineTest } from './test-machine.ts';
 export { edgePaths, exploreMachine, graphOptions, stateName } from './model-paths.ts';
 export type { EdgePath, GraphOptions, Model, ModelOptions, ThrownStep } from './model-paths.ts';

@@ -14,17 +14,29 @@ import { coverageOf, writeCoverage, type Coverage } from '../coverage.ts';
 /** The transition counts of one machine. */
 export class ModelCoverage {
   readonly chart: Chart;
+  readonly #machine: AnyStateMachine;
   readonly #counts = new Map<string, number>();
   readonly #inTurn = serialize();
 
   constructor(machine: AnyStateMachine) {
+    this.#machine = machine;
     this.chart = chartOf(machine);
   }
 
   /** Records a step. */
   add(from: AnyMachineSnapshot, event: EventObject, actorId?: string): void {
-    for (const id of takenBy(from, event, actorId))
-      this.#counts.set(id, (this.#counts.get(id) ?? 0) + 1);
+    this.#count(takenBy(from, event, actorId));
+  }
+
+  /** Records the eventless transitions that the machine takes when it starts. */
+  addStart(input: unknown, actorId?: string): void {
+    this.#count(
+      takenDuring(undefined, actorId, (scope) => this.#machine.getInitialSnapshot(scope, input)),
+    );
+  }
+
+  #count(ids: readonly string[]): void {
+    for (const id of ids) this.#counts.set(id, (this.#counts.get(id) ?? 0) + 1);
   }
 
   coverage(): Coverage {
@@ -60,11 +72,19 @@ export function takenBy(
   event: EventObject,
   actorId?: string,
 ): readonly string[] {
+  return takenDuring(from, actorId, (scope) => from.machine.transition(from, event, scope));
+}
+
+function takenDuring(
+  from: AnyMachineSnapshot | undefined,
+  actorId: string | undefined,
+  compute: (scope: AnyActorScope) => unknown,
+): readonly string[] {
   const taken: string[] = [];
   const scope = inertScope(from, actorId, (seen) => {
     if (seen.type === '@xstate.microstep') taken.push(...seen._transitions.map(transitionIdOf));
   });
-  from.machine.transition(from, event, scope);
+  compute(scope);
   return taken;
 }
 

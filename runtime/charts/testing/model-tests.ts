@@ -5,7 +5,7 @@
  * The system under test applies the events and checks the states.
  */
 import type { AnyMachineSnapshot, AnyStateMachine, EventFrom, SnapshotFrom } from 'xstate';
-import { ModelCoverage, inertScope } from './model-coverage.ts';
+import { ModelCoverage, takenBy } from './model-coverage.ts';
 import {
   eventName,
   exploreMachine,
@@ -16,6 +16,7 @@ import {
   type ModelOptions,
   type Step,
 } from './model-paths.ts';
+import { ModelRun, type Move, type SentMessage } from './model-run.ts';
 
 /** An adapter for the system under test. Each test gets a fresh one. */
 export interface SystemUnderTest<TMachine extends AnyStateMachine> {
@@ -31,6 +32,13 @@ export interface SystemUnderTest<TMachine extends AnyStateMachine> {
    * event.
    */
   check(expected: SnapshotFrom<TMachine>): void | Promise<void>;
+  /**
+   * Throws unless the system has sent these messages since the last call. Called after each
+   * `check`, with the messages that the machine sends in that step.
+   */
+  checkSent?(expected: readonly SentMessage[]): void | Promise<void>;
+  /** Advances the system's clock and fires the timers that are due. Required by `checkTimers`. */
+  advanceTime?(ms: number): unknown;
   /** Called after the test, whether it passed or failed. */
   dispose?(): void | Promise<void>;
 }
@@ -50,6 +58,12 @@ export interface ModelTestOptions<TMachine extends AnyStateMachine> extends Omit
   readonly sendIgnored?:
     | boolean
     | ((state: SnapshotFrom<TMachine>, event: EventFrom<TMachine>) => boolean);
+  /**
+   * Whether to check that each timer fires on time and no earlier. The tests then call
+   * `advanceTime` for a delay instead of `apply`, and check the system 1 ms before each timer is
+   * due. Default: false.
+   */
+  readonly checkTimers?: boolean;
   /** Creates the system under test. Called once per test. */
   sut(this: void): SystemUnderTest<TMachine> | Promise<SystemUnderTest<TMachine>>;
   /**
@@ -72,6 +86,11 @@ export interface ModelTests {
   /** The transitions that no sample event triggers, as `state: event`. */
   readonly uncovered: readonly string[];
   /**
+   * The names of the cases that `checkTimers` leaves out, because another timer on their path fires
+   * first.
+   */
+  readonly skipped: readonly string[];
+  /**
    * False if the graph is too large or infinite, so that exploration stopped when it found nothing
    * new.
    */
@@ -82,8 +101,7 @@ export interface ModelTests {
  * Generates one test per transition of a machine. Throws if an action throws on a sample event.
  *
  * @example
- * const tests = modelTests(doorMachine, { events: [{ type: 'open' }], sut: () => new DoorDriver()
- * });
+ * const tests = modelTests(doorMachine, { events: [{ type: 'open' }], sut: createDoor });
  * it.each(tests.cases)('$name', ({ run }) => run());
  * it('covers every transition', () => expect(tests.uncovered).toEqual([]));
  */
@@ -91,7 +109,7 @@ export function modelTests<TMachine extends AnyStateMachine>(
   machine: TMachine,
   { events, sut, input, coverage, ...rest }: ModelTestOptions<TMachine>,
 ): ModelTests {
-  const { sendIgnored = true } = rest;
+  const { id, checkTimers, sendIgnored = true } = rest;
   const options = { ...rest, samples: events, input } as ModelOptions<TMachine>;
   const { states, edges, isComplete } = exploreMachine(machine, options);
   const start = states[0] as AnyMachineSnapshot;
@@ -100,62 +118,89 @@ export function modelTests<TMachine extends AnyStateMachine>(
       .filter((event) => sendIgnored !== false && mustIgnore(state, event))
       .filter((event) => typeof sendIgnored !== 'function' || sendIgnored(state as never, event))
       .map((event) => ({ from: state, event, to: state }));
+  const movesOf = (way: readonly Step['event'][], checkSent = false): Move[] | undefined =>
+    new ModelRun(machine, { id, input, checkTimers, checkSent }).follow(way);
 
   const passed = new ModelCoverage(machine);
   const run = async (way: readonly Step['event'][], isFirst: boolean): Promise<void> => {
     const system = await sut();
     const steps: Step[] = [];
-    let state = start;
-    let ignored: Step | undefined;
+    let ignored: Step[] = [];
+    let lead = '';
     const apply = async ({ from, event }: Step): Promise<void> =>
       system.apply(event as EventFrom<TMachine>, eventName(from, event));
-    const check = async (): Promise<void> => system.check(state as SnapshotFrom<TMachine>);
-    const tryIgnored = async (): Promise<void> => {
-      for (ignored of ignoredIn(state)) {
+    const check = async (state: AnyMachineSnapshot, sent: Move['sent']): Promise<void> => {
+      await system.check(state as SnapshotFrom<TMachine>);
+      await system.checkSent?.(sent);
+    };
+    const tryIgnored = async (state: AnyMachineSnapshot): Promise<void> => {
+      for (const step of ignoredIn(state)) {
+        ignored = [step];
+        lead = `${stateName(state) || machine.id} must ignore ${step.event.type}: `;
         // The system may reject an event by throwing. What matters is that its state does not
         // change.
-        await apply(ignored).catch(() => undefined);
-        await check();
+        await apply(step).catch(() => undefined);
+        await check(state, []);
       }
-      ignored = undefined;
+      ignored = [];
     };
     try {
-      await check();
-      // The initial state may not be the target of any transition, so the first test covers it.
-      if (isFirst) await tryIgnored();
-      for (const event of way) {
-        const step = {
-          from: state,
-          event,
-          to: machine.transition(state, event, inertScope(state)),
-        };
-        steps.push(step);
-        state = step.to;
-        await apply(step);
-        await check();
+      if (checkTimers && system.advanceTime === undefined)
+        throw new Error('checkTimers requires an advanceTime(ms) method on the system under test.');
+      const moves = movesOf(way, system.checkSent !== undefined);
+      if (moves === undefined)
+        throw new Error(
+          'The timers of this case changed after it was generated. Use fixed delays.',
+        );
+      for (const [index, { action, state, sent, notYet, ...move }] of moves.entries()) {
+        steps.push(...move.steps);
+        lead =
+          notYet === undefined ? '' : `${eventName(state, { type: notYet })} must not fire early: `;
+        if (typeof action === 'number') await system.advanceTime?.(action);
+        else if (action) await apply(action);
+        await check(state, sent);
+        // The initial state may not be the target of any transition, so the first test covers it.
+        if (index === 0 ? isFirst : index === moves.length - 1) await tryIgnored(state);
       }
-      if (way.length > 0) await tryIgnored();
     } catch (error) {
-      if (ignored === undefined) throw withWay(error, pathMermaid(start, steps));
-      const lead = `${stateName(state) || machine.id} must ignore ${ignored.event.type}: `;
-      throw withWay(error, pathMermaid(start, [...steps, ignored]), lead);
+      throw withWay(error, pathMermaid(start, [...steps, ...ignored]), lead);
     } finally {
       await system.dispose?.();
     }
     if (coverage === undefined) return;
-    for (const { from, event } of steps) passed.add(from, event);
+    passed.addStart(input, id);
+    for (const { from, event } of steps) passed.add(from, event, id);
     await passed.write(coverage.file);
   };
 
-  const cases = edges.map(({ name, prefix, event }, index) => ({
-    name,
-    run: () => run([...prefix, event], index === 0),
-  }));
+  const found = new ModelCoverage(machine);
+  found.addStart(input, id);
+  const cases: ModelTest[] = [];
+  const skipped: string[] = [];
+  for (const { name, prefix, from, event } of edges) {
+    const way = [...prefix, event];
+    const steps = checkTimers ? movesOf(way)?.flatMap((move) => move.steps) : [{ from, event }];
+    if (!steps || (checkTimers && !takesAll(steps, takenBy(from, event, id), id))) {
+      skipped.push(name);
+      continue;
+    }
+    for (const step of steps) found.add(step.from, step.event, id);
+    const isFirst = cases.length === 0;
+    cases.push({ name, run: () => run(way, isFirst) });
+  }
   if (cases.length === 0 && ignoredIn(start).length > 0)
     cases.push({ name: 'ignores every event', run: () => run([], true) });
-  const found = new ModelCoverage(machine);
-  for (const { from, event } of edges) found.add(from, event);
-  return { cases, uncovered: found.uncovered(), isComplete };
+  return { cases, uncovered: found.uncovered(), skipped, isComplete };
+}
+
+/** Whether the steps still take the transitions that their case was generated for. */
+function takesAll(
+  steps: readonly Pick<Step, 'from' | 'event'>[],
+  transitions: readonly string[],
+  actorId?: string,
+): boolean {
+  const taken = new Set(steps.flatMap(({ from, event }) => takenBy(from, event, actorId)));
+  return transitions.every((transition) => taken.has(transition));
 }
 
 /**

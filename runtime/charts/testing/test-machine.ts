@@ -86,6 +86,7 @@ function explore(machine: AnyStateMachine, models: AnyModel[], failures: Machine
       const model: Model<AnyStateMachine> = exploreMachine(machine, options);
       const [start] = model.states;
       if (start?.status === 'error') throw start.error;
+      found.addStart(given.input, given.id);
       for (const { from, event } of model.edges) found.add(from, event, given.id);
       return model;
     });

@@ -1,6 +1,8 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { MACHINES } from '../../../runtime/charts/catalog.ts';
+import { chartOf } from '../../../runtime/charts/chart.ts';
+import { coverageView } from '../../../runtime/inspector/views/views.ts';
 import { mesh } from '../../support/mesh/command.ts';
 import { scratch } from '../../support/scratch.ts';
 
@@ -147,6 +149,40 @@ describe('mesh machine test', () => {
     const json = await mesh([...args, '--coverage', 'my.json', '--json'], { cwd: dir.path });
     expect(JSON.parse(json.stdout)).toMatchObject({ covered: 1, total: 2, file: 'my.json' });
     expect(existsSync(dir.file('my.json'))).toBe(true);
+  });
+
+  it('passes for every built-in machine, and saves the coverage for the inspector', async () => {
+    using dir = scratch();
+    const args = ['machine', 'test', '--home', dir.path, '--json'];
+    const all = JSON.parse((await mesh([...args, '--all'], { cwd: dir.path })).stdout);
+    expect(all.map(({ machine }) => machine)).toEqual(Object.keys(MACHINES));
+    for (const [name, { load }] of Object.entries(MACHINES)) {
+      const view = await coverageView(chartOf(await load()), dir.file('coverage'));
+      // The requester gives up after 4,096 pages, which is beyond its models.
+      const covered = view.total - (name === 'requester' ? 1 : 0);
+      expect(view, name).toMatchObject({ available: true, isCurrent: true, covered });
+    }
+    const one = JSON.parse((await mesh([...args, 'rollout'], { cwd: dir.path })).stdout);
+    expect(one).toMatchObject({ machine: 'rollout', uncovered: [], file: null });
+  });
+
+  it('fails --all if one machine fails, and still tests the others', async () => {
+    using dir = scratch();
+    const args = ['machine', 'test', '--all', '--min', '100', '--home', dir.path, '--json'];
+    const { exitCode, stdout } = await mesh(args, { cwd: dir.path });
+    expect([exitCode, JSON.parse(stdout).error.code]).toEqual([1, 'MESH_ERR_CHART_COVERAGE_LOW']);
+    expect(existsSync(dir.file('coverage/worker-pool.json'))).toBe(true);
+  });
+
+  it.each([
+    [[]],
+    [['--all', 'edge']],
+    [['--all', '--model', 'a.ts']],
+    [['--all', '--coverage', 'a.json']],
+  ])('rejects the usage %j', async (args) => {
+    using dir = scratch();
+    const { stdout } = await mesh(['machine', 'test', ...args, '--json'], { cwd: dir.path });
+    expect(JSON.parse(stdout)).toMatchObject({ error: { code: 'MESH_ERR_CLI_USAGE' } });
   });
 
   it('fails below the coverage that is asked for', async () => {

@@ -10,7 +10,6 @@ import {
 } from '../../../examples/ticket-shop/machines.ts';
 
 const ORDER = 'shop/order/1';
-const DELAYS = { 'after 1 s': 1_000, 'after 15 min': 900_000, 'after 720 h': 720 * 3_600_000 };
 const HOLDING_SEATS = ['reserving', 'unpaid', 'mailing', 'mailFailed', 'confirmed'];
 const events = [
   { type: 'place', show: 'tosca', seats: 2, email: 'ann@example.com' },
@@ -37,10 +36,10 @@ async function shopOf(order) {
     async apply(event, name) {
       if (name === 'done(sendMail)') mail.resolve();
       else if (name === 'error(sendMail)') mail.reject(event.error);
-      else if (name in DELAYS) await tree.advance(DELAYS[name]);
       else tree.send(ORDER, event);
       await tree.settle();
     },
+    advanceTime: (ms) => tree.advance(ms),
     check({ value, context }) {
       const { free, cents } = tree.snapshotOf('shop/stock/tosca').context;
       expect(tree.snapshotOf(ORDER).value, 'state').toBe(value);
@@ -57,7 +56,7 @@ async function failuresWith(state, change) {
   const { config, implementations } = orderMachine;
   const states = { ...config.states, [state]: { ...config.states[state], ...change } };
   const sut = () => shopOf(createMachine({ ...config, states }, implementations));
-  const { cases, uncovered } = modelTests(orderMachine, { events, sut });
+  const { cases, uncovered } = modelTests(orderMachine, { events, sut, checkTimers: true });
   expect(uncovered).toEqual(['order: get']);
   const failures = [];
   for (const { name, run } of cases)
@@ -81,6 +80,12 @@ describe('generated tests of the ticket shop', () => {
   it('find that an expired order keeps its seats', async () => {
     const failures = await failuresWith('cancelled', { entry: [] });
     expect(failures).toContain('unpaid: after 15 min → cancelled | free seats');
+  });
+
+  it('find that an order expires a minute early', async () => {
+    expect(await failuresWith('unpaid', { after: { 840_000: 'cancelled' } })).toContain(
+      'unpaid: after 15 min → cancelled | after 15 min must not fire early: state',
+    );
   });
 
   it('find that a payment counts twice when its mail fails', async () => {
