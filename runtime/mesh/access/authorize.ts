@@ -13,6 +13,7 @@ type Rule = Need | 'filtered' | 'administrator';
 export const RULES = {
   status: 'look',
   history: 'look',
+  endpoints: 'look',
   follow: 'look',
   job: 'look',
   traffic: 'look',
@@ -54,6 +55,7 @@ export const RULES = {
   testReceiver: 'administrator',
   openRelay: 'administrator',
   upgrade: 'administrator',
+  setBudget: 'administrator',
   invite: 'administrator',
   removeMachine: 'administrator',
   drainMachine: 'administrator',
