@@ -17,9 +17,9 @@ import type {
 } from './flow.types.ts';
 
 /** The limit applies to each kind, so that frequent syncs and renewals do not evict deployments. */
-export const FLOWS_PER_KIND_MAX = 100;
+const FLOWS_PER_KIND_MAX = 100;
 /** A longer flow, such as that of a crash-looping app, keeps its first and its latest steps. */
-export const FLOW_STEPS_MAX = 300;
+const FLOW_STEPS_MAX = 300;
 const FIRST_STEPS_KEPT = 200;
 const TEXT_CHARS_MAX = 160;
 

@@ -14,7 +14,7 @@ import { setFirst, type CoordinatorFarm } from '../coordinator/real-coordinators
 import { put, scratch } from '../scratch.ts';
 import { until } from '../until.ts';
 
-export const SERVER =
+const SERVER =
   "require('node:http').createServer((_, response) => response.end('ok')).listen(process.env.PORT);";
 
 /** Each step as `from → to: name`, with the names of the participants. */
