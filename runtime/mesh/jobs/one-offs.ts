@@ -34,7 +34,7 @@ export async function release(
   { app, digest, version }: Pick<PlanRequest, 'app' | 'digest' | 'version'>,
   command: readonly string[],
   settings: Configuration | null,
-  revoked = new AbortController().signal,
+  revoked: AbortSignal = new AbortController().signal,
 ): Promise<void> {
   const { fabric, nodes } = mesh;
   const { variables } = mesh.ports;
