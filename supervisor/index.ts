@@ -67,6 +67,7 @@ export type {
   Refused,
   RestartChildResult,
   StartChildResult,
+  SupervisorInfo,
   TerminateChildResult,
 } from './operations.ts';
 export type {

@@ -49,6 +49,19 @@ export type DeleteChildResult =
   | { readonly ok: true }
   | Refused<'not_found' | 'running' | 'restarting'>;
 
+/** A supervisor's flags with their defaults applied, as returned by `SupervisorHandle.info`. */
+export interface SupervisorInfo extends Required<
+  Pick<SupervisorSpec, 'strategy' | 'intensity' | 'periodMs'>
+> {
+  /**
+   * The restarts within the last `periodMs` that count towards `intensity`. Always 0 if `intensity`
+   * is `Infinity`.
+   */
+  readonly recentRestarts: number;
+  /** The spec, including changes made by `changeFlags`. */
+  readonly spec: SupervisorSpec;
+}
+
 /** A child's current status, as returned by `whichChildren`. */
 export interface ChildInfo {
   readonly id: string;
@@ -287,6 +300,12 @@ export const whichChildren = (supervisor: Supervisor | undefined): ChildInfo[] =
     sinceMs: child.sinceMs,
     ...(child.member?.setAside ? { setAside: child.member.setAside.toJSON() } : {}),
   }));
+
+export function supervisorInfo(supervisor: Supervisor | undefined): SupervisorInfo | undefined {
+  if (supervisor === undefined) return undefined;
+  const { strategy, intensity, periodMs, recentRestarts, spec } = supervisor;
+  return { strategy, intensity, periodMs, recentRestarts, spec };
+}
 
 /** Returns the counts, which the supervisor maintains incrementally. */
 export function countChildren(supervisor: Supervisor | undefined): ChildCounts {

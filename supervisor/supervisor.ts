@@ -204,6 +204,10 @@ export class Supervisor {
     return this.spec.periodMs ?? PERIOD_MS_DEFAULT;
   }
 
+  get recentRestarts(): number {
+    return this.#window.count(this.scope.clock.monotonicNow());
+  }
+
   get isGroup(): boolean {
     return this.strategy === 'one_for_all' || this.strategy === 'rest_for_one';
   }
@@ -827,6 +831,11 @@ export class RestartWindow {
     const times = [...this.#times.slice(this.#next), ...this.#times.slice(0, this.#next)];
     if (intensity !== Infinity && intensity > 0) window.#times = times.slice(-intensity);
     return window;
+  }
+
+  /** Returns the number of restarts within the period that ends at `nowMs`. */
+  count(nowMs: number): number {
+    return this.#times.filter((atMs) => atMs >= nowMs - this.#periodMs).length;
   }
 
   /** Counts a restart at `nowMs`. Returns false if it exceeds `intensity` within the period. */

@@ -357,6 +357,7 @@ export class RootedTree implements Tree {
       changeChild: (id, fields) => this.changeChild(path, id, fields),
       whichChildren: () => this.whichChildren(path),
       countChildren: () => this.countChildren(path),
+      info: () => operations.supervisorInfo(this.supervisorAt(path)),
     };
   }
 

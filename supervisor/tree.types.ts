@@ -13,6 +13,7 @@ import type {
   DeleteChildResult,
   RestartChildResult,
   StartChildResult,
+  SupervisorInfo,
   TerminateChildResult,
 } from './operations.ts';
 import type { DurableReceipt, SendDurably } from './durable/acknowledgements.ts';
@@ -32,6 +33,8 @@ export interface SupervisorHandle {
   changeChild(id: string, fields: ChangedChild): Promise<ChangeResult>;
   whichChildren(): ChildInfo[];
   countChildren(): ChildCounts;
+  /** Returns the strategy and the restart budget, or undefined while the supervisor is down. */
+  info(): SupervisorInfo | undefined;
 }
 
 /** A supervision tree. Every child is addressed by its path. */
