@@ -190,7 +190,8 @@ function delayLabel(delay: unknown, machine: AnyStateMachine): string {
   return typeof known === 'number' ? milliseconds(known) : delay;
 }
 
-function milliseconds(ms: number): string {
+/** Formats a duration exactly, in the largest unit that gives an integer. */
+export function milliseconds(ms: number): string {
   for (const [size, unit] of [
     [3_600_000, 'h'],
     [60_000, 'min'],

@@ -75,3 +75,14 @@ const at = ({ x, y }: Point): string => `${fixed(x)} ${fixed(y)}`;
  * platform.
  */
 export const fixed = (value: number): string => String(Math.round(value * 10) / 10);
+
+/** A smooth curve from the first point to the last, guided by the points in between. */
+export function curveOf(points: readonly Point[]): string {
+  const parts = points.map((point, index) => {
+    const next = points[index + 1];
+    if (index === 0) return `M${at(point)}`;
+    if (next === undefined) return `L${at(point)}`;
+    return `Q${at(point)} ${at({ x: (point.x + next.x) / 2, y: (point.y + next.y) / 2 })}`;
+  });
+  return parts.join('');
+}

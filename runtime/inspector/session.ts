@@ -4,6 +4,7 @@ import type { Worker } from 'node:worker_threads';
 import { CodedError, errorMessage, type ErrorJson } from '../../machines/kernel/coded-error.ts';
 import type { Plan } from '../../machines/workload/plan.ts';
 import type { Tree } from '../../supervisor/index.ts';
+import { chartOf, type Chart } from '../charts/chart.ts';
 import { drawnChart } from '../charts/layout.ts';
 import { inspectError } from './errors.ts';
 import type { InspectorOptions } from './inspector.types.ts';
@@ -11,9 +12,10 @@ import { DELTA_PERIOD_MS } from './recorder/ring.ts';
 import { Recorder } from './recorder/recorder.ts';
 import type { AppChange, Question, ToMain, ToServer } from './server/link.types.ts';
 import { feedStately } from './stately.ts';
-import type { ActorDetails, Json, ServerMessage } from './ui/wire.types.ts';
+import type { ActorDetails, Json, MachineRow, ServerMessage } from './ui/wire.types.ts';
 import { coverageView, FollowedViews, viewOf } from './views/views.ts';
 import { clusterView, savedDetails } from './views/cluster-view.ts';
+import { declaredMachines } from './views/declared-machines.ts';
 import { answerFlows } from './views/flows-view.ts';
 import type { MeshSource } from './views/mesh-source.types.ts';
 
@@ -50,6 +52,8 @@ function doneText(change: AppChange): string {
 const FORGET_PERIOD_MS = 2_000;
 /** Between two reads of a watched keyed actor that is not awake here. */
 const SAVED_PERIOD_MS = 1_000;
+/** A restart budget refills without any event, so a watched supervisor is resent this often. */
+const SUPERVISOR_PERIOD_MS = 1_000;
 
 type Send = Extract<ToMain, { type: 'send' }>;
 
@@ -62,6 +66,7 @@ export class Session {
   readonly #followed = new Set<string>();
   #recording: Recorder | undefined;
   #watched: readonly string[] = [];
+  #supervisorsSentAtMs = 0;
   #timer: NodeJS.Timeout | undefined;
   #closing: Promise<void> | undefined;
 
@@ -144,6 +149,10 @@ export class Session {
   }
 
   #flush(): void {
+    if (performance.now() - this.#supervisorsSentAtMs >= SUPERVISOR_PERIOD_MS) {
+      this.#supervisorsSentAtMs = performance.now();
+      for (const path of this.#watched) if (this.#tree.supervisor(path)) this.#tellDetails(path);
+    }
     const delta = this.#recorder.delta();
     if (delta === undefined) return;
     this.#notify({ type: 'delta', delta });
@@ -195,7 +204,7 @@ export class Session {
       case 'log':
         return this.#recorder.peek().log;
       case 'machines':
-        return this.#recorder.machines();
+        return this.#machines();
       case 'actor':
         return (
           this.#recorder.detailsOf(question.path) ??
@@ -204,11 +213,11 @@ export class Session {
       case 'cluster':
         return clusterView(this.#tree, question.find);
       case 'machine':
-        return drawnChart(this.#recorder.charts.get(question.key)?.chart);
-      case 'coverage': {
-        const known = this.#recorder.charts.get(question.key);
-        return known && coverageView(known.chart, this.#sources.coverageDir);
-      }
+        return this.#chart(question.key).then((chart) => drawnChart(chart));
+      case 'coverage':
+        return this.#chart(question.key).then(
+          (chart) => chart && coverageView(chart, this.#sources.coverageDir),
+        );
       case 'view':
         return viewOf(question.view, this.#sources.mesh);
       case 'flows':
@@ -221,11 +230,52 @@ export class Session {
         return this.#sources.mesh?.inspectorOf?.(question.machine);
       case 'traffic':
         return this.#sources.mesh?.traffic?.(question.app, question.startsMs);
+      case 'run':
+        return this.#runJob(question.app, question.by);
       case 'restart':
       case 'rollback':
       case 'scale':
       case 'stop':
         return this.#change(question);
+    }
+  }
+
+  async #declaredMachines() {
+    const builtIn = (await this.#sources.mesh?.machines?.()) ?? [];
+    return declaredMachines(this.#tree, this.#recorder.actors(), builtIn);
+  }
+
+  /** The machines that have run, followed by those that are only declared. */
+  async #machines(): Promise<MachineRow[]> {
+    const declared = await this.#declaredMachines();
+    const rows = this.#recorder.machines();
+    for (const { key } of rows) declared.delete(key);
+    return [
+      ...rows,
+      ...declared.keys().map((key) => ({ key, name: key, actors: 0, standing: {} })),
+    ];
+  }
+
+  async #chart(key: string): Promise<Chart | undefined> {
+    const known = this.#recorder.charts.get(key);
+    if (known) return known.chart;
+    const machine = (await this.#declaredMachines()).get(key);
+    return machine && chartOf(machine);
+  }
+
+  async #runJob(app: string, by: string | undefined) {
+    const { mesh } = this.#sources;
+    if (mesh?.startJob === undefined)
+      throw inspectError('MESH_ERR_INSPECT_UNKNOWN', `Cannot run ${app}: this tree is not a mesh.`);
+    const where = by === undefined ? 'from the page' : `from the page by ${by}`;
+    try {
+      const instance = await mesh.startJob(app);
+      this.#done(app, `run started ${where}: ${instance}`);
+      this.#views.refresh();
+      return { app, instance };
+    } catch (error) {
+      this.#done(app, `run ${where} was refused: ${String(error)}`);
+      throw error;
     }
   }
 

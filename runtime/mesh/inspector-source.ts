@@ -1,4 +1,5 @@
 /** The dashboard's data source. Everything is fetched on demand. */
+import { MACHINES } from '../charts/catalog.ts';
 import { gossipOf } from '../inspector/views/gossip-source.ts';
 import type { AppManifest, MeshSource } from '../inspector/views/mesh-source.types.ts';
 import type { JobLine, Members, TroubleLine } from '../inspector/ui/views.types.ts';
@@ -64,9 +65,21 @@ export function inspectorSource(
           return undefined;
         });
       if (job === undefined) return undefined;
-      const { schedule, next, runs } = job;
-      return { schedule, nextMs: next === null ? null : Date.parse(next), runs: runLines(runs) };
+      const { schedule, timeZone = 'UTC', next, runs } = job;
+      const nextMs = next === null ? null : Date.parse(next);
+      return { schedule, timeZone, nextMs, runs: runLines(runs) };
     },
+    startJob: async (app) => {
+      const steps = mesh().runJob(app)[Symbol.asyncIterator]();
+      const first = await steps.next();
+      // Keep reading, because closing the stream would stop a run on another server.
+      const finish = async (): Promise<void> => {
+        while ((await steps.next()).done !== true);
+      };
+      finish().catch((error: unknown) => ports.warn(`running the job ${app}`, error));
+      return first.done === true ? '' : first.value.instance;
+    },
+    machines: () => Promise.all(Object.values(MACHINES).map(({ load }) => load())),
     events: (app) => measurements.eventsOf(app),
     openLog: (app) => {
       const request = { app, lines: OLD_LINES_MAX, isFollowing: true };
@@ -142,11 +155,23 @@ const runLines = (runs: readonly JobRun[]): JobLine['runs'] =>
     .filter(({ startedAt, failure }) => startedAt !== null || failure !== null)
     .slice(0, RUNS_MAX)
     .toReversed()
-    .map(({ startedAt, endedAt, exitCode, failure, due }) => {
+    .map((run) => {
+      const { instance, startedAt, endedAt, exitCode, failure, due, isInterrupted = false } = run;
       const startedAtMs = Date.parse(startedAt ?? due ?? '');
       return {
         startedAtMs,
         tookMs: endedAt === null ? null : Date.parse(endedAt) - startedAtMs,
-        isFailed: endedAt !== null && (exitCode !== 0 || failure !== null),
+        isFailed: endedAt !== null && !isInterrupted && (exitCode !== 0 || failure !== null),
+        instance,
+        isManual: due === null,
+        outcome: outcomeOf(run),
       };
     });
+
+function outcomeOf({ endedAt, exitCode, signal, failure, isInterrupted }: JobRun): string {
+  if (endedAt === null) return 'running';
+  if (isInterrupted === true) return 'stopped';
+  if (failure !== null) return failure;
+  if (signal !== null) return `killed by ${signal}`;
+  return exitCode === 0 ? 'succeeded' : `exit code ${String(exitCode)}`;
+}

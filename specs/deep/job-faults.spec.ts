@@ -53,6 +53,19 @@ describe('a mesh with jobs', () => {
     expect(await steps).toHaveLength(2);
   });
 
+  it('starts a run from the dashboard, refuses a second one, and lists the first', async () => {
+    await using world = await meshWorld();
+    const mesh = await world.start({ nodes: 1 });
+    await deployJobs(world, mesh, ['mails']);
+    const source = inspectorSource({ paths: {}, ports: { warn: () => {} } }, {}, () => mesh);
+    const instance = await source.startJob('mails');
+    await expectRefusal(source.startJob('mails'), 'MESH_ERR_FABRIC_JOB_RUNNING');
+    expect(await source.jobLine('mails')).toMatchObject({
+      timeZone: 'UTC',
+      runs: [{ instance, isManual: true, tookMs: null, outcome: 'running' }],
+    });
+  });
+
   it('lists all apps if one has lost its package, one its history, and one is stopped', async () => {
     await using world = await meshWorld();
     const mesh = await world.start({ nodes: 1 });

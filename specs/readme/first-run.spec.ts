@@ -11,7 +11,7 @@ describe('mesh dev', () => {
     const options = { cwd: folder.path };
     const child = startMeshCommand(['dev', '--port', '0'], options);
     const { text, appUrl } = await bannerOf(child);
-    expect(text).toContain('hello 1.0.0 is serving on 3 nodes.');
+    expect(text).toContain('hello 1.0.0 is serving on 3 agents.');
     const response = await fetch(`${appUrl}version`);
     expect(response.status).toBe(200);
     expect(await response.text()).toContain('2.0.0');

@@ -25,7 +25,7 @@ import { scratch } from '../support/scratch.ts';
 import { inspectorWorld, recordingOf } from '../support/inspector/inspector-world.ts';
 import { needs } from '../support/needs.ts';
 
-const MENU = ['Apps', 'Nodes', 'Messages', 'Actors', 'Flows'];
+const MENU = ['Apps', 'Servers', 'Messages', 'Actors', 'Flows'];
 const PAGES = [...MENU, 'Machines', 'Events'];
 
 /** What the focus stands on, as a person hears it. */
@@ -91,7 +91,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await at.page.getByRole('button', { name: '7 days' }).click();
     await at.page.getByText('2 visitors, 0 pages. The part of gamma is missing').waitFor();
     expect(await at.page.locator('.meters > div').first().innerText()).toMatch(
-      /^requests\s8,400\s\d+ [A-Z]/,
+      /^requests\s8,400\s100\s0\s\d+ [A-Z]/,
     );
   });
 
@@ -146,7 +146,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     expect(cells.map((text) => text.replaceAll(/\s+/g, ' ').trim())).toEqual([
       'healthy',
       '1.0.0',
-      '1 on node-1, 1 on node-2',
+      '2 on alpha',
       '182 /s',
       'p95 38 ms',
       '4.1 %',
@@ -175,7 +175,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await billing.getByText('crash looping').waitFor();
     await billing.getByText('Exited with code 1, 3 times in 2 min.').waitFor();
     await billing.getByText('TypeError: no currency').waitFor();
-    await billing.getByText('failing on node-1').waitFor({ state: 'attached' });
+    await billing.getByText('failing on alpha').waitFor({ state: 'attached' });
     await at.page.getByRole('button', { name: 'Failing 1' }).click();
     expect(await at.page.getByRole('rowgroup').filter({ hasText: 'hello' }).count()).toBe(0);
     await billing.getByRole('button', { name: 'Roll back to 1.8.2' }).waitFor();
@@ -243,7 +243,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
 
   it('shows the machines, those that do not answer first', async () => {
     await using at = await world({ sources: { mesh: sampleMesh() } });
-    await at.open('Nodes');
+    await at.open('Servers');
     await at.page.getByText('1 of 2 reachable').waitFor();
     const [lost, alpha] = await at.page.locator('.node').allInnerTexts();
     expect(lost).toMatch(/^gamma\s+unreachable\s+for [56] min/);
@@ -255,7 +255,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
 
   it('shows the mesh: its Coordinator, its certificates and how long they last', async () => {
     await using at = await world({ sources: { mesh: sampleMesh() } });
-    await at.open('Nodes');
+    await at.open('Servers');
     await at.page.getByText('Access, Coordinator').click();
     const region = (name: string) => at.page.getByRole('region', { name, exact: true });
     await region('Coordinator').getByText('It asks its peers for the state').waitFor();
@@ -275,7 +275,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
 
   it('says who may speak to whom, and whom the manifest lets in', async () => {
     await using at = await world({ sources: { mesh: guardedMesh() } });
-    await at.open('Nodes');
+    await at.open('Servers');
     await at.page.getByText('Access, Coordinator').click();
     const access = at.page.getByRole('region', { name: 'Access', exact: true });
     const row = (name: RegExp) => access.getByRole('row', { name });
@@ -294,7 +294,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     expect(at.errors).toEqual([]);
   });
 
-  it('shows the public feed as it grows, and marks what was not verified', async () => {
+  it('shows public and private messages as they arrive, and marks what was not verified', async () => {
     const mesh = sampleMesh();
     await using at = await world({ sources: { mesh } });
     await at.open('Messages');
@@ -302,7 +302,8 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await feed.getByText('hello 2.0.0 serves.').waitFor();
     expect(await feed.locator('.unverified').innerText()).toContain('not verified');
     const [first] = sampleMessages();
-    if (first) mesh.said.unshift({ ...first, id: 'm3', text: 'Live!', isVerified: true });
+    if (first)
+      mesh.said.unshift({ ...first, id: 'm3', kind: 'direct', text: 'Live!', isVerified: true });
     await feed.getByText('Live!').waitFor();
     expect(await feed.locator('.unverified').count()).toBe(1);
   });
@@ -326,7 +327,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await using at = await world({ sources: { mesh } });
     await at.open('Messages');
     await at.page.locator('.empty .command', { hasText: 'mesh msg post' }).waitFor();
-    await at.open('Nodes');
+    await at.open('Servers');
     await at.page.getByText('no exchange yet').waitFor();
   });
 

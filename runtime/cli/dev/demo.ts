@@ -99,7 +99,7 @@ async function deploy(
   using onProgress = eventPrinter(out);
   const wait = { onProgress, signal, timeoutMs: DEPLOY_TIMEOUT_MS };
   const { deployment, serving } = await waitForDeployment(mesh, plan, wait);
-  out.note(`hello ${deployment.version} is serving on ${String(serving)} nodes.`);
+  out.note(`hello ${deployment.version} is serving on ${String(serving)} agents.`);
 }
 
 /** Waits for the instances of an earlier run to serve again. */

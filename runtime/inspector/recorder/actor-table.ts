@@ -8,7 +8,7 @@ import type {
   TreeNode,
 } from '../../../supervisor/index.ts';
 import { leavesOf } from '../ui/names.ts';
-import type { ActorRow, LogRow, Step } from '../ui/wire.types.ts';
+import type { ActorRow, ChildExit, LogRow, Step } from '../ui/wire.types.ts';
 import {
   ChartRegistry,
   machineOfSnapshot,
@@ -41,6 +41,8 @@ export interface Actor {
   state: string | undefined;
   restarts: number;
   lastError?: LastError;
+  /** A supervisor's recent child exits, oldest first. */
+  exits?: ChildExit[];
   events: number;
   sinceMs: number;
   /** Its line is other than the one that was last told. */

@@ -28,6 +28,7 @@ import {
   type KnownChart,
 } from './chart-registry.ts';
 import { payloadOf, shown } from './redact.ts';
+import { recordExit, supervisorDetails } from './supervision.ts';
 
 /** What changed since the last one was taken. */
 export interface Delta {
@@ -55,6 +56,7 @@ const REPORTED_MAX = 100;
 export type OnStep = (path: string, step: Omit<Step, 'context'>, context: unknown) => void;
 
 export class Recorder {
+  readonly #tree: Tree;
   readonly #table: ActorTable;
   readonly #onStep: OnStep | undefined;
   readonly #log = new Log();
@@ -68,6 +70,7 @@ export class Recorder {
 
   /** With `onStep`, steps are handed over and not kept. */
   constructor(tree: Tree, onStep?: OnStep) {
+    this.#tree = tree;
     this.#table = new ActorTable(tree);
     this.#onStep = onStep;
     this.#end = [
@@ -130,6 +133,7 @@ export class Recorder {
       .map(({ event: { type }, dueAtMs }) => ({ event: chart?.names.get(type) ?? type, dueAtMs }));
     const shownSteps = steps.map((step) => (step.shown ??= shownStep(step, chart)));
     const lastRunAtMs = lastRunOf(snapshot);
+    const supervisor = supervisorDetails(this.#tree, this.#table, path, reasonOf);
     return {
       path,
       incarnation,
@@ -137,6 +141,7 @@ export class Recorder {
       ...factsOf(snapshot, chart),
       steps: shownSteps,
       timers,
+      ...(supervisor && { supervisor }),
       ...(typeof lastRunAtMs === 'number' && { lastRunAtMs }),
       ...(lastError && { lastError: { atMs: lastError.atMs, message: reasonOf(lastError) } }),
     };
@@ -284,6 +289,7 @@ export class Recorder {
       const row = { atMs, kind, path, text: type, name: type.replace('_', ' '), detail, ...more };
       if (this.#reported.push(row) > REPORTED_MAX) this.#writeReported();
     };
+    recordExit(this.#tree, this.#table, report, reasonOf);
     if (type === 'restart' && actor) actor.restarts = report.restarts;
     if (type === 'crash' || type === 'start_error') {
       const reason = type === 'crash' ? report.reason : { type, cause: report.cause };

@@ -48,6 +48,7 @@ const INSTANCES_MAX = 100;
 const CHANGES = {
   restart: z.strictObject({}),
   stop: z.strictObject({}),
+  run: z.strictObject({}),
   rollback: z.strictObject({ generation: z.int().min(1).optional() }),
   scale: z.strictObject({ instances: z.int().min(1).max(INSTANCES_MAX) }),
 } as const;

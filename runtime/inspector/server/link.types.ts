@@ -46,6 +46,7 @@ export type Question =
   | { readonly what: 'view'; readonly view: ViewName }
   | { readonly what: 'cluster'; readonly find: string }
   | AppChange
+  | { readonly what: 'run'; readonly app: string; readonly by?: string }
   | { readonly what: 'actor'; readonly path: string };
 
 /** What somebody does to an app. `by`: who, where it is not somebody on this machine. */

@@ -158,6 +158,16 @@ export async function changeApp(app: string, { what, ...body }: Change): Promise
   if (isElsewhere) say(`The ${what} of ${app} failed: ${fault}`, true);
 }
 
+/** Starts a job run. The job's page shows its progress. */
+export async function runJob(app: string): Promise<void> {
+  const fault = await faultOf(async () => {
+    const path = `/api/workloads/${encodeURIComponent(app)}/run`;
+    const response = await request(path, { method: 'POST', body: '{}' });
+    return response.ok ? null : refusalOf(response);
+  });
+  say(fault === null ? `Started a run of ${app}.` : `Cannot run ${app}: ${fault}`, fault !== null);
+}
+
 async function faultOf(work: () => Promise<string | null>): Promise<string | null> {
   try {
     return await work();

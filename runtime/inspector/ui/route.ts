@@ -45,7 +45,9 @@ export const SERVER_PAGES: readonly PageName[] = [...ACTOR_PAGES, 'flows'];
 export function routeOf(hash: string): Route {
   const [path = '', query = ''] = hash.replace(/^#\/?/, '').split('?');
   const [name = '', ...rest] = path.split('/').map(decoded);
-  const page = PAGES.find((one) => one === name) ?? (name === 'mesh' ? 'nodes' : 'actors');
+  const page =
+    PAGES.find((one) => one === name) ??
+    (name === 'mesh' || name === 'servers' ? 'nodes' : 'actors');
   const parameters = new URLSearchParams(query);
   const at = Number(parameters.get('at') ?? Number.NaN);
   const machine = SERVER_PAGES.includes(page) ? parameters.get('machine') : null;

@@ -23,6 +23,15 @@ const TOP = 3;
 
 const rounded = (value: number): number => Math.round(value * 10) / 10;
 
+/** Returns the top of a y axis: the smallest round number that is at least every value. */
+export function axisMax(series: Series): number {
+  const largest = Math.max(0, ...series.map((value) => value ?? 0));
+  if (largest === 0) return 1;
+  const unit = 10 ** Math.floor(Math.log10(largest));
+  const steps = [1, 2, 4, 6, 8, 10].map((step) => Number((step * unit).toPrecision(1)));
+  return steps.find((step) => step >= largest) ?? largest;
+}
+
 /** Where nothing is known there is a gap. */
 export function sparkPaths(series: Series, { points, width, height, max }: SparkBox): SparkPaths {
   const top = Math.max(max ?? 0, ...series.map((value) => value ?? 0), Number.MIN_VALUE);

@@ -68,6 +68,8 @@ export const views = signal<Partial<Views>>({});
 export const hasInternals = signal(false);
 /** Whether the log shows each passed check. */
 export const hasChecks = signal(false);
+/** Whether the log shows timers and the routine runs of periodic tasks. */
+export const hasTimers = signal(false);
 export const closed = signal<ReadonlySet<string>>(new Set());
 /** Size of the chart; null for the one that fits best. */
 export const zoom = signal<number | null>(null);

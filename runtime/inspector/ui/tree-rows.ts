@@ -1,5 +1,5 @@
 /** The lines of the tree as they are drawn, in order. */
-import type { ActorRow } from './wire.types.ts';
+import type { ActorRow, LogRow } from './wire.types.ts';
 
 export interface TreeRow {
   readonly row: ActorRow;
@@ -62,6 +62,21 @@ export const isInternal = (path: string): boolean => OWN.test(path) && !OF_APPS.
 /** What healthy instances say every second. */
 export const isHealthCheck = ({ text }: { readonly text: string }): boolean =>
   text === 'health.passed';
+
+/**
+ * Whether a row only says that a timer was set, cancelled or fired, or is part of a routine run of
+ * a periodic task. Backoffs and failures are not noise.
+ */
+export function isTimerNoise(
+  { kind, text, path }: Pick<LogRow, 'kind' | 'text' | 'path'>,
+  actorOf: (path: string) => Pick<ActorRow, 'machine'> | undefined,
+): boolean {
+  if (kind === 'timer') return text.startsWith('timer.');
+  if (!['event', 'start', 'stop'].includes(kind) || /error|reject|: /.test(text)) return false;
+  const parent = path.slice(0, path.lastIndexOf('/'));
+  const task = kind === 'event' ? [path, parent] : [parent];
+  return task.some((one) => actorOf(one)?.machine === 'periodic');
+}
 
 /** Names in each list: more are no overview. */
 const LISTED_MAX = 6;

@@ -9,6 +9,7 @@
  *     POST /api/workloads/:app/restart      the same answer, as of the next two
  *     POST /api/workloads/:app/scale        {"instances": n}
  *     POST /api/workloads/:app/stop
+ *     POST /api/workloads/:app/run          starts a job run → {"app", "instance"}
  *     GET  /api/mesh                        MeshView
  *     GET  /api/members                     Members; null on one machine
  *     GET  /api/messages                    MessagesView
@@ -156,6 +157,7 @@ export type AppKind = 'web' | 'files' | 'tcp' | 'worker' | 'job';
 /** What came of the runs of a job. */
 export interface JobLine {
   readonly schedule: string;
+  readonly timeZone: string;
   readonly nextMs: number | null;
   /** Newest last, at most 14. */
   readonly runs: readonly {
@@ -163,6 +165,10 @@ export interface JobLine {
     /** Null while it runs. */
     readonly tookMs: number | null;
     readonly isFailed: boolean;
+    readonly instance: string;
+    readonly isManual: boolean;
+    /** The result in words, such as `succeeded` or `exit code 3`. */
+    readonly outcome: string;
   }[];
 }
 
@@ -226,11 +232,15 @@ export interface TroubleLine {
   readonly command: string;
 }
 
+export type ServerAgents = Pick<MachineLine, 'name' | 'nodes'>;
+
 /** The Apps page. */
 export type WorkloadsView = Offer<{
   readonly troubles: readonly TroubleLine[];
   readonly apps: readonly WorkloadLine[];
   readonly nodes: readonly string[];
+  /** The servers with their agents. Absent for users who may only see their own apps. */
+  readonly servers?: readonly ServerAgents[];
   /** Machines that do not answer. */
   readonly unreachable: readonly string[];
 }>;
@@ -382,7 +392,12 @@ export type MeshView = Offer<{
 }>;
 
 /** The Messages page; newest first, at most 500. */
-export type MessagesView = Offer<{ readonly rows: readonly FeedMessage[] }>;
+export type MessagesView = Offer<{
+  /** Public messages. */
+  readonly rows: readonly FeedMessage[];
+  /** Direct and group messages, and the local event log. */
+  readonly privateRows: readonly FeedMessage[];
+}>;
 
 /** How often a walk of the model, or the specs, took each transition. */
 export type CoverageView = Offer<{

@@ -91,6 +91,30 @@ export interface Step extends Pick<LogRow, 'name' | 'detail'> {
   readonly context: Json;
 }
 
+/** A child's crash or restart, and what its supervisor did about it. */
+export interface ChildExit {
+  readonly path: string;
+  readonly atMs: number;
+  readonly reason: string;
+  outcome: 'restarting' | 'restarted' | 'stopped' | 'start_failed' | 'suspended' | 'gave_up';
+}
+
+export interface SupervisorDetails {
+  readonly strategy: 'one_for_one' | 'one_for_all' | 'rest_for_one' | 'simple_one_for_one';
+  /** The restarts allowed within `periodMs`, or null if there is no limit. */
+  readonly intensity: number | null;
+  readonly periodMs: number;
+  /** The restarts that currently count towards `intensity`. */
+  readonly recentRestarts: number;
+  readonly autoShutdown: string;
+  /** Crashes of keyed actors do not count towards `intensity`. */
+  readonly isKeyed: boolean;
+  /** The restart types of the first 50 children, by ID. */
+  readonly restartTypes: Readonly<Record<string, string>>;
+  /** Newest first, at most 50. */
+  readonly exits: readonly ChildExit[];
+}
+
 /** An actor in full; sent again with each change while it is watched. */
 export interface ActorDetails {
   readonly path: string;
@@ -105,6 +129,8 @@ export interface ActorDetails {
   readonly steps: readonly Step[];
   /** Of a keyed actor that is not awake in this process: all of this is from its last commit. */
   readonly saved?: KeyedActorView;
+  /** Present for a running supervisor, except in a recording. */
+  readonly supervisor?: SupervisorDetails;
   /** When a background task last ran successfully. */
   readonly lastRunAtMs?: number;
   readonly lastError?: { readonly atMs: number; readonly message: string };

@@ -2,7 +2,7 @@ import { relayInUse, type PeerView, type RelayRow } from '../../gossip/message-v
 import type { PeerLine } from '../ui/views.types.ts';
 import type { MeshSource } from './mesh-source.types.ts';
 
-/** Newest messages that are asked for; sealed ones among them are nobody's business here. */
+/** Newest messages that are asked for. */
 const MESSAGES_ASKED = 500;
 
 /** Loaded when somebody first looks: it brings all of gossip's cryptography along. */
@@ -15,7 +15,7 @@ export const gossipOf = (
 ): Required<Pick<MeshSource, 'messages' | 'peers' | 'relay'>> => ({
   messages: async () => {
     const rows = await (await runningPeer(home))?.messages({ limit: MESSAGES_ASKED });
-    return rows?.filter(({ kind }) => kind === 'public').toSorted((a, b) => b.row - a.row);
+    return rows?.toSorted((a, b) => b.row - a.row);
   },
   peers: async () => (await (await runningPeer(home))?.peers())?.map(peerLine),
   relay: async () => {

@@ -73,9 +73,17 @@ async function accessOf(asked: ReturnType<typeof ask>) {
   return { available: true as const, rows, hiddenApps };
 }
 
-/** The public feed, newest first. */
+/** The messages that `mesh msg ls` lists, newest first. */
 export const messagesView = (source: MeshSource): Promise<MessagesView> =>
-  offered(NO_GOSSIP, async () => allOf((await source.messages?.())?.slice(0, MESSAGES_MAX)));
+  offered(NO_GOSSIP, async () => {
+    const all = (await source.messages?.())?.slice(0, MESSAGES_MAX);
+    return (
+      all && {
+        rows: all.filter(({ kind }) => kind === 'public'),
+        privateRows: all.filter(({ kind }) => kind !== 'public'),
+      }
+    );
+  });
 
 /** A peer that has met nobody, and heard nothing, is one all the same. */
 const allOf = <Row>(rows: readonly Row[] | undefined) => rows && { rows };

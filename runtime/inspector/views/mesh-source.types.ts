@@ -1,4 +1,5 @@
 /** Where the pages beside the tree come from; each part that is missing is named on its page. */
+import type { AnyStateMachine } from 'xstate';
 import type { CoordinatorView } from '../../coordinator/coordinator-view.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
 import type { Plan } from '../../../machines/workload/plan.ts';
@@ -70,6 +71,10 @@ export interface MeshSource {
   manifest?(digest: Digest): Promise<AppManifest | undefined>;
   /** Undefined if the app is not a job, is stopped, or cannot be read. */
   jobLine?(app: string): Promise<JobLine | undefined>;
+  /** Starts a job run, and resolves with its instance ID once it has started. */
+  startJob?(app: string): Promise<string>;
+  /** The built-in state machines, whether or not they are running. */
+  machines?(): Promise<readonly AnyStateMachine[]>;
   /** On this machine, oldest first. */
   events?(app: string): readonly InstanceEvent[];
   /** Follows the logs until it is closed. */
@@ -90,7 +95,7 @@ export interface MeshSource {
   /** Undefined where none belongs to this mesh. */
   coordinator?(): Promise<CoordinatorView | undefined>;
   certificates?(): Promise<readonly CertificateView[]>;
-  /** Public ones, newest first; undefined, as the others are, where no peer runs. */
+  /** Newest first; undefined, as the others are, where no peer runs. */
   messages?(): Promise<readonly FeedMessage[] | undefined>;
   peers?(): Promise<readonly PeerLine[] | undefined>;
   relay?(): Promise<{ readonly address: string; readonly state: string } | undefined>;

@@ -39,6 +39,9 @@ export async function workloadsView(source: MeshSource): Promise<WorkloadsView> 
     troubles,
     apps: await Promise.all(shown.map((app) => workloadLine(source, app, info, usage))),
     nodes: usage?.machines.flatMap(({ nodes }) => nodes).toSorted() ?? info.nodes,
+    servers: (usage?.machines ?? [])
+      .map(({ name, nodes }) => ({ name, nodes }))
+      .toSorted((a, b) => (a.name < b.name ? -1 : 1)),
     unreachable: (usage?.machines ?? []).flatMap(({ name, load }) => (load ? [] : [name])),
   };
 }

@@ -21,14 +21,15 @@ import { Facts } from './facts.tsx';
 import { Icon } from './icon.tsx';
 import { Past, RecordingScrubber, Scrubber } from './scrubber.tsx';
 import { Status, shownStatus } from './status.tsx';
+import { SupervisorView } from './supervisor-view.tsx';
 
-const WITHOUT_CHART: Readonly<Record<ActorRow['kind'], string>> = {
-  supervisor: 'A supervisor starts, watches and restarts its children. It has no chart of its own.',
+const WITHOUT_CHART: Readonly<Record<Exclude<ActorRow['kind'], 'supervisor'>, string>> = {
   worker: 'Its logic is a promise, a callback or a reducer: there are no states to draw.',
   own: 'A machine runs it as an effect: there are no states to draw.',
 };
 
 function Picture({ shown, row }: { readonly shown: ActorDetails; readonly row?: ActorRow }) {
+  if (row?.kind === 'supervisor') return <SupervisorView shown={shown} />;
   const drawn = shown.machine === null ? undefined : charts.value.get(shown.machine);
   if (shown.machine === null)
     return (

@@ -6,6 +6,7 @@ import {
   hasChecks,
   hasInternals,
   hasMesh,
+  hasTimers,
   isHeld,
   linkTo,
   log,
@@ -15,7 +16,7 @@ import {
   route,
 } from '../store.ts';
 import { logFilterOf } from '../filter.ts';
-import { isHealthCheck, isInternal } from '../tree-rows.ts';
+import { isHealthCheck, isInternal, isTimerNoise } from '../tree-rows.ts';
 import { clock, counted, due, lineText, nameOf, shortPath } from '../names.ts';
 import type { LogKind, LogRow } from '../wire.types.ts';
 import { openRecording } from '../ask.ts';
@@ -27,6 +28,16 @@ import { Sequence } from './sequence.tsx';
 import { Internals } from './tree.tsx';
 
 const ROW_HEIGHT = 24;
+
+/** The column headings, by CSS class. */
+const COLUMNS = {
+  time: 'time',
+  from: 'sender',
+  sign: 'kind',
+  to: 'actor',
+  what: 'event',
+  state: 'new state',
+};
 
 /** A shape for each kind, so that colour is not the only sign. */
 const SIGNS: Readonly<Record<LogKind, string>> = {
@@ -161,6 +172,14 @@ function Bar({ isWhole, wanted, onWant, rows }: BarProps) {
           Health checks
         </button>
       )}
+      <button
+        type="button"
+        aria-pressed={hasTimers.value}
+        title="Show timers and the routine runs of periodic tasks"
+        onClick={() => (hasTimers.value = !hasTimers.value)}
+      >
+        Timers
+      </button>
       <span class="soft tally">{counted(rows.length, 'row')}</span>
       <button type="button" onClick={jsonl} title="The rows shown, a JSON object each">
         <Icon name="download" />
@@ -183,7 +202,14 @@ function List({ rows }: { readonly rows: readonly LogRow[] }) {
   }, [rows.at(-1)?.seq, rows.length, at]);
   return (
     <div class="list" ref={box} onScroll={onScroll} role="table" aria-label="Log" tabIndex={0}>
-      <div style={{ height: `${rows.length * ROW_HEIGHT}px` }} role="presentation">
+      <div class="headings" role="row">
+        {Object.entries(COLUMNS).map(([column, heading]) => (
+          <span key={column} role="columnheader" class={column}>
+            {column === 'sign' ? <span class="sr">{heading}</span> : heading}
+          </span>
+        ))}
+      </div>
+      <div style={{ height: `${rows.length * ROW_HEIGHT}px` }} class="rows" role="presentation">
         {rows.slice(first, last).map((row, index) => (
           <Line key={row.seq} row={row} place={first + index} />
         ))}
@@ -211,10 +237,16 @@ export function EventLog({ isWhole }: { readonly isWhole: boolean }) {
   const [own, setOwn] = useState('');
   // On its own page, the filter is part of the address.
   const wanted = isWhole ? route.value.filter : own;
-  const test = useMemo(
-    () => testOf(wanted, !hasMesh.value || hasInternals.value, !hasMesh.value || hasChecks.value),
-    [wanted, hasMesh.value, hasInternals.value, hasChecks.value],
-  );
+  const test = useMemo(() => {
+    const passes = testOf(
+      wanted,
+      !hasMesh.value || hasInternals.value,
+      !hasMesh.value || hasChecks.value,
+    );
+    if (hasTimers.value || /(^|[\s:])timer/i.test(wanted)) return passes;
+    return (row: LogRow) =>
+      !isTimerNoise(row, (path) => actors.peek().get(path)) && (passes?.(row) ?? true);
+  }, [wanted, hasMesh.value, hasInternals.value, hasChecks.value, hasTimers.value]);
   const rows = useFiltered(log.value, test);
   const onWant = isWhole ? (filter: string) => go({ filter }) : setOwn;
   return (

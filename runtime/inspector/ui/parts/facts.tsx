@@ -222,8 +222,12 @@ export function Facts({ shown, row }: { readonly shown: ActorDetails; readonly r
             )}
           </>
         )}
-        <h3>Context</h3>
-        <JsonView value={at ? at.context : shown.context} before={before} />
+        {(shown.machine !== null || shown.context !== null) && (
+          <>
+            <h3>Context</h3>
+            <JsonView value={at ? at.context : shown.context} before={before} />
+          </>
+        )}
         <LastSteps shown={shown} />
       </div>
       {chosen !== null && (

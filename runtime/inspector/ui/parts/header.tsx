@@ -24,7 +24,7 @@ import { switchTheme } from './theme.ts';
 
 const NAMES: Readonly<Record<PageName, string>> = {
   apps: 'Apps',
-  nodes: 'Nodes',
+  nodes: 'Servers',
   messages: 'Messages',
   actors: 'Actors',
   machines: 'Machines',

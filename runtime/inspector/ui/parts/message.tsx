@@ -4,6 +4,8 @@ import type { FeedMessage } from '../feed/wire.types.ts';
 import { ago } from '../names.ts';
 
 const ID_SHOWN = 12;
+/** The prefix that `mesh msg ls` prints and `mesh msg reply` accepts. */
+const MESSAGE_ID_SHOWN = 8;
 
 interface MessageProps {
   readonly message: FeedMessage;
@@ -24,6 +26,9 @@ export function Message({ message, nowMs, children }: MessageProps) {
         <bdi class={authorName === null && !isOwn ? 'author mono' : 'author'} title={author}>
           {nameOf(message)}
         </bdi>
+        <code class="soft" title={id}>
+          {id.slice(0, MESSAGE_ID_SHOWN)}
+        </code>
         {isUnread ? <span class="badge plain">new</span> : null}
         {isVerified ? null : (
           <span class="badge" title="The key of its author is not known here yet.">

@@ -81,6 +81,7 @@ const NOBODY = { ...REFUSED, operator: 404 };
 const CHANGES = {
   restart: '{}',
   stop: '{}',
+  run: '{}',
   rollback: '{"generation":1}',
   scale: '{"instances":2}',
 };

@@ -1,5 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { perMinute, placeOf, sparkPaths } from '../../../../runtime/inspector/ui/spark-path.ts';
+import {
+  axisMax,
+  perMinute,
+  placeOf,
+  sparkPaths,
+} from '../../../../runtime/inspector/ui/spark-path.ts';
 
 const BOX = { points: 3, width: 100, height: 23 };
 const MINUTE_MS = 60_000;
@@ -39,4 +44,15 @@ describe('perMinute', () => {
     expect(counts).toHaveLength(30);
     expect([counts[0], counts[28], counts[29]]).toEqual([2, 0, 2]);
   });
+});
+
+describe('axisMax', () => {
+  it.each([
+    [[], 1],
+    [[0, null], 1],
+    [[0.03, 0.55], 0.6],
+    [[182.4, null], 200],
+    [[400], 400],
+    [[801], 1_000],
+  ])('rounds %j up to %d', (series, max) => expect(axisMax(series)).toBe(max));
 });

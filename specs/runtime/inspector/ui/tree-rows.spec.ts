@@ -1,5 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { overviewOf, isInternal } from '../../../../runtime/inspector/ui/tree-rows.ts';
+import {
+  isTimerNoise,
+  overviewOf,
+  isInternal,
+} from '../../../../runtime/inspector/ui/tree-rows.ts';
 import { actorRow } from './actor-row.ts';
 
 describe('overviewOf', () => {
@@ -62,4 +66,20 @@ describe('isInternal', () => {
   ])('is true of %s', (path) => {
     expect(isInternal(path)).toBe(true);
   });
+});
+
+describe('isTimerNoise', () => {
+  const actorOf = (path) => ({ machine: path === 'mesh/backups' ? 'periodic' : 'other' });
+  it.each([
+    ['timer', 'timer.set xstate.after.5.lamp', 'mesh/lamp', true],
+    ['timer', 'backoff', 'mesh/lamp', false],
+    ['event', 'xstate.after.5.lamp', 'mesh/lamp', false],
+    ['event', 'xstate.after.delay.periodic', 'mesh/backups', true],
+    ['stop', 'stopped', 'mesh/backups/0.periodic.running', true],
+    ['event', 'xstate.error.actor.0.periodic.running', 'mesh/backups', false],
+    ['crash', 'crash', 'mesh/backups', false],
+    ['start', 'started', 'mesh/backups', false],
+  ])('%s %s at %s: %s', (kind, text, path, isNoise) =>
+    expect(isTimerNoise({ kind, text, path }, actorOf)).toBe(isNoise),
+  );
 });

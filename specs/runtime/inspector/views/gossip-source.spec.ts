@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { startPeer } from '../../../../runtime/gossip/peer/start-peer.ts';
 import { gossipOf } from '../../../../runtime/inspector/views/gossip-source.ts';
+import { messagesView } from '../../../../runtime/inspector/views/mesh-page.ts';
 import { scratch } from '../../../support/scratch.ts';
 
 /** Nobody listens there; what is written waits. */
@@ -15,7 +16,7 @@ describe('gossipOf', () => {
     expect(seen).toEqual([undefined, undefined, undefined]);
   });
 
-  it('shows public messages newest first, peers and the relay of one that runs', async () => {
+  it('shows all messages newest first, peers and the relay of one that runs', async () => {
     using dir = scratch();
     const peer = await startPeer({ home: dir.path, relay: RELAY });
     try {
@@ -24,9 +25,14 @@ describe('gossipOf', () => {
       await peer.send({ to: 'ada', text: 'for ada alone' });
       const source = gossipOf(dir.path);
       expect(await source.messages()).toMatchObject([
+        { text: 'for ada alone', kind: 'direct' },
         { text: 'second', kind: 'public', isVerified: true },
         { text: 'first' },
       ]);
+      expect(await messagesView(source)).toMatchObject({
+        rows: [{ text: 'second' }, { text: 'first' }],
+        privateRows: [{ text: 'for ada alone' }],
+      });
       expect(await source.peers()).toMatchObject([{ peer: 'ada', address: null }]);
       expect(await source.relay()).toMatchObject({ address: expect.stringContaining(RELAY) });
     } finally {

@@ -29,7 +29,7 @@ export function AppLog({ entries: read }: { readonly entries: readonly LogEntry[
       <div class="bar">
         <h2>Logs</h2>
         {nodes.length > 1 && nodes.length <= TABS_MAX && (
-          <div class="tabs" role="group" aria-label="Nodes">
+          <div class="tabs" role="group" aria-label="Agents">
             {[null, ...nodes].map((name) => (
               <button
                 key={name}

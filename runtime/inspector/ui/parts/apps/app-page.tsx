@@ -16,6 +16,7 @@ import { Panel } from '../panel.tsx';
 import { APP_STATES, isFailing, versionOf, sentence, versionsBefore } from './app-look.ts';
 import { AppLog } from './app-log.tsx';
 import { shortUrl } from './app-row.tsx';
+import { Runs, Schedule } from './job.tsx';
 import { markOf, Memory, Value } from './marks.tsx';
 import { Meters } from './meters.tsx';
 import { Now } from './now.tsx';
@@ -56,14 +57,15 @@ export function AppPage({ name }: { readonly name: string }) {
             <Steps app={app} />
           </div>
         )}
-        <Meters view={view} />
+        {app.kind === 'job' ? <Schedule app={app} /> : <Meters view={view} />}
       </section>
       <Changes app={app} />
       <div class="two">
         <div class="column">
+          {app.job && <Runs job={app.job} />}
           <AppLog entries={view.log} />
           <div class="side-by-side">
-            <Instances view={view} />
+            {(app.kind !== 'job' || app.instances.length > 0) && <Instances view={view} />}
             {view.environment && <Environment app={name} rows={view.environment} />}
           </div>
         </div>
@@ -100,7 +102,7 @@ const Head = ({ app }: { readonly app: WorkloadLine }) => (
       </a>
     )}
     <div class="does">
-      {!mayChangeApps.value && seesAll.value && (
+      {!mayChangeApps.value && seesAll.value && app.kind !== 'job' && (
         <code class="command-line">{`mesh restart ${app.app}`}</code>
       )}
       {isFailing(app) && <RollBack app={app} />}
@@ -140,7 +142,7 @@ const Instances = ({ view: { app, usage } }: { readonly view: Known }) => (
       <table class="plain-table instances">
         <thead>
           <tr>
-            <th scope="col">node</th>
+            <th scope="col">agent</th>
             <th scope="col">state</th>
             <th scope="col" class="num">
               CPU

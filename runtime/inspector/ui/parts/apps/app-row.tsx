@@ -1,15 +1,22 @@
 import { useMemo } from 'preact/hooks';
 import { linkTo, now } from '../../store.ts';
 import { counted, day, duration, when } from '../../names.ts';
-import type { FailureLine, JobLine, Series, WorkloadLine } from '../../views.types.ts';
+import type {
+  FailureLine,
+  JobLine,
+  Series,
+  ServerAgents,
+  WorkloadLine,
+} from '../../views.types.ts';
 import { useInSight } from '../in-sight.ts';
 import { Verdict } from '../status.tsx';
 import { APP_STATES, isFailing, servedBefore, versionOf } from './app-look.ts';
 import { Marks, markOf, marksText, Memory, Value, Bars, Spark } from './marks.tsx';
 import { Steps, Why } from './why.tsx';
 
-/** With more nodes than this, the marks of an app stand in one row. */
-export const PLACES_MAX = 6;
+/** Whether instances are shown in one column per server. */
+export const hasColumns = ({ length }: readonly ServerAgents[]): boolean =>
+  length > 1 && length <= 6;
 const BOX = { points: 30, width: 72, height: 22 };
 
 /** A card leaves out what does not apply. */
@@ -18,18 +25,18 @@ const noneFor = (value: number | null | undefined): string =>
 
 interface RowProps {
   readonly app: WorkloadLine;
-  readonly nodes: readonly string[];
+  readonly servers: readonly ServerAgents[];
 }
 
 /** In pixels, of an app that is well. */
 const ROW_HEIGHT = 55;
 
 /** Out of sight it is only a name, which the browser finds and the keyboard reaches. */
-export function AppRow({ app, nodes, place }: RowProps & { readonly place: number }) {
+export function AppRow({ app, servers, place }: RowProps & { readonly place: number }) {
   const { ref, height } = useInSight<HTMLTableSectionElement>(place, ROW_HEIGHT);
   const rows = useMemo(
-    () => <Rows app={app} nodes={nodes} height={height} />,
-    [height ?? app, nodes.join()],
+    () => <Rows app={app} servers={servers} height={height} />,
+    [height ?? app, JSON.stringify(servers)],
   );
   return (
     <tbody role="rowgroup" ref={ref}>
@@ -39,7 +46,7 @@ export function AppRow({ app, nodes, place }: RowProps & { readonly place: numbe
 }
 
 /** One app; what is wrong with it, or how far its deployment is, stands below. */
-function Rows({ app, nodes, height }: RowProps & { readonly height: number | null }) {
+function Rows({ app, servers, height }: RowProps & { readonly height: number | null }) {
   const isDrawn = height === null;
   const below = isFailing(app) ? (
     <Why app={app} />
@@ -53,7 +60,7 @@ function Rows({ app, nodes, height }: RowProps & { readonly height: number | nul
           <a href={linkTo('apps', app.app)}>{app.app}</a>
           {isDrawn && <Address app={app} />}
         </th>
-        {isDrawn && <Cells app={app} nodes={nodes} />}
+        {isDrawn && <Cells app={app} servers={servers} />}
       </tr>
       {isDrawn && below && (
         <tr role="row" class="more">
@@ -66,7 +73,7 @@ function Rows({ app, nodes, height }: RowProps & { readonly height: number | nul
   );
 }
 
-function Cells({ app, nodes }: RowProps) {
+function Cells({ app, servers }: RowProps) {
   const { state, usage, deployments, job } = app;
   const [last] = deployments;
   const before = state === 'deploying' ? servedBefore(app) : undefined;
@@ -90,7 +97,7 @@ function Cells({ app, nodes }: RowProps) {
         )}
       </td>
       <td role="cell" class="on">
-        {job ? <span class="soft">{runsText(job)}</span> : <Places app={app} nodes={nodes} />}
+        {job ? <span class="soft">{runsText(job)}</span> : <Places app={app} servers={servers} />}
       </td>
       {job ? <Runs job={job} /> : <Requests app={app} />}
       <Trend name="p95" series={app.trend?.p95Ms} value={usage?.p95Ms} unit="ms" kind="quiet" />
@@ -134,7 +141,7 @@ function Address({ app: { kind, address, job } }: { readonly app: WorkloadLine }
 }
 
 /** `daily at 02:00` where it is that simple. The times are those of the schedule's own zone. */
-function scheduleText(schedule: string): string {
+export function scheduleText(schedule: string): string {
   const [, minute = '', hour = ''] = /^(\d+) (\d+) \* \* \*$/.exec(schedule) ?? [];
   return hour === '' ? schedule : `daily at ${hour.padStart(2, '0')}:${minute.padStart(2, '0')}`;
 }
@@ -209,25 +216,28 @@ const Trend = ({ name, series = [], value, unit, kind }: TrendProps) => {
   );
 };
 
-/** Where its instances are: a column for each node, as long as there are few. */
-function Places({ app: { instances, state }, nodes }: RowProps) {
+/** Where its instances are: a column for each server, as long as there are few. */
+function Places({ app: { instances, state }, servers }: RowProps) {
   if (instances.length === 0) return <span class="soft">none</span>;
-  const byNode = Map.groupBy(instances, ({ node }) => node);
-  const text = [...byNode]
-    .map(([node, own]) => `${marksText(own.map((one) => markOf(one, state)))} on ${node}`)
+  const byServer = Map.groupBy(
+    instances,
+    ({ node }) => servers.find(({ nodes }) => nodes.includes(node))?.name ?? node,
+  );
+  const text = [...byServer]
+    .map(([name, own]) => `${marksText(own.map((one) => markOf(one, state)))} on ${name}`)
     .join(', ');
   return (
     <>
       <span class="sr">{text}</span>
-      {nodes.length > PLACES_MAX ? (
+      {!hasColumns(servers) ? (
         <span class="marks" aria-hidden="true">
           <Marks instances={instances} app={state} />
         </span>
       ) : (
         <span class="places" aria-hidden="true">
-          {nodes.map((node) => (
-            <span key={node}>
-              <Marks instances={byNode.get(node) ?? []} app={state} />
+          {servers.map(({ name }) => (
+            <span key={name}>
+              <Marks instances={byServer.get(name) ?? []} app={state} />
             </span>
           ))}
         </span>

@@ -1,14 +1,14 @@
 import { useRef, useState } from 'preact/hooks';
 import { linkTo, now, route, seesAll, views } from '../../store.ts';
 import { figure, when } from '../../names.ts';
-import { CHART_MS, placeOf } from '../../spark-path.ts';
-import type { Series, WorkloadLine, WorkloadsView } from '../../views.types.ts';
+import { axisMax, CHART_MS, placeOf } from '../../spark-path.ts';
+import type { Series, ServerAgents, WorkloadLine, WorkloadsView } from '../../views.types.ts';
 import { Icon } from '../icon.tsx';
 import { Unavailable } from '../pages/offer.tsx';
 import { isFailing, versionOf } from './app-look.ts';
 import { AppPage } from './app-page.tsx';
-import { AppRow, PLACES_MAX } from './app-row.tsx';
-import { Spark, Ticks } from './marks.tsx';
+import { AppRow, hasColumns } from './app-row.tsx';
+import { Spark, Ticks, YAxis } from './marks.tsx';
 
 const FILTERS = {
   All: () => true,
@@ -71,7 +71,7 @@ function useOrder(apps: readonly WorkloadLine[]) {
   return { table, shown };
 }
 
-function Apps({ view: { apps, nodes, unreachable, troubles } }: { readonly view: Known }) {
+function Apps({ view: { apps, servers = [], unreachable, troubles } }: { readonly view: Known }) {
   const [filter, setFilter] = useState<Filter>('All');
   const [text, setText] = useState('');
   const { table, shown } = useOrder(apps);
@@ -100,7 +100,7 @@ function Apps({ view: { apps, nodes, unreachable, troubles } }: { readonly view:
               <Icon name="warning" />{' '}
               {unreachable.length === 1
                 ? `${unreachable[0]} is unreachable`
-                : `${unreachable.length} nodes are unreachable`}
+                : `${unreachable.length} servers are unreachable`}
             </a>
           )}
         </span>
@@ -127,9 +127,9 @@ function Apps({ view: { apps, nodes, unreachable, troubles } }: { readonly view:
       <section class="panel" aria-label="Apps">
         {/* As cards, on a narrow page, the elements would lose their roles. */}
         <table class="list-of-apps" role="table" ref={table}>
-          <Head nodes={nodes} />
+          <Head servers={servers} />
           {found.map((app, place) => (
-            <AppRow key={app.app} app={app} nodes={nodes} place={place} />
+            <AppRow key={app.app} app={app} servers={servers} place={place} />
           ))}
         </table>
         {found.length === 0 && <p class="foot">No app matches.</p>}
@@ -143,7 +143,7 @@ function Apps({ view: { apps, nodes, unreachable, troubles } }: { readonly view:
   );
 }
 
-const Head = ({ nodes }: { readonly nodes: readonly string[] }) => (
+const Head = ({ servers }: { readonly servers: readonly ServerAgents[] }) => (
   <>
     <colgroup>
       {Array.from({ length: 10 }, (_, index) => (
@@ -159,14 +159,16 @@ const Head = ({ nodes }: { readonly nodes: readonly string[] }) => (
           </th>
         ))}
         <th role="columnheader" scope="col">
-          {nodes.length > PLACES_MAX ? (
+          {!hasColumns(servers) ? (
             'instances'
           ) : (
             <>
               <span class="sr">instances</span>
               <span class="places" aria-hidden="true">
-                {nodes.map((node) => (
-                  <span key={node}>{node}</span>
+                {servers.map(({ name }) => (
+                  <span key={name} title={name}>
+                    {name}
+                  </span>
                 ))}
               </span>
             </>
@@ -198,8 +200,8 @@ function Traffic({ apps }: { readonly apps: readonly WorkloadLine[] }) {
   const seriesOf = (name: 'requestsPerSecond' | 'failuresPerSecond'): Series =>
     sumOf(apps.flatMap(({ trend }) => (trend ? [trend[name]] : [])));
   const [requests, failures] = [seriesOf('requestsPerSecond'), seriesOf('failuresPerSecond')];
-  const box = { points: CHART_MS / 60_000, width: 1_000, height: 60, isWide: true };
-  const max = Math.max(0, ...requests.map((value) => value ?? 0));
+  const box = { points: CHART_MS / 60_000, width: 1_000, height: 56, isWide: true };
+  const max = axisMax(requests);
   const failing = rateOf('failuresPerSecond');
   return (
     <section class="panel traffic" aria-label="All requests, last 30 minutes">
@@ -211,7 +213,8 @@ function Traffic({ apps }: { readonly apps: readonly WorkloadLine[] }) {
         {failing > 0 && <span class="failed">{figure(failing)} failed /s</span>}
       </p>
       <div class="plot">
-        <Spark series={requests} {...box} />
+        <YAxis max={max} unit="/s" />
+        <Spark series={requests} max={max} {...box} />
         {failures.some((value) => (value ?? 0) > 0) && (
           <Spark series={failures} kind="bad" max={max} {...box} />
         )}

@@ -122,7 +122,19 @@ export const Ticks = ({ fromMs, toMs }: { readonly fromMs: number; readonly toMs
   </>
 );
 
+const COMPACT = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 2 });
+
+/** Grid lines with labels at zero and at `max`. It fills its positioned parent. */
+export const YAxis = ({ max, unit }: { readonly max: number; readonly unit: string }) => (
+  <span class="y-axis" aria-hidden="true">
+    <span>{`${COMPACT.format(max)} ${unit}`.trim()}</span>
+    <span>0</span>
+  </span>
+);
+
 interface BarsProps {
+  /** The value at the top. Default: the largest value. */
+  readonly max?: number;
   readonly values: readonly number[];
   readonly isBad: (index: number) => boolean;
   readonly width: number;
@@ -131,8 +143,8 @@ interface BarsProps {
 }
 
 /** As many columns as values. */
-export function Bars({ values, isBad, width, height, isWide = false }: BarsProps) {
-  const top = Math.max(...values, Number.MIN_VALUE);
+export function Bars({ values, isBad, max = 0, width, height, isWide = false }: BarsProps) {
+  const top = Math.max(max, ...values, Number.MIN_VALUE);
   const step = width / values.length;
   return (
     <svg

@@ -2,11 +2,11 @@ import type { ComponentChild } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { loadTraffic } from '../../ask.ts';
 import { counted, day } from '../../names.ts';
-import { CHART_MS, perMinute } from '../../spark-path.ts';
+import { axisMax, CHART_MS, perMinute } from '../../spark-path.ts';
 import { isLive, now } from '../../store.ts';
 import type { AppView, Period, Series, Traffic } from '../../views.types.ts';
 import { versionOf } from './app-look.ts';
-import { Bars, Memory, Spark, Ticks, Value } from './marks.tsx';
+import { Bars, Memory, Spark, Ticks, Value, YAxis } from './marks.tsx';
 
 type Known = Extract<AppView, { available: true }>;
 
@@ -14,7 +14,7 @@ type Known = Extract<AppView, { available: true }>;
 const RANGES = { '30 min': null, '24 h': 24, '7 days': 168, '5 weeks': 840 } as const;
 type Range = keyof typeof RANGES;
 const AGAIN_MS = 60_000;
-const BOX = { width: 240, height: 38, isWide: true } as const;
+const BOX = { width: 240, height: 52, isWide: true } as const;
 
 interface Meter {
   readonly name: string;
@@ -22,10 +22,28 @@ interface Meter {
   readonly plot: ComponentChild;
 }
 
-const line = (series: Series = [], points: number, kind?: 'quiet' | 'bad') => (
-  <Spark series={series} kind={kind} points={points} {...BOX} />
+const MEGABYTE = 1_048_576;
+/** The meters that apply only to apps that serve HTTP. */
+const OF_REQUESTS: ReadonlySet<string> = new Set(['requests', 'errors', 'p95']);
+
+/** A series with the unit `MB` is given in bytes. */
+function line(given: Series = [], points: number, unit: string, kind?: 'quiet' | 'bad') {
+  const series = unit === 'MB' ? given.map((bytes) => bytes && bytes / MEGABYTE) : given;
+  const max = axisMax(series);
+  return (
+    <>
+      <YAxis max={max} unit={unit} />
+      <Spark series={series} kind={kind} points={points} max={max} {...BOX} />
+    </>
+  );
+}
+
+const bars = (values: readonly number[]) => (
+  <>
+    <YAxis max={axisMax(values)} unit="" />
+    <Bars values={values} max={axisMax(values)} isBad={() => true} {...BOX} />
+  </>
 );
-const bars = (values: readonly number[]) => <Bars values={values} isBad={() => true} {...BOX} />;
 
 /** The values of now, above the last half an hour. */
 function lately({ app: { usage }, trend, restarts }: Known, nowMs: number): readonly Meter[] {
@@ -38,7 +56,7 @@ function lately({ app: { usage }, trend, restarts }: Known, nowMs: number): read
   ) => ({
     name,
     value: unit === '' ? <Memory bytes={usage?.[of]} /> : <Value value={usage?.[of]} unit={unit} />,
-    plot: line(trend?.[of], 180, kind),
+    plot: line(trend?.[of], 180, unit || 'MB', kind),
   });
   const hasFailed = trend?.failuresPerSecond.some((value) => (value ?? 0) > 0) === true;
   return [
@@ -57,9 +75,13 @@ function lately({ app: { usage }, trend, restarts }: Known, nowMs: number): read
 
 /** The values of all the time, or of the period that is pointed at. */
 function past({ periods }: Traffic, shown: Period): readonly Meter[] {
-  const of = (name: 'requests' | 'p95Ms' | 'cpuPercent' | 'memoryBytes', kind?: 'quiet') => {
+  const of = (
+    name: 'requests' | 'p95Ms' | 'cpuPercent' | 'memoryBytes',
+    unit: string,
+    kind?: 'quiet',
+  ) => {
     const series = periods.map((one) => (one.measuredMs + one.requests > 0 ? one[name] : null));
-    return line(series, periods.length, kind);
+    return line(series, periods.length, unit, kind);
   };
   const count = (name: 'errors' | 'restarts'): Meter => ({
     name,
@@ -67,18 +89,22 @@ function past({ periods }: Traffic, shown: Period): readonly Meter[] {
     plot: bars(periods.map((one) => one[name])),
   });
   return [
-    { name: 'requests', value: shown.requests.toLocaleString('en-GB'), plot: of('requests') },
+    { name: 'requests', value: shown.requests.toLocaleString('en-GB'), plot: of('requests', '') },
     count('errors'),
-    { name: 'p95', value: <Value value={shown.p95Ms} unit="ms" />, plot: of('p95Ms', 'quiet') },
+    {
+      name: 'p95',
+      value: <Value value={shown.p95Ms} unit="ms" />,
+      plot: of('p95Ms', 'ms', 'quiet'),
+    },
     {
       name: 'mean CPU',
       value: <Value value={shown.cpuPercent} unit="%" />,
-      plot: of('cpuPercent', 'quiet'),
+      plot: of('cpuPercent', '%', 'quiet'),
     },
     {
       name: 'mean memory',
       value: <Memory bytes={shown.memoryBytes} />,
-      plot: of('memoryBytes', 'quiet'),
+      plot: of('memoryBytes', 'MB', 'quiet'),
     },
     count('restarts'),
   ];
@@ -125,7 +151,10 @@ export function Meters({ view }: { readonly view: Known }) {
     Math.min(100, (100 * (atMs - fromMs)) / (toMs - fromMs));
   const [last] = view.app.deployments;
   const mark = pointed ? placeOf(pointed.fromMs) : last ? placeOf(last.startedAtMs) : -1;
-  const meters = traffic ? past(traffic, pointed ?? traffic.total) : lately(view, toMs);
+  const all = traffic ? past(traffic, pointed ?? traffic.total) : lately(view, toMs);
+  const meters = all.filter(
+    ({ name }) => ['web', 'files'].includes(view.app.kind) || !OF_REQUESTS.has(name),
+  );
   return (
     <>
       <div class="ranges">

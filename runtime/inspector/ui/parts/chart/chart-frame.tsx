@@ -1,14 +1,18 @@
-import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import type { ComponentChildren, RefObject } from 'preact';
+import { isLarge } from '../../../../charts/outline.ts';
 import { frameOf } from '../../chart-index.ts';
 import { zoom, type DrawnChart } from '../../store.ts';
 import { IconButton } from '../icon.tsx';
 import { drawnAt, zoomBy } from '../keys.tsx';
 import { ChartPicture, type ChartLight } from './chart-picture.tsx';
 import { Exports } from './exports.tsx';
+import { OutlineCard, OutlinePicture, useOutline, type Pointed } from './outline-picture.tsx';
 
 /** Below the first, texts can hardly be read; then the chart is scrolled, at the second. */
 const FITTING_MIN = 0.8;
+/** A collapsed outline has only titles, which stay readable at a smaller scale. */
+const OUTLINE_FITTING_MIN = 0.6;
 const SCROLLED = 0.95;
 const LARGEST = 1.3;
 /** The padding of `.sheet`, which leaves room for the buttons below the chart. */
@@ -23,7 +27,21 @@ interface FrameProps {
 }
 
 /** A chart that can be moved and sized; by itself it is as large as fits and can be read. */
-export function ChartFrame({ drawn, light, children, isPast = false }: FrameProps) {
+export const ChartFrame = (props: FrameProps) => <Frame key={props.drawn.chart.name} {...props} />;
+
+function Frame({ drawn: full, light, children, isPast = false }: FrameProps) {
+  const [isDetailed, setDetailed] = useState(false);
+  const [pointed, setPointed] = useState<Pointed>();
+  // Coverage is painted on each transition, so it needs the full chart.
+  const hasOutline = useMemo(() => isLarge(full.chart, full.layout), [full]) && !light.coverage;
+  const { outline, toggled, toggle, collapse } = useOutline(full.chart, hasOutline && !isDetailed);
+  const drawn = outline ? { chart: full.chart, layout: outline } : full;
+  const active = light.active.filter((id) => Object.hasOwn(drawn.layout.boxes, id));
+  const show = (details: boolean) => (): void => {
+    zoom.value = null;
+    collapse();
+    setDetailed(details);
+  };
   const box = useRef<HTMLDivElement>(null);
   const [room, setRoom] = useState({ width: 0, height: 0 });
   const { width, height } = drawn.layout;
@@ -38,23 +56,59 @@ export function ChartFrame({ drawn, light, children, isPast = false }: FrameProp
     return () => observer.disconnect();
   }, []);
   const fitting = Math.min(room.width / width, room.height / height, LARGEST);
-  const scale = zoom.value ?? (fitting < FITTING_MIN ? SCROLLED : fitting);
+  const isReadable =
+    fitting >=
+    (outline && Object.keys(outline.frames).length === 0 ? OUTLINE_FITTING_MIN : FITTING_MIN);
+  const scale = zoom.value ?? (isReadable ? fitting : SCROLLED);
   drawnAt.scale = scale;
-  useFollowing(box, drawn, light.active, room.width > 0 ? scale : 0);
+  useFollowing(box, drawn, active, room.width > 0 ? scale : 0);
+  useFollowing(box, drawn, outline ? toggled : [], room.width > 0 ? scale : 0, true);
   useHands(box);
   return (
     <div class={isPast ? 'frame past' : 'frame'}>
       <div class="canvas" ref={box} tabIndex={0} role="region" aria-label="Chart, can be scrolled">
         <div class="sheet">
-          {room.width > 0 && <ChartPicture drawn={drawn} scale={scale} {...light} />}
+          {room.width > 0 && !outline && <ChartPicture drawn={drawn} scale={scale} {...light} />}
+          {room.width > 0 && outline && (
+            <OutlinePicture
+              name={full.chart.name}
+              outline={outline}
+              scale={scale}
+              light={light}
+              pointed={pointed}
+              onPoint={setPointed}
+              onToggle={toggle}
+            />
+          )}
         </div>
       </div>
+      {outline && pointed && <OutlineCard outline={outline} pointed={pointed} />}
       <div class="over">
         {drawn.layout.isList && <p>Drawing the arrows takes longer. They will appear here.</p>}
         {children}
       </div>
-      <Minimap drawn={drawn} box={box} scale={scale} active={light.active} />
+      <Minimap drawn={drawn} box={box} scale={scale} active={active} />
       <div class="zoom" role="group" aria-label="Size of the chart">
+        {hasOutline && (
+          <div class="tabs" role="group" aria-label="Level of detail">
+            <button
+              type="button"
+              aria-pressed={outline !== undefined}
+              title="Top-level states only"
+              onClick={show(false)}
+            >
+              Outline
+            </button>
+            <button
+              type="button"
+              aria-pressed={outline === undefined}
+              title="All states, actions and transitions"
+              onClick={show(true)}
+            >
+              Full chart
+            </button>
+          </div>
+        )}
         <IconButton icon="minus" name="Smaller" onClick={() => zoomBy(0.8)} />
         <button
           type="button"
@@ -86,6 +140,7 @@ function useFollowing(
   { layout }: DrawnChart,
   active: readonly string[],
   scale: number,
+  alwaysCenters = false,
 ): void {
   useEffect(() => {
     const { current } = box;
@@ -98,7 +153,7 @@ function useFollowing(
     const top = y - current.clientHeight / 2;
     const isInSight =
       Math.abs(current.scrollLeft - left) < reachX && Math.abs(current.scrollTop - top) < reachY;
-    if (!isInSight) current.scrollTo({ left, top });
+    if (alwaysCenters || !isInSight) current.scrollTo({ left, top });
   }, [active.join(' '), scale, layout]);
 }
 
@@ -123,6 +178,8 @@ function useHands(box: Box): void {
     const grab = (event: PointerEvent): void => {
       const isOnBar = event.offsetX > current.clientWidth || event.offsetY > current.clientHeight;
       if (event.button !== 0 || event.pointerType !== 'mouse' || isOnBar) return;
+      // Capturing the pointer would swallow the click that expands a state.
+      if (event.target instanceof Element && event.target.closest('[role=button]')) return;
       current.setPointerCapture(event.pointerId);
       current.classList.add('grabbed');
       current.addEventListener('pointermove', move);

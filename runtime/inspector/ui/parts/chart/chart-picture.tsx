@@ -107,7 +107,7 @@ const isTouched = (one: ChartTransition, { state, transition }: Touched): boolea
   (state !== undefined && (one.source === state || one.targets.includes(state)));
 
 /** One arrow head for each colour: a marker does not take the colour of its line everywhere. */
-const Markers = () => (
+export const Markers = () => (
   <defs>
     {['tip', 'tip-near', 'tip-taken', 'tip-error'].map((id) => (
       <marker
@@ -144,7 +144,7 @@ function edgeClasses(
 }
 
 /** How many actors stand in a state, on its corner. */
-function Count({ box, count }: { readonly box: Box | undefined; readonly count: number }) {
+export function Count({ box, count }: { readonly box: Box | undefined; readonly count: number }) {
   if (!box) return null;
   const width = 12 + String(count).length * 7;
   const x = box.x + box.width - width / 2 - 2;

@@ -67,7 +67,7 @@ export function MeshPicture({ view }: { readonly view: Known }) {
         width={WIDTH}
         height={height}
         role="img"
-        aria-label={`${told}; nodes: ${view.nodes.join(', ')}`}
+        aria-label={`${told}; agents: ${view.nodes.join(', ')}`}
       >
         <Line x1={COLUMNS.clients + BOX.width} y1={middle} x2={COLUMNS.edge} y2={middle}>
           requests
@@ -96,7 +96,7 @@ export function MeshPicture({ view }: { readonly view: Known }) {
             rx={9}
           />
           <text class="key" x={COLUMNS.nodes + INSIDE} y={middle - groupHeight / 2 + 20}>
-            {view.nodes.length === 1 ? 'node' : `${view.nodes.length} nodes`}
+            {view.nodes.length === 1 ? 'agent' : `${view.nodes.length} agents`}
           </text>
           {lines.map((name, index) => (
             <text

@@ -3,28 +3,31 @@ import { Empty } from '../panel.tsx';
 import { Message } from '../message.tsx';
 import { Unavailable } from './offer.tsx';
 
-/** The public feed, newest first; what could not be verified is marked. */
+/** The messages that `mesh msg ls` lists, newest first; what could not be verified is marked. */
 export function MessagesPage() {
   const view = views.value.messages;
   if (!view?.available)
     return (
       <section class="panel" aria-label="Messages">
-        <Unavailable what="public messages" offer={view} />
+        <Unavailable what="messages" offer={view} />
       </section>
     );
+  const rows = [...view.rows, ...view.privateRows].toSorted(
+    (a, b) => b.createdAt.localeCompare(a.createdAt) || b.row - a.row,
+  );
   return (
     <section class="panel" aria-label="Messages">
       <div class="bar">
-        <h2>Public messages</h2>
-        <span class="soft tally">{view.rows.length} shown, newest first</span>
+        <h2>Messages</h2>
+        <span class="soft tally">{rows.length} shown, newest first</span>
       </div>
-      {view.rows.length === 0 ? (
+      {rows.length === 0 ? (
         <Empty title="There are no messages yet" command="mesh msg post 'hello, mesh'">
           Messages are signed and reach every peer, including those that are offline now.
         </Empty>
       ) : (
         <ol class="posts scrolled" tabIndex={0} aria-label="Feed">
-          {view.rows.map((message) => (
+          {rows.map((message) => (
             <Message key={message.id} message={message} nowMs={now.value} />
           ))}
         </ol>

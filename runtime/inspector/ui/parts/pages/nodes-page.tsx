@@ -1,22 +1,19 @@
 import { linkTo, now, views } from '../../store.ts';
 import { ago, counted, duration, figure, timeOfDay } from '../../names.ts';
 import type { MachineLine, MachineLoad, RoomLine } from '../../views.types.ts';
-import { Marks, markOf, marksText, Memory, Value, sized, Spark } from '../apps/marks.tsx';
+import { Marks, markOf, marksText, Memory, Value, sized, Spark, YAxis } from '../apps/marks.tsx';
 import { useInSight } from '../in-sight.ts';
 import { Verdict } from '../status.tsx';
 import type { Severity } from '../severity.ts';
 import { MeshDetails } from './mesh-details.tsx';
 import { Unavailable, type Known, type MeshPart } from './offer.tsx';
 
-/** In percent, so that a busy machine does not reach the words above. */
-const CPU_TOP = 140;
-
 /** The machines of the mesh, and below them what holds it together. */
 export function NodesPage() {
   const view = views.value.mesh;
   if (!view?.available)
     return (
-      <section class="panel" aria-label="Nodes">
+      <section class="panel" aria-label="Servers">
         <Unavailable what="mesh" offer={view} />
       </section>
     );
@@ -25,11 +22,11 @@ export function NodesPage() {
   return (
     <>
       <div class="title">
-        <h2>Nodes</h2>
+        <h2>Servers</h2>
         <span class="soft">
           {machines.length > 1
             ? `${there} of ${machines.length} reachable`
-            : 'The mesh runs on this machine'}
+            : 'The mesh runs on one server'}
         </span>
       </div>
       <div class="three">
@@ -60,7 +57,7 @@ function Machine({ machine }: { readonly machine: MachineLine }) {
       {load ? <Load load={load} /> : <Lost machine={machine} />}
       {load && isSplit && (
         <p class="fine">
-          {nodes.length === 1 ? 'Node' : 'Nodes'} {nodes.join(', ')}
+          This server runs {counted(nodes.length, 'agent')}: {nodes.join(', ')}
         </p>
       )}
       <Apps machine={machine} />
@@ -72,7 +69,7 @@ const Lost = ({ machine: { name, lostSinceMs } }: { readonly machine: MachineLin
   <div class="lost-text">
     <p>
       {lostSinceMs !== null && `No answer since ${timeOfDay(lostSinceMs)}. `}
-      Its apps are started on the other nodes.
+      Its apps are started on the other servers.
     </p>
     <p class="soft">Check it with:</p>
     <code class="command-line">{`ssh ${name} mesh doctor`}</code>
@@ -93,7 +90,10 @@ const Load = ({
           <span class="unit">of {counted(cores, 'core')}</span>
         </span>
       </p>
-      <Spark series={trend} max={CPU_TOP} points={180} width={240} height={92} isWide />
+      <div class="plot">
+        <YAxis max={100} unit="%" />
+        <Spark series={trend} max={100} points={180} width={240} height={56} isWide />
+      </div>
     </div>
     <dl class="room">
       <Room name="memory" room={memory} />
@@ -208,11 +208,11 @@ const Together = ({ view }: MeshPart) => (
     <p class="foot">
       {view.machines.length === 1 && view.machines[0]?.address === null ? (
         <>
-          Add a node: start this one with <code>mesh up --address ADDRESS</code> first.
+          Add a server: start this one with <code>mesh up --address ADDRESS</code> first.
         </>
       ) : (
         <>
-          Add a node: <code>mesh invite</code> prints the command to run there.
+          Add a server: <code>mesh invite</code> prints the command to run there.
         </>
       )}
     </p>
@@ -231,7 +231,7 @@ function deployments({ machines }: Known): Fact {
     note:
       machines.length === 1
         ? 'decided by this machine alone'
-        : `${needed} of ${machines.length} nodes are enough`,
+        : `${needed} of ${machines.length} servers are enough`,
   };
 }
 
