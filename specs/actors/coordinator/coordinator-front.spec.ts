@@ -14,7 +14,7 @@ import {
 import type { Gates } from '../../support/model/gates.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
 
-const FAILURE = 'It is not named.';
+const FAILURE = 'The manifest does not list this Coordinator.';
 
 function frontWorld(gates: Gates) {
   let fault: Error | undefined;

@@ -137,7 +137,7 @@ describe('certificate', () => {
     expect(refused.value).toEqual({ missing: 'refused' });
     expect(refused.context.failure).toEqual({
       code: 'MESH_ERR_CERTIFICATE_REFUSED',
-      message: 'It has no policy.',
+      message: 'The app has no policy.',
       isFinal: true,
     });
   });
