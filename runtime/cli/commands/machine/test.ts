@@ -55,7 +55,7 @@ async function testAll(invocation: Invocation): Promise<void> {
     ),
   );
   out.note(
-    `Saved the coverage in ${homePaths(home).coverage}. To see it, run \`mesh inspect\` and choose Machines, then Coverage.`,
+    `Saved the coverage in ${homePaths(home).coverage}. To see it, run \`mesh inspect\` and choose Actors > Machines > Coverage.`,
   );
 }
 
