@@ -29,6 +29,7 @@ export function inspectorSource(
   parts: MeshParts,
   measurements: Measurements,
   mesh: () => MeshControl,
+  meshId?: string,
 ): MeshSource {
   const { paths, ports } = parts;
   const manifests = new Map<string, AppManifest>();
@@ -96,7 +97,7 @@ export function inspectorSource(
     traffic: (app, startsMs) => measurements.control.traffic({ app, startsMs }),
     ...(ports.certificates && { certificates: () => mesh().certificates() }),
     coordinator: () => mesh().coordinator(),
-    ...gossipOf(paths.home),
+    ...gossipOf(paths.home, meshId),
   };
 }
 

@@ -123,7 +123,7 @@ async function openMesh(
   const treeStack = stack.use(new AsyncDisposableStack());
 
   const features = openFeatures(parts, stack);
-  const source = inspectorSource(parts, features.measurements, () => control);
+  const source = inspectorSource(parts, features.measurements, () => control, options.peer?.meshId);
   const inspection = openInspection(parts, options, source, stack);
   onInspectable?.(inspection.open);
   const tree = buildTree(backgroundSpec(parts, features, inspection.page));

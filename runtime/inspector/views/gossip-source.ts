@@ -1,4 +1,10 @@
-import { relayInUse, type PeerView, type RelayRow } from '../../gossip/message-view.ts';
+import { statSync } from 'node:fs';
+import {
+  relayInUse,
+  type MessageView,
+  type PeerView,
+  type RelayRow,
+} from '../../gossip/message-view.ts';
 import type { PeerLine } from '../ui/views.types.ts';
 import type { MeshSource } from './mesh-source.types.ts';
 
@@ -12,11 +18,9 @@ const runningPeer = async (home: string) =>
 /** What the peer of a state folder shows, while one runs there. */
 export const gossipOf = (
   home: string,
+  meshId = 'mesh',
 ): Required<Pick<MeshSource, 'messages' | 'peers' | 'relay'>> => ({
-  messages: async () => {
-    const rows = await (await runningPeer(home))?.messages({ limit: MESSAGES_ASKED });
-    return rows?.toSorted((a, b) => b.row - a.row);
-  },
+  messages: messageReader(home, meshId),
   peers: async () => (await (await runningPeer(home))?.peers())?.map(peerLine),
   relay: async () => {
     const relays = (await (await runningPeer(home))?.info())?.relays ?? [];
@@ -25,6 +29,28 @@ export const gossipOf = (
     return used && { address: relays.map(one).join(', '), state: used.state };
   },
 });
+
+/** Messages expire without a write, so an unchanged store is still read again this often. */
+const REREAD_MS = 60_000;
+
+/**
+ * Like `mesh msg ls`, this reads the store directly if no peer is running. Opening the store locks
+ * it, so the messages are cached until the file changes.
+ */
+function messageReader(home: string, meshId: string) {
+  let cached: { readonly version: string; readonly rows: readonly MessageView[] } | undefined;
+  return async (): Promise<readonly MessageView[] | undefined> => {
+    const { peerPaths } = await import('../../gossip/peer/peer-home.ts');
+    const file = statSync(peerPaths(home).store, { throwIfNoEntry: false });
+    if (file === undefined) return undefined;
+    const version = `${file.mtimeMs} ${Math.floor(Date.now() / REREAD_MS)}`;
+    if (cached?.version === version && !(await runningPeer(home))) return cached.rows;
+    const { withPeerApi } = await import('../../gossip/peer/control-socket.ts');
+    const rows = await withPeerApi(home, meshId, (api) => api.messages({ limit: MESSAGES_ASKED }));
+    cached = { version, rows: rows.toSorted((a, b) => b.row - a.row) };
+    return cached.rows;
+  };
+}
 
 const peerLine = ({ peerId, name, state, outcome, completedAt }: PeerView): PeerLine => ({
   peer: name ?? peerId,

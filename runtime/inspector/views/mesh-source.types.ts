@@ -95,7 +95,7 @@ export interface MeshSource {
   /** Undefined where none belongs to this mesh. */
   coordinator?(): Promise<CoordinatorView | undefined>;
   certificates?(): Promise<readonly CertificateView[]>;
-  /** Newest first; undefined, as the others are, where no peer runs. */
+  /** Newest first. Undefined if there is no message store; the next two, if no peer is running. */
   messages?(): Promise<readonly FeedMessage[] | undefined>;
   peers?(): Promise<readonly PeerLine[] | undefined>;
   relay?(): Promise<{ readonly address: string; readonly state: string } | undefined>;

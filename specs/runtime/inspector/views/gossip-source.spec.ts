@@ -1,8 +1,10 @@
 import { describe, expect, it } from 'vitest';
+import { withPeerApi } from '../../../../runtime/gossip/peer/control-socket.ts';
 import { startPeer } from '../../../../runtime/gossip/peer/start-peer.ts';
 import { gossipOf } from '../../../../runtime/inspector/views/gossip-source.ts';
 import { messagesView } from '../../../../runtime/inspector/views/mesh-page.ts';
 import { scratch } from '../../../support/scratch.ts';
+import { eventually } from '../../../support/until.ts';
 
 /** Nobody listens there; what is written waits. */
 const RELAY = 'http://127.0.0.1:9';
@@ -14,6 +16,17 @@ describe('gossipOf', () => {
     const source = gossipOf(dir.path);
     const seen = await Promise.all([source.messages(), source.peers(), source.relay()]);
     expect(seen).toEqual([undefined, undefined, undefined]);
+  });
+
+  it('reads the store while no peer runs, and again only after it has changed', async () => {
+    using dir = scratch();
+    const post = (text) => withPeerApi(dir.path, 'mesh', (api) => api.post({ text }));
+    const source = gossipOf(dir.path);
+    await post('first');
+    expect(await source.messages()).toMatchObject([{ text: 'first' }]);
+    await eventually(async () => expect(await source.messages()).toBe(await source.messages()));
+    await post('second');
+    expect(await source.messages()).toMatchObject([{ text: 'second' }, { text: 'first' }]);
   });
 
   it('shows all messages newest first, peers and the relay of one that runs', async () => {
