@@ -30,7 +30,7 @@ const LOG_LINES = 50;
 
 /** Matches common "cannot bind" log messages. */
 const CANNOT_LISTEN =
-  /EADDRINUSE|\b(?:address|port)\b.*\bin use\b|failed to bind|(?:listen|bind)\b.*permission denied/i;
+  /EADDRINUSE|\b(?:address|port)\b.{0,300}\bin use\b|failed to bind|(?:listen|bind)\b.{0,300}permission denied/i;
 
 export const answersAtPort = ({ type = 'web', socket, healthPort }: LaunchSettings): boolean =>
   type === 'web' && socket === undefined && healthPort === undefined;

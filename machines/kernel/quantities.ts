@@ -64,7 +64,7 @@ const settingOf = (name: string) => SETTINGS.find((one) => one.name.test(name));
  */
 export function inUnitOf<Value>(name: string, value: Value): Value | number {
   const setting = settingOf(name);
-  if (setting === undefined || typeof value !== 'string' || /^[\d.]*\.[\d.]*$/.test(value))
+  if (setting === undefined || typeof value !== 'string' || /^\d*\.[\d.]*$/.test(value))
     return value;
   const amount = setting.read(value, setting.unit);
   return amount === undefined ? value : Math.ceil(amount / setting.unit);

@@ -25,7 +25,7 @@ export const colouredText = (text: string): string =>
 
 /** Escapes a log line, keeping its colours and resetting them at the end. */
 export function logLineText(line: string): string {
-  const text = colouredText(line.replace(/\r+$/, ''));
+  const text = colouredText(line.replace(/(?<!\r)\r+$/, ''));
   return text.includes(ESCAPE) ? `${text}${RESET}` : text;
 }
 

@@ -38,7 +38,7 @@ export async function findHome(flags: Flags, command = ''): Promise<string> {
   if (given !== undefined) return typedPath(given);
   const file = projectFile(flags, command);
   if (file === undefined) return resolve(HOME_DEFAULT);
-  if (file === MACHINE_FILE && !/^\s*home\s*=/m.test(readSavedText(file, { isLenient: true })))
+  if (file === MACHINE_FILE && !/^[ \t]*home\s*=/m.test(readSavedText(file, { isLenient: true })))
     return MACHINE_HOME;
   return (await loadSettings(flags, command)).home;
 }

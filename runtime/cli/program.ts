@@ -84,7 +84,7 @@ function endWithoutStdout(error: Error, exitCode: ExitCode): never {
 }
 
 function usageError(thrown: CommanderError): Error {
-  const message = thrown.message.replace(/^error: /, '').replace(/\s*\n\s*/g, ' ');
+  const message = thrown.message.replace(/^error: /, '').replace(/(?<!\s)[^\S\n]*\n\s*/g, ' ');
   return cliError(
     'MESH_ERR_CLI_USAGE',
     message === '(outputHelp)' ? 'A command is missing.' : message,

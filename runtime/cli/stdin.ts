@@ -1,12 +1,4 @@
-import { readFileSync } from 'node:fs';
 import { cliError } from './errors.ts';
-
-/** Far more than a project with a thousand apps needs. */
-const FILE_BYTES_MAX = 16 * 1024 * 1024;
-
-/** Reads a file, or standard input if the name is `-`. */
-export const readFileOrStdin = async (file: string): Promise<Buffer> =>
-  file === '-' ? readStdin(FILE_BYTES_MAX) : readFileSync(file);
 
 /** Reads all of standard input. Throws MESH_ERR_CLI_INPUT as soon as it exceeds `bytesMax`. */
 export async function readStdin(bytesMax: number): Promise<Buffer> {

@@ -1,8 +1,10 @@
 /** Reads, validates and writes `apps.toml`, which lists the apps of a project. */
-import { readFileSync } from 'node:fs';
+import { createReadStream } from 'node:fs';
+import { buffer } from 'node:stream/consumers';
 import { domainToASCII } from 'node:url';
 import { parse, stringify, TomlError } from 'smol-toml';
 import { z } from 'zod';
+import { CodedError } from '../../machines/kernel/coded-error.ts';
 import { pastedIn } from '../../machines/kernel/pasted.ts';
 import { shellWord } from '../../machines/kernel/shell-word.ts';
 import { nearest } from '../../machines/kernel/did-you-mean.ts';
@@ -10,9 +12,14 @@ import type { HostClaim } from '../../machines/workload/plan.ts';
 import { APP_INSTANCES_MAX } from '../mesh/control/operations.ts';
 import { savedText } from '../system/saved-text.ts';
 import { hostClaimSchema, nameSchema, variables } from '../workload/fabric/arguments.schema.ts';
+import { APPS_MAX } from '../workload/fabric/limits.ts';
 import { deployError } from './errors.ts';
 
 export const APPS_FILE = 'apps.toml';
+/** Allows 4 KiB for each app of a full mesh. */
+const PROJECT_BYTES_MAX = 4 * 1024 * 1024;
+/** An error lists at most this many faults. */
+const FAULTS_MAX = 100;
 
 /**
  * The mesh.json fields allowed in an app's table. They are validated with the rest of its manifest.
@@ -74,28 +81,46 @@ export type ProjectApp = z.output<typeof appSchema>;
 /** The apps by name, in file order. */
 export type Project = ReadonlyMap<string, ProjectApp>;
 
-export const projectError = (attempt: string, faults: readonly string[]): Error =>
-  deployError('MESH_ERR_CLI_PROJECT_INVALID', `${attempt}: ${faults.join('; ')}.`, {
+export function projectError(attempt: string, all: readonly string[]): Error {
+  const faults = all.slice(0, FAULTS_MAX);
+  const more = all.length > FAULTS_MAX ? '; and more' : '';
+  return deployError('MESH_ERR_CLI_PROJECT_INVALID', `${attempt}: ${faults.join('; ')}${more}.`, {
     details: { faults },
   });
+}
 
-/** Also reads the encodings of Windows editors and shells. Rejects with MESH_ERR_CLI_INPUT or MESH_ERR_FILE_ENCODING. */
+/** Throws MESH_ERR_CLI_PROJECT_INVALID if `file` has more than `max` of `unit`. */
+export function checkLimit(file: string, amount: number, max: number, unit: string): void {
+  if (amount > max)
+    throw projectError(`Reading ${file}`, [`it exceeds the limit of ${max} ${unit}`]);
+}
+
+/** Also reads the encodings of Windows editors and shells. Rejects with MESH_ERR_CLI_INPUT, MESH_ERR_FILE_ENCODING or MESH_ERR_CLI_PROJECT_INVALID. */
 export async function readText(
   file: string,
-  read: (file: string) => Buffer | Promise<Buffer> = (path) => readFileSync(path),
+  readStdin?: (bytesMax: number) => Promise<Buffer>,
 ): Promise<string> {
   let bytes: Buffer;
   try {
-    bytes = await read(file);
+    // `end` is inclusive, so one byte beyond the limit is read.
+    bytes = await (file === '-' && readStdin
+      ? readStdin(PROJECT_BYTES_MAX)
+      : buffer(createReadStream(file, { end: PROJECT_BYTES_MAX })));
   } catch (cause) {
+    if (cause instanceof CodedError) throw cause;
     throw deployError('MESH_ERR_CLI_INPUT', `${file} cannot be read.`, { cause });
   }
+  checkLimit(file, bytes.length, PROJECT_BYTES_MAX, 'bytes');
   return savedText(bytes, file === '-' ? 'stdin' : file);
 }
 
 /** Parses and validates a project file. Throws MESH_ERR_CLI_PROJECT_INVALID. */
 export function parseProject(text: string, file: string): Project {
-  const parsed = fileSchema.safeParse(tomlIn(text, file));
+  checkLimit(file, Buffer.byteLength(text), PROJECT_BYTES_MAX, 'bytes');
+  const tables = tomlIn(text, file);
+  // This also limits a chain of `after`, and with it the recursion in `startOrder`.
+  checkLimit(file, Object.keys(tables['apps'] ?? {}).length, APPS_MAX, 'apps');
+  const parsed = fileSchema.safeParse(tables);
   if (!parsed.success) {
     const faults = parsed.error.issues.map((issue) => {
       const { message } = (issue.code === 'invalid_key' && issue.issues[0]) || issue;
@@ -104,13 +129,13 @@ export function parseProject(text: string, file: string): Project {
     throw projectError(`Reading ${file}`, faults);
   }
   const project = new Map(Object.entries(parsed.data.apps));
-  const faults = [...faultsOf(project)];
+  const faults = [...faultsOf(project).take(FAULTS_MAX + 1)];
   if (faults.length > 0) throw projectError(`Reading ${file}`, faults);
   startOrder(new Map([...project].map(([app, { after }]) => [app, after])), `Reading ${file}`);
   return project;
 }
 
-function tomlIn(text: string, file: string): unknown {
+function tomlIn(text: string, file: string): Readonly<Record<string, unknown>> {
   try {
     return parse(text);
   } catch (error) {

@@ -2,19 +2,23 @@
  * Drafts `apps.toml` from a compose file (https://compose-spec.io). Anything that cannot be
  * converted becomes a comment.
  */
-import { parse, type YAMLError } from 'yaml';
+import type { YAMLError } from 'yaml';
 import { z } from 'zod';
 import { pastedIn } from '../../machines/kernel/pasted.ts';
+import { parseYaml } from '../system/yaml-text.ts';
 import { variables } from '../workload/fabric/arguments.schema.ts';
+import { APPS_MAX } from '../workload/fabric/limits.ts';
 import { inCapitals } from '../workload/services.fs.ts';
-import { projectError, type WrittenApp } from './apps-file.ts';
+import { checkLimit, projectError, type WrittenApp } from './apps-file.ts';
+
+const COMPOSE_BYTES_MAX = 1024 * 1024;
 
 /** Images that do not speak HTTP. */
 const TCP_IMAGE =
   /(?:^|\/)(?:postgres|postgis|mysql|mariadb|redis|valkey|mongo|memcached|rabbitmq|eclipse-mosquitto|nats)(?:[:@]|$)/;
 const SECRET_NAME = /PASS|PWD|SECRET|TOKEN|KEY|CREDENTIAL|SALT|DSN/i;
 /** Matches a URL with a password, or a value that compose interpolates from its environment. */
-const SECRET_VALUE = /:\/\/[^/]*:.*@|(?<!\$)\$[{\w]/;
+const SECRET_VALUE = /^(?=(.*?:\/\/[^/:\n]*:))\1.*@|(?<!\$)\$[{\w]/m;
 /** Compose keys for things the mesh does automatically. */
 const NEEDLESS = ['restart', 'container_name', 'networks', 'init'];
 
@@ -87,14 +91,14 @@ const appName = (service: string): string =>
 export function draftOf(text: string, file: string): readonly WrittenApp[] {
   const refusal = (...faults: string[]): Error =>
     projectError(`Reading ${file} as a compose file`, faults);
+  checkLimit(file, Buffer.byteLength(text), COMPOSE_BYTES_MAX, 'bytes');
   let document: unknown;
   try {
     // Keep values as written, so that 1.10 does not become 1.1.
-    document = parse(text, {
+    document = parseYaml(text, {
       schema: 'failsafe',
       customTags: ['null'],
       merge: true,
-      logLevel: 'error',
     });
   } catch (error) {
     // Use only the first line of the message, because the rest quotes the file.
@@ -107,6 +111,7 @@ export function draftOf(text: string, file: string): readonly WrittenApp[] {
       ...error.issues.map(({ path, message }) => `${path.join('.') || 'the file'}: ${message}`),
     );
   const names = Object.keys(data.services);
+  checkLimit(file, names.length, APPS_MAX, 'services');
   for (const [app, same] of Map.groupBy(names, appName))
     if (same.length > 1) throw refusal(`${same.join(' and ')} would both be called ${app}`);
   const shared = dataNames(data.services);
@@ -129,9 +134,10 @@ function dataNames(services: Readonly<Record<string, Service>>): ReadonlyMap<str
     // Mounts of the source code, a socket or the host's time zone are not app data.
     if (source === undefined || HOST_MOUNT.test(source) || users.length < 2) continue;
     if (same.every((one) => one.read_only === 'true')) continue;
-    const joined = users.map((user) => names.get(user) ?? appName(user));
-    for (const [user, name] of names) if (joined.includes(name)) users.push(user);
-    for (const user of users) names.set(user, joined[0] ?? '');
+    const joined = new Set(users.map((user) => names.get(user) ?? appName(user)));
+    const [first = ''] = joined;
+    for (const [user, name] of names) if (joined.has(name)) users.push(user);
+    for (const user of users) names.set(user, first);
   }
   return names;
 }
@@ -172,7 +178,11 @@ function typeOf(service: Service): string | undefined {
 /** Reads hosts from Traefik labels and nginx-proxy's VIRTUAL_HOST. */
 function hostsOf({ labels, environment }: Service): readonly string[] {
   const rules = (labels ?? []).flatMap(([, rule]) => rule?.match(/(?<=Host\(`)[^`]+/g) ?? []);
-  const listed = new Map(environment).get('VIRTUAL_HOST')?.split(/\s*,\s*/) ?? [];
+  const listed =
+    new Map(environment)
+      .get('VIRTUAL_HOST')
+      ?.split(',')
+      .map((one) => one.trim()) ?? [];
   return [...new Set([...rules, ...listed])];
 }
 

@@ -72,7 +72,7 @@ const HINTS: readonly (readonly [RegExp, string])[] = [
   ],
   [/Cannot find (?:module|package) '[^./']/, 'Install the packages in the app folder: npm install'],
   [
-    /(?:error|fail|unable|cannot|could not).*\b(?:load|open|read).*(?<![\w.])\.env\b(?!\.)|\.env: no such/i,
+    /^(?=(.*?(?:error|fail|unable|cannot|could not)))\1(?=(.*?\b(?:load|open|read)))\2.*(?<![\w.])\.env\b(?!\.)|\.env: no such/im,
     'The program needs a .env file, which is never packed. Create an empty one in a Procfile (web: touch .env && exec PROGRAM), and set its variables with: mesh secret set APP --env-file .env',
   ],
   [
@@ -174,6 +174,9 @@ const NOT_LISTENING =
  */
 const hasEnded = (reason: Reason | null): boolean => reason?.code === 'MESH_ERR_INSTANCE_EXITED';
 
+/** Only the start of a log line is searched, because some hints take more than linear time. */
+const SEARCHED_LENGTH_MAX = 1_000;
+
 /** Returns a hint for the failure, if one is known. */
 export function hintFor(reason: Reason | null): { readonly hint?: string } {
   const [, withoutData] = /The data of (\S+) is missing/.exec(reason?.message ?? '') ?? [];
@@ -193,7 +196,7 @@ export function hintFor(reason: Reason | null): { readonly hint?: string } {
         hint: `Port ${port} does not serve HTTP on 127.0.0.1. Listen on that address at the port in PORT. For another protocol, set in mesh.json: "type": "tcp", "port": ${port}`,
       };
   }
-  const text = reason?.logTail?.join('\n') ?? '';
+  const text = reason?.logTail?.map((line) => line.slice(0, SEARCHED_LENGTH_MAX)).join('\n') ?? '';
   const found = HINTS.find(([pattern]) => pattern.test(text));
   if (found !== undefined) return { hint: found[1] };
   const name = NO_VARIABLE.map((pattern) => pattern.exec(text)?.[1]).find(Boolean);
@@ -204,7 +207,7 @@ export function hintFor(reason: Reason | null): { readonly hint?: string } {
   const [refusal] = CANNOT_WRITE.exec(text) ?? [];
   if (refusal !== undefined) return { hint: writingHint(refusal) };
   if (NO_FILE.test(text)) return { hint: NOT_PACKED };
-  const isDone = hasEnded(reason) && (reason?.exitCode === 0 || /^\W*usage\b/im.test(text));
+  const isDone = hasEnded(reason) && (reason?.exitCode === 0 || /^[^\w\n]*usage\b/im.test(text));
   return isDone ? { hint: NOT_SERVING } : {};
 }
 

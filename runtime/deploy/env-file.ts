@@ -36,6 +36,8 @@ export function parseEnvFile(text: string, source: string): EnvFile {
   const variables = new Map<string, string>();
   const notes = new Set<string>();
   const lines = text.split('\n');
+  let offset = 0;
+  const ends = lines.map((line) => (offset += line.length + 1) - 1);
   for (let index = 0; index < lines.length; index++) {
     const place = `${source}, line ${index + 1}`;
     const line = trimmed(lines[index] ?? '');
@@ -47,6 +49,7 @@ export function parseEnvFile(text: string, source: string): EnvFile {
     }
     const context: Context = {
       variables,
+      rest: (end) => text.slice((ends[index] ?? 0) - end.length),
       note: (found) => notes.add(`${place}: ${name} ${found}.`),
       fault: (found, hint) =>
         deployError('MESH_ERR_CLI_INPUT', `Reading ${place}: ${name} ${found}.`, { hint }),
@@ -77,6 +80,8 @@ function whyLeftOut(line: string): string {
 interface Context {
   /** The variables set by earlier lines. */
   readonly variables: ReadonlyMap<string, string>;
+  /** Returns the file's text from `end`, which ends the current line. */
+  readonly rest: (end: string) => string;
   readonly note: (found: string) => void;
   readonly fault: (found: string, hint: string) => Error;
 }
@@ -89,11 +94,12 @@ interface Value {
 
 function valueOf(first: string, lines: readonly string[], next: number, context: Context): Value {
   const written = trimmed(first);
-  if (/^["'`]/.test(written))
-    return quotedValue(first.slice(first.indexOf(written)), lines, next, context);
+  if (/^["'`]/.test(written)) return quotedValue(first.slice(first.indexOf(written)), context);
   if (/^-----BEGIN [A-Z\d ]+-----$/.test(written)) {
-    const last = lines.findIndex((line, at) => at >= next && line.includes('-----END '));
-    if (last === -1) throw context.fault('has no -----END line', 'Paste the whole block again.');
+    let last = next;
+    while (last < lines.length && !lines[last]?.includes('-----END ')) last++;
+    if (last === lines.length)
+      throw context.fault('has no -----END line', 'Paste the whole block again.');
     const block = [written, ...lines.slice(next, last + 1).map(trimmed)];
     return { value: block.join('\n'), more: block.length - 1 };
   }
@@ -126,10 +132,10 @@ const QUOTED: Readonly<Record<string, RegExp>> = {
   '`': /^`([^`]*)`(.*)/,
 };
 
-function quotedValue(first: string, lines: readonly string[], next: number, context: Context) {
+function quotedValue(first: string, context: Context) {
   const quote = first.charAt(0);
   const read = (text: string) => QUOTED[quote]?.exec(text);
-  const [, inner, after = ''] = read(first) ?? read([first, ...lines.slice(next)].join('\n')) ?? [];
+  const [, inner, after = ''] = read(first) ?? read(context.rest(first)) ?? [];
   if (inner === undefined || !/^(?:#|$)/.test(trimmed(after)))
     throw context.fault(
       inner === undefined || inner.includes('\n')
@@ -179,11 +185,12 @@ function expanded(
     if (operator === '?') throw fault(`needs ${shown}`, 'Set it on an earlier line.');
     return kept(written, `refers to ${shown}, which no earlier line sets`);
   };
+  const ends = closingBraces(text);
   let [result, at] = ['', 0];
   for (const { 0: found, 1: escaped, 2: name, index } of text.matchAll(SPECIAL)) {
     if (index < at) continue;
     result += text.slice(at, index);
-    const end = found === '${' ? closingBrace(text, index) : undefined;
+    const end = found === '${' ? ends.get(index + 1) : undefined;
     at = end ?? index + found.length;
     if (end !== undefined) result += braced(text.slice(index, end));
     else if (escaped !== undefined) result += escapes[escaped] ?? found;
@@ -196,12 +203,12 @@ function expanded(
   return result + text.slice(at);
 }
 
-/** Returns the index after the `}` that closes the `${` at `start`. */
-function closingBrace(text: string, start: number): number | undefined {
-  let depth = 0;
-  for (const { 0: brace, index } of text.slice(start).matchAll(/[{}]/g)) {
-    depth += brace === '{' ? 1 : -1;
-    if (depth === 0) return start + index + 1;
-  }
-  return undefined;
+/** Maps the index of each `{` to the index after the `}` that closes it. */
+function closingBraces(text: string): ReadonlyMap<number, number> {
+  const ends = new Map<number, number>();
+  const open: number[] = [];
+  for (const { 0: brace, index } of text.matchAll(/[{}]/g))
+    if (brace === '{') open.push(index);
+    else ends.set(open.pop() ?? -1, index + 1);
+  return ends;
 }

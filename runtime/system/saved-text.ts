@@ -45,7 +45,7 @@ export function savedText(bytes: Uint8Array, source: string, options: TextOption
   // Files that were joined have a mark at the start of a line. `copy` of Windows ends one with Ctrl-Z.
   // oxlint-disable-next-line no-control-regex -- That is Ctrl-Z.
   const text = decoded.replaceAll(/^\uFEFF+|\u001A(?![^])/gm, '');
-  return options.keepsLineEnds === true ? text : text.replaceAll(/\r+\n|\r/g, '\n');
+  return options.keepsLineEnds === true ? text : text.replaceAll(/(?<!\r)\r+\n|\r/g, '\n');
 }
 
 /** Reads a file through `savedText`. System errors pass through unchanged. */
@@ -126,8 +126,9 @@ export const typedPath = (path: string, folder = '.'): string =>
     path.replace(/^~(?=\/|$)/, () => homedir()),
   );
 
-const STRING = String.raw`"(?:[^"\\\n]|\\.)*"`;
-const COMMENTS = new RegExp(String.raw`${STRING}|//.*|/\*[^]*?\*/`, 'g');
+/** An unclosed string or comment matches too. Otherwise each later one would be scanned to the end. */
+const STRING = String.raw`"(?:[^"\\\n]|\\.)*"?`;
+const COMMENTS = new RegExp(String.raw`${STRING}|//.*|/\*[^]*?(?:\*/|$)`, 'g');
 const LAST_COMMAS = new RegExp(String.raw`${STRING}|,(?<![[{,]\s*,)(?=\s*[\]}])`, 'g');
 
 /**
@@ -136,6 +137,8 @@ const LAST_COMMAS = new RegExp(String.raw`${STRING}|,(?<![[{,]\s*,)(?=\s*[\]}])`
  */
 export function plainJson(text: string): string {
   const blank = (found: string): string =>
-    found.startsWith('"') ? found : found.replaceAll(/[^\n]/g, ' ');
+    found.startsWith('"') || (found.startsWith('/*') && !found.endsWith('*/'))
+      ? found
+      : found.replaceAll(/[^\n]/g, ' ');
   return text.replace(COMMENTS, blank).replace(LAST_COMMAS, blank);
 }

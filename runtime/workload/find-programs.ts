@@ -38,7 +38,7 @@ function withFolders(
   { isOnlyMachine }: { readonly isOnlyMachine: boolean },
 ): FoundStart {
   const { runtime = {}, name } = found.manifest;
-  const start = startOf(folder, runtime, name);
+  const start = startOf(folder, runtime, name, workspaceRoot);
   const files = start.programs.flatMap((program) => {
     try {
       return fileOf(program, start);
@@ -56,7 +56,7 @@ function withFolders(
   );
   const notes = [...(found.notes ?? [])];
   if (isOfNode(start, files)) {
-    const { file, unmet } = chooseNode(start.cwd, nodeOn(start), start.words);
+    const { file, unmet } = chooseNode(start, nodeOn(start));
     const said = `package.json requires Node ${unmet?.wanted}, but this server has ${unmet?.versions}`;
     if (unmet?.newer !== undefined) notes.push(`${said}. Trying ${unmet.newer}.`);
     else if (unmet !== undefined)
@@ -82,9 +82,11 @@ function withFolders(
  */
 export function pathWithNode(folder: string, runtime: Runtime): string | undefined {
   if (runtime.args?.includes(SITE_PLACEHOLDER) === true) return undefined;
-  const start = startOf(folder, runtime, '');
+  // This runs in the process that serves all apps, so it does not evaluate workspace patterns. An
+  // app in a workspace is always packed from its workspace root.
+  const start = startOf(folder, runtime, '', (cwd) => (cwd === folder ? undefined : folder));
   if (!isOfNode(start, start.programs)) return undefined;
-  const { file } = chooseNode(start.cwd, nodeOn(start), start.words);
+  const { file } = chooseNode(start, nodeOn(start));
   if (isFirst(file, start.path.split(':'))) return undefined;
   return `${dirname(file)}:${runtime.env?.['PATH'] ?? PATH_DEFAULT}`;
 }
@@ -92,6 +94,8 @@ export function pathWithNode(folder: string, runtime: Runtime): string | undefin
 interface Start {
   readonly instance: string;
   readonly cwd: string;
+  /** The workspace root, or `cwd` if there is none. */
+  readonly root: string;
   readonly path: string;
   readonly isShell: boolean;
   /** The programs specified without a path. */
@@ -103,6 +107,7 @@ function startOf(
   folder: string,
   { command = '', args = [], env }: Runtime,
   instance: string,
+  rootOf: typeof workspaceRoot,
 ): Start {
   const isInWorkspace = command === 'sh' && args[1] === IN_WORKSPACE;
   const cwd = isInWorkspace ? join(folder, args[2] ?? '') : folder;
@@ -110,11 +115,12 @@ function startOf(
   const isShell = line[0] === 'sh' && line[1] === '-c';
   const commands = isShell ? (line[2] ?? '').split(/[;&|]+/) : line.slice(0, 1);
   const programs = commands.map((one) => one.replace(BEFORE_PROGRAM, '').split(' ')[0] ?? '');
-  const shared = workspaceRoot(cwd);
+  const shared = rootOf(cwd);
   const own = (env?.['PATH'] ?? PATH_DEFAULT).replaceAll(FOLDER_PLACEHOLDER, folder);
   return {
     instance,
     cwd,
+    root: shared ?? cwd,
     path: shared === undefined ? own : `${own}:${shared}/node_modules/.bin`,
     isShell,
     programs: programs.filter((one) => PLAIN.test(one)),

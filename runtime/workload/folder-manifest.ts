@@ -32,7 +32,7 @@ export function appNameOf(path: string): string | undefined {
     .replace(/\.[^.]*$/, '')
     .toLowerCase()
     .replaceAll(/[^a-z0-9]+/g, '-')
-    .replaceAll(/^-+|-+$/g, '');
+    .replaceAll(/^-+|(?<!-)-+$/g, '');
   return isName(name) ? name : undefined;
 }
 

@@ -217,7 +217,7 @@ function nothingToStart(folder: string, app: string): CodedError {
  * an example.
  */
 function commandOfImage(folder: string): string | undefined {
-  const text = textIn(folder, 'Dockerfile').replaceAll(/\s*\\\n\s*/g, ' ');
+  const text = textIn(folder, 'Dockerfile').replaceAll(/(?:(?<!\s)\s+)?\\\n\s*/g, ' ');
   const words = ['ENTRYPOINT', 'CMD'].flatMap((name) => {
     const line = [...text.matchAll(new RegExp(`^${name} +(.*)`, 'gim'))].at(-1)?.[1] ?? '';
     if (!line.startsWith('[')) return line === '' ? [] : [line];
@@ -390,7 +390,7 @@ function fromPhp(folder: string): Found | undefined {
 function byPhp(folder: string, root: string): Found {
   const notes = checkInstalled(folder, 'php');
   const closed = matches(folder, `${root}/{,*/}.htaccess`).filter((path) =>
-    /^\s*(?:deny from|require(?! all granted)) /im.test(textIn(folder, path)),
+    /^[ \t]*(?:deny from|require(?! all granted)) /im.test(textIn(folder, path)),
   );
   if (closed.length > 0)
     notes.push(

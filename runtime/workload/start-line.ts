@@ -136,15 +136,23 @@ const withPlainSpaces = (line: string): string =>
 
 /** Limits recursion for scripts that call each other. */
 const SCRIPT_DEPTH_MAX = 5;
+/** Limits the calls that are replaced, because their number can multiply at each level. */
+const SCRIPT_CALLS_MAX = 200;
 
 /** Replaces calls such as `yarn start`, made with one of `tools`, by the script's own command. */
-export function withScriptsOf(about: Package, line: string, tools: RegExp, depth = 0): string {
+export function withScriptsOf(
+  about: Package,
+  line: string,
+  tools: RegExp,
+  depth = 0,
+  calls = { count: 0 },
+): string {
   if (depth === SCRIPT_DEPTH_MAX) return line;
   const call = new RegExp(`(?<=^|&& )(?:${tools.source}) (?:run )?([\\w:-]+)(?=$| &&)`, 'g');
   return line.replaceAll(call, (whole, name: string) => {
-    if (scriptOf(about, name) === undefined) return whole;
+    if (scriptOf(about, name) === undefined || ++calls.count > SCRIPT_CALLS_MAX) return whole;
     const lines = [`pre${name}`, name].flatMap((one) => scriptOf(about, one) ?? []);
-    return withScriptsOf(about, lines.join(' && '), tools, depth + 1);
+    return withScriptsOf(about, lines.join(' && '), tools, depth + 1, calls);
   });
 }
 

@@ -113,7 +113,7 @@ function rangeOf(field, size) {
   return first <= last ? { first, last } : null;
 }
 
-const names = (list, etag) => list === '*' || list.split(/\s*,\s*/).includes(etag);
+const names = (list, etag) => list === '*' || list.split(',').some((one) => one.trim() === etag);
 
 /** Preconditions are evaluated in the order of RFC 9110 §13.2.2, and only for a 200 response. */
 async function send(request, response, { path, size, type }, status) {

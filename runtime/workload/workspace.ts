@@ -1,19 +1,19 @@
 /** Supports npm, Yarn, pnpm and Bun workspaces, whose packages share installed dependencies. */
-import { createRequire } from 'node:module';
-import { dirname, matchesGlob, normalize, relative } from 'node:path';
-import type * as Yaml from 'yaml';
+import { dirname, normalize, relative } from 'node:path';
 import {
   FOLDER_PLACEHOLDER as DIR,
   type SporeManifestSource,
 } from '../../machines/workload/manifest.schema.ts';
+import { covers, globsOf } from '../system/patterns/glob.ts';
 import { plainJson } from '../system/saved-text.ts';
+import { parseYaml } from '../system/yaml-text.ts';
 import { has, matches, textIn } from './start/found.ts';
 
 /** Returns the parent folder that lists `folder` as a workspace, or undefined if there is none. */
 export function workspaceRoot(folder: string): string | undefined {
   if (!has(folder, 'package.json')) return undefined;
   for (let root = dirname(folder); root !== dirname(root); root = dirname(root))
-    if (isAmong(patternsIn(root), relative(root, folder))) return root;
+    if (isAmong(patternsIn(root))(relative(root, folder))) return root;
   return undefined;
 }
 
@@ -21,16 +21,19 @@ export function workspaceRoot(folder: string): string | undefined {
 export function workspacesOf(root: string): string[] {
   const patterns = patternsIn(root);
   const files = patterns.filter((one) => !one.startsWith('!')).map((one) => `${one}/package.json`);
+  const isListed = isAmong(patterns);
   return [...new Set(matches(root, ...files).map(dirname))].filter(
-    (path) => path !== '.' && !path.includes('node_modules') && isAmong(patterns, path),
+    (path) => path !== '.' && !path.includes('node_modules') && isListed(path),
   );
 }
 
 /** A folder inside a workspace also matches, because it resolves the shared packages too. */
-function isAmong(patterns: readonly string[], path: string): boolean {
-  const fits = (one: string): boolean => matchesGlob(path, one) || matchesGlob(path, `${one}/**`);
-  const isOut = patterns.some((one) => one.startsWith('!') && fits(one.slice(1)));
-  return !isOut && patterns.some((one) => !one.startsWith('!') && fits(one));
+function isAmong(patterns: readonly string[]): (path: string) => boolean {
+  const globs = globsOf(patterns.map((one) => one.replace(/^!/, '')));
+  return (path) => {
+    const fitting = globs.flatMap((glob, at) => (covers(glob, path) ? (patterns[at] ?? []) : []));
+    return fitting.length > 0 && !fitting.some((one) => one.startsWith('!'));
+  };
 }
 
 /**
@@ -53,11 +56,8 @@ function patternsIn(root: string): readonly string[] {
 export function yamlIn(folder: string, name: string): Readonly<Record<string, unknown>> {
   const text = textIn(folder, name);
   if (text === '') return {};
-  // Load the parser lazily: few folders have such a file, and loading it would delay every
-  // deployment.
-  const { parse } = createRequire(import.meta.url)('yaml') as typeof Yaml;
   try {
-    return (parse(text, { logLevel: 'error' }) as Record<string, unknown> | null) ?? {};
+    return (parseYaml(text) as Record<string, unknown> | null) ?? {};
   } catch {
     // The package manager reports a malformed file.
     return {};

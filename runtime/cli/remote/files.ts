@@ -15,7 +15,7 @@ import { meshCommand, startSsh, type SshRun } from './ssh.ts';
 import { offerSchema, receiveFile, sendFile, type Offer } from './transfer.ts';
 
 /** Matches the temporary path of a file on the server while it is being verified. */
-const STORED_AS = /\S*\/\.put-[\w.-]+\.tmp/g;
+const STORED_AS = /(?<!\S)\S*\/\.put-[\w.-]+\.tmp/g;
 
 export class RemoteFiles implements AsyncDisposable {
   readonly hello: z.infer<typeof helloSchema>;

@@ -36,7 +36,7 @@ export async function targetOf(argv: readonly string[]): Promise<Target | undefi
   const file = projectFileOf(words);
   // Most projects set no host, and loading the full configuration takes longer than some commands
   // do.
-  if (!existsSync(file) || !/^\s*host\s*=/m.test(readSavedText(file, { isLenient: true })))
+  if (!existsSync(file) || !/^[ \t]*host\s*=/m.test(readSavedText(file, { isLenient: true })))
     return undefined;
   checkIsOurs(file, 'The configuration file');
   const { readProjectFile } = await import('../config.schema.ts');

@@ -8,7 +8,7 @@ import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { cliError } from '../errors.ts';
 import { EXIT, type ExitCode } from '../exit-code.ts';
 import { onSignals } from '../signals.ts';
-import { readFileOrStdin } from '../stdin.ts';
+import { readStdin } from '../stdin.ts';
 import { type CommandLine, parseCommandLine } from './command-line.ts';
 import { type ThereOptions } from './named-files.ts';
 import { type Target } from './host.ts';
@@ -107,7 +107,7 @@ async function apply(host: string, line: CommandLine): Promise<ExitCode> {
   const { publishThere } = await import('./publish.ts');
   const { originOf } = await import('../../deploy/origin.ts');
   const [file = APPS_FILE] = line.operands;
-  const written = parseProject(await readText(file, readFileOrStdin), file);
+  const written = parseProject(await readText(file, readStdin), file);
   const project = await publishProject(written, file, async ({ app, path, start }) => {
     const { digest } = await publishThere(host, line, { app, source: path, start });
     return digest;

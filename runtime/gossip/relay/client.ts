@@ -375,7 +375,7 @@ const lineOf = ({ envelope, recipient }: Outgoing): Uint8Array =>
 function addressOf(text: string): string {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (url && ['http:', 'https:'].includes(url.protocol) && url.search === '' && url.hash === '')
-    return `${url.origin}${url.pathname.replace(/\/+$/, '')}`;
+    return `${url.origin}${url.pathname.replace(/(?<!\/)\/+$/, '')}`;
   throw relayError(
     'MESH_ERR_RELAY_REQUEST',
     `The relay address ${JSON.stringify(text.slice(0, 200))} is not of the form http://HOST:PORT.`,

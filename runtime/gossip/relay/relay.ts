@@ -154,7 +154,7 @@ export async function startRelay(options: RelayOptions): Promise<Relay> {
 /** The base paths of the public URLs. */
 const prefixesOf = (urls: readonly string[]): string[] =>
   urls.flatMap((url) => {
-    const path = URL.canParse(url) ? new URL(url).pathname.replace(/\/+$/, '') : '';
+    const path = URL.canParse(url) ? new URL(url).pathname.replace(/(?<!\/)\/+$/, '') : '';
     return path === '' ? [] : [path];
   });
 

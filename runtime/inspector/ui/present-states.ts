@@ -19,7 +19,7 @@ export interface PresentStates {
 }
 
 /** `ready` of `ready.steady`. */
-export const outerState = (state: string): string => state.replace(/[.,].*$/, '');
+export const outerState = (state: string): string => state.replace(/[.,].*/s, '');
 
 /** `rows` are the lines of one actor, oldest first; `state` is the one that it is in. */
 export function presentStates(rows: readonly LogRow[], state: string): PresentStates {

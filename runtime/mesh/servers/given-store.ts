@@ -69,7 +69,7 @@ export function readGivenStore({ urls, user, ...files }: StoreSettings): GivenSt
     const file = files[name];
     if (file !== undefined) found[name] = read(file, name === 'password');
   }
-  if (found.password !== undefined) found.password = found.password.replace(/\n+$/, '');
+  if (found.password !== undefined) found.password = found.password.replace(/(?<!\n)\n+$/, '');
   return { urls, ...found, ...(user !== undefined && { user }) };
 }
 

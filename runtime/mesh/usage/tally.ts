@@ -99,7 +99,7 @@ export function answeredSince(
  * forge a field.
  */
 const REQUEST =
-  /"client_ip":"([^"]*)","proto":"[^"]*","method":"([^"]*)","host":"[^"]*","uri":"([^"?]*).*?"[,}](?:"headers":\{"User-Agent":\["(.*?)"\][,}])?/y;
+  /"client_ip":"([^"]*)","proto":"[^"]*","method":"([^"]*)","host":"[^"]*","uri":"([^"?]*)(?=["?]).*?"[,}](?:"headers":\{"User-Agent":\["(.*?)"\][,}])?/y;
 /** Matches the end of the log line of a complete, successful request. */
 const SUCCESS = /"status":(?:2\d\d|304)\}/y;
 const SUCCESS_CHARS = '"status":200}'.length;

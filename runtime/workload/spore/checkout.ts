@@ -78,9 +78,9 @@ export function emptySubmodules(folder: string, checkout: Checkout | undefined):
   const { top = folder, prefix = '' } = checkout ?? {};
   const file = join(top, '.gitmodules');
   if (statSync(file, { throwIfNoEntry: false })?.isFile() !== true) return [];
-  const lines = readSavedText(file, { isLenient: true }).matchAll(/^\s*path\s*=\s*"?(.*?)"?\s*$/gm);
+  const lines = readSavedText(file, { isLenient: true }).matchAll(/^[ \t]*path[ \t]*=(.*)/gm);
   return [...lines]
-    .map(([, path = '']) => path)
+    .map(([, path = '']) => path.trim().replaceAll(/^"|"$/g, ''))
     .filter((path) => path.startsWith(prefix) && !path.split('/').includes('..'))
     .map((path) => path.slice(prefix.length))
     .filter((path) => {

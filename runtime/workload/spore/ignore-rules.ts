@@ -1,6 +1,13 @@
 /**
  * Parses and matches ignore files as specified by gitignore(5). As in Git, patterns match bytes.
  */
+import { sporeError } from '../../../machines/workload/spore-errors.ts';
+import {
+  PATTERN_LENGTH_MAX,
+  escaped,
+  linearMatcher,
+  type Matcher,
+} from '../../system/patterns/linear-regexp.ts';
 import { savedText } from '../../system/saved-text.ts';
 
 interface Pattern {
@@ -10,7 +17,7 @@ interface Pattern {
   readonly isForFolders: boolean;
   /** True if the pattern contains a slash, so it matches the whole path instead of the name. */
   readonly isAnchored: boolean;
-  readonly expression: RegExp;
+  readonly matches: Matcher;
 }
 
 const ASCII = /^[ -~]*$/;
@@ -18,7 +25,16 @@ const ASCII = /^[ -~]*$/;
 const bytewise = (text: string): string =>
   ASCII.test(text) ? text : Buffer.from(text).toString('latin1');
 
-const extensionOf = (name: string): string => /\.[^.]*$/.exec(name)?.[0] ?? '';
+const extensionOf = (name: string): string =>
+  name.includes('.') ? name.slice(name.lastIndexOf('.')) : '';
+
+/** A space after a backslash is kept. */
+function withoutTrailingSpaces(line: string): string {
+  let end = 0;
+  for (let at = 0; at < line.length; at++)
+    if (line[at] !== ' ') end = (line[at] === '\\' ? ++at : at) + 1;
+  return line.slice(0, end);
+}
 
 export class IgnoreRules {
   /**
@@ -31,7 +47,7 @@ export class IgnoreRules {
 
   /**
    * `base` is the ignore file's folder with a trailing slash, or empty. Throws
-   * MESH_ERR_FILE_ENCODING, naming `source`.
+   * MESH_ERR_FILE_ENCODING, or MESH_ERR_SPORE_UNREADABLE for an overlong line, naming `source`.
    */
   constructor(bytes: Buffer, source: string, base: string, ignoresCase = false) {
     this.#base = base;
@@ -40,25 +56,35 @@ export class IgnoreRules {
     // it is removed.
     const text = savedText(bytes, source, { isLenient: !bytes.includes(0), keepsLineEnds: true });
     const lines = bytewise(text.replaceAll(/^Icon(?:\r\r|\[\r\])/gm, '')).split(/[\r\n]/);
-    for (const [nth, line] of lines.entries()) if (!line.startsWith('#')) this.#add(line, nth);
+    for (const [nth, line] of lines.entries()) {
+      if (line.startsWith('#')) continue;
+      if (line.length > PATTERN_LENGTH_MAX)
+        throw sporeError(
+          'MESH_ERR_SPORE_UNREADABLE',
+          `Reading ${source}: line ${nth + 1} is longer than ${PATTERN_LENGTH_MAX} bytes.`,
+          { hint: 'Put each pattern on its own line.' },
+        );
+      this.#add(line, nth);
+    }
   }
 
   #add(line: string, nth: number): void {
-    const [, not, written = ''] = /^(!?)((?:\\[^]|[^ \\]| +(?=[^ ]))*) *$/.exec(line) ?? [];
+    const isNegated = line.startsWith('!');
+    const written = withoutTrailingSpaces(line.slice(isNegated ? 1 : 0));
     const whole = written.replace(/\/$/, '');
     const isAnchored = whole.includes('/');
     const glob = whole.replace(/^\//, '');
     const source = sourceOf(glob, isAnchored);
     if (glob === '' || source === undefined) return;
-    const tail = glob.slice(glob.search(/[^*?[\]\\/]*$/));
+    const tail = glob.split(/[*?[\]\\/]/).at(-1) ?? '';
     const isName = tail === glob || glob.endsWith(`/${tail}`);
     // Git lets `a**/b` match `ab`.
     const key = (isName && !glob.includes('**') ? `/${tail}` : extensionOf(tail)).toLowerCase();
     const patterns = this.#patterns.get(key) ?? [];
     this.#patterns.set(key, patterns);
-    const expression = new RegExp(`^${source}$`, this.#ignoresCase ? 'si' : 's');
+    const matches = linearMatcher(source, this.#ignoresCase);
     const isForFolders = whole !== written;
-    patterns.push({ nth, isNegated: not === '!', isForFolders, isAnchored, expression });
+    patterns.push({ nth, isNegated, isForFolders, isAnchored, matches });
   }
 
   /**
@@ -74,8 +100,7 @@ export class IgnoreRules {
       const found = this.#patterns
         .get(key)
         ?.findLast(
-          (one) =>
-            (isFolder || !one.isForFolders) && one.expression.test(one.isAnchored ? own : name),
+          (one) => (isFolder || !one.isForFolders) && one.matches(one.isAnchored ? own : name),
         );
       if (found !== undefined && found.nth > (last?.nth ?? -1)) last = found;
     }
@@ -99,9 +124,6 @@ export function verdictOf(
   return undefined;
 }
 
-const literal = (character: string): string =>
-  `\\x${character.charCodeAt(0).toString(16).padStart(2, '0')}`;
-
 /**
  * Converts a glob to a regular expression. Returns undefined if it can never match, as with an
  * unclosed `[`.
@@ -122,8 +144,8 @@ function sourceOf(glob: string, isAnchored: boolean): string | undefined {
     else if (rest.startsWith('?')) part = ['[^/]', 1];
     else if (rest.startsWith('[')) part = setOf(rest);
     else if (rest.startsWith('\\'))
-      part = rest.length > 1 ? [literal(rest.charAt(1)), 2] : undefined;
-    else part = [literal(rest), 1];
+      part = rest.length > 1 ? [escaped(rest.charAt(1)), 2] : undefined;
+    else part = [escaped(rest.charAt(0)), 1];
     if (part === undefined) return undefined;
     source += part[0];
     at += part[1];
@@ -136,17 +158,22 @@ const CLASSES = new Map(
     alnum: 'A-Za-z0-9',
     alpha: 'A-Za-z',
     blank: ' \\t',
-    cntrl: '\\0-\\x1f\\x7f',
+    cntrl: '\\x00-\\x1f\\x7f',
     digit: '0-9',
-    graph: '!-~',
+    graph: '!-.0-~',
     lower: 'a-z',
-    print: ' -~',
-    punct: '!-/:-@\\[-`{-~',
+    print: ' -.0-~',
+    punct: '!-.:-@\\[-`{-~',
     space: ' \\t\\n\\r',
     upper: 'A-Z',
     xdigit: 'A-Fa-f0-9',
   }),
 );
+
+/** Omits the slash, which a set never matches. */
+const rangeOf = (low: string, high: string): string =>
+  (low < '/' ? `${escaped(low)}-${escaped(high < '/' ? high : '.')}` : '') +
+  (high > '/' ? `${escaped(low > '/' ? low : '0')}-${escaped(high)}` : '');
 
 /** A class, a range, or one character. */
 const MEMBER = /\[:([^\]]*):\]|(\\.|.)(?:-(\\.|[^\]]))?/sy;
@@ -160,7 +187,8 @@ function setOf(text: string): readonly [string, number] | undefined {
     const [found, name, from = '', to = from] = MEMBER.exec(text) ?? [];
     if (found === undefined || (name !== undefined && !CLASSES.has(name))) return undefined;
     const [low, high] = [from.slice(-1), to.slice(-1)];
-    members += CLASSES.get(name ?? '') ?? `${literal(low)}-${literal(high < low ? low : high)}`;
+    members += CLASSES.get(name ?? '') ?? rangeOf(low, high < low ? low : high);
   } while (text[MEMBER.lastIndex] !== ']');
-  return [`(?!/)[${isNegated ? '^' : ''}${members}]`, MEMBER.lastIndex + 1];
+  if (members === '' && !isNegated) return undefined;
+  return [`[${isNegated ? '^/' : ''}${members}]`, MEMBER.lastIndex + 1];
 }

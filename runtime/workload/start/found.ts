@@ -1,11 +1,12 @@
 /** Result types and folder helpers shared by the start command detectors. */
-import { existsSync, globSync } from 'node:fs';
-import { join, sep } from 'node:path';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { pastedIn } from '../../../machines/kernel/pasted.ts';
 import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import type { SporeManifestSource } from '../../../machines/workload/manifest.schema.ts';
 import { sporeError } from '../../../machines/workload/spore-errors.ts';
+import { globsOf, pathsMatching } from '../../system/patterns/glob.ts';
 import { plainJson, readSavedText } from '../../system/saved-text.ts';
 
 /** A detected start command: a human-readable description and the resulting manifest. */
@@ -31,9 +32,7 @@ export const has = (folder: string, ...names: readonly string[]): boolean =>
 
 /** Returns matching paths in `folder` with forward slashes, sorted by pattern and then by name. */
 export const matches = (folder: string, ...patterns: readonly string[]): string[] =>
-  patterns
-    .flatMap((pattern) => globSync(pattern, { cwd: folder }).toSorted())
-    .map((path) => path.replaceAll(sep, '/'));
+  globsOf(patterns).flatMap((glob) => pathsMatching(glob, folder));
 
 export const only = <Item>(items: readonly Item[]): Item | undefined =>
   items.length === 1 ? items[0] : undefined;

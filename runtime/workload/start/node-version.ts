@@ -9,13 +9,17 @@ import satisfies from 'semver/functions/satisfies.js';
 import valid from 'semver/functions/valid.js';
 import validRange from 'semver/ranges/valid.js';
 import { PATH_DEFAULT } from '../process/program.ts';
-import { packageIn, workspaceRoot, type Package } from '../workspace.ts';
+import { packageIn, type Package } from '../workspace.ts';
 import { textIn } from './found.ts';
 
 /** Node responds immediately, but a version manager's shim can be slow. */
 const VERSION_TIMEOUT_MS = 10_000;
 /** The Node versions that run TypeScript natively. */
 const RUNS_TYPESCRIPT = '^22.18 || >=23.6';
+/** These limit the time that an app's files can take from the process that serves all apps. */
+const RANGE_LENGTH_MAX = 256;
+const DEPENDENCIES_MAX = 1_000;
+const PACKAGE_BYTES_MAX = 2 * 1024 * 1024;
 
 export interface NodeChoice {
   readonly file: string;
@@ -39,15 +43,22 @@ export const foldersOfUser = (): string[] =>
  * or user PATH. Many packages require a newer Node than they need, so dependencies' requirements
  * apply only if they can be met. `words` is the app's start command.
  */
-export function chooseNode(folder: string, usual: string, words: readonly string[]): NodeChoice {
-  const root = workspaceRoot(folder) ?? folder;
-  const about = packageIn(folder);
-  const wanted = enginesOf(about) ?? enginesOf(packageIn(root));
+export function chooseNode(
+  {
+    cwd: folder,
+    root,
+    words,
+  }: { readonly cwd: string; readonly root: string; readonly words: readonly string[] },
+  usual: string,
+): NodeChoice {
+  const read = packageReader();
+  const about = read(folder);
+  const wanted = enginesOf(about) ?? enginesOf(read(root));
   const preferences = [
     words.some((word, at) => words[at - 1] === 'node' && /\.[cm]?ts$/.test(word))
       ? [RUNS_TYPESCRIPT]
       : [],
-    dependencyRanges(about, [folder, root], words),
+    dependencyRanges(about, [folder, root], words, read),
     [folder, root].flatMap(pinnedIn).slice(0, 1),
   ].filter((ranges) => ranges.length > 0);
   const folders = [...PATH_DEFAULT.split(':'), ...foldersOfUser()];
@@ -81,8 +92,32 @@ export function chooseNode(folder: string, usual: string, words: readonly string
   return { file, unmet: { wanted, versions, ...(best && { newer: best.version }) } };
 }
 
+function sizeOf(file: string): number {
+  try {
+    return statSync(file).size;
+  } catch {
+    // An unreadable file states no requirement.
+    return Infinity;
+  }
+}
+
+/** Returns a function that reads package.json files, up to PACKAGE_BYTES_MAX in total. */
+function packageReader(): typeof packageIn {
+  let left = PACKAGE_BYTES_MAX;
+  return (folder) => {
+    const size = sizeOf(join(folder, 'package.json'));
+    if (size > left) return {};
+    left -= size;
+    return packageIn(folder);
+  };
+}
+
 const enginesOf = ({ engines }: Package): string | undefined =>
-  typeof engines?.node === 'string' && validRange(engines.node) !== null ? engines.node : undefined;
+  typeof engines?.node === 'string' &&
+  engines.node.length <= RANGE_LENGTH_MAX &&
+  validRange(engines.node) !== null
+    ? engines.node
+    : undefined;
 
 /**
  * Returns the Node ranges required by the package's dependencies, and by development tools that the
@@ -92,12 +127,15 @@ function dependencyRanges(
   about: Package,
   places: readonly string[],
   words: readonly string[],
+  read: typeof packageIn,
 ): string[] {
-  const tools = Object.keys(about.devDependencies ?? {}).filter((name) => words.includes(name));
-  return [...Object.keys(about.dependencies ?? {}), ...tools].flatMap((name) => {
-    const installed = places.map((one) => join(one, 'node_modules', name)).find(existsSync);
-    return installed === undefined ? [] : (enginesOf(packageIn(installed)) ?? []);
-  });
+  const tools = words.filter((word) => Object.hasOwn(about.devDependencies ?? {}, word));
+  return [...Object.keys(about.dependencies ?? {}), ...tools]
+    .slice(0, DEPENDENCIES_MAX)
+    .flatMap((name) => {
+      const installed = places.map((one) => join(one, 'node_modules', name)).find(existsSync);
+      return installed === undefined ? [] : (enginesOf(read(installed)) ?? []);
+    });
 }
 
 /**
@@ -105,8 +143,10 @@ function dependencyRanges(
  * version.
  */
 function pinnedIn(folder: string): string[] {
-  const text = ['.nvmrc', '.node-version', '.tool-versions'].map((name) => textIn(folder, name));
-  return /^(?:nodejs +)? *v?(\d+)\b/m.exec(text.join('\n'))?.slice(1) ?? [];
+  const text = ['.nvmrc', '.node-version', '.tool-versions']
+    .filter((name) => sizeOf(join(folder, name)) <= PACKAGE_BYTES_MAX)
+    .map((name) => textIn(folder, name));
+  return /^(?:nodejs )? *v?(\d+)\b/m.exec(text.join('\n'))?.slice(1) ?? [];
 }
 
 /** Caches versions by file, with a stamp to detect replacement. A server has only a few. */

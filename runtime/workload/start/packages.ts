@@ -80,7 +80,8 @@ const PYTHON_LISTS = [
 function missingOfPython(folder: string): Missing | undefined {
   const [name, install, isDoubtful] = PYTHON_LISTS.find(([file]) => has(folder, file)) ?? [];
   if (name === undefined || sitePackagesOf(folder) !== undefined) return undefined;
-  const listed = name === 'pyproject.toml' ? /dependencies(?:\]| *= *\[\s*[^\s\]])/ : /^\s*[^#\s]/m;
+  const listed =
+    name === 'pyproject.toml' ? /dependencies(?:\]| *= *\[\s*[^\s\]])/ : /^[ \t]*[^#\s]/m;
   if (!name.endsWith('.lock') && !listed.test(textIn(folder, name))) return undefined;
   return { what: `packages of ${name}`, install, isDoubtful };
 }
@@ -106,7 +107,7 @@ function missingOfPhp(folder: string): Missing | undefined {
   const name = ['composer.lock', 'composer.json'].find((one) => has(folder, one));
   if (name === undefined || has(folder, 'vendor')) return undefined;
   const isDoubtful = name === 'composer.json';
-  if (isDoubtful && !/"require"\s*:\s*\{[^}]*\//.test(textIn(folder, name))) return undefined;
+  if (isDoubtful && !/"require"\s*:\s*\{[^{}]*\//.test(textIn(folder, name))) return undefined;
   return { what: `packages of ${name}`, install: 'composer install --no-dev', isDoubtful };
 }
 

@@ -21,7 +21,8 @@ const NESTED = ['{app,src,api}/{main,app}.py', 'src/*/{main,app}.py', '*/__init_
 /** The file that `python3 -m PACKAGE` runs. */
 const RUNNABLE = '{.,src}/*/__main__.py';
 
-const STRINGS_AND_COMMENTS = /"""[^]*?"""|'''[^]*?'''|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|#.*/g;
+const STRINGS_AND_COMMENTS =
+  /"""[^]*?"""|'''[^]*?'''|(?<!\\)(?:"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*')|#.*/g;
 
 /** Returns the source with comments removed and strings emptied. */
 const codeIn = (folder: string, file: string): string =>
@@ -95,7 +96,7 @@ const OWN_DATABASE =
  */
 function hasOwnDatabase(folder: string): boolean {
   const settings = matches(folder, '*/settings.py', '*/settings/*.py')
-    .map((file) => textIn(folder, file).replaceAll(/^\s*#.*/gm, ''))
+    .map((file) => textIn(folder, file).replaceAll(/^[ \t]*#.*/gm, ''))
     .join('\n');
   return (
     settings.includes('backends.sqlite3') &&

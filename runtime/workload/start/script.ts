@@ -87,24 +87,36 @@ export function runnable(folder: string, words: readonly string[], note: Note): 
   return [...interpreter, '-c', `eval "$(${clean})"`, script, ...args];
 }
 
+/** Trailing spaces matter after a line continuation and after a here-document's delimiter. */
+function hasTrailingSpaces(text: string): boolean {
+  if (/^[^#\r\n]* \\[ \t]+[\r\n]+[ \t-]/m.test(text)) return true;
+  const last = (line: RegExp) =>
+    new Map(Array.from(text.matchAll(line), ({ 1: word, index }) => [word, index]));
+  const [exact, padded] = [last(/^\t*(\w+)$/gm), last(/^\t*(\w+)[ \t]+$/gm)];
+  return text
+    .matchAll(/<<-? *['"]?(\w+)/g)
+    .some(
+      ({ 1: word, index }) => (padded.get(word) ?? 0) > index && (exact.get(word) ?? 0) <= index,
+    );
+}
+
 /** Problems that break a shell script, and the filter that removes each. */
 const FAULTS = [
   { name: 'a byte order mark', found: new RegExp(`^${BOM}`), filter: 'tail -c +4' },
   { name: 'Windows line endings (CRLF)', found: /\r\n/, filter: String.raw`tr -d "\r"` },
   {
     name: 'old Mac line endings (CR)',
-    found: /^[^\n]*\r[^\n]*$/,
+    found: /^[^\r\n]*\r[^\n]*$/,
     filter: String.raw`tr "\r" "\n"`,
   },
   {
     name: 'trailing spaces',
-    // Trailing spaces matter after a line continuation and after a here-document's delimiter.
-    found: /^[^#\r\n]* \\[ \t]+[\r\n]+[ \t-]|<<-? *['"]?(\w+)(?![^]*^\t*\1$)[^]*^\t*\1[ \t]+$/m,
+    found: { test: hasTrailingSpaces },
     filter: 'sed "s/[[:blank:]]*$//"',
   },
 ] as const;
 
-const QUOTED_OR_COMMENT = /"(?:[^"\\]|\\.)*"|'[^']*'|(?:^|[ \t])#.*/g;
+const QUOTED_OR_COMMENT = /(?<!\\)"(?:[^"\\]|\\.)*"|'[^']*'|(?:^|[ \t])#.*/g;
 
 /**
  * Returns warnings about content that is probably unintended, citing the first line of each kind.
@@ -123,7 +135,8 @@ function warningsFor(bytes: string): string[] {
 
 /** Returns the shebang's interpreter by name only, so that it is looked up on PATH. */
 function interpreterOf(first: string): string[] {
-  const [, line = 'sh'] = /^#!\s*(?:\S*\/env +(?:-S +)?)?([^\r]*\S)/.exec(first) ?? [];
+  const [, line = 'sh'] =
+    /^#!\s*(?!\s)(?:\S*\/env +(?! )(?:-S +(?! ))?)?([^\r]*\S)/.exec(first) ?? [];
   const [program = '', ...options] = line.split(/\s+/);
   return [basename(program), ...options];
 }

@@ -40,9 +40,9 @@ const generatorOf = (folder: string) =>
   GENERATORS.find(([file]) => matches(folder, file).length > 0);
 
 /** Matches a page that has template placeholders or loads sources that browsers cannot run. */
-const SOURCE = /^---\n|%PUBLIC_URL%|<%= BASE_URL|<script[^>]+src=["'][^"':]*\.(?:tsx?|jsx)["']/;
+const SOURCE = /^---\n|%PUBLIC_URL%|<%= BASE_URL|<script[^<>]+src=["'][^"':]*\.(?:tsx?|jsx)["']/;
 /** Matches a page that is a source file if the project has a build step. */
-const MAYBE_SOURCE = /<script[^>]+src=["'][./]*src\//;
+const MAYBE_SOURCE = /<script[^<>]+src=["'][./]*src\//;
 
 function firstSite(folder: string, places: readonly string[]): string | undefined {
   const [page] = matches(folder, ...places.map((place) => `${place}/index.{html,htm}`));

@@ -32,7 +32,7 @@ export interface KeyLine {
 
 const KEY = /^(?:(?:ssh|ecdsa|sk)-[\w@.-]+) +[A-Za-z0-9+/]+=*(?=\s|$)/;
 /** Options end at the first unquoted space. Inside quotes, `\"` is an escaped quote. */
-const OPTIONS = /^(?:[^\s"]|"(?:\\"|[^"])*")+[ \t]+/;
+const OPTIONS = /^(?:[^\s"]|"(?:\\"|\\(?!")|[^"\\])*")+[ \t]+/;
 const COMMAND = /(?:^|,)command="((?:\\"|[^"])*)"/i;
 /** The end of the command that `lineFor` writes. */
 const OURS = /access shell --home ('(?:[^']|'\\'')*') ([a-z0-9-]+)(?: SHA256:\S+)?$/;

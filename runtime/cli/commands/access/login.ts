@@ -5,8 +5,9 @@
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { userInfo, type UserInfo } from 'node:os';
-import { join, matchesGlob, resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
+import { nameMatcher } from '../../../system/patterns/name-glob.ts';
 import { accessError } from '../../../mesh/access/errors.ts';
 import { PATH_DEFAULT } from '../../../workload/process/program.ts';
 import { VERSION } from '../../../system/version.ts';
@@ -108,7 +109,7 @@ function problemsIn(settings: ReadonlyMap<string, readonly string[]>, user: stri
   const isListed = (allow: string, deny: string): boolean => {
     const names = (list: string) => (settings.get(list) ?? []).map((one) => one.split('@')[0]);
     const isIn = (list: string) =>
-      names(list).some((one) => one !== undefined && matchesGlob(user, one));
+      names(list).some((one) => one !== undefined && nameMatcher(one)(user));
     return !isIn(deny) && (names(allow).length === 0 || isIn(allow));
   };
   return [

@@ -15,7 +15,7 @@ export const run: Run = async (invocation) => {
   const host = text(options['host']);
   const publicUrls = text(options['publicUrl'])
     ?.split(',')
-    .map((url) => url.trim().replace(/\/+$/, ''));
+    .map((url) => url.trim().replace(/(?<!\/)\/+$/, ''));
   const wrong = publicUrls?.find((url) => !/^https?:\/\//.test(url) || !URL.canParse(url));
   if (wrong !== undefined)
     throw cliError('MESH_ERR_CLI_USAGE', `--public-url: "${wrong}" is not an http or https URL.`);

@@ -72,7 +72,7 @@ async function smtpOf(invocation: Invocation): Promise<Pick<AddReceiverRequest, 
 
 function passwordIn(path: string): string {
   try {
-    return readSavedText(path, { isValue: true }).replace(/\n+$/, '');
+    return readSavedText(path, { isValue: true }).replace(/(?<!\n)\n+$/, '');
   } catch (cause) {
     throw cliError('MESH_ERR_CLI_INPUT', `Cannot read ${path}.`, { cause });
   }

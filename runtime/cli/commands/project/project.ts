@@ -10,7 +10,7 @@ import { timeoutMsOf } from '../../output/follow-deployment.ts';
 import { counted } from '../../output/format.ts';
 import type { Output } from '../../output/output.ts';
 import { onSignals, type Signals } from '../../signals.ts';
-import { readFileOrStdin } from '../../stdin.ts';
+import { readStdin } from '../../stdin.ts';
 import { withDeployContext } from '../../worker-pool.ts';
 
 export const apply: Run = async (invocation) => {
@@ -20,7 +20,7 @@ export const apply: Run = async (invocation) => {
   const interrupted = new AbortController();
   const wanted = {
     file,
-    text: await readText(file, readFileOrStdin),
+    text: await readText(file, readStdin),
     dryRun,
     origin: originOption(invocation),
     timeoutMs: timeoutMsOf(invocation),
@@ -55,7 +55,7 @@ export const exportApps: Run = async (invocation) => {
 
 export const convert: Run = async ({ args: { file = '' }, out }) => {
   const { draftOf } = await import('../../../deploy/compose-file.ts');
-  print(out, draftOf(await readText(file, readFileOrStdin), file));
+  print(out, draftOf(await readText(file, readStdin), file));
   out.note('This is a draft. Follow its comments, then run: mesh apply --plan');
 };
 

@@ -68,7 +68,7 @@ function Chart({ states, moves, present }: ChartProps) {
   const bottom = BOX.top + BOX.height;
   const label = (text: string, at: number, y: number) => {
     // Which effect is done is told by the state that it was done in.
-    const name = eventName(text).replace(/\(.*$/, '');
+    const name = eventName(text).replace(/\(.*/s, '');
     const shown = name.length > LABEL_MAX ? `${name.slice(0, LABEL_MAX - 1)}…` : name;
     return (
       <text x={at} y={y} text-anchor="middle">
