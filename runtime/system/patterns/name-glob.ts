@@ -32,7 +32,7 @@ const CLASSES = new Map(
 );
 
 /** A set, the start of a group, a run of stars, or one character. */
-const TOKEN = /\[[!^]?\]?(?:\[:[a-z]{4,6}:\]|[^\]])*\]|[?*+@!]\(|\*+(?!\()|./gsu;
+const TOKEN = /\[[!^]?\]?(?:\[:[a-z]{4,6}:\]|[^\]]){0,255}\]|[?*+@!]\(|\*+(?!\()|./gsu;
 const MEMBER = /\[:([a-z]{4,6}):\]|(.)(?:-(.))?/gsu;
 
 type Part = string | Group;

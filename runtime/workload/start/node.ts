@@ -61,7 +61,7 @@ const isFile = (folder: string, name: unknown): name is string =>
 const isOfBun = (folder: string, file: string): boolean =>
   (file.endsWith('.ts') && nodeToolOf(folder) === 'bun') ||
   (!/^(?:dist|build|\.output)\//.test(file) &&
-    /^[^/\n]*\bBun\.serve\(/m.test(textIn(folder, file)));
+    /(?:^|\n)[^/\n]*\bBun\.serve\(/.test(textIn(folder, file)));
 
 function byFile(folder: string, file: string, more: Readonly<Record<string, string>> = {}): Found {
   // Nitro bundles its dependencies into its output.

@@ -122,7 +122,7 @@ const afterMigrating = (python: string, args: readonly string[]) => ({
 function djangoArgs(folder: string, packages = ''): string[] {
   const address = `127.0.0.1:${PORT}`;
   const [, site] =
-    /^[^#\n]*DJANGO_SETTINGS_MODULE['"],\s*['"]([\w.]+?)\.settings/m.exec(
+    /(?:^|\n)[^#\n]*DJANGO_SETTINGS_MODULE['"],\s*['"]([\w.]+?)\.settings/.exec(
       textIn(folder, 'manage.py'),
     ) ?? [];
   return site !== undefined && has(folder, `${packages}/gunicorn`)
