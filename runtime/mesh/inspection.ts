@@ -5,7 +5,7 @@
 import { inspectError } from '../inspector/errors.ts';
 import type { Inspector, InspectorOptions } from '../inspector/inspector.types.ts';
 import { Inspectors, type SendRequest } from '../inspector/inspectors.ts';
-import { recordTree } from '../inspector/recording/record-tree.ts';
+import { recordFor } from '../inspector/recording/record-tree.ts';
 import type { MeshSource } from '../inspector/views/mesh-source.types.ts';
 import type { MeshOptions, MeshParts } from './compose.ts';
 import type { MeshControl } from './control/mesh-control.ts';
@@ -46,11 +46,7 @@ export function openInspection(
       const own = await inspectors().invite({ allowedHosts, ...title, ...options });
       return machines ? others.invite(own) : own;
     },
-    record: ({ forMs } = {}, signal) => {
-      const signals = [signal, forMs === undefined ? undefined : AbortSignal.timeout(forMs)];
-      const over = signals.filter((one) => one !== undefined);
-      return recordTree(parts.tree, { signal: AbortSignal.any(over) });
-    },
+    record: ({ forMs } = {}, signal) => recordFor(parts.tree, forMs, signal),
     send: async (request) => {
       if (await sendElsewhere(parts, request)) return;
       if (!allowSend && !inspectors().isSending) throw readOnly(request);

@@ -164,3 +164,9 @@ function* rowsOf({ actors, gone }: Delta, seq: number): Generator<RecordedLine> 
     yield { type: 'rows', seq, actors: actors.slice(from, to), gone: gone.slice(from, to) };
   }
 }
+
+/** Records until `signal` aborts or `forMs` have passed. Both are optional. */
+export function recordFor(tree: Tree, forMs: number | undefined, signal: AbortSignal | undefined) {
+  const signals = [signal, forMs === undefined ? undefined : AbortSignal.timeout(forMs)];
+  return recordTree(tree, { signal: AbortSignal.any(signals.filter((one) => one !== undefined)) });
+}

@@ -37,7 +37,7 @@ export type OperationsOf<Api> = { readonly [Name in keyof Api]-?: Operation };
 
 /** An API, and the name that messages use for the program that serves it. */
 export interface SocketApi<Api> {
-  readonly program: 'mesh' | 'peer';
+  readonly program: 'mesh' | 'peer' | 'service';
   readonly operations: OperationsOf<Api>;
   /** The maximum size of a request body. */
   readonly requestBytesMax: number;

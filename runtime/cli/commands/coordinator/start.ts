@@ -1,7 +1,9 @@
+import { join } from 'node:path';
 import { Registry } from 'prom-client';
 import { optionsOf, readCoordinatorConfig } from '../../../coordinator/coordinator-config.ts';
 import { startCoordinator, type Coordinator } from '../../../coordinator/start-coordinator.ts';
 import { coordinatorMetrics } from '../../../coordinator/coordinator-metrics.ts';
+import { serveTree } from '../../../mesh/control/standalone.ts';
 import { etcdOfMesh } from '../../../mesh/servers/mesh-etcd.ts';
 import { serveAdmin } from '../../../mesh/telemetry/admin-server.ts';
 import { createLogger } from '../../../mesh/telemetry/logger.ts';
@@ -29,6 +31,15 @@ export const run: Run = async (invocation) => {
   try {
     await using coordinator = await startCoordinator({ ...options, logger: logger.line });
     coordinator.tree.onReport(logger.report);
+    const { home } = invocation;
+    const name =
+      folder === join(home, 'coordinator') ? 'coordinator' : `coordinator-${coordinator.name}`;
+    await using _served = await serveTree({
+      home,
+      name,
+      tree: coordinator.tree,
+      logger: logger.line,
+    });
     const port = count(invocation, 'adminPort', { min: 0, max: 65_535 });
     const admin = port === undefined ? undefined : await serveMetrics(coordinator, port);
     if (admin) invocation.out.note(`Metrics and probes: ${admin.url}`);

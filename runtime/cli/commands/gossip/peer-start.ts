@@ -1,5 +1,6 @@
 import { startPeer } from '../../../gossip/peer/start-peer.ts';
 import { createFeed } from '../../../inspector/feed/feed.ts';
+import { serveTree } from '../../../mesh/control/standalone.ts';
 import { createLogger } from '../../../mesh/telemetry/logger.ts';
 import type { Run } from '../../command.ts';
 import { count } from '../../option-values.ts';
@@ -13,7 +14,8 @@ export const run: Run = async (invocation) => {
   const all = await settings();
   const { log, meshId } = all;
   const logger = createLogger({ level: log });
-  return serveUntilSignal(async () => {
+  await using served = new AsyncDisposableStack();
+  return await serveUntilSignal(async () => {
     const peer = await startPeer({
       createFeed,
       home,
@@ -21,6 +23,7 @@ export const run: Run = async (invocation) => {
       relay: relayOf(home, all),
       logger: logger.line,
     });
+    served.use(await serveTree({ home, name: 'peer', tree: peer.tree, logger: logger.line }));
     const feed = feedPort === undefined ? undefined : await peer.feed({ port: feedPort });
     const info = await peer.info();
     out.data({ ...info, feedUrl: feed?.url ?? null }, () => info.publicKey);

@@ -1,6 +1,7 @@
 import { join } from 'node:path';
 import { ensureHome } from '../../../system/home.ts';
 import { startRelay } from '../../../gossip/relay/relay.ts';
+import { serveTree } from '../../../mesh/control/standalone.ts';
 import { createLogger } from '../../../mesh/telemetry/logger.ts';
 import { cliError } from '../../errors.ts';
 import type { Run } from '../../command.ts';
@@ -20,7 +21,8 @@ export const run: Run = async (invocation) => {
   if (wrong !== undefined)
     throw cliError('MESH_ERR_CLI_USAGE', `--public-url: "${wrong}" is not an http or https URL.`);
   const logger = createLogger({ level: log });
-  return serveUntilSignal(async () => {
+  await using served = new AsyncDisposableStack();
+  return await serveUntilSignal(async () => {
     const relay = await startRelay({
       path: join(ensureHome(home).home, 'relay.sqlite'),
       logger: logger.line,
@@ -30,6 +32,7 @@ export const run: Run = async (invocation) => {
       // Without a mesh id, the relay serves any mesh.
       ...(sources['mesh_id'] === 'default' ? {} : { meshId }),
     });
+    served.use(await serveTree({ home, name: 'relay', tree: relay.tree, logger: logger.line }));
     const url = publicUrls?.[0] ?? relay.url;
     out.data({ url, pid: process.pid, home }, () => url);
     out.note(`The relay is listening. Peers connect with --relay ${url}. Press Ctrl-C to stop it.`);

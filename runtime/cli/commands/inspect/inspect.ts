@@ -12,14 +12,15 @@ import { cliError } from '../../errors.ts';
 import { count, milliseconds, text } from '../../option-values.ts';
 import { noteMissing } from '../../output/all-machines.ts';
 import { onSignals, serviceExitCode } from '../../signals.ts';
+import { inspectedBy } from './target.ts';
 
 const PORTS = { min: 0, max: 65_535 };
 
-/** Prints a single-use link to the dashboard of a running mesh. */
+/** Prints a single-use link to the dashboard of a running mesh, or to the inspector of a standalone service. */
 export const show: Run = async (invocation) => {
-  const { home, options, out } = invocation;
+  const { options, out } = invocation;
   const port = count(invocation, 'port', PORTS);
-  const asked = connectControl(home).inspect({
+  const asked = (await inspectedBy(invocation)).inspect({
     ...(port === undefined ? {} : { port }),
     allowSend: options['allowSend'] === true,
     ...(options['stately'] === true ? { stately: true } : {}),
@@ -103,11 +104,11 @@ const FOR_MS_MAX = 7 * 24 * 60 * 60 * 1_000;
 
 /** Records the events of a running mesh until Ctrl-C or for the requested time. */
 export const record: Run = async (invocation) => {
-  const { home, options, out } = invocation;
+  const { options, out } = invocation;
   const forMs = milliseconds(invocation, 'for', FOR_MS_MAX);
   const path =
     text(options['out']) ?? `mesh-${new Date().toISOString().replaceAll(':', '-')}.jsonl`;
-  const lines = connectControl(home).record(forMs === undefined ? {} : { forMs });
+  const lines = (await inspectedBy(invocation)).record(forMs === undefined ? {} : { forMs });
   const signals = onSignals();
   const reading = lines[Symbol.asyncIterator]();
   // Read the header first, so that no file is created if the mesh is not running.

@@ -10,10 +10,16 @@ const SCHEMA: OptionSpec = {
   summary: 'PostgreSQL schema (default mesh)',
 };
 
+const OF: OptionSpec = {
+  flags: '--of <service>',
+  summary: 'mesh, coordinator, coordinator-NAME, peer or relay (default: the first that runs)',
+};
+
 export const INSPECT_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'tree',
     summary: 'print the supervision tree with states and restarts',
+    options: [OF],
     load: async () => (await import('./tree.ts')).run,
   },
   {
@@ -26,6 +32,7 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
         summary: 'allow sending events from the inspector; every event is logged',
       },
       { flags: '--stately', summary: 'also open a socket for clients of @statelyai/inspect' },
+      OF,
     ],
     examples: ['mesh inspect', 'mesh inspect --port 9091 --allow-send'],
     load: async () => (await import('./inspect.ts')).show,
@@ -39,6 +46,7 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
         summary: 'output file, which must not exist (default mesh-TIME.jsonl)',
       },
       { flags: '--for <time>', summary: 'stop after this time, such as 30s, 5min or 2h' },
+      OF,
     ],
     examples: ['mesh inspect record --for 30s', 'mesh inspect record -o night.jsonl'],
     load: async () => (await import('./inspect.ts')).record,

@@ -1,13 +1,14 @@
 import type { TreeNode } from '../../../../supervisor/index.ts';
-import { connectControl } from '../../../mesh/control/client.ts';
 import type { Run } from '../../command.ts';
 import { noteSilent } from '../../output/all-machines.ts';
 import { age, counted } from '../../output/format.ts';
 import { paint } from '../../output/output.ts';
+import { inspectedBy } from './target.ts';
 
-/** Prints the supervision tree of each server. */
-export const run: Run = async ({ home, out }) => {
-  const { answers, silent } = await connectControl(home).trees();
+/** Prints the supervision tree of each server, or of a standalone Coordinator, peer or relay. */
+export const run: Run = async (invocation) => {
+  const { out } = invocation;
+  const { answers, silent } = await (await inspectedBy(invocation)).trees();
   noteSilent(out, silent);
   const draw = (root: TreeNode): string => drawTree(root, Date.now()).join('\n');
   const trees = answers.map(({ machine, answer }) => ({ machine, tree: answer }));
