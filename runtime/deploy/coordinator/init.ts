@@ -102,6 +102,13 @@ export async function createFolder(
   const paths = coordinatorPaths(folder);
   const config = await configOf(options);
   const peerKeys = (options.peerKeys ?? []).map((file) => hex(readPublicKey(file).publicKey));
+  const { trustDomain = TRUST_DOMAIN } = options;
+  // Validate the manifest's entries with placeholder keys, so that invalid ones leave no half-created folder.
+  const placeholders = {
+    coordinatorKeys: [...peerKeys, '0'.repeat(64)],
+    workloadOwner: Buffer.of(),
+  };
+  manifestOf({ trustDomain, nodeKeys: [], workloads: [], ...placeholders });
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   await writeCoordinatorConfig(folder, config);
   const key = await ensureNodeKey(paths.keys);
@@ -118,7 +125,7 @@ export async function createFolder(
   const owners = await ownersOf(paths.keys);
   const manifest = join(folder, 'manifest.json');
   const template = manifestOf({
-    trustDomain: options.trustDomain ?? TRUST_DOMAIN,
+    trustDomain,
     coordinatorKeys: [made.nodeKey, ...peerKeys],
     nodeKeys: [hex((await nodeKeyOf(home)).publicKey)],
     workloads: [],

@@ -125,7 +125,7 @@ describe('limitedControl', () => {
 describe('the authorization of every operation', () => {
   const FILTERED =
     'info silentMachines ps apps machines instanceUsage diskUsage logs notices pageLink pageLogOut';
-  const VIEWING = 'status history follow job traffic';
+  const VIEWING = 'status history endpoints follow job traffic';
   const CHANGING = 'settings run configure scale rollback restart stopApp runJob exec';
   const ALL_APPS = { ...ALICE, apps: null };
 

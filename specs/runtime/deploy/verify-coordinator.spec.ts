@@ -2,26 +2,26 @@ import { createHash } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { coordinatorError } from '../../../../../machines/coordinator/errors.ts';
-import { encodeTransition } from '../../../../../machines/coordinator/transition.ts';
-import type { Digest } from '../../../../../machines/kernel/ids.ts';
-import { checkRoot } from '../../../../../runtime/deploy/coordinator/owner-files.ts';
+import { coordinatorError } from '../../../machines/coordinator/errors.ts';
+import { encodeTransition } from '../../../machines/coordinator/transition.ts';
+import type { Digest } from '../../../machines/kernel/ids.ts';
+import { checkRoot } from '../../../runtime/deploy/coordinator/owner-files.ts';
 import {
   checkAuthority,
   checkHistory,
   checkManifest,
   checked,
-} from '../../../../../runtime/deploy/coordinator/verify.ts';
+} from '../../../runtime/deploy/coordinator/verify.ts';
 import {
   createTlsIdentity,
   pemOf,
-} from '../../../../../runtime/coordinator/attested-tls/tls-identity.ts';
-import { nodeKeyring } from '../../../../../runtime/coordinator/keyring.ts';
-import { GetManifestsResponseSchema } from '../../../../../runtime/coordinator/rpc/generated/user-api.ts';
-import { createAuthorities } from '../../../../../runtime/coordinator/x509/certificate-authority.ts';
-import { systemClock } from '../../../../../runtime/system/clock.system.ts';
-import { scratch } from '../../../../support/scratch.ts';
-import { codeThrownBy } from '../../../../support/thrown-code.ts';
+} from '../../../runtime/coordinator/attested-tls/tls-identity.ts';
+import { nodeKeyring } from '../../../runtime/coordinator/keyring.ts';
+import { GetManifestsResponseSchema } from '../../../runtime/coordinator/rpc/generated/user-api.ts';
+import { createAuthorities } from '../../../runtime/coordinator/x509/certificate-authority.ts';
+import { systemClock } from '../../../runtime/system/clock.system.ts';
+import { scratch } from '../../support/scratch.ts';
+import { codeThrownBy } from '../../support/thrown-code.ts';
 
 const sha256 = (bytes: Uint8Array): Digest =>
   createHash('sha256').update(bytes).digest('hex') as Digest;
