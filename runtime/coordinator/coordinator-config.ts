@@ -10,7 +10,7 @@ import { isName } from '../../machines/kernel/ids.ts';
 import { createPeerFolder, type KnownPeer } from './history/peers.fs.ts';
 import { systemClock } from '../system/clock.system.ts';
 import { readKey } from '../workload/spore/keys.fs.ts';
-import { writeFileAtomic } from '../system/durable.ts';
+import { createFileAtomic } from '../system/durable.ts';
 import { plainJson, readSavedText } from '../system/saved-text.ts';
 import type { CoordinatorOptions } from './compose-coordinator.ts';
 import type { EtcdHistoryOptions } from './history/history.etcd.ts';
@@ -55,19 +55,26 @@ export const CONFIG_DEFAULTS: CoordinatorConfig = {
   peers: [],
 };
 
-/** Creates the file. Rejects with MESH_ERR_COORDINATOR_INITIALISED if it already exists. */
+/**
+ * Creates the file. Rejects with MESH_ERR_COORDINATOR_INITIALISED if it already exists, and with
+ * MESH_ERR_COORDINATOR_CONFIG if it could not be read back.
+ */
 export async function writeCoordinatorConfig(
   folder: string,
   config: CoordinatorConfig,
 ): Promise<void> {
   const { config: path } = coordinatorPaths(folder);
-  if (existsSync(path))
+  const invalid = faultIn(config);
+  if (invalid !== undefined)
+    throw coordinatorError('MESH_ERR_COORDINATOR_CONFIG', `Cannot create ${path}: ${invalid}.`, {
+      hint: 'Correct that option.',
+    });
+  const text = `${JSON.stringify(config, null, 2)}\n`;
+  if (!(await createFileAtomic(path, text, { mode: 0o600 })))
     throw coordinatorError(
       'MESH_ERR_COORDINATOR_INITIALISED',
       `${folder} already contains a Coordinator.`,
     );
-  const text = `${JSON.stringify(config, null, 2)}\n`;
-  await writeFileAtomic(path, text, { mode: 0o600 });
 }
 
 /** Reads the file. Throws MESH_ERR_COORDINATOR_CONFIG if it is missing or malformed. */
@@ -82,11 +89,16 @@ export function readCoordinatorConfig(folder: string): CoordinatorConfig {
   } catch (cause) {
     throw invalid('the file is not valid JSON', cause);
   }
-  const parsed = configSchema.safeParse(value);
-  if (parsed.success) return parsed.data;
-  const found = parsed.error.issues.map(({ path: at, message }) => `${at.join('.')}: ${message}`);
-  throw invalid(found.join('; '));
+  const fault = faultIn(value);
+  if (fault !== undefined) throw invalid(fault);
+  return configSchema.parse(value);
 }
+
+const faultIn = (value: unknown): string | undefined =>
+  configSchema
+    .safeParse(value)
+    .error?.issues.map(({ path, message }) => `${path.join('.')}: ${message}`)
+    .join('; ');
 
 /**
  * Builds the options for `startCoordinator`. `etcd` is called only if the history is stored in

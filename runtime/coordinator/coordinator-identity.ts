@@ -1,10 +1,9 @@
 /** A Coordinator's files, its node key and the facts in its evidence. */
 import { createHash } from 'node:crypto';
-import { mkdirSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { COORDINATOR_IDENTITY } from '../../machines/coordinator/identities.ts';
-import { codeOf } from '../../machines/kernel/coded-error.ts';
-import { generateKey, readKey } from '../workload/spore/keys.fs.ts';
+import { ensureKey } from '../workload/spore/keys.fs.ts';
 import type { KeyFile } from '../workload/spore/signing.ts';
 import type { ProcessFacts } from './attest/process-evidence.ts';
 
@@ -41,16 +40,7 @@ export const coordinatorPaths = (folder: string): CoordinatorPaths => ({
  * Reads the node key in a directory, and creates it if it is missing. Rejects with the errors of
  * `generateKey` and `readKey`.
  */
-export async function ensureNodeKey(keys: string): Promise<KeyFile> {
-  mkdirSync(keys, { recursive: true, mode: 0o700 });
-  const path = join(keys, 'node.key');
-  try {
-    await generateKey('node', keys);
-  } catch (error) {
-    if (codeOf(error) !== 'MESH_ERR_KEY_EXISTS') throw error;
-  }
-  return readKey(path);
-}
+export const ensureNodeKey = (keys: string): Promise<KeyFile> => ensureKey('node', keys);
 
 /**
  * package.json is hashed as the binary, because an interpreted program has no single executable.

@@ -28,6 +28,7 @@ import {
 import type { GuardStatus } from '../../machines/coordinator/stateguard.machine.ts';
 import type { Digest } from '../../machines/kernel/ids.ts';
 import { writeFileAtomic } from '../system/durable.ts';
+import { generateIfMissing } from '../workload/spore/keys.fs.ts';
 import { appIdentity } from './app-identity.ts';
 import { newRootId } from './built-in/roots.fs.ts';
 import { coordinatorPaths, ensureNodeKey } from './coordinator-identity.ts';
@@ -184,7 +185,7 @@ export const ensureOwnerKeys = (keys: string) =>
 
 async function ensureOwnerKey(keys: string, owner: Owner) {
   const path = ownerKeyPath(keys, owner);
-  if (!existsSync(path)) await generateOwnerKey(keys, owner);
+  await generateIfMissing(path, () => generateOwnerKey(keys, owner));
   return readOwnerKey(path, owner);
 }
 

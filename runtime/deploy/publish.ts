@@ -14,7 +14,7 @@ import { ensureHome, homePaths, type HomePaths } from '../system/home.ts';
 import { readSavedText } from '../system/saved-text.ts';
 import { withLikelyPrograms, withPrograms } from '../workload/find-programs.ts';
 import { mapProcesses, withProcesses } from '../workload/procfile-processes.ts';
-import { generateKey, readKey } from '../workload/spore/keys.fs.ts';
+import { ensureKey } from '../workload/spore/keys.fs.ts';
 import { fileAt, lookAtFolder, type Listing } from '../workload/spore/list-folder.ts';
 import { packFolder, startThreads, type PackedSpore } from '../workload/spore/pack.ts';
 import { createRepo, storePacked } from '../workload/spore/repo.fs.ts';
@@ -364,10 +364,7 @@ async function machineName(home: string): Promise<string> {
 }
 
 async function ownKey({ home, machine, keys, trust }: HomePaths): Promise<KeyFile> {
-  mkdirSync(keys, { recursive: true, mode: 0o700 });
-  const path = join(keys, `${KEY_NAME}.key`);
-  if (!existsSync(path)) await generateKey(KEY_NAME, keys);
-  const key = readKey(path);
+  const key = await ensureKey(KEY_NAME, keys);
   // Each server has its own key, which all servers trust.
   const name = existsSync(machine) ? await machineName(home) : KEY_NAME;
   await createTrustStore(trust).add(key.publicKey, { name });

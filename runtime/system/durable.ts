@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { open, rename, rm, type FileHandle } from 'node:fs/promises';
+import { link, open, rename, rm, writeFile, type FileHandle } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import {
   CodedError,
@@ -93,6 +93,7 @@ export async function writeAtomically<Result>(
   path: string,
   write: (file: FileHandle, temp: string) => Promise<Result>,
   options: WriteOptions = {},
+  place: (temp: string, path: string) => Promise<void> = rename,
 ): Promise<Result> {
   const temp = join(dirname(path), `.${basename(path)}.${randomBytes(8).toString('hex')}.tmp`);
   try {
@@ -104,7 +105,7 @@ export async function writeAtomically<Result>(
     } finally {
       await file.close();
     }
-    await rename(temp, path);
+    await place(temp, path);
     await syncFolder(dirname(path));
     return result;
   } catch (cause) {
@@ -122,3 +123,33 @@ export const writeFileAtomic = (
   content: string | Uint8Array,
   options?: WriteOptions,
 ): Promise<void> => writeAtomically(path, (file) => file.writeFile(content), options);
+
+/** The errno codes of file systems without hard links, such as FAT and some network shares. */
+const NO_LINKS = new Set(['EPERM', 'ENOTSUP', 'ENOSYS']);
+
+/**
+ * Like `writeFileAtomic`, but never replaces a file. Resolves to false if `path` exists. Of several concurrent callers
+ * exactly one succeeds, and the others find its complete content.
+ */
+export async function createFileAtomic(
+  path: string,
+  content: string | Uint8Array,
+  options: WriteOptions = {},
+): Promise<boolean> {
+  let isCreated = true;
+  const place = async (temp: string): Promise<void> => {
+    try {
+      await link(temp, path).catch((error: unknown) => {
+        if (!NO_LINKS.has(codeOf(error) ?? '')) throw error;
+        // Still exclusive, but a concurrent reader may briefly see a partial file.
+        return writeFile(path, content, { flag: 'wx', flush: true, mode: options.mode ?? 0o644 });
+      });
+    } catch (error) {
+      if (codeOf(error) !== 'EEXIST') throw error;
+      isCreated = false;
+    }
+    await rm(temp);
+  };
+  await writeAtomically(path, (file) => file.writeFile(content), options, place);
+  return isCreated;
+}

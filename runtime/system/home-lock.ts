@@ -5,9 +5,12 @@ import { checkHome } from './home-place.ts';
 import { controlError } from './socket/errors.ts';
 import { tryLock, type FileLock } from './sqlite/file-lock.sqlite.ts';
 
+/** Long enough for one of several simultaneous starts to get the lock. */
+const CONTENTION_MS = 250;
+
 /**
  * Locks the state directory so that only one mesh runs in it. Throws
- * MESH_ERR_CONTROL_ALREADY_RUNNING or MESH_ERR_CONTROL_COPY without waiting. The lock is released
+ * MESH_ERR_CONTROL_ALREADY_RUNNING or MESH_ERR_CONTROL_COPY. The lock is released
  * when the process exits, even after SIGKILL.
  */
 export function lockHome(home: string): FileLock {
@@ -15,7 +18,7 @@ export function lockHome(home: string): FileLock {
   const holder = `${paths.lock}.pid`;
   let lock: FileLock | undefined;
   try {
-    lock = tryLock(paths.lock);
+    lock = tryLock(paths.lock, CONTENTION_MS);
     if (lock !== undefined) {
       checkHome(paths);
       writeFileSync(holder, `${String(process.pid)}\n`, { mode: 0o600 });

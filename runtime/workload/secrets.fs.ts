@@ -17,7 +17,7 @@ import type { Fabric } from '../../actors/workload/ports/fabric.ts';
 import type { Variables } from '../../actors/workload/ports/instance.ts';
 import { fabricError } from '../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord } from '../../machines/workload/instance-record.ts';
-import { writeFileAtomic } from '../system/durable.ts';
+import { createFileAtomic } from '../system/durable.ts';
 import type { HomePaths } from '../system/home.ts';
 import { appUser } from './process/app-user.ts';
 
@@ -43,9 +43,8 @@ export function createSecrets(path: string): Secrets {
     async seal(value, asFile = false) {
       if (!existsSync(path)) {
         mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
-        await writeFileAtomic(path, randomBytes(keyLength), {
-          mode: 0o600,
-        });
+        // Replacing the key of a concurrent caller would make its secret unreadable.
+        await createFileAtomic(path, randomBytes(keyLength), { mode: 0o600 });
       }
       const nonce = randomBytes(nonceLength);
       const box = nacl.secretbox(Buffer.from(value), nonce, readFileSync(path));

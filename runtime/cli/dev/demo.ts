@@ -1,5 +1,5 @@
 /** The sample app of `mesh dev`: its signing key, two packages and two deployments. */
-import { existsSync, mkdirSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join, dirname } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
@@ -11,7 +11,7 @@ import type { MeshControl } from '../../mesh/control/mesh-control.ts';
 import { ensureHome, type HomePaths } from '../../system/home.ts';
 import { packSpore } from '../../workload/spore/pack.ts';
 import type { KeyFile } from '../../workload/spore/signing.ts';
-import { generateKey, readKey } from '../../workload/spore/keys.fs.ts';
+import { ensureKey } from '../../workload/spore/keys.fs.ts';
 import { createRepo } from '../../workload/spore/repo.fs.ts';
 import { createTrustStore } from '../../workload/spore/trust.fs.ts';
 import { cliError } from '../errors.ts';
@@ -53,13 +53,11 @@ export async function prepareDemo(home: string, out: Output): Promise<Demo> {
 }
 
 async function devKey({ keys }: HomePaths, out: Output): Promise<KeyFile> {
-  mkdirSync(keys, { recursive: true, mode: 0o700 });
   const path = join(keys, `${KEY_NAME}.key`);
-  if (!existsSync(path)) {
-    await generateKey(KEY_NAME, keys);
-    out.note(`Created a signing key: ${path}`);
-  }
-  return readKey(path);
+  const isNew = !existsSync(path);
+  const key = await ensureKey(KEY_NAME, keys);
+  if (isNew) out.note(`Created a signing key: ${path}`);
+  return key;
 }
 
 /**

@@ -5,7 +5,7 @@ import { basename, join } from 'node:path';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { readStart } from '../../workload/spore/file-identity.ts';
 import { KIND_BYTES, whatIs } from '../../workload/spore/file-kind.ts';
-import { generateKey, keyInText, readKey } from '../../workload/spore/keys.fs.ts';
+import { ensureKey, keyInText, readKey } from '../../workload/spore/keys.fs.ts';
 import { removeLeftovers, tempName } from '../../workload/spore/repo-temp.fs.ts';
 import type { KeyFile } from '../../workload/spore/signing.ts';
 import { text } from '../option-values.ts';
@@ -139,13 +139,5 @@ async function signingKey(): Promise<KeyFile> {
   if (given !== '') return readKey(given);
   const ofPipeline = keyOfPipeline();
   if (ofPipeline !== undefined) return ofPipeline;
-  const name = ownName();
-  const folder = userFolder();
-  const path = join(folder, `${name}.key`);
-  if (!existsSync(path))
-    await generateKey(name, folder).catch((error: unknown) => {
-      // A concurrent command created the key first.
-      if (codeOf(error) !== 'MESH_ERR_KEY_EXISTS') throw error;
-    });
-  return readKey(path);
+  return ensureKey(ownName(), userFolder());
 }

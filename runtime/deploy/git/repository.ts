@@ -10,6 +10,7 @@ import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { ensureHome } from '../../system/home.ts';
+import { withFileLock } from '../../system/sqlite/file-lock.sqlite.ts';
 import { programOnPath } from '../../workload/process/program.ts';
 import { deployError } from '../errors.ts';
 
@@ -88,11 +89,26 @@ interface RepositoryOptions {
 export async function openRepository(
   home: string,
   app: string,
-  { branch, ...settings }: RepositoryOptions = {},
+  options: RepositoryOptions = {},
 ): Promise<string> {
   if (!isName(app)) throw deployError('MESH_ERR_CLI_USAGE', `"${app}" is not a valid app name.`);
   ensureHome(home);
   mkdirSync(folderOf(home), { recursive: true, mode: 0o700 });
+  // Git fails instead of waiting if another process is initializing or configuring the repository.
+  const locked = await withFileLock(folderOf(home), GIT_TIMEOUT_MS, () =>
+    setUp(home, app, options),
+  );
+  if (locked) return locked.result;
+  throw deployError('MESH_ERR_CLI_TIMED_OUT', `Timed out waiting for ${folderOf(home)}.lock.`, {
+    hint: 'Try again when the other push has finished.',
+  });
+}
+
+async function setUp(
+  home: string,
+  app: string,
+  { branch, ...settings }: RepositoryOptions,
+): Promise<string> {
   const repository = repositoryOf(home, app);
   if (
     branch !== undefined &&

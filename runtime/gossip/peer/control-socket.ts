@@ -7,7 +7,6 @@ import { systemClock } from '../../system/clock.system.ts';
 import { isLiving } from '../../system/socket/living.ts';
 import type { Operation, SocketApi } from '../../system/socket/operation.ts';
 import { connectSocket } from '../../system/socket/socket-client.ts';
-import { openSocketPath } from '../../system/socket/socket-path.ts';
 import { peerError } from '../errors.ts';
 import { MESSAGES_MAX } from './find.ts';
 import { createPeerApi } from './peer-api.ts';
@@ -72,7 +71,7 @@ export async function openPeerApi(
 /** Connects to the peer running in `home`; undefined if there is none. */
 export async function runningPeer(home: string): Promise<RunningPeer | undefined> {
   const { socket } = peerPaths(home);
-  return (await isAnswering(socket)) ? connectPeer(socket) : undefined;
+  return (await isLiving(socket)) ? connectPeer(socket) : undefined;
 }
 
 /** Like `runningPeer`, but rejects with MESH_ERR_PEER_NOT_RUNNING if there is none. */
@@ -80,21 +79,6 @@ export async function needRunningPeer(home: string): Promise<RunningPeer> {
   const peer = await runningPeer(home);
   if (peer !== undefined) return peer;
   throw peerError('MESH_ERR_PEER_NOT_RUNNING', `No peer is running in ${home}.`);
-}
-
-async function isAnswering(socket: string): Promise<boolean> {
-  let reached: ReturnType<typeof openSocketPath>;
-  try {
-    reached = openSocketPath(socket);
-  } catch {
-    // The directory does not exist, so no peer has ever run here.
-    return false;
-  }
-  try {
-    return await isLiving(reached.path);
-  } finally {
-    reached.close();
-  }
 }
 
 /** A client for a running peer's control socket; see `connectSocket`. */

@@ -3,8 +3,10 @@
  * write-ahead log and a sync on every commit. The caller supplies the tables and the error codes.
  */
 import {
+  accessSync,
   chmodSync,
   closeSync,
+  constants,
   existsSync,
   fsyncSync,
   openSync,
@@ -323,8 +325,10 @@ export function isCorruption(error: unknown): boolean {
  * new file, also syncs the directory.
  */
 function makePrivate(path: string): void {
-  const isNew = !existsSync(path);
-  closeSync(openSync(path, 'a', 0o600));
+  const isNew = statSync(path, { throwIfNoEntry: false })?.isFile() !== true;
+  // Closing any descriptor of an existing file would release the locks that this process holds on it.
+  if (isNew) closeSync(openSync(path, 'a', 0o600));
+  else accessSync(path, constants.W_OK);
   if ((statSync(path).mode & 0o077) !== 0) chmodSync(path, 0o600);
   if (!isNew) return;
   const folder = openSync(dirname(path), 'r');

@@ -21,11 +21,11 @@ const held = new Set<DatabaseSync>();
 
 /**
  * Locks the file at `path`, creating it with mode 0600. Returns undefined if the lock is already
- * held.
+ * held. Two processes that try at the same moment can both fail, unless `blockMs` allows them to retry.
  */
-export function tryLock(path: string): FileLock | undefined {
+export function tryLock(path: string, blockMs = 0): FileLock | undefined {
   makeLockFile(path);
-  const database = new DatabaseSync(path, { timeout: 0 });
+  const database = new DatabaseSync(path, { timeout: blockMs });
   try {
     // Without a journal file there is nothing to clean up after a SIGKILL.
     database.exec('PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE');

@@ -3,14 +3,22 @@
  * -algorithm ed25519`. NAME.key is PKCS #8 PEM, and NAME.pub is SubjectPublicKeyInfo PEM. OpenSSH
  * private keys can also be read.
  */
-import { constants, closeSync, fstatSync, openSync, readFileSync } from 'node:fs';
-import { open, rm } from 'node:fs/promises';
+import {
+  constants,
+  closeSync,
+  existsSync,
+  fstatSync,
+  mkdirSync,
+  openSync,
+  readFileSync,
+} from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import nacl from 'tweetnacl';
 import { codeOf, type CodedError } from '../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
 import { sporeError, type SporeErrorCode } from '../../../machines/workload/spore-errors.ts';
-import { syncFolder } from '../../system/durable.ts';
+import { createFileAtomic } from '../../system/durable.ts';
 import { savedText, trimmedLines } from '../../system/saved-text.ts';
 import { whatIs } from './file-kind.ts';
 import { keyId, type KeyFile } from './signing.ts';
@@ -62,8 +70,28 @@ export async function generateKey(name: string, dir = '.'): Promise<GeneratedKey
     await rm(keyPath, { force: true });
     throw error;
   }
-  await syncFolder(dir);
   return { name, id: keyId(publicKey), publicKey, keyPath, publicKeyPath };
+}
+
+/**
+ * Calls `generate` if there is no key at `path`. A concurrent caller may create the key first, which is not an error.
+ */
+export async function generateIfMissing(
+  path: string,
+  generate: () => Promise<unknown>,
+): Promise<void> {
+  if (existsSync(path)) return;
+  await generate().catch((error: unknown) => {
+    if (codeOf(error) !== 'MESH_ERR_KEY_EXISTS' || !existsSync(path)) throw error;
+  });
+}
+
+/** Reads `NAME.key` in `dir`, and creates both if they are missing. Rejects like `generateKey` and `readKey`. */
+export async function ensureKey(name: string, dir: string): Promise<KeyFile> {
+  mkdirSync(dir, { recursive: true, mode: 0o700 });
+  const path = join(dir, `${name}.key`);
+  await generateIfMissing(path, () => generateKey(name, dir));
+  return readKey(path);
 }
 
 /**
@@ -205,19 +233,10 @@ export function readKeyText(path: string, isPrivate: boolean): string {
  * MESH_ERR_KEY_UNREADABLE.
  */
 export async function writeKeyText(path: string, text: string, mode: number): Promise<void> {
-  try {
-    const file = await open(path, 'wx', mode);
-    try {
-      await file.writeFile(text);
-      await file.sync();
-    } finally {
-      await file.close();
-    }
-  } catch (cause) {
-    throw codeOf(cause) === 'EEXIST'
-      ? keyError('MESH_ERR_KEY_EXISTS', `Creating a key: ${path} already exists.`, cause)
-      : keyError('MESH_ERR_KEY_UNREADABLE', `Writing ${path} failed.`, cause);
-  }
+  const isCreated = await createFileAtomic(path, text, { mode }).catch((error: unknown) => {
+    throw keyError('MESH_ERR_KEY_UNREADABLE', `Writing ${path} failed.`, (error as Error).cause);
+  });
+  if (!isCreated) throw keyError('MESH_ERR_KEY_EXISTS', `Creating a key: ${path} already exists.`);
 }
 
 const keyError = (code: SporeErrorCode, message: string, cause?: unknown): CodedError =>

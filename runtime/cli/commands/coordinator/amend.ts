@@ -1,6 +1,6 @@
 /** Commands that add one entry to the manifest file and, with `--set`, to the active manifest. */
 import { createHash } from 'node:crypto';
-import { existsSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import {
@@ -27,6 +27,7 @@ import { connectTo, readManifestFile } from '../../../deploy/coordinator/connect
 import { keptTransitions } from '../../../deploy/coordinator/owner-files.ts';
 import { checkSpore } from '../../../deploy/spores.ts';
 import { writeFileAtomic } from '../../../system/durable.ts';
+import { generateIfMissing } from '../../../workload/spore/keys.fs.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { text } from '../../option-values.ts';
@@ -78,11 +79,11 @@ export const addOwner: Run = async (invocation) => {
   const { manifest } = readManifestFile(path);
   const folder = resolve(args['folder'] ?? coordinatorPaths(folderOf(invocation)).keys);
   const key = ownerKeyPath(folder, owner);
-  if (!existsSync(key)) {
+  await generateIfMissing(key, async () => {
     // Remove the public half of a lost key. The manifest still has a copy.
     rmSync(join(folder, `${owner}.pub`), { force: true });
     await generateOwnerKey(folder, owner);
-  }
+  });
   const change = withOwner(owner, publicBytesOf(readOwnerKey(key, owner)));
   const again = ['add-owner', kind, folder];
   const { isNew, transition, next } = await amend(invocation, manifest, change, again);

@@ -1,0 +1,80 @@
+/** Whatever is created on first use is created once, even if several callers need it at the same time. */
+import { spawnSync } from 'node:child_process';
+import { readFileSync, readdirSync } from 'node:fs';
+import { describe, expect, it } from 'vitest';
+import {
+  CONFIG_DEFAULTS,
+  writeCoordinatorConfig,
+} from '../../runtime/coordinator/coordinator-config.ts';
+import { branchOf, openRepository } from '../../runtime/deploy/git/repository.ts';
+import { createFileAtomic } from '../../runtime/system/durable.ts';
+import { isLiving } from '../../runtime/system/socket/living.ts';
+import { Database } from '../../runtime/system/sqlite/database.ts';
+import { createSecrets } from '../../runtime/workload/secrets.fs.ts';
+import { ensureKey, readPublicKey } from '../../runtime/workload/spore/keys.fs.ts';
+import { scratchPerSpec } from '../support/scratch-per-spec.ts';
+
+const folder = scratchPerSpec();
+const CALLERS = ['a', 'b', 'c', 'd'];
+
+describe('concurrent first use', () => {
+  it('creates a file once, with the content of the caller that succeeded', async () => {
+    const path = folder.file('file');
+    const created = await Promise.all(CALLERS.map((text) => createFileAtomic(path, text)));
+    expect(CALLERS.filter((_, index) => created[index])).toEqual([readFileSync(path, 'utf8')]);
+    expect(readdirSync(folder.path)).toEqual(['file']);
+  });
+
+  it('gives every caller the same signing key', async () => {
+    const keys = await Promise.all(CALLERS.map(() => ensureKey('mine', folder.path)));
+    const { id } = readPublicKey(folder.file('mine.pub'));
+    expect(keys.map((key) => key.id)).toEqual(CALLERS.map(() => id));
+  });
+
+  it('keeps the secret of every caller readable', async () => {
+    const secrets = createSecrets(folder.file('keys/secrets'));
+    const sealed = await Promise.all(CALLERS.map((text) => secrets.seal(text)));
+    expect(sealed.map((one) => secrets.open(one))).toEqual(CALLERS);
+  });
+
+  it('lets only one caller create a Coordinator', async () => {
+    const calls = CALLERS.map((name) =>
+      writeCoordinatorConfig(folder.path, { ...CONFIG_DEFAULTS, name }),
+    );
+    const refused = (await Promise.allSettled(calls)).flatMap(({ reason }) => reason?.code ?? []);
+    expect(refused).toEqual(Array(3).fill('MESH_ERR_COORDINATOR_INITIALISED'));
+  });
+
+  it('gives every push the same Git repository', async () => {
+    const repositories = await Promise.all(CALLERS.map(() => openRepository(folder.path, 'shop')));
+    expect(await Promise.all(repositories.map(branchOf))).toEqual(CALLERS.map(() => 'main'));
+  });
+
+  it('keeps a database locked after a second open in the same process failed', () => {
+    const path = folder.file('store.sqlite');
+    const migrations = ['CREATE TABLE one (value)'];
+    const options = { path, applicationId: 1, migrations, error: (fault) => new Error(fault) };
+    const first = new Database(options);
+    expect(() => new Database(options)).toThrow('locked');
+    const read = `new (require('node:sqlite').DatabaseSync)(process.argv[1]).exec('SELECT * FROM one')`;
+    const other = spawnSync(process.execPath, ['-e', read, path], { encoding: 'utf8' });
+    first.close();
+    expect(other.stderr).toContain('database is locked');
+  });
+});
+
+describe('isLiving', () => {
+  it(
+    'reports a missing socket even if the event loop is blocked beyond its timeout',
+    { tags: ['slow'] },
+    async () => {
+      const { promise, resolve } = Promise.withResolvers();
+      // Block in the check phase, so that the timers run before the failed connection is reported.
+      setImmediate(() => {
+        resolve(isLiving(folder.file('mesh.sock')));
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_050);
+      });
+      expect(await promise).toBe(false);
+    },
+  );
+});
