@@ -225,9 +225,13 @@ export class Recorder {
     if (actor) this.#table.changed(actor);
   }
 
-  #eventLine({ atMs, path, event }: Pick<Taken, 'atMs' | 'path' | 'event'>, kind: LogKind) {
-    const row: Omit<OpenRow, 'seq'> = { atMs, kind, path, text: event.type };
-    const name = this.#table.get(path)?.chart?.names.get(event.type);
+  #eventLine(
+    { atMs, path, event }: Pick<Taken, 'atMs' | 'path' | 'event'>,
+    kind: LogKind,
+    actor = this.#table.get(path),
+  ) {
+    const row: OpenRow = { seq: 0, atMs, kind, path, text: event.type };
+    const name = actor?.chart?.names.get(event.type);
     if (name !== undefined) row.name = name;
     const detail = detailOf(path, event, name);
     if (detail !== '') row.detail = detail;
@@ -250,7 +254,7 @@ export class Recorder {
     const actor = this.#table.at(seen.path, 'own', seen.atMs);
     actor.events++;
     this.#table.changed(actor);
-    const row = this.#eventLine(seen, 'event');
+    const row = this.#eventLine(seen, 'event', actor);
     if (seen.source !== undefined) row.source = seen.source;
     // Its state is filled in when the event has been handled.
     actor.row = this.#log.write(row);
@@ -318,8 +322,13 @@ function reasonOf(error: ErrorCause): string {
  */
 function detailOf(path: string, event: EventObject, name: string | undefined): string {
   if (event.type.startsWith('xstate.error.')) return payloadOf(event);
-  if (/^xstate\.(promise|observable|init)/.test(event.type) || isInternal(path)) return '';
-  return payloadOf(event, name);
+  if (!hasData(event) || /^xstate\.(promise|observable|init)/.test(event.type)) return '';
+  return isInternal(path) ? '' : payloadOf(event, name);
+}
+
+function hasData(event: EventObject): boolean {
+  for (const key in event) if (key !== 'type') return true;
+  return false;
 }
 
 const isIgnored = (step: KeptStep | undefined): boolean =>
@@ -403,12 +412,11 @@ function canTake(snapshot: AnyMachineSnapshot, event: EventObject): boolean {
 /** The newest lines of what happened, and those among them that nobody was told yet. */
 class Log {
   readonly #rows = new Ring<LogRow>(LOG_ROWS_MAX);
-  readonly #fresh = new Ring<LogRow>(LOG_ROWS_MAX);
   #seq = 0;
   #told = 0;
 
   get hasFresh(): boolean {
-    return this.#fresh.size > 0;
+    return this.#seq > this.#told;
   }
 
   /** Number of the newest line. */
@@ -422,7 +430,6 @@ class Log {
     const numbered = row as OpenRow;
     numbered.seq = ++this.#seq;
     this.#rows.push(numbered);
-    this.#fresh.push(numbered);
     return numbered;
   }
 
@@ -435,8 +442,7 @@ class Log {
   }
 
   takeFresh(): LogRow[] {
-    const fresh = this.#fresh.toArray();
-    this.#fresh.clear();
+    const fresh = this.#rows.newest(this.#seq - this.#told);
     this.#told = this.#seq;
     return fresh;
   }

@@ -35,6 +35,13 @@ export class Ring<Item> {
     return [...this.#items.slice(this.#from), ...this.#items.slice(0, this.#from)];
   }
 
+  /** Returns up to `count` of the newest items, oldest first. */
+  newest(count: number): Item[] {
+    if (count <= this.#from) return this.#items.slice(this.#from - count, this.#from);
+    const older = this.#items.slice(Math.max(this.#from, this.#items.length + this.#from - count));
+    return older.concat(this.#items.slice(0, this.#from));
+  }
+
   clear(): void {
     this.#items.length = 0;
     this.#from = 0;
