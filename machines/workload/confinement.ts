@@ -11,6 +11,8 @@ export interface Confinement {
   /** Directories hidden from the instance, except for the paths listed below. */
   readonly hidden: readonly string[];
   readonly readable: readonly string[];
+  /** Directories that the administrator shows to all apps, even inside a home directory. */
+  readonly visible?: readonly string[];
   /** Everything else is read-only. */
   readonly writable: readonly string[];
   /** The directory mounted as /tmp. */

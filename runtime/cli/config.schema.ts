@@ -172,6 +172,10 @@ const projectSchema = z.strictObject({
    * Apps that may run as root, if the mesh runs as root and their manifest sets `security.root`.
    */
   allow_root: commaList(z.string().refine(isName, 'is not a valid app name')),
+  /** Directories that all sandboxed apps can read, even inside a home directory or /tmp. */
+  visible_dirs: commaList(z.string().startsWith('/', 'is not an absolute path')),
+  /** TCP services that listen on their service address themselves, or `none`. */
+  direct_services: commaList(z.string().refine(isName, 'is not a valid app name')),
   log: z.enum(LOG_LEVELS).optional(),
   /** Gossip relays, comma-separated: `http://HOST:PORT`, optionally with a path. */
   relay: commaList(
@@ -231,6 +235,9 @@ export interface Settings {
   readonly edge: EdgeSettings;
   readonly onRuntimeDeath: 'keep' | 'kill';
   readonly rootApps: readonly string[];
+  readonly visibleDirs: readonly string[];
+  /** Null if the setting is absent. */
+  readonly directServices: readonly string[] | null;
   readonly log: LogLevel;
   /** Empty if no relay is configured. */
   readonly relay: readonly string[];
@@ -354,6 +361,10 @@ export function mergeSettings(inputs: SettingInputs): Settings {
     edge: { ...edgeSettingsOf(pick), ...httpsSettingsOf(pick, inputs) },
     onRuntimeDeath: pick('on_runtime_death', 'keep' as const),
     rootApps: pick<readonly string[]>('allow_root', []),
+    visibleDirs: pick<readonly string[]>('visible_dirs', []),
+    directServices:
+      pick<readonly string[] | null>('direct_services', null)?.filter((app) => app !== 'none') ??
+      null,
     log: pick<LogLevel>('log', 'info'),
     relay: pick<readonly string[]>('relay', []),
     meshId: pick('mesh_id', MESH_ID_DEFAULT),

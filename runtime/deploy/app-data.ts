@@ -1,5 +1,6 @@
 /** Exports, replaces and moves an app's data from outside the mesh process. */
-import { closeSync, existsSync, fsyncSync, mkdirSync, openSync, rmSync } from 'node:fs';
+import { closeSync, existsSync, fsyncSync, openSync, rmSync } from 'node:fs';
+import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { execa } from 'execa';
@@ -16,11 +17,14 @@ import { machineError } from '../mesh/servers/errors.ts';
 import { homeIdOf, ensureHome, homePaths } from '../system/home.ts';
 import { isLiving } from '../system/socket/living.ts';
 import { renewDataFolder } from '../workload/data-folder.fs.ts';
+import { rightsOn } from '../workload/data/app-rights.ts';
 import { dataError } from '../workload/data/errors.ts';
+import { specialFileIn, unpackInto } from '../workload/data/incoming.ts';
 import { checkData } from '../workload/data/records.ts';
 import { snapshot } from '../workload/data/snapshot.ts';
 import { readEnvironment } from '../workload/process/proc.ts';
 import { findStrays } from '../workload/process/process-group.ts';
+import { removeAppFiles } from '../workload/remove-app-files.ts';
 import { note, type DeployTarget, type ProgressOptions } from './deploy-context.ts';
 import { deployError } from './errors.ts';
 import { originHere, withOrigin } from './origin.ts';
@@ -39,7 +43,8 @@ export async function exportAppData(home: string, app: string, path: string): Pr
   let saved: SavedData | undefined;
   try {
     for await (const copy of copyOf(home, app)) {
-      await runTar(`Saving the data of ${app}`, ['-cz', '-C', copy.folder, '.'], output);
+      const tar = { file: 'tar', args: ['-cz', '-C', copy.folder, '.'] };
+      await runTar(`Saving the data of ${app}`, tar, { stdout: output });
       // A stopping mesh removes its copy, even while tar is reading it.
       if (existsSync(copy.folder)) saved = copy;
       break;
@@ -75,7 +80,8 @@ async function* copyOf(home: string, app: string): ReturnType<MeshControl['copyD
     if (codeOf(error) !== 'MESH_ERR_CONTROL_UNKNOWN_ROUTE') throw error;
   }
   checkData(paths, app);
-  if (!existsSync(join(paths.data, app))) throw noData(app);
+  const from = join(paths.data, app);
+  if (!existsSync(from)) throw noData(app);
   const folder = join(paths.data, `.export-${process.pid}`);
   // Apps can outlive their mesh. A process that has overwritten its environment might belong to
   // this app, so it counts as a writer.
@@ -84,10 +90,10 @@ async function* copyOf(home: string, app: string): ReturnType<MeshControl['copyD
       .map(({ pid }) => pid)
       .filter((pid) => hasData(readEnvironment(pid), app));
   try {
-    const pausedMs = await snapshot(join(paths.data, app), folder, { writers });
+    const pausedMs = await snapshot(from, folder, { writers, rights: rightsOn(paths, from) });
     yield { app, folder, byCommand: false, pausedMs };
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    await removeAppFiles(folder);
   }
 }
 
@@ -111,8 +117,14 @@ export type FillData = (folder: string, name: string) => Promise<void>;
 export const fromArchive =
   (file: string): FillData =>
   async (folder) => {
-    mkdirSync(folder, { mode: 0o700 });
-    await runTar(`Reading ${file}`, ['-xzf', file, '-C', folder, '--no-same-owner']);
+    await runTar(`Reading ${file}`, await unpackInto(folder, '-z'), { inputFile: file });
+    const special = await specialFileIn(folder);
+    if (special !== undefined)
+      throw deployError(
+        'MESH_ERR_CLI_INPUT',
+        `Cannot import ${file}: ${special} is not a file, directory or link.`,
+        { hint: 'Remove that entry from the archive, then try again.' },
+      );
   };
 
 interface ReplaceOptions<Result> extends Pick<ProgressOptions, 'onProgress'> {
@@ -139,7 +151,7 @@ export async function replaceAppData<Result>(
     await take('stage');
     await stopped(control, users);
   } catch (error) {
-    rmSync(folder, { recursive: true, force: true });
+    await removeAppFiles(folder);
     throw error;
   }
   // After the swap, `folder` holds the old data, so no failure may remove it.
@@ -246,16 +258,27 @@ export async function moveAppData(
 /** Runs tar. `attempt` is the prefix of the error message. */
 async function runTar(
   attempt: string,
-  args: readonly string[],
-  stdout: number | 'ignore' = 'ignore',
+  { file, args, options }: { file: string; args: readonly string[]; options?: object },
+  { inputFile, stdout }: { readonly inputFile?: string; readonly stdout?: number },
 ): Promise<void> {
-  const { cause, stderr, failed, exitCode } = await execa('tar', args, {
-    stdin: 'ignore',
-    stdout: stdout as 'ignore',
+  await using input =
+    inputFile === undefined
+      ? undefined
+      : await open(inputFile).catch((cause: unknown) => {
+          throw deployError(
+            'MESH_ERR_CLI_INPUT',
+            `${attempt}: the file cannot be opened (${codeOf(cause)}).`,
+            { cause },
+          );
+        });
+  const { cause, stderr, failed, exitCode } = await execa(file, args, {
+    ...(options && { ...options, extendEnv: false }),
+    stdin: (input?.fd ?? 'ignore') as 'ignore',
+    stdout: (stdout ?? 'ignore') as 'ignore',
     reject: false,
   });
   if (!failed) return;
-  const isMissing = codeOf(cause) === 'ENOENT';
+  const isMissing = codeOf(cause) === 'ENOENT' || stderr.includes('execvp tar');
   const said = stderr.trim().split('\n')[0] ?? '';
   throw deployError(
     'MESH_ERR_CLI_INPUT',

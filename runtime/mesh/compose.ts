@@ -104,6 +104,14 @@ export interface MeshOptions {
   readonly onRuntimeDeath?: 'keep' | 'kill';
   /** Apps that may run as root if their manifest asks for it. Default: none. */
   readonly rootApps?: readonly string[];
+  /** Directories that all sandboxed apps can read, even inside a home directory. Default: none. */
+  readonly visibleDirs?: readonly string[];
+  /**
+   * The TCP services that listen on their service address themselves. They stay reachable while the
+   * mesh is down, but another app can take the address between two instances. Default: the services
+   * that got their address from an earlier release.
+   */
+  readonly directServices?: readonly string[] | null;
   /**
    * The resources that each agent may allocate to instances; 0 means no limit. Default: no limit.
    */
@@ -194,7 +202,7 @@ async function createPorts(
   machines: Servers | undefined,
   stack: AsyncDisposableStack,
 ) {
-  const { clock = systemClock, random = systemRandom, rootApps = [] } = options;
+  const { clock = systemClock, random = systemRandom, rootApps = [], visibleDirs = [] } = options;
   const warn = warnOf(options);
   const { pool, threads } = createSupervisedWorkerPool({ clock });
   stack.defer(() => pool.close());
@@ -225,7 +233,6 @@ async function createPorts(
   stack.defer(() => identities?.builtIn?.close());
   const secrets = createSecrets(paths.secrets);
   const picker = createPortPicker({ clock, random });
-  const hasPredecessor = options.predecessorDrained !== undefined;
   const tls = identities?.addressTls(fabric);
   const services = new Services({
     ...basics,
@@ -234,12 +241,13 @@ async function createPorts(
     routes,
     machines,
     picker,
-    hasPredecessor,
+    predecessorDrained: options.predecessorDrained,
+    directServices: options.directServices ?? null,
   });
   const instanceEvents = new InstanceEvents();
   const homeId = homeIdOf(paths.home);
   const secretFiles = createSecretFiles(paths, homeId);
-  const ofFiles = { paths, homeId, secretFiles, repo, trust, pool, rootApps };
+  const ofFiles = { paths, homeId, secretFiles, repo, trust, pool, rootApps, visibleDirs };
   const files = createSporeFiles({ ...ofFiles, tiesOf: (...of) => fabric.ties(...of) });
   const ports: WorkloadPorts = {
     tree,

@@ -1,9 +1,10 @@
 /** Unix sockets for instances whose manifest uses `{socket}`. */
 import { createHash } from 'node:crypto';
-import { chownSync, existsSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
+import { chownSync, existsSync, mkdirSync, readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { processError } from '../../machines/workload/process-errors.ts';
 import { SOCKET_PATH_BYTES_MAX } from '../system/socket/socket-path.ts';
+import { removeAppFilesSync } from './remove-app-files.ts';
 
 /**
  * Each socket gets its own folder, accessible only to the app's user. The folder name is short
@@ -34,13 +35,12 @@ export function createInstanceSockets(instances: string) {
       return path;
     },
     /** Idempotent. */
-    remove: (instance: string): void =>
-      rmSync(dirname(pathOf(instance)), { recursive: true, force: true }),
+    remove: (instance: string): void => removeAppFilesSync(dirname(pathOf(instance))),
     /** Removes the sockets of all instances except those in `keep`. */
     sweep(keep: ReadonlySet<string>): void {
       const kept = new Set([...keep].map(nameOf));
       for (const name of existsSync(all) ? readdirSync(all) : [])
-        if (!kept.has(name)) rmSync(join(all, name), { recursive: true, force: true });
+        if (!kept.has(name)) removeAppFilesSync(join(all, name));
     },
   };
 }

@@ -1,6 +1,7 @@
 /** App secrets, always stored encrypted (XSalsa20-Poly1305) with a key from the state directory. */
 import { randomBytes } from 'node:crypto';
 import {
+  chmodSync,
   chownSync,
   existsSync,
   lstatSync,
@@ -95,7 +96,11 @@ export function createSecretFiles(
       const home = lstatSync(join(instances, instance, 'home'), { throwIfNoEntry: false });
       const own = appUser(homeId, app);
       const user = own === null ? null : (home?.uid ?? own);
-      if (user !== null) for (const one of [path, folder]) chownSync(one, user, user);
+      if (user === null) return path;
+      chownSync(path, user, user);
+      // The app must not be able to change the folder, or it could swap the next file for a symlink.
+      chownSync(folder, 0, user);
+      chmodSync(folder, 0o750);
       return path;
     },
     /** Removes the secret files of all instances except those in `keep`. */

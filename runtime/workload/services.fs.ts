@@ -11,11 +11,15 @@ import { writeFileAtomic } from '../system/durable.ts';
 /** Formats a name for use in an environment variable name. */
 export const inCapitals = (name: string): string => name.toUpperCase().replaceAll('-', '_');
 
+/** The prefix of a marker file. Earlier releases ignore names that start with a dot. */
+const RECENT = '.proxied-';
+
 /** Stores each name's port in its own file in a folder. */
 export class KeptPorts {
   readonly #folder: string;
   readonly #picker: PortPicker;
   readonly #ports = new Map<string, number>();
+  readonly #recent = new Set<string>();
 
   constructor(folder: string, picker: PortPicker) {
     this.#folder = folder;
@@ -23,6 +27,7 @@ export class KeptPorts {
     for (const name of existsSync(folder) ? readdirSync(folder) : []) {
       const port = name.startsWith('.') ? 0 : Number(readFileSync(join(folder, name), 'utf8'));
       if (port > 0) this.#ports.set(name, port);
+      if (name.startsWith(RECENT)) this.#recent.add(name.slice(RECENT.length));
     }
   }
 
@@ -54,8 +59,22 @@ export class KeptPorts {
     return port;
   }
 
+  /** Assigns a service its first port, and records that this release did so. */
+  async assignFirst(name: string): Promise<number> {
+    this.#recent.add(name);
+    const port = await this.assign(name);
+    await writeFileAtomic(join(this.#folder, `${RECENT}${name}`), '');
+    return port;
+  }
+
+  /** Whether the name got its port from a release in which TCP services always listened directly. */
+  isFromEarlierRelease(name: string): boolean {
+    return this.#ports.has(name) && !this.#recent.has(name);
+  }
+
   /** Idempotent. */
   forget(name: string): void {
     if (this.#ports.delete(name)) rmSync(join(this.#folder, name), { force: true });
+    if (this.#recent.delete(name)) rmSync(join(this.#folder, `${RECENT}${name}`), { force: true });
   }
 }

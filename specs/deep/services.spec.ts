@@ -7,6 +7,7 @@ import { describe, expect, it } from 'vitest';
 import { freePort } from '../support/mesh/free-port.ts';
 import { deploymentOf, meshWorld } from '../support/mesh/world.ts';
 import { needs } from '../support/needs.ts';
+import { put } from '../support/scratch.ts';
 import { errorWith } from '../support/thrown-code.ts';
 import { eventually } from '../support/until.ts';
 
@@ -19,7 +20,10 @@ const serve = (port, said) => require('http').createServer((q, r) => {
 }).listen(port, '127.0.0.1');
 if (PORT_ADMIN) serve(PORT_ADMIN, 'admin of ' + me);
 if (!MESH_APP.startsWith('db')) serve(PORT, me);
-else require('net').createServer({ allowHalfOpen: true }, (c) => c.on('error', () => {}).resume().on('end', () => c.end(me))).listen(PORT, '127.0.0.1');`;
+else require('net').createServer({ allowHalfOpen: true }, function (c) {
+  c.on('error', () => {}).on('data', () => MESH_APP === 'db-leaving' && this.close()).on('end', () => c.end(me));
+}).listen(PORT, '127.0.0.1');
+setInterval(() => {}, 60_000);`;
 
 const http = async (address, host = address, path = '/') =>
   text(
@@ -29,11 +33,11 @@ const http = async (address, host = address, path = '/') =>
   );
 const tcp = (address) => text(connect(address.split(':')[1], '127.0.0.1').end('hello'));
 
-async function servicesWorld() {
+async function servicesWorld(options = {}) {
   const world = await meshWorld();
   const binary = world.file('program.cjs');
   writeFileSync(binary, PROGRAM);
-  let mesh = await world.start({ nodes: 1 });
+  let mesh = await world.start({ nodes: 1, ...options });
   const edge = () => new URL(mesh.edgeUrl).host;
   const run = async (app, manifest = {}, { version = '1.0.0', ...more } = {}) => {
     const digest = await world.spore({ name: app, version, binary, manifest });
@@ -53,14 +57,14 @@ async function servicesWorld() {
     async restart(meanwhile) {
       await mesh.detach();
       await meanwhile?.();
-      mesh = await world.start({ nodes: 1 });
+      mesh = await world.start({ nodes: 1, ...options });
     },
   };
 }
 
 describe('MESH_SERVICE_NAME', { tags: ['slow'] }, () => {
   it('leads to each kind of app, also after a new version and a restart of the mesh', async () => {
-    await using world = await servicesWorld();
+    await using world = await servicesWorld({ directServices: ['db'] });
     const tcpAt = async () => ({ type: 'tcp', port: await freePort() });
     await world.run('my-web');
     await world.run('db', { type: 'tcp' });
@@ -96,6 +100,47 @@ describe('MESH_SERVICE_NAME', { tags: ['slow'] }, () => {
 
     await world.mesh().stopApp('db-fixed');
     await eventually(() => expect(tcp(env.MESH_SERVICE_DB_FIXED)).rejects.toThrow());
+  });
+
+  it('stays with a TCP service between two of its instances', async () => {
+    await using world = await servicesWorld();
+    await world.run('db', { type: 'tcp' });
+    const { MESH_SERVICE_DB: address } = await world.found();
+    await world.mesh().stopApp('db');
+    await eventually(async () => expect((await world.mesh().status('db')).instances).toEqual([]));
+    const other = createServer().listen(Number(address.split(':')[1]), '127.0.0.1');
+    await expect(once(other, 'listening').finally(() => other.close())).rejects.toMatchObject({
+      code: 'EADDRINUSE',
+    });
+    await world.run('db', { type: 'tcp' }, { version: '2.0.0' });
+    expect(await tcp(address)).toBe('db 2.0.0');
+  });
+
+  it('leads to no other process that listens on the port of an instance', async () => {
+    await using world = await servicesWorld();
+    await world.run('db-leaving', { type: 'tcp', health: { stableMs: 20, intervalMs: 60_000 } });
+    const { MESH_SERVICE_DB_LEAVING: address } = await world.found();
+    const [{ port }] = (await world.mesh().status('db-leaving')).instances;
+    expect(await tcp(address)).toBe('db-leaving 1.0.0');
+    await using other = createServer((one) =>
+      one
+        .on('error', () => {})
+        .resume()
+        .end('other'),
+    );
+    await once(other.listen(port, '127.0.0.1'), 'listening');
+    const answer = tcp(address).catch(() => 'nobody');
+    await once(other, 'connection');
+    await world.mesh().stopApp('db-leaving');
+    expect(await answer).toBe('nobody');
+  });
+
+  it('keeps a TCP service of an earlier release listening on its address', async () => {
+    await using world = await servicesWorld();
+    const port = await freePort();
+    await world.restart(() => put(world.home, { 'services/db': String(port) }));
+    await world.run('db', { type: 'tcp' });
+    expect((await world.mesh().status('db')).instances).toMatchObject([{ port }]);
   });
 
   it('is another one where a stranger has taken its port', async () => {

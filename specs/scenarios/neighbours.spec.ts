@@ -10,6 +10,7 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs';
+import { createServer } from 'node:http';
 import { describe, expect, it } from 'vitest';
 import { needs } from '../support/needs.ts';
 import { scratch } from '../support/scratch.ts';
@@ -39,6 +40,14 @@ require('http').createServer((request, response) => {
     user: process.getuid(),
   }));
 }).listen(process.env.PORT, '127.0.0.1');`;
+
+/** Replaces its Unix socket with a symlink when it is asked to. */
+const LINKER = `
+const fs = require('fs'), { PORT, TARGET } = process.env;
+require('http').createServer((request, response) => {
+  if (request.url === '/link') { fs.symlinkSync(TARGET, PORT + '.new'); fs.renameSync(PORT + '.new', PORT); }
+  response.setHeader('connection', 'close').end('own');
+}).listen(PORT);`;
 
 describe('a neighbour', () => {
   it('gets no request when it takes the port of an instance that died', async () => {
@@ -100,6 +109,33 @@ describe('a neighbour', () => {
     const refused = expect.stringMatching(/^(?:EACCES|ENOENT|EPERM|ESRCH)$/) as string;
     expect(found).toMatchObject({ secrets: refused, state: refused, signal: refused });
     expect(found).not.toMatchObject({ user: 0 });
+  });
+
+  it('cannot point the proxy or a health check at another socket', async () => {
+    await using world = await meshWorld();
+    const mesh = await world.start({ nodes: 1 });
+    let connections = 0;
+    await using other = createServer((_, response) => response.end('private'));
+    await once(
+      other.on('connection', () => connections++).listen(world.file('other')),
+      'listening',
+    );
+    const binary = world.file('linker.cjs');
+    writeFileSync(binary, LINKER);
+    const env = { PORT: '{socket}', TARGET: world.file('other') };
+    const manifest = {
+      runtime: { command: 'node', args: ['{binary}'], env },
+      health: { stableMs: 20, intervalMs: 50, failuresMax: 3 },
+    };
+    await deploy(mesh, await world.spore({ version: '1.0.0', binary, manifest }), ONE);
+    const ask = async (path) => (await fetch(`${mesh.edgeUrl}/hello/${path}`)).text();
+    const [first] = await mesh.ps();
+    expect(await ask('link')).toBe('own');
+    const answer = ask('');
+    await until(async () => connections > 0 || (await mesh.ps())[0]?.state !== 'healthy');
+    expect(connections).toBe(0);
+    process.kill(first.pid, 'SIGKILL');
+    expect(await answer).not.toBe('private');
   });
 
   it('has nothing run with the rights of the mesh by its environment', needs('root'), async () => {

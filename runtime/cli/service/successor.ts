@@ -20,6 +20,7 @@ import { Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 import type { ListenAddress } from '../../edge/listen-address.ts';
 import { machineSocketAddress, offerMachineSocket } from '../../mesh/servers/machine-socket.ts';
+import { offerServiceSocket, serviceSocketAddresses } from '../../mesh/services/service-sockets.ts';
 import { ownListenersAt } from '../../workload/process/tcp-listeners.ts';
 import { cliError } from '../errors.ts';
 import { EXIT } from '../exit-code.ts';
@@ -29,6 +30,8 @@ import { areSocketsHeld, isManaged, notifyManager, socketsFrom } from './systemd
 const VARIABLE = 'MESH_SUCCESSOR';
 /** The variable with the descriptor that follows those sockets, on which other servers connect. */
 const MACHINE_VARIABLE = 'MESH_SUCCESSOR_MACHINES';
+/** The variable with the sockets of service addresses that follow, as `PORT:FD,PORT:FD`. */
+const SERVICES_VARIABLE = 'MESH_SUCCESSOR_SERVICES';
 const PIPE_FD = 3;
 const LIFE_FD = 4;
 const SOCKETS_FD = 5;
@@ -66,6 +69,9 @@ export function findPredecessor(): Predecessor | null {
   const machineFd = process.env[MACHINE_VARIABLE];
   delete process.env[MACHINE_VARIABLE];
   if (machineFd !== undefined) offerMachineSocket(Number(machineFd));
+  for (const [, port, fd] of (process.env[SERVICES_VARIABLE] ?? '').matchAll(/(\d+):(\d+)/g))
+    offerServiceSocket(Number(port), Number(fd));
+  delete process.env[SERVICES_VARIABLE];
   isFirst = false;
   const pipe = new Socket({ fd: PIPE_FD, readable: true, writable: true });
   const drained = new Promise<void>((resolve) => void pipe.once('close', resolve));
@@ -187,6 +193,8 @@ export async function startSuccessor(
   const stays = isFirst && !isManaged();
   const sockets = ownListenersAt(addresses);
   const ofMachines = ownListenersAt([machineSocketAddress() ?? []].flat());
+  const ofServices = ownListenersAt(serviceSocketAddresses());
+  const servicesFd = SOCKETS_FD + sockets.length + ofMachines.length;
   const [node, ...args] = [program[0], ...process.execArgv, program[1], ...process.argv.slice(2)];
   // A service manager only notices the exit of its own children. The shell exits immediately, which
   // reparents the new runtime to the manager.
@@ -195,12 +203,15 @@ export async function startSuccessor(
     stdio: [
       ...(['inherit', 'inherit', 'inherit', 'pipe'] as const),
       stays ? 'pipe' : isFirst ? 'ignore' : LIFE_FD,
-      ...[...sockets, ...ofMachines].map(({ fd }) => fd),
+      ...[...sockets, ...ofMachines, ...ofServices].map(({ fd }) => fd),
     ],
     env: {
       ...process.env,
       [VARIABLE]: String(sockets.length),
       ...(ofMachines.length > 0 && { [MACHINE_VARIABLE]: String(SOCKETS_FD + sockets.length) }),
+      ...(ofServices.length > 0 && {
+        [SERVICES_VARIABLE]: ofServices.map(({ port }, at) => `${port}:${servicesFd + at}`).join(),
+      }),
       ...(areSocketsHeld() && { LISTEN_PID: 'before' }),
     },
   });

@@ -5,8 +5,8 @@
  */
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { existsSync, lstatSync, readdirSync, renameSync } from 'node:fs';
-import { mkdir, rename, rm } from 'node:fs/promises';
+import { existsSync, readdirSync, renameSync } from 'node:fs';
+import { mkdir, rename } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import { nameOneOff, runOnce, type OneOff } from '../../../actors/workload/app-process.ts';
@@ -18,13 +18,17 @@ import { REMOVED_MACHINE } from '../../../machines/workload/plan.ts';
 import { manifestFor } from '../../../machines/workload/ties.ts';
 import { syncFolder } from '../../system/durable.ts';
 import { ensureDataFolder, renewDataFolder } from '../../workload/data-folder.fs.ts';
+import { rightsOn } from '../../workload/data/app-rights.ts';
+import { openCopier, type CopyPlaces } from '../../workload/data/copier.ts';
 import { missingData, dataError } from '../../workload/data/errors.ts';
+import { adoptData } from '../../workload/data/incoming.ts';
 import { recordEarlierData } from '../../workload/data/mount.ts';
 import { dataNameIn, usersOf } from '../../workload/data/names.ts';
 import { isDataMissing, checkData, recordData } from '../../workload/data/records.ts';
 import { snapshot } from '../../workload/data/snapshot.ts';
 import { readEnvironment } from '../../workload/process/proc.ts';
 import { membersOf } from '../../workload/process/process-group.ts';
+import { removeAppFiles } from '../../workload/remove-app-files.ts';
 import type { MeshParts } from '../compose.ts';
 import type { MachineRoute } from '../servers/machine-server.ts';
 import type { ImportStep, SavedData } from './data-control.ts';
@@ -38,8 +42,6 @@ const WITH_DUMP = `export MESH_BACKUP_DIR="$MESH_DATA_DIR/${DUMP}"; mkdir -m 700
 const COMMAND_TIMEOUT_MS = 6 * 3_600_000;
 const LOG_LINES = 20;
 const STAGING_NAME = /^\.(?:copy|import)-[0-9a-f]{16}$/;
-
-const remove = (folder: string): Promise<void> => rm(folder, { recursive: true, force: true });
 
 export class AppData {
   readonly #mesh: MeshParts;
@@ -64,7 +66,7 @@ export class AppData {
         const folder = this.#pathOf(basename(url.pathname), STAGING_NAME);
         if (!existsSync(folder))
           throw dataError('MESH_ERR_DATA_COPY', `${folder} no longer exists.`);
-        await sendFolder(folder, response).finally(() => remove(folder));
+        await sendFolder(this.#mesh.paths, folder, response).finally(() => removeAppFiles(folder));
       },
       'data-import': answering(async (step: ImportStep, machine, signal) => {
         const name = `.import-${step.id}`;
@@ -108,7 +110,7 @@ export class AppData {
       await recordEarlierData(paths, expected);
     } finally {
       const copies = this.#namesHere().filter((name) => name.startsWith('.copy-'));
-      await attemptAll(copies, (name) => remove(join(paths.data, name)));
+      await attemptAll(copies, (name) => removeAppFiles(join(paths.data, name)));
     }
   }
 
@@ -144,7 +146,7 @@ export class AppData {
     } finally {
       // Rename first, so that a reader cannot mistake a half-deleted directory for a complete copy.
       if (existsSync(folder)) renameSync(folder, `${folder}-gone`);
-      await remove(`${folder}-gone`);
+      await removeAppFiles(`${folder}-gone`);
     }
   }
 
@@ -177,7 +179,7 @@ export class AppData {
       // A job that has never run has no directory yet.
       await mkdir(folder, { recursive: true, mode: 0o700 });
       await recordData(paths, app);
-      await remove(join(folder, DUMP));
+      await removeAppFiles(join(folder, DUMP));
       const users = await usersOf(fabric, app);
       for (const active of await this.#instancesOf(users)) {
         const ties = await fabric.ties(active.app, active.restart);
@@ -190,13 +192,14 @@ export class AppData {
         for (const user of users) ports.paused?.[isPaused ? 'add' : 'delete'](user);
       };
       const pausedMs = await snapshot(folder, to, {
+        ...this.#placesOf(folder),
         writers: () => this.#processesOf(users),
         onPause,
         signal,
       });
       return { app, byCommand: false, pausedMs };
     } catch (cause) {
-      await remove(to);
+      await removeAppFiles(to);
       if (codeOf(cause)?.startsWith('MESH_ERR_')) throw cause;
       throw dataError(
         'MESH_ERR_DATA_COPY',
@@ -206,6 +209,10 @@ export class AppData {
     } finally {
       this.#copying.delete(app);
     }
+  }
+
+  #placesOf(from: string): CopyPlaces {
+    return { from, rights: rightsOn(this.#mesh.paths, from), staging: this.newCopyPath() };
   }
 
   async #instancesOf(apps: readonly string[]): Promise<readonly InstanceRecord[]> {
@@ -256,18 +263,21 @@ export class AppData {
           ? `exited with code ${exit.exitCode}`
           : `was terminated by ${exit.signal}`;
       if (exit.exitCode === 0) {
-        // Use `mv` because the app's volume may be on a separate file system.
-        const { execa } = await import('execa');
-        await execa('mv', ['-T', dump, to]);
-        if (lstatSync(to).isDirectory() && readdirSync(to).length > 0) return;
-        fault = 'wrote nothing to MESH_BACKUP_DIR';
+        // Copy the dump instead of moving it, because the app could keep changing moved files.
+        await using copier = await openCopier(this.#placesOf(this.#pathOf(name)), signal);
+        if (await copier.call('enter', DUMP)) {
+          await copier.call('scan');
+          const [changed] = await copier.call('update', 'paused', []);
+          if (changed === undefined) return await copier.moveTo(to);
+          fault = `exited while ${changed} was still being written`;
+        } else fault = 'wrote nothing to MESH_BACKUP_DIR';
       }
       throw dataError('MESH_ERR_DATA_COPY', `The backup command of ${app} ${fault}.`, {
         hint: `See its output with: mesh logs ${app}`,
         details: { app, instance, logTail: await ports.logs.tail(app, instance, LOG_LINES) },
       });
     } finally {
-      await remove(dump);
+      await removeAppFiles(dump);
     }
   }
 
@@ -286,9 +296,12 @@ export class AppData {
   async #importHere({ app, id, step }: ImportStep): Promise<void> {
     const { paths, fabric, jobRuns } = this.#mesh;
     const [data, other] = [this.#pathOf(app), this.#pathOf(`.import-${id}`, STAGING_NAME)];
-    if (step === 'drop') return remove(other);
+    if (step === 'drop') return removeAppFiles(other);
     const { execa } = await import('execa');
-    if (step === 'stage') return void (await execa('sync', ['-f', other]));
+    if (step === 'stage') {
+      await adoptData(paths.home, app, other);
+      return void (await execa('sync', ['-f', other]));
+    }
     const users = await usersOf(fabric, app);
     const [running] = [
       ...(await this.#instancesOf(users)),
@@ -301,7 +314,7 @@ export class AppData {
       );
     const last = `${other}-last`;
     // Data that was missing must be reported as missing again if the swap is undone.
-    if (isDataMissing(paths, app)) await remove(data);
+    if (isDataMissing(paths, app)) await removeAppFiles(data);
     if (existsSync(data)) renameSync(data, last);
     if (existsSync(other)) renameSync(other, data);
     if (existsSync(last)) await rename(last, other);

@@ -15,9 +15,11 @@ import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
 import { ONLY_MACHINE } from '../../../machines/workload/plan.ts';
 import type { HomePaths } from '../../system/home.ts';
+import { SQLITE_COMPANION, copyDatabase } from '../../workload/data/copy.worker.ts';
 import { dataError } from '../../workload/data/errors.ts';
+import { adoptData } from '../../workload/data/incoming.ts';
 import { recordData } from '../../workload/data/records.ts';
-import { SQLITE_COMPANION, copyDatabase, snapshot } from '../../workload/data/snapshot.ts';
+import { snapshot } from '../../workload/data/snapshot.ts';
 import { MIGRATIONS } from '../../workload/fabric/schema.ts';
 import type { MeshParts } from '../compose.ts';
 
@@ -160,8 +162,10 @@ export async function finishRestore(paths: HomePaths): Promise<void> {
     verbatimSymlinks: true,
     mode: constants.COPYFILE_FICLONE,
   });
-  for (const app of await readdir(join(folder, 'data')))
+  for (const app of await readdir(join(folder, 'data'))) {
+    await adoptData(paths.home, app, join(folder, 'data', app));
     await rename(join(folder, 'data', app), join(paths.data, app));
+  }
   for (const app of await readdir(paths.data))
     if (!app.startsWith('.')) await recordData(paths, app);
   const { execa } = await import('execa');

@@ -223,13 +223,15 @@ export class Backups {
       await saveState(this.#mesh, join(folder, 'state'), (app, error) => skipped.set(app, error));
       await writeBackupSettings(join(folder, 'state'), settings);
       // The new version may have migrated the data.
-      const deployed = (await this.#versions()).find((one) => !versions.includes(one));
-      if (deployed !== undefined)
-        throw dataError(
-          'MESH_ERR_DATA_COPY',
-          `${deployed.split(' ')[0]} was deployed while the data was being copied.`,
-          { hint: 'Run the backup again.' },
-        );
+      for (const [name, now] of await this.#versions())
+        if (now !== versions.get(name)) {
+          const message = `${name} was deployed while its data was being copied.`;
+          skipped.set(
+            name,
+            dataError('MESH_ERR_DATA_COPY', message, { hint: 'Run the backup again.' }),
+          );
+          await rm(join(folder, 'data', name), { recursive: true, force: true });
+        }
       const about = { ...FORMATS, mesh: meshIdOf(this.#mesh.paths) ?? '', release: VERSION };
       if (skipped.size === 0) return { ...(await restic.save(folder, about)), data };
       // The backup fails, but one app's fault must not leave the other apps without a recent copy.
@@ -243,11 +245,14 @@ export class Backups {
     }
   }
 
-  async #versions(): Promise<readonly string[]> {
-    const names = await this.#data.apps();
-    const apps = (await Promise.all(names.map((name) => usersOf(this.#mesh.fabric, name)))).flat();
-    return Promise.all(
-      apps.map(async (app) => `${app} ${(await this.#mesh.fabric.plan(app))?.digest}`),
-    );
+  /** Returns, for each volume, the versions of the apps that use it. */
+  async #versions(): Promise<ReadonlyMap<string, string>> {
+    const { fabric } = this.#mesh;
+    const versions = new Map<string, string>();
+    for (const name of await this.#data.apps()) {
+      const plans = await Promise.all((await usersOf(fabric, name)).map((app) => fabric.plan(app)));
+      versions.set(name, plans.map((plan) => plan?.digest).join());
+    }
+    return versions;
   }
 }

@@ -1,17 +1,19 @@
 /** Checks that prevent a deployment from silently losing data. */
+import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { lstat, mkdir, readdir, rm } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { mkdir, readdir, rm } from 'node:fs/promises';
+import { join } from 'node:path';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import { REMOVED_MACHINE } from '../../../machines/workload/plan.ts';
 import { dataNameOf, manifestFor } from '../../../machines/workload/ties.ts';
 import { instanceFolder } from '../../system/home.ts';
+import { rightsOn } from '../../workload/data/app-rights.ts';
+import { openCopier } from '../../workload/data/copier.ts';
 import { missingData, missingDataHint, dataError } from '../../workload/data/errors.ts';
 import { dataHomeOf, dataNameIn } from '../../workload/data/names.ts';
 import { checkData } from '../../workload/data/records.ts';
-import { copyDatabase, isDatabase } from '../../workload/data/snapshot.ts';
 import { APP_FOLDER } from '../../workload/spore/unpacked.fs.ts';
 import type { MeshParts } from '../compose.ts';
 import { ANSWER_MS } from '../servers/broadcast.ts';
@@ -25,7 +27,8 @@ const ENTRIES_MAX = 5_000;
 const PACKAGES = /^(?:node_modules|\.?venv|vendor|__pycache__|\.next|\.cache)$/;
 const DATABASE = /\.(?:db3?|sqlite3?)$/;
 const RESCUES_KEPT = 10;
-const BUSY_MS = 200;
+/** A deployment waits for the copy. */
+const RESCUE_TIMEOUT_MS = 300_000;
 
 /** Returns a package's manifest, or undefined if the package is missing or damaged. */
 export const manifestOf = (
@@ -139,9 +142,27 @@ export async function rescueHere(mesh: MeshParts, app: string): Promise<string[]
   for (const { instance, digest, role } of await mesh.fabric.instances({ app })) {
     const folder = instanceFolder(mesh.paths, instance);
     const own = join(folder, existsSync(join(folder, 'files')) ? 'files' : 'home');
-    const found = role === 'active' ? await writtenDatabases(own, join(folder, APP_FOLDER)) : [];
-    if (found.length === 0 || (await manifestOf(mesh, digest))?.data === false) continue;
-    const saved = await rescue(mesh, { app, instance }, own, found).then(
+    const candidates = role === 'active' ? await databaseNames(own) : [];
+    if (candidates.length === 0 || (await manifestOf(mesh, digest))?.data === false) continue;
+    const packed = join(folder, APP_FOLDER);
+    // If the mesh is killed, its next start removes this directory like that of an old instance.
+    const staging = join(mesh.paths.instances, `rescue.${randomBytes(8).toString('hex')}`);
+    await using copier = await openCopier(
+      {
+        from: own,
+        rights: rightsOn(mesh.paths, own),
+        staging,
+        ...(existsSync(packed) && { packed }),
+      },
+      AbortSignal.timeout(RESCUE_TIMEOUT_MS),
+    );
+    const found = await copier.call('writtenDatabases', candidates);
+    if (found.length === 0) continue;
+    const saved = await rescue(mesh, { app, instance }, async () => {
+      await copier.call('copyDatabases', found);
+      await copier.moveTo(join(staging, 'done'));
+      return join(staging, 'done');
+    }).then(
       (file) => `A copy was saved to ${file}; restore it with \`mesh data import\`.`,
       (error: unknown) => `Saving a copy failed: ${(error as Error).message}.`,
     );
@@ -154,10 +175,10 @@ export async function rescueHere(mesh: MeshParts, app: string): Promise<string[]
 }
 
 /**
- * Finds the databases that differ from the packaged ones. Symbolic links, such as those made for
- * `keep`, are not followed.
+ * Lists the files that are named like databases, so that most deployments need no copier. Symbolic
+ * links, such as those made for `keep`, are skipped. The copier verifies each name.
  */
-async function writtenDatabases(own: string, packed: string): Promise<string[]> {
+async function databaseNames(own: string): Promise<string[]> {
   const found = [];
   const folders = existsSync(own) ? [''] : [];
   let seen = 0;
@@ -165,16 +186,8 @@ async function writtenDatabases(own: string, packed: string): Promise<string[]> 
     for (const entry of await readdir(join(own, folder), { withFileTypes: true })) {
       if (++seen > ENTRIES_MAX) return found;
       const path = join(folder, entry.name);
-      const file = join(own, path);
       if (entry.isDirectory() && !PACKAGES.test(entry.name)) folders.push(path);
-      if (!entry.isFile() || !DATABASE.test(path) || !(await isDatabase(file))) continue;
-      const hasLog = existsSync(`${file}-wal`) && (await lstat(`${file}-wal`)).size > 0;
-      const { execa } = await import('execa');
-      if (
-        hasLog ||
-        (await execa('cmp', ['-s', file, join(packed, path)], { reject: false })).failed
-      )
-        found.push(path);
+      if (entry.isFile() && DATABASE.test(path)) found.push(path);
     }
   return found;
 }
@@ -182,24 +195,17 @@ async function writtenDatabases(own: string, packed: string): Promise<string[]> 
 async function rescue(
   { paths, clock }: MeshParts,
   { app, instance }: { readonly app: string; readonly instance: string },
-  own: string,
-  databases: readonly string[],
+  copyDatabases: () => Promise<string>,
 ): Promise<string> {
   const folder = join(paths.home, 'rescued', app);
   const copy = join(
     folder,
     `${new Date(clock.now()).toISOString().replaceAll(':', '-')}-${instance}`,
   );
-  try {
-    for (const path of databases) {
-      await mkdir(dirname(join(copy, path)), { recursive: true, mode: 0o700 });
-      await copyDatabase(join(own, path), join(copy, path), BUSY_MS);
-    }
-    const { execa } = await import('execa');
-    await execa('tar', ['-czf', `${copy}.tar.gz`, '-C', copy, '.']);
-  } finally {
-    await rm(copy, { recursive: true, force: true });
-  }
+  const databases = await copyDatabases();
+  await mkdir(folder, { recursive: true, mode: 0o700 });
+  const { execa } = await import('execa');
+  await execa('tar', ['-czf', `${copy}.tar.gz`, '-C', databases, '.']);
   for (const name of (await readdir(folder)).toSorted().slice(0, -RESCUES_KEPT))
     await rm(join(folder, name), { recursive: true, force: true });
   return `${copy}.tar.gz`;

@@ -3,16 +3,18 @@
  * updated only once all data is here and synced to disk. If a process is killed before that, the
  * data stays where it was and the move resumes at the next start.
  */
-import { rename, rm } from 'node:fs/promises';
+import { rename } from 'node:fs/promises';
 import type { ServerResponse } from 'node:http';
 import { join } from 'node:path';
 import { isName } from '../../../machines/kernel/ids.ts';
 import type { DataHome } from '../../../machines/workload/plan.ts';
 import { syncFolder } from '../../system/durable.ts';
 import { ensureDataFolder } from '../../workload/data-folder.fs.ts';
+import { adoptData } from '../../workload/data/incoming.ts';
 import { usersOf } from '../../workload/data/names.ts';
 import { checkData, recordData, removeData } from '../../workload/data/records.ts';
 import type { InstanceView } from '../../workload/mesh-status.ts';
+import { removeAppFiles } from '../../workload/remove-app-files.ts';
 import type { MeshParts } from '../compose.ts';
 import { fetchFolder, sendFolder } from './transfer.ts';
 import { machineError } from '../servers/errors.ts';
@@ -69,16 +71,17 @@ export class DataMoves {
       if ((await links.json<InstanceView[]>(from, `/instances?app=${user}`)).length > 0) return;
     ensureDataFolder(paths);
     const [data, next] = [join(paths.data, app), join(paths.data, `.move-${app}`)];
-    await rm(next, { recursive: true, force: true });
+    await removeAppFiles(next);
     try {
       await fetchFolder(this.#mesh, { machine: from, path: `/data/${app}` }, next, signal);
+      await adoptData(paths.home, app, next);
       // Flush everything to disk before recording the new location.
       const { execa } = await import('execa');
       await execa('sync', ['-f', next]);
-      await rm(data, { recursive: true, force: true });
+      await removeAppFiles(data);
       await rename(next, data);
     } finally {
-      await rm(next, { recursive: true, force: true });
+      await removeAppFiles(next);
     }
     await syncFolder(paths.data);
     await recordData(paths, app);
@@ -105,7 +108,7 @@ export class DataMoves {
     if ((await Promise.all(users.map((user) => jobRuns.end(user)))).includes(false))
       throw machineError('MESH_ERR_MACHINE_DATA', `A job still uses the data of ${app}.`);
     checkData(paths, app);
-    await sendFolder(join(paths.data, app), response);
+    await sendFolder(paths, join(paths.data, app), response);
     return undefined;
   }
 

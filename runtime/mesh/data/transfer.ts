@@ -1,13 +1,14 @@
 /** Directory transfers and long-running calls between the servers of a mesh. */
 import { createHash, type Hash } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { mkdir } from 'node:fs/promises';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { Transform } from 'node:stream';
 import { json } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
+import { rightsOn, toolIn } from '../../workload/data/app-rights.ts';
 import { dataError } from '../../workload/data/errors.ts';
+import { unpackInto } from '../../workload/data/incoming.ts';
 import type { MeshParts } from '../compose.ts';
 import { machineError } from '../servers/errors.ts';
 import type { MachineCall } from '../servers/machine-links.ts';
@@ -95,12 +96,18 @@ export const answering =
  * Streams a directory as a tar archive with a checksum trailer. A missing directory is sent as an
  * empty one.
  */
-export async function sendFolder(folder: string, response: ServerResponse): Promise<void> {
+export async function sendFolder(
+  paths: MeshParts['paths'],
+  folder: string,
+  response: ServerResponse,
+): Promise<void> {
   const { execa } = await import('execa');
   const hash = createHash('sha256');
+  const { file, args, options } = existsSync(folder)
+    ? await toolIn(rightsOn(paths, folder), folder, ['tar', '-c', '.'])
+    : { file: 'tar', args: ['-c', '-T', '/dev/null'], options: {} };
   response.writeHead(200, { trailer: CHECKSUM });
-  const source = existsSync(folder) ? ['-C', folder, '.'] : ['-T', '/dev/null'];
-  const tar = execa('tar', ['-c', ...source], { stdin: 'ignore', buffer: false });
+  const tar = execa(file, args, { ...options, extendEnv: false, stdin: 'ignore', buffer: false });
   await Promise.all([pipeline(tar.stdout, hashing(hash), response, { end: false }), tar]);
   response.addTrailers({ [CHECKSUM]: hash.digest('hex') });
   response.end();
@@ -114,12 +121,14 @@ export async function fetchFolder(
   signal: AbortSignal,
 ): Promise<void> {
   const { execa } = await import('execa');
-  await mkdir(folder, { mode: 0o700 });
-  const answer = await open(mesh, machine, path, { signal });
-  const hash = createHash('sha256');
   // Without --ignore-zeros, tar exits at the end of the archive, which closes the response before
   // the checksum arrives.
-  const tar = execa('tar', ['-xp', '--ignore-zeros', '-C', folder, '--no-same-owner'], {
+  const { file, args, options } = await unpackInto(folder, '--ignore-zeros');
+  const answer = await open(mesh, machine, path, { signal });
+  const hash = createHash('sha256');
+  const tar = execa(file, args, {
+    ...options,
+    extendEnv: false,
     cancelSignal: signal,
     stdout: 'ignore',
   });

@@ -5,6 +5,7 @@
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
+import { createListenerCheck } from '../../workload/process/listener-check.ts';
 import type { MeshParts } from '../compose.ts';
 import { connectControl } from '../control/client.ts';
 import type { LogRequest, MeshControl } from '../control/mesh-control.ts';
@@ -34,6 +35,12 @@ export async function serveMachines(
   if (machines === undefined) return;
   let inspectorPort: number | undefined;
   let lastRecords: readonly InstanceRecord[] | undefined;
+  const recordsOf = async (app: string): Promise<readonly InstanceRecord[]> =>
+    lastRecords?.filter((one) => one.app === app) ?? parts.fabric.instances({ app });
+  const check = createListenerCheck({
+    processOf: async (app, name) =>
+      (await recordsOf(app)).find((one) => one.instance === instanceIn(name))?.process ?? undefined,
+  });
   await machines.serve({
     ends: new Map([
       [EXEC, (socket) => void execFor(socket, (...asked) => execInApp(parts, ...asked))],
@@ -48,14 +55,15 @@ export async function serveMachines(
       }),
     find: async (instance) => {
       if (instance === INSPECTOR && inspectorPort) return { instance, port: inspectorPort };
+      const app = instanceIn(instance).replace(/-[^-]*$/, '');
       // The name refers to an additional port of an instance.
       if (instance.includes('+')) {
         const port = parts.services.furtherPort(instance);
-        return port === undefined ? undefined : { instance: instanceIn(instance), port };
+        if (port === undefined) return undefined;
+        const isListening = () => check({ app, instance, port });
+        return { instance: instanceIn(instance), port, isListening };
       }
-      const app = instance.slice(0, instance.lastIndexOf('-'));
-      const records =
-        lastRecords?.filter((one) => one.app === app) ?? (await parts.fabric.instances({ app }));
+      const records = await recordsOf(app);
       // Fall back to any active instance: without etcd, other servers do not learn which instance
       // replaced a crashed one.
       const found =
@@ -64,7 +72,9 @@ export async function serveMachines(
       if (!found?.port) return undefined;
       const { socket } = await parts.files.settings(found.digest, found.instance);
       const host = found.process && (await parts.ports.ownPorts?.hostOf(found.process, found.port));
-      return { instance: found.instance, host: host ?? undefined, port: found.port, socket };
+      const place = { instance: found.instance, host: host ?? '127.0.0.1', port: found.port };
+      if (socket !== undefined) return { ...place, socket };
+      return { ...place, isListening: () => check({ app, ...place }) };
     },
     routes: {
       instances: ({ url }) => {

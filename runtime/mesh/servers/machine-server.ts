@@ -16,6 +16,7 @@ import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { NOBODY_LISTENS } from '../../edge/upstream-tls.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import { requestUrl } from '../../system/untrusted-input.ts';
+import { viaAppSocket } from '../../system/socket/app-socket.ts';
 import { machineError } from './errors.ts';
 import { offerMachineSocket, openMachineSocket } from './machine-socket.ts';
 import { MACHINE_PORT, type MachineIdentity } from './machine-identity.ts';
@@ -55,6 +56,8 @@ export interface MachineQuestion {
 export type MachineRoute = (question: MachineQuestion) => Promise<unknown>;
 
 interface FoundInstance {
+  /** Whether a connection that was just opened has reached the instance and not another process. */
+  readonly isListening?: () => boolean | Promise<boolean>;
   readonly instance: string;
   readonly port: number;
   /** Default: 127.0.0.1. */
@@ -241,11 +244,21 @@ export class MachineServer {
       return;
     }
     const { instance, port, socket: path } = found;
-    const place = path === undefined ? { host: found.host ?? '127.0.0.1', port } : { path };
-    const local = connect({ ...place, noDelay: true, allowHalfOpen: true });
+    const how = { noDelay: true, allowHalfOpen: true };
+    const local =
+      path === undefined
+        ? connect({ ...how, host: found.host ?? '127.0.0.1', port })
+        : viaAppSocket(path, (own) => connect({ ...how, path: own }));
     this.#tunnels.set(instance, (this.#tunnels.get(instance) ?? 0) + 1);
     let isReached = false;
-    local.once('connect', () => (isReached = true));
+    const join = (isOwn: boolean): void => {
+      if (!isOwn || local.destroyed) return void local.destroy();
+      isReached = true;
+      if (first.length > 0) local.write(first);
+      socket.pipe(local).pipe(socket);
+    };
+    const check = async (): Promise<boolean> => (await found.isListening?.()) ?? true;
+    local.once('connect', () => void check().then(join, () => join(false)));
     local.once('close', () => {
       const left = (this.#tunnels.get(instance) ?? 1) - 1;
       if (left === 0) this.#tunnels.delete(instance);
@@ -256,8 +269,6 @@ export class MachineServer {
     socket.allowHalfOpen = true;
     local.on('error', () => local.destroy());
     socket.once('close', () => local.destroy());
-    if (first.length > 0) local.write(first);
-    socket.pipe(local).pipe(socket);
     if (socket.alpnProtocol !== TOLD_TUNNEL_PROTOCOL) return;
     this.#requests.add(socket);
     socket.once('close', () => this.#requests.delete(socket));

@@ -1,8 +1,9 @@
 /**
  * Service discovery. Each app with a port gets a stable address on every server, published as
  * MESH_SERVICE_NAME. The mesh listens on that address and passes HTTP to the edge and everything
- * else to `Relays`. The exception is a single-instance TCP service, which listens on the address
- * itself on its own server, so that its connections survive a restart of the mesh.
+ * else to `Relays`. The mesh never releases the address, so no other app can take it. The exception
+ * is a TCP service in `directServices`, which listens on the address itself on its own server, so
+ * that its connections survive a restart of the mesh.
  */
 import { once } from 'node:events';
 import { unwatchFile, watchFile } from 'node:fs';
@@ -24,8 +25,10 @@ import type { AddressTls } from '../../coordinator/client/address-tls.ts';
 import type { RoutingTable } from '../../edge/routing-table.ts';
 import type { HomePaths } from '../../system/home.ts';
 import { MACHINE_HOSTS, writeHosts } from '../../workload/hosts-file.fs.ts';
+import { createListenerCheck } from '../../workload/process/listener-check.ts';
 import { listeningPorts } from '../../workload/process/tcp-listeners.ts';
 import { KeptPorts, inCapitals } from '../../workload/services.fs.ts';
+import { dropServiceSockets, listenAsService } from './service-sockets.ts';
 import { Relays, type RelayOptions } from './tcp-proxy.ts';
 
 /** The retry interval for an address that an instance has not released yet. */
@@ -51,8 +54,10 @@ export interface ServicesOptions extends Pick<RelayOptions, 'machines'> {
   readonly picker: PortPicker;
   readonly clock: Clock;
   readonly warn: Warn;
-  /** Whether a previous runtime may still be listening on the addresses. */
-  readonly hasPredecessor: boolean;
+  /** Set if a previous runtime may be listening on the addresses until it resolves. */
+  readonly predecessorDrained: Promise<void> | undefined;
+  /** See `MeshOptions.directServices`. */
+  readonly directServices: readonly string[] | null;
   /**
    * Adds TLS on behalf of a caller or an app that does not use it. Absent without a Coordinator.
    */
@@ -62,9 +67,15 @@ export interface ServicesOptions extends Pick<RelayOptions, 'machines'> {
 /** With `direct`, the instance listens on the address itself. */
 type RoutingMode = 'edge' | 'relay' | 'direct';
 
-function routingModeOf({ strategy, max }: Plan, { type, port, serve }: SporeManifest): RoutingMode {
+function routingModeOf(
+  { strategy, max }: Plan,
+  { type, port, serve }: SporeManifest,
+  mayBeDirect: boolean,
+): RoutingMode {
   if (type !== 'tcp') return serve === undefined ? 'edge' : 'relay';
-  return port === undefined && strategy === 'stop_first' && max <= 1 ? 'direct' : 'relay';
+  return mayBeDirect && port === undefined && strategy === 'stop_first' && max <= 1
+    ? 'direct'
+    : 'relay';
 }
 
 /** The service name of an app's additional port, which is routed like a separate app. */
@@ -94,12 +105,20 @@ export class Services implements PortPicker, Routes {
   readonly #inTurn = serialize();
   #next: Promise<void> | undefined;
   #retry: TimerId;
+  #hasPredecessor: boolean;
 
   constructor(options: ServicesOptions) {
     this.#options = options;
+    this.#hasPredecessor = options.predecessorDrained !== undefined;
+    void options.predecessorDrained?.then(() => (this.#hasPredecessor = false));
     this.#ports = new KeptPorts(options.paths.services, options.picker);
     this.#relays = new Relays({
       ...options,
+      isListening: createListenerCheck({
+        processOf: async (app, name) =>
+          (await options.fabric.instances({ app })).find((one) => one.instance === name)?.process ??
+          undefined,
+      }),
       endpointsOf: (app) =>
         this.#modes.get(app)?.plan.intent === 'run' ? this.#endpointsOf(app) : undefined,
     });
@@ -133,6 +152,9 @@ export class Services implements PortPicker, Routes {
       }),
     );
     await this.#reconcileAll(OPEN_WAIT_MS);
+    dropServiceSockets((port) =>
+      this.#ports.names().some((name) => this.#ports.get(name) === port),
+    );
   }
 
   /** Runs `#reconcile` once the packages of all plans have been read, or after `waitMs`. */
@@ -372,6 +394,10 @@ export class Services implements PortPicker, Routes {
     return this.#endpoints.get(app) ?? [];
   }
 
+  #mayBeDirect(app: string): boolean {
+    return this.#options.directServices?.includes(app) ?? this.#ports.isFromEarlierRelease(app);
+  }
+
   #findModes(): void {
     const before = this.#modes;
     this.#modes = new Map();
@@ -386,7 +412,10 @@ export class Services implements PortPicker, Routes {
         continue;
       }
       if (manifest.type !== 'worker' && manifest.schedule === undefined)
-        this.#modes.set(plan.app, { plan, way: routingModeOf(plan, manifest) });
+        this.#modes.set(plan.app, {
+          plan,
+          way: routingModeOf(plan, manifest, this.#mayBeDirect(plan.app)),
+        });
       for (const name of Object.keys(manifest.ports ?? {}))
         this.#modes.set(portService(plan.app, name), { plan, way: 'edge' });
     }
@@ -399,8 +428,8 @@ export class Services implements PortPicker, Routes {
     way: RoutingMode,
     isTaken: (port: number) => boolean,
   ): Promise<void> {
-    const { fabric, machines, clock, hasPredecessor } = this.#options;
-    const port = this.#ports.get(name) ?? (await this.#ports.assign(name));
+    const { fabric, machines, clock, predecessorDrained } = this.#options;
+    const port = this.#ports.get(name) ?? (await this.#ports.assignFirst(name));
     const isElsewhere = async (): Promise<boolean> =>
       (await fabric.assignments(app)).every(({ node }) => machines?.machineOf(node) !== undefined);
     const isOnOtherPort = this.#endpointsOf(app).some(({ url }) => !url.endsWith(`:${port}`));
@@ -408,15 +437,17 @@ export class Services implements PortPicker, Routes {
       way !== 'direct' || isOnOtherPort || (intent === 'run' && (await isElsewhere()));
     if (!isWanted) return this.#closeListener(name);
     if (this.#listeners.has(name)) return;
-    if (await this.#isHeld(app, port)) {
+    const retry = (): void => {
       clock.clearTimeout(this.#retry);
       this.#retry = clock.setTimeout(() => void this.#reconcile(), RETRY_MS);
-      return;
-    }
+    };
+    if (await this.#isHeld(app, port)) return retry();
     // Check explicitly: with `reusePort`, a mesh running from a copy of the state directory would
     // share the port without an error.
-    if ((!hasPredecessor && isTaken(port)) || !(await this.#listen(name, port)))
-      await this.#listen(name, await this.#move(name));
+    const isFree = predecessorDrained !== undefined || !isTaken(port);
+    if (isFree && (await this.#listen(name, port))) return;
+    if (this.#hasPredecessor) return retry();
+    await this.#listen(name, await this.#move(name));
   }
 
   /** Whether a local instance of the app holds the port. */
@@ -451,13 +482,7 @@ export class Services implements PortPicker, Routes {
       return this.#options.tls.accept(socket, { app, port, speaksTls }, pass);
     });
     listener.maxConnections = CONNECTIONS_MAX;
-    try {
-      // `reusePort` lets the next runtime listen before this one stops.
-      await once(listener.listen({ host: '127.0.0.1', port, reusePort: true }), 'listening');
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === 'EADDRINUSE') return false;
-      throw error;
-    }
+    if (!(await listenAsService(listener, port, this.#hasPredecessor))) return false;
     listener.on('error', (error) => this.#options.warn(`accepting a connection to ${name}`, error));
     this.#listeners.set(name, listener);
     return true;
@@ -465,6 +490,7 @@ export class Services implements PortPicker, Routes {
 
   /** Stops listening. Accepted connections stay open. */
   #closeListener(name: string): void {
+    dropServiceSockets((port) => port !== this.#ports.get(name));
     this.#listeners.get(name)?.close();
     this.#listeners.delete(name);
   }

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { pause, type Clock } from '../../../machines/kernel/clock.ts';
 import type { Endpoint } from '../../../machines/workload/plan.ts';
+import type { createListenerCheck } from '../../workload/process/listener-check.ts';
 import type { Servers } from '../servers/servers.ts';
 
 /** How long a connection waits for an instance, for example during a replacement. */
@@ -15,6 +16,7 @@ const QUIET_MS = 250;
 export interface RelayOptions {
   readonly clock: Clock;
   readonly machines: Pick<Servers, 'machineOf' | 'links'> | undefined;
+  readonly isListening: ReturnType<typeof createListenerCheck>;
   /** The endpoints that serve an app now, or undefined if it is not worth waiting for one. */
   readonly endpointsOf: (app: string) => readonly Endpoint[] | undefined;
 }
@@ -70,8 +72,8 @@ export class Relays {
     );
   }
 
-  async #connect({ node, instance, url }: Endpoint): Promise<Socket | undefined> {
-    const { machines } = this.#options;
+  async #connect({ app, node, instance, url }: Endpoint): Promise<Socket | undefined> {
+    const { machines, isListening } = this.#options;
     const machine = machines?.machineOf(node);
     const host = url.includes('[::1]') ? '::1' : '127.0.0.1';
     const port = Number(url.slice(url.lastIndexOf(':') + 1));
@@ -87,12 +89,14 @@ export class Relays {
     try {
       const signal = AbortSignal.timeout(CONNECT_TIMEOUT_MS);
       await once(socket, machine === undefined ? 'connect' : 'secureConnect', { signal });
-      return socket;
+      // Another process may have taken the port of an instance that has just exited.
+      if (machine !== undefined || (await isListening({ app, instance, host, port })))
+        return socket;
     } catch {
       // Nothing was sent, so it is safe to try the next endpoint.
-      socket.destroy();
-      return undefined;
     }
+    socket.destroy();
+    return undefined;
   }
 
   #join(relay: Relay, upstream: Socket): void {

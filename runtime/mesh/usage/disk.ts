@@ -3,6 +3,7 @@
  * delayed.
  */
 import { execFile } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { withTimeout } from '../../../machines/kernel/clock.ts';
@@ -10,6 +11,7 @@ import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { dataNameOf } from '../../../machines/workload/ties.ts';
 import type { AppDisk, VersionDisk } from '../../inspector/ui/views.types.ts';
 import { instanceFolder } from '../../system/home.ts';
+import { rightsOn, toolIn } from '../../workload/data/app-rights.ts';
 import { partsOf } from '../../workload/logs/log-rotation.ts';
 import { unpackedIn, unpackedName } from '../../workload/spore/unpacked.fs.ts';
 import type { MeshParts } from '../compose.ts';
@@ -84,8 +86,7 @@ export class Disk {
     const places = versions.map(({ plan, plan: { app }, versions: own }) => ({
       app,
       isProcess: plan.ties?.partOf !== undefined,
-      // The trailing `/.` follows a symbolic link to another disk.
-      data: `${join(paths.data, dataNameOf(plan))}/.`,
+      data: join(paths.data, dataNameOf(plan)),
       logs: [join(paths.logs, app), ...partsOf(join(paths.access, `${app}.log`))],
       versions: [...own].map(([digest, version]) => ({
         digest,
@@ -99,10 +100,11 @@ export class Disk {
     }));
     const all = places.flatMap((one) => one.versions);
     const fixed = await this.#fixedBytes(all.flatMap(({ packed, unpacked }) => [packed, unpacked]));
-    const changing = await this.#bytesOf([
-      ...all.flatMap(({ copies }) => copies),
-      ...places.flatMap(({ data, logs }) => [data, ...logs]),
-    ]);
+    const changing = new Map(await this.#bytesOf(places.flatMap(({ logs }) => logs)));
+    for (const copy of all.flatMap(({ copies }) => copies))
+      changing.set(copy, await this.#appBytesOf(copy, join(copy, 'home')));
+    for (const data of new Set(places.map((one) => one.data)))
+      changing.set(data, await this.#appBytesOf(data, data));
     const bytes = (...wanted: string[]): number =>
       sum(wanted, (path) => fixed.get(path) ?? changing.get(path) ?? 0);
     const apps = places.map(({ app, isProcess, data, logs, versions }) =>
@@ -133,12 +135,26 @@ export class Disk {
     return this.#fixed;
   }
 
+  /** Measures a directory that an app can change, as the owner of `owned`. */
+  async #appBytesOf(folder: string, owned: string): Promise<number> {
+    try {
+      if (!existsSync(folder)) return 0;
+      const tool = await toolIn(rightsOn(this.#parts.paths, owned), folder, ['du', '-sk', '.']);
+      return (Number.parseInt(await du(tool, this.#ending.signal), 10) || 0) * 1_024;
+    } catch (error) {
+      // An instance may be removed at any time.
+      if (existsSync(folder)) throw error;
+      return 0;
+    }
+  }
+
   /** Missing and unreadable paths are omitted. */
   async #bytesOf(wanted: readonly string[]): Promise<ReadonlyMap<string, number>> {
     const bytes = new Map<string, number>();
     const paths = [...new Set(wanted)];
     for (let from = 0; from < paths.length; from += PATHS_MAX) {
-      const said = await du(paths.slice(from, from + PATHS_MAX), this.#ending.signal);
+      const args = ['-sk', ...paths.slice(from, from + PATHS_MAX)];
+      const said = await du({ file: 'du', args }, this.#ending.signal);
       for (const [, kib, path = ''] of said.matchAll(/^(\d+)\t(.*)$/gm))
         bytes.set(path, Number(kib) * 1_024);
     }
@@ -147,10 +163,13 @@ export class Disk {
 }
 
 /** Resolves to the output of `du`, even if some paths were unreadable. */
-const du = (paths: readonly string[], signal: AbortSignal): Promise<string> =>
+const du = (
+  { file, args, options }: { file: string; args: readonly string[]; options?: object },
+  signal: AbortSignal,
+): Promise<string> =>
   new Promise((resolve, reject) => {
-    const options = { signal, timeout: MEASURE_TIMEOUT_MS, maxBuffer: DU_BYTES_MAX };
-    execFile('du', ['-sk', ...paths], options, (cause, stdout) => {
+    const limits = { signal, timeout: MEASURE_TIMEOUT_MS, maxBuffer: DU_BYTES_MAX };
+    execFile(file, args, { ...options, ...limits, killSignal: 'SIGKILL' }, (cause, stdout) => {
       if (cause === null || typeof cause.code === 'number') resolve(stdout);
       else reject(new Error('du did not finish.', { cause }));
     });

@@ -1,6 +1,6 @@
 /** Mounts an app's persistent volume at the same path on every mesh. */
 import { existsSync } from 'node:fs';
-import { chmod, lchown, lstat, mkdir, readdir, realpath } from 'node:fs/promises';
+import { chmod, lstat, mkdir, readdir, realpath } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
@@ -10,6 +10,7 @@ import { ensureDataFolder, isDataOutside } from '../data-folder.fs.ts';
 import { appUser } from '../process/app-user.ts';
 import { isIn } from '../process/program.ts';
 import { findSandbox } from '../process/sandbox.ts';
+import { giveTree } from './incoming.ts';
 import { checkData, dataRecord, recordData } from './records.ts';
 
 type Paths = Pick<HomePaths, 'home' | 'data' | 'instances'>;
@@ -58,8 +59,7 @@ export async function ensureData(
   await mkdir(join(data, app), { recursive: true, mode: 0o700 });
   await recordData(paths, app);
   const from = await realpath(join(data, app));
-  // The runtime created or imported this directory, so no process of the app can be using it yet.
-  if (user !== null && (await lstat(from)).uid !== user) await giveTree(Buffer.from(from), user);
+  if (user !== null && (await lstat(from)).uid !== user) await giveTree(from, user);
   if (!(await canMountFor(user))) {
     // Mounts are unavailable, as in a container. Make the parent directories traversable; their
     // other entries are protected by their own modes.
@@ -82,11 +82,4 @@ export async function ensureData(
       });
   const [to = local, ...aliases] = places;
   return { from, to, aliases };
-}
-
-async function giveTree(path: Buffer, user: number): Promise<void> {
-  if ((await lstat(path)).isDirectory())
-    for (const name of await readdir(path, 'buffer'))
-      await giveTree(Buffer.concat([path, Buffer.from('/'), name]), user);
-  await lchown(path, user, user);
 }

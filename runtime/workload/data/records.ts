@@ -8,6 +8,7 @@ import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { writeFileAtomic } from '../../system/durable.ts';
 import type { HomePaths } from '../../system/home.ts';
+import { removeAppFiles } from '../remove-app-files.ts';
 import { missingData } from './errors.ts';
 
 type Paths = Pick<HomePaths, 'home' | 'data'>;
@@ -43,7 +44,7 @@ export async function recordData(paths: Paths, app: string, path?: string): Prom
 }
 
 export async function removeData(paths: Paths, app: string): Promise<void> {
-  await rm(join(paths.data, app), { recursive: true, force: true });
+  await removeAppFiles(join(paths.data, app));
   await rm(join(paths.home, 'rescued', app), { recursive: true, force: true });
   await rm(join(recordsIn(paths), app), { force: true });
 }

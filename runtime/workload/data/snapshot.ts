@@ -6,26 +6,15 @@
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import {
-  constants,
-  lstatSync,
-  readFileSync,
-  readdirSync,
-  statSync,
-  type BigIntStats,
-} from 'node:fs';
-import * as fs from 'node:fs/promises';
-import { join } from 'node:path';
-import { DatabaseSync, backup } from 'node:sqlite';
-import { setImmediate as turn, setTimeout as pause } from 'node:timers/promises';
-import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { constants, lstatSync, readFileSync, readdirSync, statSync } from 'node:fs';
+import { statfs } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import { orGone, readStat } from '../process/proc.ts';
+import { openCopier, type Copier, type CopyPlaces } from './copier.ts';
+import type { Phase } from './copy.worker.ts';
 import { dataError } from './errors.ts';
 
-/** https://www.sqlite.org/fileformat.html, "The Database Header". */
-const SQLITE_MAGIC = 'SQLite format 3\0';
-/** Matches the auxiliary files that SQLite keeps next to a database. */
-export const SQLITE_COMPANION = /-(?:wal|shm|journal)$/;
 /**
  * After this long the writers resume and the snapshot fails, because their clients would time out.
  */
@@ -35,42 +24,15 @@ const PAUSES_MAX = 3;
  * How long to keep resuming a writer that was paused between truncating a file and rewriting it.
  */
 const REWRITE_MS = 3_000;
-/**
- * Listing uses synchronous calls, because it runs while writers are paused and a thread pool round
- * trip per file would be slow. It yields after this many entries.
- */
-const ENTRIES_A_TURN = 256;
-/**
- * Two writes within one tick of the file system clock get the same timestamp. Some file systems
- * have a resolution of whole seconds.
- */
-const TICK_MS = { fine: 20, coarse: 2_000 };
 /** Disk space that a snapshot leaves free for apps on the same disk. */
 const SPARE_BYTES = 64 * 1024 ** 2;
 
-export interface SnapshotOptions {
+export interface SnapshotOptions extends Partial<Omit<CopyPlaces, 'from'>> {
   /** Returns the pids that may currently write to the directory. Default: none. */
   readonly writers?: () => Promise<readonly number[]>;
   readonly onPause?: (isPaused: boolean) => void;
   readonly signal?: AbortSignal;
 }
-
-/**
- * Keyed by relative path, parents first. Paths are raw bytes decoded as Latin-1, because file names
- * need not be UTF-8.
- */
-type Listing = ReadonlyMap<string, BigIntStats>;
-
-const at = (folder: string, path: string): Buffer =>
-  Buffer.concat([Buffer.from(`${folder}/`), Buffer.from(path, 'latin1')]);
-
-const stampOf = (stat: BigIntStats | undefined): string =>
-  stat?.isDirectory() ? 'folder' : `${stat?.ino} ${stat?.size} ${stat?.ctimeNs}`;
-
-const changes = (before: Listing, after: Listing): string[] =>
-  [...new Set([...before.keys(), ...after.keys()])].filter(
-    (path) => stampOf(before.get(path)) !== stampOf(after.get(path)),
-  );
 
 /**
  * Resolves to how long the writers were paused, in milliseconds. Skips sockets and pipes. Throws
@@ -81,24 +43,38 @@ export async function snapshot(
   to: string,
   options: SnapshotOptions = {},
 ): Promise<number> {
-  const { writers = async () => [], onPause, signal } = options;
-  await fs.mkdir(to, { recursive: true, mode: 0o700 });
-  const copy = new Copy(from, to, writers);
-  await checkRoom(await list(from), to);
-  if ((await copy.update('running', signal)).length === 0) return 0;
+  const { rights = { user: null, hidden: [] }, staging = `${to}.part`, signal } = options;
+  await using copier = await openCopier({ from, rights, staging }, signal);
+  await checkRoom(await copier.call('bytes'), staging);
+  const pausedMs = await copyConsistently(copier, from, options);
+  await copier.moveTo(to);
+  return pausedMs;
+}
+
+async function copyConsistently(
+  copier: Copier,
+  from: string,
+  { writers = async () => [], onPause, signal }: SnapshotOptions,
+): Promise<number> {
+  const update = async (phase: Phase): Promise<readonly string[]> => {
+    await copier.call('scan');
+    return copier.call('update', phase, mappedInodes(await writers()));
+  };
+  if ((await update('running')).length === 0) return 0;
   let pausedMs = 0;
   let changed: readonly string[] = [];
   for (let attempt = 0; attempt < PAUSES_MAX; attempt++) {
-    await copy.update('catching up', signal);
+    await update('catching up');
     const beganMs = performance.now();
     const late = AbortSignal.timeout(PAUSE_MS_MAX);
     const ending = AbortSignal.any(signal ? [late, signal] : [late]);
+    late.addEventListener('abort', copier.kill);
     onPause?.(true);
     try {
       const work = async (): Promise<readonly string[] | null> =>
         performance.now() - beganMs < REWRITE_MS && (await writers()).some(isRewriting)
           ? null
-          : copy.update('paused', ending);
+          : update('paused');
       let done = null;
       while (done === null) done = await whilePaused(writers, ending, work);
       changed = done;
@@ -113,11 +89,12 @@ export async function snapshot(
         },
       );
     } finally {
+      late.removeEventListener('abort', copier.kill);
       onPause?.(false);
     }
     pausedMs += Math.ceil(performance.now() - beganMs);
     if (changed.length > 0) continue;
-    await copy.mergeJournals();
+    await copier.call('mergeJournals');
     return pausedMs;
   }
   throw dataError(
@@ -126,165 +103,21 @@ export async function snapshot(
   );
 }
 
-class Copy {
-  readonly #from: string;
-  readonly #to: string;
-  readonly #writers: () => Promise<readonly number[]>;
-  #listing: Listing = new Map();
-  /** Paths to copy again regardless of their timestamps. */
-  #stale = new Set<string>();
-
-  constructor(from: string, to: string, writers: () => Promise<readonly number[]>) {
-    this.#from = from;
-    this.#to = to;
-    this.#writers = writers;
-  }
-
-  /**
-   * Copies everything that changed since the last call. Resolves to the paths that may have changed
-   * during the copy.
-   */
-  async update(
-    phase: 'running' | 'catching up' | 'paused',
-    signal?: AbortSignal,
-  ): Promise<string[]> {
-    const now = await list(this.#from);
-    const isCoarse =
-      now.size > 0 && now.values().every(({ ctimeNs }) => ctimeNs % 1_000_000_000n === 0n);
-    await pause(isCoarse ? TICK_MS.coarse : TICK_MS.fine);
-    const mapped = mappedInodes(await this.#writers());
-    const due = new Set([...changes(this.#listing, now), ...this.#stale]);
-    // Remove children first, and before creating any symlink, so that no path is resolved through a
-    // symlink.
-    for (const path of [...this.#listing.keys()].toReversed())
-      if (due.has(path)) await fs.rm(at(this.#to, path), { recursive: true, force: true });
-    this.#listing = now;
-    this.#stale = new Set();
-    const databases = new Set<string>();
-    const isOfDatabase = (path: string): boolean =>
-      databases.has(path.replace(SQLITE_COMPANION, ''));
-    for (const [path, stat] of now) {
-      signal?.throwIfAborted();
-      if (!due.has(path) && !mapped.has(stat.ino)) continue;
-      const [from, to] = [at(this.#from, path), at(this.#to, path)];
-      // A paused process may hold a lock on its database, so use SQLite only while the writers are
-      // running.
-      if (phase === 'running' && stat.isFile() && (await isDatabase(from))) databases.add(path);
-      const isSkipped = !due.has(path) || (isOfDatabase(path) && !databases.has(path));
-      const isCopied = isSkipped || (await copyEntry(from, to, stat, databases.has(path)));
-      if (!isCopied) databases.delete(path);
-      if (!isCopied || isOfDatabase(path) || (stat.isFile() && mapped.has(stat.ino)))
-        this.#stale.add(path);
-    }
-    const changed = changes(now, await list(this.#from));
-    return phase === 'paused'
-      ? changed
-      : [...changed, ...this.#stale].filter((path) => !isOfDatabase(path));
-  }
-
-  /** Merges each SQLite database with its journal into a single file. */
-  async mergeJournals(): Promise<void> {
-    const companions = [...this.#listing.keys()].filter((path) => SQLITE_COMPANION.test(path));
-    for (const [path, own] of Map.groupBy(companions, (one) => one.replace(SQLITE_COMPANION, ''))) {
-      const stat = this.#listing.get(path);
-      const [file, merged] = [at(this.#to, path), at(this.#to, `${path}.mesh-merged`)];
-      if (!stat?.isFile() || !(await isDatabase(file))) continue;
-      if (!(await copyEntry(file, merged, stat, true))) continue;
-      await fs.rename(merged, file);
-      for (const one of own) await fs.rm(at(this.#to, one), { force: true });
-    }
-  }
-}
-
-function ignoreGone(error: unknown): undefined {
-  if (codeOf(error) === 'ENOENT' || codeOf(error) === 'ENOTDIR') return undefined;
-  throw error;
-}
-
-async function list(folder: string): Promise<Listing> {
-  const found = new Map<string, BigIntStats>();
-  const visit = async (parent: string): Promise<void> => {
-    // Sorted, so that a database comes before its journal.
-    for (const name of (await fs.readdir(at(folder, parent), 'latin1')).toSorted()) {
-      const path = join(parent, name);
-      const stat = lstatSync(at(folder, path), { bigint: true, throwIfNoEntry: false });
-      if (found.size % ENTRIES_A_TURN === 0) await turn();
-      if (stat?.isFile() || stat?.isSymbolicLink() || stat?.isDirectory()) found.set(path, stat);
-      if (stat?.isDirectory()) await visit(path).catch(ignoreGone);
-    }
-  };
-  await visit('');
-  return found;
-}
-
-async function checkRoom(listing: Listing, to: string): Promise<void> {
-  const bytes = listing.values().reduce((sum, { size }) => sum + Number(size), 0);
-  const { bavail, bsize } = await fs.statfs(to);
+async function checkRoom(bytes: number, to: string): Promise<void> {
+  const { bavail, bsize } = await statfs(to);
   if (bytes + Math.min(bytes, SPARE_BYTES) <= bavail * bsize) return;
   const [needed, free] = [bytes, bavail * bsize].map((one) => Math.ceil(one / 1024 ** 2));
   throw dataError(
     'MESH_ERR_DATA_COPY',
-    `Not enough disk space in ${to}: the copy needs ${needed} MiB, but only ${free} MiB are free.`,
+    `Not enough disk space in ${dirname(to)}: the copy needs ${needed} MiB, but only ${free} MiB are free.`,
   );
 }
 
-/** Returns false if the entry no longer exists or SQLite cannot read it at the moment. */
-async function copyEntry(
-  from: Buffer,
-  to: Buffer,
-  stat: BigIntStats,
-  bySqlite: boolean,
-): Promise<boolean> {
-  try {
-    if (stat.isSymbolicLink()) await fs.symlink(await fs.readlink(from, 'buffer'), to);
-    else if (stat.isDirectory()) await fs.mkdir(to);
-    else if (bySqlite) await copyDatabase(from, to);
-    else await fs.copyFile(from, to, constants.COPYFILE_FICLONE);
-    if (!stat.isSymbolicLink())
-      await fs.chmod(to, (Number(stat.mode) & 0o777) | (stat.isDirectory() ? 0o700 : 0o400));
-    await fs.lutimes(to, stat.atime, stat.mtime);
-    return true;
-  } catch (error) {
-    if (codeOf(error) !== 'ERR_SQLITE_ERROR') ignoreGone(error);
-    await fs.rm(to, { force: true });
-    return false;
-  }
-}
-
-/**
- * Never call this on a database that this process has open: closing a file releases all of the
- * process's locks on it (fcntl(2)).
- */
-export async function isDatabase(path: string | Buffer): Promise<boolean> {
-  await using file = await fs
-    .open(path, constants.O_RDONLY | constants.O_NONBLOCK)
-    .catch(ignoreGone);
-  const head = Buffer.alloc(SQLITE_MAGIC.length);
-  await file?.read(head, 0, head.length, 0);
-  return head.toString('latin1') === SQLITE_MAGIC;
-}
-
-/**
- * Makes a consistent copy, even with concurrent writers. Blocks the thread for up to `busyMs` while
- * waiting for a lock.
- */
-export async function copyDatabase(
-  from: string | Buffer,
-  to: string | Buffer,
-  busyMs = 0,
-): Promise<void> {
-  using database = new DatabaseSync(from, { timeout: busyMs });
-  // Acquire the lock or fail now; `backup` would retry forever.
-  database.exec('BEGIN; PRAGMA schema_version');
-  // Copy all pages in one step. With several steps, a busy writer would keep restarting the backup.
-  await backup(database, to, { rate: 0x7fff_ffff });
-}
-
 /** Finds memory-mapped files, which can change without a new timestamp (mmap(2)). */
-function mappedInodes(pids: readonly number[]): ReadonlySet<bigint> {
+function mappedInodes(pids: readonly number[]): readonly string[] {
   const maps = pids.map((pid) => orGone(() => readFileSync(`/proc/${pid}/maps`, 'latin1')) ?? '');
   const shared = maps.join('').matchAll(/^\S+ .w.s \S+ \S+ (\d+)/gm);
-  return new Set(shared.map(([, inode = '']) => BigInt(inode)));
+  return [...new Set(shared.map(([, inode = '']) => inode))];
 }
 
 /**

@@ -4,10 +4,9 @@
  * restarts without being stored.
  */
 import { createHash } from 'node:crypto';
-import { constants, copyFileSync, existsSync, readFileSync, realpathSync, statSync } from 'node:fs';
-import { basename, dirname, isAbsolute, join } from 'node:path';
+import { constants, copyFileSync, lstatSync, readFileSync, realpathSync, statSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import type { ProcessSpec } from '../../../actors/workload/ports/process.ts';
-import type { Confinement } from '../../../machines/workload/confinement.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { isIn } from './program.ts';
 
@@ -44,7 +43,7 @@ function isMapped({ first, count }: typeof FREE): boolean {
  * Returns the topmost directory on the path that other users cannot enter, such as root's home, or
  * null if there is none.
  */
-function closedFolder(path: string): string | null {
+export function closedFolder(path: string): string | null {
   let closed = null;
   for (let folder = path; folder !== '/'; folder = dirname(folder))
     if ((statSync(folder).mode & 0o001) === 0) closed = folder;
@@ -68,53 +67,8 @@ export function reachable(file: string, { instance, confinement }: ProcessSpec):
         'Install bubblewrap, or install the program for all users.',
     );
   const copy = join(confinement.temp, 'node');
-  if (!existsSync(copy)) copyFileSync(file, copy, constants.COPYFILE_FICLONE);
+  // The app can write to this directory, so never write through an existing name.
+  if (lstatSync(copy, { throwIfNoEntry: false }) === undefined)
+    copyFileSync(file, copy, constants.COPYFILE_FICLONE | constants.COPYFILE_EXCL);
   return copy;
-}
-
-export interface ClosedPrograms {
-  /** Directories that the app's user cannot enter. */
-  readonly closed: readonly string[];
-  readonly needed: readonly string[];
-}
-
-/**
- * Finds the installations that a sandbox must expose: those of the program and its PATH entries
- * that are in a home directory, or in a directory that the sandbox replaces with a private one.
- */
-export function closedPrograms(
-  file: string,
-  path: string,
-  { user, hidden }: Confinement,
-): ClosedPrograms {
-  const hasMore = (folder: string) => [...TEMPORARY, ...hidden].some((one) => isIn(folder, one));
-  const closedOf = (folder: string) => (user === null ? null : closedFolder(folder));
-  const folders = [dirname(file), dirname(realpathSync(file)), ...path.split(':')].filter(
-    (folder) =>
-      isAbsolute(folder) &&
-      existsSync(folder) &&
-      !hidden.some((one) => isIn(one, folder)) &&
-      (TEMPORARY.some((one) => isIn(one, folder)) || closedOf(folder) !== null),
-  );
-  return {
-    closed: [...new Set(folders.flatMap((folder) => closedOf(folder) ?? []))],
-    needed: [...new Set(folders.flatMap((folder) => installationOf(folder, hasMore)))].filter(
-      (folder) => !hasMore(folder),
-    ),
-  };
-}
-
-/**
- * Never returns a whole home directory, because the files next to `~/bin` or `~/.local/bin` are
- * private.
- */
-function installationOf(programs: string, hasMore: (folder: string) => boolean): readonly string[] {
-  const around = dirname(programs);
-  const library = join(around, 'lib');
-  const isHome =
-    closedFolder(around) === around || basename(around) === '.local' || hasMore(around);
-  // The shims of pyenv and similar tools select among the versions installed next to them.
-  if (basename(programs) === 'shims' && !isHome) return [around];
-  if (!existsSync(library)) return [programs];
-  return isHome ? [programs, library] : [around];
 }

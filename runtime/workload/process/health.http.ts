@@ -8,6 +8,7 @@ import type {
 import { isIdentityFault, type UpstreamTls } from '../../edge/upstream-tls.ts';
 import type { Clock, TimerId } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { viaAppSocket } from '../../system/socket/app-socket.ts';
 
 /** A probe stops reading the response body after this many bytes. */
 export const HEALTH_BODY_BYTES_MAX = 64 * 1024;
@@ -147,7 +148,8 @@ class Attempt {
   #connect(): Socket {
     const { host = '127.0.0.1', port, socket: path, tlsApp } = this.#probe;
     if (tlsApp !== undefined) return this.#connectTls(tlsApp);
-    const socket = connect(path === undefined ? { host, port } : { path });
+    const socket =
+      path === undefined ? connect({ host, port }) : viaAppSocket(path, (own) => connect(own));
     socket.once('error', (error) => this.#refused(error));
     socket.once('connect', () => {
       this.#isRefused = false;

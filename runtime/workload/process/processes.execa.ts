@@ -46,6 +46,7 @@ import { findSandbox, sandboxArgs, sandboxedPid } from './sandbox.ts';
 import { createStartQueue } from './start-queue.ts';
 import { dropOwned, loopbackListeners, portsOf } from './tcp-listeners.ts';
 import { usageOf } from './usage.ts';
+import { howToShow, visibleName, visiblePrograms } from './visible-programs.ts';
 
 /** How long `reap` tries before it rejects. */
 const REAP_TIMEOUT_MS = 5_000;
@@ -228,7 +229,12 @@ async function launch(spec: ProcessSpec, options: LaunchOptions): Promise<Proces
   const folder = spec.confinement === undefined ? spec.cwd : dirname(spec.confinement.temp);
   try {
     using network = await openNetwork(markOf(spec), forwards, folder);
-    noteNetwork(spec, options);
+    // The log may contain an error from the first attempt.
+    const why =
+      taken.length === 0
+        ? 'the app exited before it was ready, possibly because its port is in use; retrying'
+        : 'a port that the app needs is in use; starting';
+    note(spec, options, `${why} in its own network namespace`);
     return await launchIn(network, spec, options);
   } catch (error) {
     const nobody = { pid: -1, startTicks: 0, bootId: readBootId(), token: spec.token };
@@ -237,19 +243,12 @@ async function launch(spec: ProcessSpec, options: LaunchOptions): Promise<Proces
   }
 }
 
-/**
- * Explains the network namespace in the instance's log, which may contain an error from the first
- * attempt.
- */
-function noteNetwork(spec: ProcessSpec, { onNoLog }: LaunchOptions): void {
+/** Writes a line from the mesh to the instance's log. */
+function note(spec: ProcessSpec, { onNoLog }: LaunchOptions, text: string): void {
   using opened = new DisposableStack();
   const [log] = openStreams(spec, opened, onNoLog);
   try {
-    const why =
-      spec.network?.taken.length === 0
-        ? 'the app exited before it was ready, possibly because its port is in use; retrying'
-        : 'a port that the app needs is in use; starting';
-    writeSync(log, `mesh: ${why} in its own network namespace\n`);
+    writeSync(log, `mesh: ${text}\n`);
   } catch (error) {
     onNoLog(spec.instance, error);
   }
@@ -261,6 +260,8 @@ async function launchIn(
   options: LaunchOptions,
 ): Promise<ProcessIdentity> {
   const command = await commandLineOf(spec, options, network);
+  for (const folder of command.invisible)
+    note(spec, options, `${folder} is on PATH, but apps cannot see it. ${howToShow(folder)}`);
   // Import lazily, so that a mesh without apps does not load execa's hundred modules.
   const { execa } = await import('execa');
   for (let attempt = 0; ; attempt++) {
@@ -549,6 +550,8 @@ interface LaunchCommand extends CommandLine {
    * Whether the sandbox starts the target program as a descendant instead of executing it in place.
    */
   readonly isSandboxed: boolean;
+  /** The directories on the app's PATH that its sandbox does not show. */
+  readonly invisible: readonly string[];
 }
 
 /** Whether the command line belongs to a wrapper shell that has not yet executed the program. */
@@ -567,7 +570,14 @@ export async function commandLineOf(
   const path = spec.env['PATH'] ?? PATH_DEFAULT;
   const isSandboxed = bwrap !== null && confinement !== undefined;
   const found = resolveProgram({ instance, command: spec.command, path, cwd });
-  const file = isSandboxed ? found : reachable(found, spec);
+  const file = isSandboxed ? visibleName(found, path, confinement) : reachable(found, spec);
+  const refused = isSandboxed ? visiblePrograms(file, path, confinement).refused : undefined;
+  if (refused?.program !== undefined)
+    throw processError(
+      'MESH_ERR_PROCESS_NOT_EXECUTABLE',
+      `Starting ${instance} failed: ${spec.command} is in ${refused.program}, which apps cannot see. ${howToShow(refused.program)}`,
+      { details: { instance, command: spec.command } },
+    );
   const steps: (readonly [string, ...string[]])[] = [[file, ...spec.args]];
   const user = confinement?.user ?? null;
   const given = { ...spec.env, MESH_TOKEN: spec.token };
@@ -592,7 +602,7 @@ export async function commandLineOf(
   if (tools.prlimit !== null) steps.unshift([tools.prlimit, `--locks=${markOf(spec)}`, '--']);
   const [first = file, ...args] = steps.flat();
   const names = steps.slice(0, -1).map(([tool]) => tool);
-  return { file: first, args, env, cwd, tools: names, isSandboxed };
+  return { file: first, args, env, cwd, tools: names, isSandboxed, invisible: refused?.path ?? [] };
 }
 
 const markOf = ({ env, token }: ProcessSpec): string => markText(env['MESH_HOME_ID'] ?? '', token);

@@ -14,9 +14,10 @@ import {
 import { dirname } from 'node:path';
 import { promisify } from 'node:util';
 import { DATA_PATH, type Confinement } from '../../../machines/workload/confinement.ts';
-import { TEMPORARY, closedPrograms } from './app-user.ts';
+import { TEMPORARY } from './app-user.ts';
 import { orGone } from './proc.ts';
 import { isIn, programOnPath } from './program.ts';
+import { visiblePrograms } from './visible-programs.ts';
 
 const execute = promisify(execFile);
 const TRIAL_TIMEOUT_MS = 10_000;
@@ -154,10 +155,7 @@ function foldersTo(path: string, empty: readonly string[]): string[] {
   return isMissing ? [...foldersTo(parent, empty), parent] : [];
 }
 
-/**
- * Returns the bubblewrap arguments that precede the program. `file` is always visible in the
- * sandbox, even if its directory is hidden.
- */
+/** Returns the bubblewrap arguments that precede the program. */
 export function sandboxArgs(
   confinement: Confinement,
   {
@@ -169,7 +167,7 @@ export function sandboxArgs(
   }: { cwd: string; file: string; path: string; diesWithParent: boolean; hasPerms: boolean },
 ): string[] {
   const { hidden, writable, temp, passwd, hosts, data } = confinement;
-  const { closed, needed } = closedPrograms(file, path, confinement);
+  const { closed, needed, isAlone } = visiblePrograms(file, path, confinement);
   const readable = [...confinement.readable, ...needed];
   const user = `/run/user/${process.getuid?.() ?? 0}`;
   const covered = [...closed, ...hidden, user].filter(
@@ -178,9 +176,7 @@ export function sandboxArgs(
       ![...TEMPORARY, ...closed].some((one) => one !== folder && isIn(one, folder)),
   );
   const empty = [...covered, ...TEMPORARY, SHARED_MEMORY];
-  const isHidden = empty.some((folder) => isIn(folder, file));
-  const isGiven = [...readable, ...writable].some((folder) => isIn(folder, file));
-  const read = [...readable, ...(isHidden && !isGiven ? [file] : [])].filter(existsSync);
+  const read = [...readable, ...(isAlone ? [file] : [])].filter(existsSync);
   const dataPaths = data ? [data.to, ...(data.aliases ?? [])] : [];
   // If bubblewrap created these implicitly, only root could access them.
   const parents = new Set(

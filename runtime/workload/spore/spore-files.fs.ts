@@ -7,7 +7,6 @@ import {
   mkdir,
   readFile,
   readdir,
-  rm,
   symlink,
   writeFile,
 } from 'node:fs/promises';
@@ -34,6 +33,7 @@ import { writeFileAtomic } from '../../system/durable.ts';
 import { instanceFolder, type HomePaths } from '../../system/home.ts';
 import { controlError } from '../../system/socket/errors.ts';
 import { moveDataOutside } from '../data-folder.fs.ts';
+import { hiddenFromApps } from '../data/app-rights.ts';
 import { ensureData } from '../data/mount.ts';
 import { hostsFor } from '../hosts-file.fs.ts';
 import { pathWithNode } from '../find-programs.ts';
@@ -41,6 +41,7 @@ import { createInstanceSockets } from '../instance-sockets.fs.ts';
 import { createLaunchSettings } from '../launch-settings.fs.ts';
 import { appUser } from '../process/app-user.ts';
 import { findSandbox } from '../process/sandbox.ts';
+import { removeAppFiles } from '../remove-app-files.ts';
 import type { SecretFiles } from '../secrets.fs.ts';
 import {
   APP_FOLDER,
@@ -63,6 +64,8 @@ export interface SporeFilesOptions {
   readonly tiesOf?: (app: string, restart: number) => Promise<Ties>;
   /** The apps that may run as root if their manifest requests it. Default: none. */
   readonly rootApps?: readonly string[];
+  /** See `Confinement.visible`. Default: none. */
+  readonly visibleDirs?: readonly string[];
 }
 
 export type Version = Pick<InstanceRecord, 'digest' | 'app'>;
@@ -220,7 +223,7 @@ async function removeOthers(
     for (const entry of found) {
       if (!entry.isDirectory() || entry.name.startsWith('@')) continue;
       if (keep.has(entry.name)) isNoneLeft = false;
-      else await rm(join(folder, entry.name), { recursive: true, force: true }).catch(onError);
+      else await removeAppFiles(join(folder, entry.name)).catch(onError);
     }
   }
   return isNoneLeft;
@@ -234,7 +237,7 @@ function confinementOf(
     own,
     socket,
     ...of
-  }: Pick<Confinement, 'user' | 'data' | 'hosts'> &
+  }: Pick<Confinement, 'user' | 'data' | 'hosts' | 'visible'> &
     Pick<Placed, 'files' | 'own'> & {
       readonly instance: string;
       readonly socket: string | null;
@@ -244,7 +247,7 @@ function confinementOf(
   const boundary = BOUNDARY.map(([name]) => join(instances, name));
   return {
     ...of,
-    hidden: [home, dirname(instances)],
+    hidden: hiddenFromApps({ home, instances }),
     readable: [...boundary, destDir, files, join(secretFiles, instance)],
     writable: [
       homeOf(destDir),
@@ -258,7 +261,7 @@ function confinementOf(
 }
 
 export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
-  const { paths, homeId, repo, secretFiles } = options;
+  const { paths, homeId, repo, secretFiles, visibleDirs: visible = [] } = options;
   const { instances, oldInstances } = paths;
   const sockets = createInstanceSockets(instances);
   const launchSettings = createLaunchSettings({
@@ -269,8 +272,7 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
   const remove = (instance: string): Promise<void> => {
     secretFiles.remove(instance);
     sockets.remove(instance);
-    // Retry, because the instance's processes may still be finishing writes.
-    return rm(instanceFolder(paths, instance), { recursive: true, force: true, maxRetries: 5 });
+    return removeAppFiles(instanceFolder(paths, instance));
   };
   return {
     async prepare({ instance, digest, app, restart }, signal) {
@@ -316,7 +318,16 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
         },
         folder: cwd,
         ...(manifest.keep && { keep: manifest.keep }),
-        confinement: confinementOf(paths, { instance, user, files, own, data, socket, ...hosts }),
+        confinement: confinementOf(paths, {
+          instance,
+          user,
+          files,
+          own,
+          data,
+          socket,
+          visible,
+          ...hosts,
+        }),
       };
     },
     settings: (digest, instance = '') => launchSettings.of(digest, instance),

@@ -1,5 +1,5 @@
 /** Result types and folder helpers shared by the start command detectors. */
-import { existsSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { pastedIn } from '../../../machines/kernel/pasted.ts';
@@ -44,6 +44,9 @@ export const kindOf = (name: string): Pick<Found, 'type'> =>
 /** Reads a file for searching. Returns an empty string if it cannot be read. */
 export function textIn(folder: string, name: string): string {
   try {
+    // A chain of symlinks in a package can lead to a device, a pipe or a file in /proc, all of
+    // which report no size and may never end.
+    if (statSync(join(folder, name)).size === 0) return '';
     return readSavedText(join(folder, name), { isLenient: true });
   } catch {
     // The file is missing or unreadable.

@@ -93,8 +93,8 @@ describe('a backup', need, () => {
     await world.mesh().control.configure({ app: 'wiki', secrets: { TOKEN: 'sealed' } });
     for (const app of ['db', 'wiki']) await ok('run', app, app);
     await world.ask('wiki', '/?handbook');
-    const [{ port }] = (await world.mesh().control.status('db')).instances;
-    env = { PGHOST: '127.0.0.1', PGPORT: String(port), PGUSER: 'app', PGDATABASE: 'postgres' };
+    const port = readFileSync(world.file('.mesh/services/db'), 'utf8');
+    env = { PGHOST: '127.0.0.1', PGPORT: port, PGUSER: 'app', PGDATABASE: 'postgres' };
     await eventually(() => sql('SELECT 1'));
     await execa(join(bin, 'pgbench'), ['-i'], { env });
     const load = execa(join(bin, 'pgbench'), ['-n', '-c4', '-R500', '-T600'], {

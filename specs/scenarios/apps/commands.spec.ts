@@ -10,7 +10,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { text } from 'node:stream/consumers';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { homePaths } from '../../../runtime/system/home.ts';
 import { appWorld } from '../../support/apps/app-world.ts';
 import { MESH_MAIN, startMeshCommand } from '../../support/mesh/command.ts';
@@ -235,7 +235,7 @@ describe('a secret that is given as a file', () => {
 });
 
 describe("a program in somebody's home", () => {
-  it('starts an app whose user may not go there', needs('bwrap'), async () => {
+  it('starts an app whose user may not go there', needs('bwrap'), async ({ onTestFinished }) => {
     await using world = await appWorld();
     const tool = `#!/bin/sh\nexec "$(dirname "$0")/../lib/node" "$@"\n`;
     world.put('home', { 'kit/bin/run-it': tool, 'kit/lib/note': '', secret: '' });
@@ -243,6 +243,10 @@ describe("a program in somebody's home", () => {
     chmodSync(world.file('home/kit/bin/run-it'), 0o755);
     chmodSync(world.file('home'), 0o700);
     const PATH = `${world.file('home/kit/bin')}:/usr/bin:/bin`;
+    // A directory on the PATH of the mesh itself is visible.
+    onTestFinished(() => void vi.unstubAllEnvs());
+    vi.stubEnv('PATH', `${PATH}:${process.env['PATH']}`);
+    await world.restart('SIGTERM');
     const runtime = { command: 'run-it', args: ['server.js'], env: { PATH } };
     const script = SERVER.replace(`'ok'`, `require('fs').readdirSync('${world.file('home')}')+''`);
     await world.deploy('shop', { 'mesh.json': manifest({ runtime }), 'server.js': script });

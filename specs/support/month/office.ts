@@ -142,7 +142,7 @@ export function openOffice(debian: string, actors: string, note: (line: string) 
       );
       appendFileSync(
         join(root, SETTINGS),
-        `listen = [":80", ":443"]\nacme_email = "me@example.com"\nacme_directory = "${pebble.directoryUrl}"\n`,
+        `direct_services = ["db", "cache"]\nlisten = [":80", ":443"]\nacme_email = "me@example.com"\nacme_directory = "${pebble.directoryUrl}"\n`,
       );
       const key = await machine.ok(
         `ssh-keygen -q -t ed25519 -N "" -f .ssh/id_ed25519; cat >> .ssh/authorized_keys

@@ -58,6 +58,8 @@ async function runIn(invocation: Invocation, home: string): Promise<ExitCode> {
     nodes,
     onRuntimeDeath,
     rootApps,
+    visibleDirs: settings.visibleDirs,
+    directServices: settings.directServices,
     nodeCapacity,
     allowedHosts,
     edge: settings.edge,

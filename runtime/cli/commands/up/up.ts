@@ -113,6 +113,8 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
       ...(await machineOf(predecessor === null ? options : {}, settings)),
       onRuntimeDeath,
       rootApps,
+      visibleDirs: settings.visibleDirs,
+      directServices: settings.directServices,
       nodeCapacity,
       allowedHosts,
       edge: settings.edge,

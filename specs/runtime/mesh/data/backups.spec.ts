@@ -1,17 +1,19 @@
 import { randomBytes } from 'node:crypto';
-import { rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { nextBackupMs } from '../../../../runtime/mesh/data/backups.ts';
+import { Restic } from '../../../../runtime/mesh/data/restic.ts';
 import { startMesh } from '../../../../runtime/mesh/mesh.ts';
 import {
   readBackupSettings,
   writeBackupSettings,
 } from '../../../../runtime/mesh/data/backup-settings.ts';
+import { deploy, meshWorld } from '../../../support/mesh/world.ts';
 import { needs } from '../../../support/needs.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { errorWith } from '../../../support/thrown-code.ts';
 import { tmpfs } from '../../../support/tmpfs.ts';
-import { eventually } from '../../../support/until.ts';
+import { eventually, until } from '../../../support/until.ts';
 
 const variables = { RESTIC_PASSWORD: 'four words of mine' };
 
@@ -29,6 +31,39 @@ describe('nextBackupMs', () => {
       Date.parse('2026-01-02T03:01Z'),
     );
     expect(nextBackupMs({ ...nightly, schedule: null })).toBeNull();
+  });
+});
+
+describe('a partial backup', { ...needs('restic'), tags: ['slow'] }, () => {
+  it('has the other apps if one backup command fails or one app is deployed meanwhile', async () => {
+    await using world = await meshWorld();
+    const mesh = await world.start({ nodes: 1 });
+    const waits =
+      'touch $MESH_BACKUP_DIR/dump; until [ -e $MESH_DATA_DIR/go ]; do sleep 0.05; done';
+    const commands = { broken: 'exit 3', changed: undefined, good: waits };
+    const run = async (app, version) => {
+      const backup = commands[app] && ['sh', '-c', commands[app]];
+      const digest = await world.spore({
+        name: app,
+        version,
+        manifest: { data: true, ...(backup && { backup }) },
+      });
+      await deploy(mesh, digest, { app, min: 1, max: 1 });
+    };
+    for (const app of Object.keys(commands)) await run(app, '1.0.0');
+    const target = world.file('vault');
+    const failure = mesh.backup({ target, variables }).catch((error) => error);
+    await until(() => existsSync(`${world.home}/data/good/.mesh-backup/dump`));
+    await run('changed', '2.0.0');
+    writeFileSync(`${world.home}/data/good/go`, '');
+    expect(await failure).toEqual(errorWith('MESH_ERR_DATA_COPY', /except broken, changed\./));
+    const restic = new Restic(target, variables);
+    const [{ id }] = await restic.list();
+    await restic.restore(id, world.file('back'), ['/data']);
+    expect(readdirSync(world.file('back/data'), { recursive: true })).toEqual([
+      'good',
+      'good/dump',
+    ]);
   });
 });
 

@@ -5,6 +5,7 @@ import { createServer, get } from 'node:http';
 import { execa } from 'execa';
 import { describe, expect, it } from 'vitest';
 import { fetchFolder, sendFolder } from '../../../../runtime/mesh/data/transfer.ts';
+import { homePaths } from '../../../../runtime/system/home.ts';
 import { put, scratch } from '../../../support/scratch.ts';
 import { errorWith } from '../../../support/thrown-code.ts';
 import { until } from '../../../support/until.ts';
@@ -32,7 +33,7 @@ describe('fetchFolder', () => {
         void until(() => orders() === 'one')
           .then(() => execa(process.execPath, ['-e', '']))
           .then(() => end());
-      return sendFolder(folder.file('from'), response);
+      return sendFolder(homePaths(folder.file('home')), folder.file('from'), response);
     };
     await fetchFrom(late, folder.file('to'));
     expect(orders()).toBe('one');

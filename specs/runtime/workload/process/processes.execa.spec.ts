@@ -38,6 +38,7 @@ import { findControlGroups } from '../../../../runtime/workload/process/control-
 import { EXIT_POLL_MS } from '../../../../runtime/workload/process/exit-watcher.ts';
 import { needs } from '../../../support/needs.ts';
 import { createRealWorld } from '../../../support/processes-worlds.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
 import { until } from '../../../support/until.ts';
 
 type World = Awaited<ReturnType<typeof createRealWorld>>;
@@ -272,7 +273,7 @@ describe('a confined process', () => {
     },
   );
 
-  it('has what lies around a program that is installed in /tmp', needs('bwrap'), async () => {
+  it('sees a program in /tmp only if the administrator allows it', needs('bwrap'), async () => {
     const tools = `${world.folder}/tools`;
     for (const folder of ['bin', 'lib', 'secret'])
       mkdirSync(`${tools}/${folder}`, { recursive: true });
@@ -281,9 +282,23 @@ describe('a confined process', () => {
     });
     writeFileSync(`${tools}/lib/words`, 'of its library\n');
     const given = { ...confinement(), readable: [] };
-    const spec = { ...confined('', given), command: `${tools}/bin/tool`, args: [] };
+    const specOf = (own) => ({ ...confined('', own), command: `${tools}/bin/tool`, args: [] });
+    await expect(world.processes.spawn(specOf(given))).rejects.toThrow(
+      errorWith('MESH_ERR_PROCESS_NOT_EXECUTABLE', `${tools} to visible_dirs`),
+    );
+    const spec = specOf({ ...given, visible: [tools] });
     expect(await exitOf(await world.processes.spawn(spec))).toMatchObject({ exitCode: 0 });
     expect(logOf(spec)).toBe('of its library\n');
+  });
+
+  it('sees no hidden directory just because it is on its PATH', needs('bwrap'), async () => {
+    const notes = `${world.folder}/notes`;
+    mkdirSync(notes);
+    writeFileSync(`${notes}/plan`, 'MARKER');
+    const plain = confined(`cat ${notes}/plan`, { ...confinement(), readable: [] });
+    const spec = { ...plain, env: { ...plain.env, PATH: `/usr/bin:/bin:${notes}` } };
+    expect(await exitOf(await world.processes.spawn(spec))).toMatchObject({ exitCode: 1 });
+    expect(logOf(spec)).toContain(`${notes} to visible_dirs`);
   });
 
   it(

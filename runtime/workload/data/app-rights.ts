@@ -1,0 +1,104 @@
+/**
+ * Runs the mesh's own tools on files that an app controls, with no more rights than the app has.
+ * An app can replace any of its files with a symlink at any time, so no check of a path is
+ * sufficient.
+ */
+import { existsSync, lstatSync, realpathSync } from 'node:fs';
+import { dirname } from 'node:path';
+import type { HomePaths } from '../../system/home.ts';
+import { TEMPORARY } from '../process/app-user.ts';
+import { isIn } from '../process/program.ts';
+import { findSandbox } from '../process/sandbox.ts';
+
+export interface AppRights {
+  /** The app's UID, also used as its GID. Null means the runtime's user. */
+  readonly user: number | null;
+  /** The directories that the app's sandbox hides. */
+  readonly hidden: readonly string[];
+}
+
+export const hiddenFromApps = (paths: Pick<HomePaths, 'home' | 'instances'>): readonly string[] => [
+  paths.home,
+  dirname(paths.instances),
+];
+
+/** Returns the dedicated user that owns a directory, if any. An app cannot change the owner. */
+export function ownerOf(folder: string): number | null {
+  if (process.getuid?.() !== 0) return null;
+  return lstatSync(`${folder}/.`, { throwIfNoEntry: false })?.uid || null;
+}
+
+export const rightsOn = (
+  paths: Parameters<typeof hiddenFromApps>[0],
+  folder: string,
+): AppRights => ({
+  user: ownerOf(folder),
+  hidden: hiddenFromApps(paths),
+});
+
+/** Mounts the pairs of paths that precede `--` on an empty /dev, then runs the remaining arguments. */
+const MOUNT =
+  'mount -t tmpfs -o mode=755 tmpfs /dev || exit; while [ "$1" != -- ]; do ' +
+  'mkdir "$2" && mount --bind "$1" "$2" || exit; shift 2; done; shift; exec "$@"';
+
+const READ_ONLY = ['--ro-bind', '/', '/', '--unshare-pid', '--unshare-ipc', '--die-with-parent'];
+const NO_DEVICES = ['--tmpfs', '/dev', '--dev-bind', '/dev/null', '/dev/null', '--proc', '/proc'];
+
+interface Confined<Folders> {
+  /** The command that precedes the tool. Empty if this server can neither sandbox nor mount. */
+  readonly wrapper: readonly string[];
+  /** The paths at which the tool finds the directories. */
+  readonly seen: Folders;
+}
+
+/**
+ * Makes `folders` reachable for a tool, even if the app's user cannot enter their parents. With
+ * bubblewrap, everything else is read-only or hidden, except for the files in `programs`. The tool
+ * must switch to the app's user itself.
+ */
+export async function confine<Folders extends Readonly<Record<string, string>>>(
+  { user, hidden }: AppRights,
+  folders: Folders,
+  programs: readonly string[] = [],
+): Promise<Confined<Folders>> {
+  const { bwrap, canMount } = await findSandbox();
+  const isMounted = bwrap !== null || (canMount && user !== null);
+  const places = Object.entries<string>(folders).map(([name, folder]) => {
+    const from = realpathSync(folder);
+    return { name, from, to: isMounted ? `/dev/${name}` : from };
+  });
+  const seen = Object.fromEntries(places.map(({ name, to }) => [name, to])) as Folders;
+  if (!isMounted) return { wrapper: [], seen };
+  if (bwrap === null) {
+    const pairs = places.flatMap(({ from, to }) => [from, to]);
+    return { wrapper: ['unshare', '--mount', 'sh', '-c', MOUNT, 'sh', ...pairs, '--'], seen };
+  }
+  const covered = [...hidden, ...TEMPORARY, `/run/user/${process.getuid?.() ?? 0}`]
+    .filter((folder) => existsSync(folder))
+    .map((folder) => realpathSync(folder));
+  const shown = programs.filter((file) => covered.some((folder) => isIn(folder, file)));
+  const wrapper = [
+    [bwrap, ...READ_ONLY, ...NO_DEVICES, '--new-session'],
+    ...covered.map((folder) => ['--tmpfs', folder]),
+    ...shown.map((file) => ['--ro-bind', file, file]),
+    ...places.map(({ from, to }) => ['--bind', from, to]),
+  ].flat();
+  return { wrapper, seen };
+}
+
+/**
+ * Returns the arguments for `execa` or `execFile` that run a system tool in `folder` with the app's
+ * rights. The tool must refer to the directory as `.`.
+ */
+export async function toolIn(rights: AppRights, folder: string, line: readonly string[]) {
+  const { user } = rights;
+  const sandbox = user === null ? await confine(rights, { folder }) : null;
+  const [file = '', ...args] = sandbox?.wrapper.length
+    ? [...sandbox.wrapper, '--chdir', sandbox.seen.folder, ...line]
+    : line;
+  // The directory is entered before the user is switched, so its parents need not be open. The
+  // app's user can read the tool's environment, so that contains no secrets.
+  const env = { PATH: process.env['PATH'] ?? '' };
+  const options = { cwd: folder, env, ...(user !== null && { uid: user, gid: user }) };
+  return { file, args, options };
+}

@@ -1,0 +1,295 @@
+/**
+ * The process that reads an app's files for `copier.ts`, with the app's rights. It imports only
+ * Node's own modules, because its sandbox may hide the rest of the mesh.
+ */
+import { createHash } from 'node:crypto';
+import { constants, lstatSync, readdirSync, type BigIntStats } from 'node:fs';
+import * as fs from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { DatabaseSync, backup } from 'node:sqlite';
+import { setTimeout as pause } from 'node:timers/promises';
+
+/** https://www.sqlite.org/fileformat.html, "The Database Header". */
+const SQLITE_MAGIC = 'SQLite format 3\0';
+/** Matches the auxiliary files that SQLite keeps next to a database. */
+export const SQLITE_COMPANION = /-(?:wal|shm|journal)$/;
+/**
+ * Two writes within one tick of the file system clock get the same timestamp. Some file systems
+ * have a resolution of whole seconds.
+ */
+const TICK_MS = { fine: 20, coarse: 2_000 };
+const BUSY_MS = 200;
+
+export type Phase = 'running' | 'catching up' | 'paused';
+
+/** The first line of input. Each further line is a method of `Copy` with its arguments. */
+export interface CopyStart {
+  readonly user: number | null;
+  readonly from: string;
+  /** An empty directory. The copy is created in it as `copy`. */
+  readonly work: string;
+  /** The app's packaged files. */
+  readonly packed?: string;
+}
+
+/**
+ * Keyed by relative path, parents first. Paths are raw bytes decoded as Latin-1, because file names
+ * need not be UTF-8.
+ */
+type Listing = ReadonlyMap<string, BigIntStats>;
+
+const at = (folder: string, path: string): Buffer =>
+  Buffer.concat([Buffer.from(`${folder}/`), Buffer.from(path, 'latin1')]);
+
+const stampOf = (stat: BigIntStats | undefined): string =>
+  stat?.isDirectory() ? 'folder' : `${stat?.ino} ${stat?.size} ${stat?.ctimeNs}`;
+
+const changes = (before: Listing, after: Listing): string[] =>
+  [...new Set([...before.keys(), ...after.keys()])].filter(
+    (path) => stampOf(before.get(path)) !== stampOf(after.get(path)),
+  );
+
+const codeOf = (error: unknown): string | undefined => (error as NodeJS.ErrnoException).code;
+
+export class Copy {
+  readonly #places: CopyStart;
+  #from: string;
+  readonly #to: string;
+  #listing: Listing = new Map();
+  #scanned: Listing = new Map();
+  /** Paths to copy again regardless of their timestamps. */
+  #stale = new Set<string>();
+
+  constructor(places: CopyStart) {
+    this.#places = places;
+    this.#from = places.from;
+    this.#to = join(places.work, 'copy');
+  }
+
+  /** Restricts the copy to a subdirectory. Returns false if that is not a directory with files. */
+  enter(name: string): boolean {
+    this.#from = join(this.#from, name);
+    const stat = lstatSync(this.#from, { throwIfNoEntry: false });
+    return stat?.isDirectory() === true && readdirSync(this.#from).length > 0;
+  }
+
+  bytes(): number {
+    return list(this.#from)
+      .values()
+      .reduce((sum, { size }) => sum + Number(size), 0);
+  }
+
+  /** Lists the files for `update`, and waits until a further write would get a new timestamp. */
+  async scan(): Promise<void> {
+    const now = (this.#scanned = list(this.#from));
+    const isCoarse =
+      now.size > 0 && now.values().every(({ ctimeNs }) => ctimeNs % 1_000_000_000n === 0n);
+    await pause(isCoarse ? TICK_MS.coarse : TICK_MS.fine);
+  }
+
+  /**
+   * Copies everything that changed since the last call. Resolves to the paths that may have changed
+   * during the copy. `inodes` lists the memory-mapped files.
+   */
+  async update(phase: Phase, inodes: readonly string[]): Promise<string[]> {
+    const now = this.#scanned;
+    const mapped = new Set(inodes.map(BigInt));
+    const due = new Set([...changes(this.#listing, now), ...this.#stale]);
+    // Remove children first, and before creating any symlink, so that no path is resolved through a
+    // symlink.
+    for (const path of [...this.#listing.keys()].toReversed())
+      if (due.has(path)) await fs.rm(at(this.#to, path), { recursive: true, force: true });
+    this.#listing = now;
+    this.#stale = new Set();
+    const databases = new Set<string>();
+    const isOfDatabase = (path: string): boolean =>
+      databases.has(path.replace(SQLITE_COMPANION, ''));
+    for (const [path, stat] of now) {
+      if (!due.has(path) && !mapped.has(stat.ino)) continue;
+      const [from, to] = [at(this.#from, path), at(this.#to, path)];
+      // A paused process may hold a lock on its database, so use SQLite only while the writers are
+      // running.
+      if (phase === 'running' && stat.isFile() && (await isDatabase(from))) databases.add(path);
+      const isSkipped = !due.has(path) || (isOfDatabase(path) && !databases.has(path));
+      const isCopied = isSkipped || (await copyEntry(from, to, stat, databases.has(path)));
+      if (!isCopied) databases.delete(path);
+      if (!isCopied || isOfDatabase(path) || (stat.isFile() && mapped.has(stat.ino)))
+        this.#stale.add(path);
+    }
+    const changed = changes(now, list(this.#from));
+    return phase === 'paused'
+      ? changed
+      : [...changed, ...this.#stale].filter((path) => !isOfDatabase(path));
+  }
+
+  /** Merges each SQLite database with its journal into a single file. */
+  async mergeJournals(): Promise<void> {
+    // Outside the copy, where the app chooses the names.
+    const merged = at(this.#places.work, 'merged');
+    const companions = [...this.#listing.keys()].filter((path) => SQLITE_COMPANION.test(path));
+    for (const [path, own] of Map.groupBy(companions, (one) => one.replace(SQLITE_COMPANION, ''))) {
+      const stat = this.#listing.get(path);
+      const file = at(this.#to, path);
+      if (!stat?.isFile() || !(await isDatabase(file))) continue;
+      const { ino } = lstatSync(file, { bigint: true });
+      if (!(await copyEntry(file, merged, Object.assign(stat, { ino }), true))) continue;
+      await fs.rename(merged, file);
+      for (const one of own) await fs.rm(at(this.#to, one), { force: true });
+    }
+  }
+
+  /** Returns those of `paths` that are SQLite databases and differ from the packaged files. */
+  async writtenDatabases(paths: readonly string[]): Promise<string[]> {
+    const { packed } = this.#places;
+    const found = [];
+    for (const path of paths) {
+      const file = join(this.#from, path);
+      if (!(await isDatabase(file))) continue;
+      const hasLog = (lstatSync(`${file}-wal`, { throwIfNoEntry: false })?.size ?? 0) > 0;
+      if (hasLog || packed === undefined || !(await isSame(file, join(packed, path))))
+        found.push(path);
+    }
+    return found;
+  }
+
+  async copyDatabases(paths: readonly string[]): Promise<void> {
+    for (const path of paths) {
+      await fs.mkdir(dirname(join(this.#to, path)), { recursive: true, mode: 0o700 });
+      await copyDatabase(join(this.#from, path), join(this.#to, path), BUSY_MS);
+    }
+  }
+}
+
+/** ELOOP means that a symlink has replaced the file. */
+function ignoreGone(error: unknown): undefined {
+  if (['ENOENT', 'ENOTDIR', 'ELOOP'].includes(codeOf(error) ?? '')) return undefined;
+  throw error;
+}
+
+/** Uses synchronous calls, because writers may be paused and the thread pool is slower. */
+function list(folder: string): Listing {
+  const found = new Map<string, BigIntStats>();
+  const visit = (parent: string): void => {
+    // Sorted, so that a database comes before its journal.
+    for (const name of readdirSync(at(folder, parent), 'latin1').toSorted()) {
+      const path = join(parent, name);
+      const stat = lstatSync(at(folder, path), { bigint: true, throwIfNoEntry: false });
+      if (stat?.isFile() || stat?.isSymbolicLink() || stat?.isDirectory()) found.set(path, stat);
+      try {
+        if (stat?.isDirectory()) visit(path);
+      } catch (error) {
+        ignoreGone(error);
+      }
+    }
+  };
+  visit('');
+  return found;
+}
+
+const openFile = (path: string | Buffer): Promise<fs.FileHandle> =>
+  fs.open(path, constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOFOLLOW);
+
+/** Returns false if the entry was removed or replaced, or SQLite cannot read it at the moment. */
+async function copyEntry(
+  from: Buffer,
+  to: Buffer,
+  stat: BigIntStats,
+  bySqlite: boolean,
+): Promise<boolean> {
+  try {
+    if (stat.isSymbolicLink()) await fs.symlink(await fs.readlink(from, 'buffer'), to);
+    else if (stat.isDirectory()) await fs.mkdir(to);
+    else await copyFile(from, to, stat, bySqlite);
+    if (!stat.isSymbolicLink())
+      await fs.chmod(to, (Number(stat.mode) & 0o777) | (stat.isDirectory() ? 0o700 : 0o400));
+    await fs.lutimes(to, stat.atime, stat.mtime);
+    return true;
+  } catch (error) {
+    if (codeOf(error) !== 'ERR_SQLITE_ERROR') ignoreGone(error);
+    await fs.rm(to, { force: true });
+    return false;
+  }
+}
+
+/** Throws ENOENT if the path no longer refers to the file that was listed. */
+async function copyFile(from: Buffer, to: Buffer, listed: BigIntStats, bySqlite: boolean) {
+  const assertListed = (found: BigIntStats): void => {
+    if (found.isFile() && found.ino === listed.ino) return;
+    throw Object.assign(new Error('The file was replaced.'), { code: 'ENOENT' });
+  };
+  await using file = await openFile(from);
+  assertListed(await file.stat({ bigint: true }));
+  if (!bySqlite)
+    return await fs.copyFile(`/proc/self/fd/${file.fd}`, to, constants.COPYFILE_FICLONE);
+  // SQLite opens the path itself.
+  await copyDatabase(from, to);
+  return assertListed(lstatSync(from, { bigint: true }));
+}
+
+async function isDatabase(path: string | Buffer): Promise<boolean> {
+  await using file = await openFile(path).catch(ignoreGone);
+  const head = Buffer.alloc(SQLITE_MAGIC.length);
+  if ((await file?.stat())?.isFile()) await file?.read(head, 0, head.length, 0);
+  return head.toString('latin1') === SQLITE_MAGIC;
+}
+
+async function isSame(...paths: readonly [string, string]): Promise<boolean> {
+  const [one, other] = await Promise.all(paths.map((path) => fs.lstat(path).catch(ignoreGone)));
+  if (!other?.isFile() || one?.size !== other.size) return false;
+  const digests = paths.map(async (path) => {
+    const hash = createHash('sha256');
+    for await (const chunk of (await openFile(path)).createReadStream({ end: other.size }))
+      hash.update(chunk as Buffer);
+    return hash.digest('hex');
+  });
+  return new Set(await Promise.all(digests)).size === 1;
+}
+
+/**
+ * Makes a consistent copy, even with concurrent writers. Blocks the thread for up to `busyMs` while
+ * waiting for a lock.
+ */
+export async function copyDatabase(
+  from: string | Buffer,
+  to: string | Buffer,
+  busyMs = 0,
+): Promise<void> {
+  using database = new DatabaseSync(from, { timeout: busyMs });
+  // Acquire the lock or fail now; `backup` would retry forever.
+  database.exec('BEGIN; PRAGMA schema_version');
+  // Copy all pages in one step. With several steps, a busy writer would keep restarting the backup.
+  await backup(database, to, { rate: 0x7fff_ffff });
+}
+
+/** Answers each line of input with one line of JSON. */
+async function serve(): Promise<void> {
+  let copy: Copy | undefined;
+  for await (const line of createInterface({ input: process.stdin }))
+    try {
+      if (copy === undefined) copy = await start(JSON.parse(line) as CopyStart);
+      else {
+        const [method, ...args] = JSON.parse(line) as [keyof Copy, ...unknown[]];
+        reply({ result: await (Reflect.apply(copy[method], copy, args) as unknown) });
+      }
+    } catch (error) {
+      reply({ error: { message: (error as Error).message, code: codeOf(error) } });
+      if (copy === undefined) process.exit(1);
+    }
+}
+
+const reply = (answer: object): void => void process.stdout.write(`${JSON.stringify(answer)}\n`);
+
+async function start(places: CopyStart): Promise<Copy> {
+  // After switching users without an exec, the process cannot be traced by the app (prctl(2),
+  // PR_SET_DUMPABLE).
+  if (places.user !== null) {
+    process.setgroups?.([]);
+    process.setgid?.(places.user);
+    process.setuid?.(places.user);
+  }
+  await fs.mkdir(join(places.work, 'copy'), { mode: 0o700 });
+  return new Copy(places);
+}
+
+if (import.meta.main) void serve();

@@ -1,0 +1,172 @@
+/** @module-tag slow */
+import { execFileSync, spawn } from 'node:child_process';
+import * as fs from 'node:fs';
+import { dirname } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { afterEach, describe, expect, it, vi } from 'vitest';
+import { fromArchive } from '../../../../runtime/deploy/app-data.ts';
+import { ownerOf } from '../../../../runtime/workload/data/app-rights.ts';
+import { openCopier } from '../../../../runtime/workload/data/copier.ts';
+import { adoptData, giveTree } from '../../../../runtime/workload/data/incoming.ts';
+import { snapshot } from '../../../../runtime/workload/data/snapshot.ts';
+import { appUser } from '../../../../runtime/workload/process/app-user.ts';
+import { removeAppFiles } from '../../../../runtime/workload/remove-app-files.ts';
+import { createSecretFiles } from '../../../../runtime/workload/secrets.fs.ts';
+import { textIn } from '../../../../runtime/workload/start/found.ts';
+import { needs } from '../../../support/needs.ts';
+import { put, scratch } from '../../../support/scratch.ts';
+import { errorWith } from '../../../support/thrown-code.ts';
+
+afterEach(() => vi.unstubAllEnvs());
+
+function database(path, value) {
+  const db = new DatabaseSync(path);
+  db.exec(`PRAGMA journal_mode=WAL; CREATE TABLE t(x); INSERT INTO t VALUES('${value}')`);
+  return db;
+}
+function valueIn(path) {
+  using db = new DatabaseSync(path);
+  return db.prepare('SELECT x FROM t').get().x;
+}
+const modeOf = (path) => (fs.statSync(path).mode & 0o7777).toString(8);
+
+/** A volume, next to a state directory with a database that the app may not read. */
+function volume(brokenTools) {
+  const dir = scratch();
+  for (const name of ['bin', 'data', 'state']) fs.mkdirSync(dir.file(name), { mode: 0o700 });
+  for (const tool of brokenTools)
+    fs.writeFileSync(dir.file(`bin/${tool}`), '#!/bin/sh\nexit 1\n', { mode: 0o755 });
+  vi.stubEnv('PATH', `${dir.file('bin')}:${process.env['PATH']}`);
+  // The mesh opens the parent directories only if it cannot mount.
+  if (brokenTools.includes('unshare')) fs.chmodSync(dir.path, 0o711);
+  database(dir.file('state/own.db'), 'of the mesh').close();
+  const places = async () => {
+    const [from, user] = [dir.file('data'), appUser('spec', 'shop')];
+    if (user !== null) await giveTree(from, user);
+    const rights = { user: ownerOf(from), hidden: [dir.file('state')] };
+    return { from, rights, staging: dir.file('staging') };
+  };
+  return { ...dir, places };
+}
+
+describe.each([
+  ['with bubblewrap', [], needs('bwrap')],
+  ['as root without bubblewrap', ['bwrap'], needs('root')],
+  ['as root without mounts', ['bwrap', 'unshare'], needs('root')],
+])('a copy of a volume %s', (_, brokenTools, need) => {
+  it('writes nothing through a link, whatever the link is called', need, async () => {
+    using dir = volume(brokenTools);
+    using _open = database(dir.file('data/a.db'), 'of the app');
+    fs.symlinkSync(dir.file('state/own.db'), dir.file('data/a.db.mesh-merged'));
+    let looks = 0;
+    // A change during the first pass leads to a pause, after which the journals are merged.
+    const writers = async () => {
+      if (looks++ === 0) fs.writeFileSync(dir.file('data/log'), '');
+      return [];
+    };
+    await snapshot(dir.file('data'), dir.file('copy'), { ...(await dir.places()), writers });
+    expect(valueIn(dir.file('state/own.db'))).toBe('of the mesh');
+    expect(fs.readdirSync(dir.file('copy'))).toEqual(['a.db', 'a.db.mesh-merged', 'log']);
+    expect(valueIn(dir.file('copy/a.db'))).toBe('of the app');
+    expect(fs.statSync(dir.file('copy'))).toMatchObject({ uid: process.getuid(), mode: 0o40_700 });
+  });
+
+  it('reads nothing that the app cannot read, and follows no new link', need, async () => {
+    using dir = volume(brokenTools);
+    put(dir.file('data'), { file: '', 'folder/file': '', 'other/file': 'elsewhere' });
+    fs.symlinkSync(dir.file('state'), dir.file('data/state'));
+    await using copier = await openCopier(await dir.places());
+    expect(await copier.call('writtenDatabases', ['state/own.db']).catch(() => [])).toEqual([]);
+    await copier.call('scan');
+    for (const [name, target] of Object.entries({ file: 'other/file', folder: 'other' })) {
+      fs.renameSync(dir.file(`data/${name}`), dir.file(`data/old-${name}`));
+      fs.symlinkSync(target, dir.file(`data/${name}`));
+    }
+    expect(await copier.call('update', 'paused', [])).toContain('file');
+    await copier.moveTo(dir.file('copy'));
+    const copied = fs.readdirSync(dir.file('copy'));
+    expect(copied).toEqual(['folder', 'other', 'state']);
+    expect(fs.readdirSync(dir.file('copy/folder'))).toEqual([]);
+  });
+});
+
+describe('an import', () => {
+  const unpacked = async (dir) => {
+    execFileSync('tar', ['-czf', dir.file('data.tar.gz'), '-C', dir.file('from'), '.']);
+    await fromArchive(dir.file('data.tar.gz'))(dir.file('to'), 'shop');
+  };
+
+  it('leaves the volume at 0700 and drops setuid bits', async () => {
+    using dir = scratch();
+    put(dir.file('from'), { tool: '' });
+    fs.chmodSync(dir.file('from'), 0o755);
+    fs.chmodSync(dir.file('from/tool'), 0o6755);
+    await unpacked(dir);
+    expect([modeOf(dir.file('to')), modeOf(dir.file('to/tool'))]).toEqual(['700', '755']);
+  });
+
+  it.for([
+    ['a pipe', ['p']],
+    ['a device', ['c', '1', '3']],
+  ])('refuses an archive with %s', async ([kind, args], { skip }) => {
+    skip(kind === 'a device' && process.getuid() !== 0, 'only root can create devices');
+    using dir = scratch();
+    fs.mkdirSync(dir.file('from'));
+    execFileSync('mknod', [dir.file('from/odd'), ...args]);
+    await expect(unpacked(dir)).rejects.toThrow(errorWith('MESH_ERR_CLI_INPUT', 'odd'));
+    const made = fs.lstatSync(dir.file('to/odd'), { throwIfNoEntry: false });
+    expect(made?.isCharacterDevice() ?? false).toBe(false);
+  });
+
+  it('sanitizes data from a backup or another server in the same way', async () => {
+    using dir = scratch();
+    put(dir.file('to'), { tool: '' });
+    fs.chmodSync(dir.file('to/tool'), 0o4755);
+    execFileSync('mknod', [dir.file('to/pipe'), 'p']);
+    await adoptData(dir.path, 'shop', dir.file('to'));
+    expect(fs.readdirSync(dir.file('to'))).toEqual(['tool']);
+    expect([modeOf(dir.file('to')), modeOf(dir.file('to/tool'))]).toEqual(['700', '755']);
+  });
+});
+
+describe('other files of an app', () => {
+  it('are not read if they are devices', () => {
+    using dir = scratch();
+    execFileSync('mknod', [dir.file('pipe'), 'p']);
+    using _writer = spawn('sh', ['-c', 'echo endless > pipe'], { cwd: dir.path });
+    fs.symlinkSync('pipe', dir.file('.nvmrc'));
+    expect(textIn(dir.path, '.nvmrc')).toBe('');
+  });
+
+  it('include secret files, in a directory that the app cannot change', needs('root'), () => {
+    using dir = scratch();
+    const files = createSecretFiles(
+      { secretFiles: dir.file('secrets'), instances: dir.path },
+      'spec',
+    );
+    const path = files.write({ app: 'shop', instance: 'shop-1' }, 'KEY', 'marker');
+    const user = appUser('spec', 'shop');
+    expect(fs.statSync(path).uid).toBe(user);
+    expect(fs.statSync(dirname(path))).toMatchObject({ uid: 0, gid: user, mode: 0o40_750 });
+  });
+});
+
+describe('removeAppFiles', () => {
+  it('deletes nothing through a link that replaces a directory meanwhile', async () => {
+    using dir = scratch();
+    const files = Object.fromEntries(Array.from({ length: 300 }, (_, at) => [`${at}/file`, '']));
+    for (const folder of ['app/inner', 'other']) put(dir.file(folder), files);
+    const watcher = fs.watch(dir.file(`app/inner/${fs.readdirSync(dir.file('app/inner'))[0]}`));
+    watcher.once('change', () => {
+      watcher.close();
+      try {
+        fs.renameSync(dir.file('app/inner'), dir.file('moved'));
+        fs.symlinkSync(dir.file('other'), dir.file('app/inner'));
+      } catch {
+        // The removal was faster.
+      }
+    });
+    await removeAppFiles(dir.file('app'));
+    expect(fs.readdirSync(dir.file('other'), { recursive: true })).toHaveLength(600);
+  });
+});
