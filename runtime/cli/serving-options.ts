@@ -17,7 +17,7 @@ export const SERVING: readonly OptionSpec[] = [
   },
   {
     flags: '--trusted-proxies <addresses>',
-    summary: 'upstream proxies to trust, such as 10.0.0.0/8, or none (default: this server)',
+    summary: 'upstream proxies to trust, such as 10.0.0.0/8, or none (default this server)',
   },
   {
     flags: '--proxy-protocol',
