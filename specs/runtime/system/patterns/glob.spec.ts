@@ -20,7 +20,7 @@ const pattern = joined(
   3,
   '/',
 );
-const path = joined(joined(fc.constantFrom(...'aaabb.-1'), 3).filter(isName), 3, '/');
+const path = joined(joined(fc.constantFrom(...Array.from('aaabb.-1')), 3).filter(isName), 3, '/');
 const RUNS = { seed: 1, numRuns: Number(process.env['MESH_SEEDS'] ?? 200) };
 
 describe('covers', () => {
@@ -71,7 +71,7 @@ describe('globsOf', () => {
   });
 
   it('accepts any other text', () => {
-    const text = joined(fc.constantFrom(...'a/*?[]^-+@()|{},.\\:$é😀\n'), 12);
+    const text = joined(fc.constantFrom(...Array.from('a/*?[]^-+@()|{},.\\:$é😀\n')), 12);
     fc.assert(
       fc.property(text, text, (one, name) => void covers(globsOf([one])[0], name)),
       RUNS,

@@ -11,7 +11,7 @@ import { put, scratch } from '../../../support/scratch.ts';
 
 const RUNS = { seed: 1, numRuns: 200 };
 const textOf = (units: string, minLength = 0) =>
-  fc.string({ unit: fc.constantFrom(...units), minLength });
+  fc.string({ unit: fc.constantFrom(...Array.from(units)), minLength });
 const ANY = textOf('aA_ \n\t#=:$"\'`\\{}-é');
 const variables = (value: fc.Arbitrary<string>) =>
   fc.dictionary(textOf('ABC_', 1), value, { noNullPrototype: true });
