@@ -1,4 +1,5 @@
 /** Each example is a whole program: it is run as a reader of the README runs it, and must say so. */
+import { once } from 'node:events';
 import { mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
@@ -12,6 +13,8 @@ const root = fileURLToPath(new URL('../..', import.meta.url));
 interface Example {
   /** What it prints; `…` stands for what differs from run to run. */
   readonly says: string;
+  /** The example runs until Ctrl-C. */
+  readonly opensInspector?: true;
   /** Makes what the README has made by then. */
   prepare?(folder: Scratch): Promise<void>;
 }
@@ -67,6 +70,7 @@ const EXAMPLES: Readonly<Record<string, Example>> = {
   },
   'look-inside.ts': {
     says: 'Open http://127.0.0.1:…/?token=…\nThe crossing ended: shutdown',
+    opensInspector: true,
   },
   'pool-with-backoff.ts': {
     says:
@@ -159,10 +163,13 @@ describe('examples', () => {
     await example.prepare?.(folder);
     // Some examples crash on purpose.
     const args = ['--disable-warning=SupervisorWarning', `${root}specs/examples/${name}`];
-    const result = await execa(process.execPath, args, {
-      cwd: folder.path,
-      reject: false,
-    });
+    const running = execa(process.execPath, args, { cwd: folder.path, reject: false });
+    if (example.opensInspector) {
+      const [line] = await once(running.stdout, 'data');
+      const page = fetch(/http:\S+/.exec(String(line))[0]);
+      expect((await page.finally(() => running.kill('SIGINT'))).status).toBe(200);
+    }
+    const result = await running;
     expect(result).toMatchObject({ exitCode: 0, stderr: '' });
     expect(matchesOutput(example.says, result.stdout), result.stdout).toBe(true);
   });
