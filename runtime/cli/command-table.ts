@@ -15,6 +15,7 @@ import { NOTIFY_COMMANDS } from './commands/notify/table.ts';
 import { PACKAGE_COMMANDS } from './commands/package/table.ts';
 import { PROJECT_COMMANDS } from './commands/project/table.ts';
 import { serviceCommands } from './commands/service/table.ts';
+import { TOUR_COMMAND } from './commands/tour/table.ts';
 import { UP_COMMANDS } from './commands/up/table.ts';
 import { SETUP_COMMAND } from './remote/setup-command.ts';
 import { UP_OPTIONS } from './serving-options.ts';
@@ -61,7 +62,7 @@ export const TOPICS: Readonly<Record<string, readonly string[]>> = {
   Packages: ['build', 'verify', 'publish', 'keygen', 'trust'],
   Security: ['access', 'coordinator', 'cert'],
   Gossip: ['msg', 'peer', 'relay', 'group', 'sync'],
-  Help: ['help', 'explain', 'doctor', 'completion'],
+  Help: ['help', 'tour', 'explain', 'doctor', 'completion'],
 };
 
 /** Returns the help topic of a top-level command. */
@@ -101,4 +102,5 @@ export const COMMANDS: readonly CommandSpec[] = [
   ...MACHINE_COMMANDS,
   ...GOSSIP_COMMANDS,
   ...HELP_COMMANDS,
+  TOUR_COMMAND,
 ];

@@ -1,11 +1,12 @@
 /** What a user installs: built, packed, unpacked beside its dependencies, and run. */
 import { cpSync, existsSync, globSync, readFileSync, readdirSync, statSync } from 'node:fs';
-import { mkdir, symlink, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { execa } from 'execa';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { ROOT, builtPackage, needsRegistry } from '../support/built-package.ts';
 import { blocksOf, linksOf } from '../support/docs/markdown.ts';
+import { processesIn } from '../support/docs/processes-in.ts';
 import { runDocument } from '../support/docs/run-document.ts';
 import { freePort } from '../support/mesh/free-port.ts';
 import { needs } from '../support/needs.ts';
@@ -109,6 +110,38 @@ describe('the published package', () => {
     expect(JSON.parse(stdout)).toMatchObject({ machine: 'rollout', uncovered: [] });
   });
 
+  it('passes its tour, and leaves nothing behind', async () => {
+    using temporary = await tourFolder();
+    const options = { cwd: temporary.path, env: { TMPDIR: temporary.path }, reject: false };
+    const command = join(installed, manifest.bin['mesh'] ?? '');
+    const result = await execa(process.execPath, [command, 'tour', '--check'], options);
+    expect(result).toMatchObject({ exitCode: 0, stderr: '' });
+    expect(result.stdout).toContain('12/12');
+    expect([readdirSync(temporary.path), processesIn(temporary.path)]).toEqual([[], []]);
+  });
+
+  it('writes a copy of the tour, which cleans up after Ctrl-C and fails if a step does', async () => {
+    using copy = scratch();
+    using temporary = await tourFolder();
+    const write = () => node(join(installed, manifest.bin['mesh']), 'tour', '--write', copy.path);
+    expect(await write()).toMatchObject({ exitCode: 0 });
+    const script = readFileSync(copy.file('tour.mjs'), 'utf8');
+    expect(script).not.toMatch(/from '(?!node:|mycelium-mesh(\/testing|\/machines)?')/);
+    const options = { cwd: copy.path, env: { TMPDIR: temporary.path }, reject: false };
+    const start = () => execa(process.execPath, ['tour.mjs', '--check'], options);
+
+    const interrupted = start();
+    for await (const line of interrupted) if (line.startsWith('4/12')) interrupted.kill('SIGINT');
+    expect(await interrupted).toMatchObject({ exitCode: 130, stderr: '' });
+
+    await writeFile(copy.file('tour.mjs'), script.replace(/await trustKey.*/, ''));
+    expect((await write()).stderr).toContain('MESH_ERR_CLI_OUTPUT');
+    const failed = await start();
+    expect(failed.exitCode).toBe(1);
+    expect(failed.stderr).toContain('MESH_ERR_SPORE_UNTRUSTED');
+    expect([readdirSync(temporary.path), processesIn(temporary.path)]).toEqual([[], []]);
+  });
+
   it('can be imported by its names, and runs a tree', async () => {
     const script = join(project, 'script.mjs');
     await writeFile(
@@ -130,6 +163,13 @@ describe('the published package', () => {
 
   it('builds, verifies and runs a spore, workers and all', () => runSpore(process.execPath));
 });
+
+/** A stand-in for /tmp. Under root, apps run as other users, who must be able to enter it. */
+async function tourFolder(): Promise<Scratch> {
+  const made = scratch();
+  await chmod(made.path, 0o711);
+  return made;
+}
 
 /** Up to an answer through the edge, without a warning. */
 async function runSpore(program: string): Promise<void> {

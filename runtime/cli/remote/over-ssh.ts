@@ -20,7 +20,7 @@ import { forgetUnderWay, noteUnderWay, reportEnds } from './under-way.ts';
  * or other programs invoke them.
  */
 const STAYS_HERE =
-  /^(build|complet(e|ion)|convert|dev|explain|help|init|inspect open|keygen|machine .*|(coordinator|peer|relay) start|up|version|access shell|git (deploy|receive-pack)|receive)$/;
+  /^(build|complet(e|ion)|convert|dev|explain|help|init|inspect open|keygen|machine .*|(coordinator|peer|relay) start|tour|up|version|access shell|git (deploy|receive-pack)|receive)$/;
 /** This command runs locally and receives the server as its `--host` option. */
 const ABOUT_HOST = 'setup';
 
