@@ -117,7 +117,7 @@ describe('the published package', () => {
     const result = await execa(process.execPath, [command, 'tour', '--check'], options);
     expect(result).toMatchObject({ exitCode: 0, stderr: '' });
     expect(result.stdout).toContain('12/12');
-    expect([readdirSync(temporary.path), processesIn(temporary.path)]).toEqual([[], []]);
+    expect(leftIn(temporary)).toEqual([]);
   });
 
   it('writes a copy of the tour, which cleans up after Ctrl-C and fails if a step does', async () => {
@@ -139,7 +139,7 @@ describe('the published package', () => {
     const failed = await start();
     expect(failed.exitCode).toBe(1);
     expect(failed.stderr).toContain('MESH_ERR_SPORE_UNTRUSTED');
-    expect([readdirSync(temporary.path), processesIn(temporary.path)]).toEqual([[], []]);
+    expect(leftIn(temporary)).toEqual([]);
   });
 
   it('can be imported by its names, and runs a tree', async () => {
@@ -170,6 +170,11 @@ async function tourFolder(): Promise<Scratch> {
   await chmod(made.path, 0o711);
   return made;
 }
+
+const leftIn = ({ path }: Scratch): string[] => [
+  ...readdirSync(path).filter((name) => name !== 'node-compile-cache'),
+  ...processesIn(path),
+];
 
 /** Up to an answer through the edge, without a warning. */
 async function runSpore(program: string): Promise<void> {
