@@ -1,6 +1,7 @@
 /** Whatever is created on first use is created once, even if several callers need it at the same time. */
 import { spawnSync } from 'node:child_process';
-import { readFileSync, readdirSync } from 'node:fs';
+import { randomBytes } from 'node:crypto';
+import { readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import {
   CONFIG_DEFAULTS,
@@ -10,6 +11,7 @@ import { branchOf, openRepository } from '../../runtime/deploy/git/repository.ts
 import { createFileAtomic } from '../../runtime/system/durable.ts';
 import { isLiving } from '../../runtime/system/socket/living.ts';
 import { Database } from '../../runtime/system/sqlite/database.ts';
+import { withFileLock } from '../../runtime/system/sqlite/file-lock.sqlite.ts';
 import { createSecrets } from '../../runtime/workload/secrets.fs.ts';
 import { ensureKey, readPublicKey } from '../../runtime/workload/spore/keys.fs.ts';
 import { scratchPerSpec } from '../support/scratch-per-spec.ts';
@@ -32,9 +34,13 @@ describe('concurrent first use', () => {
   });
 
   it('keeps the secret of every caller readable', async () => {
-    const secrets = createSecrets(folder.file('keys/secrets'));
-    const sealed = await Promise.all(CALLERS.map((text) => secrets.seal(text)));
-    expect(sealed.map((one) => secrets.open(one))).toEqual(CALLERS);
+    const path = folder.file('secrets');
+    const secrets = createSecrets(path);
+    const slow = secrets.seal('slow');
+    // Another process creates the key while the first caller is still writing its own.
+    writeFileSync(path, randomBytes(32));
+    const sealed = await Promise.all([slow, secrets.seal('fast')]);
+    expect(sealed.map((one) => secrets.open(one))).toEqual(['slow', 'fast']);
   });
 
   it('lets only one caller create a Coordinator', async () => {
@@ -45,9 +51,17 @@ describe('concurrent first use', () => {
     expect(refused).toEqual(Array(3).fill('MESH_ERR_COORDINATOR_INITIALISED'));
   });
 
-  it('gives every push the same Git repository', async () => {
-    const repositories = await Promise.all(CALLERS.map(() => openRepository(folder.path, 'shop')));
-    expect(await Promise.all(repositories.map(branchOf))).toEqual(CALLERS.map(() => 'main'));
+  it('waits for another push that is configuring the Git repository', async () => {
+    const repository = await openRepository(folder.path, 'shop');
+    const opened = await withFileLock(folder.file('git'), 0, async () => {
+      writeFileSync(`${repository}/config.lock`, '');
+      const waiting = openRepository(folder.path, 'shop');
+      // The other push runs more Git commands than the waiting one needs to fail.
+      for (const _ of CALLERS) await branchOf(repository);
+      rmSync(`${repository}/config.lock`);
+      return { waiting };
+    });
+    expect(await opened.result.waiting).toBe(repository);
   });
 
   it('keeps a database locked after a second open in the same process failed', () => {
