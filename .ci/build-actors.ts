@@ -32,6 +32,10 @@ const IMPORT =
 
 const LINK = /\[([^\]]+)\]\(([\w./-]+)(#[^)]*)?\)/g;
 
+/** The last section of docs/api.md and the link to it, whose functions this package does not have. */
+const PLATFORM_ONLY =
+  / and for \[scripting the platform\]\(.*?\)|\n## Scripting the platform\n[^]*/g;
+
 /** Collects a file and every file that it imports, starts as a worker or refers to in its types. */
 function collect(from: string, path: string, found: Set<string>): void {
   if (found.has(path)) return;
@@ -111,7 +115,7 @@ function writePages(out: string): void {
   };
   mkdirSync(join(out, 'docs'));
   for (const [name, place] of places) {
-    const page = ownName(read(name)).replaceAll(
+    const page = ownName(read(name).replaceAll(PLATFORM_ONLY, '')).replaceAll(
       LINK,
       (_, text: string, target: string, anchor = '') => {
         const to = placeOf(target);

@@ -75,6 +75,11 @@ const saysOtherwise = (today, line) => {
   if (line.startsWith('JSON of ')) return some((one) => one.startsWith(`${line}.`));
   // A required argument has become optional.
   if (line.startsWith('command: ')) return today.has(line.replace(/<([\w-]+)>$/, '[$1]'));
+  // A function has an overload that also accepts the optional `inspect`.
+  const [, name, options, result] =
+    /^type (\w+): \w+ \1(?:: )?\(options: (\w+)\)(?::| =>) (.*)$/.exec(line) ?? [];
+  if (today.has(`type ${name}: function ${name}(options: ${options} & InspectOption): ${result}`))
+    return true;
   // An object has got members that may be left out.
   const withoutNew = (one) =>
     one.replaceAll(/ readonly \w+\?: [^;{}]+;/g, (found) => (line.includes(found) ? found : ''));
@@ -83,6 +88,11 @@ const saysOtherwise = (today, line) => {
 
 it.each([
   ['command: mesh a <b>', ['command: mesh a [b]'], ['command: mesh a']],
+  [
+    'type a: const a: (options: B) => C',
+    ['type a: function a(options: B & InspectOption): C'],
+    ['type a: function a(options: B & WithInspector): C'],
+  ],
   ['JSON of a: .b', ['JSON of a: .b.c'], ['JSON of a: .bc']],
   [
     'type A: { b: B; } | C',
