@@ -4,7 +4,7 @@
  */
 
 /** Standard names for top-level commands, including all their subcommands. The help shows them. */
-export const SYNONYMS: Readonly<Record<string, string>> = {
+const SYNONYMS: Readonly<Record<string, string>> = {
   alerts: 'notify',
   dashboard: 'inspect',
   server: 'node',

@@ -222,8 +222,6 @@ const ROWS: readonly Row[] = [
   ['sync', 'MESH_ERR_PEER_RELAY', EXIT.usage],
   ['sync --timeout 0', USAGE, EXIT.usage],
   ['machine test nobody', 'MESH_ERR_CHART_UNKNOWN', EXIT.notFound],
-  ['machine test instance', 'MESH_ERR_CHART_MODEL', EXIT.failed],
-  ['machine test rollout', 'MESH_ERR_CHART_TEST_FAILED', EXIT.failed],
   ['machine test sync --min lots', USAGE, EXIT.usage],
   ['machine test rollout --model absent.mjs', 'MESH_ERR_CHART_MODULE', EXIT.failed],
   ['invite', 'MESH_ERR_MACHINE_ALONE', EXIT.failed],

@@ -34,11 +34,13 @@ const KILLS = 6;
 const RECOVER_FLOW = [
   'reset',
   'unverified',
+  'connecting',
   'attested',
   'authorised',
   'requested',
   'answered',
   'engine',
+  'keyed',
   'reread',
   'verified',
   'swapped',
