@@ -246,8 +246,11 @@ export function composeEdge(parts: EdgeParts, port: number, stack: AsyncDisposab
       };
     },
   });
-  const detachEdge = async (): Promise<LastEdge> =>
-    (last = new LastEdge(parts, await fabric.instances()));
+  const detachEdge = async (): Promise<LastEdge> => {
+    const records = await fabric.instances();
+    parts.services?.detach(records);
+    return (last = new LastEdge(parts, records));
+  };
   return { edgeLogic, edge: () => edge, accessLog, detachEdge };
 }
 

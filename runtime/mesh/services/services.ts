@@ -106,6 +106,7 @@ export class Services implements PortPicker, Routes {
   #next: Promise<void> | undefined;
   #retry: TimerId;
   #hasPredecessor: boolean;
+  #lastRecords: readonly InstanceRecord[] | undefined;
 
   constructor(options: ServicesOptions) {
     this.#options = options;
@@ -116,8 +117,9 @@ export class Services implements PortPicker, Routes {
       ...options,
       isListening: createListenerCheck({
         processOf: async (app, name) =>
-          (await options.fabric.instances({ app })).find((one) => one.instance === name)?.process ??
-          undefined,
+          (this.#lastRecords ?? (await options.fabric.instances({ app }))).find(
+            (one) => one.instance === name,
+          )?.process ?? undefined,
       }),
       endpointsOf: (app) =>
         this.#modes.get(app)?.plan.intent === 'run' ? this.#endpointsOf(app) : undefined,
@@ -155,6 +157,11 @@ export class Services implements PortPicker, Routes {
     dropServiceSockets((port) =>
       this.#ports.names().some((name) => this.#ports.get(name) === port),
     );
+  }
+
+  /** Lets connections be verified against `records` after a handover has closed the fabric. */
+  detach(records: readonly InstanceRecord[]): void {
+    this.#lastRecords = records;
   }
 
   /** Runs `#reconcile` once the packages of all plans have been read, or after `waitMs`. */
