@@ -14,7 +14,7 @@ describe('mesh dev', () => {
     expect(text).toContain('hello 1.0.0 is serving on 3 agents.');
     const links = text.match(/http:\S+token=[\w-]+/g);
     expect(text.indexOf(links[0])).toBeLessThan(text.indexOf('hello 1.0.0 is serving'));
-    expect(links[1]).not.toBe(links[0]);
+    expect(links[1]).toBe(links[0]);
     const response = await fetch(`${appUrl}version`);
     expect(response.status).toBe(200);
     expect(await response.text()).toContain('2.0.0');

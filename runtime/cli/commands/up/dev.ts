@@ -71,14 +71,13 @@ async function runIn(invocation: Invocation, home: string): Promise<ExitCode> {
     adminPort,
     logger,
     onServing: async (mesh, signal, adminUrl) => {
-      const invite = () =>
-        mesh.inspect({ allowSend, ...(inspectPort === undefined ? {} : { port: inspectPort }) });
-      out.note(
-        `Open this link to watch deployments as they happen: ${(await invite()).url}#/flows`,
-      );
+      // The banner repeats this link, because a second invitation would revoke the first.
+      const { url: inspectUrl } = await mesh.inspect({
+        allowSend,
+        ...(inspectPort === undefined ? {} : { port: inspectPort }),
+      });
+      out.note(`Open this link to watch deployments as they happen: ${inspectUrl}#/flows`);
       await deployDemo(mesh, demo, out, signal);
-      // A link works only once, so the banner gets a new one.
-      const { url: inspectUrl } = await invite();
       const coordinator = await mesh.coordinator();
       const feed = await mesh.peer?.feed(feedPort === undefined ? {} : { port: feedPort });
       const feedUrl = feed?.url ?? null;
