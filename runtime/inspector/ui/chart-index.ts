@@ -1,8 +1,8 @@
-/** What the picture of a chart is drawn from, looked up by id. */
+/** Indexes a statechart's states and transitions by id, for drawing. */
 import { statesOf, type Chart, type ChartState, type ChartTransition } from '../../charts/chart.ts';
 import { CHARACTERS_MAX, cut, linesOf } from '../../charts/elk-graph.ts';
 
-/** A line below the name of a state; with the transition that it tells of, where it tells of one. */
+/** A line of text below a state's name, with the id of the transition it describes, if any. */
 export interface NoteLine {
   readonly text: string;
   readonly transition?: string;
@@ -15,11 +15,11 @@ interface DrawnState {
 
 export interface ChartIndex {
   readonly states: readonly DrawnState[];
-  /** Also by the ids of the arrows to further targets. */
+  /** A transition with several targets is also indexed by the id of each additional arrow. */
   readonly transitions: ReadonlyMap<string, ChartTransition>;
 }
 
-/** Made once for a definition. */
+/** Builds the index. Call it once per machine definition. */
 export function indexOf({ root }: Chart): ChartIndex {
   const states = [...statesOf(root)];
   const all = states.flatMap(({ transitions }) => transitions);
@@ -34,7 +34,7 @@ export function indexOf({ root }: Chart): ChartIndex {
   };
 }
 
-/** Transitions that stay where they are come last among the lines of their state. */
+/** Targetless transitions are the last lines of their state. */
 function notesOf(state: ChartState): NoteLine[] {
   const lines = linesOf(state).map(cut);
   const staying = state.transitions.filter(({ targets }) => targets.length === 0);
@@ -45,7 +45,7 @@ function notesOf(state: ChartState): NoteLine[] {
   });
 }
 
-/** `event [guard]` in two, so that each can be drawn in its own way; cut as the layout was. */
+/** Splits `event [guard]` so that the two parts can be styled separately. */
 export function labelParts(text: string): { readonly event: string; readonly guard: string } {
   const place = text.indexOf(' [');
   return place < 0 || place > CHARACTERS_MAX
@@ -60,7 +60,7 @@ export interface Frame {
   readonly height: number;
 }
 
-/** The smallest frame around the deepest of these states; undefined where none is drawn. */
+/** Returns the bounding box of the deepest active states, or undefined if none is drawn. */
 export function frameOf(
   active: readonly string[],
   boxes: Readonly<Record<string, Frame>>,

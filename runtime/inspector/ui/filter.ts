@@ -1,7 +1,7 @@
 /**
- * What the filters of the tree and of the log understand: words separated by spaces, all of which must
- * hold. `state:failing`, `status:crashed`, `kind:instance`, `machine:edge`, `restarts>0`, `events>=10`;
- * anything else is looked for in the path and the text. A minus before a word turns it around.
+ * The filter syntax of the actor tree and the event log: space-separated terms that must all match,
+ * such as `state:failing`, `status:crashed`, `kind:instance`, `machine:edge`, `restarts>0` or
+ * `events>=10`. Any other term searches the path and the text. A leading minus negates a term.
  */
 import type { ActorRow, LogRow } from './wire.types.ts';
 
@@ -10,7 +10,7 @@ type Test<Row> = (row: Row) => boolean;
 interface Fields<Row> {
   readonly texts: Readonly<Record<string, (row: Row) => string>>;
   readonly numbers: Readonly<Record<string, (row: Row) => number>>;
-  /** Where a bare word is looked for. */
+  /** The text that a plain term is matched against. */
   readonly whole: (row: Row) => string;
 }
 
@@ -26,7 +26,7 @@ const ACTOR_FIELDS: Fields<ActorRow> = {
   whole: (row) => `${row.path} ${row.label ?? ''} ${row.state}`,
 };
 
-/** The fields of a line, and those of the actor that it is about. */
+/** The fields of a log row, including those of its actor. */
 const logFields = (actorOf: (path: string) => ActorRow | undefined): Fields<LogRow> => {
   const ofActor = (name: string) => (row: LogRow) => {
     const actor = actorOf(row.path);
@@ -57,10 +57,10 @@ const COMPARISONS: Readonly<Record<string, (left: number, right: number) => bool
   '=': (left, right) => left === right,
 };
 
-/** The test of a whole filter of the tree; an empty one lets everything pass. */
+/** Compiles a filter for the actor tree. An empty filter matches everything. */
 export const filterOf = (text: string): Test<ActorRow> => testOf(text, ACTOR_FIELDS);
 
-/** The same grammar for lines of the log; what it says of an actor holds for the line's. */
+/** Compiles a filter for the event log. Actor terms apply to each row's actor. */
 export const logFilterOf = (
   text: string,
   actorOf: (path: string) => ActorRow | undefined,

@@ -1,4 +1,4 @@
-/** The stream from the server, opened again whenever it breaks. */
+/** The WebSocket stream from the inspector server. It reconnects automatically. */
 import { batch, effect, signal } from '@preact/signals';
 import { withChanges } from './app-changes.ts';
 import { loadChart, loadCluster, loadMachines, loadMembers, ofSource } from './ask.ts';
@@ -35,16 +35,19 @@ import { isAccepted, openSocket, session } from './session.ts';
 import type { ViewName } from './views.types.ts';
 import type { ClientMessage, Json, ServerMessage } from './wire.types.ts';
 
-/** Lines that the page keeps; the server has no more either. */
+/** The most log rows kept in the browser. The server has the same limit. */
 const LOG_ROWS_MAX = 20_000;
 const RECONNECT_MS = 1_000;
-/** Close code of a stream that gives way to that of a recording, or back. */
+/** The close code used when switching to another source, such as a recording. */
 const REPLACED = 4_000;
-/** Close code of the server for somebody whose rights are others now. */
+/** The close code that the server sends when the user's permissions have changed. */
 const OTHER_RIGHTS = 4_403;
-/** For what is asked for, not told. */
+/** The polling interval for data that the server does not push. */
 const ASK_PERIOD_MS = 2_000;
-/** A network that is cut closes no socket, nor does a runtime that stands still: so many unanswered pings say it. */
+/**
+ * A network failure or a frozen runtime does not close the socket, so the connection is considered
+ * lost after this many unanswered pings.
+ */
 const PINGS_MAX = 5;
 const RESTARTED =
   'The inspector was restarted. Run `mesh inspect` and open the address that it prints.';
@@ -57,14 +60,17 @@ const VIEWS: Readonly<Partial<Record<PageName, ViewName>>> = {
 let socket: WebSocket | undefined;
 let pings = 0;
 let cursor = 0;
-/** Whether `cursor` is one of all actors. */
+/** Whether `cursor` belongs to a stream of all actors rather than a subset. */
 let hasAllActors = false;
 const isGreeted = signal(false);
 let followed: ViewName | null = null;
-/** The apps whose actors were asked for, as one text; undefined for all actors, null before the first question. */
+/**
+ * The comma-separated apps whose actors are subscribed to. Undefined means all actors, and null
+ * means no subscription yet.
+ */
 let resumed: string | null | undefined = null;
 
-/** Starts everything that this page hears. */
+/** Opens the stream and starts all subscriptions and polling. */
 export function connect(): void {
   addEventListener('hashchange', () => (route.value = routeOf(location.hash)));
   addEventListener('popstate', () => (route.value = routeOf(location.hash)));
@@ -77,7 +83,7 @@ export function connect(): void {
     known = wanted;
     forgetActors();
     if (socket === undefined) open();
-    // Its end opens the other one.
+    // The close handler opens the new stream.
     else socket.close(REPLACED);
   });
   effect(() => {
@@ -111,7 +117,7 @@ function askAgain(): void {
 }
 
 function open(): void {
-  // Nobody is logged in any more: the page says how to get in again.
+  // The user is logged out, and the login screen is showing.
   if (session.value === null) {
     setTimeout(open, RECONNECT_MS);
     return;
@@ -123,7 +129,7 @@ function open(): void {
   opened.addEventListener('open', () => {
     isOpened = true;
     pings = 0;
-    // Another machine is there once it has said something.
+    // Another server only counts as connected after its first message.
     isLive.value = route.peek().machine === undefined;
     if (notice.value?.text === RESTARTED) notice.value = null;
     resumed = null;
@@ -146,7 +152,7 @@ function open(): void {
   });
 }
 
-/** What one person was shown is not for the next. */
+/** Clears all data, so that the next user does not see the previous user's. */
 function forget(): void {
   batch(() => {
     forgetActors();
@@ -167,7 +173,7 @@ function forgetActors(): void {
   });
 }
 
-/** A page is not told why its socket was refused. */
+/** Browsers do not expose why a WebSocket handshake was refused, so this asks over HTTP. */
 async function explainRefusal(isRecording: boolean): Promise<void> {
   const accepted = await isAccepted();
   if (accepted === false && hasLogins) return;
@@ -182,10 +188,13 @@ function notify(message: ClientMessage): void {
   if (socket?.readyState === WebSocket.OPEN) socket.send(JSON.stringify(message));
 }
 
-/** Hundreds of apps have thousands of actors, which change all the time: a page asks for those that it shows. */
+/**
+ * Subscribes only to the actors on screen, because hundreds of apps have thousands of constantly
+ * changing actors.
+ */
 function tellResumed(): void {
   const { page, subject } = route.value;
-  // Where the address names no page, the first answer says which one it is.
+  // If the URL has no route, the server's first message determines the page.
   const isUndecided = !isGreeted.value && location.hash === '';
   const isOfActors = (ACTOR_PAGES.includes(page) || page === 'cluster') && !isUndecided;
   const only = isOfActors ? undefined : page === 'apps' && subject !== null ? [subject] : [];
@@ -208,12 +217,12 @@ function tellFollowed(): void {
   followed = view;
 }
 
-/** Asks that an actor be sent an event; the answer is a notice. */
+/** Sends an event to an actor. The result is shown as a notification. */
 export function send(path: string, event: { type: string; [key: string]: Json }): void {
   notify({ type: 'send', path, event });
 }
 
-/** In a recording, the step in the address is a moment of everything. */
+/** In a recording, the step in the URL selects a point in time for the whole tree. */
 function tellMoment(): void {
   if (recording.value) notify({ type: 'at', seq: route.value.at });
 }
@@ -276,7 +285,7 @@ function takeAll(message: Extract<ServerMessage, { type: 'all' }>): void {
   });
 }
 
-/** What a mesh is looked at for; a tree without one stays with its actors. */
+/** A mesh opens on the Apps page. Any other tree opens on its actors. */
 function openApps(): void {
   history.replaceState(null, '', '#/apps');
   route.value = routeOf(location.hash);

@@ -1,26 +1,26 @@
 /**
- * Logging in to a page at a host of its own: by a link that works once, or by a passkey. The session is a cookie that no
- * script reads, so all that is known here is whose it is.
+ * Login for a dashboard on its own hostname, with a one-time link or a passkey. The session is an
+ * HttpOnly cookie, so this module only knows which user is logged in.
  */
 import { signal } from '@preact/signals';
 import type { LoggedIn } from './wire.types.ts';
 
-/** Whether this page has logins. Else it is opened by an address of `mesh inspect`. */
+/** Whether this dashboard uses logins. If not, it is opened with a URL from `mesh inspect`. */
 export const hasLogins = document.querySelector('meta[name=logins]') !== null;
-/** Who is logged in; null for nobody, undefined until that is known. */
+/** The current user: null if logged out, undefined until the server has responded. */
 export const account = signal<LoggedIn | null | undefined>(undefined);
-/** Why nobody is, where there is more to say than that. */
+/** The reason why the user is logged out, if there is one to show. */
 export const loginFault = signal<string | null>(null);
 
-/** What the address of a login link ends with: browsers keep it to themselves. */
+/** The token of a login link is in the URL fragment, which browsers do not send to servers. */
 const LINK = /^#login=([\w-]+)$/;
 
 export const canUsePasskeys =
   hasLogins && typeof globalThis.PublicKeyCredential?.parseRequestOptionsFromJSON === 'function';
 
-/** Logs in by the link in the address, or finds out who is logged in already. */
+/** Logs in with the link in the URL, or looks up the existing session. */
 export async function findAccount(): Promise<void> {
-  // A link that is opened where the page is open already changes the address, and nothing else.
+  // Opening a link in a tab that already shows the dashboard only changes the fragment.
   addEventListener('hashchange', () => {
     if (LINK.test(location.hash)) location.reload();
   });
@@ -32,11 +32,11 @@ export async function findAccount(): Promise<void> {
     if (fault === null) return;
   }
   await lookAgain();
-  // Whoever opens a link again that he has used is in.
+  // Reopening a used link is not an error if the user is already logged in.
   if (!account.value) loginFault.value = fault;
 }
 
-/** Whether somebody is logged in; undefined while the server does not answer. */
+/** Returns whether a user is logged in, or undefined if the server does not respond. */
 export async function lookAgain(): Promise<boolean | undefined> {
   try {
     const response = await fetch('/api/session');
@@ -46,12 +46,12 @@ export async function lookAgain(): Promise<boolean | undefined> {
     account.value = found;
     return found !== null;
   } catch {
-    // It is away, which says nothing about the session.
+    // The server is unreachable, so the session may still be valid.
     return undefined;
   }
 }
 
-/** Why it failed; null where it did not. */
+/** Returns an error message, or null on success. */
 async function logIn(body: object): Promise<string | null> {
   const response = await post('/api/session', body);
   if (!response.ok) return faultOf(response);
@@ -72,12 +72,12 @@ async function faultOf(response: Response): Promise<string> {
     const { error } = (await response.json()) as { readonly error: { readonly message: string } };
     return error.message;
   } catch {
-    // No answer of the page's server, such as while the mesh is started anew.
+    // The response is not from the dashboard server, for example during a restart of the mesh.
     return `The server answered with ${response.status}.`;
   }
 }
 
-/** Asks the browser for a passkey of this host. */
+/** Logs in with a passkey that the browser has for this host. */
 export async function logInByPasskey(): Promise<void> {
   loginFault.value = null;
   loginFault.value = await withPasskey(async () => {
@@ -88,7 +88,7 @@ export async function logInByPasskey(): Promise<void> {
   });
 }
 
-/** Makes a passkey that logs in from now on. Why it failed; null where it did not. */
+/** Registers a passkey for future logins. Returns an error message, or null on success. */
 export const addPasskey = (): Promise<string | null> =>
   withPasskey(async () => {
     const options = (await (await post('/api/passkeys/challenge')).json()) as never;
@@ -106,7 +106,7 @@ async function withPasskey(work: () => Promise<string | null>): Promise<string |
   } catch (error) {
     const { name } = error as Error;
     if (name === 'InvalidStateError') return 'This device has a passkey for you already.';
-    // Browsers say the same for a time that is over, a missing passkey, and somebody who changed his mind.
+    // Browsers report a timeout, a missing passkey and a cancellation with the same error.
     if (name === 'NotAllowedError') return 'No passkey was used.';
     return 'The passkey could not be used. Try again.';
   }

@@ -5,7 +5,7 @@ import { Page } from './parts/page.tsx';
 import { followTheme } from './parts/theme.ts';
 import { WithSession } from './parts/with-session.tsx';
 import { enter } from './session.ts';
-// Vite makes a file of them.
+// Vite bundles the stylesheets into one file.
 import './style/base.css';
 import './style/frame.css';
 import './style/actors.css';

@@ -1,7 +1,10 @@
-/** How the page calls things: short enough for a line, and without what XState adds to a name. */
+/** Formats names, times and numbers for display. */
 import type { ActorRow, LogRow } from './wire.types.ts';
 
-/** `xstate.after.5000.door.open` as `after 5 s`, `xstate.done.actor.unpack` as `done(unpack)`. */
+/**
+ * Shortens XState's event types: `xstate.after.5000.door.open` becomes `after 5 s`, and
+ * `xstate.done.actor.unpack` becomes `done(unpack)`.
+ */
 export function eventName(type: string): string {
   const [, moved, timer] = /^timer\.(\w+) (.+)$/.exec(type) ?? [];
   if (moved !== undefined && timer !== undefined) return `${eventName(timer)} ${moved}`;
@@ -12,34 +15,36 @@ export function eventName(type: string): string {
   return type === 'xstate.init' ? 'start' : type.replace(/^xstate\./, '');
 }
 
-/** A line of the log in words: of a crash in an older recording, what the error says. */
+/**
+ * Returns the text of a log row. For a crash in an older recording, it extracts the error message.
+ */
 export function lineText({ kind, text, name }: LogRow): string {
   if (name !== undefined && !(kind === 'lost' && text.includes(': '))) return name;
   const said = kind === 'crash' ? /"message":("(?:[^"\\]|\\.)*")/.exec(text)?.[1] : undefined;
   return said === undefined ? eventName(text) : `crash: ${JSON.parse(said) as string}`;
 }
 
-/** Only the deepest part of each region: `healthy` of `running.up.healthy`. */
+/** Keeps only the leaf state of each region: `running.up.healthy` becomes `healthy`. */
 export const shortState = (state: string): string =>
   state
     .split(', ')
     .map((one) => one.slice(one.lastIndexOf('.') + 1))
     .join(', ');
 
-/** What people call an actor. */
+/** Returns an actor's display name. */
 export const nameOf = ({ id, label }: ActorRow): string => label ?? id;
 
-/** The last two parts of a path: enough to know it again, and short. */
+/** Shortens a path to its last two segments. */
 export function shortPath(path: string): string {
   const parts = path.split('/');
   const [above, last = ''] = parts.slice(-2);
-  // What a machine invoked without a name is called after the state that invoked it.
+  // An anonymous invoked actor is named after the state that invoked it.
   const [, state] = /^\d+\.[^.]+\.(.+)$/.exec(last) ?? [];
   if (state !== undefined) return `${above}/${state}`;
   return parts.length <= 2 ? path : `…/${above}/${last}`;
 }
 
-/** The first 12 digits, as the command line prints them. */
+/** Returns the first 12 hex digits, as the CLI prints them. */
 export const shortDigest = (digest: string): string => digest.replace(/^sha256:/, '').slice(0, 12);
 
 const UNITS = [
@@ -49,19 +54,19 @@ const UNITS = [
   [1_000, 's'],
 ] as const;
 
-/** In the largest unit that it fills: `3 min`, `250 ms`. */
+/** Formats a duration in the largest whole unit: `3 min`, `250 ms`. */
 export function duration(ms: number): string {
   const [size, unit] = UNITS.find(([least]) => ms >= least) ?? [1, 'ms'];
   return `${Math.floor(ms / size)} ${unit}`;
 }
 
-/** How long ago that was; the clocks of others may be ahead. */
+/** Formats a past time. It tolerates timestamps from a clock that runs ahead. */
 export const ago = (ms: number, nowMs: number): string =>
   nowMs - ms < 1_000 ? 'just now' : `${duration(nowMs - ms)} ago`;
 
 const DAY_MS = 86_400_000;
 
-/** When a timer fires, and how long until then: `in 14 min 59 s, at 17:54:46`. */
+/** Formats a timer's deadline: `in 14 min 59 s, at 17:54:46`. */
 export function due(ms: number, nowMs: number): string {
   const left = ms - nowMs;
   const at = Math.abs(left) < DAY_MS / 2 ? timeOfDay(ms) : day(ms);
@@ -72,22 +77,24 @@ export function due(ms: number, nowMs: number): string {
   return `in ${duration(left)}${more}, at ${at}`;
 }
 
-/** The deepest of these states. */
+/** Returns the states that have no active child. */
 export const leavesOf = (active: readonly string[]): string[] =>
   active.filter((id) => !active.some((other) => other.startsWith(`${id}.`)));
 
-/** How long ago that was; from a day on, the date. */
+/** Formats a past time as relative, or as a date if it is more than a day ago. */
 export const when = (ms: number, nowMs: number): string =>
   nowMs - ms < DAY_MS ? ago(ms, nowMs) : dateOf(ms, nowMs);
 
-/** `12 December`, in the reader's time zone, with the year where it is another one. */
+/**
+ * Formats `12 December` in the browser's time zone, adding the year if it is not the current one.
+ */
 function dateOf(ms: number, nowMs: number): string {
   const isThisYear = new Date(ms).getFullYear() === new Date(nowMs).getFullYear();
   const year = isThisYear ? {} : ({ year: 'numeric' } as const);
   return new Date(ms).toLocaleDateString('en-GB', { day: 'numeric', month: 'long', ...year });
 }
 
-/** Three digits at most: `0.4`, `38`, `917`. */
+/** Rounds a number for display: `0.4`, `38`, `917`. */
 export function figure(value: number): string {
   if (value >= 99.5 || Number.isInteger(value)) return String(Math.round(value));
   return value >= 10 ? value.toFixed(0) : value >= 0.095 ? value.toFixed(1) : '0';
@@ -95,23 +102,23 @@ export function figure(value: number): string {
 
 const two = (value: number): string => String(value).padStart(2, '0');
 
-/** `17:54:46`, in the reader's time zone. */
+/** Formats `17:54:46` in the browser's time zone. */
 export function timeOfDay(ms: number): string {
   const date = new Date(ms);
   return [date.getHours(), date.getMinutes(), date.getSeconds()].map(two).join(':');
 }
 
-/** `17:54:46.983`. */
+/** Formats `17:54:46.983`. */
 export const clock = (ms: number): string =>
   `${timeOfDay(ms)}.${String(new Date(ms).getMilliseconds()).padStart(3, '0')}`;
 
-/** `2026-11-21 17:54`, in the reader's time zone. */
+/** Formats `2026-11-21 17:54` in the browser's time zone. */
 export function day(ms: number): string {
   const date = new Date(ms);
   const days = [date.getFullYear(), two(date.getMonth() + 1), two(date.getDate())].join('-');
   return `${days} ${two(date.getHours())}:${two(date.getMinutes())}`;
 }
 
-/** `1 row`, `2 rows`. */
+/** Formats a count with its noun: `1 row`, `2 rows`. */
 export const counted = (count: number, noun: string): string =>
   `${count} ${noun}${count === 1 ? '' : 's'}`;

@@ -23,7 +23,7 @@ import type { FeedMessage } from './wire.types.ts';
 const ID_SHOWN = 12;
 const ANSWERED_CHARS = 80;
 
-/** All of the page: whose feed it is, a line to post, the messages. */
+/** The feed page: the peer's identity, a form for posting, and the messages. */
 export function FeedPage() {
   return (
     <>
@@ -43,7 +43,7 @@ export function FeedPage() {
               <button type="button" onClick={() => (answered.value = message)}>
                 Reply
               </button>
-              {/* Nobody is known by an id alone that anybody may have written. */}
+              {/* An unverified author id may be forged, so it cannot be muted or blocked. */}
               {!message.isOwn && message.isVerified && <AuthorMenu message={message} />}
             </Message>
           ))}
@@ -152,7 +152,7 @@ function labelOf(): string {
   return audience.value === '' ? 'Post to everybody' : 'Send a message';
 }
 
-/** For whom it is, or what it answers. */
+/** Shows the recipient selector, or the message being replied to. */
 function Address() {
   const reply = answered.value;
   if (reply !== null)
@@ -187,7 +187,7 @@ function Address() {
   );
 }
 
-/** Whose messages are not seen here, and how to see them again. */
+/** Lists muted and blocked peers, each with a button to undo the rule. */
 function Ruled() {
   const ruled = peer.value?.peers.filter(({ rule }) => rule !== null) ?? [];
   if (ruled.length === 0) return null;
@@ -205,7 +205,7 @@ function Ruled() {
   );
 }
 
-/** What can be done about somebody who writes too much, or the wrong things. */
+/** The menu for muting or blocking an author. */
 function AuthorMenu({ message }: { readonly message: FeedMessage }) {
   const [isAsking, setAsking] = useState(false);
   const name = nameOf(message);

@@ -1,37 +1,38 @@
-/** The stream of messages, opened again from its last row whenever it breaks, and posting. */
+/**
+ * The feed's data: posting, and a message stream that resumes from its last row after a disconnect.
+ */
 import { computed, signal } from '@preact/signals';
 import { openSocket, request } from '../session.ts';
 import type { FeedEvent, FeedPeer, FeedMessage, KnownPeer } from './wire.types.ts';
 
-/** Messages that the page keeps; older ones are in the store of the peer. */
+/** The most messages kept in the browser. Older ones remain in the peer's store. */
 const MESSAGES_MAX = 2_000;
 
 export const peer = signal<FeedPeer | null>(null);
-/** By id: a message comes again when its author becomes known. */
+/** Keyed by id, because a message is sent again once its author becomes known. */
 const messages = signal<ReadonlyMap<string, FeedMessage>>(new Map());
 export const isLive = signal(false);
 export const notice = signal<string | null>(null);
-/** The text that is being written. */
 export const draft = signal('');
-/** For whom it is: empty for everybody, else `peer:ID` or `group:NAME`. */
+/** The recipient: empty for everyone, otherwise `peer:ID` or `group:NAME`. */
 export const audience = signal('');
 export const answered = signal<FeedMessage | null>(null);
 export const isPosting = signal(false);
 export const now = signal(Date.now());
 
-/** What is looked for among all messages of the peer; an empty one does not count. */
+/** The search over all of the peer's messages. Empty fields are ignored. */
 export const filter = signal({ search: '', from: '', kind: '' });
-/** Null while nothing is looked for. */
+/** The search results, or null if no search is active. */
 export const found = signal<readonly FeedMessage[] | null>(null);
 
-/** Newest first, by the time at which they were written. */
+/** The messages to display, newest first by creation time. */
 export const shown = computed(() =>
   (found.value ?? [...messages.value.values()]).toSorted(
     (a, b) => b.createdAt.localeCompare(a.createdAt) || b.row - a.row,
   ),
 );
 
-/** Takes messages in; of one that came before, the newer row counts. */
+/** Merges rows into the list. For a duplicate message, the newer row wins. */
 function take(rows: readonly FeedMessage[]): void {
   const next = new Map(messages.value);
   for (const row of rows) if (row.row >= (next.get(row.id)?.row ?? 0)) next.set(row.id, row);
@@ -46,7 +47,7 @@ function take(rows: readonly FeedMessage[]): void {
 let isSearching = false;
 let isOutdated = false;
 
-/** Asks the peer, one search at a time: what is typed or arrives meanwhile is answered by the next. */
+/** Runs one search at a time. Input or messages that arrive meanwhile trigger another search. */
 export async function search(change: Partial<typeof filter.value> = {}): Promise<void> {
   filter.value = { ...filter.value, ...change };
   isOutdated = true;
@@ -66,7 +67,7 @@ export async function search(change: Partial<typeof filter.value> = {}): Promise
   }
 }
 
-/** A receipt changes an own message without giving it a new row. */
+/** Polls delivery status, because a receipt updates a sent message without giving it a new row. */
 async function loadProgress(): Promise<void> {
   const isUnderWay = ({ kind, deliveries }: FeedMessage): boolean =>
     deliveries.some(({ state, arrivedAt }) =>
@@ -82,17 +83,17 @@ const RECONNECT_MS = 1_000;
 const CLOCK_MS = 1_000;
 const PEER_PERIOD_MS = 5_000;
 
-/** The newest row that is here: the next stream begins after it. */
+/** The newest row received. The next stream starts after it. */
 let last = 0;
 
-/** Loads what there is, then listens. */
+/** Loads the existing messages, then opens the stream. */
 export async function begin(): Promise<void> {
   setInterval(() => (now.value = Date.now()), CLOCK_MS);
-  // It is tried again; that the peer is away is shown where the stream of messages breaks off.
+  // Failures are retried on the next tick. The header already shows a lost connection.
   setInterval(() => void markRead().catch(() => undefined), READ_AFTER_MS);
-  // This, too, is tried again. Groups, contacts and the relay change while the page is open.
+  // Groups, contacts and the relay can change while the feed is open. Failures are retried.
   setInterval(() => void loadPeer().catch(() => undefined), PEER_PERIOD_MS);
-  // Likewise.
+  // Failures are retried here too.
   setInterval(() => void loadProgress().catch(() => undefined), PEER_PERIOD_MS);
   await load();
 }
@@ -131,7 +132,7 @@ function open(): void {
   });
 }
 
-/** Posts what is written, as this peer; it then arrives as any other message does. */
+/** Posts the draft as this peer. The message then arrives through the stream like any other. */
 export async function post(): Promise<void> {
   const text = draft.value.trim();
   if (text === '' || isPosting.value) return;
@@ -159,7 +160,7 @@ function addressOf(): Readonly<Record<string, string>> {
   return kind === 'peer' ? { to: name } : { group: name };
 }
 
-/** Mutes or blocks an author, or ends that; what is not to be seen goes at once. */
+/** Sets or clears a mute or block rule, and reloads the list so that it applies immediately. */
 export async function setRule(who: string, rule: KnownPeer['rule']): Promise<void> {
   try {
     const headers = { 'Content-Type': 'application/json' };
@@ -175,11 +176,11 @@ export async function setRule(who: string, rule: KnownPeer['rule']): Promise<voi
   }
 }
 
-/** How long something is seen before it counts as read. */
+/** How long a message must be visible before it is marked as read. */
 const READ_AFTER_MS = 3_000;
 let readRow = 0;
 
-/** Tells the peer what has been seen; the marks on the page stay until it is loaded again. */
+/** Reports the last row read to the peer. The "new" badges stay until the page is reloaded. */
 async function markRead(): Promise<void> {
   if (document.visibilityState !== 'visible' || found.value !== null || last <= readRow) return;
   const row = last;

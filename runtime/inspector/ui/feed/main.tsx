@@ -4,7 +4,7 @@ import { WithSession } from '../parts/with-session.tsx';
 import { enter } from '../session.ts';
 import { FeedPage } from './feed-page.tsx';
 import { begin } from './live.ts';
-// Vite makes a file of them.
+// Vite bundles the stylesheets into one file.
 import '../style/base.css';
 import '../style/posts.css';
 import './feed.css';

@@ -1,34 +1,34 @@
-/** What the page of the feed and its server say to each other. All of it is plain JSON. */
+/** The JSON types exchanged between the feed page and its server. */
 import type { MessageView } from '../../../gossip/message-view.ts';
 
-/** What the page shows of a message. */
+/** The fields of a message that the feed displays. */
 export type FeedMessage = Omit<MessageView, 'expiresAt' | 'storedAt' | 'isKept' | 'invitation'>;
 
-/** Somebody who was added, or has a rule. */
+/** A contact, or a peer that is muted or blocked. */
 export interface KnownPeer {
   readonly peerId: string;
   readonly name: string | null;
-  /** `muted`: its messages are not shown; `blocked`: they are not accepted. */
+  /** `muted` hides the peer's messages. `blocked` rejects them. */
   readonly rule: 'muted' | 'blocked' | null;
 }
 
-/** Whose feed it is. */
+/** The peer that owns the feed. */
 export interface FeedPeer {
   readonly peerId: string;
-  /** What others add. */
+  /** The key that other peers use to add this peer as a contact. */
   readonly publicKey: string;
   readonly meshId: string;
-  /** Null where none is configured. */
+  /** Null if no relay is configured. */
   readonly relay: { readonly url: string; readonly state: string } | null;
   readonly peers: readonly KnownPeer[];
-  /** Names. */
+  /** Group names. */
   readonly groups: readonly string[];
 }
 
-/** A message that arrived, or whose author became known. */
+/** Sent when a message arrives or its author becomes known. */
 export interface FeedEvent {
   readonly type: 'NewMessage';
-  /** The message's row: where a reader goes on from. */
+  /** The message's row, which a client uses to resume the stream. */
   readonly seq: number;
   readonly message: FeedMessage;
 }

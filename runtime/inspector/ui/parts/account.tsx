@@ -6,7 +6,7 @@ import type { LoggedIn } from '../wire.types.ts';
 import { Dialog } from './panel.tsx';
 import { Icon } from './icon.tsx';
 
-/** Until the page is loaded again. */
+/** The localStorage key that records that the user declined the passkey offer. */
 const DECLINED = 'mesh-no-passkey';
 
 async function add(): Promise<void> {
@@ -15,7 +15,7 @@ async function add(): Promise<void> {
   else say(fault, true);
 }
 
-/** Offered to whoever came by a link, and would need another one next time. */
+/** Offers a passkey to a user who has none and would otherwise need a new link to log in again. */
 export function PasskeyOffer() {
   const [isDeclined, setDeclined] = useState(localStorage.getItem(DECLINED) !== null);
   const known = account.value;
@@ -38,13 +38,13 @@ export function PasskeyOffer() {
   );
 }
 
-/** `look at shop and site` */
+/** Describes the user's permissions. */
 function rightsText({ apps, seesAll }: LoggedIn): string {
   if (seesAll) return 'You may see and change everything.';
   return apps === null ? 'You see all apps.' : `You see ${new Intl.ListFormat('en').format(apps)}.`;
 }
 
-/** Who is logged in, his passkeys, and the way out. */
+/** The account button and its dialog, with the user's passkeys and the logout button. */
 export function Account() {
   const [isOpen, setOpen] = useState(false);
   const known = account.value;

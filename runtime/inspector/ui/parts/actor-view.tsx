@@ -117,7 +117,7 @@ function Bar({ shown, row }: { readonly shown: ActorDetails; readonly row?: Acto
   );
 }
 
-/** The chosen actor: its chart, its details and its past. */
+/** The selected actor's statechart, details and history. */
 export function ActorView() {
   const shown = details.value;
   const { subject } = route.value;
@@ -164,7 +164,9 @@ function List({ title, rows, count }: ListProps) {
   );
 }
 
-/** Where nothing is chosen yet: how the whole tree is doing, and where it is worth to look. */
+/**
+ * Shown while no actor is selected: totals for the tree, and the most restarted and busiest actors.
+ */
 function Overview() {
   const all = overviewOf(shownActors.value.values());
   return (

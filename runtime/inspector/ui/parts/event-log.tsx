@@ -39,7 +39,7 @@ const COLUMNS = {
   state: 'new state',
 };
 
-/** A shape for each kind, so that colour is not the only sign. */
+/** Each kind has a symbol, so that colour is not the only indicator. */
 const SIGNS: Readonly<Record<LogKind, string>> = {
   event: '→',
   emit: '⇢',
@@ -52,7 +52,7 @@ const SIGNS: Readonly<Record<LogKind, string>> = {
   audit: '✎',
 };
 
-/** What people call the one at that path; where it is too deep to be known by that, with its parent. */
+/** Returns the display name of the actor at a path, prefixed with its parent. */
 const called = (path: string): string => {
   const row = actors.peek().get(path);
   const above = path.split('/').at(-2);
@@ -60,7 +60,7 @@ const called = (path: string): string => {
   return shortPath(path);
 };
 
-/** Where the moment of a line can be looked at, its time leads there. */
+/** The timestamp links to that point in time if a snapshot of it is available. */
 function Time({ row: { seq, atMs, path } }: { readonly row: LogRow }) {
   const isOwn = path === details.value?.path && moments.value.has(seq);
   if (!recording.value && !isOwn) return <>{clock(atMs)}</>;
@@ -218,7 +218,7 @@ function List({ rows }: { readonly rows: readonly LogRow[] }) {
   );
 }
 
-/** A filter looks at all actors; passed checks are shown where somebody asks for them. */
+/** A filter also searches internal actors. Successful health checks are hidden unless requested. */
 function testOf(
   wanted: string,
   showsAll: boolean,
@@ -232,10 +232,10 @@ function testOf(
     : (row) => !isHealthCheck(row) && isWanted(row);
 }
 
-/** What happened, newest at the end; space holds it. */
+/** The event log, newest last. The space bar pauses it. */
 export function EventLog({ isWhole }: { readonly isWhole: boolean }) {
   const [own, setOwn] = useState('');
-  // On its own page, the filter is part of the address.
+  // On the Events page, the filter is stored in the URL.
   const wanted = isWhole ? route.value.filter : own;
   const test = useMemo(() => {
     const passes = testOf(
@@ -272,8 +272,8 @@ interface Kept {
 }
 
 /**
- * The rows that pass. A log grows at its end: only what is new is looked at, until the test changes or
- * the log is another one.
+ * Returns the matching rows. The log is append-only, so only new rows are tested until the filter
+ * or the log is replaced.
  */
 function useFiltered(
   log: readonly LogRow[],
@@ -298,7 +298,7 @@ function useFiltered(
   return known.rows;
 }
 
-/** A recording of the reader's disk, looked at as if it were live. */
+/** A button that opens a recording from a local file. */
 function OpenRecording() {
   const field = useRef<HTMLInputElement>(null);
   const [isBusy, setBusy] = useState(false);

@@ -29,7 +29,7 @@ import { send } from '../live.ts';
 import { Icon } from './icon.tsx';
 import { Dialog } from './panel.tsx';
 
-/** Each part of the path is a way up. */
+/** An actor's path, with a link to each ancestor. */
 function Path({ path }: { readonly path: string }) {
   const parts = path.split('/');
   return (
@@ -157,7 +157,7 @@ const Timers = ({ shown: { timers = [] } }: { readonly shown: ActorDetails }) =>
     </>
   );
 
-/** The slider below the chart reaches those before. */
+/** Earlier steps are available through the slider below the statechart. */
 const LISTED_STEPS_MAX = 10;
 
 const LastSteps = ({ shown: { steps } }: { readonly shown: ActorDetails }) =>
@@ -188,7 +188,7 @@ const LastSteps = ({ shown: { steps } }: { readonly shown: ActorDetails }) =>
     </>
   );
 
-/** The chosen actor in words and numbers, what it takes now, and what it knows. */
+/** The selected actor's details, accepted events and context. */
 export function Facts({ shown, row }: { readonly shown: ActorDetails; readonly row?: ActorRow }) {
   const [chosen, setChosen] = useState<string | null>(null);
   const at = step.value;
@@ -244,14 +244,14 @@ export function Facts({ shown, row }: { readonly shown: ActorDetails; readonly r
 
 interface JsonViewProps {
   readonly value: Json;
-  /** What it was one step before; fields that differ are marked. */
+  /** The value at the previous step. Changed fields are highlighted. */
   readonly before: Json | undefined;
 }
 
 const isObject = (value: Json | undefined): value is { readonly [key: string]: Json } =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
-/** Plain JSON, readable: one field a line, what changed marked by a bar and a dot. */
+/** Renders JSON with one field per line, and marks changed fields with a bar and a dot. */
 const JsonView = ({ value, before }: JsonViewProps) => (
   <div class="json">{isObject(value) ? fieldsOf(value, before) : <div>{leaf(value)}</div>}</div>
 );
@@ -303,7 +303,7 @@ function Field({ name, value, before, isChanged }: FieldProps) {
   );
 }
 
-/** How the recorder writes what JSON has no type for. */
+/** The recorder's notation for values that JSON cannot represent. */
 const KIND = /^\((date|bigint|actor) (.*)\)$/;
 
 function leaf(value: Json): ComponentChild {
@@ -329,12 +329,12 @@ function leaf(value: Json): ComponentChild {
 interface SendDialogProps {
   readonly path: string;
   readonly event: string;
-  /** The guard that is false for an event without data. */
+  /** The guard that rejects this event if it has no payload. */
   readonly guard: string | undefined;
   readonly onClose: () => void;
 }
 
-/** The fields of the event, or why it has none. */
+/** Parses the payload, or returns an error message. */
 function dataOf(text: string): { readonly [key: string]: Json } | string {
   try {
     const value = JSON.parse(text === '' ? '{}' : text) as Json;
@@ -346,7 +346,7 @@ function dataOf(text: string): { readonly [key: string]: Json } | string {
   }
 }
 
-/** One event for one actor: its data can be written, and it is sent by a second decision only. */
+/** The dialog in which the user edits an event's payload and confirms sending it. */
 function SendDialog({ path, event, guard, onClose }: SendDialogProps) {
   const [text, setText] = useState('{}');
   const fields = dataOf(text.trim());

@@ -33,7 +33,7 @@ const NAMES: Readonly<Record<PageName, string>> = {
   flows: 'Flows',
 };
 
-/** Whether what is seen moves: live, held, recorded, or cut off. */
+/** The connection indicator: live, paused, recording or connecting. */
 function Pulse() {
   const [kind, text] = !isLive.value
     ? ['lost', 'connecting…']
@@ -50,7 +50,7 @@ function Pulse() {
   );
 }
 
-/** How many lines the log has that the held view does not show. */
+/** Returns the number of log rows that have arrived since the view was paused. */
 const missed = (): number =>
   (liveLog.value.at(-1)?.seq ?? 0) - (frozen.value?.log.at(-1)?.seq ?? 0);
 
@@ -69,7 +69,9 @@ function Hold() {
   );
 }
 
-/** Apps and nodes are those of all machines; actors are looked at machine by machine. */
+/**
+ * Selects the server to inspect. Apps and servers are mesh-wide, but actors are shown per server.
+ */
 function MachineChoice() {
   const { here, machines = [] } = members.value ?? {};
   if (machines.length < 2) return null;
@@ -90,11 +92,11 @@ function MachineChoice() {
   );
 }
 
-/** What this is, where one can go, and whether it is live. */
+/** The title, connection indicator, navigation and tools. */
 export function Header() {
   const { page: present } = route.value;
   const isOfActors = ACTOR_PAGES.includes(present);
-  // A mesh has so many pages that those of its actors stand in a menu of their own.
+  // A mesh has many pages, so the inspector's pages get their own submenu.
   const inner = hasMesh.value ? pages.value.filter((page) => ACTOR_PAGES.includes(page)) : [];
   return (
     <header>

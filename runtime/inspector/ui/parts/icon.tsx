@@ -1,4 +1,4 @@
-/** Signs of 16 by 16, drawn with the colour of the text. They never stand alone for a meaning. */
+/** 16×16 icons, drawn in the text colour. Each is used with a visible or accessible label. */
 const PATHS = {
   search: 'M7 12A5 5 0 1 0 7 2a5 5 0 0 0 0 10ZM11 11l3.5 3.5',
   pause: 'M5.5 3v10M10.5 3v10',
@@ -34,7 +34,7 @@ export const Icon = ({ name }: { readonly name: IconName }) => (
   </svg>
 );
 
-/** The sign of the house: threads that meet. */
+/** The project's logo. */
 export const Mark = () => (
   <svg class="mark" viewBox="0 0 24 24" width="22" height="22" aria-hidden="true">
     <path d="M12 21v-7M12 14 6.500 8.500M12 14l5.500-5.500M6.500 8.500V4M6.500 8.500H2.500M17.500 8.500V4M17.500 8.500h4" />

@@ -1,10 +1,13 @@
 import type { RefObject } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 
-/** So many rows are drawn at once and always: most lists have no more. */
+/** This many rows are always rendered. Most lists are shorter. */
 const ROWS_DRAWN = 20;
 
-/** Is told how high the element was when it went out of sight; null when it comes into it. */
+/**
+ * Each listener gets its element's height when the element leaves the viewport, and null when it
+ * enters.
+ */
 const listeners = new WeakMap<Element, (height: number | null) => void>();
 
 const observer = new IntersectionObserver(
@@ -15,7 +18,10 @@ const observer = new IntersectionObserver(
   { rootMargin: '300px' },
 );
 
-/** For a row of a long list: `height` is null while it is to be drawn, else the room to keep for it. */
+/**
+ * Virtualizes a row of a long list. `height` is null if the row should be rendered, and otherwise
+ * the space to reserve.
+ */
 export function useInSight<Row extends Element>(
   place: number,
   usualHeight: number,

@@ -26,7 +26,7 @@ const isTyping = (target: EventTarget | null): boolean =>
 const isInField = (target: EventTarget | null): boolean =>
   target instanceof HTMLTextAreaElement || target instanceof HTMLSelectElement;
 
-/** A button takes space, and a link Enter: those keep their keys. */
+/** Buttons and links keep their native keyboard behaviour. */
 const isOnButton = (target: EventTarget | null): boolean =>
   target instanceof Element && target.closest('button, a, summary') !== null;
 
@@ -35,7 +35,7 @@ const WALKS: Partial<Record<PageName, (event: KeyboardEvent) => boolean>> = {
   machines: walkMachines,
 };
 
-/** Arrows or hjkl in the tree, `/` for the filter, space to hold; `?` shows them all. */
+/** Installs the keyboard shortcuts listed in `KEYS`. */
 export function useKeys(): void {
   useEffect(() => {
     const listen = (event: KeyboardEvent): void => {
@@ -51,7 +51,7 @@ export function useKeys(): void {
   }, []);
 }
 
-/** What holds on every page. */
+/** Handles the shortcuts that work on every page. */
 function press(key: string): boolean {
   const page = PAGES[Number(key) - 1];
   if (page !== undefined && pages.value.includes(page)) go({ page, subject: null, filter: '' });
@@ -66,14 +66,14 @@ function press(key: string): boolean {
 }
 
 const ZOOM = { min: 0.2, max: 3 } as const;
-/** What the chart is drawn at now; its frame says so. */
+/** The statechart's current scale, set by `ChartFrame`. */
 export const drawnAt = { scale: 1 };
 
 export function zoomBy(factor: number): void {
   zoom.value = Math.min(ZOOM.max, Math.max(ZOOM.min, drawnAt.scale * factor));
 }
 
-/** Up and down in the list of machines. */
+/** Moves the selection in the list of state machines. */
 function walkMachines({ key }: KeyboardEvent): boolean {
   const by = { ArrowDown: 1, j: 1, ArrowUp: -1, k: -1 }[key];
   const all = machineRows.value ?? [];
@@ -85,7 +85,7 @@ function walkMachines({ key }: KeyboardEvent): boolean {
 
 const isInSlider = (target: EventTarget | null): boolean => target instanceof HTMLInputElement;
 
-/** What holds in the tree. */
+/** Handles the shortcuts of the actor tree. */
 function walk({ key, target }: KeyboardEvent): boolean {
   if (isInSlider(target) && key.startsWith('Arrow')) return false;
   switch (key) {
@@ -113,7 +113,7 @@ function walk({ key, target }: KeyboardEvent): boolean {
   }
 }
 
-/** In time; the newest step is now. */
+/** Steps backward or forward in time. The newest step is the live view. */
 function goBy(by: -1 | 1): boolean {
   const steps = details.value?.steps ?? [];
   const { at } = route.value;
@@ -143,7 +143,7 @@ function move(by: number): boolean {
   return true;
 }
 
-/** Closes what is open, else goes to the parent. */
+/** Collapses the selected actor, or else selects its parent. */
 function leave(): boolean {
   const subject = route.value.subject ?? '';
   const found = rows.value.find(({ row }) => row.path === subject);
@@ -152,7 +152,7 @@ function leave(): boolean {
   return true;
 }
 
-/** Opens what is closed, else goes to the first child. */
+/** Expands the selected actor, or else selects its first child. */
 function enter(): boolean {
   const subject = route.value.subject ?? '';
   const [child] = children.value.get(subject) ?? [];
@@ -182,7 +182,7 @@ const WORDS: readonly (readonly [string, string])[] = [
   ['hello', 'the path or the text has it'],
 ];
 
-/** All keys, and all words of the filter. */
+/** The help dialog with keyboard shortcuts and filter syntax. */
 export const KeyHelp = () => (
   <Dialog name="Keys" onClose={() => (isHelpOpen.value = false)}>
     <dl class="keys">

@@ -10,11 +10,11 @@ const MESSAGE_ID_SHOWN = 8;
 interface MessageProps {
   readonly message: FeedMessage;
   readonly nowMs: number;
-  /** What can be done about it. */
+  /** Action buttons. */
   readonly children?: ComponentChildren;
 }
 
-/** One message of the feed, here and in the inspector. */
+/** A gossip message, as shown in the feed and on the dashboard. */
 export function Message({ message, nowMs, children }: MessageProps) {
   const { author, authorName, createdAt, isOwn, isVerified, kind, text, bytes, id } = message;
   const { isUnread, isLate, replyTo, replyToText } = message;
@@ -22,7 +22,7 @@ export function Message({ message, nowMs, children }: MessageProps) {
   return (
     <li data-id={id} class={isVerified ? 'post' : 'post unverified'}>
       <div class="about">
-        {/* What a stranger writes must not turn the line around it. */}
+        {/* <bdi> keeps right-to-left text from another peer from reordering the line. */}
         <bdi class={authorName === null && !isOwn ? 'author mono' : 'author'} title={author}>
           {nameOf(message)}
         </bdi>
@@ -62,7 +62,7 @@ export function Message({ message, nowMs, children }: MessageProps) {
 export const nameOf = ({ isOwn, author, authorName }: FeedMessage): string =>
   isOwn ? 'this peer' : (authorName ?? author.slice(0, ID_SHOWN));
 
-/** For whom a message that is not public is. */
+/** Describes the recipients of a private message. */
 function audienceOf({ kind, group, isOwn, author, recipient, recipientName }: FeedMessage): string {
   if (recipient === author) return 'here only';
   if (kind === 'group') return `group ${group ?? '?'}`;

@@ -55,10 +55,10 @@ const CONTENTS: Readonly<Record<PageName, () => ComponentChild>> = {
   events: () => <EventLog isWhole={true} />,
 };
 
-/** Not at once: a connection that breaks is mostly there again. */
+/** The warning is delayed because most dropped connections recover quickly. */
 const PATIENCE_MS = 2_500;
 
-/** The mesh was there, and is not any more. */
+/** The banner shown when the connection is lost. */
 function Gone() {
   const [isLate, setLate] = useState(false);
   useEffect(() => {
@@ -76,7 +76,7 @@ function Gone() {
   ) : null;
 }
 
-/** The whole page. */
+/** The root component. */
 export function Page() {
   useKeys();
   const { page, subject } = route.value;

@@ -4,11 +4,11 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 interface EmptyProps {
   readonly title: string;
   readonly children?: ComponentChildren;
-  /** A command line that brings what is missing. */
+  /** A command that creates the missing content. */
   readonly command?: string;
 }
 
-/** Where nothing is to be seen: why, and what brings it. */
+/** An empty state, with an explanation and an optional command. */
 export const Empty = ({ title, children, command }: EmptyProps) => (
   <div class="empty">
     <strong>{title}</strong>
@@ -17,7 +17,7 @@ export const Empty = ({ title, children, command }: EmptyProps) => (
   </div>
 );
 
-/** A sentence with the command that it names in backticks drawn as one. */
+/** Renders text, with anything in backticks as code. */
 export const Hint = ({ text }: { readonly text: string }) => (
   <>
     {text
@@ -33,7 +33,7 @@ interface FigureProps {
   readonly isHot?: boolean;
 }
 
-/** One number or word with what it is, for a list of them. */
+/** A labelled value in a definition list. */
 export const Figure = ({ name, value, title, isHot = false }: FigureProps) => (
   <div title={title}>
     <dt>{name}</dt>
@@ -47,7 +47,7 @@ interface DialogProps {
   readonly children: ComponentChildren;
 }
 
-/** A modal: the browser keeps the focus inside, and Escape closes it. */
+/** A modal dialog. The browser traps the focus, and Escape closes it. */
 export function Dialog({ name, onClose, children }: DialogProps) {
   const box = useRef<HTMLDialogElement>(null);
   useEffect(() => {
@@ -73,7 +73,7 @@ export function Dialog({ name, onClose, children }: DialogProps) {
 interface PanelProps {
   readonly name: string;
   readonly class?: string;
-  /** What stands beside its heading. */
+  /** Content shown beside the heading. */
   readonly aside?: ComponentChildren;
   readonly children: ComponentChildren;
 }
@@ -89,7 +89,7 @@ export const Panel = ({ name, class: more = '', aside, children }: PanelProps) =
   </section>
 );
 
-/** A table with its head. `#` before the name of a column aligns it as numbers. */
+/** A table with a header row. A `#` before a column name aligns the column as numbers. */
 export const Table = (props: {
   columns: string[];
   class?: string;
@@ -109,7 +109,7 @@ export const Table = (props: {
   </table>
 );
 
-/** Which rows of a long list are in sight; only those are in the document. */
+/** Returns the visible range of a virtualized list. Only those rows are rendered. */
 export function useWindow(
   count: number,
   rowHeight: number,

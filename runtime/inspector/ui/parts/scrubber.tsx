@@ -4,7 +4,7 @@ import type { Step } from '../wire.types.ts';
 import { Icon, IconButton } from './icon.tsx';
 import { goToStep } from './keys.tsx';
 
-/** Says over the chart that it shows another time. */
+/** The banner shown over a statechart that displays a past state. */
 export const Past = ({ at }: { readonly at: Step }) => (
   <p class="then">
     <b>Not live.</b> As it was at {clock(at.atMs)}, after {at.name ?? eventName(at.event)}.{' '}
@@ -14,7 +14,7 @@ export const Past = ({ at }: { readonly at: Step }) => (
   </p>
 );
 
-/** Goes back in time, to look and not to change: of an actor, or of a whole recording. */
+/** The time-travel slider for an actor or a whole recording. It only changes what is displayed. */
 export const Scrubber = ({ steps }: { readonly steps: readonly Step[] }) =>
   recording.value ? <RecordingScrubber /> : <ActorScrubber steps={steps} />;
 
@@ -93,7 +93,7 @@ function ActorScrubber({ steps }: { readonly steps: readonly Step[] }) {
   );
 }
 
-/** All of the recording, by the lines of its log. */
+/** The slider for a whole recording, with one position per log row. */
 export function RecordingScrubber() {
   const info = recording.value;
   if (!info) return null;

@@ -12,7 +12,10 @@ const LEFT = 96;
 
 const xOf = (lane: number): number => LEFT + lane * LANE_WIDTH + LANE_WIDTH / 2;
 
-/** Who sent what to whom: the pinned actors, or the chosen one, and everybody else in one lane. */
+/**
+ * A sequence diagram with a lane for each pinned actor (or the selected one) and one lane for all
+ * others.
+ */
 export function Sequence({ rows }: { readonly rows: readonly LogRow[] }) {
   const { pins, subject } = route.value;
   const paths = pins.length > 0 ? pins : subject === null ? [] : [subject];

@@ -1,9 +1,9 @@
 import type { GuardStatus } from '../../../../machines/coordinator/stateguard.machine.ts';
 
-/** How something of the mesh is doing, in the colours and signs that the page has for it. */
+/** A status category, which determines the colour and the icon. */
 export type Severity = 'good' | 'bad' | 'busy' | 'idle' | 'next' | 'time';
 
-/** How the states of a Coordinator read. */
+/** The severity of each Coordinator state. */
 export const COORDINATOR_MOODS: Readonly<Record<GuardStatus, Severity>> = {
   ready: 'good',
   empty: 'idle',
@@ -19,22 +19,25 @@ const RELAY: Readonly<Record<string, Severity>> = {
   unknown: 'idle',
 };
 
-/** How the state of a relay reads; one that is not known is on its way to another. */
+/** Returns the severity of a relay state. Unlisted states are transitional. */
 export const relaySeverity = (state: string): Severity => RELAY[state] ?? 'busy';
 
-/** How the last session with a peer ended, where the line says so: `idle, last done`. */
+/** Uses the outcome of the last session if the state includes one, as in `idle, last done`. */
 export function peerSeverity(line: string): Severity {
   const [, outcome] = /, last (\w+)$/.exec(line) ?? [];
   if (outcome !== undefined) return outcome === 'done' ? 'good' : 'bad';
   return line === 'idle' ? 'idle' : 'busy';
 }
 
-/** A certificate is renewed at half of its life; one that has less than this share left is late. */
+/**
+ * A certificate is renewed halfway through its lifetime. Renewal is overdue if less than this
+ * fraction is left.
+ */
 const SHARE_LEFT = 0.25;
-/** Its whole life in terms of what is left when it is to be renewed. */
+/** The lifetime as a multiple of the time left at renewal. */
 const LIVES = 2;
 
-/** Whether less than a quarter of its time is left. Both times are RFC 3339. */
+/** Returns whether less than a quarter of the lifetime is left. Both times are RFC 3339. */
 export function isNearEnd(renewAt: string | null, notAfter: string, nowMs: number): boolean {
   if (renewAt === null) return false;
   const endMs = Date.parse(notAfter);

@@ -7,7 +7,7 @@ interface Look {
   readonly severity: Severity;
 }
 
-/** Colour is never the only sign: each status has a shape of its own. */
+/** Each status has a symbol, so that colour is not the only indicator. */
 const LOOKS: Readonly<Record<string, Look>> = {
   running: { sign: '●', severity: 'good' },
   crashed: { sign: '✕', severity: 'bad' },
@@ -21,11 +21,11 @@ const LOOKS: Readonly<Record<string, Look>> = {
 
 const lookOf = (status: string): Look => LOOKS[status] ?? { sign: '●', severity: 'good' };
 
-/** An actor runs, and what it looks after ends again and again. */
+/** Shows a running actor as crash looping if the process that it manages keeps exiting. */
 export const shownStatus = ({ status, state }: Pick<ActorRow, 'status' | 'state'>): string =>
   status === 'running' && state.includes('crashLooping') ? 'crash looping' : status;
 
-/** Only the sign, for a line that has the word elsewhere. */
+/** The status symbol without its text. */
 export const Sign = ({ status }: { readonly status: string }) => (
   <span class={`sign ${lookOf(status).severity}`} title={status}>
     {lookOf(status).sign}
@@ -47,7 +47,7 @@ const ICONS: Readonly<Record<Severity, IconName>> = {
   time: 'clock',
 };
 
-/** A word with a sign before it: how something of the mesh is doing. */
+/** A status label with an icon. */
 export const Verdict = ({
   severity,
   text,

@@ -1,7 +1,7 @@
-/** Light or dark: as the system has it, until somebody says otherwise. */
+/** The theme follows the system setting until the user picks one. */
 const KEPT = 'mesh-theme';
 
-/** Follows the system from now on. */
+/** Applies the theme, and updates it when the system setting changes. */
 export function followTheme(): void {
   const dark = matchMedia('(prefers-color-scheme: dark)');
   const show = (): void => {

@@ -4,14 +4,14 @@ import type { LogEntry } from '../../views.types.ts';
 import { Icon } from '../icon.tsx';
 import { isErrorLine } from './why.tsx';
 
-/** With more, somebody searches. */
+/** The most agents for which filter tabs are shown. */
 const TABS_MAX = 6;
-/** Characters of the name of a node that have room beside each line. */
+/** The maximum width of the agent column, in characters. */
 const FROM_MAX = 16;
-/** Pixels from the end that still count as the end. */
+/** The log keeps scrolling automatically within this many pixels of the bottom. */
 const NEAR_END = 30;
 
-/** What the instances write, newest at the end, with what the mesh saw of them in between. */
+/** The output of an app's instances, interleaved with the mesh's own events, newest last. */
 export function AppLog({ entries: read }: { readonly entries: readonly LogEntry[] | null }) {
   const entries = read ?? [];
   const [node, setNode] = useState<string | null>(null);
@@ -69,11 +69,11 @@ export function AppLog({ entries: read }: { readonly entries: readonly LogEntry[
 
 interface LinesProps {
   readonly entries: readonly LogEntry[];
-  /** What stands where there are none. */
+  /** The text to show if there are no entries. */
   readonly none: string;
 }
 
-/** Stays at the end as long as the reader is there. */
+/** Follows new lines unless the user has scrolled up. */
 function Lines({ entries, none }: LinesProps) {
   const box = useRef<HTMLDivElement>(null);
   const isAtEnd = useRef(true);
@@ -87,7 +87,7 @@ function Lines({ entries, none }: LinesProps) {
       class="log-lines"
       role="log"
       aria-label="Log lines"
-      // Each line read aloud would never end.
+      // A screen reader should not announce every new line.
       aria-live="off"
       tabIndex={0}
       style={{ '--from': `${Math.min(longest, FROM_MAX)}ch` }}

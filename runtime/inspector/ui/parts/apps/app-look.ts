@@ -1,4 +1,4 @@
-/** How the states of an app read, and what is told of its deployments. */
+/** Labels for app states, and helpers that select from an app's deployments. */
 import { shortDigest } from '../../names.ts';
 import type { DeploymentLine, WorkloadLine } from '../../views.types.ts';
 import type { Severity } from '../severity.ts';
@@ -21,28 +21,28 @@ export const APP_STATES: Readonly<Record<WorkloadLine['state'], AppLook>> = {
 export const isFailing = ({ state }: Pick<WorkloadLine, 'state'>): boolean =>
   APP_STATES[state].severity === 'bad';
 
-/** Programs without a version of their own have this one. */
+/** The placeholder for an app that declares no version. */
 const NO_VERSION = '0.0.0';
 
-/** What tells a version from the others of its app. */
+/** Returns the version, or a short digest if the app declares no version. */
 export const versionOf = ({
   version,
   digest,
 }: Pick<DeploymentLine, 'version' | 'digest'>): string =>
   version === NO_VERSION ? shortDigest(digest).slice(0, 7) : version;
 
-/** The newest one that is known to have worked, and is another than the present one. */
+/** Returns the newest successful deployment of a package other than the current one. */
 export const rollbackTarget = ({ deployments, digest }: WorkloadLine): DeploymentLine | undefined =>
   deployments.find((one) => one.outcome === 'succeeded' && one.digest !== digest);
 
-/** What serves while the newest deployment is under way. */
+/** Returns the deployment that keeps serving while the newest one is in progress. */
 export const servedBefore = ({ deployments, generation }: WorkloadLine) =>
   deployments.find((one) => one.outcome === 'succeeded' && one.generation < generation);
 
-/** The first letter in upper case. */
+/** Capitalizes the first letter. */
 export const sentence = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
 
-/** What can be rolled back to: each other version that has served, as its newest deployment. */
+/** Returns the rollback candidates: the newest successful deployment of each other package. */
 export const versionsBefore = ({ deployments, digest }: WorkloadLine): readonly DeploymentLine[] =>
   deployments.filter(
     (one, place) =>

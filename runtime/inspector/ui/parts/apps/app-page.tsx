@@ -25,7 +25,7 @@ import { Steps, failureText } from './why.tsx';
 
 type Known = Extract<AppView, { available: true }>;
 
-/** One app: what is wrong with it, what it writes, what runs of it, and how it got there. */
+/** An app's page: its status, metrics, logs, instances and deployment history. */
 export function AppPage({ name }: { readonly name: string }) {
   const view = views.value[`app/${name}`];
   if (view === undefined || !view.available)
@@ -110,7 +110,7 @@ const Head = ({ app }: { readonly app: WorkloadLine }) => (
   </div>
 );
 
-/** How long after its deployment the trouble began. */
+/** Describes how long after the deployment the first failure occurred. */
 function sinceText(app: WorkloadLine): string {
   const { failure, deployments, generation } = app;
   const present = deployments.find((one) => one.generation === generation);
@@ -127,9 +127,9 @@ const SEVERITIES: Readonly<Record<ReturnType<typeof markOf>, Severity>> = {
   unknown: 'idle',
 };
 
-/** `healthy for 3 min`, `crash looping for 12 s` */
+/** Formats an instance's state: `healthy for 3 min`, `crash looping for 12 s`. */
 function stateText({ state, sinceMs }: InstanceLine, { failure }: WorkloadLine): string {
-  // One that ends again and again is another process each time.
+  // Each restart is a new process, so a crash loop is timed from the first failure.
   const startMs = state === 'crash looping' ? (failure?.firstMs ?? sinceMs) : sinceMs;
   return `${state} for ${duration(Math.max(0, now.value - startMs))}`;
 }
@@ -188,7 +188,7 @@ const Instances = ({ view: { app, usage } }: { readonly view: Known }) => (
   </Panel>
 );
 
-/** More versions stand in one row. */
+/** Versions beyond this number are summed in one row. */
 const VERSIONS_SHOWN = 10;
 
 function Disk({
@@ -235,7 +235,7 @@ interface EnvironmentProps {
   readonly rows: readonly VariableLine[];
 }
 
-/** Secrets are dots: their values never leave the runtime. */
+/** Secrets are shown as dots. Their values are never sent to the browser. */
 const Environment = ({ app, rows }: EnvironmentProps) => (
   <Panel name="Environment">
     {rows.length === 0 && <p class="soft fine">No variables are set.</p>}
@@ -282,7 +282,7 @@ const OUTCOME_SEVERITIES: Readonly<Record<DeploymentLine['outcome'], string>> = 
   stopped: 'idle',
 };
 
-/** Newest first: what became of each, and why. */
+/** The deployment history, newest first, with each outcome and failure reason. */
 function Deployments({ app }: { readonly app: WorkloadLine }) {
   return (
     <Panel name="Deployments" class="grows">
@@ -315,7 +315,7 @@ function Deployment({ app, row }: DeploymentProps) {
           <RollBack app={app} to={row} />
         )}
       </div>
-      {/* What people type must not turn the line around it. */}
+      {/* <bdi> keeps right-to-left user input from reordering the surrounding text. */}
       {(by ?? commit ?? changes) !== null && (
         <div>
           {changes !== null && <bdi>{row.isStop ? 'Stopped' : sentence(changes)}</bdi>}
@@ -357,11 +357,11 @@ function outcomeText(app: WorkloadLine, row: DeploymentLine): string {
       return 'is being deployed';
     case 'succeeded': {
       if (generation === app.generation) return presentText(app);
-      // What came next and served, or else what stopped the app.
+      // Find the next successful deployment, or the stop that ended this one.
       const next = app.deployments.findLast(
         (one) => one.generation > generation && ['succeeded', 'stopped'].includes(one.outcome),
       );
-      // It serves until the next one has taken over.
+      // A deployment serves until its successor has taken over.
       const untilMs = next?.endedAtMs ?? now.value;
       return `served for ${duration(Math.max(0, untilMs - (endedAtMs ?? untilMs)))}`;
     }

@@ -19,7 +19,7 @@ export const hasColumns = ({ length }: readonly ServerAgents[]): boolean =>
   length > 1 && length <= 6;
 const BOX = { points: 30, width: 72, height: 22 };
 
-/** A card leaves out what does not apply. */
+/** Returns the class that hides an empty value in the card layout. */
 const noneFor = (value: number | null | undefined): string =>
   typeof value === 'number' ? '' : 'none';
 
@@ -28,10 +28,13 @@ interface RowProps {
   readonly servers: readonly ServerAgents[];
 }
 
-/** In pixels, of an app that is well. */
+/** The height of a healthy app's row, in pixels. */
 const ROW_HEIGHT = 55;
 
-/** Out of sight it is only a name, which the browser finds and the keyboard reaches. */
+/**
+ * An off-screen row renders only its name, so that browser search and keyboard navigation still
+ * work.
+ */
 export function AppRow({ app, servers, place }: RowProps & { readonly place: number }) {
   const { ref, height } = useInSight<HTMLTableSectionElement>(place, ROW_HEIGHT);
   const rows = useMemo(
@@ -45,7 +48,7 @@ export function AppRow({ app, servers, place }: RowProps & { readonly place: num
   );
 }
 
-/** One app; what is wrong with it, or how far its deployment is, stands below. */
+/** An app's row, plus a second row for its failure or deployment progress. */
 function Rows({ app, servers, height }: RowProps & { readonly height: number | null }) {
   const isDrawn = height === null;
   const below = isFailing(app) ? (
@@ -117,7 +120,7 @@ function Cells({ app, servers }: RowProps) {
   );
 }
 
-/** It serves again: a small mark is enough. */
+/** A small marker for a past failure that the app has recovered from. */
 const Past = ({ failure }: { readonly failure: FailureLine }) => {
   const text = `${failure.what} ${when(failure.lastMs, now.value)}`;
   return (
@@ -140,7 +143,7 @@ function Address({ app: { kind, address, job } }: { readonly app: WorkloadLine }
   return <span class="address soft">{text}</span>;
 }
 
-/** `daily at 02:00` where it is that simple. The times are those of the schedule's own zone. */
+/** Formats a simple daily schedule as `daily at 02:00`, in the schedule's own time zone. */
 export function scheduleText(schedule: string): string {
   const [, minute = '', hour = ''] = /^(\d+) (\d+) \* \* \*$/.exec(schedule) ?? [];
   return hour === '' ? schedule : `daily at ${hour.padStart(2, '0')}:${minute.padStart(2, '0')}`;
@@ -155,7 +158,7 @@ function runsText({ runs }: JobLine): string {
   return `${counted(runs.length, 'run')}${failed > 0 ? `, ${failed} failed` : ''}`;
 }
 
-/** How long each run took. */
+/** A bar chart of run durations. */
 function Runs({ job: { runs } }: { readonly job: JobLine }) {
   const last = runs.findLast(({ tookMs }) => tookMs !== null)?.tookMs ?? null;
   return (
@@ -175,7 +178,7 @@ function Runs({ job: { runs } }: { readonly job: JobLine }) {
   );
 }
 
-/** Red where some of them fail. */
+/** The request rate, in red if some requests fail. */
 function Requests({ app: { trend, usage, state } }: { readonly app: WorkloadLine }) {
   const isBad = (usage?.failuresPerSecond ?? 0) > 0 || APP_STATES[state].severity === 'bad';
   return (
@@ -216,7 +219,7 @@ const Trend = ({ name, series = [], value, unit, kind }: TrendProps) => {
   );
 };
 
-/** Where its instances are: a column for each server, as long as there are few. */
+/** An app's instances, with one column per server if there are few servers. */
 function Places({ app: { instances, state }, servers }: RowProps) {
   if (instances.length === 0) return <span class="soft">none</span>;
   const byServer = Map.groupBy(

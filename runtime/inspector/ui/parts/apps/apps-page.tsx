@@ -18,7 +18,7 @@ const FILTERS = {
 type Filter = keyof typeof FILTERS;
 type Known = Extract<WorkloadsView, { available: true }>;
 
-/** What the mesh is for: the apps, those that need somebody first. */
+/** The list of apps, with failing apps first. */
 export function AppsPage() {
   const { subject } = route.value;
   if (subject !== null) return <AppPage key={subject} name={subject} />;
@@ -49,13 +49,16 @@ const NoApps = () => (
   </section>
 );
 
-/** More are in `mesh notify ls`. */
+/** The most incidents to show. `mesh notify ls` lists all of them. */
 const TROUBLES_MAX = 5;
 
 const rank = (app: WorkloadLine): number =>
   isFailing(app) ? 0 : app.state === 'deploying' ? 1 : 2;
 
-/** Those that need somebody first; nothing moves below the pointer or the focus. */
+/**
+ * Sorts failing and deploying apps first. The order is frozen while the table has the pointer or
+ * focus.
+ */
 function useOrder(apps: readonly WorkloadLine[]) {
   const table = useRef<HTMLTableElement>(null);
   const order = useRef<readonly string[]>([]);
@@ -125,7 +128,7 @@ function Apps({ view: { apps, servers = [], unreachable, troubles } }: { readonl
       ))}
       <Traffic apps={apps} />
       <section class="panel" aria-label="Apps">
-        {/* As cards, on a narrow page, the elements would lose their roles. */}
+        {/* The roles are explicit because the card layout on narrow screens removes the implicit ones. */}
         <table class="list-of-apps" role="table" ref={table}>
           <Head servers={servers} />
           {found.map((app, place) => (
@@ -184,7 +187,7 @@ const Head = ({ servers }: { readonly servers: readonly ServerAgents[] }) => (
   </>
 );
 
-/** The sum of all apps; null where nothing is known of any. */
+/** Sums the series point by point. A point is null if no series has a value for it. */
 function sumOf(all: readonly Series[]): Series {
   const length = Math.max(0, ...all.map((one) => one.length));
   return Array.from({ length }, (_, index) => {
@@ -193,7 +196,7 @@ function sumOf(all: readonly Series[]): Series {
   });
 }
 
-/** All requests of half an hour, and what was deployed meanwhile. */
+/** The total request rate over the last 30 minutes, with deployment markers. */
 function Traffic({ apps }: { readonly apps: readonly WorkloadLine[] }) {
   const rateOf = (name: 'requestsPerSecond' | 'failuresPerSecond'): number =>
     apps.reduce((sum, { usage }) => sum + (usage?.[name] ?? 0), 0);
@@ -227,9 +230,9 @@ function Traffic({ apps }: { readonly apps: readonly WorkloadLine[] }) {
   );
 }
 
-/** Names that would cover each other are left to the tooltip. */
+/** The minimum distance between labels, in percent. Closer markers only get a tooltip. */
 const SPACING = 12;
-/** Of the deployments in ten seconds the last one is drawn. */
+/** Only the last deployment in each ten-second slot is drawn. */
 const slotOf = (atMs: number): number => Math.floor(atMs / 10_000);
 
 function Deployed({ apps }: { readonly apps: readonly WorkloadLine[] }) {

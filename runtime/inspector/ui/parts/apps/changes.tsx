@@ -7,7 +7,7 @@ import type { DeploymentLine, WorkloadLine } from '../../views.types.ts';
 import { Icon, type IconName } from '../icon.tsx';
 import { rollbackTarget, sentence, versionOf, versionsBefore } from './app-look.ts';
 
-/** As the server has it. */
+/** Must match the server's limit. */
 const INSTANCES_MAX = 100;
 
 interface ChoiceProps {
@@ -15,10 +15,10 @@ interface ChoiceProps {
   readonly change: Change;
   readonly icon: IconName;
   readonly name: string;
-  /** What will happen, in one sentence. */
+  /** One sentence that describes the effect. */
   readonly then: string;
   readonly isIdle?: boolean;
-  /** What is chosen beside the button. */
+  /** Input controls shown beside the button. */
   readonly children?: ComponentChildren;
 }
 
@@ -44,7 +44,10 @@ const Choice = ({ app, change, icon, name, then, isIdle = false, children }: Cho
 
 const hasVisitors = ({ kind }: WorkloadLine): boolean => kind === 'web' || kind === 'files';
 
-/** What can be done to an app by whoever may, each with what comes of it; below, how the last one goes. */
+/**
+ * The restart, rollback, scale and stop controls, and the status of the last action. Hidden from
+ * viewers.
+ */
 export function Changes({ app }: { readonly app: WorkloadLine }) {
   if (!mayChangeApps.value) return null;
   const isStopped = app.state === 'stopped';
@@ -184,7 +187,7 @@ interface OutcomeProps {
   readonly app: WorkloadLine;
 }
 
-/** How far it is, and in the end what came of it. */
+/** The progress or result of the last action. */
 function Outcome({ change, app }: OutcomeProps) {
   const { kind, text } = outcomeOf(change, app);
   return (
@@ -240,11 +243,14 @@ function outcomeOf(
 
 interface RollBackProps {
   readonly app: WorkloadLine;
-  /** Default: the newest one that worked. */
+  /** Defaults to the newest successful deployment of another package. */
   readonly to?: DeploymentLine;
 }
 
-/** The button; or the command to type. Nothing where there is nothing to go back to. */
+/**
+ * A rollback button, or the equivalent command if the dashboard is read-only. Renders nothing if
+ * there is no earlier version.
+ */
 export function RollBack({ app, to }: RollBackProps) {
   const target = to ?? rollbackTarget(app);
   if (target === undefined) return null;

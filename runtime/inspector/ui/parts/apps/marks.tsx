@@ -3,7 +3,7 @@ import { figure } from '../../names.ts';
 import { sparkPaths, type SparkBox } from '../../spark-path.ts';
 import { ticksOf } from '../../time-axis.ts';
 
-/** What an instance is; its mark says so by its shape. */
+/** An instance's status. Each status has its own marker shape. */
 type MarkKind = 'good' | 'next' | 'bad' | 'gone' | 'unknown';
 
 const BAD: ReadonlySet<string> = new Set([
@@ -24,7 +24,7 @@ const WORDS: Readonly<Record<MarkKind, string>> = {
 
 export type Marked = Pick<InstanceLine, 'instance' | 'role' | 'state'>;
 
-/** While an app ends again and again, none of its instances is shown as good. */
+/** No instance of a crash-looping app is marked as healthy. */
 export function markOf({ role, state }: Marked, app?: WorkloadLine['state']): MarkKind {
   if (state === 'unattended') return 'unknown';
   if (BAD.has(state) || app === 'crash_looping') return 'bad';
@@ -32,13 +32,13 @@ export function markOf({ role, state }: Marked, app?: WorkloadLine['state']): Ma
   return role === 'active' ? 'good' : 'next';
 }
 
-/** `2, 1 new version` */
+/** Summarizes markers as text: `2, 1 new version`. */
 export function marksText(kinds: readonly MarkKind[]): string {
   const groups = Map.groupBy(kinds, (kind) => kind);
   return [...groups].map(([kind, all]) => `${all.length} ${WORDS[kind]}`.trim()).join(', ');
 }
 
-/** One mark for each instance; the words beside them are for those who do not see them. */
+/** One marker per instance. Callers add `marksText` for screen readers. */
 export const Marks = ({
   instances,
   app,
@@ -62,7 +62,7 @@ interface ValueProps {
   readonly unit: string;
 }
 
-/** A number of at most three digits with its unit; a dash where it does not apply or is not known. */
+/** A rounded number with its unit, or a dash if there is no value. */
 export const Value = ({ value, unit }: ValueProps) =>
   value === null || value === undefined ? (
     <span class="soft">–</span>
@@ -74,7 +74,7 @@ export const Value = ({ value, unit }: ValueProps) =>
 
 const UNITS = ['MB', 'GB', 'TB'] as const;
 
-/** In the largest unit that it fills. */
+/** Converts bytes to the most readable binary unit. */
 export function sized(bytes: number): { readonly value: number; readonly unit: string } {
   let value = bytes / 1_048_576;
   let place = 0;
@@ -87,13 +87,13 @@ export const Memory = ({ bytes }: { readonly bytes: number | null | undefined })
 
 interface SparkProps extends SparkBox {
   readonly series: Series;
-  /** Default: traffic. */
+  /** Defaults to the traffic colour. */
   readonly kind?: 'quiet' | 'bad' | undefined;
-  /** Whether it takes all the width that there is. */
+  /** Whether the chart fills the available width. */
   readonly isWide?: boolean;
 }
 
-/** A line without axes: it shows how something changes, and the number beside it how much it is. */
+/** A sparkline. */
 export function Spark({ series, kind, isWide = false, ...box }: SparkProps) {
   const { line, area } = sparkPaths(series, box);
   return (
@@ -111,7 +111,7 @@ export function Spark({ series, kind, isWide = false, ...box }: SparkProps) {
   );
 }
 
-/** The times below a chart. */
+/** The time labels below a chart. */
 export const Ticks = ({ fromMs, toMs }: { readonly fromMs: number; readonly toMs: number }) => (
   <>
     {ticksOf(fromMs, toMs).map(({ place, text }) => (
@@ -142,7 +142,7 @@ interface BarsProps {
   readonly isWide?: boolean;
 }
 
-/** As many columns as values. */
+/** A bar chart with one bar per value. */
 export function Bars({ values, isBad, max = 0, width, height, isWide = false }: BarsProps) {
   const top = Math.max(max, ...values, Number.MIN_VALUE);
   const step = width / values.length;

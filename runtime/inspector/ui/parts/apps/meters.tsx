@@ -10,7 +10,7 @@ import { Bars, Memory, Spark, Ticks, Value, YAxis } from './marks.tsx';
 
 type Known = Extract<AppView, { available: true }>;
 
-/** In hours; null is what the page is told anyway. */
+/** The time ranges, in hours. Null is the live data that the server already pushes. */
 const RANGES = { '30 min': null, '24 h': 24, '7 days': 168, '5 weeks': 840 } as const;
 type Range = keyof typeof RANGES;
 const AGAIN_MS = 60_000;
@@ -26,7 +26,7 @@ const MEGABYTE = 1_048_576;
 /** The meters that apply only to apps that serve HTTP. */
 const OF_REQUESTS: ReadonlySet<string> = new Set(['requests', 'errors', 'p95']);
 
-/** A series with the unit `MB` is given in bytes. */
+/** A series with the unit `MiB` is given in bytes. */
 function line(given: Series = [], points: number, unit: string, kind?: 'quiet' | 'bad') {
   const series = unit === 'MB' ? given.map((bytes) => bytes && bytes / MEGABYTE) : given;
   const max = axisMax(series);
@@ -45,7 +45,7 @@ const bars = (values: readonly number[]) => (
   </>
 );
 
-/** The values of now, above the last half an hour. */
+/** The current values, each with a chart of the last 30 minutes. */
 function lately({ app: { usage }, trend, restarts }: Known, nowMs: number): readonly Meter[] {
   const moments = restarts.map(({ atMs }) => atMs).filter((atMs) => atMs > nowMs - CHART_MS);
   const meter = (
@@ -73,7 +73,7 @@ function lately({ app: { usage }, trend, restarts }: Known, nowMs: number): read
   ];
 }
 
-/** The values of all the time, or of the period that is pointed at. */
+/** The values for the whole range, or for the period under the pointer. */
 function past({ periods }: Traffic, shown: Period): readonly Meter[] {
   const of = (
     name: 'requests' | 'p95Ms' | 'cpuPercent' | 'memoryBytes',
@@ -110,7 +110,7 @@ function past({ periods }: Traffic, shown: Period): readonly Meter[] {
   ];
 }
 
-/** Undefined until it is there; a sentence where it cannot be had. */
+/** Returns the traffic history, an error message, or undefined while loading. */
 function useTraffic(app: string, hours: number | null): Traffic | string | undefined {
   const [found, setFound] = useState<{ hours: number; traffic: Traffic | string }>();
   const isThere = isLive.value;
@@ -135,10 +135,10 @@ function sumText({ countsVisits, silent }: Traffic, shown: Period, isPointed: bo
   return `${isPointed ? 'From' : 'Since'} ${day(shown.fromMs)}${countsVisits ? visits : ''}${missing}`;
 }
 
-/** What an app does and takes, over a time that can be chosen. */
+/** An app's traffic and resource usage over a selectable time range. */
 export function Meters({ view }: { readonly view: Known }) {
   const [range, setRange] = useState<Range>('30 min');
-  /** Of the width of a chart, from 0 to 1. */
+  /** The pointer's position as a fraction of the chart's width. */
   const [pointer, setPointer] = useState<number | null>(null);
   const loaded = useTraffic(view.app.app, RANGES[range]);
   const traffic = typeof loaded === 'object' ? loaded : undefined;

@@ -8,13 +8,13 @@ import { Icon } from '../icon.tsx';
 const BOX = { height: 32, top: 6, gap: 96, letter: 7.3 } as const;
 const LABEL_MAX = 15;
 
-/** The actors that look after the app, one for each place that it has on a node. */
+/** Returns the actors that manage the app, one per instance slot. */
 const keepersOf = (app: string): readonly ActorRow[] =>
   [...actors.value.values()].filter(({ path }) => appKeptBy(path) === app);
 
 const isCalm = ({ state }: ActorRow): boolean => state === 'ready.steady';
 
-/** The states that its actor was in lately, the present one lit; the whole chart is one click further. */
+/** A small chart of the recent states of the app's actor. It links to the full statechart. */
 export function Now({ app }: { readonly app: string }) {
   const all = keepersOf(app);
   const shown = all.find((one) => !isCalm(one)) ?? all[0];
@@ -67,7 +67,7 @@ function Chart({ states, moves, present }: ChartProps) {
   const middle = BOX.top + BOX.height / 2;
   const bottom = BOX.top + BOX.height;
   const label = (text: string, at: number, y: number) => {
-    // Which effect is done is told by the state that it was done in.
+    // The effect's name is omitted because the source state already identifies it.
     const name = eventName(text).replace(/\(.*/s, '');
     const shown = name.length > LABEL_MAX ? `${name.slice(0, LABEL_MAX - 1)}…` : name;
     return (

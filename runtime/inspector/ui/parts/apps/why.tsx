@@ -5,21 +5,24 @@ import { Icon } from '../icon.tsx';
 import { sentence, servedBefore, versionOf } from './app-look.ts';
 import { RollBack } from './changes.tsx';
 
-/** Last lines of a failing app that are shown unasked. */
+/** The number of log lines shown under a failing app. */
 const LINES_MAX = 5;
-/** `TypeError: …`, also after a time, and the levels of loggers; not a line of a program that throws one. */
+/**
+ * Matches `TypeError: …` (even after a timestamp) and error log levels, but not source code that
+ * throws an error.
+ */
 const ERROR =
   /^(?:\S+ ){0,2}[\w.$]*(?:Error|Exception)\b|\b(?:FATAL|CRITICAL|ERROR|panic:|Traceback)|"level":(?:50|60|"error"|"fatal")/;
 
 export const isErrorLine = (text: string): boolean => ERROR.test(text);
 
-/** From the line that names the error on: what follows is the way there. */
+/** Returns the first error line and the stack trace after it, or else the last lines. */
 function tellingLines(lines: readonly string[]): readonly string[] {
   const found = lines.findIndex(isErrorLine);
   return found < 0 ? lines.slice(-LINES_MAX) : lines.slice(found, found + LINES_MAX);
 }
 
-/** How often it ended, and since when. */
+/** Describes the failure and how often it has occurred. */
 export function failureText({ failure, why }: WorkloadLine) {
   if (failure === null) return <b>{why}</b>;
   const { what, count, firstMs } = failure;
@@ -32,7 +35,7 @@ export function failureText({ failure, why }: WorkloadLine) {
   );
 }
 
-/** What is wrong, the last words of the app, and what helps. */
+/** A failing app's error, its last log lines, and buttons for the logs and a rollback. */
 export function Why({ app }: { readonly app: WorkloadLine }) {
   const { failure, deployments } = app;
   const last = failure?.logTail ?? deployments[0]?.reason?.logTail ?? [];
@@ -64,11 +67,11 @@ export function Why({ app }: { readonly app: WorkloadLine }) {
 interface Step {
   readonly name: string;
   readonly note: string;
-  /** Of 1. */
+  /** Progress, from 0 to 1. */
   readonly done: number;
 }
 
-/** Where a deployment is, in the steps that each one takes. */
+/** Returns the steps of a deployment with their progress. */
 function stepsOf(app: WorkloadLine): readonly Step[] {
   const { wanted, started, ready, serving } = app.progress ?? NONE;
   const next = versionOf(app);
@@ -100,7 +103,7 @@ function stepsOf(app: WorkloadLine): readonly Step[] {
 
 const NONE = { wanted: 0, started: 0, ready: 0, serving: 0 };
 
-/** A deployment under way. */
+/** The progress of a running deployment. */
 export function Steps({ app }: { readonly app: WorkloadLine }) {
   const steps = stepsOf(app);
   const current = steps.findIndex(({ done }) => done < 1);

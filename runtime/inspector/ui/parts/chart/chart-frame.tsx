@@ -9,7 +9,7 @@ import { ChartPicture, type ChartLight } from './chart-picture.tsx';
 import { Exports } from './exports.tsx';
 import { OutlineCard, OutlinePicture, useOutline, type Pointed } from './outline-picture.tsx';
 
-/** Below the first, texts can hardly be read; then the chart is scrolled, at the second. */
+/** Text is hard to read below this scale, so a larger chart is drawn at `SCROLLED` and scrolls. */
 const FITTING_MIN = 0.8;
 /** A collapsed outline has only titles, which stay readable at a smaller scale. */
 const OUTLINE_FITTING_MIN = 0.6;
@@ -21,12 +21,12 @@ const MARGIN = { x: 32, y: 72 };
 interface FrameProps {
   readonly drawn: DrawnChart;
   readonly light: ChartLight;
-  /** What is drawn over the picture, in its upper corner. */
+  /** An overlay for the top corner of the chart. */
   readonly children?: ComponentChildren;
   readonly isPast?: boolean;
 }
 
-/** A chart that can be moved and sized; by itself it is as large as fits and can be read. */
+/** A statechart with pan and zoom. By default, it fits the frame if it stays readable. */
 export const ChartFrame = (props: FrameProps) => <Frame key={props.drawn.chart.name} {...props} />;
 
 function Frame({ drawn: full, light, children, isPast = false }: FrameProps) {
@@ -134,7 +134,7 @@ function Frame({ drawn: full, light, children, isPast = false }: FrameProps) {
 
 type Box = { readonly current: HTMLDivElement | null };
 
-/** Brings the active states into sight, when they change or the size does. */
+/** Scrolls the active states into view when they or the scale change. */
 function useFollowing(
   box: Box,
   { layout }: DrawnChart,
@@ -157,7 +157,7 @@ function useFollowing(
   }, [active.join(' '), scale, layout]);
 }
 
-/** Moves the picture with the mouse, and sizes it with the wheel while Control is down. */
+/** Pans on drag, and zooms on Ctrl+wheel. */
 function useHands(box: Box): void {
   useEffect(() => {
     const { current } = box;
@@ -216,7 +216,7 @@ interface Sight {
   readonly height: number;
 }
 
-/** The whole chart in small, and what of it is in sight; only where not all of it is. */
+/** A minimap with the visible area. It is hidden if the whole chart is visible. */
 function Minimap({ drawn, box, scale, active }: MinimapProps) {
   const { width, height, boxes } = drawn.layout;
   const sight = useSight(box, scale);
@@ -249,7 +249,7 @@ function Minimap({ drawn, box, scale, active }: MinimapProps) {
   );
 }
 
-/** What is in sight, in the units of the chart. */
+/** Returns the visible area in chart coordinates. */
 function useSight(box: RefObject<HTMLDivElement | null>, scale: number): Sight | undefined {
   const [sight, setSight] = useState<Sight>();
   useEffect(() => {

@@ -10,19 +10,19 @@ import {
 import { indexOf, labelParts, type NoteLine } from '../../chart-index.ts';
 import type { DrawnChart } from '../../store.ts';
 
-/** What is said about a chart beside its shape. */
+/** The highlights and counts drawn on top of a statechart. */
 export interface ChartLight {
-  /** Ids of states. */
+  /** The ids of the active states. */
   readonly active: readonly string[];
-  /** Ids of transitions. */
+  /** The ids of the transitions that were just taken. */
   readonly taken: readonly string[];
-  /** Changes with every step, so that the same transition taken twice moves twice. */
+  /** Changes with every step, so that a repeated transition is animated again. */
   readonly pulse?: number;
-  /** Events that may be taken now, and whether their guard lets them. */
+  /** The events that the actor handles now, and whether their guards pass. */
   readonly accepts?: ReadonlyMap<string, boolean>;
-  /** A count to be drawn on a state. */
+  /** The number of actors in each state. */
   readonly counts?: ReadonlyMap<string, number>;
-  /** How often each transition was taken by specs. */
+  /** How often the specs took each transition. */
   readonly coverage?: ReadonlyMap<string, number> | undefined;
 }
 
@@ -31,7 +31,7 @@ interface PictureProps extends ChartLight {
   readonly scale: number;
 }
 
-/** A state chart: drawn once for a definition, then only its classes change. */
+/** A statechart. It is drawn once per definition, and afterwards only its CSS classes change. */
 export function ChartPicture({ drawn, scale, ...light }: PictureProps) {
   const { chart, layout } = drawn;
   const { states, transitions } = useMemo(() => indexOf(chart), [chart]);
@@ -85,7 +85,7 @@ export function ChartPicture({ drawn, scale, ...light }: PictureProps) {
   );
 }
 
-/** What the mouse is on: its arrows stand out among the others. */
+/** The state or transition under the pointer, whose arrows are highlighted. */
 interface Touched {
   readonly state?: string;
   readonly transition?: string;
@@ -106,7 +106,7 @@ const isTouched = (one: ChartTransition, { state, transition }: Touched): boolea
   one.id === transition ||
   (state !== undefined && (one.source === state || one.targets.includes(state)));
 
-/** One arrow head for each colour: a marker does not take the colour of its line everywhere. */
+/** One arrowhead per colour, because not every browser lets a marker inherit its line's colour. */
 export const Markers = () => (
   <defs>
     {['tip', 'tip-near', 'tip-taken', 'tip-error'].map((id) => (
@@ -143,7 +143,7 @@ function edgeClasses(
   return classes.join(' ');
 }
 
-/** How many actors stand in a state, on its corner. */
+/** A badge with the number of actors in a state. */
 export function Count({ box, count }: { readonly box: Box | undefined; readonly count: number }) {
   if (!box) return null;
   const width = 12 + String(count).length * 7;
@@ -161,12 +161,12 @@ export function Count({ box, count }: { readonly box: Box | undefined; readonly 
 interface ArrowProps {
   readonly edge: PlacedEdge;
   readonly classes: string;
-  /** How often specs took it; null where that is not looked at. */
+  /** How often the specs took this transition, or null if coverage is not shown. */
   readonly count: number | null;
   readonly pulse: number | undefined;
 }
 
-/** A transition: its line, its label, and what moves along it when it is taken. */
+/** A transition's line, label and animation. */
 function Arrow({ edge, classes, count, pulse }: ArrowProps) {
   const d = useMemo(() => pathOf(edge.points), [edge]);
   return (
@@ -221,7 +221,7 @@ interface StateBoxProps {
   readonly coverage: ReadonlyMap<string, number> | undefined;
 }
 
-/** A state with what it does by itself, and the dot before its first one. */
+/** A state with its actions, and the dot that marks its initial child state. */
 function StateBox({ state, notes, layout, isLit, gone, coverage }: StateBoxProps) {
   const box = layout.boxes[state.id];
   if (!box) return null;

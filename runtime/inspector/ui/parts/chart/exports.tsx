@@ -8,7 +8,7 @@ interface ExportsProps {
   readonly box: RefObject<HTMLDivElement | null>;
 }
 
-/** The shown chart as a file: a picture as it is lit now, Mermaid, or its data. */
+/** A menu that downloads the statechart as SVG (with the current highlights), Mermaid or JSON. */
 export function Exports({ drawn, box }: ExportsProps) {
   const { name } = drawn.chart;
   const picture = (): void => {
@@ -49,7 +49,7 @@ export function Exports({ drawn, box }: ExportsProps) {
   );
 }
 
-/** A click anywhere else closes it. */
+/** Closes the menu on the next click outside its button. */
 function closeElsewhere({ currentTarget }: { readonly currentTarget: HTMLDetailsElement }): void {
   if (!currentTarget.open) return;
   const close = (event: Event): void => {
@@ -63,7 +63,7 @@ function closeElsewhere({ currentTarget }: { readonly currentTarget: HTMLDetails
   addEventListener('click', close, { once: true });
 }
 
-/** Gives a text to the reader as a file. */
+/** Downloads a string as a file. */
 export function save(name: string, type: string, text: string): void {
   const url = URL.createObjectURL(new Blob([text], { type }));
   const link = document.createElement('a');
@@ -73,8 +73,8 @@ export function save(name: string, type: string, text: string): void {
 }
 
 /**
- * The picture with the rules that it is drawn by, and the colours of the present theme in place of
- * their names: not every reader of SVG knows variables.
+ * Returns the SVG with its CSS rules inlined. CSS variables are replaced with the current theme's
+ * colours, because not every SVG viewer supports them.
  */
 function standAlone(svg: SVGSVGElement): string {
   const copy = svg.cloneNode(true) as SVGSVGElement;

@@ -13,7 +13,9 @@ const GUARDS: Readonly<Record<AccessLine['guard'], Severity>> = {
   silent: 'idle',
 };
 
-/** Who may speak to whom, over what, and what follows from it; then whom the manifest lets in. */
+/**
+ * The connections between components and how each is secured, followed by the manifest's policies.
+ */
 export function Access({ view: { access, coordinator } }: MeshPart) {
   return (
     <section class="panel wide" aria-label="Access">
@@ -82,7 +84,10 @@ const End = ({
   </>
 );
 
-/** Whom the manifest in force gives certificates, and what evidence has to prove for one. */
+/**
+ * The identities that the current manifest issues certificates to, and the evidence each must
+ * present.
+ */
 function Policies({ one }: { readonly one: CoordinatorView }) {
   const hidden = one.policyCount - one.policies.length;
   return (

@@ -9,7 +9,7 @@ import { Verdict } from '../status.tsx';
 
 type Known = Extract<ClusterView, { available: true }>;
 
-/** The processes that share a journal, their keyed actors, and mail that waits or reached nobody. */
+/** The processes that share a journal, their keyed actors, queued messages and dead letters. */
 export function ClusterPage() {
   const view = cluster.value;
   useEffect(() => void loadCluster(), [route.value.filter]);

@@ -9,7 +9,7 @@ import { Icon } from '../icon.tsx';
 
 type Painting = 'standing' | 'coverage';
 
-/** Only the deepest states: an actor in `up.healthy` also stands in `up`, which says nothing new. */
+/** Keeps only leaf states, because an actor in `up.healthy` is also counted in `up`. */
 const deepest = ({ standing }: MachineRow): [string, number][] =>
   Object.entries(standing).filter(
     ([state]) => !Object.keys(standing).some((other) => other.startsWith(`${state}.`)),
@@ -26,7 +26,7 @@ function Share({ value }: { readonly value: number }) {
   );
 }
 
-/** Of a machine's transitions, those that were taken; nothing where nobody counted. */
+/** The share of a machine's transitions that specs cover, or a dash if there is no data. */
 function Covered({ machine }: { readonly machine: string }) {
   const found = coverages.value.get(machine);
   if (!found?.available) return <span class="soft">–</span>;
@@ -155,7 +155,7 @@ function Chosen(props: ChosenProps) {
   );
 }
 
-/** Every definition, how many actors stand in each of its states, and what specs took of it. */
+/** Lists every machine definition with its coverage and the number of actors in each state. */
 export function MachineList() {
   const [painting, setPainting] = useState<Painting>('standing');
   const rows = machineRows.value;

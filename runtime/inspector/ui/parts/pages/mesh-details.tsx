@@ -17,7 +17,7 @@ import { Access } from './access.tsx';
 import { MeshPicture } from './mesh-picture.tsx';
 import { Unavailable, type MeshPart } from './offer.tsx';
 
-/** Who speaks to whom, and what that rests on: for those who want to know. */
+/** The collapsed section with the topology, connections, Coordinator, certificates and peers. */
 export const MeshDetails = ({ view }: MeshPart) => (
   <details class="panel mesh-details">
     <summary>Access, Coordinator, certificates and peers</summary>
@@ -103,7 +103,7 @@ const CERTIFICATES: Readonly<Record<CertificateView['state'], Severity>> = {
   refused: 'bad',
 };
 
-/** Who has a certificate of the mesh, and how long it lasts. */
+/** The mesh certificates and their expiry times. */
 function Certificates({ view: { certificates } }: MeshPart) {
   return (
     <section class="panel" aria-label="Certificates">
@@ -148,7 +148,7 @@ function CertificateTable({ rows }: { readonly rows: readonly CertificateView[] 
   );
 }
 
-/** When a certificate ends, with a warning in words once most of its time has gone. */
+/** A certificate's expiry time, with a warning if less than a quarter of its lifetime is left. */
 function Expiry({ row: { renewAt, notAfter } }: { readonly row: CertificateView }) {
   if (notAfter === null) return <span class="soft">–</span>;
   const left = Date.parse(notAfter) - now.value;
@@ -163,7 +163,7 @@ function Expiry({ row: { renewAt, notAfter } }: { readonly row: CertificateView 
   );
 }
 
-/** The Coordinator of this mesh: its state, its peers, its manifests. */
+/** The Coordinator's state, peers and manifest history. */
 function Coordinator({ view: { coordinator } }: MeshPart) {
   return (
     <section class="panel" aria-label="Coordinator">

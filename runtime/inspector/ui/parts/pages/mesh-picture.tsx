@@ -22,7 +22,7 @@ interface Asked extends Place {
 
 const fitting = (text: string): string => (text.length > 23 ? `${text.slice(0, 22)}…` : text);
 
-/** What the nodes and the edge ask, from top to bottom. */
+/** The services that the agents and the edge connect to, from top to bottom. */
 function askedOf({ coordinator, relay, peers }: Known, top: number): readonly Asked[] {
   const rows: readonly (readonly [string, string, string | undefined])[] = [
     ['Coordinator', 'certificates', coordinator.available ? coordinator.state : undefined],
@@ -39,7 +39,7 @@ function askedOf({ coordinator, relay, peers }: Known, top: number): readonly As
   }));
 }
 
-/** Who speaks with whom. What is not there is drawn dashed, and says so. */
+/** The topology diagram. An unavailable component is dashed and labelled. */
 export function MeshPicture({ view }: { readonly view: Known }) {
   const shown = view.nodes.slice(0, NODES_MAX);
   const hidden = view.nodes.length - shown.length;
@@ -137,7 +137,7 @@ interface LineProps {
   readonly children: string;
 }
 
-/** From one to another; what is said stands on the outer side of the bend. */
+/** A connection, labelled on the outside of its curve. */
 function Line({ x1, y1, x2, y2, isThere = true, children }: LineProps) {
   const bend = (x2 - x1) / 2;
   return (

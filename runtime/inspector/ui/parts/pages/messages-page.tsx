@@ -3,7 +3,7 @@ import { Empty } from '../panel.tsx';
 import { Message } from '../message.tsx';
 import { Unavailable } from './offer.tsx';
 
-/** The messages that `mesh msg ls` lists, newest first; what could not be verified is marked. */
+/** The messages that `mesh msg ls` lists, newest first. Unverified messages are marked. */
 export function MessagesPage() {
   const view = views.value.messages;
   if (!view?.available)

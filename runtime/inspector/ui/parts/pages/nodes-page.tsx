@@ -8,7 +8,7 @@ import type { Severity } from '../severity.ts';
 import { MeshDetails } from './mesh-details.tsx';
 import { Unavailable, type Known, type MeshPart } from './offer.tsx';
 
-/** The machines of the mesh, and below them what holds it together. */
+/** The Servers page: one card per server, followed by mesh-wide status. */
 export function NodesPage() {
   const view = views.value.mesh;
   if (!view?.available)
@@ -104,7 +104,7 @@ const Load = ({
 
 function Room({ name, room }: { readonly name: string; readonly room: RoomLine }) {
   const total = sized(room.totalBytes);
-  // Both in the unit of the whole.
+  // Show both numbers in the total's unit.
   const used = (room.usedBytes / room.totalBytes) * total.value;
   return (
     <div>
@@ -123,7 +123,7 @@ function Room({ name, room }: { readonly name: string; readonly room: RoomLine }
 }
 
 function Apps({ machine: { apps, load } }: { readonly machine: MachineLine }) {
-  // What runs on a machine that does not answer is not known.
+  // The apps on an unreachable server are unknown.
   if (apps.length === 0 && load === null) return null;
   if (apps.length === 0) return <p class="soft fine">No app runs here.</p>;
   return (
@@ -189,7 +189,7 @@ interface Fact {
   readonly note: string;
 }
 
-/** What the machines do together. */
+/** The mesh-wide status of deployments, certificates and gossip. */
 const Together = ({ view }: MeshPart) => (
   <section class="panel" aria-label="The mesh">
     <dl class="facts-row">
@@ -219,7 +219,7 @@ const Together = ({ view }: MeshPart) => (
   </section>
 );
 
-/** Plans can be changed while more than half of the machines agree. */
+/** Deployments need a quorum, which is more than half of the servers. */
 function deployments({ machines }: Known): Fact {
   const there = machines.filter(({ load }) => load !== null).length;
   const needed = Math.floor(machines.length / 2) + 1;

@@ -3,13 +3,13 @@ import { isLive, recording } from '../../store.ts';
 import { Empty, Hint } from '../panel.tsx';
 
 interface UnavailableProps {
-  /** As it stands in the middle of a sentence: `peers`, `Coordinator`. */
+  /** The name as it appears mid-sentence: `peers`, `Coordinator`. */
   readonly what: string;
-  /** Undefined until the server has said something. */
+  /** Undefined until the server has responded. */
   readonly offer: Offer<object> | undefined;
 }
 
-/** What stands where something is not there: why, and the command that brings it. */
+/** A placeholder that explains why something is unavailable and how to enable it. */
 export function Unavailable({ what, offer }: UnavailableProps) {
   if (recording.value)
     return <Empty title="Not recorded">A recording holds actors and their events.</Empty>;
@@ -22,10 +22,10 @@ export function Unavailable({ what, offer }: UnavailableProps) {
   );
 }
 
-/** The page's data, where there is a mesh. */
+/** The Servers page's data when a mesh is running. */
 export type Known = Extract<MeshView, { available: true }>;
 
-/** Each panel of the page takes what it needs of the whole. */
+/** The props of every panel on the Servers page. */
 export interface MeshPart {
   readonly view: Known;
 }
