@@ -179,7 +179,7 @@ async function explainRefusal(isRecording: boolean): Promise<void> {
   if (accepted === false && hasLogins) return;
   if (accepted === false) say(RESTARTED, true);
   else if (accepted === true && isRecording) {
-    say('That recording is not kept any more. Open it again.', true);
+    say('The server no longer has that recording. Open the file again.', true);
     go({ recording: null, at: null });
   }
 }
@@ -260,7 +260,7 @@ function onMessage(message: ServerMessage): void {
       return;
     case 'sent':
       if (message.ok) say(`${message.event} was sent to ${message.path}`);
-      else say(`Nobody took ${message.event} at ${message.path}`, true);
+      else say(`${message.event} could not be delivered to ${message.path}`, true);
       return;
     case 'refused':
       say(`${message.message} (${message.code})`, true);

@@ -42,7 +42,7 @@ export async function lookAgain(): Promise<boolean | undefined> {
     const response = await fetch('/api/session');
     if (!response.ok) return undefined;
     const found = (await response.json()) as LoggedIn | null;
-    if (account.value && found === null) loginFault.value = 'Your login is over.';
+    if (account.value && found === null) loginFault.value = 'Your session has expired.';
     account.value = found;
     return found !== null;
   } catch {
@@ -73,7 +73,7 @@ async function faultOf(response: Response): Promise<string> {
     return error.message;
   } catch {
     // The response is not from the dashboard server, for example during a restart of the mesh.
-    return `The server answered with ${response.status}.`;
+    return `The server responded with status ${response.status}.`;
   }
 }
 
@@ -105,9 +105,10 @@ async function withPasskey(work: () => Promise<string | null>): Promise<string |
     return await work();
   } catch (error) {
     const { name } = error as Error;
-    if (name === 'InvalidStateError') return 'This device has a passkey for you already.';
+    if (name === 'InvalidStateError') return 'This device already has a passkey for your account.';
     // Browsers report a timeout, a missing passkey and a cancellation with the same error.
-    if (name === 'NotAllowedError') return 'No passkey was used.';
+    if (name === 'NotAllowedError')
+      return 'The passkey prompt was cancelled or timed out, or no passkey was found.';
     return 'The passkey could not be used. Try again.';
   }
 }

@@ -49,9 +49,7 @@ export function FeedPage() {
           ))}
         </ol>
         {shown.value.length === 0 && (
-          <p class="soft">
-            {found.value ? 'There are no such messages.' : 'Nobody has written anything yet.'}
-          </p>
+          <p class="soft">{found.value ? 'No messages match.' : 'No messages yet.'}</p>
         )}
         <Ruled />
       </main>
@@ -67,7 +65,7 @@ function Header() {
       <strong>mesh feed</strong>
       {known === null ? null : (
         <span class="soft">
-          peer <span class="mono">{known.peerId.slice(0, ID_SHOWN)}</span> of {known.meshId}
+          peer <span class="mono">{known.peerId.slice(0, ID_SHOWN)}</span> in mesh {known.meshId}
         </span>
       )}
       {relay === null ? null : <span class="soft">relay {relay.state}</span>}
@@ -75,7 +73,7 @@ function Header() {
         {isLive.value ? 'live' : 'reconnecting'}
       </span>
       <button type="button" onClick={switchTheme}>
-        Light or dark
+        Toggle theme
       </button>
     </header>
   );
@@ -119,17 +117,17 @@ function Filter() {
         onInput={({ currentTarget }) => void search({ search: currentTarget.value })}
       />
       <select
-        aria-label="Of whom"
+        aria-label="Author"
         value={from}
         onChange={({ currentTarget }) => void search({ from: currentTarget.value })}
       >
-        <option value="">of everybody</option>
-        <option value="me">of this peer</option>
+        <option value="">all authors</option>
+        <option value="me">from this peer</option>
         {peer.value?.peers
           .filter(({ rule }) => rule === null)
           .map(({ peerId, name }) => (
             <option key={peerId} value={peerId}>
-              of {name ?? peerId.slice(0, ID_SHOWN)}
+              from {name ?? peerId.slice(0, ID_SHOWN)}
             </option>
           ))}
       </select>
@@ -141,7 +139,7 @@ function Filter() {
         <option value="">all kinds</option>
         <option value="public">public</option>
         <option value="direct">direct</option>
-        <option value="group">in groups</option>
+        <option value="group">group</option>
       </select>
     </div>
   );
@@ -149,7 +147,7 @@ function Filter() {
 
 function labelOf(): string {
   if (answered.value !== null) return 'Reply';
-  return audience.value === '' ? 'Post to everybody' : 'Send a message';
+  return audience.value === '' ? 'Post to everyone' : 'Send a message';
 }
 
 /** Shows the recipient selector, or the message being replied to. */
@@ -166,11 +164,11 @@ function Address() {
     );
   return (
     <select
-      aria-label="For whom"
+      aria-label="Recipient"
       value={audience.value}
       onChange={({ currentTarget }) => (audience.value = currentTarget.value)}
     >
-      <option value="">everybody</option>
+      <option value="">everyone</option>
       {peer.value?.groups.map((name) => (
         <option key={name} value={`group:${name}`}>
           group {name}
@@ -211,7 +209,7 @@ function AuthorMenu({ message }: { readonly message: FeedMessage }) {
   const name = nameOf(message);
   return (
     <details class="menu">
-      <summary aria-label={`More about ${name}`}>…</summary>
+      <summary aria-label={`Actions for ${name}`}>…</summary>
       <div class="choices">
         <button type="button" onClick={() => void setRule(message.author, 'muted')}>
           Mute
@@ -222,7 +220,7 @@ function AuthorMenu({ message }: { readonly message: FeedMessage }) {
       </div>
       {isAsking && (
         <Dialog name={`Block ${name}?`} onClose={() => setAsking(false)}>
-          <p>All messages of this author are deleted here, and no more are accepted.</p>
+          <p>This deletes all of this author's messages from this peer and rejects new ones.</p>
           <form
             method="dialog"
             class="choices"

@@ -147,7 +147,7 @@ export async function post(): Promise<void> {
     draft.value = '';
     answered.value = null;
   } catch (error) {
-    notice.value = `It was not posted: ${error instanceof Error ? error.message : String(error)}`;
+    notice.value = `The message was not posted: ${error instanceof Error ? error.message : String(error)}`;
   } finally {
     isPosting.value = false;
   }
@@ -172,7 +172,7 @@ export async function setRule(who: string, rule: KnownPeer['rule']): Promise<voi
     notice.value = null;
     await search();
   } catch (error) {
-    notice.value = `Nothing was changed: ${error instanceof Error ? error.message : String(error)}`;
+    notice.value = `The rule was not changed: ${error instanceof Error ? error.message : String(error)}`;
   }
 }
 

@@ -11,7 +11,7 @@ const DECLINED = 'mesh-no-passkey';
 
 async function add(): Promise<void> {
   const fault = await addPasskey();
-  if (fault === null) say('From now on, log in with this passkey.');
+  if (fault === null) say('Passkey added. You can now use it to log in.');
   else say(fault, true);
 }
 
@@ -27,7 +27,7 @@ export function PasskeyOffer() {
   return (
     <section class="offer" aria-label="Passkey">
       <Icon name="key" />
-      <span>With a passkey you need no link the next time.</span>
+      <span>Add a passkey to log in without a link next time.</span>
       <button type="button" class="primary" onClick={() => void add()}>
         Add a passkey
       </button>
@@ -40,8 +40,10 @@ export function PasskeyOffer() {
 
 /** Describes the user's permissions. */
 function rightsText({ apps, seesAll }: LoggedIn): string {
-  if (seesAll) return 'You may see and change everything.';
-  return apps === null ? 'You see all apps.' : `You see ${new Intl.ListFormat('en').format(apps)}.`;
+  if (seesAll) return 'You can view and change everything.';
+  return apps === null
+    ? 'You can view all apps.'
+    : `You can view ${new Intl.ListFormat('en').format(apps)}.`;
 }
 
 /** The account button and its dialog, with the user's passkeys and the logout button. */
@@ -69,11 +71,11 @@ export function Account() {
               <tbody>
                 {known.passkeys.map(({ id, createdAtMs }) => (
                   <tr key={id}>
-                    <th scope="row">Passkey of {day(createdAtMs)}</th>
+                    <th scope="row">Passkey added {day(createdAtMs)}</th>
                     <td class="num">
                       <button
                         type="button"
-                        aria-label={`Remove the passkey of ${day(createdAtMs)}`}
+                        aria-label={`Remove the passkey added ${day(createdAtMs)}`}
                         onClick={() => void removePasskey(id)}
                       >
                         Remove

@@ -24,8 +24,8 @@ import { Status, shownStatus } from './status.tsx';
 import { SupervisorView } from './supervisor-view.tsx';
 
 const WITHOUT_CHART: Readonly<Record<Exclude<ActorRow['kind'], 'supervisor'>, string>> = {
-  worker: 'Its logic is a promise, a callback or a reducer: there are no states to draw.',
-  own: 'A machine runs it as an effect: there are no states to draw.',
+  worker: 'This actor is a promise, a callback or a reducer, so it has no statechart.',
+  own: 'This actor is an effect invoked by a state machine, so it has no statechart.',
 };
 
 function Picture({ shown, row }: { readonly shown: ActorDetails; readonly row?: ActorRow }) {
@@ -40,7 +40,7 @@ function Picture({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
   if (!drawn)
     return (
       <div class="frame">
-        <Empty title="Drawing its chart…" />
+        <Empty title="Loading the statechart…" />
       </div>
     );
   const at = step.value;
@@ -60,7 +60,8 @@ function Picture({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
       {latest?.refusedBy !== undefined && (
         <p class="refused">
           <Icon name="warning" />
-          {eventName(latest.event)} changed nothing: <code>{latest.refusedBy}</code> was false
+          {eventName(latest.event)} was ignored because the guard <code>{latest.refusedBy}</code>{' '}
+          was false
         </p>
       )}
     </ChartFrame>
@@ -69,16 +70,16 @@ function Picture({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
 
 function Absent({ path }: { readonly path: string | null }) {
   return (
-    <section class="panel view" aria-label={path === null ? 'Overview' : 'State chart'}>
+    <section class="panel view" aria-label={path === null ? 'Overview' : 'Statechart'}>
       {path === null ? (
         <Overview />
       ) : whyAbsent.value ? (
         <Empty title={`${path} cannot be read`}>{whyAbsent.value}</Empty>
       ) : (
-        <Empty title={`${path} is not there`}>
+        <Empty title={`${path} was not found`}>
           {actors.value.has(path)
-            ? 'Waiting for its details…'
-            : 'It ended, or has not started yet. The choice is kept: it shows as soon as it is.'}
+            ? 'Loading its details…'
+            : 'The actor has stopped or has not started yet. It will appear here when it starts.'}
         </Empty>
       )}
       <RecordingScrubber />
@@ -92,9 +93,13 @@ function Bar({ shown, row }: { readonly shown: ActorDetails; readonly row?: Acto
     <div class="bar">
       <h2>{row ? nameOf(row) : shown.path.split('/').at(-1)}</h2>
       {row && <Status status={shownStatus(row)} />}
-      {shown.saved && <span class="chip plain">its last commit</span>}
+      {shown.saved && <span class="chip plain">last commit</span>}
       {shown.machine !== null && (
-        <a class="chip" href={linkTo('machines', shown.machine)} title="Its machine">
+        <a
+          class="chip"
+          href={linkTo('machines', shown.machine)}
+          title="Show the machine definition"
+        >
           {shown.machine}
         </a>
       )}
@@ -107,7 +112,7 @@ function Bar({ shown, row }: { readonly shown: ActorDetails; readonly row?: Acto
         type="button"
         class="push"
         aria-pressed={isPinned}
-        title="Into the sequence diagram (p)"
+        title="Pin to the sequence diagram (p)"
         onClick={() => pin(shown.path)}
       >
         <Icon name="pin" />
@@ -126,7 +131,7 @@ export function ActorView() {
   const given = row ? { shown, row } : { shown };
   return (
     <>
-      <section class={`panel view ${isHeld.value ? 'still' : ''}`} aria-label="State chart">
+      <section class={`panel view ${isHeld.value ? 'still' : ''}`} aria-label="Statechart">
         <Bar {...given} />
         <Picture {...given} />
         {!shown.saved && (shown.machine !== null || recording.value) && (
@@ -174,7 +179,7 @@ function Overview() {
       <dl class="figures">
         <Figure name="actors" value={String(shownActors.value.size)} />
         <Figure name="supervisors" value={String(all.supervisors)} />
-        <Figure name="with a chart" value={String(all.machines)} />
+        <Figure name="state machines" value={String(all.machines)} />
         <Figure name="restarts" value={String(all.restarts)} isHot={all.restarts > 0} />
         <Figure name="crashed" value={String(all.crashed)} isHot={all.crashed > 0} />
       </dl>
@@ -187,8 +192,8 @@ function Overview() {
         <List title="Busiest" rows={all.busiest} count={(row) => counted(row.events, 'event')} />
       </div>
       <p class="fine">
-        Choose an actor: click one, or walk with <kbd>↓</kbd> <kbd>↑</kbd> <kbd>→</kbd> <kbd>←</kbd>
-        . Its chart is lit as it moves. <kbd>?</kbd> shows all keys.
+        Click an actor to see its live statechart, or navigate with <kbd>↓</kbd> <kbd>↑</kbd>{' '}
+        <kbd>→</kbd> <kbd>←</kbd>. Press <kbd>?</kbd> for all keyboard shortcuts.
       </p>
     </div>
   );

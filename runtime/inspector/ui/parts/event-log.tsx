@@ -65,7 +65,12 @@ function Time({ row: { seq, atMs, path } }: { readonly row: LogRow }) {
   const isOwn = path === details.value?.path && moments.value.has(seq);
   if (!recording.value && !isOwn) return <>{clock(atMs)}</>;
   return (
-    <button type="button" class="link" title="As it was then" onClick={() => go({ at: seq })}>
+    <button
+      type="button"
+      class="link"
+      title="Show the state at this time"
+      onClick={() => go({ at: seq })}
+    >
       {clock(atMs)}
     </button>
   );
@@ -115,7 +120,7 @@ interface BarProps {
 
 function Tabs() {
   return (
-    <div class="tabs" role="group" aria-label="What is shown">
+    <div class="tabs" role="group" aria-label="View">
       {(['log', 'sequence'] as const).map((tab) => (
         <button
           key={tab}
@@ -148,7 +153,7 @@ function Bar({ isWhole, wanted, onWant, rows }: BarProps) {
           type="search"
           value={wanted}
           placeholder="kind:crash restarts>0 -health text"
-          aria-label="Filter of the log"
+          aria-label="Filter the log"
           onInput={({ currentTarget }) => onWant(currentTarget.value)}
         />
       </label>
@@ -166,7 +171,7 @@ function Bar({ isWhole, wanted, onWant, rows }: BarProps) {
         <button
           type="button"
           aria-pressed={hasChecks.value}
-          title="Each passed check of an instance"
+          title="Show successful health checks"
           onClick={() => (hasChecks.value = !hasChecks.value)}
         >
           Health checks
@@ -181,7 +186,7 @@ function Bar({ isWhole, wanted, onWant, rows }: BarProps) {
         Timers
       </button>
       <span class="soft tally">{counted(rows.length, 'row')}</span>
-      <button type="button" onClick={jsonl} title="The rows shown, a JSON object each">
+      <button type="button" onClick={jsonl} title="Download the visible rows as JSON Lines">
         <Icon name="download" />
         JSONL
       </button>
@@ -255,7 +260,7 @@ export function EventLog({ isWhole }: { readonly isWhole: boolean }) {
       {lowerTab.value === 'sequence' ? (
         <Sequence rows={rows} />
       ) : rows.length === 0 ? (
-        <Empty title={wanted === '' ? 'Nothing has happened yet' : 'No line is like that'} />
+        <Empty title={wanted === '' ? 'No events yet' : 'No events match the filter'} />
       ) : (
         <List rows={rows} />
       )}
@@ -325,7 +330,7 @@ function OpenRecording() {
       <button
         type="button"
         disabled={isBusy}
-        title="One that `mesh inspect record` wrote"
+        title="Open a file written by `mesh inspect record`"
         onClick={() => field.current?.click()}
       >
         <Icon name="open" />

@@ -61,7 +61,7 @@ function Possible({
         type="button"
         class="event"
         disabled={!canSend.value || recording.value !== null}
-        title={canSend.value ? 'Send it…' : 'This page only shows'}
+        title={canSend.value ? 'Send this event…' : 'The inspector is read-only'}
         onClick={() => onSend(event)}
       >
         <Icon name={isEnabled ? 'send' : 'cross'} />
@@ -92,7 +92,7 @@ function Numbers({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
       <dd class="mono">{active?.join(', ') ?? row?.state ?? shown.saved?.state}</dd>
       {at && (
         <>
-          <dt>then</dt>
+          <dt>time</dt>
           <dd class="mono">
             {clock(at.atMs)} after {at.name ?? eventName(at.event)}
           </dd>
@@ -104,11 +104,11 @@ function Numbers({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
           <dd>{shown.saved.process ?? 'none'}</dd>
           <dt>{shown.status}</dt>
           <dd>{ago(shown.saved.savedAtMs, shownAtMs.value)}</dd>
-          <dt>waiting</dt>
+          <dt>mailbox</dt>
           <dd>{counted(shown.saved.waiting, 'letter')}</dd>
           {shown.saved.heldReason && (
             <>
-              <dt>held</dt>
+              <dt>suspended</dt>
               <dd class="hot">{shown.saved.heldReason}</dd>
             </>
           )}
@@ -164,8 +164,8 @@ const LastSteps = ({ shown: { steps } }: { readonly shown: ActorDetails }) =>
   steps.length > 0 &&
   !recording.value && (
     <>
-      <h3>Last steps</h3>
-      <ul class="moments" aria-label="Last steps">
+      <h3>Recent steps</h3>
+      <ul class="moments" aria-label="Recent steps">
         {steps
           .slice(-LISTED_STEPS_MAX)
           .toReversed()
@@ -174,7 +174,7 @@ const LastSteps = ({ shown: { steps } }: { readonly shown: ActorDetails }) =>
               <button
                 type="button"
                 class="link"
-                title="As it was then"
+                title="Show the state at this time"
                 onClick={() => go({ at: seq })}
               >
                 {timeOfDay(atMs)}
@@ -198,14 +198,14 @@ export function Facts({ shown, row }: { readonly shown: ActorDetails; readonly r
     <aside class="panel facts" aria-label="Details">
       <div class="bar">
         <h2>Details</h2>
-        {at && <span class="chip plain busy">then, not now</span>}
+        {at && <span class="chip plain busy">past state</span>}
       </div>
-      <div class="scrolled" tabIndex={0} role="region" aria-label="Details, can be scrolled">
+      <div class="scrolled" tabIndex={0} role="region" aria-label="Scrollable details">
         <Numbers shown={shown} {...(row ? { row } : {})} />
         {!at && <Timers shown={shown} />}
         {!at && shown.accepts.length > 0 && (
           <>
-            <h3>{isHeld.value ? 'Possible then' : 'Possible now'}</h3>
+            <h3>{isHeld.value ? 'Accepted events (paused)' : 'Accepted events'}</h3>
             <ul class="accepts">
               {possibleFirst(shown.accepts).map((one) => (
                 <Possible key={one.event} one={one} onSend={setChosen} />
@@ -213,11 +213,11 @@ export function Facts({ shown, row }: { readonly shown: ActorDetails; readonly r
             </ul>
             {!canSend.value && recording.value === null && (
               <p class="fine">
-                Look, don’t touch:{' '}
+                The inspector is read-only. Use{' '}
                 <code>
                   {hasMesh.value ? 'mesh inspect --allow-send' : 'inspect: { allowSend: true }'}
                 </code>{' '}
-                lets the page send.
+                to send events.
               </p>
             )}
           </>
@@ -259,7 +259,7 @@ const JsonView = ({ value, before }: JsonViewProps) => (
 function fieldsOf(value: { readonly [key: string]: Json }, before: Json | undefined) {
   const past = isObject(before) ? before : undefined;
   const entries = Object.entries(value);
-  if (entries.length === 0) return <span class="soft">nothing</span>;
+  if (entries.length === 0) return <span class="soft">empty</span>;
   return entries.map(([key, item]) => (
     <Field
       key={key}
@@ -277,7 +277,7 @@ interface FieldProps extends JsonViewProps {
 }
 
 function Field({ name, value, before, isChanged }: FieldProps) {
-  const title = isChanged ? `was ${JSON.stringify(before) ?? 'not there'}` : undefined;
+  const title = isChanged ? `was ${JSON.stringify(before) ?? 'not set'}` : undefined;
   const classes = isChanged ? 'field changed' : 'field';
   const isNested =
     value !== null &&
@@ -340,7 +340,7 @@ function dataOf(text: string): { readonly [key: string]: Json } | string {
     const value = JSON.parse(text === '' ? '{}' : text) as Json;
     if (value !== null && typeof value === 'object' && !Array.isArray(value))
       return value as { readonly [key: string]: Json };
-    return 'The data of an event is a JSON object.';
+    return 'The payload must be a JSON object.';
   } catch (error) {
     return error instanceof Error ? error.message : String(error);
   }
@@ -354,11 +354,12 @@ function SendDialog({ path, event, guard, onClose }: SendDialogProps) {
   return (
     <Dialog name={`Send ${event}`} onClose={onClose}>
       <p>
-        to <code>{path}</code>. It is handled like any other event, and written to the audit log.
+        The event is sent to <code>{path}</code>. It is handled like any other event and recorded in
+        the audit log.
       </p>
       {guard !== undefined && (
         <p class="warned">
-          <Icon name="warning" /> <code>{guard}</code> is false for it without data.
+          <Icon name="warning" /> <code>{guard}</code> is false if the event has no payload.
         </p>
       )}
       <form
@@ -367,7 +368,7 @@ function SendDialog({ path, event, guard, onClose }: SendDialogProps) {
           if (!isWrong) send(path, { ...fields, type: event });
         }}
       >
-        <label for="payload">Data, as a JSON object</label>
+        <label for="payload">Payload (JSON object)</label>
         <textarea
           id="payload"
           rows={6}

@@ -61,7 +61,7 @@ function Hold() {
       type="button"
       aria-pressed={isHeld.value}
       onClick={hold}
-      title="Hold the view as it is (space)"
+      title="Pause or resume the view (space)"
     >
       <Icon name={isHeld.value ? 'play' : 'pause'} />
       {isHeld.value ? `Resume${count > 0 ? ` · ${count} new` : ''}` : 'Hold'}
@@ -77,7 +77,7 @@ function MachineChoice() {
   if (machines.length < 2) return null;
   return (
     <select
-      aria-label="Actors of the machine"
+      aria-label="Server to inspect"
       value={route.value.machine ?? here}
       onChange={({ currentTarget: { value } }) =>
         go({ machine: value === here ? undefined : value, subject: null, pins: [] })
@@ -125,7 +125,7 @@ export function Header() {
           ))}
       </nav>
       {inner.includes(present) && (
-        <nav class="views" aria-label="Views of the actors">
+        <nav class="views" aria-label="Inspector views">
           {inner.map((page) => (
             <a key={page} href={linkTo(page)} aria-current={present === page ? 'page' : undefined}>
               {page === 'actors' ? 'Tree' : NAMES[page]}
@@ -136,12 +136,17 @@ export function Header() {
       <div class="tools">
         {hasLogins ? (
           <>
-            {!canChange.value && <span class="mode">read only</span>}
+            {!canChange.value && <span class="mode">read-only</span>}
             <Account />
           </>
         ) : (
-          <span class="mode" title={canSend.value ? 'Started with --allow-send' : 'It only shows'}>
-            {canSend.value ? 'read + send' : 'read only'}
+          <span
+            class="mode"
+            title={
+              canSend.value ? 'Started with --allow-send' : 'This session cannot change anything'
+            }
+          >
+            {canSend.value ? 'read + send' : 'read-only'}
           </span>
         )}
         {recording.value && route.value.recording !== null && (
@@ -162,7 +167,7 @@ export function Header() {
         <IconButton
           icon="theme"
 
-          name="Light or dark"
+          name="Toggle theme"
 
           onClick={switchTheme}
         />

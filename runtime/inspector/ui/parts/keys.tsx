@@ -162,24 +162,24 @@ function enter(): boolean {
 }
 
 const KEYS: readonly (readonly [readonly string[], string])[] = [
-  [['↓', '↑', 'j', 'k'], 'the next actor or machine, the one before'],
-  [['→', 'l'], 'open, or go inside'],
-  [['←', 'h'], 'close, or go to the parent'],
-  [['p'], 'pin the actor to the sequence diagram, up to three'],
-  [['[', ']'], 'one step back in time, one forward'],
+  [['↓', '↑', 'j', 'k'], 'next or previous actor or machine'],
+  [['→', 'l'], 'expand, or go to the first child'],
+  [['←', 'h'], 'collapse, or go to the parent'],
+  [['p'], 'pin the actor to the sequence diagram (up to three)'],
+  [['[', ']'], 'step back or forward in time'],
   [['/'], 'filter'],
-  [['space'], 'hold the view as it is; again to go on'],
-  [['+', '−', '0'], 'chart larger, smaller, fitting'],
-  [['?'], 'these keys'],
+  [['space'], 'pause or resume the view'],
+  [['+', '−', '0'], 'zoom in, zoom out, reset zoom'],
+  [['?'], 'show this help'],
 ];
 
 const WORDS: readonly (readonly [string, string])[] = [
-  ['state:failing', 'the state has it'],
-  ['kind:instance', 'supervisor, worker, own, or the machine; in the log also crash, restart …'],
+  ['state:failing', 'the state contains this text'],
+  ['kind:instance', 'supervisor, worker, own or a machine name; in the log also crash, restart …'],
   ['status:crashed', 'running, stopped, crashed'],
-  ['restarts>0', 'also events; >, >=, <, <=, ='],
-  ['-health', 'not so'],
-  ['hello', 'the path or the text has it'],
+  ['restarts>0', 'compare restarts or events with >, >=, <, <= or ='],
+  ['-health', 'exclude matches'],
+  ['hello', 'the path or text contains this word'],
 ];
 
 /** The help dialog with keyboard shortcuts and filter syntax. */
@@ -199,7 +199,7 @@ export const KeyHelp = () => (
         ),
       )}
     </dl>
-    <h3>Words of a filter</h3>
+    <h3>Filter syntax</h3>
     <dl class="keys">
       {WORDS.map(([word, what]) => (
         <div key={word}>

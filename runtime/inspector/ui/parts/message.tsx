@@ -31,8 +31,8 @@ export function Message({ message, nowMs, children }: MessageProps) {
         </code>
         {isUnread ? <span class="badge plain">new</span> : null}
         {isVerified ? null : (
-          <span class="badge" title="The key of its author is not known here yet.">
-            not verified
+          <span class="badge" title="This peer does not have the author's public key yet.">
+            unverified
           </span>
         )}
         {kind === 'public' ? null : <span class="badge plain">{audienceOf(message)}</span>}
@@ -45,11 +45,11 @@ export function Message({ message, nowMs, children }: MessageProps) {
       </div>
       {replyTo === null ? null : (
         <p class="soft">
-          answers <bdi>{replyToText ?? replyTo.slice(0, ID_SHOWN)}</bdi>
+          in reply to <bdi>{replyToText ?? replyTo.slice(0, ID_SHOWN)}</bdi>
         </p>
       )}
       {text === null ? (
-        <p class="soft">{bytes} bytes that cannot be read here</p>
+        <p class="soft">{bytes} bytes that this peer cannot read</p>
       ) : (
         <p class="text">
           <bdi>{text}</bdi>
@@ -64,7 +64,7 @@ export const nameOf = ({ isOwn, author, authorName }: FeedMessage): string =>
 
 /** Describes the recipients of a private message. */
 function audienceOf({ kind, group, isOwn, author, recipient, recipientName }: FeedMessage): string {
-  if (recipient === author) return 'here only';
+  if (recipient === author) return 'local only';
   if (kind === 'group') return `group ${group ?? '?'}`;
   return isOwn ? `to ${recipientName ?? recipient?.slice(0, ID_SHOWN) ?? '?'}` : 'to you only';
 }

@@ -69,8 +69,8 @@ function Gone() {
     <p class="offer bad" role="alert">
       <Icon name="warning" />
       <span>
-        {route.value.machine ?? title.value} does not answer. This is what it was like at{' '}
-        {timeOfDay(heardAtMs.value)}. The page asks again each second.
+        {route.value.machine ?? title.value} is not responding. Showing data from{' '}
+        {timeOfDay(heardAtMs.value)}. Retrying every second.
       </span>
     </p>
   ) : null;

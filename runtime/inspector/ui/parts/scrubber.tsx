@@ -7,9 +7,9 @@ import { goToStep } from './keys.tsx';
 /** The banner shown over a statechart that displays a past state. */
 export const Past = ({ at }: { readonly at: Step }) => (
   <p class="then">
-    <b>Not live.</b> As it was at {clock(at.atMs)}, after {at.name ?? eventName(at.event)}.{' '}
+    <b>Not live.</b> Showing the state at {clock(at.atMs)}, after {at.name ?? eventName(at.event)}.{' '}
     <button type="button" class="link" onClick={() => go({ at: null })}>
-      {recording.value ? 'Back to its end' : 'Back to now'}
+      {recording.value ? 'Go to the end' : 'Back to live'}
     </button>
   </p>
 );
@@ -78,7 +78,7 @@ function ActorScrubber({ steps }: { readonly steps: readonly Step[] }) {
   const isLost = at === undefined && route.value.at !== null;
   const told = at
     ? `step ${place + 1} of ${steps.length}`
-    : `${counted(steps.length, 'step')} kept`;
+    : `${counted(steps.length, 'step')} recorded`;
   return (
     <Slider
       place={place}
@@ -88,7 +88,7 @@ function ActorScrubber({ steps }: { readonly steps: readonly Step[] }) {
       isNow={at === undefined}
       endName={isHeld.value ? 'held' : 'now'}
     >
-      {isLost ? `step ${route.value.at} is not kept` : told}
+      {isLost ? `step ${route.value.at} is no longer available` : told}
     </Slider>
   );
 }

@@ -27,9 +27,9 @@ export function Sequence({ rows }: { readonly rows: readonly LogRow[] }) {
   }, [messages.at(-1)?.row.seq]);
   if (paths.length === 0)
     return (
-      <Empty title="Choose an actor">
-        Its messages are drawn here. Pin up to three with <kbd>p</kbd>, and see what they say to
-        each other.
+      <Empty title="Select an actor">
+        The selected actor's messages appear here. Pin up to three actors with <kbd>p</kbd> to see
+        the messages between them.
       </Empty>
     );
   const [width, height] = [LEFT + lanes.length * LANE_WIDTH, messages.length * ROW_HEIGHT + 24];
@@ -40,7 +40,7 @@ export function Sequence({ rows }: { readonly rows: readonly LogRow[] }) {
           <Head key={lane} lane={lane} left={xOf(place)} isPinned={pins.includes(lane)} />
         ))}
       </div>
-      {messages.length === 0 && <p class="soft fine">No message yet.</p>}
+      {messages.length === 0 && <p class="soft fine">No messages yet.</p>}
       <svg
         class="sequence"
         width={width}

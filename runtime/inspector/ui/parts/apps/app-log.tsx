@@ -44,7 +44,7 @@ export function AppLog({ entries: read }: { readonly entries: readonly LogEntry[
         )}
         <label class="search">
           <Icon name="search" />
-          <span class="sr">Find in the logs</span>
+          <span class="sr">Search the logs</span>
           <input
             type="search"
             placeholder="Find"
@@ -62,7 +62,7 @@ export function AppLog({ entries: read }: { readonly entries: readonly LogEntry[
           {held ? 'Resume' : 'Hold'}
         </button>
       </div>
-      <Lines entries={shown} none={read ? 'Nothing was written.' : 'Reading the logs…'} />
+      <Lines entries={shown} none={read ? 'No log output.' : 'Loading logs…'} />
     </section>
   );
 }

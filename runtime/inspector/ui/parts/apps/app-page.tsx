@@ -43,7 +43,7 @@ export function AppPage({ name }: { readonly name: string }) {
   return (
     <>
       <Head app={app} />
-      <section class="panel" aria-label="How it is doing">
+      <section class="panel" aria-label="Status">
         {isFailing(app) && (
           <p class="because">
             <Icon name="warning" />
@@ -116,7 +116,7 @@ function sinceText(app: WorkloadLine): string {
   const present = deployments.find((one) => one.generation === generation);
   if (failure === null || present === undefined || failure.firstMs < present.startedAtMs) return '';
   const after = duration(failure.firstMs - present.startedAtMs);
-  return `The first time was ${after} after ${versionOf(present)} was deployed.`;
+  return `The first failure was ${after} after ${versionOf(present)} was deployed.`;
 }
 
 const SEVERITIES: Readonly<Record<ReturnType<typeof markOf>, Severity>> = {
@@ -137,7 +137,7 @@ function stateText({ state, sinceMs }: InstanceLine, { failure }: WorkloadLine):
 const Instances = ({ view: { app, usage } }: { readonly view: Known }) => (
   <Panel name="Instances">
     {app.instances.length === 0 ? (
-      <p class="soft fine">No process of it runs.</p>
+      <p class="soft fine">No instances are running.</p>
     ) : (
       <table class="plain-table instances">
         <thead>
@@ -210,7 +210,7 @@ function Disk({
       : []),
     { key: 'data', name: 'data', bytes: dataBytes },
     { key: 'logs', name: 'logs', bytes: logsBytes },
-    { key: 'all', name: 'in all', bytes: totalBytes },
+    { key: 'all', name: 'total', bytes: totalBytes },
   ];
   return (
     <Panel name="Disk">
@@ -238,7 +238,7 @@ interface EnvironmentProps {
 /** Secrets are shown as dots. Their values are never sent to the browser. */
 const Environment = ({ app, rows }: EnvironmentProps) => (
   <Panel name="Environment">
-    {rows.length === 0 && <p class="soft fine">No variables are set.</p>}
+    {rows.length === 0 && <p class="soft fine">No environment variables are set.</p>}
     {rows.length > 0 && (
       <table class="plain-table">
         <thead class="sr">
@@ -354,7 +354,7 @@ function outcomeText(app: WorkloadLine, row: DeploymentLine): string {
   );
   switch (outcome) {
     case 'pending':
-      return 'is being deployed';
+      return 'deploying';
     case 'succeeded': {
       if (generation === app.generation) return presentText(app);
       // Find the next successful deployment, or the stop that ended this one.
@@ -370,9 +370,9 @@ function outcomeText(app: WorkloadLine, row: DeploymentLine): string {
     case 'failed':
       return 'never went live';
     case 'superseded':
-      return 'replaced before it was complete';
+      return 'superseded before it completed';
     case 'stopped':
-      return 'stopped before it was complete';
+      return 'stopped before it completed';
   }
 }
 
@@ -380,5 +380,5 @@ function presentText({ state, failure }: WorkloadLine): string {
   if (state === 'crash_looping' && failure)
     return `crash looping for ${duration(Math.max(1_000, now.value - failure.firstMs))}`;
   if (state === 'stopped') return 'stopped';
-  return state === 'running' ? 'serves now' : state.replaceAll('_', ' ');
+  return state === 'running' ? 'serving' : state.replaceAll('_', ' ');
 }

@@ -139,7 +139,7 @@ function Address({ app: { kind, address, job } }: { readonly app: WorkloadLine }
         {shortUrl(address)}
       </a>
     );
-  const text = job ? `job, ${scheduleText(job.schedule)}` : (address ?? kind);
+  const text = job ? `cron job, ${scheduleText(job.schedule)}` : (address ?? kind);
   return <span class="address soft">{text}</span>;
 }
 
@@ -150,11 +150,11 @@ export function scheduleText(schedule: string): string {
 }
 
 const nextText = ({ nextMs }: JobLine): string =>
-  nextMs === null ? 'never again' : `in ${duration(Math.max(1_000, nextMs - now.value))}`;
+  nextMs === null ? 'no future runs' : `in ${duration(Math.max(1_000, nextMs - now.value))}`;
 
 function runsText({ runs }: JobLine): string {
   const failed = runs.filter((run) => run.isFailed).length;
-  if (runs.length === 0) return 'no run yet';
+  if (runs.length === 0) return 'no runs yet';
   return `${counted(runs.length, 'run')}${failed > 0 ? `, ${failed} failed` : ''}`;
 }
 

@@ -42,8 +42,10 @@ const NoApps = () => (
       </div>
     ) : (
       <div class="empty first">
-        <h2>None of your apps is here</h2>
-        <p>An app appears once it is deployed. Whoever runs the server says which ones you see.</p>
+        <h2>No apps to show</h2>
+        <p>
+          An app appears here once it is deployed and an administrator has granted you access to it.
+        </p>
       </div>
     )}
   </section>
@@ -135,7 +137,7 @@ function Apps({ view: { apps, servers = [], unreachable, troubles } }: { readonl
             <AppRow key={app.app} app={app} servers={servers} place={place} />
           ))}
         </table>
-        {found.length === 0 && <p class="foot">No app matches.</p>}
+        {found.length === 0 && <p class="foot">No apps match.</p>}
         {seesAll.value && (
           <p class="foot">
             Run another app: <code>mesh run NAME ./folder</code>

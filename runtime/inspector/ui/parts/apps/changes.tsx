@@ -54,7 +54,7 @@ export function Changes({ app }: { readonly app: WorkloadLine }) {
   const isJob = app.kind === 'job';
   const known = lastChange.value?.app === app.app ? lastChange.value : undefined;
   return (
-    <section class="panel changes" aria-label="Change it">
+    <section class="panel changes" aria-label="Actions">
       <div class="choices-of-app">
         {(isStopped || !isJob) && <Restart app={app} isStopped={isStopped} />}
         <RollBackTo app={app} />
@@ -79,10 +79,10 @@ export function Changes({ app }: { readonly app: WorkloadLine }) {
 function Restart({ app, isStopped }: { readonly app: WorkloadLine; readonly isStopped: boolean }) {
   const version = versionOf(app);
   const then = isStopped
-    ? `${version} starts again.`
+    ? `Starts ${version} again.`
     : app.strategy === 'blue_green'
-      ? `New instances of ${version} take over once they are healthy.${hasVisitors(app) ? ' Visitors notice nothing.' : ''}`
-      : `${version} stops, then starts again.${hasVisitors(app) ? ' Visitors get an error in between.' : ''}`;
+      ? `New instances of ${version} take over once they are healthy.${hasVisitors(app) ? ' There is no downtime.' : ''}`
+      : `${version} stops, then starts again.${hasVisitors(app) ? ' Requests fail in the meantime.' : ''}`;
   return (
     <Choice
       app={app}
@@ -124,9 +124,9 @@ function RollBackTo({ app }: { readonly app: WorkloadLine }) {
 
 function rollBackText(app: WorkloadLine, target: DeploymentLine): string {
   const [next, now] = [versionOf(target), versionOf(app)];
-  if (app.state === 'stopped') return `${next} starts.`;
+  if (app.state === 'stopped') return `Starts ${next}.`;
   return app.strategy === 'blue_green'
-    ? `${next} starts beside ${now} and takes over once it is healthy.`
+    ? `${next} starts alongside ${now} and takes over once it is healthy.`
     : `${now} stops, then ${next} starts.`;
 }
 
@@ -159,8 +159,9 @@ function Scale({ app }: { readonly app: WorkloadLine }) {
 }
 
 function scaleText({ min, max }: WorkloadLine, wanted: number): string {
-  if (wanted === min && wanted === max) return `${sentence(counted(min, 'instance'))} now.`;
-  if (min !== max) return `It has ${min} to ${max} instances now, and then ${wanted}.`;
+  if (wanted === min && wanted === max) return `Currently ${counted(min, 'instance')}.`;
+  if (min !== max)
+    return `Replaces the range of ${min} to ${max} instances with exactly ${wanted}.`;
   const more = wanted - min;
   if (more > 0) return more === 1 ? 'One more instance starts.' : `${more} more instances start.`;
   return more === -1
@@ -169,10 +170,10 @@ function scaleText({ min, max }: WorkloadLine, wanted: number): string {
 }
 
 function stopText(app: WorkloadLine): string {
-  if (app.kind === 'job') return 'It is not run any more until somebody starts it.';
-  if (!hasVisitors(app)) return 'Its instances end, until somebody starts it again.';
-  const host = app.address === null ? '' : ` of ${new URL(app.address).host}`;
-  return `Visitors${host} get the error 503 until somebody starts it again.`;
+  if (app.kind === 'job') return 'The job does not run until it is started again.';
+  if (!hasVisitors(app)) return 'Stops all instances until the app is started again.';
+  const host = app.address === null ? '' : ` to ${new URL(app.address).host}`;
+  return `Requests${host} get a 503 error until the app is started again.`;
 }
 
 const NAMES: Readonly<Record<Change['what'], readonly [noun: string, done: string]>> = {
@@ -204,39 +205,46 @@ function outcomeOf(
 ): { readonly kind: 'good' | 'bad' | 'busy'; readonly text: string } {
   const [name, done] = NAMES[what];
   if (fault !== null) return { kind: 'bad', text: `The ${name} was refused: ${fault}` };
-  if (generation === null) return { kind: 'busy', text: `The ${name} begins.` };
+  if (generation === null) return { kind: 'busy', text: `The ${name} is starting.` };
   if (what === 'stop') {
     const left = app.instances.length;
     if (app.state === 'stopped' && left === 0) return { kind: 'good', text: 'Stopped.' };
-    return { kind: 'busy', text: `${counted(left, 'instance')} still to end.` };
+    return { kind: 'busy', text: `Waiting for ${counted(left, 'instance')} to stop.` };
   }
   const deployment = app.deployments.find((one) => one.generation === generation);
   switch (deployment?.outcome) {
     case 'succeeded': {
       const kept = deployment.keptSettings;
       const settings =
-        kept.length === 0 ? '' : ` Settings stay as they are now: ${kept.join(', ')}.`;
+        kept.length === 0
+          ? ''
+          : ` These environment variables keep their current values: ${kept.join(', ')}.`;
       const isStart = what === 'restart' && deployment.changes?.startsWith('start') === true;
-      const text = `${isStart ? 'Started' : done}: ${versionOf(deployment)} runs.${settings}`;
+      const text = `${isStart ? 'Started' : done}: ${versionOf(deployment)} is running.${settings}`;
       return { kind: 'good', text };
     }
     case 'reverted':
     case 'failed': {
-      const { message = 'it gave no reason.' } = deployment.reason ?? {};
+      const { message = 'no reason was reported.' } = deployment.reason ?? {};
       const before = rollbackTarget({ ...app, digest: deployment.digest });
       const kept =
-        deployment.outcome === 'reverted' && before ? ` ${versionOf(before)} serves on.` : '';
+        deployment.outcome === 'reverted' && before
+          ? ` ${versionOf(before)} is still serving.`
+          : '';
       return { kind: 'bad', text: `The ${name} failed: ${message}${kept}` };
     }
     case 'superseded':
     case 'stopped':
       return {
         kind: 'busy',
-        text: `Something else was asked for before the ${name} was complete.`,
+        text: `The ${name} was superseded by another change before it completed.`,
       };
     default: {
       const { ready, wanted } = app.progress ?? { ready: 0, wanted: app.min };
-      return { kind: 'busy', text: `The ${name} goes on: ${ready} of ${wanted} are healthy.` };
+      return {
+        kind: 'busy',
+        text: `The ${name} is in progress: ${ready} of ${wanted} instances are healthy.`,
+      };
     }
   }
 }

@@ -19,7 +19,7 @@ const WORDS: Readonly<Record<MarkKind, string>> = {
   next: 'new version',
   bad: 'failing',
   gone: 'ending',
-  unknown: 'not known',
+  unknown: 'unknown',
 };
 
 export type Marked = Pick<InstanceLine, 'instance' | 'role' | 'state'>;

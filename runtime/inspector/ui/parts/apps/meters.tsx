@@ -130,8 +130,8 @@ function useTraffic(app: string, hours: number | null): Traffic | string | undef
 }
 
 function sumText({ countsVisits, silent }: Traffic, shown: Period, isPointed: boolean): string {
-  const visits = `: ${counted(shown.visitors, 'visitor')}, ${counted(shown.pages, 'page')}`;
-  const missing = silent.length === 0 ? '' : `. The part of ${silent.join(', ')} is missing`;
+  const visits = `: ${counted(shown.visitors, 'visitor')}, ${counted(shown.pages, 'page view')}`;
+  const missing = silent.length === 0 ? '' : `. Data from ${silent.join(', ')} is missing`;
   return `${isPointed ? 'From' : 'Since'} ${day(shown.fromMs)}${countsVisits ? visits : ''}${missing}`;
 }
 

@@ -27,9 +27,9 @@ export function Now({ app }: { readonly app: string }) {
   const href = linkTo('actors', shown.path);
   const state = outerState(shown.state);
   return (
-    <section class="panel" aria-label="What it is doing">
+    <section class="panel" aria-label="Current state">
       <div class="bar">
-        <h2>Now</h2>
+        <h2>Current state</h2>
         <span class="soft">
           {state} on {node}
         </span>
@@ -39,7 +39,7 @@ export function Now({ app }: { readonly app: string }) {
       </div>
       <a class="picture small" href={href}>
         <span class="sr">
-          State chart of {app} on {node}: {states.join(', ')}. It is in {state}.
+          Statechart of {app} on {node}: {states.join(', ')}. The current state is {state}.
         </span>
         <Chart states={states} moves={moves} present={state} />
       </a>

@@ -89,14 +89,14 @@ function stepsOf(app: WorkloadLine): readonly Step[] {
       name: before ? 'Switch traffic' : 'Send traffic',
       note:
         before && serving === 0
-          ? `${versionOf(before)} serves until then`
-          : `${serving} of ${wanted} serve`,
+          ? `${versionOf(before)} is still serving`
+          : `${serving} of ${wanted} are serving`,
       done: share(serving),
     },
   ];
   if (before === undefined || before.digest === app.digest) return steps;
   const isOver = share(serving) === 1 && old === 0;
-  const note = isOver ? `${next} is watched` : 'after its last request';
+  const note = isOver ? `monitoring ${next}` : 'after its last request';
   const stop = { name: `Stop ${versionOf(before)}`, note };
   return [...steps, { ...stop, done: isOver ? 1 : 0 }];
 }

@@ -66,7 +66,7 @@ function Frame({ drawn: full, light, children, isPast = false }: FrameProps) {
   useHands(box);
   return (
     <div class={isPast ? 'frame past' : 'frame'}>
-      <div class="canvas" ref={box} tabIndex={0} role="region" aria-label="Chart, can be scrolled">
+      <div class="canvas" ref={box} tabIndex={0} role="region" aria-label="Scrollable statechart">
         <div class="sheet">
           {room.width > 0 && !outline && <ChartPicture drawn={drawn} scale={scale} {...light} />}
           {room.width > 0 && outline && (
@@ -84,11 +84,13 @@ function Frame({ drawn: full, light, children, isPast = false }: FrameProps) {
       </div>
       {outline && pointed && <OutlineCard outline={outline} pointed={pointed} />}
       <div class="over">
-        {drawn.layout.isList && <p>Drawing the arrows takes longer. They will appear here.</p>}
+        {drawn.layout.isList && (
+          <p>The layout is still being computed. The arrows will appear shortly.</p>
+        )}
         {children}
       </div>
       <Minimap drawn={drawn} box={box} scale={scale} active={active} />
-      <div class="zoom" role="group" aria-label="Size of the chart">
+      <div class="zoom" role="group" aria-label="Zoom">
         {hasOutline && (
           <div class="tabs" role="group" aria-label="Level of detail">
             <button
@@ -112,9 +114,9 @@ function Frame({ drawn: full, light, children, isPast = false }: FrameProps) {
         <IconButton icon="minus" name="Smaller" onClick={() => zoomBy(0.8)} />
         <button
           type="button"
-          title="As it can be read best (0)"
+          title="Reset zoom (0)"
           onClick={() => (zoom.value = null)}
-          aria-label={`${Math.round(scale * 100)} %, back to the best size`}
+          aria-label={`${Math.round(scale * 100)} %, reset zoom`}
         >
           {Math.round(scale * 100)} %
         </button>
@@ -122,7 +124,7 @@ function Frame({ drawn: full, light, children, isPast = false }: FrameProps) {
         <IconButton
           icon="fit"
 
-          name="Whole chart"
+          name="Fit to view"
 
           onClick={() => (zoom.value = fitting)}
         />

@@ -37,7 +37,7 @@ export function ChartPicture({ drawn, scale, ...light }: PictureProps) {
   const { states, transitions } = useMemo(() => indexOf(chart), [chart]);
   const [touched, setTouched] = useState<Touched>(NOTHING);
   const [lit, gone] = [new Set(light.active), new Set(light.taken)];
-  const name = `State chart of ${chart.name}; now in ${light.active.join(', ') || 'no state'}`;
+  const name = `Statechart of ${chart.name}. Active states: ${light.active.join(', ') || 'none'}`;
   return (
     <svg
       class={`chart ${light.active.length > 0 ? 'inhabited' : ''} ${

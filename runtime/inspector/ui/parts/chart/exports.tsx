@@ -23,7 +23,7 @@ export function Exports({ drawn, box }: ExportsProps) {
         if (key === 'Escape') currentTarget.open = false;
       }}
     >
-      <summary aria-label="Export the chart" title="Export the chart">
+      <summary aria-label="Export the statechart" title="Export the statechart">
         <Icon name="download" />
       </summary>
       <div class="choices">

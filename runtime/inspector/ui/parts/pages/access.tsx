@@ -20,7 +20,7 @@ export function Access({ view: { access, coordinator } }: MeshPart) {
   return (
     <section class="panel wide" aria-label="Access">
       <div class="bar">
-        <h2>Who may speak to whom</h2>
+        <h2>Connections</h2>
       </div>
       {!access.available ? (
         <Unavailable what="access" offer={access} />
@@ -39,8 +39,8 @@ interface LinesProps {
 
 const Lines = ({ rows, hiddenApps }: LinesProps) => (
   <>
-    <div class="picture flush" tabIndex={0} role="region" aria-label="Access, can be scrolled">
-      <Table class="access" columns={['who', 'to whom', 'over', 'what follows']}>
+    <div class="picture flush" tabIndex={0} role="region" aria-label="Scrollable connections">
+      <Table class="access" columns={['who', 'to', 'over', 'security']}>
         {rows.map((row) => (
           <tr key={`${row.from.name} ${row.to.name}`}>
             <th scope="row">
@@ -60,7 +60,7 @@ const Lines = ({ rows, hiddenApps }: LinesProps) => (
     </div>
     {hiddenApps > 0 && (
       <p class="soft fine">
-        and {hiddenApps} more apps: <code>mesh ps</code> has them.
+        and {hiddenApps} more apps. Run <code>mesh ps</code> to list them.
       </p>
     )}
   </>
@@ -92,11 +92,11 @@ function Policies({ one }: { readonly one: CoordinatorView }) {
   const hidden = one.policyCount - one.policies.length;
   return (
     <>
-      <h3>Whom the manifest of generation {one.generation} lets in</h3>
-      <div class="picture flush" tabIndex={0} role="region" aria-label="Policies, can be scrolled">
+      <h3>Policies of manifest generation {one.generation} lets in</h3>
+      <div class="picture flush" tabIndex={0} role="region" aria-label="Scrollable policies">
         <Table
           class="access policies"
-          columns={['role and name', 'certificate says', 'evidence proves', 'by']}
+          columns={['role and name', 'certificate identity', 'attested digest', 'by']}
         >
           {one.policies.map((policy) => (
             <Policy key={policy.identity} policy={policy} />
@@ -125,6 +125,6 @@ const Policy = ({ policy }: { readonly policy: PolicyEntry }) => (
 );
 
 const keysOf = ({ nodeKeys }: PolicyEntry): string => {
-  if (nodeKeys === null) return 'any node of the manifest';
-  return nodeKeys === 1 ? '1 node key' : `one of ${nodeKeys} node keys`;
+  if (nodeKeys === null) return 'any agent in the manifest';
+  return nodeKeys === 1 ? '1 agent key' : `one of ${nodeKeys} agent keys`;
 };

@@ -16,7 +16,7 @@ export function ClusterPage() {
   if (!view?.available)
     return (
       <section class="panel" aria-label="Cluster">
-        <Empty title={view ? 'The cluster cannot be read' : 'Reading the cluster…'}>
+        <Empty title={view ? 'The cluster cannot be read' : 'Loading the cluster…'}>
           {view && <Hint text={`${view.why} ${view.hint}`} />}
         </Empty>
       </section>
@@ -26,10 +26,10 @@ export function ClusterPage() {
       <Processes {...view} />
       {view.held.count > 0 && <Held {...view.held} />}
       <Actors {...view} />
-      <Letters name="Oldest mail" {...view.mail} />
+      <Letters name="Oldest queued messages" {...view.mail} />
       <Letters name="Dead letters" {...view.deadLetters} />
       {view.quarantined.length > 0 && (
-        <Panel name="Set aside">
+        <Panel name="Quarantined snapshots">
           <Table columns={['actor', 'reason', 'age']}>
             {view.quarantined.map(({ path, code, ageMs }, place) => (
               <tr key={place}>
@@ -59,12 +59,12 @@ function Lease({ leftMs }: { readonly leftMs: number | null }) {
 
 const Processes = ({ processes, supervisors, node }: Known) => (
   <Panel name="Processes" class="wide">
-    <div class="scrolled" tabIndex={0} role="group" aria-label="Can be scrolled">
+    <div class="scrolled" tabIndex={0} role="group" aria-label="Scrollable processes">
       <Table columns={['process', 'lease', '#slots', '#awake', '#last commit', 'versions']}>
         {processes.map((one) => (
           <tr key={one.node}>
             <th scope="row">
-              {one.name} {one.node === node && <span class="soft">(this one)</span>}
+              {one.name} {one.node === node && <span class="soft">(this process)</span>}
             </th>
             <td>
               <Lease leftMs={one.leaseLeftMs} />
@@ -85,7 +85,7 @@ const Processes = ({ processes, supervisors, node }: Known) => (
       <p key={path} class="fine">
         <code>{path}</code> has {counted(actors, 'actor')} in {counted(slots, 'slot')}.{' '}
         {unowned > 0 && (
-          <Verdict severity="bad" text={`${counted(unowned, 'slot')} without a process`} />
+          <Verdict severity="bad" text={`${counted(unowned, 'slot')} without an owner`} />
         )}
       </p>
     ))}
@@ -94,12 +94,12 @@ const Processes = ({ processes, supervisors, node }: Known) => (
 
 const Held = ({ count, newest }: Known['held']) => (
   <Panel
-    name="Held actors"
+    name="Suspended actors"
     class="wide"
     aside={<span class="soft tally">{counted(count, 'actor')}</span>}
   >
     <div class="scrolled">
-      <Table columns={['actor', 'reason', 'held for']}>
+      <Table columns={['actor', 'reason', 'suspended for']}>
         {newest.map(({ path, reason, ageMs }) => (
           <tr key={path}>
             <Path path={path} />
@@ -119,7 +119,7 @@ function Actors({ found, hasMore }: Known) {
       <input
         type="search"
         value={route.value.filter}
-        placeholder="the start of a key or path"
+        placeholder="Key or path prefix"
         aria-label="Find by key"
         onInput={({ currentTarget }) => go({ filter: currentTarget.value })}
       />
@@ -135,19 +135,23 @@ function Actors({ found, hasMore }: Known) {
                 <Path path={path} />
                 <td class="mono">
                   {isFinished ? `${state} (done)` : state}
-                  {heldReason && <div class="hot breaks">Held: {heldReason}</div>}
+                  {heldReason && <div class="hot breaks">Suspended: {heldReason}</div>}
                 </td>
                 <td>{process ?? 'none'}</td>
                 <td class="count">{waiting}</td>
                 <td>{ago(savedAtMs, now.value)}</td>
-                <td>{wakeAtMs === 0 ? 'at work' : wakeAtMs ? due(wakeAtMs, now.value) : '–'}</td>
+                <td>{wakeAtMs === 0 ? 'busy' : wakeAtMs ? due(wakeAtMs, now.value) : '–'}</td>
               </tr>
             ),
           )}
         </Table>
       </div>
-      {found.length === 0 && <p class="fine">No actor was found.</p>}
-      {hasMore && <p class="fine">These are the first {found.length}. Type more of a key.</p>}
+      {found.length === 0 && <p class="fine">No actors found.</p>}
+      {hasMore && (
+        <p class="fine">
+          Showing the first {found.length}. Type a longer prefix to narrow the list.
+        </p>
+      )}
     </Panel>
   );
 }

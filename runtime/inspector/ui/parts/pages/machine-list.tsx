@@ -35,8 +35,8 @@ function Covered({ machine }: { readonly machine: string }) {
 
 function List({ rows, chosen }: { readonly rows: readonly MachineRow[]; readonly chosen: string }) {
   return (
-    <div class="scrolled" tabIndex={0} role="region" aria-label="Machines, can be scrolled">
-      <Table columns={['machine', '#actors', 'standing in', 'coverage']}>
+    <div class="scrolled" tabIndex={0} role="region" aria-label="Scrollable machines">
+      <Table columns={['machine', '#actors', 'states', 'coverage']}>
         {rows.map((row) => (
           <tr key={row.key} class={row.key === chosen ? 'selected' : ''}>
             <th scope="row">
@@ -64,7 +64,7 @@ function List({ rows, chosen }: { readonly rows: readonly MachineRow[]; readonly
 
 function CoverageWords({ machine }: { readonly machine: string }) {
   const found = coverages.value.get(machine);
-  if (found === undefined) return <p class="then">Nothing is known of its coverage.</p>;
+  if (found === undefined) return <p class="then">No coverage data is available.</p>;
   if (!found.available)
     return (
       <p class="then">
@@ -77,9 +77,9 @@ function CoverageWords({ machine }: { readonly machine: string }) {
       <b>
         {found.covered} of {found.total}
       </b>{' '}
-      transitions were taken by specs.{' '}
-      {missed === 0 ? 'None is missing.' : `${missed} never: dashed, with a cross.`}
-      {!found.isCurrent && ' It was counted on an older chart.'}
+      transitions are covered by specs.{' '}
+      {missed === 0 ? 'None are missing.' : `${missed} not covered (dashed, with a cross).`}
+      {!found.isCurrent && ' Coverage was measured on an older version of this machine.'}
     </p>
   );
 }
@@ -95,13 +95,13 @@ function Bar({ row, painting, onPaint }: ChosenProps) {
     <div class="bar">
       <h2>{row.key}</h2>
       <span class="soft tally">{counted(row.actors, 'actor')}</span>
-      <div class="tabs push" role="group" aria-label="What the chart shows">
+      <div class="tabs push" role="group" aria-label="Overlay">
         <button
           type="button"
           aria-pressed={painting === 'standing'}
           onClick={() => onPaint('standing')}
         >
-          Who stands where
+          Current states
         </button>
         <button
           type="button"
@@ -116,7 +116,7 @@ function Bar({ row, painting, onPaint }: ChosenProps) {
         onClick={() => go({ page: 'actors', subject: null, filter: `machine:${row.key}` })}
       >
         <Icon name="search" />
-        Its actors
+        Show actors
       </button>
     </div>
   );
@@ -133,7 +133,7 @@ function Chosen(props: ChosenProps) {
     ? new Map(found.transitions.map(({ id, count }) => [id, count] as const))
     : undefined;
   return (
-    <section class="panel view" aria-label="State chart">
+    <section class="panel view" aria-label="Statechart">
       <Bar {...props} />
       {drawn ? (
         <ChartFrame
@@ -148,7 +148,7 @@ function Chosen(props: ChosenProps) {
         </ChartFrame>
       ) : (
         <div class="frame">
-          <Empty title="Drawing its chart…" />
+          <Empty title="Loading the statechart…" />
         </div>
       )}
     </section>
@@ -167,7 +167,7 @@ export function MachineList() {
   if (!rows || !chosen)
     return (
       <section class="panel" aria-label="Machines">
-        <Empty title={rows ? 'No machine runs' : 'Asking for the machines…'} />
+        <Empty title={rows ? 'No state machines are running' : 'Loading state machines…'} />
       </section>
     );
   return (

@@ -73,7 +73,7 @@ const Peer = ({ row }: { readonly row: PeerLine }) => (
     </td>
     <td class="mono">{row.address ?? ''}</td>
     <td class="soft">
-      {row.lastSeenMs === null ? 'never seen' : `seen ${ago(row.lastSeenMs, now.value)}`}
+      {row.lastSeenMs === null ? 'never seen' : `last seen ${ago(row.lastSeenMs, now.value)}`}
     </td>
   </tr>
 );
@@ -109,14 +109,12 @@ function Certificates({ view: { certificates } }: MeshPart) {
     <section class="panel" aria-label="Certificates">
       <div class="bar">
         <h2>Certificates</h2>
-        {certificates.available && (
-          <span class="soft tally">{certificates.rows.length} in sight</span>
-        )}
+        {certificates.available && <span class="soft tally">{certificates.rows.length} shown</span>}
       </div>
       {!certificates.available ? (
         <Unavailable what="certificates" offer={certificates} />
       ) : certificates.rows.length === 0 ? (
-        <p class="soft fine">No instance has asked for one yet.</p>
+        <p class="soft fine">No instance has requested a certificate yet.</p>
       ) : (
         <CertificateTable rows={certificates.rows} />
       )}
@@ -158,7 +156,7 @@ function Expiry({ row: { renewAt, notAfter } }: { readonly row: CertificateView 
     <span class={isLate ? 'expiry late' : 'expiry'} title={day(Date.parse(notAfter))}>
       {isLate && <Icon name="warning" />}
       in {duration(left)}
-      {isLate && ', less than a quarter left'}
+      {isLate && ', less than 25 % of its lifetime'}
     </span>
   );
 }
@@ -208,7 +206,7 @@ function CoordinatorFacts({ one }: { readonly one: CoordinatorView }) {
         />
         {authority && (
           <Figure
-            name="mesh CA ends"
+            name="mesh CA expires"
             value={day(Date.parse(authority.mesh.notAfter))}
             title={authority.mesh.subject}
           />
@@ -231,7 +229,9 @@ function CoordinatorFacts({ one }: { readonly one: CoordinatorView }) {
         ))}
       </ol>
       {one.manifests.length === 0 && (
-        <p class="soft fine">None is known: it has no state in memory.</p>
+        <p class="soft fine">
+          No manifests are known, because the Coordinator has no state in memory.
+        </p>
       )}
     </>
   );
@@ -254,7 +254,7 @@ function CoordinatorPeers({ view }: { readonly view: CoordinatorView }) {
                   severity={
                     peer.isLive ? (peer.state ? COORDINATOR_MOODS[peer.state] : 'good') : 'idle'
                   }
-                  text={peer.isLive ? (peer.state ?? 'there') : 'not seen'}
+                  text={peer.isLive ? (peer.state ?? 'there') : 'unreachable'}
                 />
               </td>
             </tr>

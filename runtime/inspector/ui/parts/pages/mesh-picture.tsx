@@ -32,7 +32,7 @@ function askedOf({ coordinator, relay, peers }: Known, top: number): readonly As
   return rows.map(([name, what, told], index) => ({
     name,
     what,
-    told: told ?? 'not here',
+    told: told ?? 'not available',
     isThere: told !== undefined,
     x: COLUMNS.asked,
     y: top + index * ROW,
@@ -60,7 +60,7 @@ export function MeshPicture({ view }: { readonly view: Known }) {
   const edge = { name: 'edge', told: address, x: COLUMNS.edge, y, isThere: true };
   const told = [clients, edge, ...asked].map((one) => `${one.name}: ${one.told}`).join('; ');
   return (
-    <div class="picture" tabIndex={0} role="region" aria-label="Who speaks with whom">
+    <div class="picture" tabIndex={0} role="region" aria-label="Topology">
       <svg
         class="topology"
         viewBox={`0 0 ${WIDTH} ${height}`}

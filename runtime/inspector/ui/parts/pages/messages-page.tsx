@@ -22,7 +22,7 @@ export function MessagesPage() {
         <span class="soft tally">{rows.length} shown, newest first</span>
       </div>
       {rows.length === 0 ? (
-        <Empty title="There are no messages yet" command="mesh msg post 'hello, mesh'">
+        <Empty title="No messages yet" command="mesh msg post 'hello, mesh'">
           Messages are signed and reach every peer, including those that are offline now.
         </Empty>
       ) : (

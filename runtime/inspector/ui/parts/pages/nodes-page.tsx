@@ -68,7 +68,7 @@ function Machine({ machine }: { readonly machine: MachineLine }) {
 const Lost = ({ machine: { name, lostSinceMs } }: { readonly machine: MachineLine }) => (
   <div class="lost-text">
     <p>
-      {lostSinceMs !== null && `No answer since ${timeOfDay(lostSinceMs)}. `}
+      {lostSinceMs !== null && `Unreachable since ${timeOfDay(lostSinceMs)}. `}
       Its apps are started on the other servers.
     </p>
     <p class="soft">Check it with:</p>
@@ -125,7 +125,7 @@ function Room({ name, room }: { readonly name: string; readonly room: RoomLine }
 function Apps({ machine: { apps, load } }: { readonly machine: MachineLine }) {
   // The apps on an unreachable server are unknown.
   if (apps.length === 0 && load === null) return null;
-  if (apps.length === 0) return <p class="soft fine">No app runs here.</p>;
+  if (apps.length === 0) return <p class="soft fine">No apps run on this server.</p>;
   return (
     <table class="plain-table">
       <thead class="sr">
@@ -191,7 +191,7 @@ interface Fact {
 
 /** The mesh-wide status of deployments, certificates and gossip. */
 const Together = ({ view }: MeshPart) => (
-  <section class="panel" aria-label="The mesh">
+  <section class="panel" aria-label="Mesh status">
     <dl class="facts-row">
       {[deployments(view), certificates(view), messages(view)].map(
         ({ name, severity, text, note }) => (
@@ -227,11 +227,11 @@ function deployments({ machines }: Known): Fact {
   return {
     name: 'deployments',
     severity: isWorking ? 'good' : 'bad',
-    text: isWorking ? 'working' : 'not possible',
+    text: isWorking ? 'working' : 'no quorum',
     note:
       machines.length === 1
-        ? 'decided by this machine alone'
-        : `${needed} of ${machines.length} servers are enough`,
+        ? 'single server, no quorum needed'
+        : `quorum is ${needed} of ${machines.length} servers`,
   };
 }
 
@@ -255,6 +255,6 @@ function messages({ peers }: Known): Fact {
   const name = 'messages';
   if (!peers.available) return { name, severity: 'idle', text: 'none', note: peers.why };
   const last = Math.max(...peers.rows.map(({ lastSeenMs }) => lastSeenMs ?? 0));
-  const note = last > 0 ? `last exchange ${ago(last, now.value)}` : 'no exchange yet';
+  const note = last > 0 ? `last sync ${ago(last, now.value)}` : 'no sync yet';
   return { name, severity: 'good', text: counted(peers.rows.length, 'peer'), note };
 }

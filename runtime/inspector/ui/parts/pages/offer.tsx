@@ -12,11 +12,11 @@ interface UnavailableProps {
 /** A placeholder that explains why something is unavailable and how to enable it. */
 export function Unavailable({ what, offer }: UnavailableProps) {
   if (recording.value)
-    return <Empty title="Not recorded">A recording holds actors and their events.</Empty>;
+    return <Empty title="Not recorded">A recording contains only actors and their events.</Empty>;
   if (offer === undefined || offer.available)
-    return <Empty title={isLive.value ? `Asking for the ${what}…` : 'Connecting…'} />;
+    return <Empty title={isLive.value ? `Loading the ${what}…` : 'Connecting…'} />;
   return (
-    <Empty title={`No ${what} here`}>
+    <Empty title={`No ${what} available`}>
       {offer.why} <Hint text={offer.hint} />
     </Empty>
   );
