@@ -1,6 +1,6 @@
 import { errorsOf } from '../../machines/kernel/coded-error.ts';
 
-/** What the inspector refuses, on its port and on its page. */
+/** The error codes of the inspector and the dashboard. */
 export const INSPECT_ERRORS = {
   MESH_ERR_INSPECT_PORT: {
     hint: 'Choose another port, or 0 for any free port.',
@@ -101,5 +101,5 @@ export const INSPECT_ERRORS = {
   },
 } as const;
 
-/** Throws with a row of INSPECT_ERRORS. */
+/** Creates an error with a code from `INSPECT_ERRORS`. */
 export const inspectError = errorsOf(INSPECT_ERRORS);

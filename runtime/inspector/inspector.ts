@@ -1,4 +1,4 @@
-/** Shows a tree, or a recording of one, on a web page of the loopback. */
+/** Serves the inspector for a tree or a recording on loopback. */
 import { randomBytes } from 'node:crypto';
 import { Worker } from 'node:worker_threads';
 import { CodedError } from '../../machines/kernel/coded-error.ts';
@@ -10,19 +10,20 @@ import { Recorder } from './recorder/recorder.ts';
 import type { LocalServerOptions, ToMain, ToServer } from './server/link.types.ts';
 import { Session, type InspectorSources } from './session.ts';
 
-/** Megabytes of heap of its thread. Beyond that the thread ends, and nothing else does. */
+/** The server thread's heap limit in MiB. Exceeding it terminates only that thread. */
 const HEAP_MB_MAX = 1_024;
 
 /**
- * Serves the inspector of a tree; the tree goes on as it is, and pays one constant for each event.
- * MESH_ERR_INSPECT_PORT, MESH_ERR_INSPECT_PAGE.
+ * Starts the web inspector for a running tree, on 127.0.0.1. Recording adds a constant cost per
+ * event and does not change the tree's behaviour. Rejects with MESH_ERR_INSPECT_PORT or
+ * MESH_ERR_INSPECT_PAGE.
  */
 export async function startInspector(
   tree: Tree,
   options: InspectorOptions = {},
   sources: InspectorSources = {},
 ): Promise<Inspector> {
-  // Before the server, which takes a while to start: the first steps of a tree are wanted, too.
+  // Start recording first, so that the tree's first steps are captured while the server starts.
   const recorder = sources.recordsAtOnce === false ? undefined : new Recorder(tree);
   const { worker, port } = await serveLocally(options, {
     title: options.title ?? tree.path,
@@ -49,8 +50,8 @@ export async function startInspector(
 }
 
 /**
- * Serves a recording, which can be looked at as if it were live, and not changed. Takes its text;
- * MESH_ERR_INSPECT_RECORDING, MESH_ERR_INSPECT_RECORDING_NEWER, MESH_ERR_INSPECT_PORT,
+ * Starts a read-only inspector for the text of a recording. Rejects with
+ * MESH_ERR_INSPECT_RECORDING, MESH_ERR_INSPECT_RECORDING_NEWER, MESH_ERR_INSPECT_PORT or
  * MESH_ERR_INSPECT_PAGE.
  */
 export async function startReplay(
@@ -101,7 +102,10 @@ export interface ServerThread {
   readonly port: number;
 }
 
-/** Waits until the server of a thread listens. `where`: for the message. MESH_ERR_INSPECT_PORT. */
+/**
+ * Waits until a thread's server is listening. `where` is the address for the error message. Rejects
+ * with MESH_ERR_INSPECT_PORT.
+ */
 export async function serveInThread(worker: Worker, where: string): Promise<ServerThread> {
   const { promise, resolve, reject } = Promise.withResolvers<ToMain>();
   worker.once('message', resolve);

@@ -1,11 +1,11 @@
-/** What a program gives an inspector, and what it gets. */
+/** The inspector's public types. */
 
 export interface InspectorOptions {
-  /** On 127.0.0.1. Default 0, a free one. */
+  /** The port on 127.0.0.1. Default 0, which picks a free port. */
   readonly port?: number;
-  /** Whether the page may send events to actors. Default false; each one is written to the log. */
+  /** Whether the UI may send events to actors. Each sent event is logged. Default false. */
   readonly allowSend?: boolean;
-  /** What the page is headed with. Default the tree's root. */
+  /** The title shown in the header. Defaults to the root's path. */
   readonly title?: string;
   /**
    * What the Flows view lists: the flows in which this tree took part, or those of every mesh, Coordinator and peer in
@@ -13,28 +13,27 @@ export interface InspectorOptions {
    */
   readonly flows?: 'tree' | 'process';
   /**
-   * Host names that the page may be opened by, beside `localhost` and IP addresses: `mesh.example`, or
-   * `.example` with all names below it. Default none. Others are refused: a website could have made
-   * its own name resolve to this machine.
+   * The hostnames to accept besides `localhost` and IP addresses: `mesh.example`, or `.example` to
+   * include all subdomains. Other names are refused to prevent DNS rebinding. Default none.
    */
   readonly allowedHosts?: readonly string[];
-  /** Folder of a page of your own, with an `index.html`. Default the package's. */
+  /** A directory with a custom UI, containing an `index.html`. Defaults to the built-in UI. */
   readonly pageDir?: string;
 }
 
 export interface Inspector {
   readonly port: number;
-  /** An address with a one-time token: whoever opens it first may look. The one before it is void. */
+  /** Returns a URL with a one-time token, and invalidates the previous unused token. */
   invite(): string;
   /**
-   * An address for a receiver of `@statelyai/inspect`, which speaks WebSocket and knows no session; it
-   * works once. Until the first of them there is no such socket.
+   * Returns a one-time WebSocket URL for an `@statelyai/inspect` receiver. The endpoint is disabled
+   * until the first call.
    */
   inviteStately(): string;
-  /** Writes a line into the log that viewers see: what somebody did from outside. */
+  /** Adds an audit row to the event log, to record an external action. */
   audit(path: string, text: string): void;
-  /** Resolves when it is closed, or ended by itself; the tree goes on. */
+  /** Resolves when the inspector is closed or its thread exits. The tree keeps running. */
   readonly ended: Promise<void>;
-  /** Idempotent. */
+  /** Stops the inspector. Idempotent. */
   close(): Promise<void>;
 }

@@ -4,27 +4,27 @@ import { startInspector } from './inspector.ts';
 import type { Inspector, InspectorOptions } from './inspector.types.ts';
 import type { InspectorSources } from './session.ts';
 
-/** Where the inspector of a tree can be opened, once. */
+/** A one-time link to a tree's inspector. */
 export interface Invitation {
   readonly url: string;
   readonly port: number;
-  /** For a receiver of `@statelyai/inspect`, once; only where it was asked for. */
+  /** A one-time URL for an `@statelyai/inspect` receiver. Present if `stately` was set. */
   readonly statelyUrl?: string;
 }
 
-/** What an inspector is asked for. */
+/** The options for creating a link to an inspector. */
 export interface InvitationOptions extends InspectorOptions {
-  /** Whether to open a socket that speaks the frames of `@statelyai/inspect`. Default false. */
+  /** Whether to also open a WebSocket for the `@statelyai/inspect` protocol. Default false. */
   readonly stately?: boolean;
 }
 
 export interface SendRequest {
-  /** Path of the actor, as in `mesh tree`. */
+  /** The actor's path, as shown by `mesh tree`. */
   readonly path: string;
   readonly event: { readonly type: string; readonly [key: string]: unknown };
 }
 
-/** The inspectors of one tree: at most one that only shows, and one that may also send. */
+/** Manages a tree's inspectors: at most one that is read-only and one that can send events. */
 export class Inspectors {
   readonly #tree: Tree;
   readonly #sources: InspectorSources;
@@ -42,8 +42,8 @@ export class Inspectors {
   }
 
   /**
-   * Sends an event that somebody asked for from outside, and writes that down for whoever looks.
-   * MESH_ERR_INSPECT_UNKNOWN where nobody took it.
+   * Sends an event from the CLI and records it in the event log. Rejects with
+   * MESH_ERR_INSPECT_UNKNOWN if it cannot be delivered.
    */
   async send({ path, event }: SendRequest): Promise<void> {
     const isTaken = this.#tree.send(path, event);
@@ -56,7 +56,10 @@ export class Inspectors {
     );
   }
 
-  /** Starts one, or invites to the one that runs already, unless another port is wanted. */
+  /**
+   * Returns a one-time link. It starts an inspector if needed, and restarts it if another port is
+   * requested.
+   */
   async invite({ stately = false, ...options }: InvitationOptions = {}): Promise<Invitation> {
     const inspector = await this.open(options);
     const invitation = { url: inspector.invite(), port: inspector.port };
@@ -75,7 +78,7 @@ export class Inspectors {
     return this.#running.get(mode) ?? this.#start(mode, options);
   }
 
-  /** Remembers it until it ends, also by itself: then the next invitation starts another. */
+  /** Tracks the inspector until it exits, so that the next link starts a new one after a crash. */
   #start(mode: boolean, options: InspectorOptions): Promise<Inspector> {
     const started = startInspector(this.#tree, options, this.#sources);
     this.#running.set(mode, started);
@@ -91,7 +94,7 @@ export class Inspectors {
     const started = [...this.#running.values()];
     this.#running.clear();
     for (const one of await Promise.allSettled(started))
-      // One that did not start has told whoever asked for it.
+      // A failed start was already reported to its caller.
       if (one.status === 'fulfilled') await one.value.close();
   }
 }

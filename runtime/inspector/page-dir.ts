@@ -2,16 +2,22 @@ import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { inspectError } from './errors.ts';
 
-/** Beside this file, in the package and, once built, in a clone. Asked when it is needed: a bundle may have no such URL. */
+/**
+ * The built UI is next to this file. The path is resolved lazily, because a bundle may have no
+ * `import.meta.url`.
+ */
 const builtPage = (): string => fileURLToPath(new URL('dist/', import.meta.url));
-/** Only a clone has it. */
+/** The build script exists only in a clone. */
 const pageBuilder = (): URL => new URL('../../.ci/page.ts', import.meta.url);
 
-/** The folder of the built feed, as `pageDir` gives that of the inspector. MESH_ERR_INSPECT_PAGE. */
+/** Like `pageDir`, for the feed's UI. */
 export const feedPageDir = (): Promise<string> =>
   pageDir(`${builtPage()}feed/`, pageBuilder(), 'buildFeed');
 
-/** The folder of the built page; in a clone it is built at the first use. MESH_ERR_INSPECT_PAGE. */
+/**
+ * Returns the directory of the built UI, building it on first use in a clone. Rejects with
+ * MESH_ERR_INSPECT_PAGE.
+ */
 export async function pageDir(
   built = builtPage(),
   builder = pageBuilder(),

@@ -1,4 +1,4 @@
-/** What the main thread does for the server's: it alone can ask the actors and the mesh. */
+/** The main thread's side of the inspector. Only this thread can query the actors and the mesh. */
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Worker } from 'node:worker_threads';
 import { CodedError, errorMessage, type ErrorJson } from '../../machines/kernel/coded-error.ts';
@@ -19,20 +19,23 @@ import { declaredMachines } from './views/declared-machines.ts';
 import { answerFlows } from './views/flows-view.ts';
 import type { MeshSource } from './views/mesh-source.types.ts';
 
-/** What an inspector shows beside the tree. */
+/** The inspector's data sources besides the tree. */
 export interface InspectorSources {
-  /** Where the pages of workloads, mesh and messages come from. Default: they say that there is none. */
+  /** The source of the Apps, Servers and Messages pages. Without it, they are unavailable. */
   readonly mesh?: MeshSource;
-  /** Folder of coverage files, which the charts are painted with. */
+  /** The directory of the coverage files shown on statecharts. */
   readonly coverageDir?: string;
   readonly flows?: InspectorOptions['flows'];
-  /** Whether the log begins before anybody looks at actors, which costs a constant for each event. Default true. */
+  /**
+   * Whether to start recording before the first viewer opens the actors. Recording has a constant
+   * cost per event. Default true.
+   */
   readonly recordsAtOnce?: boolean;
-  /** Told of what somebody did on the page, beside the line in the log of viewers. Default: nobody. */
+  /** Called for each user action, in addition to the row in the event log. */
   readonly onAudit?: (path: string, text: string) => void;
 }
 
-/** What the log says of a change. */
+/** Describes an action for the audit log. */
 function doneText(change: AppChange): string {
   switch (change.what) {
     case 'restart':
@@ -48,9 +51,9 @@ function doneText(change: AppChange): string {
   }
 }
 
-/** While nobody looks, actors that have ended are forgotten this often. */
+/** How often stopped actors are removed while there are no viewers. */
 const FORGET_PERIOD_MS = 2_000;
-/** Between two reads of a watched keyed actor that is not awake here. */
+/** The polling interval for a watched keyed actor that is not awake in this process. */
 const SAVED_PERIOD_MS = 1_000;
 /** A restart budget refills without any event, so a watched supervisor is resent this often. */
 const SUPERVISOR_PERIOD_MS = 1_000;
@@ -70,7 +73,7 @@ export class Session {
   #timer: NodeJS.Timeout | undefined;
   #closing: Promise<void> | undefined;
 
-  /** Without a recorder, one begins when somebody first looks at actors. */
+  /** Without `recorder`, recording starts when a viewer first opens the actors. */
   constructor(tree: Tree, worker: Worker, sources: InspectorSources, recorder?: Recorder) {
     this.#tree = tree;
     this.#worker = worker;
@@ -81,7 +84,7 @@ export class Session {
       this.#notify({ type: 'view', message });
     });
     worker.on('message', (message: ToMain) => this.#onMessage(message));
-    // A server that crashed shows nothing any more; the tree must not suffer from it.
+    // A crash of the server thread must not affect the tree.
     worker.on('error', () => this.#rest());
     worker.unref();
     this.#poll(false);
@@ -95,7 +98,7 @@ export class Session {
     this.#recording?.audit(path, text);
   }
 
-  /** Somebody did that on the page. */
+  /** Records a user's action. */
   #done(path: string, text: string): void {
     this.audit(path, text);
     this.#sources.onAudit?.(path, text);
@@ -172,7 +175,10 @@ export class Session {
     else this.#notify({ type: 'details', path, message: messageOf(path, details) });
   }
 
-  /** No entry tells of a keyed actor that is elsewhere, so its journal is asked while somebody watches. */
+  /**
+   * A keyed actor in another process produces no inspection entries here, so poll its journal while
+   * it is watched.
+   */
   async #followSaved(path: string): Promise<void> {
     if (this.#followed.has(path)) return;
     this.#followed.add(path);

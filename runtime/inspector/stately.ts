@@ -1,6 +1,6 @@
 /**
- * The frames that `@statelyai/inspect` 0.7 sends and its receivers take, as JSON. Where XState has a
- * session id, these have the path: a receiver then keeps an actor over its restarts. Secrets are replaced.
+ * Produces the JSON frames of `@statelyai/inspect` 0.7. An actor's path is used as its session id,
+ * so that a receiver tracks the actor across restarts. Secrets are redacted.
  */
 import type { AnyStateMachine, Snapshot } from 'xstate';
 import type { Tree, TreeNode } from '../../supervisor/index.ts';
@@ -8,13 +8,16 @@ import { idOf, parentOf } from './recorder/actor-table.ts';
 import { machineOfSnapshot } from './recorder/chart-registry.ts';
 import { shown } from './recorder/redact.ts';
 
-/** The protocol's version is that of the package that speaks it. */
+/** The protocol version is the version of the `@statelyai/inspect` package. */
 const PROTOCOL = '0.7.2';
-/** Frames that are sent at a time; a large tree takes several. */
+/** The most frames per batch. A large tree takes several batches. */
 const BATCH_MAX = 500;
 const STOPPED = { event: { type: 'xstate.stop' }, snapshot: { status: 'stopped' } };
 
-/** Tells one receiver of every actor that lives, parents first, and then what happens. Returns what ends it. */
+/**
+ * Sends a receiver every running actor, parents first, and then live updates. Returns a function
+ * that unsubscribes.
+ */
 export function feedStately(tree: Tree, notify: (frames: readonly string[]) => void): () => void {
   const frames: string[] = [];
   let flushing: NodeJS.Immediate | undefined;
@@ -39,7 +42,7 @@ export function feedStately(tree: Tree, notify: (frames: readonly string[]) => v
       sayActor(path);
       for (const child of children) sayTree(child);
     };
-    // Emitted events, lost mail, timers and losses have no frame in this protocol.
+    // This protocol has no frames for emitted events, lost messages, timers or lost entries.
     if (seen.type === 'tree.described') {
       sayTree(seen.tree);
       for (const { path, snapshot, src } of seen.actors)
@@ -74,8 +77,8 @@ function framed(snapshot: Snapshot<unknown> | undefined) {
 const definitions = new WeakMap<object, string>();
 
 /**
- * Its config without the context that it begins with, which may hold secrets; a function is its name.
- * The same for all actors of a machine.
+ * Returns a machine's config as cached JSON. The initial context is omitted because it may contain
+ * secrets, and functions are replaced with their names.
  */
 function definitionOf(machine: AnyStateMachine | undefined): string | undefined {
   if (machine === undefined) return undefined;

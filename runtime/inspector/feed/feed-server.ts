@@ -1,17 +1,18 @@
 /**
- * The feed of a peer, as a page on the loopback: messages as they arrive, and a line to post one. Who
- * may look is the inspector's rule (`runtime/inspector/server/sessions.ts`).
+ * Serves a peer's message feed as a web page on loopback. It uses the inspector's sessions
+ * (`runtime/inspector/server/sessions.ts`).
  *
  *     GET  /api/peer                   FeedPeer
- *     GET  /api/messages?after=ROW     MessageView[], oldest first; without `after` the newest.
- *                                      `search`, `from` and `kind` choose among all, as for `mesh msg ls`
- *     POST /api/messages               {"text"} with "replyTo", "to", "group" or none → 201 {"id"}
- *     POST /api/read                   {"row"}: everything up to there has been read
- *     POST /api/rule                   {"who", "rule"}: `muted`, `blocked`, or null to end it
+ *     GET  /api/messages?after=ROW     MessageView[], oldest first; the newest ones without `after`.
+ *                                      `search`, `from` and `kind` filter as in `mesh msg ls`
+ *     POST /api/messages               {"text"}, optionally "replyTo", "to" or "group" → 201 {"id"}
+ *     POST /api/read                   {"row"}: marks everything up to that row as read
+ *     POST /api/rule                   {"who", "rule"}: `muted`, `blocked`, or null to clear
  *     /live?after=ROW                  {"type": "NewMessage", "seq": ROW, "message": MessageView} each
  *
- * `seq` is the message's row: it grows, and a reader that comes back names the last one it has, so it
- * misses nothing and gets nothing twice. A message whose author's key arrives later comes again, verified.
+ * `seq` is the message's row number, which only increases. A client that reconnects passes its last
+ * row, so nothing is missed or duplicated. A message is sent again, verified, if its author's key
+ * arrives later.
  */
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -37,25 +38,28 @@ import { protect, withPage } from '../server/app.ts';
 import type { FeedPeer, FeedEvent } from '../ui/feed/wire.types.ts';
 
 export interface FeedOptions {
-  /** On 127.0.0.1; 0 for a free one. Default 0. */
+  /** The port on 127.0.0.1. Default 0, which picks a free port. */
   readonly port?: number;
-  /** Host names beside `localhost` and IP addresses, as the inspector takes them. Default none. */
+  /**
+   * The hostnames to accept besides `localhost` and IP addresses, as for the inspector. Default
+   * none.
+   */
   readonly allowedHosts?: readonly string[];
-  /** Who may look: kept by whoever wants open pages to outlive the server. */
+  /** The session store. Pass your own to keep sessions across restarts. */
   readonly sessions?: Sessions;
-  /** Folder of the built page. Default: the package's own. */
+  /** The directory of the built UI. Defaults to the one in the package. */
   readonly pageDir?: string;
 }
 
 export interface FeedServer {
   readonly port: number;
-  /** An address that works once. */
+  /** Returns a one-time URL. */
   invite(): string;
-  /** Ends every connection. Idempotent. */
+  /** Closes every connection. Idempotent. */
   close(): Promise<void>;
 }
 
-/** Serves the feed. MESH_ERR_INSPECT_PORT, MESH_ERR_INSPECT_PAGE. */
+/** Serves the feed. Rejects with MESH_ERR_INSPECT_PORT or MESH_ERR_INSPECT_PAGE. */
 export async function serveFeed(
   source: FeedSource,
   options: FeedOptions = {},
@@ -99,9 +103,9 @@ export async function serveFeed(
   };
 }
 
-/** Messages of one answer. */
+/** The most messages per response. */
 const PAGE = 200;
-/** A text of 64 KiB whose every character is escaped, and the rest. */
+/** Allows for a 64 KiB text with every character escaped, plus the other fields. */
 const REQUEST_BYTES_MAX = 6 * BODY_BYTES_MAX + 1_024;
 
 const text = z.string().min(1).max(BODY_BYTES_MAX);
@@ -170,22 +174,22 @@ function say(
   return replyTo === undefined ? source.post(said) : source.reply({ id: replyTo, text: answer });
 }
 
-/** Empty for what is too long, or no JSON. */
+/** Returns an empty string if the body is too long or its type is not JSON. */
 async function bodyText(context: Context<Env>): Promise<string> {
   const length = Number(context.req.header('content-length') ?? Number.NaN);
   const isJson = context.req.header('content-type')?.split(';')[0] === 'application/json';
   return length <= REQUEST_BYTES_MAX && isJson ? context.req.text() : '';
 }
 
-/** What a page may leave unread before it is waited for. */
+/** Sending pauses while more than this is buffered for a client. */
 const BUFFERED_BYTES_MAX = 1024 * 1024;
-/** A page that reads nothing for so long is gone; it comes back with its last row. Milliseconds. */
+/** A client that reads nothing for this long is disconnected. It resumes from its last row. */
 const STALLED_MS = 15_000;
 const POLL_MS = 20;
 /** RFC 6455 §7.4.1: going away. */
 const GOING_AWAY = 1001;
 
-/** Tells one page every message after a row, at the page's own pace, until it leaves. */
+/** Streams every message after a row to one client, with backpressure, until it disconnects. */
 async function sendMessages(
   socket: WebSocket,
   source: FeedSource,
@@ -194,7 +198,7 @@ async function sendMessages(
 ): Promise<void> {
   const left = new AbortController();
   socket.on('close', () => left.abort());
-  // The close that follows does what is to be done.
+  // The close event that follows does the cleanup.
   socket.on('error', () => socket.terminate());
   const signal = AbortSignal.any([left.signal, ended]);
   try {
@@ -205,7 +209,7 @@ async function sendMessages(
     }
     socket.close(GOING_AWAY);
   } catch {
-    // The store is closing, or failed: the page reconnects and is told by REST what is wrong.
+    // The store is closing or has failed. The client reconnects and gets the error over REST.
     socket.terminate();
   }
 }

@@ -8,17 +8,17 @@ import type {
 } from '../../gossip/peer/peer-control.ts';
 import type { FeedOptions, FeedServer } from './feed-server.ts';
 
-/** Pages that were opened longer ago need a new address. Milliseconds. */
+/** Sessions older than this need a new URL. */
 const PAGES_LIFE_MS = 7 * 86_400_000;
 
-/** What open pages need to find the feed again after a restart: its port, and hashes of their sessions. */
+/** The port and session hashes that let open tabs reconnect after a restart. */
 const openPagesSchema = z.strictObject({
   port: z.int().min(1).max(65_535),
   sessions: z.array(z.string().regex(/^[0-9a-f]{64}$/)).max(64),
 });
 type OpenPages = z.output<typeof openPagesSchema>;
 
-/** The page of a peer's messages, opened when somebody asks for it, or has it open still. */
+/** A peer's feed server. It starts on request, or at startup if a tab may still be open. */
 class Feed implements FeedPage {
   readonly #source: FeedSource;
   readonly #file: string;
@@ -29,9 +29,12 @@ class Feed implements FeedPage {
     this.#file = file;
   }
 
-  /** Opens it, or gives a further address of the one that is open, unless another port is wanted. */
+  /**
+   * Returns a one-time URL. It starts the server if needed, and restarts it if another port is
+   * requested.
+   */
   async invite(options: Pick<FeedOptions, 'port'> = {}): Promise<FeedInvitation> {
-    // Where the port of pages that were open is taken, another one does.
+    // If resuming failed because the previous port is taken, use another port.
     const running = await this.#running?.catch(() => undefined);
     if (running !== undefined && (options.port || running.port) !== running.port)
       await this.close();
@@ -49,12 +52,12 @@ class Feed implements FeedPage {
   async close(): Promise<void> {
     const running = this.#running;
     this.#running = undefined;
-    // One that could not be opened has nothing to close.
+    // A server that failed to start has nothing to close.
     await (await running?.catch(() => undefined))?.close();
   }
 
   async #open(options: Pick<FeedOptions, 'port'>): Promise<FeedServer> {
-    // A web server that most peers never need.
+    // Imported lazily, because most peers never need a web server.
     const [{ serveFeed }, { Sessions }] = await Promise.all([
       import('./feed-server.ts'),
       import('../server/sessions.ts'),
@@ -79,7 +82,7 @@ class Feed implements FeedPage {
       if (Date.now() - statSync(this.#file).mtimeMs > PAGES_LIFE_MS) return undefined;
       return openPagesSchema.parse(JSON.parse(readFileSync(this.#file, 'utf8')));
     } catch {
-      // None, or cut off by a full disk: an open page needs a new address then.
+      // The file is missing or was truncated by a full disk, so open tabs need a new URL.
       return undefined;
     }
   }

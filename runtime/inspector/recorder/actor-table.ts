@@ -1,4 +1,4 @@
-/** All actors of a tree that a viewer may see, and which of them changed since they were last told. */
+/** Tracks a tree's actors and which of them changed since the last delta. */
 import type { Snapshot } from 'xstate';
 import type {
   InspectedActor,
@@ -17,10 +17,10 @@ import {
   type KnownChart,
 } from './chart-registry.ts';
 
-/** A line of the log that can still be completed. */
+/** A log row that can still be modified. */
 export type OpenRow = { -readonly [Key in keyof LogRow]: LogRow[Key] };
 
-/** A step is made ready for the page when somebody first looks at it. */
+/** A step is converted for display the first time it is viewed. */
 export interface KeptStep {
   readonly seen: Extract<TreeInspection, { type: 'transition.taken' }>;
   readonly seq: number;
@@ -31,13 +31,13 @@ export interface KeptStep {
 export interface Actor {
   readonly path: string;
   readonly kind: ActorRow['kind'];
-  /** Of the effect that a machine made it of. */
+  /** The `src` name of a spawned or invoked actor. */
   src: string | undefined;
   incarnation: number;
   snapshot: Snapshot<unknown> | undefined;
   chart: KnownChart | undefined;
   status: string;
-  /** Of a supervisor, which has no snapshot of a machine. */
+  /** A supervisor's state. Supervisors have no machine snapshot. */
   state: string | undefined;
   restarts: number;
   lastError?: LastError;
@@ -45,15 +45,15 @@ export interface Actor {
   exits?: ChildExit[];
   events: number;
   sinceMs: number;
-  /** Its line is other than the one that was last told. */
+  /** Whether its row changed since the last delta. */
   isDirty: boolean;
-  /** Of the event that it handles. */
+  /** The log row of the event being handled. */
   row: OpenRow | undefined;
-  /** Paths of what its machine spawned or invoked. */
+  /** The paths of the actors that its machine spawned or invoked. */
   owned?: Set<string>;
   /** Oldest first. */
   readonly steps: KeptStep[];
-  /** The newest entry that can be asked for its timers. */
+  /** The newest inspection entry, which can be queried for timers. */
   timed: Pick<InspectedActor, 'timers'> | undefined;
 }
 
@@ -75,16 +75,16 @@ const newActor = (path: string, kind: ActorRow['kind'], sinceMs: number): Actor 
   timed: undefined,
 });
 
-/** Path of what it stands below; null for the root. */
+/** Returns the parent's path, or null for the root. */
 export function parentOf(path: string): string | null {
   const cut = path.lastIndexOf('/');
   return cut < 0 ? null : path.slice(0, cut);
 }
 
-/** Last part of the path. */
+/** Returns the last segment of a path. */
 export const idOf = (path: string): string => path.slice(path.lastIndexOf('/') + 1);
 
-/** Its line of the tree. */
+/** Returns an actor's row in the tree. */
 export function rowOf(actor: Actor): ActorRow {
   const { path, kind, chart, status, restarts, events, sinceMs, snapshot } = actor;
   const label = labelOf(actor);
@@ -103,13 +103,13 @@ export function rowOf(actor: Actor): ActorRow {
   return label === undefined ? row : { ...row, label };
 }
 
-/** XState numbers what a state invokes without an id: `0.instance.running`. */
+/** Matches the id that XState generates for an anonymous invoked actor: `0.instance.running`. */
 const INVOKED = /^\d+\.[^.]+\.?(.*)$/;
 
 function labelOf({ path, kind, src, chart }: Actor): string | undefined {
   if (kind !== 'own') return undefined;
   const id = idOf(path);
-  // It also numbers what is spawned without an id. An id that somebody chose is the best name.
+  // XState also generates ids for anonymous spawned actors. An explicit id needs no label.
   if (/^x:\d+$/.test(id)) return `${src ?? chart?.chart.name ?? 'spawned'} ${id}`;
   const [, state] = INVOKED.exec(id) ?? [];
   if (state === undefined) return undefined;
@@ -117,7 +117,7 @@ function labelOf({ path, kind, src, chart }: Actor): string | undefined {
   return state === '' ? 'invoked' : `invoked by ${state}`;
 }
 
-/** The deepest states, as people name them. */
+/** Returns the active leaf states, separated by commas. */
 function stateOf(snapshot: Snapshot<unknown>): string {
   const active = activeOf(snapshot);
   if (active.length === 0) return snapshot.status;
@@ -132,7 +132,7 @@ export class ActorTable {
   readonly #actors = new Map<string, Actor>();
   #dirty: Actor[] = [];
   readonly #gone = new Set<string>();
-  /** Paths of actors that ended and may not come back. */
+  /** The paths of actors that have stopped and may not restart. */
   readonly #stopped = new Set<string>();
 
   constructor(tree: Tree) {
@@ -151,7 +151,7 @@ export class ActorTable {
     return this.#actors.get(path);
   }
 
-  /** The actor of that path; a new one if it was not known. */
+  /** Returns the actor at a path, creating its entry if needed. */
   at(path: string, kind: ActorRow['kind'], sinceMs: number): Actor {
     const known = this.#actors.get(path);
     if (known !== undefined) return known;
@@ -170,7 +170,7 @@ export class ActorTable {
     this.#dirty.push(actor);
   }
 
-  /** Its snapshot of now; the first tells which machine it is. */
+  /** Stores an actor's snapshot. The first snapshot identifies its machine. */
   take(actor: Actor, incarnation: number, snapshot: Snapshot<unknown> | undefined): void {
     actor.incarnation = incarnation;
     actor.snapshot = snapshot;
@@ -181,7 +181,7 @@ export class ActorTable {
     this.changed(actor);
   }
 
-  /** Everything that was there when the recorder came. */
+  /** Loads the actors that existed when recording began. */
   describe({ tree, actors, atMs }: Described): void {
     this.#describe(tree);
     for (const seen of actors) {
@@ -209,11 +209,11 @@ export class ActorTable {
     actor.row = undefined;
     this.changed(actor);
     this.#stopped.add(path);
-    // Those of a machine that crashed end without an entry of their own.
+    // The children of a crashed machine stop without inspection entries of their own.
     for (const own of actor.owned ?? []) this.stopped(own, atMs);
   }
 
-  /** Entries were lost, so the tree itself is asked: rows are right again. */
+  /** Rebuilds the rows from the tree after inspection entries were lost. */
   lookAgain(): void {
     const known = new Set<string>();
     const look = (node: TreeNode): void => {
@@ -254,7 +254,10 @@ export class ActorTable {
     return this.#tree.supervisor(parentOf(path) ?? path) === undefined ? 'own' : 'worker';
   }
 
-  /** A child that its supervisor still has keeps its line. Each supervisor is asked once. */
+  /**
+   * Removes stopped actors, unless their supervisor still lists them. Each supervisor is queried
+   * once.
+   */
   #removeForgotten(): void {
     const known = new Map<string, ReadonlySet<string>>();
     const idsOf = (supervisor: string): ReadonlySet<string> => {

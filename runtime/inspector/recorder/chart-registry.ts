@@ -1,4 +1,4 @@
-/** Every machine definition that was seen, under a key of its own. */
+/** Keeps the statechart of every machine definition seen, under a unique key. */
 import type { AnyMachineSnapshot, AnyStateMachine, StateValue, Snapshot } from 'xstate';
 import { shownByThread, type TransitionDefinition } from '../../../supervisor/index.ts';
 import {
@@ -15,23 +15,26 @@ import type { MachineRow } from '../ui/wire.types.ts';
 export interface KnownChart {
   readonly key: string;
   readonly chart: Chart;
-  /** By the id of the state that they leave. */
+  /** Keyed by the id of the source state. */
   readonly transitions: ReadonlyMap<string, readonly ChartTransition[]>;
-  /** What the chart calls events of XState's own, by their type: `error(sendMail)`. */
+  /** Display names for XState's built-in event types, such as `error(sendMail)`. */
   readonly names: ReadonlyMap<string, string>;
 }
 
-/** Definitions that may be remembered; a script that makes machines by the thousand gets no charts. */
+/**
+ * The most definitions to keep, in case a program generates machines. Further ones get no
+ * statechart.
+ */
 const CHARTS_MAX = 500;
 
 export class ChartRegistry {
-  /** `provide()` makes another machine of the same config. */
+  /** Keyed by config, because `provide()` creates a new machine with the same config. */
   readonly #byConfig = new WeakMap<object, KnownChart>();
-  /** Each incarnation in a thread sends a copy of its own. */
+  /** Keyed by JSON, because each incarnation of an actor in a thread sends its own copy. */
   readonly #byText = new Map<string, KnownChart>();
   readonly #byKey = new Map<string, KnownChart>();
 
-  /** Undefined when there are too many, or none can be made of it. */
+  /** Returns a machine's statechart, or undefined if the limit has been reached. */
   of(machine: AnyStateMachine): KnownChart | undefined {
     const config = machine.config as object;
     const known = this.#byConfig.get(config);
@@ -42,7 +45,7 @@ export class ChartRegistry {
     return entry;
   }
 
-  /** The same of a chart that came from a thread. */
+  /** Like `of`, for a statechart received from a thread. */
   ofChart(chart: Chart): KnownChart | undefined {
     const text = JSON.stringify(chart);
     const known = this.#byText.get(text);
@@ -86,7 +89,7 @@ export function machineOfSnapshot(snapshot: unknown): AnyStateMachine | undefine
   return (snapshot as Partial<AnyMachineSnapshot> | undefined)?.machine;
 }
 
-/** Ids of the chart's states that are active, the root left out. */
+/** Returns the ids of the active states, excluding the root. */
 export function activeOf(snapshot: unknown): string[] {
   const { _nodes: nodes, value } = (snapshot ?? {}) as Partial<AnyMachineSnapshot>;
   // The snapshot of an actor in a thread is a copy without its machine.
@@ -94,7 +97,7 @@ export function activeOf(snapshot: unknown): string[] {
   return nodes.filter(({ path }) => path.length > 0).map(({ path }) => path.join('.'));
 }
 
-/** `{ on: { lamp: 'lit' } }` is `on`, `on.lamp` and `on.lamp.lit`. */
+/** Expands `{ on: { lamp: 'lit' } }` to `on`, `on.lamp` and `on.lamp.lit`. */
 function pathsIn(value: StateValue): string[] {
   if (typeof value === 'string') return [value];
   return Object.entries(value).flatMap(([key, inner]) => [
@@ -103,7 +106,10 @@ function pathsIn(value: StateValue): string[] {
   ]);
 }
 
-/** Whether an event's type fits a descriptor: equal, `*`, or a prefix ending in `.*`. */
+/**
+ * Returns whether an event type matches a descriptor: exactly, by `*`, or by a prefix ending in
+ * `.*`.
+ */
 const fits = (descriptor: string, event: string): boolean =>
   descriptor === event ||
   descriptor === '*' ||
@@ -111,16 +117,19 @@ const fits = (descriptor: string, event: string): boolean =>
 
 const NONE: readonly string[] = [];
 
-/** Ids of the chart's transitions, in the order in which they were taken. */
+/** Returns the ids of the transitions, in the order taken. */
 export const takenIds = (transitions: readonly TransitionDefinition[]): readonly string[] =>
   transitions.length === 0 ? NONE : transitions.map(transitionIdOf);
 
-/** What the thread of an actor shows beside its snapshot. */
+/** Returns the inspection data that an actor's thread attaches to its snapshot. */
 export const threadShowOf = (snapshot: Snapshot<unknown> | undefined): ShownByThread | undefined =>
-  // Only our own threads put it there.
+  // The cast is safe because only the runtime's own threads attach this data.
   snapshot && (shownByThread(snapshot) as ShownByThread | undefined);
 
-/** The guard of the innermost state that names the event: it is false, as nothing was taken. */
+/**
+ * Returns the guard that blocked an event: that of the innermost state with a guarded transition
+ * for it.
+ */
 export function refusalOf(
   { transitions }: KnownChart,
   snapshot: unknown,
@@ -133,7 +142,7 @@ export function refusalOf(
   return undefined;
 }
 
-/** Every definition, with how many actors stand in each of its states. */
+/** Returns every definition with the number of actors in each of its states. */
 export function machineRows(
   charts: ReadonlyMap<string, Chart>,
   actors: readonly { machine: string | null | undefined; active: readonly string[] }[],

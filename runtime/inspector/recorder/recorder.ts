@@ -1,6 +1,6 @@
 /**
- * Keeps what a viewer may want to see of a tree: the newest log lines, one row for each actor, and the
- * last steps of each. Each event costs a constant; contexts are read only of what is looked at.
+ * Records a tree for the inspector: the newest log rows, one row per actor, and each actor's recent
+ * steps. The cost per event is constant, and a context is only serialized when it is viewed.
  */
 import type { AnyMachineSnapshot, EventObject } from 'xstate';
 import { lastRunOf } from '../../../machines/background/periodic.machine.ts';
@@ -30,7 +30,7 @@ import {
 import { payloadOf, shown } from './redact.ts';
 import { recordExit, supervisorDetails } from './supervision.ts';
 
-/** What changed since the last one was taken. */
+/** The changes since the previous delta. */
 export interface Delta {
   readonly cursor: number;
   readonly actors: readonly ActorRow[];
@@ -47,12 +47,12 @@ const KIND_OF: Readonly<Record<Moved['type'], LogKind>> = {
   'actor.stopped': 'stop',
 };
 
-/** Timers of one actor that are shown, the next ones first. */
+/** The most timers shown per actor, soonest first. */
 const TIMERS_MAX = 20;
-/** Reports that may wait for their place in the log. */
+/** The most supervisor reports that can wait to be written to the log. */
 const REPORTED_MAX = 100;
 
-/** Told of each step of every actor. */
+/** Called for each step of every actor. */
 export type OnStep = (path: string, step: Omit<Step, 'context'>, context: unknown) => void;
 
 export class Recorder {
@@ -61,14 +61,17 @@ export class Recorder {
   readonly #onStep: OnStep | undefined;
   readonly #log = new Log();
   readonly #end: readonly (() => void)[];
-  /** Entries were lost since the rows were last true. */
+  /** Whether entries were lost, so that the rows must be rebuilt. */
   #isBehind = false;
   #cursor = 0;
-  /** Reports come at once and entries a turn later: a crash waits here for the event that caused it. */
+  /**
+   * Reports arrive immediately but inspection entries a turn later, so a crash waits here for the
+   * event that caused it.
+   */
   readonly #reported: Omit<LogRow, 'seq'>[] = [];
   #watched: ReadonlySet<string> = new Set();
 
-  /** With `onStep`, steps are handed over and not kept. */
+  /** If `onStep` is given, steps are passed to it instead of being stored. */
   constructor(tree: Tree, onStep?: OnStep) {
     this.#tree = tree;
     this.#table = new ActorTable(tree);
@@ -87,19 +90,19 @@ export class Recorder {
     for (const end of this.#end) end();
   }
 
-  /** Everything, as a first viewer needs it; deltas follow from here. */
+  /** Returns the full state. Later deltas continue from it. */
   all(): Delta {
     this.#takeFresh();
     return { cursor: ++this.#cursor, gone: [], ...this.peek() };
   }
 
-  /** As `all`, for somebody who does not follow. */
+  /** Like `all`, but without advancing the cursor. */
   peek(): { readonly actors: readonly ActorRow[]; readonly log: readonly LogRow[] } {
     this.#writeReported();
     return { actors: [...this.#table.all()].map(rowOf), log: this.#log.all() };
   }
 
-  /** What came since the last `all` or `delta`; undefined when nothing did. */
+  /** Returns the changes since the last `all` or `delta`, or undefined if there are none. */
   delta(): Delta | undefined {
     this.#writeReported();
     if (!this.#table.hasChanges && !this.#log.hasFresh) return undefined;
@@ -107,13 +110,13 @@ export class Recorder {
     return { cursor: ++this.#cursor, actors, gone, log };
   }
 
-  /** Nobody looks any more: what is fresh is of no use. */
+  /** Discards pending changes while there are no viewers. */
   forget(): void {
     this.#takeFresh();
     this.watch(new Set());
   }
 
-  /** More steps are kept of these paths. */
+  /** Sets the actors for which more steps are kept. */
   watch(paths: ReadonlySet<string>): void {
     for (const path of this.#watched) {
       const steps = paths.has(path) ? undefined : this.#table.get(path)?.steps;
@@ -147,7 +150,7 @@ export class Recorder {
     };
   }
 
-  /** Everything known of the actors, as it is inside. */
+  /** Returns the internal record of every actor. */
   actors(): Iterable<Actor> {
     return this.#table.all();
   }
@@ -160,7 +163,7 @@ export class Recorder {
     return machineRows(this.charts.all(), standing);
   }
 
-  /** A line for what a viewer did. */
+  /** Logs a user's action. */
   audit(path: string, text: string): void {
     this.#log.write({ atMs: Date.now(), kind: 'audit', path, text });
   }
@@ -221,7 +224,7 @@ export class Recorder {
     const dueAtMs = seen.atMs + (seen.delayMs ?? Infinity);
     if (Number.isFinite(dueAtMs)) row.dueAtMs = dueAtMs;
     const actor = this.#table.get(seen.path);
-    // A timer may fire for another actor, without a step of this one.
+    // A timer may fire for another actor without causing a step in this one.
     if (actor) this.#table.changed(actor);
   }
 
@@ -281,7 +284,7 @@ export class Recorder {
     const { steps } = actor;
     const isWatched = this.#watched.has(path);
     if (isWatched) step.shown = shownStep(step, chart);
-    // Events that a stuck actor ignores must not push out the steps that led there.
+    // Events that a stuck actor ignores must not evict the steps that got it stuck.
     else if (isUnmoved && isIgnored(steps.at(-1))) steps.pop();
     if (steps.push(step) > (isWatched ? STEPS_MAX : UNWATCHED_STEPS_MAX)) steps.shift();
   }
@@ -308,7 +311,7 @@ export class Recorder {
   }
 }
 
-/** Its message and those of its causes, each once. */
+/** Joins the messages of an error and its causes, without duplicates. */
 function reasonOf(error: ErrorCause): string {
   let text = '';
   for (let at: ErrorCause | undefined = error; at; at = 'cause' in at ? at.cause : undefined)
@@ -317,8 +320,9 @@ function reasonOf(error: ErrorCause): string {
 }
 
 /**
- * The data of an event. The result of a promise is shown once, when its parent gets it by name. The
- * mesh's own actors pass keys and private messages around: of them only errors are shown.
+ * Formats an event's payload. A promise's result is shown only once, in its parent's event. For the
+ * mesh's internal actors, only errors are shown, because their events carry keys and private
+ * messages.
  */
 function detailOf(path: string, event: EventObject, name: string | undefined): string {
   if (event.type.startsWith('xstate.error.')) return payloadOf(event);
@@ -337,7 +341,7 @@ const isIgnored = (step: KeptStep | undefined): boolean =>
 const contextOf = (snapshot: unknown): unknown =>
   (snapshot as Partial<AnyMachineSnapshot> | undefined)?.context;
 
-/** What a snapshot says of its actor. */
+/** Extracts an actor's details from its snapshot. */
 export function factsOf(snapshot: unknown, chart: KnownChart | undefined) {
   const machine = snapshot as AnyMachineSnapshot | undefined;
   const active = activeOf(snapshot);
@@ -354,7 +358,7 @@ function shownStep(kept: KeptStep, chart: KnownChart | undefined): Step {
   const { path, event, snapshot } = kept.seen;
   const step = stepOf(kept);
   const name = chart?.names.get(step.event);
-  // The event of an actor in a thread stays there.
+  // The payload of an event handled in a thread is not available here.
   const detail = step.event === event.type ? detailOf(path, event, name) : '';
   return {
     ...step,
@@ -382,7 +386,7 @@ function stepOf({ seen, seq, refusedBy }: KeptStep): Omit<Step, 'context'> {
   return refusedBy === undefined ? step : { ...step, refusedBy };
 }
 
-/** Events of XState's own and wildcards are not for people to send. */
+/** Users cannot send XState's built-in events or wildcards. */
 const isSendable = (event: string): boolean => event !== '' && !/^xstate\.|\*$/.test(event);
 
 function acceptedBy(
@@ -404,12 +408,13 @@ function canTake(snapshot: AnyMachineSnapshot, event: EventObject): boolean {
   try {
     return snapshot.can(event);
   } catch {
-    // A guard that reads the event's data throws on one without any; so it depends on the data.
+    // A guard that reads the payload throws if there is none, so the event may be accepted with
+    // one.
     return true;
   }
 }
 
-/** The newest lines of what happened, and those among them that nobody was told yet. */
+/** A bounded log that tracks which rows have not been sent yet. */
 class Log {
   readonly #rows = new Ring<LogRow>(LOG_ROWS_MAX);
   #seq = 0;
@@ -419,12 +424,12 @@ class Log {
     return this.#seq > this.#told;
   }
 
-  /** Number of the newest line. */
+  /** The sequence number of the newest row. */
   get seq(): number {
     return this.#seq;
   }
 
-  /** Its state and guard may be filled in as long as `isOpen`. */
+  /** Appends a row. Its state and guard can be filled in while `isOpen` returns true. */
   write(row: Omit<LogRow, 'seq'>): OpenRow {
     // The row is numbered in place, because a copy would be made for every event.
     const numbered = row as OpenRow;

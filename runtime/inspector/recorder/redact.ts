@@ -1,4 +1,4 @@
-/** A context as it may be shown: no secrets, no depth, no length. */
+/** Prepares contexts and events for display by redacting secrets and limiting depth and length. */
 import { SECRET, withoutPasswords, withoutValues } from '../../../machines/kernel/secrets.ts';
 import type { Json } from '../ui/wire.types.ts';
 
@@ -7,37 +7,43 @@ const SECRET_NAME = new RegExp(
     '^key$|(signing|mesh|ca|box|api|access)_?key',
   'i',
 );
-/** Names of variables are longer than those of fields: `STRIPE_KEY`, `SENTRY_DSN`. */
+/** Additional patterns for environment variable names, such as `STRIPE_KEY` and `SENTRY_DSN`. */
 const SECRET_VARIABLE = /key|auth|dsn|webhook|signature|salt/i;
-/** What a process is given, and what it writes: nobody can tell which of the values are secrets. */
+/**
+ * Process arguments, environments and output are hidden entirely, because any value could be a
+ * secret.
+ */
 const OF_PROCESSES = /^(args|argv|arguments|env|environment|logTail)$/i;
 const DEPTH_MAX = 6;
 const ENTRIES_MAX = 50;
 const TEXT_MAX = 500;
-/** Characters of one whole context; a page shows no novel. */
+/** The character budget for a whole context. */
 const BUDGET = 16_384;
 
-/** Whether a variable of that name may hold a secret. */
+/** Returns whether an environment variable with this name may hold a secret. */
 export const isSecretName = (name: string): boolean =>
   SECRET_NAME.test(name) || SECRET_VARIABLE.test(name);
 
-/** Plain JSON of anything, of about that many characters; whatever is not data is named by its kind. */
+/**
+ * Converts any value to redacted JSON of roughly `characters` at most. Functions and other non-data
+ * are replaced with their type.
+ */
 export function shown(value: unknown, characters = BUDGET): Json {
   try {
     return show(value, 0, { left: characters });
   } catch {
-    // A getter or a proxy threw. That must not end the page of the whole tree.
+    // A getter or proxy threw, which must not break the inspector for the whole tree.
     return '(unreadable)';
   }
 }
 
-/** Characters of the data of an event in the log. */
+/** The most characters of a payload shown in the log. */
 const PAYLOAD_MAX = 300;
 const QUOTED_KIND = /"(\((?:secret|(?:date|bigint|actor) [^"]*)\))"/g;
 
 /**
- * The data of an event in one line: `cents: 1299, by: "ann"`. Where `name` speaks of a secret, as
- * `done(fetchToken)` does, any field may be that secret.
+ * Formats a payload on one line: `cents: 1299, by: "ann"`. If `name` suggests a secret, as
+ * `done(fetchToken)` does, any field may be that secret and is redacted.
  */
 export function payloadOf(event: { readonly type: string }, name = event.type): string {
   const { type } = event;
@@ -56,13 +62,16 @@ export function payloadOf(event: { readonly type: string }, name = event.type): 
       if (text.length > PAYLOAD_MAX) break;
     }
   } catch {
-    // As in `shown`.
+    // A getter or proxy threw.
     return '(unreadable)';
   }
   return text.length > PAYLOAD_MAX ? `${text.slice(0, PAYLOAD_MAX)}…` : text;
 }
 
-/** Under a name of a secret: `hasToken`, `tokensLeft` and `tokenExpiresAt` are none, a `password` of digits is. */
+/**
+ * Returns whether a value is safe despite a secret-like name, such as `hasToken`, `tokensLeft` or
+ * `tokenExpiresAt`. A numeric `password` is not.
+ */
 const isHarmless = (name: string, value: unknown): boolean =>
   typeof value === 'number'
     ? !/(password|passwd|pwd)$/i.test(name)
@@ -102,7 +111,7 @@ function show(value: unknown, depth: number, budget: Budget): Json {
 }
 
 function showText(whole: string, budget: Budget): string {
-  // A password at the end of what is shown is followed by what tells that it is one.
+  // Redact before truncating, because a password may only be recognizable from the text after it.
   const text = withoutPasswords(whole.slice(0, 4 * TEXT_MAX));
   if (text.includes('PRIVATE KEY-----')) return SECRET;
   budget.left -= Math.min(text.length, TEXT_MAX);

@@ -1,16 +1,16 @@
-/** Log lines that are kept; at 5,000 events a second, four seconds. */
+/** The most log rows kept. This is four seconds' worth at 5,000 events per second. */
 export const LOG_ROWS_MAX = 20_000;
-/** Steps of a watched actor. */
+/** The steps kept for a watched actor. */
 export const STEPS_MAX = 300;
-/** Steps of every other machine: enough to see how it got where it is. */
+/** The steps kept for every other actor, enough to show how it reached its state. */
 export const UNWATCHED_STEPS_MAX = 10;
-/** How often viewers are told what changed. */
+/** How often changes are sent to viewers. */
 export const DELTA_PERIOD_MS = 100;
-/** The newest items, in order; an older one gives way to each new one once it is full. */
+/** A ring buffer. Once it is full, each new item replaces the oldest. */
 export class Ring<Item> {
   readonly #items: Item[] = [];
   readonly #max: number;
-  /** Place of the oldest, once it is full. */
+  /** The index of the oldest item once the buffer is full. */
   #from = 0;
 
   constructor(max: number) {

@@ -1,15 +1,18 @@
-/** Bytes of a recording; at fifty events a second, hours of it. */
+/** The maximum size of a recording, which is several hours at 50 events per second. */
 export const RECORDING_BYTES_MAX = 64 * 1024 * 1024;
-/** Lines of a recording: a reader keeps all of them. */
+/** The most lines in a recording. The reader keeps all of them in memory. */
 export const RECORDING_LINES_MAX = 300_000;
 /**
- * Characters of one line. Parsed, a line takes up to twenty times as much memory, for as long as it is
- * read; what stays of it takes about as much as its text.
+ * The maximum line length. Parsing a line temporarily takes up to 20 times its size in memory, and
+ * the retained data is about the size of the text.
  */
 export const LINE_CHARACTERS_MAX = 4 * 1024 * 1024;
-/** Characters of one context as JSON: what is written has at most CONTEXT_CHARACTERS beside its names. */
+/**
+ * The maximum JSON length of a context when reading. The writer emits at most CONTEXT_CHARACTERS
+ * plus the keys.
+ */
 export const CONTEXT_TEXT_MAX = 32 * 1024;
-/** Characters of one context; the page of a live actor shows more. */
+/** The character budget for a recorded context. The live inspector shows more. */
 export const CONTEXT_CHARACTERS = 4_096;
-/** Rows of the tree in one line. */
+/** The most actor rows per line of the file. */
 export const ROWS_IN_A_LINE = 500;

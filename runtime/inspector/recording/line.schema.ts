@@ -1,18 +1,16 @@
 /**
- * A recording: JSON lines, UTF-8, the first of which is the header.
+ * The recording format: UTF-8 JSON Lines, starting with a header.
  *
  *     {"format":"mesh-recording","version":1,"writer":"0.1.0","title":"mesh","startedAtMs":…}
- *     {"type":"chart","key":"door","chart":{…}}            before the first actor that has it
+ *     {"type":"chart","key":"door","chart":{…}}            precedes the first actor that uses it
  *     {"type":"actor","path":"house/door","incarnation":1,"active":[…],"tags":[…],"context":…}
- *     {"type":"rows","seq":12,"actors":[…],"gone":[…]}     lines of the tree, as they are after log line 12
- *     {"type":"log", …a line of the log}
- *     {"type":"step","path":"house/door", …a step, without its context where that stayed the same}
+ *     {"type":"rows","seq":12,"actors":[…],"gone":[…]}     the tree's rows after log row 12
+ *     {"type":"log", …a log row}
+ *     {"type":"step","path":"house/door", …a step; the context is omitted if unchanged}
  *     {"type":"end","why":"asked","atMs":…}
  *
- * Secrets were replaced before anything came here. A reader takes version 1 with fields that it does
- * not know; without its end a recording is torn and still good up to there.
- *
- * Version 1: the first.
+ * Secrets are redacted before writing. A reader ignores unknown fields in version 1, the only
+ * version so far. A recording without an `end` line is "torn", and is readable up to that point.
  */
 import { z } from 'zod';
 import type { Chart, ChartState } from '../../charts/chart.ts';
@@ -26,7 +24,10 @@ const PATH = z.string().min(1).max(1_024);
 const TEXT = z.string().max(4_096);
 const TEXTS = z.array(TEXT).max(10_000);
 const SEQ = z.int().min(0);
-/** Kept as text: as objects, small values take many times the memory of the file. */
+/**
+ * Contexts are stored as JSON text, because small objects take many times their file size in
+ * memory.
+ */
 const CONTEXT = z.unknown().transform((context) => {
   const text = JSON.stringify(context ?? null);
   return text.length > CONTEXT_TEXT_MAX ? '"(too long)"' : text;
@@ -131,11 +132,11 @@ export const lineSchema = z.discriminatedUnion('type', [
 ]);
 
 export type Header = z.infer<typeof headerSchema>;
-/** As it is written. */
+/** A line as the writer produces it. */
 export type RecordedLine = z.input<typeof lineSchema>;
-/** As it was read: a context is its JSON text. */
+/** A line after parsing, with its context as JSON text. */
 export type ReadLine = z.output<typeof lineSchema>;
 export type RecordedActor = Extract<ReadLine, { type: 'actor' }>;
 
-/** A step as it is kept: without the text of its context where that is the one before. */
+/** A stored step. `context` is absent if it is the same as in the previous step. */
 export type RecordedStep = Omit<Step, 'context'> & { readonly context?: string };

@@ -1,4 +1,4 @@
-/** Reads a recording, and tells what is none from what is torn. */
+/** Parses a recording, distinguishing an invalid file from a truncated one. */
 import { setImmediate as turn } from 'node:timers/promises';
 import { isShallow, jsonIn } from '../../../machines/kernel/json.ts';
 import type { Chart } from '../../charts/chart.ts';
@@ -24,21 +24,21 @@ export interface RecordedPath {
 export interface Recorded {
   readonly info: RecordingInfo;
   readonly log: readonly LogRow[];
-  /** What changes lines of the tree, in order. */
+  /** The lines that change the tree's rows, in order. */
   readonly changes: readonly Extract<ReadLine, { type: 'log' | 'rows' }>[];
   readonly paths: ReadonlyMap<string, RecordedPath>;
   readonly machines: ReadonlyMap<string, Chart>;
 }
 
-/** A line of its own for the header, and for the end. */
+/** Allows two extra lines for the header and the end. */
 const LINES_MAX = RECORDING_LINES_MAX + 2;
 
-/** How long others in this thread may wait for a recording that is read. Milliseconds. */
+/** The longest that parsing blocks the event loop before yielding. */
 const SLICE_MS = 20;
 
 /**
- * The whole recording in memory. MESH_ERR_INSPECT_RECORDING, MESH_ERR_INSPECT_RECORDING_NEWER. The
- * last line may be torn: then everything before it counts.
+ * Reads a whole recording into memory. A truncated last line is ignored. Rejects with
+ * MESH_ERR_INSPECT_RECORDING or MESH_ERR_INSPECT_RECORDING_NEWER.
  */
 export async function readRecording(text: string): Promise<Recorded> {
   if (text.length > RECORDING_BYTES_MAX * 2) throw damaged(1, 'the file is too large');

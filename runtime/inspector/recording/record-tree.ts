@@ -1,4 +1,4 @@
-/** Writes down what happens in a tree, so that somebody can look at it later. */
+/** Records a tree's activity for later replay. */
 import { setImmediate as turn, setTimeout as pause } from 'node:timers/promises';
 import type { AnyMachineSnapshot } from 'xstate';
 import type { Tree } from '../../../supervisor/index.ts';
@@ -17,18 +17,21 @@ import {
 import { FORMAT, VERSION, type Header, type RecordedLine } from './line.schema.ts';
 
 export interface RecordOptions {
-  /** When to end; what came until then is still given. Default: when the tree ends, or it is full. */
+  /**
+   * Stops the recording after flushing pending events. Without it, recording continues until the
+   * tree stops or the size limit is reached.
+   */
   readonly signal?: AbortSignal;
-  /** Default the tree's root. */
+  /** The recording's title. Defaults to the root's path. */
   readonly title?: string;
-  /** Bytes after which it is full. Default 64 MiB. */
+  /** The size limit in bytes. Default 64 MiB. */
   readonly bytesMax?: number;
 }
 
 /**
- * The lines of a recording, each as JSON without its end of line: what is there, then what happens,
- * ten times a second. Secrets are replaced, as on the page. It ends in order, with a line that says
- * why, when the signal says so, when the tree ends, or when it is full.
+ * Yields the lines of a recording as JSON, without newlines: first the current state, then the
+ * changes, ten times a second. Secrets are redacted. It finishes with a line that gives the reason
+ * when `signal` aborts, the tree stops or the size limit is reached.
  */
 export async function* recordTree(
   tree: Tree,
@@ -51,7 +54,8 @@ export async function* recordTree(
     yield JSON.stringify(header);
     for (let isFirst = true; ; isFirst = false) {
       const isLast = over.aborted;
-      // An observer is told in a turn of its own: also of what is there, and of what came last.
+      // Observers are notified on a later turn, so wait for the initial state and for the final
+      // events.
       if (isFirst || isLast) await turn();
       for (const line of isFirst ? taker.first() : taker.next()) {
         const text = JSON.stringify(line);
@@ -64,7 +68,7 @@ export async function* recordTree(
         yield text;
       }
       if (isLast) break;
-      // Ended early, it goes around once more for what came meanwhile.
+      // After an abort, the loop runs once more to flush the remaining events.
       await pause(DELTA_PERIOD_MS, undefined, { signal: over }).catch(() => undefined);
     }
     yield end(ended.signal.aborted ? 'the tree ended' : 'asked');
@@ -82,15 +86,18 @@ interface TakenStep {
   readonly context: unknown;
 }
 
-/** Takes from the recorder of a tree what is new. */
+/** Converts the recorder's new data into lines of a recording. */
 class Taker {
   readonly #recorder: Recorder;
-  /** As many as there can be lines of the log for: a reader that is slow loses both. */
+  /** The same capacity as the log, so that a slow consumer loses steps and log rows together. */
   readonly #steps = new Ring<TakenStep>(LOG_ROWS_MAX);
   readonly #charts = new Set<string>();
-  /** The last context of each actor: a machine makes a new one for each change. */
+  /**
+   * Each actor's last context. Comparing references is enough, because XState creates a new object
+   * for each change.
+   */
   readonly #contexts = new Map<string, unknown>();
-  /** Number of the last line of the log. */
+  /** The sequence number of the last log row. */
   #seq = 0;
 
   constructor(tree: Tree) {

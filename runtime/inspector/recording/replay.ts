@@ -1,4 +1,4 @@
-/** Answers what a page asks of a recording, as the tree itself would have. */
+/** Answers the UI's requests from a recording instead of a live tree. */
 import { drawnChart } from '../../charts/layout.ts';
 import { machineRows } from '../recorder/chart-registry.ts';
 import { STEPS_MAX } from '../recorder/ring.ts';
@@ -13,7 +13,7 @@ const NOT_RECORDED = {
   hint: 'Close the recording to see what runs.',
 } as const;
 
-/** One recording, for all who look at it. */
+/** A loaded recording, shared by all its viewers. */
 export class Replay {
   readonly #recorded: Recorded;
 
@@ -29,12 +29,12 @@ export class Replay {
     return this.#recorded.log;
   }
 
-  /** At its end; each viewer has one of its own. */
+  /** Returns a new playback position at the end of the recording. Each viewer has its own. */
   moment(): Moment {
     return new Moment(this.#recorded);
   }
 
-  /** Undefined where the recording has no such thing. */
+  /** Returns undefined if the recording does not contain the requested item. */
   async answer(question: Question): Promise<unknown> {
     switch (question.what) {
       case 'tree':
@@ -56,7 +56,7 @@ export class Replay {
     }
   }
 
-  /** As it was at that moment, with the steps around it. */
+  /** Returns an actor's details at a position, with the surrounding steps. */
   detailsAt(moment: Moment, path: string): ActorDetails | undefined {
     const row = moment.row(path);
     if (row === undefined) return undefined;
@@ -78,7 +78,7 @@ export class Replay {
     };
   }
 
-  /** As they stood at the end. */
+  /** Returns the machines with their state counts at the end of the recording. */
   #machines(): MachineRow[] {
     const { machines, paths } = this.#recorded;
     const rows = this.moment().rows();
@@ -92,7 +92,7 @@ export class Replay {
 
 const parsed = (context: string): Json => JSON.parse(context) as Json;
 
-/** STEPS_MAX of them, each with its context, which is the one before where it is not said. */
+/** Returns up to STEPS_MAX steps, filling in each omitted context from the previous step. */
 function completed(first: string, steps: RecordedPath['steps'], from: number): Step[] {
   let context =
     steps.slice(0, from).findLast((step) => step.context !== undefined)?.context ?? first;
@@ -102,7 +102,7 @@ function completed(first: string, steps: RecordedPath['steps'], from: number): S
   });
 }
 
-/** What of the tree is different at another moment. */
+/** The rows that differ between two positions. */
 interface Difference {
   readonly actors: readonly ActorRow[];
   readonly gone: readonly string[];
@@ -115,11 +115,11 @@ const STATUS_OF: Readonly<Partial<Record<LogRow['kind'], string>>> = {
   crash: 'crashed',
 };
 
-/** The rows of the tree at one moment of a recording; it can go on, and back. */
+/** A seekable position in a recording, with the tree's rows at that point. */
 export class Moment {
   readonly #recorded: Recorded;
   #rows = new Map<string, ActorRow>();
-  /** Changes that are in the rows. */
+  /** The number of changes applied to the rows. */
   #done = 0;
   #seq = -1;
 
@@ -128,7 +128,7 @@ export class Moment {
     this.goTo(null);
   }
 
-  /** The log line after which this is; the rows of the tree are those that people saw then. */
+  /** The sequence number of the last log row applied. */
   get seq(): number {
     return this.#seq;
   }
@@ -141,7 +141,10 @@ export class Moment {
     return this.#rows.get(path);
   }
 
-  /** To just after that log line, or to the end. Going on costs what happened; going back begins anew. */
+  /**
+   * Seeks to just after a log row, or to the end. Seeking forward applies only the new changes, and
+   * seeking back replays from the start.
+   */
   goTo(seq: number | null): Difference {
     const { info, changes } = this.#recorded;
     const to = seq === null ? info.lastSeq : Math.min(Math.max(seq, info.firstSeq), info.lastSeq);

@@ -1,4 +1,4 @@
-/** Questions to the main thread, and what the REST side answers with. */
+/** Sends requests to the main thread and turns its replies into HTTP responses. */
 import type { Context } from 'hono';
 import type { HttpBindings } from '@hono/node-server';
 import type { ContentfulStatusCode } from 'hono/utils/http-status';
@@ -8,12 +8,12 @@ import type { Json } from '../ui/wire.types.ts';
 import type { Visitor } from './visitor.ts';
 import type { Question } from './link.types.ts';
 
-/** A main thread that takes longer is busy; the page shows what it has. */
+/** After this long, the main thread is reported as busy, and the UI keeps its current data. */
 const ANSWER_TIMEOUT_MS = 15_000;
-/** Questions under way; more come from no page. */
+/** The most requests in flight. The UI never needs more. */
 const QUESTIONS_MAX = 64;
 
-/** `busy` when none comes in time; without a body where nothing is there; or what went wrong. */
+/** `busy` on a timeout, an error, or a body, which is undefined if the item was not found. */
 export type Answer =
   | { readonly type: 'busy' }
   | { readonly type: 'error'; readonly error: ErrorJson }
@@ -21,7 +21,7 @@ export type Answer =
 
 const BUSY: Answer = { type: 'busy' };
 
-/** What is asked of the main thread and not answered yet. */
+/** Tracks the pending requests to the main thread. */
 export class Questions {
   readonly #notify: (id: number, question: Question) => void;
   readonly #waiting = new Map<number, (answer: Answer) => void>();
@@ -51,7 +51,7 @@ export class Questions {
   }
 }
 
-/** `visitor`: who asks for something below `/api/`. */
+/** `visitor` is the authenticated caller of a route under `/api/`. */
 export type Env = { Bindings: HttpBindings; Variables: { visitor: Visitor } };
 export type InspectCode = keyof typeof INSPECT_ERRORS;
 
@@ -72,15 +72,20 @@ const STATUS_OF: Readonly<Record<string, ContentfulStatusCode>> = {
   MESH_ERR_INSPECT_FAILED: 500,
 };
 
-/** `{"error": {code, message, hint}}`; 409 for what the mesh itself refuses. */
+/**
+ * Responds with `{"error": {code, message, hint}}`. Unlisted codes, such as refusals by the mesh,
+ * get status 409.
+ */
 export const refused = (context: Context<Env>, error: ErrorJson): Response =>
   context.json({ error }, STATUS_OF[error.code] ?? 409);
 
-/** The same, of a row of this table. */
+/** Responds with an error from `INSPECT_ERRORS`. */
 export const refuse = (context: Context<Env>, code: InspectCode, message: string): Response =>
   refused(context, inspectError(code, message).toJSON());
 
-/** What was asked of the main thread, or why there is no answer. `show` takes away what is none of the visitor's. */
+/**
+ * Responds with the main thread's reply or an error. `show` removes what the visitor may not see.
+ */
 export async function answered(
   context: Context<Env>,
   asked: Promise<Answer>,

@@ -1,4 +1,4 @@
-/** The pages and the REST side of the inspector. */
+/** The inspector's HTTP routes: static files and the REST API. */
 import { createReadStream } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
 import { extname, join, normalize } from 'node:path';
@@ -27,7 +27,7 @@ export interface AppOptions {
   readonly ask: (question: Question) => Promise<Answer>;
 }
 
-/** What a browser may make of the answers. */
+/** The security headers of every response. */
 const PAGE_HEADERS = {
   'Content-Security-Policy':
     "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; " +
@@ -38,13 +38,13 @@ const PAGE_HEADERS = {
   'Cache-Control': 'no-store',
 };
 
-/** Bytes of the JSON of a change. */
+/** The maximum body size of a request that changes an app. */
 const BODY_BYTES_MAX = 4_096;
 
-/** Of one app. More are a slip of the finger on a page; `mesh scale` takes them. */
+/** A larger count in the dashboard is probably a typo. `mesh scale` accepts more. */
 const INSTANCES_MAX = 100;
 
-/** What is sent along with each change of an app. */
+/** The request body of each action. */
 const CHANGES = {
   restart: z.strictObject({}),
   stop: z.strictObject({}),
@@ -53,17 +53,19 @@ const CHANGES = {
   scale: z.strictObject({ instances: z.int().min(1).max(INSTANCES_MAX) }),
 } as const;
 
-/** Minutes of a period, by the hours that are shown. */
+/** The period length in minutes for each time range in hours. */
 const PERIOD_MINUTES: ReadonlyMap<number, number> = new Map([
   [24, 15],
   [168, 120],
   [840, 480],
 ]);
 
-/** All that those may ask for who do not see everything. What else there is or will be is refused. */
+/**
+ * The only routes that limited users may call. As an allowlist, it also refuses routes added later.
+ */
 const OF_APPS = /^\/api\/workloads(?:\/[a-z0-9-]+(?:\/[a-z]+)?)?$/;
 
-/** Serves the built page, and the same data as REST. */
+/** Creates the app that serves the UI and the REST API. */
 export function createApp(options: AppOptions): Hono<Env> {
   const app = new Hono<Env>();
   protect(app, options.door);
@@ -73,11 +75,11 @@ export function createApp(options: AppOptions): Hono<Env> {
   return withPage(app, options.pageDir, options.door.head);
 }
 
-/** The last routes of a server: its page, and the answers to what is unknown or fails. */
+/** Adds the final routes: the static UI, the 404 response and the error handler. */
 export function withPage(app: Hono<Env>, pageDir: string, head = ''): Hono<Env> {
   app.all('/api/*', (context) => refuse(context, 'MESH_ERR_INSPECT_UNKNOWN', 'No such thing.'));
   app.get('*', (context) => page(context, pageDir, head));
-  // Such as a full disk, on which no login can be kept.
+  // For example, a full disk prevents a session from being stored.
   app.onError((error, context) => {
     if (error instanceof CodedError) return refused(context, error.toJSON());
     throw error;
@@ -86,8 +88,8 @@ export function withPage(app: Hono<Env>, pageDir: string, head = ''): Hono<Env> 
 }
 
 /**
- * Refuses other hosts, other origins, and all data to whoever was not let in. The files of the page are the same
- * for everybody: the page itself asks how to come in.
+ * Refuses unknown hosts, cross-origin changes and unauthenticated API requests. The static files
+ * are public, because they include the login screen.
  */
 export function protect(app: Hono<Env>, door: Door): void {
   app.use(async (context, next) => {
@@ -115,7 +117,7 @@ export function protect(app: Hono<Env>, door: Door): void {
   });
 }
 
-/** Whoever does not see everything sees apps, and only his. */
+/** Restricts limited users to the routes of their own apps. */
 function keepToApps(app: Hono<Env>): void {
   app.use('/api/*', async (context, next) => {
     const { path } = context.req;
@@ -136,7 +138,7 @@ function keepToApps(app: Hono<Env>): void {
   });
 }
 
-/** Asks the tree, or the recording that the address names. */
+/** Queries the live tree, or the recording specified in the URL. */
 const asker =
   ({ ask, recordings }: AppOptions) =>
   async (context: Context<Env>, question: Question): Promise<Answer> => {
@@ -237,11 +239,11 @@ function change(app: Hono<Env>, { ask, recordings }: AppOptions): void {
     });
 }
 
-/** As it was announced, beyond which nothing is read; no number where it was not. */
+/** Returns the Content-Length, beyond which Node reads nothing, or NaN if it is missing. */
 const lengthOf = (context: Context<Env>): number =>
   Number(context.req.header('content-length') ?? Number.NaN);
 
-/** Undefined where it is no JSON, or too much of it; an empty body is an empty object. */
+/** Returns undefined if the body is too large or is not JSON. An empty body is an empty object. */
 async function smallJson(context: Context<Env>): Promise<unknown> {
   if (!(lengthOf(context) <= BODY_BYTES_MAX)) return undefined;
   const text = await context.req.text();
@@ -260,10 +262,13 @@ const TYPES: Readonly<Record<string, string>> = {
   '.svg': 'image/svg+xml',
 };
 
-/** A file of the built page, and the page itself for every other path. `head`: HTML that is added to it. */
+/**
+ * Serves a static file, or `index.html` for any other path. `head` is HTML to insert into the
+ * document's head.
+ */
 async function page(context: Context<Env>, pageDir: string, head: string): Promise<Response> {
   const wanted = join(pageDir, normalize(context.req.path));
-  // Not there: the page of the application answers.
+  // A missing file falls back to `index.html`.
   const found = await stat(wanted).catch(() => undefined);
   const path = found?.isFile() ? wanted : join(pageDir, 'index.html');
   if (head !== '' && path.endsWith('.html')) {

@@ -1,4 +1,4 @@
-/** Who is let in to a page, and how. */
+/** Authentication for the inspector, the dashboard and the feed. */
 import type { Hono } from 'hono';
 import { isAllowedHost } from '../../system/allowed-hosts.ts';
 import { type Env, type InspectCode, refuse } from './answers.ts';
@@ -6,35 +6,38 @@ import { type Sessions, isSameOrigin } from './sessions.ts';
 import type { DoorHeaders, Visitor } from './visitor.ts';
 
 export interface Door {
-  /** Says how to get in. Default: MESH_ERR_INSPECT_TOKEN. */
+  /** The error code for unauthenticated requests. Default MESH_ERR_INSPECT_TOKEN. */
   readonly refusal?: InspectCode;
-  /** HTML for the head of the page, which tells it how to get in. Default: by the token of its address. */
+  /**
+   * HTML for the document's head that selects the UI's login method. By default, the UI uses the
+   * token in its URL.
+   */
   readonly head?: string;
   isOwnHost(headers: DoorHeaders): boolean;
-  /** Of a request that changes something, or opens a WebSocket. */
+  /** Checked for requests that make a change or open a WebSocket. */
   isSameOrigin(headers: DoorHeaders): boolean;
-  /** Undefined where he has to come in first. */
+  /** Returns undefined if the request is not authenticated. */
   visitorOf(headers: DoorHeaders): Visitor | undefined;
-  /** Adds the requests that lead in and out. */
+  /** Adds the login and logout routes. */
   addRoutes(app: Hono<Env>): void;
 }
 
 export interface SessionDoorOptions {
   readonly sessions: Sessions;
-  /** Names that the server answers for beside those of this machine, as `isAllowedHost` takes them. */
+  /** Additional hostnames to accept, in the format of `isAllowedHost`. */
   readonly allowedHosts: readonly string[];
-  /** Whether whoever looks may also change apps and send events. Default false. */
+  /** Whether viewers may also change apps and send events. Default false. */
   readonly canSend?: boolean;
 }
 
-/** Bytes of the token of an invitation, and more. */
+/** A generous limit on the size of a token. */
 const TOKEN_BYTES_MAX = 4_096;
 
 /**
- * For somebody on this machine, who was given an address that works once:
+ * Authenticates local users with a one-time token:
  *
- *     POST /api/session   the token of an invitation → 204: the session of the header is open
- *     GET  /api/session   204 while it is
+ *     POST /api/session   the token as the body → 204, and the session in the header becomes valid
+ *     GET  /api/session   204 if the session is valid
  */
 export function sessionDoor({ sessions, allowedHosts, canSend = false }: SessionDoorOptions): Door {
   const visitor: Visitor = {

@@ -1,4 +1,4 @@
-/** The actors of another machine: what a page asks with `?machine=NAME` is passed on to the inspector there. */
+/** Forwards requests with `?machine=NAME` to that server's inspector. */
 import { randomBytes } from 'node:crypto';
 import { WebSocket } from 'ws';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
@@ -9,11 +9,11 @@ import type { Answer } from './answers.ts';
 import type { Question } from './link.types.ts';
 import { write } from './websocket-router.ts';
 
-/** Longer than an inspector waits for its runtime. */
+/** Longer than the remote inspector's own timeout for its runtime. */
 const TIMEOUT_MS = 20_000;
-/** A machine without power closes no connection: one that misses a ping is given up. */
+/** A server that loses power does not close its connections, so a missed ping closes them. */
 const PING_MS = 5_000;
-/** What a page says before the other end is there. */
+/** The most browser messages queued until the remote connection opens. */
 const WAITING_MAX = 16;
 
 interface Entry {
@@ -23,14 +23,16 @@ interface Entry {
 
 export class Elsewhere {
   readonly #ask: (question: Question) => Promise<Answer>;
-  /** By machine; one that fails is forgotten, as the inspector there may be a new one. */
+  /**
+   * Sessions by server. A failed one is dropped, because the remote inspector may have restarted.
+   */
   readonly #entries = new Map<string, Promise<Entry>>();
 
   constructor(ask: (question: Question) => Promise<Answer>) {
     this.#ask = ask;
   }
 
-  /** Its answer to a GET of that path. */
+  /** Forwards a GET request. */
   async get(machine: string, path: string): Promise<Response> {
     try {
       const { origin, session } = await this.#enter(machine);
@@ -46,7 +48,10 @@ export class Elsewhere {
     }
   }
 
-  /** Joins the socket of a page to one there. Each ends with the other, and the page tries again. */
+  /**
+   * Bridges a browser's WebSocket to the remote inspector. If either side closes, so does the
+   * other, and the browser reconnects.
+   */
   join(machine: string, page: WebSocket): void {
     const waiting: string[] = [];
     let other: WebSocket | undefined;

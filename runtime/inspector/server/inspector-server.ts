@@ -1,6 +1,7 @@
 /**
- * The inspector's web server. It keeps a copy of the rows, so a runtime that is busy can still be looked at.
- * Everything that needs an actor is asked of the main thread. A recording needs none, and is answered here.
+ * The inspector's web server. It keeps a copy of the rows, so the inspector works even while the
+ * runtime is busy. Requests that need an actor go to the main thread. Recordings are served
+ * entirely from this thread.
  */
 import { chmodSync } from 'node:fs';
 import type { Server } from 'node:http';
@@ -23,13 +24,13 @@ import { OneTimeToken } from './sessions.ts';
 export interface InspectorServerOptions extends ServerOptions {
   readonly door: Door;
   readonly listen: ListenOptions;
-  /** Is given what the main thread says to the door. */
+  /** Called with each new one-time token from the main thread. */
   readonly onInvite?: (token: string) => void;
 }
 
 const notify = (message: ToMain): void => parentPort?.postMessage(message, []);
 
-/** Serves in this thread, until it ends; the main thread is told when it listens, or why it does not. */
+/** Runs the server in this thread, and tells the main thread whether it started listening. */
 export async function serveInspector(options: InspectorServerOptions): Promise<void> {
   const { door, listen, onInvite } = options;
   const rows = new Rows();
@@ -110,13 +111,15 @@ export async function serveInspector(options: InspectorServerOptions): Promise<v
   });
 }
 
-/** The receivers of `@statelyai/inspect`, which know no session and send nothing. */
+/**
+ * The WebSocket route for `@statelyai/inspect` receivers, which have no session and send nothing.
+ */
 class StatelyRoute implements WebSocketRoute {
   readonly #receivers = new Map<number, WebSocket>();
   #invitation: OneTimeToken | undefined;
   #next = 1;
 
-  /** From now on there is such a socket, for whoever brings the token first. */
+  /** Enables the route for the first client that presents this token. */
   invite(token: string): void {
     this.#invitation ??= new OneTimeToken();
     this.#invitation.issue(token);
@@ -136,7 +139,7 @@ class StatelyRoute implements WebSocketRoute {
   #join(socket: WebSocket): void {
     const id = this.#next++;
     this.#receivers.set(id, socket);
-    // The close that follows does what is to be done.
+    // The close event that follows does the cleanup.
     socket.on('error', () => socket.terminate());
     socket.on('close', () => {
       this.#receivers.delete(id);

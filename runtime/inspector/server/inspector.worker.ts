@@ -1,4 +1,4 @@
-/** The thread of an inspector on 127.0.0.1, for whoever was given an address that works once. */
+/** The worker thread of a local inspector, which listens on 127.0.0.1 and uses one-time tokens. */
 import { workerData } from 'node:worker_threads';
 import { giveBackMemoryWhenIdle } from '../../system/idle-memory.ts';
 import { sessionDoor } from './door.ts';

@@ -1,21 +1,21 @@
-/** What the main thread and the thread of the web server say to each other. */
+/** The messages between the main thread and the web server's thread. */
 import type { ErrorJson } from '../../../machines/kernel/coded-error.ts';
 import type { ViewName } from '../ui/views.types.ts';
 import type { Json, ServerMessage } from '../ui/wire.types.ts';
 import type { Delta } from '../recorder/recorder.ts';
 
-/** What the server's thread is started with. */
+/** The server thread's `workerData`. */
 export interface ServerOptions {
   readonly title: string;
   readonly hasMesh: boolean;
   readonly hasCluster?: boolean;
-  /** Folder of the built page. */
+  /** The directory of the built UI. */
   readonly pageDir: string;
-  /** Text of a recording, where that is shown and no tree. */
+  /** The text of a recording to serve instead of a live tree. */
   readonly recording?: string;
 }
 
-/** The same for an inspector on 127.0.0.1. */
+/** The `workerData` of a local inspector on 127.0.0.1. */
 export interface LocalServerOptions extends ServerOptions {
   readonly port: number;
   readonly canSend: boolean;
@@ -49,7 +49,7 @@ export type Question =
   | { readonly what: 'run'; readonly app: string; readonly by?: string }
   | { readonly what: 'actor'; readonly path: string };
 
-/** What somebody does to an app. `by`: who, where it is not somebody on this machine. */
+/** An action on an app. `by` is the logged-in user, and is absent for local access. */
 export type AppChange = {
   readonly app: string;
   readonly by?: string;
@@ -63,11 +63,11 @@ export type AppChange = {
 export type ToMain =
   | { readonly type: 'listening'; readonly port: number }
   | { readonly type: 'failed'; readonly message: string; readonly error?: ErrorJson }
-  /** Somebody looks, or nobody does any more. */
+  /** The first viewer arrived, or the last one left. */
   | { readonly type: 'looking'; readonly isOn: boolean }
   | { readonly type: 'ping'; readonly viewer: number }
   | { readonly type: 'watching'; readonly paths: readonly string[] }
-  /** A receiver of Stately's frames came, or left. */
+  /** A Stately receiver connected or disconnected. */
   | { readonly type: 'receiving'; readonly receiver: number; readonly isOn: boolean }
   | { readonly type: 'following'; readonly views: readonly ViewName[] }
   | { readonly type: 'question'; readonly id: number; readonly question: Question }

@@ -1,4 +1,4 @@
-/** Recordings that somebody opened, and the pages that look at one. */
+/** Stores uploaded recordings and streams them to browsers. */
 import { randomUUID } from 'node:crypto';
 import type { RawData, WebSocket } from 'ws';
 import { inspectError } from '../errors.ts';
@@ -10,7 +10,7 @@ import type { ServerMessage } from '../ui/wire.types.ts';
 import { clientMessage } from './viewers.ts';
 import { refuseFrame, write } from './websocket-router.ts';
 
-/** Recordings that are kept; each may take two hundred megabytes. */
+/** The most recordings kept. Each can take about 200 MiB of memory. */
 const KEPT_MAX = 2;
 
 export class Recordings {
@@ -18,14 +18,14 @@ export class Recordings {
   #standing: Replay | undefined;
   #isReading = false;
 
-  /** The one that is shown where none is named: what the server was started for. */
+  /** Loads the default recording, for a server that was started to replay it. */
   async stand(text: string): Promise<void> {
     this.#standing = new Replay(await readRecording(text));
   }
 
   /**
-   * Keeps it under an id of its own; the oldest gives way. One at a time: MESH_ERR_INSPECT_BUSY while
-   * another is read. Rejects as `readRecording`.
+   * Reads a recording and stores it under a new id, evicting the oldest. Rejects with
+   * MESH_ERR_INSPECT_BUSY while another is being read, or with the errors of `readRecording`.
    */
   async open(read: () => Promise<string>): Promise<OpenedRecording> {
     if (this.#isReading)
@@ -46,13 +46,13 @@ export class Recordings {
     return { id, recording: replay.info };
   }
 
-  /** That of an id, or where there is none the standing one. */
+  /** Returns the recording with this id, or the default recording if no id is given. */
   get(id: string | null | undefined): Replay | undefined {
     return id === null || id === undefined ? this.#standing : this.#kept.get(id);
   }
 }
 
-/** One page that looks at a recording. */
+/** One browser's connection to a recording. */
 export class ReplayViewer {
   readonly #replay: Replay;
   readonly #socket: WebSocket;
@@ -65,7 +65,7 @@ export class ReplayViewer {
     this.#socket = socket;
     this.#moment = replay.moment();
     socket.on('message', (data) => this.#onMessage(data));
-    // The close that follows does what is to be done.
+    // The close event that follows does the cleanup.
     socket.on('error', () => socket.terminate());
   }
 
@@ -98,7 +98,7 @@ export class ReplayViewer {
     }
   }
 
-  /** All of it, whatever the page had: it may have been another one. */
+  /** Always sends the full state, because the browser may have been showing another source. */
   #tellAll(): void {
     this.#moment.goTo(null);
     this.#say({
@@ -132,7 +132,7 @@ export class ReplayViewer {
   }
 
   #say(message: ServerMessage): void {
-    // The log of a recording comes as one message, and is never sent unasked.
+    // A recording's log is sent as one large message, and only on request.
     write(this.#socket, JSON.stringify(message), RECORDING_BYTES_MAX);
   }
 }

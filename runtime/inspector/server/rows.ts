@@ -2,10 +2,10 @@ import type { ActorRow, LogRow } from '../ui/wire.types.ts';
 import { LOG_ROWS_MAX, Ring } from '../recorder/ring.ts';
 import type { Delta } from '../recorder/recorder.ts';
 
-/** Deltas that a viewer may have missed and can still be given; ten seconds of them. */
+/** The most deltas kept for viewers that reconnect, which is ten seconds' worth. */
 const DELTAS_MAX = 100;
 
-/** The server's copy of what the recorder has. */
+/** The server thread's copy of the recorder's rows. */
 export class Rows {
   readonly #actors = new Map<string, ActorRow>();
   readonly #log = new Ring<LogRow>(LOG_ROWS_MAX);
@@ -32,7 +32,7 @@ export class Rows {
     return this.#log.toArray();
   }
 
-  /** The deltas after a cursor, or undefined when some of them are gone. */
+  /** Returns the deltas after a cursor, or undefined if some have been evicted. */
   since(cursor: number): Delta[] | undefined {
     if (cursor === this.cursor) return [];
     const missed = this.#deltas.toArray().filter((delta) => delta.cursor > cursor);

@@ -1,19 +1,20 @@
 /**
- * Who may look: a page makes up a session and opens it with the one-time token of an invitation. The
- * session is sent as a header, or as a subprotocol of a WebSocket, and never as a cookie: browsers send
- * those to every port of a host (RFC 6265, section 8.5), so each app on this machine would be given it.
+ * Sessions for the local inspector. The browser generates a session id and activates it with a
+ * one-time token. The id travels in a header or a WebSocket subprotocol, never in a cookie:
+ * browsers send cookies to every port of a host (RFC 6265, section 8.5), so every app on this
+ * server would receive it.
  */
 import { hash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import { SESSION_PROTOCOL } from '../ui/session-protocols.ts';
 import { isSameSecret } from '../../system/untrusted-input.ts';
 
-/** Pages that were invited; beyond that the oldest needs another invitation. */
+/** The most sessions kept. Beyond that, the oldest needs a new link. */
 const SESSIONS_MAX = 64;
-/** 32 random bytes in base64url, or more. */
+/** At least 32 random bytes in base64url. */
 const SESSION = /^[\w-]{43,128}$/;
 
-/** The fields that say who asks; Node gives them, and Hono. */
+/** The headers used for authentication, from either Node or Hono. */
 export type AccessHeaders = Pick<
   IncomingHttpHeaders,
   'authorization' | 'host' | 'origin' | 'sec-websocket-protocol'
@@ -23,12 +24,12 @@ export type AccessHeaders = Pick<
 export class OneTimeToken {
   #token: string | undefined;
 
-  /** The one before it, if nobody used it, becomes invalid. */
+  /** Replaces any unused token. */
   issue(token: string): void {
     this.#token = token;
   }
 
-  /** True for the first who brings it. */
+  /** Returns true only for the first use of the correct token. */
   use(token: string): boolean {
     if (this.#token === undefined || !isSameSecret(token, this.#token)) return false;
     this.#token = undefined;
@@ -38,11 +39,11 @@ export class OneTimeToken {
 
 export class Sessions {
   readonly #invitation = new OneTimeToken();
-  /** Their hashes, oldest first. */
+  /** The hashes of the session ids, oldest first. */
   readonly #known: Set<string>;
   readonly #onOpened: (hashes: readonly string[]) => void;
 
-  /** `known`: hashes of sessions that an earlier program opened, as `onOpened` was told them. */
+  /** `known` holds the session hashes that a previous process received through `onOpened`. */
   constructor(
     known: readonly string[] = [],
     onOpened: (hashes: readonly string[]) => void = () => undefined,
@@ -51,12 +52,15 @@ export class Sessions {
     this.#onOpened = onOpened;
   }
 
-  /** Lets the first who brings the token open a session. */
+  /** Lets the first client that presents this token open a session. */
   invite(token: string): void {
     this.#invitation.issue(token);
   }
 
-  /** Idempotent: a page that is reloaded before it has the answer asks again. */
+  /**
+   * Opens a session. It is idempotent, because a tab that reloads before the response repeats the
+   * request.
+   */
   open(headers: AccessHeaders, token: string): boolean {
     if (this.isIn(headers)) return true;
     const session = sessionIn(headers);
@@ -69,14 +73,17 @@ export class Sessions {
     return true;
   }
 
-  /** Whether a request, or the upgrade to a WebSocket, brings a session that is open. */
+  /** Returns whether a request or WebSocket upgrade has a valid session. */
   isIn(headers: AccessHeaders): boolean {
     const session = sessionIn(headers);
     return session !== undefined && this.#known.has(hash('sha256', session));
   }
 }
 
-/** From `Authorization: Bearer SESSION` (RFC 6750, section 2.1), or from a subprotocol. */
+/**
+ * Reads the session id from `Authorization: Bearer SESSION` (RFC 6750, section 2.1) or a
+ * subprotocol.
+ */
 function sessionIn(headers: AccessHeaders): string | undefined {
   const offered = (headers['sec-websocket-protocol'] ?? '').split(',').map((one) => one.trim());
   const inProtocol = offered.find((one) => one.startsWith(SESSION_PROTOCOL));
@@ -84,6 +91,6 @@ function sessionIn(headers: AccessHeaders): string | undefined {
   return bearer ?? inProtocol?.slice(SESSION_PROTOCOL.length);
 }
 
-/** A browser sends the Origin of a page that changes something or opens a WebSocket. */
+/** Browsers send an Origin header with every request that makes a change or opens a WebSocket. */
 export const isSameOrigin = ({ origin, host }: AccessHeaders): boolean =>
   origin === undefined || origin.replace(/^https?:\/\//, '') === host;

@@ -1,4 +1,4 @@
-/** The open pages: each is told what changes, and may watch one actor. */
+/** Manages the connected browsers. Each receives updates and can watch one actor. */
 import type { RawData, WebSocket } from 'ws';
 import { z } from 'zod';
 import { isShallow, jsonIn } from '../../../machines/kernel/json.ts';
@@ -24,17 +24,17 @@ interface Viewer {
   readonly id: number;
   readonly socket: WebSocket;
   readonly visitor: Visitor;
-  /** It was told everything; deltas follow. */
+  /** Whether the viewer has the full state and only needs deltas. */
   isCurrent: boolean;
   cursor: number | undefined;
-  /** Apps beside whose keepers it wants no actors; undefined for all actors. */
+  /** The apps whose actors the viewer wants, or undefined for all actors. */
   only: readonly string[] | undefined;
   watched: string | null;
   followed: ViewName | null;
-  /** Of what he follows, the last text. */
+  /** The JSON last sent for the followed view. */
   told: string | null;
   takesChanges: boolean;
-  /** The list of apps as it has it, where it takes changes. */
+  /** The app list that the viewer has, if it accepts diffs. */
   apps: WorkloadsView | undefined;
 }
 
@@ -48,7 +48,7 @@ export class Viewers {
     this.#options = options;
   }
 
-  /** A page of somebody who was let in. */
+  /** Adds an authenticated browser. */
   join(socket: WebSocket, visitor: Visitor): void {
     const viewer: Viewer = {
       id: this.#next++,
@@ -65,7 +65,7 @@ export class Viewers {
     };
     this.#viewers.set(viewer.id, viewer);
     socket.on('message', (data) => this.#onMessage(viewer, data));
-    // The close that follows does what is to be done.
+    // The close event that follows does the cleanup.
     socket.on('error', () => socket.terminate());
     socket.on('close', () => this.#leave(viewer));
   }
@@ -96,7 +96,7 @@ export class Viewers {
       if (viewer.followed !== view) continue;
       const shown = shownTo(viewer.visitor, view, body);
       const own = shown === body ? text : JSON.stringify({ ...message, body: shown });
-      // What is none of his may be all that has changed.
+      // The change may be limited to data that this user cannot see.
       if (own === viewer.told) continue;
       viewer.told = own;
       const before = viewer.apps;
@@ -122,7 +122,7 @@ export class Viewers {
     this.#tellLooking();
   }
 
-  /** Rows are made only while somebody may see them. */
+  /** The main thread only produces rows while a viewer wants them. */
   #tellLooking(): void {
     const isOn = [...this.#viewers.values()].some(
       (viewer) => viewer.watched !== null || wantsRows(viewer),
@@ -176,7 +176,10 @@ export class Viewers {
     this.#options.notify({ type: 'following', views });
   }
 
-  /** What it missed, or everything. Waits for the first rows after a time when nobody looked. */
+  /**
+   * Sends the missed deltas or the full state. After an idle period, it waits for the first rows to
+   * arrive.
+   */
   #catchUp(viewer: Viewer): void {
     const { rows, title, hasMesh, hasCluster } = this.#options;
     const { canSend, canChange, seesAll } = viewer.visitor;
@@ -203,7 +206,7 @@ export class Viewers {
 const wantsRows = ({ visitor, cursor, only }: Viewer): boolean =>
   visitor.seesAll && cursor !== undefined && only?.length !== 0;
 
-/** Those of the keepers of these apps. */
+/** Filters a delta to the slot actors of these apps. */
 function rowsOf(apps: readonly string[], { cursor, actors, gone, log }: Delta): Delta {
   const isWanted = (path: string): boolean => apps.includes(appKeptBy(path) ?? '');
   return {
@@ -214,7 +217,7 @@ function rowsOf(apps: readonly string[], { cursor, actors, gone, log }: Delta): 
   };
 }
 
-/** Actors are for who sees everything; of the other pages each sees his own. */
+/** Only administrators can watch actors. Other users can follow only their own apps. */
 const mayAsk = (visitor: Visitor, message: ClientMessage): boolean =>
   visitor.seesAll ||
   (message.type === 'watch' && message.path === null) ||
@@ -227,14 +230,14 @@ const VIEW = z
   .regex(/^(?:workloads|mesh|messages|app\/[a-z0-9-]{1,63})$/)
   .pipe(z.custom<ViewName>());
 
-/** Events of XState's own say what has happened to an actor; nobody may make them up. */
+/** XState's built-in events report what happened to an actor, so users must not forge them. */
 const isSendable = (event: Readonly<Record<string, unknown>>): boolean =>
   typeof event['type'] === 'string' && /^(?!xstate\.).{1,256}$/s.test(event['type']);
 
 const EVENT = z
   .looseObject({ type: z.string() })
   .refine(isSendable)
-  // Deeper ones could not even go to the main thread.
+  // A deeply nested event could not be cloned to the main thread.
   .refine(isShallow)
   .pipe(z.custom<never>());
 
@@ -259,9 +262,9 @@ const schema: z.ZodType<ClientMessage> = z.discriminatedUnion('type', [
   }),
 ]);
 
-/** What a page has said. Anything else is refused, and gives undefined. */
+/** Parses a message from the browser. An invalid message is refused and returns undefined. */
 export function clientMessage(socket: WebSocket, data: RawData): ClientMessage | undefined {
-  // ws gives one Buffer unless it is told otherwise.
+  // ws delivers a single Buffer by default.
   const { data: message } = schema.safeParse(jsonIn((data as Buffer).toString('utf8')));
   if (!message) refuseFrame(socket, 'MESH_ERR_INSPECT_MESSAGE', 'This is no message of the page.');
   return message;
@@ -269,13 +272,13 @@ export function clientMessage(socket: WebSocket, data: RawData): ClientMessage |
 
 const appOf = (view: ViewName): string | undefined => /^app\/(.+)$/.exec(view)?.[1];
 
-/** Whether he may ask for that page at all. */
+/** Returns whether the user may request this view. */
 function mayFollow(visitor: Visitor, view: ViewName): boolean {
   const app = appOf(view);
   return visitor.seesAll || view === 'workloads' || (app !== undefined && visitor.mayLook(app));
 }
 
-/** The page without what is none of his. */
+/** Removes the data that the user may not see from a view. */
 export function shownTo<Name extends ViewName>(
   visitor: Visitor,
   view: Name,
@@ -289,7 +292,7 @@ export function shownTo<Name extends ViewName>(
   return shown as Views[Name];
 }
 
-/** Their nodes are those of his own instances. */
+/** Keeps only the user's apps and the agents that run them. */
 function appsOf(
   { mayLook }: Visitor,
   { apps, nodes, troubles }: Extract<WorkloadsView, { available: true }>,

@@ -1,27 +1,32 @@
-/** Somebody who looks at a page, and what he may see and do there. */
+/** A dashboard user and their permissions. */
 import type { IncomingHttpHeaders } from 'node:http';
 import type { WebSocket } from 'ws';
 
-/** The fields that say who asks; Node gives them, and Hono. */
+/** The headers used for authentication, from either Node or Hono. */
 export type DoorHeaders = Pick<
   IncomingHttpHeaders,
   'authorization' | 'cookie' | 'host' | 'origin' | 'sec-websocket-protocol'
 > & { readonly 'x-forwarded-proto'?: string | string[] | undefined };
 
-/** Somebody who was let in. */
+/** An authenticated user. */
 export interface Visitor {
-  /** Who changed something, as the history has it. Undefined: somebody who may do everything on this machine. */
+  /**
+   * The name recorded in the deployment history. Undefined for local access, which is unrestricted.
+   */
   readonly name?: string;
   /** Identifies a limited user together with `name`, so that the mesh can authorize their changes. */
   readonly since?: string | undefined;
-  /** Whether he is shown everything: actors, machines, settings, recordings and all apps. Else only what `mayLook` says. */
+  /**
+   * Whether the user sees actors, servers, environment variables, recordings and all apps.
+   * Otherwise, `mayLook` decides.
+   */
   readonly seesAll: boolean;
-  /** Whether the page has buttons that change apps. */
+  /** Whether the UI shows buttons that change apps. */
   readonly canChange: boolean;
-  /** Whether he may send events to actors. */
+  /** Whether the user may send events to actors. */
   readonly canSend: boolean;
   mayLook(app: string): boolean;
   mayChange(app: string): boolean;
-  /** Is given each WebSocket of his, and closes it once he is not let in any more. */
+  /** Registers one of the user's WebSockets, so that it is closed when their access is revoked. */
   keep?(socket: WebSocket): void;
 }

@@ -1,4 +1,4 @@
-/** Accepts WebSockets: the same checks for all, then the route of its path. */
+/** Authenticates WebSocket upgrades and routes them by path. */
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { WebSocketServer, type WebSocket } from 'ws';
@@ -12,14 +12,17 @@ import type { Visitor } from './visitor.ts';
  * lock them out. Each administrator's socket receives a copy of every actor update.
  */
 const SOCKETS_MAX = { administrators: 64, limitedUsers: 256, oneLimitedUser: 16 };
-/** A message of a page is a click. */
+/** Messages from the UI are small. */
 const FRAME_BYTES_MAX = 65_536;
 
-/** What handles the sockets of a path. */
+/** The handler for one path's WebSockets. */
 export interface WebSocketRoute {
-  /** Whether the address itself is proof enough, without a session. Default: it is not. */
+  /** Returns whether the URL itself authorizes the connection without a session. Default false. */
   readonly allows?: (url: URL) => boolean;
-  /** Undefined where there is nothing for that address. `visitor`: undefined where the address was proof enough. */
+  /**
+   * Returns the handler for a URL, or undefined if there is none. `visitor` is undefined if
+   * `allows` authorized the URL.
+   */
   readonly find: (
     url: URL,
     visitor: Visitor | undefined,
@@ -28,7 +31,7 @@ export interface WebSocketRoute {
 
 export interface WebSocketRouterOptions {
   readonly door: Door;
-  /** By path. */
+  /** Keyed by path. */
   readonly routes: Readonly<Record<string, WebSocketRoute>>;
 }
 
@@ -37,7 +40,7 @@ export class WebSocketRouter {
   readonly #server = new WebSocketServer({
     noServer: true,
     maxPayload: FRAME_BYTES_MAX,
-    // The other one that is offered is the session, which is not to be repeated.
+    // The other offered subprotocol contains the session id, which must not be echoed.
     handleProtocols: (offered) => offered.has(LIVE_PROTOCOL) && LIVE_PROTOCOL,
   });
   /** The open sockets of limited users, with each user's name. */
@@ -58,7 +61,7 @@ export class WebSocketRouter {
     socket.end(`HTTP/1.1 ${found}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`);
   }
 
-  /** Whoever takes the socket, or the status of the refusal. */
+  /** Returns the socket's handler, or the HTTP status that refuses it. */
   #find(request: IncomingMessage): ((socket: WebSocket) => void) | string {
     const { headers } = request;
     const { door, routes } = this.#options;
@@ -94,16 +97,16 @@ export class WebSocketRouter {
   }
 }
 
-/** A page that reads nothing is cut off before it costs memory; it resumes by its cursor. */
+/** A client that stops reading is disconnected to bound memory. It resumes from its cursor. */
 const BUFFERED_BYTES_MAX = 8 * 1024 * 1024;
 
-/** Sends a text, or ends the connection of somebody who does not read. */
+/** Sends a text frame, or terminates the connection if too much is already buffered. */
 export function write(socket: WebSocket, text: string, bytesMax = BUFFERED_BYTES_MAX): void {
   if (socket.bufferedAmount > bytesMax) socket.terminate();
   else socket.send(text);
 }
 
-/** Tells a page that it asked for what it does not get. */
+/** Sends a `refused` message. */
 export function refuseFrame(socket: WebSocket, code: string, message: string): void {
   write(socket, JSON.stringify({ type: 'refused', code, message }));
 }

@@ -1,10 +1,10 @@
-/** The list of apps as what has changed in it: the server takes it apart, and the page puts it together. */
+/** Diffs of the app list. The server computes them and the browser applies them. */
 import type { WorkloadLine, WorkloadsView } from './views.types.ts';
 
 type Known = Extract<WorkloadsView, { available: true }>;
 
 export interface AppChanges extends Omit<Known, 'apps'> {
-  /** By app, the fields that are others now; all of them for a new app. */
+  /** The changed fields of each app, or all fields for a new app. */
   readonly changed: readonly (Partial<WorkloadLine> & Pick<WorkloadLine, 'app'>)[];
   readonly gone: readonly string[];
 }
@@ -22,7 +22,10 @@ export function changesBetween(before: Known, { apps, ...rest }: Known): AppChan
   return { ...rest, changed, gone: [...old.keys()] };
 }
 
-/** An app that has not changed is the same object, so it is not drawn again. New ones come last. */
+/**
+ * Applies a diff. An unchanged app keeps its object identity, so it is not rendered again. New apps
+ * come last.
+ */
 export function withChanges(before: Known, { changed, gone, ...rest }: AppChanges): Known {
   const apps = new Map(before.apps.map((line) => [line.app, line]));
   for (const app of gone) apps.delete(app);

@@ -1,4 +1,4 @@
-/** The questions that are asked once, and the changes: each result that went wrong is a notice. */
+/** The UI's REST requests and actions. Most failures are shown as notifications. */
 import { request } from './session.ts';
 import {
   charts,
@@ -20,7 +20,7 @@ import type {
 } from './views.types.ts';
 import type { MachineRow } from './wire.types.ts';
 
-/** What is asked of a recording, or of another machine, says of which. */
+/** Returns the query string that selects a recording or another server. */
 export const ofSource = ({ recording: id, machine } = route.peek()): string => {
   if (id !== null) return `?recording=${encodeURIComponent(id)}`;
   return machine === undefined ? '' : `?machine=${encodeURIComponent(machine)}`;
@@ -28,12 +28,14 @@ export const ofSource = ({ recording: id, machine } = route.peek()): string => {
 
 const askedCharts = new Set<string>();
 
-/** One layout for each definition; changes of state only change classes. A list is asked for again. */
+/**
+ * Loads a statechart's layout once per definition. A provisional list layout is requested again.
+ */
 export async function loadChart(key: string): Promise<void> {
   const known = charts.peek().get(key);
   if (askedCharts.has(key) || (known && !known.layout.isList)) return;
   askedCharts.add(key);
-  // Without an answer the page goes on saying that it is being drawn, and asks again.
+  // On failure, the UI keeps showing that it is loading, and the next poll retries.
   await faultOf(async () => {
     const response = await request(`/api/machines/${encodeURIComponent(key)}${ofSource()}`);
     const drawn = response.ok ? ((await response.json()) as DrawnChart) : undefined;
@@ -44,24 +46,24 @@ export async function loadChart(key: string): Promise<void> {
   askedCharts.delete(key);
 }
 
-/** What specs and walks have taken of that machine. */
+/** Loads a machine's transition coverage. */
 export async function loadCoverage(key: string): Promise<void> {
   const path = `/api/machines/${encodeURIComponent(key)}/coverage`;
   const response = await request(`${path}${ofSource()}`);
-  // A server that knows of no coverage has none, which is what the page then says.
+  // The UI then shows that no coverage data is available.
   if (!response.ok) return;
   const found = (await response.json()) as CoverageView;
   coverages.value = new Map([...coverages.value, [key, found]]);
 }
 
-/** Every definition, with who stands where now. */
+/** Loads every machine definition with its state counts. */
 export async function loadMachines(): Promise<void> {
   machines.value = (await fetchJson<MachineRow[]>('/api/machines')) ?? machines.value;
 }
 
 let isAskingMembers = false;
 
-/** Without an answer the page keeps what it has, and says itself that the mesh is gone. */
+/** On failure, the UI keeps its data. It reports a lost connection separately. */
 export async function loadMembers(): Promise<void> {
   if (isAskingMembers) return;
   isAskingMembers = true;
@@ -75,7 +77,7 @@ export async function loadMembers(): Promise<void> {
   isAskingMembers = false;
 }
 
-/** Of the last so many hours; else why there is none. */
+/** Returns an app's traffic for the last `hours`, or an error message. */
 export async function loadTraffic(app: string, hours: number): Promise<Traffic | string> {
   try {
     const response = await request(
@@ -83,14 +85,14 @@ export async function loadTraffic(app: string, hours: number): Promise<Traffic |
     );
     return response.ok ? ((await response.json()) as Traffic) : await refusalOf(response);
   } catch {
-    // As `fetch` says that there is no connection.
+    // `fetch` rejects if there is no connection.
     return 'The mesh does not answer.';
   }
 }
 
 let isAskingCluster = false;
 
-/** One question at a time; what was typed meanwhile is asked next. */
+/** Runs one request at a time, and repeats it if the filter changed meanwhile. */
 export async function loadCluster(): Promise<void> {
   if (isAskingCluster) return;
   isAskingCluster = true;
@@ -101,7 +103,7 @@ export async function loadCluster(): Promise<void> {
       ? ((await response.json()) as ClusterView)
       : { available: false, why: await refusalOf(response), hint: 'The page keeps asking.' };
   } catch {
-    // No connection: the header says so, and the page keeps what it has.
+    // There is no connection. The header shows that, and the page keeps its data.
   }
   isAskingCluster = false;
   if (route.peek().filter !== filter) await loadCluster();
@@ -120,7 +122,7 @@ async function refusalOf(response: Response): Promise<string> {
     const { error } = (await response.json()) as { error?: { code?: string; message?: string } };
     return error?.message === undefined ? status : `${error.message} (${error.code})`;
   } catch {
-    // No JSON: the status is all that it says.
+    // The body is not JSON, so only the status is known.
     return status;
   }
 }
@@ -137,7 +139,7 @@ const DONE: Readonly<Record<Change['what'], string>> = {
   stop: 'stopped',
 };
 
-/** The page of the app tells how it goes; elsewhere a notice says how it began. */
+/** Requests an action. The app's page shows its progress, and other pages show a notification. */
 export async function changeApp(app: string, { what, ...body }: Change): Promise<void> {
   const isElsewhere = route.value.subject !== app;
   lastChange.value = { app, what, generation: null, fault: null };
@@ -172,12 +174,12 @@ async function faultOf(work: () => Promise<string | null>): Promise<string | nul
   try {
     return await work();
   } catch {
-    // As `fetch` says that there is no connection.
+    // `fetch` rejects if there is no connection.
     return 'The mesh does not answer. Look at what became of it before you try again.';
   }
 }
 
-/** Gives a recording to the server, which then shows it as it shows what runs. */
+/** Uploads a recording and returns its id. */
 export async function openRecording(file: Blob): Promise<string | undefined> {
   const response = await request('/api/recordings', { method: 'POST', body: file });
   if (response.ok) return ((await response.json()) as OpenedRecording).id;

@@ -1,33 +1,33 @@
-/** What an actor did lately, as a small chart of only the states that it was in. */
+/** Builds a small chart of only the states that an actor has been in recently. */
 import type { LogRow } from './wire.types.ts';
 
-/** More would be too small to read. */
+/** With more states, the chart would be too small to read. */
 const STATES_MAX = 5;
 export const LATELY_MS = 600_000;
 
 export interface Move {
   readonly from: string;
   readonly to: string;
-  /** Type of the event that led there last. */
+  /** The type of the event that most recently caused this transition. */
   readonly event: string;
 }
 
 export interface PresentStates {
-  /** In the order of their first time, with the present one. */
+  /** In order of first appearance, including the current state. */
   readonly states: readonly string[];
   readonly moves: readonly Move[];
 }
 
-/** `ready` of `ready.steady`. */
+/** Returns the top-level state: `ready.steady` becomes `ready`. */
 export const outerState = (state: string): string => state.replace(/[.,].*/s, '');
 
-/** `rows` are the lines of one actor, oldest first; `state` is the one that it is in. */
+/** `rows` are one actor's log rows, oldest first. `state` is its current state. */
 export function presentStates(rows: readonly LogRow[], state: string): PresentStates {
   const steps = rows.flatMap((row) =>
     row.state === undefined ? [] : [{ state: outerState(row.state), event: row.text }],
   );
   const now = outerState(state);
-  // From the newest back: what does not fit is the oldest.
+  // Iterate from the newest, so that the oldest states are dropped.
   const kept = new Set([now]);
   for (const step of steps.toReversed()) if (kept.size < STATES_MAX) kept.add(step.state);
   const moves = new Map<string, Move>();

@@ -1,4 +1,4 @@
-/** The view in the address, so that a link shows what its writer saw. */
+/** Stores the view in the URL, so that a shared link opens the same view. */
 
 export type PageName =
   | 'apps'
@@ -12,23 +12,23 @@ export type PageName =
 
 export interface Route {
   readonly page: PageName;
-  /** Path of an actor, key of a machine, or name of an app. */
+  /** An actor's path, a machine's key or an app's name. */
   readonly subject: string | null;
-  /** Number of the step that is looked at; null for now. */
+  /** The sequence number of the selected step, or null for the live view. */
   readonly at: number | null;
   readonly filter: string;
-  /** Paths of the actors in the sequence diagram. */
+  /** The paths of the actors in the sequence diagram. */
   readonly pins: readonly string[];
-  /** Id of a recording that is looked at; null for what runs. */
+  /** The id of the open recording, or null for the live tree. */
   readonly recording: string | null;
-  /** Whose actors are looked at; absent for those of the machine that serves the page. */
+  /** The server being inspected. Absent for the server that hosts the dashboard. */
   readonly machine?: string | undefined;
 }
 
-/** Lanes that fit beside each other and can still be told apart. */
+/** More lanes would not fit side by side. */
 export const PINS_MAX = 3;
 
-/** Views of the same actors. */
+/** The inspector's pages, which show the same actors in different ways. */
 export const ACTOR_PAGES: readonly PageName[] = ['actors', 'machines', 'events'];
 export const PAGES: readonly PageName[] = [
   'apps',
@@ -41,7 +41,10 @@ export const PAGES: readonly PageName[] = [
 /** Pages that show one server at a time. */
 export const SERVER_PAGES: readonly PageName[] = [...ACTOR_PAGES, 'flows'];
 
-/** Reads `#/actors/mesh/agents/node-1/hello?at=812&filter=restarts%3E0`; what is not known is home. */
+/**
+ * Parses a hash such as `#/actors/mesh/agents/node-1/hello?at=812&filter=restarts%3E0`. An unknown
+ * page falls back to Actors.
+ */
 export function routeOf(hash: string): Route {
   const [path = '', query = ''] = hash.replace(/^#\/?/, '').split('?');
   const [name = '', ...rest] = path.split('/').map(decoded);
@@ -62,17 +65,17 @@ export function routeOf(hash: string): Route {
   };
 }
 
-/** A stray percent sign stands for itself: people type addresses. */
+/** Tolerates a stray percent sign in a hand-typed URL. */
 function decoded(part: string): string {
   try {
     return decodeURIComponent(part);
   } catch {
-    // It is no encoding, so it is text.
+    // This is not valid percent-encoding, so treat it as literal text.
     return part;
   }
 }
 
-/** The address of a view. */
+/** Returns the URL hash for a route. */
 export function hashOf({ page, subject, at, filter, pins, recording, machine }: Route): string {
   const path = subject === null ? '' : `/${subject.split('/').map(encoded).join('/')}`;
   const parameters = new URLSearchParams();
@@ -85,5 +88,5 @@ export function hashOf({ page, subject, at, filter, pins, recording, machine }: 
   return `#/${page}${path}${query === '' ? '' : `?${query}`}`;
 }
 
-/** `@` may stand in a path as it is, and reads better so. */
+/** `@` is legal in a path and is easier to read unencoded. */
 const encoded = (part: string): string => encodeURIComponent(part).replaceAll('%40', '@');

@@ -1,21 +1,21 @@
-/** Who sent what to whom, as lanes and arrows. */
+/** Turns log rows into the lanes and arrows of a sequence diagram. */
 import type { LogRow } from './wire.types.ts';
 
-/** Where everything stands that has no lane of its own. */
+/** The lane shared by all actors that have no lane of their own. */
 export const OTHERS = 'others';
 
-/** Messages that a diagram shows: the newest. */
+/** A diagram shows at most this many of the newest messages. */
 export const MESSAGES_MAX = 200;
 
 export interface Message {
   readonly row: LogRow;
-  /** Places of lanes. */
+  /** `from` and `to` are lane indexes. */
   readonly from: number;
   readonly to: number;
 }
 
 export interface SequenceRows {
-  /** Paths, and `others` first where somebody else takes part. */
+  /** Actor paths, preceded by `others` if any other actor takes part. */
   readonly lanes: readonly string[];
   readonly messages: readonly Message[];
 }
@@ -57,7 +57,7 @@ export function sequenceOf(rows: readonly LogRow[], paths: readonly string[]): S
   };
 }
 
-/** What a machine has invoked or spawned shares the machine's lane, unless it is selected itself. */
+/** An invoked or spawned child shares its parent's lane, unless the child is selected too. */
 function senderOf({ kind, path, source }: LogRow, own: ReadonlySet<string>): string {
   if (kind !== 'event') return path;
   if (source === undefined) return OTHERS;

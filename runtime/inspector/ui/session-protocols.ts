@@ -1,9 +1,12 @@
 /** The subprotocol that the server selects. */
 export const LIVE_PROTOCOL = 'mesh.live';
-/** Before the session, in the subprotocol that carries it: pages cannot set headers of a WebSocket. */
+/**
+ * The prefix of the subprotocol that carries the session id. Browsers cannot set headers on a
+ * WebSocket.
+ */
 export const SESSION_PROTOCOL = 'mesh.session.';
 
-/** What a WebSocket of that session is opened with. */
+/** Returns the subprotocols to offer for a session. */
 export const protocolsOf = (session: string): string[] => [
   LIVE_PROTOCOL,
   `${SESSION_PROTOCOL}${session}`,

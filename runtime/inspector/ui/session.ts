@@ -1,28 +1,34 @@
 /**
- * The session of this page. It is kept in the tab and not in a cookie, which browsers would send to
- * every port of this host. Tabs of the same address give it to each other, so that a link can be
- * opened in a new one.
+ * The browser's session. It is stored in sessionStorage, because browsers would send a cookie to
+ * every port on this host. Tabs with the same origin share it over a BroadcastChannel, so that
+ * links can open in a new tab.
  */
 import { effect, signal } from '@preact/signals';
 import { account, findAccount, hasLogins, lookAgain } from './login.ts';
 import { LIVE_PROTOCOL, protocolsOf } from './session-protocols.ts';
 
 const KEY = 'mesh-session';
-/** The token that it was opened with. */
+/** The storage key of the token that opened the session. */
 const TOKEN_KEY = 'mesh-token';
-/** After that, the page says that it needs an invitation; a later answer still counts. */
+/**
+ * How long to wait for another tab's session before asking for a link. A later reply is still
+ * accepted.
+ */
 const OTHER_TABS_MS = 500;
 
-/** In place of a session that is a cookie. */
+/** The placeholder value when the session is a cookie. */
 const COOKIE = 'cookie';
 
-/** Undefined until it is known whether there is one, null where there is none. */
+/** Undefined while the session is being looked up, and null if there is none. */
 export const session = signal<string | null | undefined>(undefined);
 
 const tabs = new BroadcastChannel(KEY);
 const entered = Promise.withResolvers<void>();
 
-/** Opens a session with the token of the address, or finds one that is open. Resolves once there is one. */
+/**
+ * Opens a session with the token in the URL, or reuses an existing session. Resolves once there is
+ * one.
+ */
 export function enter(): Promise<void> {
   if (hasLogins) {
     effect(() => {
@@ -41,7 +47,7 @@ export function enter(): Promise<void> {
   return entered.promise;
 }
 
-/** A session, or null to ask for one. */
+/** Broadcasts a session, or null to request one. */
 function tellTabs(message: string | null): void {
   // oxlint-disable-next-line unicorn/require-post-message-target-origin -- only this origin hears a channel
   tabs.postMessage(message);
@@ -59,8 +65,9 @@ async function find(): Promise<void> {
 }
 
 /**
- * The session is kept before it is open, so that a reload in between goes on with it. Each token has a
- * new one: what listened on this port meanwhile may know the old one.
+ * Exchanges the token for a session. The id is stored first, so that a reload during the request
+ * can reuse it. Each token gets a new id, because another process on this port may have seen the
+ * old one.
  */
 async function redeem(): Promise<void> {
   const token = new URLSearchParams(location.search).get('token');
@@ -74,7 +81,7 @@ async function redeem(): Promise<void> {
   history.replaceState(null, '', `${location.pathname}${location.hash}`);
 }
 
-/** 32 random bytes as hexadecimal digits. */
+/** Returns 32 random bytes in hex. */
 const randomText = (): string =>
   Array.from(crypto.getRandomValues(new Uint8Array(32)), (byte) =>
     byte.toString(16).padStart(2, '0'),
@@ -88,24 +95,24 @@ async function adopt(given: string): Promise<boolean> {
   return true;
 }
 
-/** Whether the server knows it: one that was started anew does not. */
+/** Returns whether the server accepts the session. A restarted server does not. */
 async function counts(given: string): Promise<boolean> {
   const response = await fetch('/api/session', { headers: { Authorization: `Bearer ${given}` } });
   return response.ok;
 }
 
-/** What the server says of this session: undefined while it does not answer. */
+/** Returns whether the current session is valid, or undefined if the server does not respond. */
 export async function isAccepted(): Promise<boolean | undefined> {
   if (hasLogins) return lookAgain();
   try {
     return await counts(session.value ?? '');
   } catch {
-    // It is away, which says nothing about the session.
+    // The server is unreachable, so the session may still be valid.
     return undefined;
   }
 }
 
-/** As `fetch`, with the session. */
+/** Calls `fetch` with the session's credentials. */
 export async function request(path: string, init: RequestInit = {}): Promise<Response> {
   if (hasLogins) {
     const response = await fetch(path, init);
@@ -117,7 +124,7 @@ export async function request(path: string, init: RequestInit = {}): Promise<Res
   return fetch(path, { ...init, headers });
 }
 
-/** A WebSocket of this server, with the session. */
+/** Opens a WebSocket to this server with the session's credentials. */
 export const openSocket = (path: string): WebSocket =>
   new WebSocket(
     `${location.protocol === 'https:' ? 'wss' : 'ws'}://${location.host}${path}`,

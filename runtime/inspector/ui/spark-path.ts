@@ -1,15 +1,15 @@
-/** The line of a small chart, and the area below it. */
+/** Computes the SVG paths of a sparkline and the area below it. */
 import type { Series } from './views.types.ts';
 
-/** All charts of a page show the same time. */
+/** The time span of every live chart. */
 export const CHART_MS = 30 * 60_000;
 
 export interface SparkBox {
-  /** Values that fill the width; a shorter series ends at the right all the same. */
+  /** The number of values that fill the width. A shorter series is right-aligned. */
   readonly points: number;
   readonly width: number;
   readonly height: number;
-  /** What reaches the top. Default: the largest value. */
+  /** The value at the top. Default: the largest value. */
   readonly max?: number;
 }
 
@@ -18,7 +18,7 @@ export interface SparkPaths {
   readonly area: string;
 }
 
-/** Room above the largest value. */
+/** The padding above the largest value. */
 const TOP = 3;
 
 const rounded = (value: number): number => Math.round(value * 10) / 10;
@@ -32,7 +32,7 @@ export function axisMax(series: Series): number {
   return steps.find((step) => step >= largest) ?? largest;
 }
 
-/** Where nothing is known there is a gap. */
+/** Null values leave a gap in the line. */
 export function sparkPaths(series: Series, { points, width, height, max }: SparkBox): SparkPaths {
   const top = Math.max(max ?? 0, ...series.map((value) => value ?? 0), Number.MIN_VALUE);
   const shown = series.slice(-points);
@@ -46,7 +46,7 @@ export function sparkPaths(series: Series, { points, width, height, max }: Spark
       parts.at(-1)?.push(`${x} ${y}`);
     }
   const xOf = (point = ''): string => point.slice(0, point.indexOf(' '));
-  // A value alone is drawn as wide as it would be among others.
+  // An isolated value is drawn as a segment one step wide.
   const drawn = parts
     .filter(({ length }) => length > 0)
     .map((part) => {
@@ -62,13 +62,13 @@ export function sparkPaths(series: Series, { points, width, height, max }: Spark
   };
 }
 
-/** Where a moment stands in the width of a chart, in percent; null for one that is too long ago. */
+/** Returns a time's horizontal position in percent, or null if it is before the chart starts. */
 export function placeOf(atMs: number, nowMs: number): number | null {
   const share = 1 - (nowMs - atMs) / CHART_MS;
   return share < 0 ? null : rounded(Math.min(1, share) * 100);
 }
 
-/** How many of these moments lie in each minute of a chart. */
+/** Counts the timestamps in each minute of the chart. */
 export function perMinute(moments: readonly number[], nowMs: number): readonly number[] {
   const minutes = Array.from({ length: CHART_MS / 60_000 }, () => 0);
   for (const atMs of moments) {

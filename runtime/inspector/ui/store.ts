@@ -1,4 +1,4 @@
-/** What the page knows and what it shows of it, as signals; the parts draw themselves from them. */
+/** The UI's state, as signals that the components render from. */
 import { batch, computed, signal } from '@preact/signals';
 import type { Chart } from '../../charts/chart.ts';
 import type { Layout } from '../../charts/geometry.ts';
@@ -21,7 +21,7 @@ export interface DrawnChart {
   readonly layout: Layout;
 }
 
-/** Everything that moves by itself. */
+/** The live data that pausing freezes. */
 export interface Scene {
   readonly actors: ReadonlyMap<string, ActorRow>;
   readonly log: readonly LogRow[];
@@ -34,65 +34,65 @@ export interface Notice {
 }
 
 export const isLive = signal(false);
-/** When the server has last said something. */
+/** The time of the last message from the server. */
 export const heardAtMs = signal(Date.now());
 export const title = signal('mesh');
 export const canSend = signal(false);
-/** Whether there are buttons that change apps. */
+/** Whether the user may change apps. */
 export const canChange = signal(false);
-/** Whether there is more to see than apps. */
+/** Whether the user may see everything, rather than only apps. */
 export const seesAll = signal(true);
-/** Whether there are apps to look at, and not only a tree of actors. */
+/** Whether the tree is a mesh with apps. */
 export const hasMesh = signal(false);
 /** Whether the tree has keyed actors. */
 export const hasCluster = signal(false);
 /** Whether the tree records flows. */
 export const hasFlows = signal(false);
 export const cluster = signal<ClusterView | undefined>(undefined);
-/** Why the chosen actor could not be read. */
+/** The reason why the selected actor could not be read. */
 export const whyAbsent = signal<string | undefined>(undefined);
 export const notice = signal<Notice | null>(null);
 export const recording = signal<RecordingInfo | null>(null);
 export const liveActors = signal<Scene['actors']>(new Map());
 export const liveLog = signal<Scene['log']>([]);
 export const liveDetails = signal<Scene['details']>(null);
-/** What is looked at while the view is held. */
+/** The data shown while the view is paused. */
 export const frozen = signal<Scene | null>(null);
 export const charts = signal<ReadonlyMap<string, DrawnChart>>(new Map());
 export const machines = signal<readonly MachineRow[] | null>(null);
 export const coverages = signal<ReadonlyMap<string, CoverageView>>(new Map());
-/** Null for a mesh on one machine, undefined until that is known. */
+/** Null for a single-server mesh, and undefined until loaded. */
 export const members = signal<Members | null | undefined>(undefined);
 export const views = signal<Partial<Views>>({});
-/** Whether the actors of the mesh itself are shown beside those of apps. */
+/** Whether the mesh's internal actors are shown. */
 export const hasInternals = signal(false);
-/** Whether the log shows each passed check. */
+/** Whether the log shows successful health checks. */
 export const hasChecks = signal(false);
 /** Whether the log shows timers and the routine runs of periodic tasks. */
 export const hasTimers = signal(false);
 export const closed = signal<ReadonlySet<string>>(new Set());
-/** Size of the chart; null for the one that fits best. */
+/** The statechart's scale, or null to choose one automatically. */
 export const zoom = signal<number | null>(null);
 export const isHelpOpen = signal(false);
 export const lowerTab = signal<'log' | 'sequence'>('log');
 export const route = signal<Route>(routeOf(location.hash));
-/** The present time, to the second: ages are told from it. */
+/** The current time, updated every second. */
 export const now = signal(Date.now());
 
-/** What was last done to an app from here. */
+/** The last action that this tab requested for an app. */
 export interface LastChange {
   readonly app: string;
   readonly what: 'restart' | 'rollback' | 'scale' | 'stop';
-  /** Of the deployment that it is; null until the mesh has answered. */
+  /** The resulting deployment's generation, or null until the mesh responds. */
   readonly generation: number | null;
-  /** Why it was refused. */
+  /** The error message, if the action was refused. */
   readonly fault: string | null;
 }
 export const lastChange = signal<LastChange | null>(null);
-/** Whether buttons that change apps stand where else the commands do that do the same. */
+/** Whether to show action buttons rather than the equivalent commands. */
 export const mayChangeApps = computed(() => canChange.value && recording.value === null);
 
-/** Those that there is something on for this visitor. */
+/** The pages available to this user. */
 export const pages = computed(() =>
   PAGES.filter((page) => {
     if (!seesAll.value) return page === 'apps';
@@ -104,7 +104,9 @@ export const pages = computed(() =>
 export const isHeld = computed(() => frozen.value !== null);
 export const actors = computed(() => (frozen.value ?? { actors: liveActors.value }).actors);
 export const log = computed(() => (frozen.value ?? { log: liveLog.value }).log);
-/** A held view shows an actor as it was then, and one that is chosen later as it is. */
+/**
+ * While paused, the selected actor stays frozen, but an actor selected afterwards is shown live.
+ */
 export const details = computed(() =>
   frozen.value?.details?.path === route.value.subject ? frozen.value.details : liveDetails.value,
 );
@@ -112,7 +114,10 @@ export const details = computed(() =>
 export const filterTest = computed(() =>
   route.value.filter === '' ? undefined : filterOf(route.value.filter),
 );
-/** All of a tree that is no mesh, of what a filter looks for, and where one of them was chosen. */
+/**
+ * Internal actors are also shown if a filter is active, one of them is selected, or the tree is not
+ * a mesh.
+ */
 export const showsInternals = computed(
   () =>
     !hasMesh.value ||
@@ -127,23 +132,23 @@ export const shownActors = computed(() =>
 );
 export const children = computed(() => childrenOf(shownActors.value));
 export const rows = computed(() => treeRows(children.value, closed.value, filterTest.value));
-/** Whether the address names a moment that is not the newest. */
+/** Whether the URL selects a past step. */
 const isPast = computed(() => route.value.at !== null);
-/** The step that is looked at; undefined is now. */
+/** The selected past step, or undefined for the live view. */
 export const step = computed(() => (isPast.value ? shownStep.value : undefined));
-/** The step whose outcome is shown: the newest one, where no other is looked at. */
+/** The step being displayed: the selected one, or else the newest. */
 export const shownStep = computed(() => {
   const steps = details.value?.steps ?? [];
   const { at } = route.value;
   if (at === null) return steps.at(-1);
-  // The moment of a recording may be one in which somebody else moved.
+  // In a recording, the selected step may belong to another actor.
   return recording.value
     ? steps.findLast(({ seq }) => seq <= at)
     : steps.find(({ seq }) => seq === at);
 });
-/** Numbers of the log lines that the address can name as a moment. */
+/** The sequence numbers of the log rows that can be selected as a step. */
 export const moments = computed(() => new Set(details.value?.steps.map(({ seq }) => seq)));
-/** The time that is shown, which ages are told from. */
+/** The displayed point in time, which ages are relative to. */
 export const shownAtMs = computed(() => {
   const told = recording.value;
   if (!told) return now.value;
@@ -151,35 +156,37 @@ export const shownAtMs = computed(() => {
   return at === null ? told.endedAtMs : (log.value.find(({ seq }) => seq >= at)?.atMs ?? now.value);
 });
 
-/** A step is one actor's, a moment of a recording is everybody's. */
+/**
+ * Only a recording keeps the selected step when navigating, because live steps belong to one actor.
+ */
 const momentElsewhere = (): number | null => (recording.value ? route.value.at : null);
 
-/** By name; those that nobody stands in come last. */
+/** Sorted by name, with machines that have no actors last. */
 export const machineRows = computed(() =>
   machines.value?.toSorted(
     (a, b) => Number(b.actors > 0) - Number(a.actors > 0) || (a.key < b.key ? -1 : 1),
   ),
 );
-/** The one that is looked at: the first where none was chosen. */
+/** The selected machine, or else the first. */
 export const chosenMachine = computed(
   () => machineRows.value?.find(({ key }) => key === route.value.subject) ?? machineRows.value?.[0],
 );
 
-/** Goes to another view; the address says which. */
+/** Navigates by updating the route and the URL. */
 export function go(change: Partial<Route>): void {
   const next = { ...route.value, ...change };
   const isElse = next.subject !== route.value.subject || next.page !== route.value.page;
   if (isElse && !('at' in change)) Object.assign(next, { at: momentElsewhere() });
-  // Another subject is a place to come back to; a step or a letter of a filter is not.
+  // A new page or subject adds a history entry. A step or filter change does not.
   history[isElse ? 'pushState' : 'replaceState'](null, '', hashOf(next));
   route.value = SERVER_PAGES.includes(next.page) ? next : { ...next, machine: undefined };
 }
 
-/** The address of a page, with what is looked at kept where it means something there. */
+/** Returns a link to a page, keeping the parts of the current route that apply there. */
 export const linkTo = (page: Route['page'], subject: string | null = null): string =>
   hashOf({ ...route.value, page, subject, at: momentElsewhere(), filter: '' });
 
-/** The address of an actor on the machine that has this node. */
+/** Returns a link to an actor on the server that runs the agent `node`. */
 export function linkToActor(path: string, node: string): string {
   const { here, machines: all = [] } = members.value ?? {};
   const machine = all.find(({ name, nodes }) => name !== here && nodes.includes(node))?.name;
@@ -201,14 +208,14 @@ export function toggle(path: string): void {
   closed.value = next;
 }
 
-/** Holds everything as it is, or lets it go on. */
+/** Pauses or resumes the view. */
 export function hold(): void {
   frozen.value = frozen.value
     ? null
     : { actors: liveActors.value, log: liveLog.value, details: liveDetails.value };
 }
 
-/** Into the sequence diagram, or out of it; the oldest gives way to a fourth. */
+/** Pins or unpins an actor in the sequence diagram. A fourth pin replaces the oldest. */
 export function pin(path: string): void {
   const { pins } = route.value;
   const next = pins.includes(path)
@@ -220,7 +227,7 @@ export function pin(path: string): void {
   });
 }
 
-/** Long enough to be read twice; a bad one stays until it is dismissed. */
+/** How long a notification is shown. Errors stay until they are dismissed. */
 const NOTICE_MS = 8_000;
 
 export function say(text: string, isBad = false): void {

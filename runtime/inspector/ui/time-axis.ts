@@ -1,15 +1,15 @@
-/** Round times below a chart, in the reader's time zone. */
+/** Computes the ticks of a time axis, in the browser's time zone. */
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 const DAY_MS = 24 * HOUR_MS;
 const STEPS_MS = [10 * MINUTE_MS, 6 * HOUR_MS, 2 * DAY_MS, 10 * DAY_MS];
 const TICKS_MAX = 4;
-/** In percent: a label nearer to an end would be cut. */
+/** Labels within this percentage of either end would be clipped. */
 const MARGIN = 7;
 
 export interface Tick {
-  /** In percent of the width. */
+  /** The position, as a percentage of the width. */
   readonly place: number;
   readonly text: string;
 }

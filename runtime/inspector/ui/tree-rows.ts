@@ -1,4 +1,4 @@
-/** The lines of the tree as they are drawn, in order. */
+/** Flattens the supervision tree into rows in display order. */
 import type { ActorRow, LogRow } from './wire.types.ts';
 
 export interface TreeRow {
@@ -6,14 +6,17 @@ export interface TreeRow {
   readonly depth: number;
   readonly isOpen: boolean;
   readonly isLeaf: boolean;
-  /** Its place among its siblings, from 1, and how many they are: not all of them are drawn. */
+  /**
+   * The 1-based position among its siblings and their number, for ARIA, because not every row is
+   * rendered.
+   */
   readonly place: number;
   readonly siblings: number;
 }
 
 export type Children = ReadonlyMap<string | null, readonly ActorRow[]>;
 
-/** By their parent; those whose parent is not there stand at the top. */
+/** Groups actors by parent. An actor whose parent is missing becomes a root. */
 export function childrenOf(actors: ReadonlyMap<string, ActorRow>): Children {
   const children = new Map<string | null, ActorRow[]>();
   for (const row of actors.values()) {
@@ -25,7 +28,10 @@ export function childrenOf(actors: ReadonlyMap<string, ActorRow>): Children {
   return children;
 }
 
-/** Those whose parents are open, and, under a filter, those that pass it with all above them. */
+/**
+ * Returns the rows whose parents are expanded. With a filter, it returns the matches and their
+ * ancestors.
+ */
 export function treeRows(
   children: Children,
   closed: ReadonlySet<string>,
@@ -49,17 +55,17 @@ export function treeRows(
   return rows;
 }
 
-/** Below the root, what the mesh starts; anything else was added by somebody. */
+/** The root's built-in children. Any other child was added by the user. */
 const OWN =
   /^mesh\/(?:worker-pool|coordinator|edge|agents|rollouts|deployment-controller|gossip)(?:\/|$)/;
-/** Nodes, the actors of apps and of their instances, and deployments; not what these do inside. */
+/** The agents, apps, instances and rollouts, without their child actors. */
 const OF_APPS =
   /^mesh\/(?:agents(?:\/[^/]+(?:\/(?:@instances(?:\/[^/]+)?|[^/@][^/]*))?)?|rollouts(?:\/[^/]+)?)$/;
 
-/** By the path of an actor. */
+/** Returns whether the actor at `path` is one of the mesh's internal actors. */
 export const isInternal = (path: string): boolean => OWN.test(path) && !OF_APPS.test(path);
 
-/** What healthy instances say every second. */
+/** Matches the event that a healthy instance produces every second. */
 export const isHealthCheck = ({ text }: { readonly text: string }): boolean =>
   text === 'health.passed';
 
@@ -78,22 +84,22 @@ export function isTimerNoise(
   return task.some((one) => actorOf(one)?.machine === 'periodic');
 }
 
-/** Names in each list: more are no overview. */
+/** The length of each overview list. */
 const LISTED_MAX = 6;
 
 interface OverviewRows {
   readonly supervisors: number;
-  /** Actors whose logic is a state machine. */
+  /** The number of actors that are state machines. */
   readonly machines: number;
   readonly restarts: number;
   readonly crashed: number;
-  /** Those with a chart that have handled the most events. */
+  /** The state machines that have handled the most events. */
   readonly busiest: readonly ActorRow[];
-  /** Those that were restarted most often. */
+  /** The actors with the most restarts. */
   readonly troubled: readonly ActorRow[];
 }
 
-/** One pass over all rows, as it is made ten times a second. */
+/** Computes the overview in a single pass, because it runs ten times a second. */
 export function overviewOf(actors: Iterable<ActorRow>): OverviewRows {
   let [supervisors, machines, restarts, crashed] = [0, 0, 0, 0];
   const busiest: ActorRow[] = [];
@@ -110,7 +116,7 @@ export function overviewOf(actors: Iterable<ActorRow>): OverviewRows {
   return { supervisors, machines, restarts, crashed, busiest, troubled };
 }
 
-/** Puts a row where it belongs among the largest, the first of equals first. */
+/** Inserts a row into a top-N list. Earlier rows win ties. */
 function keep(list: ActorRow[], row: ActorRow, of: (row: ActorRow) => number): void {
   const found = list.findIndex((other) => of(other) < of(row));
   const place = found < 0 ? list.length : found;
@@ -119,6 +125,6 @@ function keep(list: ActorRow[], row: ActorRow, of: (row: ActorRow) => number): v
   list.length = Math.min(list.length, LISTED_MAX);
 }
 
-/** The app of an actor that keeps one of its places on a node: `mesh/agents/node-1/shop.2`. */
+/** Returns the app name if the path is an app's slot actor, such as `mesh/agents/node-1/shop.2`. */
 export const appKeptBy = (path: string): string | undefined =>
   /^[^/]+\/agents\/[^/]+\/([^/.]+)(?:\.\d+)?$/.exec(path)?.[1];

@@ -1,27 +1,29 @@
 /**
- * What the pages beside the tree show: workloads, the mesh around them, messages, coverage of charts,
- * and recordings. All of it is plain JSON.
+ * The JSON types of the dashboard: apps, servers, messages, coverage and recordings.
  *
  *     GET  /api/workloads                   WorkloadsView
  *     GET  /api/workloads/:app              AppView
- *     GET  /api/workloads/:app/traffic?hours=N   Traffic of the last 24, 168 or 840
- *     POST /api/workloads/:app/rollback     {"generation"?: n} → {"app", "generation"}; who may change the app
- *     POST /api/workloads/:app/restart      the same answer, as of the next two
- *     POST /api/workloads/:app/scale        {"instances": n}
- *     POST /api/workloads/:app/stop
+ *     GET  /api/workloads/:app/traffic?hours=N   Traffic; N is 24, 168 or 840
+ *     POST /api/workloads/:app/rollback     {"generation"?: n} → {"app", "generation"}
+ *     POST /api/workloads/:app/restart      → {"app", "generation"}
+ *     POST /api/workloads/:app/scale        {"instances": n} → {"app", "generation"}
+ *     POST /api/workloads/:app/stop         → {"app", "generation"}
  *     POST /api/workloads/:app/run          starts a job run → {"app", "instance"}
  *     GET  /api/mesh                        MeshView
- *     GET  /api/members                     Members; null on one machine
+ *     GET  /api/members                     Members; null on a single server
  *     GET  /api/messages                    MessagesView
  *     GET  /api/cluster?find=KEY            ClusterView
  *     GET  /api/machines/:key/coverage      CoverageView
  *     POST /api/recordings                  a recording's bytes → 201 OpenedRecording
  *
- * `workloads`, `app/NAME`, `mesh` and `messages` also come live: `{type:'follow', view}` on the socket, and from
- * then on `{type:'view', view, body}` at once and after each change. A recording is looked at as if it were
- * live, at `/live?recording=ID` and `/api/…?recording=ID`; `{type:'at', seq}` goes to a moment of it.
- * With `?machine=NAME` the socket and each GET are those of that machine's inspector, which only shows.
- * A refused request answers `{"error": {code, message, hint}}`.
+ * A POST to an app requires permission to change it. Errors are `{"error": {code, message, hint}}`.
+ *
+ * The views `workloads`, `app/NAME`, `mesh` and `messages` are also pushed: send `{type:'follow',
+ * view}` on the WebSocket to receive `{type:'view', view, body}` immediately and after each change.
+ *
+ * Add `?recording=ID` to `/live` or `/api/…` to read a recording, and send `{type:'at', seq}` to
+ * seek in it. Add `?machine=NAME` to forward the WebSocket or a GET to that server's read-only
+ * inspector.
  */
 import type {
   ClusterOverview,
@@ -36,7 +38,7 @@ import type {
 } from '../../workload/instance-view.types.ts';
 import type { FeedMessage } from './feed/wire.types.ts';
 
-/** Something that need not be there; then why, and the command that brings it. */
+/** Data that may be unavailable, in which case it carries the reason and a hint. */
 export type Offer<Body> =
   | ({ readonly available: true } & Body)
   | { readonly available: false; readonly why: string; readonly hint: string };
@@ -44,18 +46,18 @@ export type Offer<Body> =
 /** One OS process of an app. */
 export interface InstanceLine extends Omit<InstanceView, 'since' | 'identity'> {
   readonly sinceMs: number;
-  /** Path of its actor, for a link. */
+  /** The path of the instance's actor. */
   readonly path: string;
 }
 
-/** One deployment, and how it ended. */
+/** A deployment and its outcome. */
 export interface DeploymentLine {
   readonly generation: number;
   readonly digest: string;
   readonly version: string;
   readonly strategy: string;
   readonly outcome: 'pending' | 'succeeded' | 'reverted' | 'failed' | 'superseded' | 'stopped';
-  /** Why it ended so: the code can be explained by `mesh explain`. */
+  /** The reason for the outcome. `mesh explain` describes the code. */
   readonly reason: {
     readonly code: string;
     readonly message: string;
@@ -63,72 +65,77 @@ export interface DeploymentLine {
   } | null;
   readonly startedAtMs: number;
   readonly endedAtMs: number | null;
-  /** Who wanted it; null where nobody said so, as for the next two. */
+  /** The user who requested the deployment, or null if unknown. */
   readonly by: string | null;
-  /** `3f2a1bc Mend the cart` */
+  /** Such as `3f2a1bc Fix the cart`, or null if unknown. */
   readonly commit: string | null;
-  /** `new version, MODE set` */
+  /** Such as `new version, MODE set`, or null if unknown. */
   readonly changes: string | null;
-  /** It ended the app. */
+  /** Whether this deployment stopped the app. */
   readonly isStop: boolean;
-  /** Of a rollback: names of settings that are not as they were then. */
+  /** For a rollback, the environment variables that kept their current values. */
   readonly keptSettings: readonly string[];
 }
 
-/** What an app takes and does, over the last ten seconds; null where that does not apply or is not known yet. */
+/**
+ * An app's traffic and resource usage over the last ten seconds. A value is null if it is unknown
+ * or does not apply.
+ */
 export interface UsageLine {
   readonly requestsPerSecond: number | null;
-  /** Answered with a 5xx. */
+  /** Responses with a 5xx status. */
   readonly failuresPerSecond: number | null;
-  /** 95 of 100 requests took no longer. */
+  /** The 95th percentile of the response time. */
   readonly p95Ms: number | null;
-  /** Of one core. */
+  /** 100 is one full core. */
   readonly cpuPercent: number | null;
   readonly memoryBytes: number | null;
 }
 
 /**
- * One value for each ten seconds of the last half an hour, or for each minute in a list of apps; newest last, null
- * where it is not known. Shorter where it was measured for less time.
+ * Samples from the last 30 minutes, newest last: one per ten seconds, or one per minute in the app
+ * list. Missing samples are null, and the series is shorter if measuring began recently.
  */
 export type Series = readonly (number | null)[];
 
-/** How a usage came about. */
+/** The history of each usage value. */
 export type Trend = { readonly [Name in keyof UsageLine]: Series };
 
-/** What an app did and took from a moment on, until the next period. */
+/** An app's traffic and resource usage from `fromMs` until the next period. */
 export interface Period {
   readonly fromMs: number;
-  /** For how long of it the mesh has measured. */
+  /** How much of the period was measured. */
   readonly measuredMs: number;
-  /** Pairs of an address and a User-Agent that were answered with success; beyond 1,000 an estimate. */
+  /**
+   * Distinct address and User-Agent pairs that got a successful response. Estimated above 1,000.
+   */
   readonly visitors: number;
-  /** Successful GETs of anything but pictures, scripts and other files. */
+  /** Successful GETs, excluding images, scripts and other assets. */
   readonly pages: number;
   readonly requests: number;
-  /** Answered with a 4xx. */
+  /** Responses with a 4xx status. */
   readonly clientErrors: number;
-  /** Answered with a 5xx. */
+  /** Responses with a 5xx status. */
   readonly errors: number;
   readonly bytesOut: number;
   readonly p95Ms: number | null;
-  /** The mean, as is the next; null where nothing ran. */
+  /** CPU and memory are means, or null if nothing ran. */
   readonly cpuPercent: number | null;
   readonly memoryBytes: number | null;
-  /** Ends that nobody asked for. */
+  /** The number of unexpected exits. */
   readonly restarts: number;
 }
 
-/** The past of an app on all machines. */
+/** An app's traffic history across all servers. */
 export interface Traffic {
   readonly app: string;
   readonly toMs: number;
-  /** Somebody who came in several periods is one visitor here. */
+  /** A visitor who appears in several periods is counted once. */
   readonly total: Period;
   readonly periods: readonly Period[];
-  /** False where the access log is off, from which visitors and pages are counted. */
+  /** False if the access log is disabled, because visitors and page views are counted from it. */
   readonly countsVisits: boolean;
-  /** Machines whose part is missing. */
+  /** The servers whose data is missing. */
   readonly silent: readonly string[];
 }
 
@@ -136,25 +143,27 @@ export interface VersionDisk {
   readonly digest: string;
   readonly version: string;
   readonly packageBytes: number;
-  /** Unpacked, with the copies of its instances and what they have written there. */
+  /** The unpacked package, plus each instance's copy and the files written there. */
   readonly filesBytes: number;
 }
 
-/** What an app takes of the disks of all machines. Packages and data that several apps share count for each. */
+/**
+ * An app's disk usage across all servers. Shared packages and data count towards every app that
+ * uses them.
+ */
 export interface AppDisk {
   readonly app: string;
   readonly totalBytes: number;
   readonly dataBytes: number;
-  /** Its output, and the log of its requests. */
+  /** The app's output and access log. */
   readonly logsBytes: number;
-  /** All that its history names, newest first. */
+  /** Every version in the deployment history, newest first. */
   readonly versions: readonly VersionDisk[];
 }
 
-/** What an app is for its clients. */
 export type AppKind = 'web' | 'files' | 'tcp' | 'worker' | 'job';
 
-/** What came of the runs of a job. */
+/** A cron job's schedule and recent runs. */
 export interface JobLine {
   readonly schedule: string;
   readonly timeZone: string;
@@ -162,7 +171,7 @@ export interface JobLine {
   /** Newest last, at most 14. */
   readonly runs: readonly {
     readonly startedAtMs: number;
-    /** Null while it runs. */
+    /** Null while the run is in progress. */
     readonly tookMs: number | null;
     readonly isFailed: boolean;
     readonly instance: string;
@@ -172,18 +181,18 @@ export interface JobLine {
   }[];
 }
 
-/** Ends that nobody asked for, within the last ten minutes. */
+/** The unexpected exits of the last ten minutes. */
 export interface FailureLine {
   /** Such as `exited with code 1`. */
   readonly what: string;
   readonly count: number;
   readonly firstMs: number;
   readonly lastMs: number;
-  /** What it last wrote, at most ten lines. */
+  /** The last ten lines of output, at most. */
   readonly logTail: readonly string[];
 }
 
-/** How far the newest deployment is, in instances. */
+/** The progress of the newest deployment, as instance counts. */
 export interface ProgressLine {
   readonly wanted: number;
   readonly started: number;
@@ -194,14 +203,14 @@ export interface ProgressLine {
 export interface WorkloadLine {
   readonly app: string;
   readonly state: AppState;
-  /** Why it is not `running`, in one sentence. */
+  /** One sentence that explains why the state is not `running`. */
   readonly why: string | null;
   readonly kind: AppKind;
   readonly job: JobLine | null;
   readonly failure: FailureLine | null;
-  /** Null unless it is being deployed. */
+  /** Null unless a deployment is in progress. */
   readonly progress: ProgressLine | null;
-  /** Of the plan. */
+  /** This field and the next five come from the current plan. */
   readonly digest: string;
   readonly version: string;
   readonly generation: number;
@@ -210,25 +219,25 @@ export interface WorkloadLine {
   readonly max: number;
   readonly restarts: number;
   readonly serving: number;
-  /** Where people reach it; null where they cannot. */
+  /** The app's address, or null if it accepts no connections. */
   readonly address: string | null;
-  /** Null where nobody measures it. */
+  /** Null if usage is not measured. */
   readonly usage: UsageLine | null;
-  /** Null until it was measured. */
+  /** Null until the first measurement. */
   readonly diskBytes: number | null;
-  /** By the minute. */
+  /** One sample per minute. */
   readonly trend: Pick<Trend, 'requestsPerSecond' | 'failuresPerSecond' | 'p95Ms'> | null;
   readonly instances: readonly InstanceLine[];
   /** Newest first, at most ten. */
   readonly deployments: readonly DeploymentLine[];
 }
 
-/** Something that is wrong, and no state of an app. */
+/** An incident that no app's state shows. */
 export interface TroubleLine {
-  /** Null where it concerns none. */
+  /** Null if the incident does not concern an app. */
   readonly app: string | null;
   readonly text: string;
-  /** What to type next. */
+  /** The command to run next. */
   readonly command: string;
 }
 
@@ -241,24 +250,24 @@ export type WorkloadsView = Offer<{
   readonly nodes: readonly string[];
   /** The servers with their agents. Absent for users who may only see their own apps. */
   readonly servers?: readonly ServerAgents[];
-  /** Machines that do not answer. */
+  /** The names of the unreachable servers. */
   readonly unreachable: readonly string[];
 }>;
 
-/** A line of a log, or what the mesh saw of an instance. */
+/** A line of an app's output, or a lifecycle event of an instance. */
 export interface LogEntry {
   /** Unique within the app. */
   readonly id: string;
   readonly atMs: number;
   readonly instance: string;
-  /** Null where it is not known any more. */
+  /** The agent, or null if it is no longer known. */
   readonly node: string | null;
   readonly text: string;
-  /** Absent for what the app wrote. */
+  /** Absent for the app's own output. */
   readonly ofMesh?: 'good' | 'bad';
 }
 
-/** An end that nobody asked for. */
+/** An unexpected exit. */
 export interface RestartLine {
   readonly atMs: number;
   readonly node: string;
@@ -266,29 +275,29 @@ export interface RestartLine {
   readonly exitCode: number | null;
 }
 
-/** A variable of an app; of a secret only the name is told. */
+/** An environment variable. A secret's value is null. */
 export interface VariableLine {
   readonly name: string;
   readonly value: string | null;
 }
 
-/** The page of one app. */
+/** An app's page. */
 export type AppView = Offer<{
   readonly app: WorkloadLine;
   readonly trend: Trend | null;
-  /** Null until it was measured. */
+  /** Null until the first measurement. */
   readonly disk: AppDisk | null;
-  /** Of the instances, by name. */
+  /** Keyed by instance name. */
   readonly usage: Readonly<Record<string, Pick<UsageLine, 'cpuPercent' | 'memoryBytes'>>>;
   /** Oldest first, at most 100. */
   readonly restarts: readonly RestartLine[];
-  /** Null for somebody who may look at the app, and not at its settings. */
+  /** Null if the user may view the app but not its environment variables. */
   readonly environment: readonly VariableLine[] | null;
-  /** Oldest first, at most 500; null while it is read for the first time. */
+  /** Oldest first, at most 500. Null during the first read. */
   readonly log: readonly LogEntry[] | null;
 }>;
 
-/** Somebody with whom messages are exchanged. */
+/** A gossip peer. */
 export interface PeerLine {
   readonly peer: string;
   readonly state: string;
@@ -296,14 +305,14 @@ export interface PeerLine {
   readonly lastSeenMs: number | null;
 }
 
-/** One end of a connection, as far as it is known. */
+/** One end of a connection. */
 export interface AccessEnd {
   readonly name: string;
-  /** What its certificate says; null where it has none, or where they are many. */
+  /** The identity in its certificate, or null if there is none or more than one. */
   readonly spiffeId: string | null;
 }
 
-/** Somebody who may speak to somebody. */
+/** A connection that the mesh allows. */
 export interface AccessLine {
   readonly from: AccessEnd;
   readonly to: AccessEnd;
@@ -316,41 +325,42 @@ export interface AccessLine {
     | 'TLS'
     | 'nothing';
   /**
-   * `proven` both ends show who they are; `open` anybody may, who reaches it; `broken` they should
-   * and cannot; `silent` nobody does at present.
+   * `proven`: both ends authenticate. `open`: anyone who can reach the target may connect.
+   * `broken`: authentication is required but not possible. `silent`: the connection is currently
+   * unused.
    */
   readonly guard: 'proven' | 'open' | 'broken' | 'silent';
-  /** What follows, in whole sentences. */
+  /** The security implications, in full sentences. */
   readonly meaning: string;
 }
 
-/** Something of which there is only so much. */
+/** The usage of a limited resource. */
 export interface RoomLine {
   readonly usedBytes: number;
   readonly totalBytes: number;
 }
 
-/** What a machine has, and takes. */
+/** A server's capacity and load. */
 export interface MachineLoad {
   readonly cores: number;
-  /** Of all cores; null until it was measured. */
+  /** 100 is all cores. Null until the first measurement. */
   readonly cpuPercent: number | null;
   readonly memory: RoomLine;
-  /** Where the mesh keeps its state. */
+  /** The file system of the state directory. */
   readonly disk: RoomLine | null;
   readonly upSinceMs: number;
-  /** Every ten seconds. */
+  /** CPU usage, sampled every ten seconds. */
   readonly trend: Series;
 }
 
 export interface MachineLine {
   readonly name: string;
-  /** Null for a mesh on one machine. */
+  /** Null for a single-server mesh. */
   readonly address: string | null;
   readonly nodes: readonly string[];
-  /** Null where it does not answer. */
+  /** Null if the server is unreachable. */
   readonly load: MachineLoad | null;
-  /** When it stopped answering, as far as this machine saw it. */
+  /** When this server first found it unreachable. */
   readonly lostSinceMs: number | null;
   readonly apps: readonly {
     readonly app: string;
@@ -360,18 +370,18 @@ export interface MachineLine {
   }[];
 }
 
-/** The machines of a mesh that has several. */
+/** The servers of a multi-server mesh. */
 export interface Members {
-  /** The one that serves the page. */
+  /** The server that hosts this dashboard. */
   readonly here: string;
   readonly machines: readonly { readonly name: string; readonly nodes: readonly string[] }[];
-  /** What is wrong with them, and what is not known of them, in sentences. */
+  /** Warnings about failing servers and missing data, as sentences. */
   readonly notes: readonly string[];
 }
 
-/** The Nodes page. */
+/** The Servers page. */
 export type MeshView = Offer<{
-  /** Those that do not answer first. */
+  /** Unreachable servers come first. */
   readonly machines: readonly MachineLine[];
   readonly version: string;
   readonly pid: number;
@@ -381,10 +391,10 @@ export type MeshView = Offer<{
   readonly startedAtMs: number;
   readonly coordinator: Offer<CoordinatorView>;
   readonly certificates: Offer<{ readonly rows: readonly CertificateView[] }>;
-  /** Who may speak to whom, from the clients inwards. */
+  /** The allowed connections, from the clients inwards. */
   readonly access: Offer<{
     readonly rows: readonly AccessLine[];
-    /** Apps beyond those that are shown. */
+    /** The number of apps omitted from `rows`. */
     readonly hiddenApps: number;
   }>;
   readonly peers: Offer<{ readonly rows: readonly PeerLine[] }>;
@@ -399,21 +409,24 @@ export type MessagesView = Offer<{
   readonly privateRows: readonly FeedMessage[];
 }>;
 
-/** How often a walk of the model, or the specs, took each transition. */
+/** How often model-based tests or specs took each transition. */
 export type CoverageView = Offer<{
   readonly machine: string;
-  /** Whether it is of the chart as it is now; of another one, ids may mean something else. */
+  /**
+   * Whether coverage was measured on the current statechart. If not, the ids may refer to other
+   * transitions.
+   */
   readonly isCurrent: boolean;
   readonly covered: number;
   readonly total: number;
   readonly transitions: readonly {
-    /** As in the chart. */
+    /** The transition's id in the statechart. */
     readonly id: string;
     readonly count: number;
   }[];
 }>;
 
-/** What can be followed on the socket, and is there at `GET /api/…`. */
+/** The views that are available both over the WebSocket and at `GET /api/…`. */
 export interface Views {
   readonly workloads: WorkloadsView;
   readonly [app: `app/${string}`]: AppView;
@@ -423,17 +436,17 @@ export interface Views {
 
 export type ViewName = keyof Views;
 
-/** Mail of a keyed actor, without secrets. */
+/** A message to a keyed actor, with secrets redacted. */
 export interface LetterLine extends Omit<LetterView, 'event'> {
   readonly event: string;
   readonly detail: string;
-  /** Why it is a dead letter. */
+  /** Why the message became a dead letter. */
   readonly reason?: string;
 }
 
 export type ClusterView = Offer<
   Omit<ClusterOverview, 'mail' | 'deadLetters'> & {
-    /** Of the process that serves the page. */
+    /** The id of the process that hosts this inspector. */
     readonly node: number | null;
     readonly mail: { readonly count: number; readonly rows: readonly LetterLine[] };
     readonly deadLetters: { readonly count: number; readonly rows: readonly LetterLine[] };
@@ -442,19 +455,19 @@ export type ClusterView = Offer<
   }
 >;
 
-/** What a recording says of itself. */
+/** A recording's metadata. */
 export interface RecordingInfo {
   readonly title: string;
   readonly startedAtMs: number;
   readonly endedAtMs: number;
-  /** Numbers of log lines: `at` is one of them. */
+  /** The range of log sequence numbers that `at` can select. */
   readonly firstSeq: number;
   readonly lastSeq: number;
-  /** Why it ended; `torn` when its end is missing. */
+  /** Why the recording ended, or `torn` if the file is truncated. */
   readonly end: string;
 }
 
-/** The answer to a recording that was given to the server; the last two given are kept. */
+/** The response to uploading a recording. The server keeps the last two uploads. */
 export interface OpenedRecording {
   readonly id: string;
   readonly recording: RecordingInfo;

@@ -1,4 +1,4 @@
-/** What the inspector's page and its server say to each other. All of it is plain JSON. */
+/** The JSON types exchanged between the inspector's UI and its server. */
 import type { AppChanges } from './app-changes.ts';
 import type { KeyedActorView } from '../../../supervisor/cluster/cluster.types.ts';
 import type { RecordingInfo, ViewName, Views } from './views.types.ts';
@@ -11,25 +11,25 @@ export type Json =
   | readonly Json[]
   | { readonly [key: string]: Json };
 
-/** One line of the supervision tree. */
+/** One row of the supervision tree. */
 export interface ActorRow {
   readonly path: string;
-  /** Last part of the path. */
+  /** The last segment of the path. */
   readonly id: string;
-  /** What people call it, where that is not its id: the effect that a machine invoked. */
+  /** The display name, if it differs from the id, such as the name of an invoked effect. */
   readonly label?: string;
-  /** Path of what it stands below; null for the root. */
+  /** The parent's path, or null for the root. */
   readonly parent: string | null;
-  /** `own`: a machine made it itself. */
+  /** `own` is an actor that a state machine spawned or invoked. */
   readonly kind: 'supervisor' | 'worker' | 'own';
-  /** Key of its chart; null where its logic is no machine. */
+  /** The key of its statechart, or null if the actor is not a state machine. */
   readonly machine: string | null;
   readonly state: string;
   readonly status: string;
   readonly restarts: number;
-  /** Events that it has handled since the recording began. */
+  /** The number of events handled since recording began. */
   readonly events: number;
-  /** When it took its status, in milliseconds since the epoch. */
+  /** When the status last changed, in milliseconds since the epoch. */
   readonly sinceMs: number;
 }
 
@@ -44,50 +44,50 @@ export type LogKind =
   | 'timer'
   | 'audit';
 
-/** One line of the event log. */
+/** One row of the event log. */
 export interface LogRow {
-  /** Counts up; a gap is a loss. */
+  /** An increasing sequence number. A gap means that rows were lost. */
   readonly seq: number;
   readonly atMs: number;
   readonly kind: LogKind;
   readonly path: string;
-  /** Path of the sender, where it is an actor. */
+  /** The sender's path, if the sender is an actor. */
   readonly source?: string;
-  /** Type of the event, or what happened. */
+  /** The event type, or a description of what happened. */
   readonly text: string;
-  /** The same in words, where they differ: `error(sendMail)`. */
+  /** A readable name, if it differs from `text`, such as `error(sendMail)`. */
   readonly name?: string;
-  /** The data of the event, or the reason, in one line and without secrets. */
+  /** The event's payload or the reason, on one line and with secrets redacted. */
   readonly detail?: string;
-  /** When the timer that was set fires. */
+  /** For a new timer, the time at which it fires. */
   readonly dueAtMs?: number;
-  /** The state that came of it. */
+  /** The resulting state. */
   readonly state?: string;
-  /** The guard that stood in the way: the event changed nothing. */
+  /** The guard that blocked the event. */
   readonly refusedBy?: string;
 }
 
-/** An event that a machine may take in its present state. */
+/** An event that a machine has a transition for in its current state. */
 export interface Accepted {
   readonly event: string;
   readonly isEnabled: boolean;
-  /** The guard that is false. */
+  /** The guard that currently blocks the event. */
   readonly guard?: string;
 }
 
 /** One step of an actor. */
 export interface Step extends Pick<LogRow, 'name' | 'detail'> {
-  /** Of the log line of its event. */
+  /** The sequence number of the event's log row. */
   readonly seq: number;
   readonly atMs: number;
   readonly event: string;
-  /** Ids of the chart's states. */
+  /** The ids of the active states. */
   readonly active: readonly string[];
-  /** Ids of the chart's transitions that this step took, in their order; those by `always`, too. */
+  /** The ids of the transitions taken, in order, including `always` transitions. */
   readonly taken: readonly string[];
-  /** The guard that stood in the way: nothing was taken. */
+  /** The guard that blocked the event. */
   readonly refusedBy?: string;
-  /** Secrets are replaced, and what is too long is cut. */
+  /** Secrets are redacted and long values are truncated. */
   readonly context: Json;
 }
 
@@ -115,7 +115,7 @@ export interface SupervisorDetails {
   readonly exits: readonly ChildExit[];
 }
 
-/** An actor in full; sent again with each change while it is watched. */
+/** An actor's details. They are resent on every change while the actor is watched. */
 export interface ActorDetails {
   readonly path: string;
   readonly incarnation: number;
@@ -125,9 +125,12 @@ export interface ActorDetails {
   readonly tags: readonly string[];
   readonly accepts: readonly Accepted[];
   readonly context: Json;
-  /** The last ones, oldest first; more are kept while somebody watches. */
+  /** The most recent steps, oldest first. More are kept while the actor is watched. */
   readonly steps: readonly Step[];
-  /** Of a keyed actor that is not awake in this process: all of this is from its last commit. */
+  /**
+   * Present for a keyed actor that is not awake in this process. All details then come from its
+   * last commit.
+   */
   readonly saved?: KeyedActorView;
   /** Present for a running supervisor, except in a recording. */
   readonly supervisor?: SupervisorDetails;
@@ -138,7 +141,7 @@ export interface ActorDetails {
   readonly timers?: readonly { readonly event: string; readonly dueAtMs: number }[];
 }
 
-/** One machine definition, and how many actors stand in each of its states. */
+/** A machine definition and the number of actors in each of its states. */
 export interface MachineRow {
   readonly key: string;
   readonly name: string;
@@ -146,56 +149,59 @@ export interface MachineRow {
   readonly standing: Readonly<Record<string, number>>;
 }
 
-/** Whose session it is, on a page at a host of its own. */
+/** The logged-in user of a dashboard on its own hostname. */
 export interface LoggedIn {
   readonly name: string;
-  /** Apps that he may look at; null: all. */
+  /** The apps that the user may view, or null for all. */
   readonly apps: readonly string[] | null;
-  /** Whether he may do everything, and is shown more than apps. */
+  /** Whether the user is an administrator, who also sees servers and actors. */
   readonly seesAll: boolean;
   readonly passkeys: readonly { readonly id: string; readonly createdAtMs: number }[];
 }
 
 export type ServerMessage =
-  /** First, and after a resume that came too late: everything. */
+  /** The full state. It is sent first, and after a resume whose cursor is too old. */
   | {
       readonly type: 'all';
       readonly title: string;
       /** Whether events may be sent to actors. */
       readonly canSend: boolean;
-      /** Whether apps may be changed. Default: as `canSend`. */
+      /** Whether apps may be changed. Defaults to `canSend`. */
       readonly canChange?: boolean;
-      /** Whether there is more to see than apps. Default true. */
+      /** Whether the user may see more than apps. Default true. */
       readonly seesAll?: boolean;
-      /** There are apps to look at; absent for a recording. */
+      /** Whether the tree is a mesh with apps. Absent for a recording. */
       readonly hasMesh?: boolean;
-      /** There are keyed actors. */
+      /** Whether the tree has keyed actors. */
       readonly hasCluster?: boolean;
       readonly cursor: number;
       readonly actors: readonly ActorRow[];
       readonly log: readonly LogRow[];
-      /** These are rows of a recording: nothing of it is live, and `at` moves in it. */
+      /** Present if the rows come from a recording. Seek in it with `at`. */
       readonly recording?: RecordingInfo;
     }
-  /** What has changed since the cursor before; ten times a second at most. */
+  /** The changes since the previous cursor, sent at most ten times a second. */
   | {
       readonly type: 'delta';
       readonly cursor: number;
       readonly actors: readonly ActorRow[];
       readonly gone: readonly string[];
       readonly log: readonly LogRow[];
-      /** The moment of the recording that the rows are of now; its log came with `all`. */
+      /**
+       * In a recording, the position that the rows now reflect. The log was already sent with
+       * `all`.
+       */
       readonly at?: number;
     }
   | { readonly type: 'details'; readonly details: ActorDetails }
-  /** The watched path has no actor now, or `why` says why it could not be read. */
+  /** There is no actor at the watched path, or it could not be read for the reason in `why`. */
   | { readonly type: 'absent'; readonly path: string; readonly why?: string }
   | { readonly type: 'sent'; readonly path: string; readonly event: string; readonly ok: boolean }
   | { readonly type: 'pong' }
   | { readonly type: 'refused'; readonly code: string; readonly message: string }
-  /** Of the list of apps, since it was told last. */
+  /** The changes to the app list since it was last sent. */
   | { readonly type: 'apps'; readonly changes: AppChanges }
-  /** A followed view, at once and after each change. */
+  /** A followed view, sent immediately and after each change. */
   | {
       readonly [Name in ViewName]: {
         readonly type: 'view';
@@ -205,22 +211,28 @@ export type ServerMessage =
     }[ViewName];
 
 export type ClientMessage =
-  /** Go on after this cursor; 0 for everything. The first message. `only`: no actors but those that keep these apps. */
+  /**
+   * The first message. It resumes after `cursor`, or requests everything with 0. `only` limits the
+   * rows to the actors of these apps.
+   */
   | {
       readonly type: 'resume';
       readonly cursor: number;
       readonly only?: readonly string[] | undefined;
     }
-  /** Answered by the runtime itself, so not by one that stands still. */
+  /** The runtime's main thread answers pings, so a frozen runtime does not. */
   | { readonly type: 'ping' }
   | { readonly type: 'watch'; readonly path: string | null }
-  /** Tell this view from now on, and no other. `takesChanges`: the list of apps may come as what has changed. */
+  /**
+   * Subscribes to a view, replacing the previous subscription. With `takesChanges`, the app list
+   * may be sent as diffs.
+   */
   | {
       readonly type: 'follow';
       readonly view: ViewName | null;
       readonly takesChanges?: boolean | undefined;
     }
-  /** Only of a recording: go to the moment after this log line; null for its end. */
+  /** Seeks to just after this log row in a recording, or to the end with null. */
   | { readonly type: 'at'; readonly seq: number | null }
   | {
       readonly type: 'send';

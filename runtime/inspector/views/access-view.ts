@@ -1,18 +1,19 @@
 /**
- * Who may speak to whom, told from what is there: endpoints, certificates, and the manifest in force.
- * What is said of an app's own port is what the edge does, and what the spore's manifest declares.
+ * Describes the allowed connections, based on the endpoints, the certificates and the current
+ * manifest. For an app's own port, it reports what the edge does and what the package's manifest
+ * declares.
  */
 import { appIdentity } from '../../coordinator/app-identity.ts';
 import type { CoordinatorView, PolicyEntry } from '../../coordinator/coordinator-view.ts';
 import type { AppStatus, CertificateView } from '../../workload/mesh-status.ts';
 import type { AccessLine } from '../ui/views.types.ts';
 
-/** Apps on one page. */
+/** The most apps to list. */
 export const ACCESS_APPS_MAX = 100;
-/** Names in one sentence. */
+/** The most names to list in one sentence. */
 const NAMES_MAX = 4;
 
-/** What the lines are told from. */
+/** The input of `accessLines`. */
 export interface AccessFacts {
   readonly edgeUrl: string;
   readonly apps: readonly Pick<AppStatus, 'app' | 'plan' | 'endpoints'>[];
@@ -21,7 +22,10 @@ export interface AccessFacts {
   readonly coordinator: CoordinatorView | undefined;
 }
 
-/** The lines in the order of a request's way: clients, edge, apps, Coordinator, owners. */
+/**
+ * Returns the connections in the order that a request travels: clients, edge, apps, Coordinator,
+ * owners.
+ */
 export function accessLines(facts: AccessFacts): readonly AccessLine[] {
   const { certificates, coordinator } = facts;
   const apps = facts.apps.toSorted((a, b) => (a.app < b.app ? -1 : 1)).slice(0, ACCESS_APPS_MAX);
@@ -52,7 +56,10 @@ function clientsLine(edgeUrl: string): AccessLine {
 const isLoopback = (host: string): boolean =>
   host === 'localhost' || host === '[::1]' || /^127\.\d+\.\d+\.\d+$/.test(host);
 
-/** The edge and one app; while one replaces the other, plain instances and such with TLS serve both. */
+/**
+ * The connection from the edge to an app. During a rollout, plain HTTP and TLS instances may serve
+ * side by side.
+ */
 function appLine(
   { app, endpoints }: AccessFacts['apps'][number],
   certificates: readonly CertificateView[],
@@ -87,7 +94,7 @@ function appLine(
   return { ...line, over: 'mutual TLS', guard: 'proven', meaning };
 }
 
-/** Instances among each other; without one that asked for a certificate there is nothing to say. */
+/** The connections between instances. Omitted if no instance has requested a certificate. */
 function instancesLine(
   certificates: readonly CertificateView[],
   apps: AccessFacts['apps'],
@@ -119,7 +126,7 @@ function heldText(holders: readonly CertificateView[], secure: readonly string[]
     : `${held}. Who shows one is to be served by ${listed(secure)}, and nobody else.`;
 }
 
-/** `2 of hello and 1 of shop`. */
+/** Formats instance counts: `2 of hello and 1 of shop`. */
 function perApp(holders: readonly CertificateView[]): string {
   const counts = new Map<string, number>();
   for (const { app } of holders) counts.set(app ?? '', (counts.get(app ?? '') ?? 0) + 1);
@@ -160,7 +167,7 @@ its manifests: nothing of them is secret.`,
 const addressOf = ({ host, port }: { readonly host: string; readonly port: number }): string =>
   `${host.includes(':') ? `[${host}]` : host}:${port}`;
 
-/** Who is given a certificate, and which app that runs is given none. */
+/** Describes which identities get a certificate and which running apps do not. */
 function certificatesFor(
   { generation, policies, policyCount }: CoordinatorView,
   apps: AccessFacts['apps'],
@@ -170,7 +177,7 @@ function certificatesFor(
       guard: 'silent',
       meaning: 'It has no state in memory, so nobody is given a certificate.',
     };
-  // Of policies that are not shown nothing is known.
+  // The list of policies is truncated, so apps without a policy cannot be identified.
   if (policies.length < policyCount)
     return {
       guard: 'proven',

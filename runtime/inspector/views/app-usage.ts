@@ -1,19 +1,24 @@
-/** What apps take and do, from the differences of what is counted. */
+/**
+ * Computes each app's request rates and resource usage from the differences between counter
+ * samples.
+ */
 import type { AppCountersSnapshot } from '../../edge/telemetry.ts';
 import type { GroupUsage } from '../../workload/process/usage.ts';
 import type { UsageLine } from '../ui/views.types.ts';
 
-/** One look at an app. */
+/** One sample of an app's counters. */
 export interface AppSample {
-  /** Undefined where the edge has counted nothing for it. */
+  /** Undefined if the edge has no counters for the app. */
   readonly counters: AppCountersSnapshot | undefined;
-  /** Of its process groups, by the pid of the leader. */
+  /** The usage of each process group, keyed by the leader's pid. */
   readonly processes: ReadonlyMap<number, GroupUsage>;
 }
 
-/** How far back rates look: long enough for a slow visitor, short enough to follow a change. */
+/**
+ * The window for rates: long enough to include sparse traffic, and short enough to follow changes.
+ */
 const WINDOW_MS = 10_000;
-/** Two looks that are closer say nothing. */
+/** Samples closer together than this give no meaningful rate. */
 const SPACING_MS = 900;
 const PERCENTILE = 0.95;
 
@@ -23,12 +28,15 @@ export class AppUsage {
   readonly #windowMs: number;
   #looks: readonly Look[] = [];
 
-  /** Default: ten seconds. */
+  /** The window defaults to ten seconds. */
   constructor(windowMs = WINDOW_MS) {
     this.#windowMs = windowMs;
   }
 
-  /** Takes in a look, on a monotonic clock; what each app did since the oldest one within the window. */
+  /**
+   * Adds a sample and returns each app's usage since the oldest sample in the window. `atMs` is
+   * monotonic.
+   */
   since(atMs: number, apps: ReadonlyMap<string, AppSample>): ReadonlyMap<string, UsageLine> {
     const kept = this.#looks.filter((look) => atMs - look.atMs <= this.#windowMs);
     const [oldest] = kept;
@@ -73,7 +81,9 @@ const NOTHING: UsageLine = {
   memoryBytes: null,
 };
 
-/** Of groups that were there before: what began meanwhile is counted from the next look on. */
+/**
+ * Counts only process groups that are in both samples. A new group is counted from the next sample.
+ */
 const cpuBetween = (
   before: ReadonlyMap<number, GroupUsage>,
   now: ReadonlyMap<number, GroupUsage>,
@@ -92,7 +102,10 @@ function percentileSince(
   return percentileOf(boundsMs, news);
 }
 
-/** The 95th. Within its bucket the place is interpolated, as Prometheus does. Null without requests. */
+/**
+ * Returns the 95th percentile, interpolated within its bucket as in Prometheus. Null if there were
+ * no requests.
+ */
 export function percentileOf(
   boundsMs: readonly number[],
   counts: readonly number[],
@@ -102,7 +115,7 @@ export function percentileOf(
   let passed = 0;
   for (const [at, count] of counts.entries()) {
     const [from, to] = [boundsMs[at - 1] ?? 0, boundsMs[at]];
-    // The last bucket has no end.
+    // The last bucket has no upper bound.
     if (to === undefined) return from;
     if (passed + count >= wanted) return from + (to - from) * ((wanted - passed) / count);
     passed += count;

@@ -10,7 +10,7 @@ const RESTARTS_MAX = 100;
 const LOG_ENTRIES_MAX = 500;
 const VARIABLES_MAX = 200;
 
-/** One app in full; `log` gives the lines of its instances. */
+/** Builds an app's page. `log` returns the output of its instances. */
 export async function appView(
   source: MeshSource,
   name: string,
@@ -54,7 +54,7 @@ const restartLine = ({ atMs, node, version, reason }: InstanceEvent): RestartLin
   exitCode: reason?.exitCode ?? null,
 });
 
-/** Of a secret only the name leaves the runtime; what looks like one is treated as one. */
+/** Omits the values of secrets, and of variables that look like secrets. */
 function variables(
   env: Readonly<Record<string, string>>,
   secrets: readonly string[],
@@ -70,7 +70,7 @@ function variables(
   return lines.toSorted((a, b) => (a.name < b.name ? -1 : 1)).slice(0, VARIABLES_MAX);
 }
 
-/** What instances wrote, and in between what became of them. */
+/** Merges the instances' output with their lifecycle events, in time order. */
 function entries(
   lines: readonly AppLogLine[],
   events: readonly InstanceEvent[],

@@ -1,4 +1,4 @@
-/** Keyed actors as their journal has them: also those that sleep, or run in another process. */
+/** Reads keyed actors from their journal, including those that are asleep or in another process. */
 import type { KeyedActorView, LetterView, Tree } from '../../../supervisor/index.ts';
 import { machineOfSnapshot, type ChartRegistry } from '../recorder/chart-registry.ts';
 import { factsOf } from '../recorder/recorder.ts';
@@ -6,7 +6,7 @@ import { payloadOf, shown } from '../recorder/redact.ts';
 import type { ClusterView, LetterLine } from '../ui/views.types.ts';
 import type { ActorDetails } from '../ui/wire.types.ts';
 
-/** Actors in one answer; a longer text finds the others. */
+/** The most actors per response. A longer search prefix finds the rest. */
 const FOUND_MAX = 50;
 
 const lineOf = ({ event, reason, ...letter }: LetterView & { reason?: string }): LetterLine => ({
@@ -21,7 +21,10 @@ const redacted = (actor: KeyedActorView): KeyedActorView => ({
   heldReason: actor.heldReason && (shown(actor.heldReason) as string),
 });
 
-/** With the actors whose key or path starts with `text`. MESH_ERR_CLUSTER_UNAVAILABLE. */
+/**
+ * Builds the Cluster page with the actors whose key or path starts with `text`. Throws
+ * MESH_ERR_CLUSTER_UNAVAILABLE.
+ */
 export async function clusterView({ cluster }: Tree, text: string): Promise<ClusterView> {
   if (cluster === undefined)
     return {
@@ -48,7 +51,7 @@ export async function clusterView({ cluster }: Tree, text: string): Promise<Clus
   };
 }
 
-/** The last commit of a keyed actor, which is not woken for it. MESH_ERR_CLUSTER_UNAVAILABLE. */
+/** Reads a keyed actor's last commit without waking it. Throws MESH_ERR_CLUSTER_UNAVAILABLE. */
 export async function savedDetails(
   tree: Tree,
   path: string,
@@ -58,7 +61,7 @@ export async function savedDetails(
   const [saved] = await tree.cluster.find(path, 1);
   if (saved?.path !== path) return undefined;
   const snapshot = await tree.read(path).catch((error: unknown) => {
-    // The record of a held actor usually does not fit the machine; its reason is shown instead.
+    // A suspended actor's snapshot usually does not match its machine, so show the reason instead.
     if (saved.heldReason === null) throw error;
     return undefined;
   });

@@ -8,14 +8,14 @@ import {
 import type { PeerLine } from '../ui/views.types.ts';
 import type { MeshSource } from './mesh-source.types.ts';
 
-/** Newest messages that are asked for. */
+/** How many of the newest messages to read. */
 const MESSAGES_ASKED = 500;
 
-/** Loaded when somebody first looks: it brings all of gossip's cryptography along. */
+/** Imported on first use, because it loads all of gossip's cryptography. */
 const runningPeer = async (home: string) =>
   (await import('../../gossip/peer/control-socket.ts')).runningPeer(home);
 
-/** What the peer of a state folder shows, while one runs there. */
+/** Reads the messages, contacts and relay status of the peer in a state directory. */
 export const gossipOf = (
   home: string,
   meshId = 'mesh',

@@ -5,7 +5,7 @@ import { ACCESS_APPS_MAX, accessLines } from './access-view.ts';
 import type { MeshSource, MeshUsage } from './mesh-source.types.ts';
 import { usageOfAll } from './usage-history.ts';
 
-/** Messages on one page; `mesh gossip` has them all. */
+/** The most messages to show. `mesh msg ls` can list the rest. */
 const MESSAGES_MAX = 500;
 
 const missing = (why: string, hint: string): Offer<never> => ({ available: false, why, hint });
@@ -23,7 +23,9 @@ const NO_GOSSIP = missing(
   'Run `mesh peer start` with the same state folder.',
 );
 
-/** Coordinator, certificates, peers and relay; one that fails says so, and the others are shown. */
+/**
+ * Builds the Servers page. A section that fails shows its error, and the others are still shown.
+ */
 export async function meshPage(source: MeshSource): Promise<MeshView> {
   const asked = ask(source);
   const [{ startedAt, ...facts }, machines, coordinator, certificates, access, peers, relay] =
@@ -49,7 +51,7 @@ const machinesOf = async (
   return usage ? machineLines(usage, await apps) : [];
 };
 
-/** What more than one part of the page is told from is asked for once. */
+/** Fetches the data that several sections share only once. */
 const ask = (source: MeshSource) => ({
   info: answerOf(() => source.info()),
   apps: answerOf(() => source.apps()),
@@ -57,10 +59,10 @@ const ask = (source: MeshSource) => ({
   certificates: answerOf(() => source.certificates?.()),
 });
 
-/** What throws at once rejects as well. */
+/** Turns a synchronous throw into a rejection. */
 const answerOf = async <Value>(question: () => Value): Promise<Awaited<Value>> => await question();
 
-/** Where a part fails nothing is guessed: there is no line then, and the page says why. */
+/** If any input fails, the section shows the error rather than guessing from partial data. */
 async function accessOf(asked: ReturnType<typeof ask>) {
   const [{ edgeUrl }, apps, certificates = [], coordinator] = await Promise.all([
     asked.info,
@@ -85,7 +87,7 @@ export const messagesView = (source: MeshSource): Promise<MessagesView> =>
     );
   });
 
-/** A peer that has met nobody, and heard nothing, is one all the same. */
+/** An empty list is still available, because a peer may have no contacts yet. */
 const allOf = <Row>(rows: readonly Row[] | undefined) => rows && { rows };
 
 const rowsOf = <Row>(rows: readonly Row[] | undefined) => (rows?.length ? { rows } : undefined);
@@ -110,7 +112,7 @@ async function tried<Body extends object>(
   }
 }
 
-/** Each machine with what runs on it; those that do not answer first. */
+/** Returns each server with its apps, unreachable servers first. */
 function machineLines(
   { machines, instances }: MeshUsage,
   apps: readonly AppStatus[],

@@ -1,4 +1,4 @@
-/** Where the pages beside the tree come from; each part that is missing is named on its page. */
+/** The dashboard's data source. The dashboard reports each missing optional part as unavailable. */
 import type { AnyStateMachine } from 'xstate';
 import type { CoordinatorView } from '../../coordinator/coordinator-view.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
@@ -20,13 +20,13 @@ import type {
   UsageLine,
 } from '../ui/views.types.ts';
 
-/** What the package of an app says of it. */
+/** The fields of an app's manifest that the dashboard uses. */
 export interface AppManifest {
   readonly kind: AppKind;
   readonly env: Readonly<Record<string, string>>;
 }
 
-/** A machine of the mesh; without a load it does not answer. */
+/** A server of the mesh. `load` is null if the server is unreachable. */
 export interface MachineState {
   readonly name: string;
   readonly address: string | null;
@@ -35,24 +35,24 @@ export interface MachineState {
   readonly lostSinceMs: number | null;
 }
 
-/** What is taken on all machines that answer. */
+/** The resource usage of all reachable servers. */
 export interface MeshUsage {
-  /** This machine's first. */
+  /** This server comes first. */
   readonly machines: readonly MachineState[];
   readonly apps: ReadonlyMap<string, UsageLine>;
-  /** By name. */
+  /** Keyed by instance name. */
   readonly instances: ReadonlyMap<string, UsageLine>;
 }
 
-/** A mesh, as far as the inspector asks it. A tree that is no mesh has none. */
+/** The mesh operations that the inspector uses. A tree that is not a mesh has no source. */
 export interface MeshSource {
   info(): Promise<MeshInfo>;
   apps(): Promise<readonly AppStatus[]>;
-  /** MESH_ERR_FABRIC_UNKNOWN_APP. */
+  /** Rejects with MESH_ERR_FABRIC_UNKNOWN_APP. */
   status(app: string): Promise<AppStatus>;
   /**
-   * To `generation`, by default the last succeeded one with another digest. `by`, here and below: whose doing it is,
-   * where it is not that of somebody on this machine.
+   * Rolls back to `generation`, by default the last successful one with another digest. In this and
+   * the next methods, `by` is the logged-in user, and is omitted for local access.
    */
   rollback(app: string, generation?: number, by?: string, since?: string): Promise<Plan>;
   restart(app: string, by?: string, since?: string): Promise<Plan>;
@@ -62,12 +62,12 @@ export interface MeshSource {
     since?: string,
   ): Promise<Plan>;
   stopApp(app: string, by?: string, since?: string): Promise<Plan>;
-  /** Variables that were set for an app, and names of its secrets. */
+  /** Returns an app's environment variables and the names of its secrets. */
   settings(app: string): Promise<{
     readonly env: Readonly<Record<string, string>>;
     readonly secrets: readonly string[];
   }>;
-  /** Of a published digest; undefined where it cannot be read. */
+  /** Returns the manifest of a published package, or undefined if it cannot be read. */
   manifest?(digest: Digest): Promise<AppManifest | undefined>;
   /** Undefined if the app is not a job, is stopped, or cannot be read. */
   jobLine?(app: string): Promise<JobLine | undefined>;
@@ -75,27 +75,33 @@ export interface MeshSource {
   startJob?(app: string): Promise<string>;
   /** The built-in state machines, whether or not they are running. */
   machines?(): Promise<readonly AnyStateMachine[]>;
-  /** On this machine, oldest first. */
+  /** Returns the app's instance events on this server, oldest first. */
   events?(app: string): readonly InstanceEvent[];
-  /** Follows the logs until it is closed. */
+  /** Follows the app's logs until the result is closed. */
   openLog?(app: string): Pick<AppLog, 'lines' | 'close'>;
-  /** What is wrong beside the states of apps, such as a disk that is full. */
+  /** Returns the incidents that no app's state shows, such as a full disk. */
   troubles?(): Promise<readonly TroubleLine[]>;
   usage?(): Promise<MeshUsage>;
-  /** Null where nothing was measured. */
+  /** Null if there are no samples. */
   trend?(app: string): Trend | null;
-  /** As it was measured last; asking has it measured again. */
+  /** Returns the last measurement and triggers a new one. */
   disk?(app: string): AppDisk | undefined;
-  /** In periods that begin at these moments. MESH_ERR_FABRIC_UNKNOWN_APP. */
+  /**
+   * Returns the traffic in periods that start at `startsMs`. Rejects with
+   * MESH_ERR_FABRIC_UNKNOWN_APP.
+   */
   traffic?(app: string, startsMs: readonly number[]): Promise<Traffic>;
-  /** Null for a mesh on one machine. */
+  /** Null for a single-server mesh. */
   members?(): Promise<Members | null>;
-  /** Where the inspector of another machine can be opened from this one, once. */
+  /** Returns a one-time URL at which this server can open another server's inspector. */
   inspectorOf?(machine: string): Promise<string>;
-  /** Undefined where none belongs to this mesh. */
+  /** Undefined if the mesh has no Coordinator. */
   coordinator?(): Promise<CoordinatorView | undefined>;
   certificates?(): Promise<readonly CertificateView[]>;
-  /** Newest first. Undefined if there is no message store; the next two, if no peer is running. */
+  /**
+   * Newest first, or undefined if there is no message store. `peers` and `relay` return undefined
+   * if no peer is running.
+   */
   messages?(): Promise<readonly FeedMessage[] | undefined>;
   peers?(): Promise<readonly PeerLine[] | undefined>;
   relay?(): Promise<{ readonly address: string; readonly state: string } | undefined>;

@@ -1,12 +1,12 @@
-/** How the usage of apps came about: a sample every ten seconds, for half an hour. */
+/** Keeps 30 minutes of each app's usage, sampled every ten seconds. */
 import type { Series, Trend, UsageLine } from '../ui/views.types.ts';
 
-/** Between two samples. */
+/** The sampling interval. */
 export const SAMPLE_MS = 10_000;
 const SAMPLES_MAX = 180;
 const SAMPLES_PER_MINUTE = 6;
 
-/** Values in the order of their time; where nobody measured there are nulls. */
+/** Samples in time order. Missed samples are null. */
 export class SampleRing {
   #values: (number | null)[] = [];
   #lastMs = Number.NaN;
@@ -15,7 +15,7 @@ export class SampleRing {
     return this.#values;
   }
 
-  /** On a monotonic clock. */
+  /** `atMs` is monotonic. */
   add(atMs: number, value: number | null): void {
     const missed = Math.round((atMs - this.#lastMs) / SAMPLE_MS) - 1;
     for (let count = Math.min(missed, SAMPLES_MAX); count > 0; count--) this.#values.push(null);
@@ -40,7 +40,7 @@ const NAMES = Object.keys(newRings()) as readonly (keyof UsageLine)[];
 export class UsageHistory {
   #apps = new Map<string, Rings>();
 
-  /** Those that are not in it any more are forgotten. */
+  /** Adds a sample, and drops the history of apps that are not in it. */
   add(atMs: number, usage: ReadonlyMap<string, UsageLine>): void {
     this.#apps = new Map([...usage.keys()].map((app) => [app, this.#apps.get(app) ?? newRings()]));
     for (const [app, rings] of this.#apps)
@@ -61,7 +61,7 @@ export class UsageHistory {
 const trendOf = (of: (name: keyof UsageLine) => Series): Trend =>
   Object.fromEntries(NAMES.map((name) => [name, of(name)])) as unknown as Trend;
 
-/** The mean of each minute, counted back from now. */
+/** Returns the mean of each minute, counting back from the newest sample. */
 export function byMinute(series: Series): Series {
   const minutes: (number | null)[] = [];
   for (let end = series.length; end > 0; end -= SAMPLES_PER_MINUTE)
@@ -75,7 +75,10 @@ function meanOf(series: Series): number | null {
   return known.length === 0 ? null : rounded(sum / known.length);
 }
 
-/** Three digits: more are not seen, and would be sent again and again. */
+/**
+ * Rounds to three significant digits. More would not be displayed, and would cause needless
+ * updates.
+ */
 const rounded = (value: number): number => Number(value.toPrecision(3));
 
 export const roundedUsage = (usage: UsageLine): UsageLine =>
@@ -83,7 +86,7 @@ export const roundedUsage = (usage: UsageLine): UsageLine =>
     NAMES.map((name) => [name, usage[name] === null ? null : rounded(usage[name])]),
   ) as unknown as UsageLine;
 
-/** Of several machines; the slowest one says how long requests take. */
+/** Sums the usage of several servers. The p95 is that of the slowest server. */
 export const usageOfAll = (all: readonly UsageLine[]): UsageLine =>
   Object.fromEntries(
     NAMES.map((name) => [name, together(name)(all.map((one) => one[name]))]),

@@ -1,4 +1,4 @@
-/** The pages beside the tree, asked of the mesh when somebody opens one, and again while it is open. */
+/** Builds the dashboard's views on request, and polls them while a browser has them open. */
 import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { systemClock } from '../../system/clock.system.ts';
@@ -18,7 +18,7 @@ import { meshPage, messagesView } from './mesh-page.ts';
 import type { MeshSource } from './mesh-source.types.ts';
 import { workloadsView } from './workloads-view.ts';
 
-/** Between two looks at what somebody follows, who sees each change within a second. */
+/** The polling interval, chosen so that a change appears within a second. */
 const VIEW_PERIOD_MS = 800;
 
 const NO_MESH: Offer<never> = {
@@ -35,7 +35,7 @@ const MAKERS: Readonly<Record<string, (source: MeshSource) => Promise<Views[View
 
 const appOf = (name: ViewName): string | undefined => /^app\/(.+)$/.exec(name)?.[1];
 
-/** The page of that name as it is now. Rejects with what the mesh rejects with. */
+/** Builds a view. Errors from the mesh are passed on. */
 export async function viewOf(
   name: ViewName,
   source: MeshSource | undefined,
@@ -49,11 +49,17 @@ export async function viewOf(
   return await appView(source, app, () => once.lines(app));
 }
 
-/** Each look changes some figure of a long list, and the browser draws it again. So its figures stay for a look more with so many apps. */
+/**
+ * In a long list, every poll changes some metric and makes the browser render again. So metrics are
+ * reused for one extra poll per this many apps.
+ */
 const APPS_A_LOOK = 50;
 const LOOKS_KEPT_MAX = 5;
 
-/** All else of the list is as it is now, and so are the figures of an app that has another state or other instances. */
+/**
+ * Throttles the metrics in a long app list. Other fields are always current, as are the metrics of
+ * an app whose state or instance count changed.
+ */
 class SlowFigures {
   #lines = new Map<string, WorkloadLine>();
   #looksLeft = 0;
@@ -75,12 +81,12 @@ class SlowFigures {
   }
 }
 
-/** Looks at what is followed, one look at a time, and tells what changed. */
+/** Polls the followed views, one poll at a time, and reports those that changed. */
 export class FollowedViews {
   readonly #source: MeshSource | undefined;
   readonly #logs: OpenLogs | undefined;
   readonly #notify: (view: ViewName, body: Views[ViewName]) => void;
-  /** Text of what was told last. */
+  /** The JSON last sent for each view. */
   readonly #told = new Map<ViewName, string>();
   #figures = new SlowFigures();
   #followed: readonly ViewName[] = [];
@@ -97,7 +103,10 @@ export class FollowedViews {
     this.#notify = notify;
   }
 
-  /** All of them are told at once, also those that were followed already: somebody is new. */
+  /**
+   * Sets the followed views and resends all of them immediately, because a new browser may have
+   * subscribed.
+   */
   follow(views: readonly ViewName[]): void {
     this.#followed = views;
     this.#logs?.keep(views.flatMap((view) => appOf(view) ?? []));
@@ -110,7 +119,7 @@ export class FollowedViews {
     void this.#poll();
   }
 
-  /** Something was changed from the page: it is shown without waiting. */
+  /** Polls immediately, so that a user's action shows without delay. */
   refresh(): void {
     if (this.#followed.length > 0) void this.#poll();
   }
@@ -146,16 +155,16 @@ export class FollowedViews {
   }
 }
 
-/** A page is shown without its log rather than later. */
+/** How long a view waits for the log before it is sent without new lines. */
 const PATIENCE_MS = 150;
 
 interface OpenLog {
   readonly log: ReturnType<NonNullable<MeshSource['openLog']>>;
-  /** As it was read last; null before the first time. */
+  /** The result of the last read, or null before the first. */
   lines: readonly AppLogLine[] | null;
 }
 
-/** The logs of the apps that somebody looks at. */
+/** The open logs of the apps that are being viewed. */
 class OpenLogs {
   readonly #source: MeshSource;
   readonly #open = new Map<string, OpenLog>();
@@ -164,7 +173,7 @@ class OpenLogs {
     this.#source = source;
   }
 
-  /** Opened at the first question; none where there are no logs. */
+  /** Opens the log on first use. Returns no lines if the source has no logs. */
   async lines(app: string): Promise<readonly AppLogLine[] | null> {
     const log = this.#open.get(app)?.log ?? this.#source.openLog?.(app);
     if (log === undefined) return [];
@@ -174,13 +183,13 @@ class OpenLogs {
     return open.lines;
   }
 
-  /** The same, or what was read before, for whoever asks again anyway. */
+  /** Like `lines`, but returns the previous result if reading is slow. For callers that poll. */
   async linesSoon(app: string): Promise<readonly AppLogLine[] | null> {
     const lines = await withTimeout(systemClock, PATIENCE_MS, this.lines(app));
     return lines ?? this.#open.get(app)?.lines ?? null;
   }
 
-  /** Closes all others. */
+  /** Closes the logs of all other apps. */
   keep(apps: readonly string[]): void {
     for (const [app, { log }] of this.#open)
       if (!apps.includes(app)) {
@@ -194,7 +203,7 @@ class OpenLogs {
   }
 }
 
-/** What the coverage files of a folder say of a chart. MESH_ERR_CHART_COVERAGE. */
+/** Reads a statechart's coverage from the files in a directory. Throws MESH_ERR_CHART_COVERAGE. */
 export async function coverageView(
   chart: Chart,
   folder: string | undefined,

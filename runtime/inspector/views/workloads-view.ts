@@ -16,16 +16,16 @@ import type {
 import type { MeshSource, MeshUsage } from './mesh-source.types.ts';
 import { byMinute, roundedUsage } from './usage-history.ts';
 
-/** Deployments of each app; `mesh history` has them all. */
+/** The most deployments shown per app. `mesh history` lists all of them. */
 const DEPLOYMENTS_MAX = 10;
-/** Of the last end of an app that ends again and again. */
+/** The number of log lines shown for an app's last failure. */
 const LOG_LINES = 10;
-/** Apps on one page. */
+/** The most apps to list. */
 const APPS_MAX = 500;
-/** Ends that are longer ago are history. */
+/** Older exits no longer count as a current failure. */
 const FAILURE_AGE_MS = 600_000;
 
-/** Apps by name, with what runs of them, what that does, and how their last deployments ended. */
+/** Builds the app list, sorted by name, with instances, usage and recent deployments. */
 export async function workloadsView(source: MeshSource): Promise<WorkloadsView> {
   const [apps, info, usage, troubles = []] = await Promise.all([
     source.apps(),
@@ -54,7 +54,7 @@ export async function workloadLine(
 ): Promise<WorkloadLine> {
   const { app, state, why, plan, slots, instances, deployments } = status;
   const { digest, version, generation, strategy, min, max } = plan;
-  // Another line of a Procfile has the package of its app, and serves nothing.
+  // A secondary Procfile process shares its app's package but serves no requests.
   const isProcess = plan.ties?.partOf !== undefined;
   const kind = isProcess ? 'worker' : ((await source.manifest?.(digest))?.kind ?? 'web');
   const job = (kind === 'job' && (await source.jobLine?.(app))) || null;
@@ -99,7 +99,10 @@ const minutesOf = (trend: Trend): WorkloadLine['trend'] => ({
 
 const NO_REQUESTS = { requestsPerSecond: null, failuresPerSecond: null, p95Ms: null };
 
-/** What an app ended of lately: as this machine saw it, or as its slots on others say. */
+/**
+ * Summarizes recent unexpected exits from this server's events, or else from the slots on other
+ * servers.
+ */
 function failureOf(
   slots: readonly SlotReport[],
   events: readonly InstanceEvent[],
@@ -124,11 +127,11 @@ function failureOf(
 
 type End = InstanceEvent & { readonly reason: NonNullable<InstanceEvent['reason']> };
 
-/** Those that nobody asked for. */
+/** Returns the unexpected exits. */
 export const endsOf = (events: readonly InstanceEvent[]): readonly End[] =>
   events.filter((one): one is End => one.reason !== null);
 
-/** `exited with code 1` of `The process exited with code 1.` */
+/** Shortens `The process exited with code 1.` to `exited with code 1`. */
 export const phraseOf = (message: string): string =>
   message.replace(/^The process /, '').replace(/\.$/, '');
 

@@ -24,7 +24,7 @@ import { Sign, shownStatus } from './status.tsx';
 const ROW_HEIGHT = 28;
 const INDENT = 11;
 
-/** That an effect without states is active goes without saying. */
+/** Omits the state `active` for actors that are not state machines. */
 const stateOf = ({ machine, state, status }: ActorRow): string =>
   machine === null && state === 'active' ? '' : shortState(state || status);
 
@@ -74,7 +74,7 @@ function Line({ line, place }: { readonly line: TreeRow; readonly place: number 
   );
 }
 
-/** Leads to the mesh's own actors, and away from them. */
+/** A toggle that shows or hides the mesh's internal actors. */
 export function Internals() {
   if (!hasMesh.value) return null;
   return (
@@ -116,7 +116,7 @@ function Bar({ count }: { readonly count: number }) {
 
 const bottomOf = ({ scrollTop, clientHeight }: HTMLElement): number => scrollTop + clientHeight;
 
-/** The supervision tree; the rows out of sight are not drawn. */
+/** The supervision tree. Only visible rows are rendered. */
 export function Tree() {
   const all = rows.value;
   const { box, first, last, onScroll } = useWindow(all.length, ROW_HEIGHT);
@@ -130,7 +130,7 @@ export function Tree() {
     const top = place * ROW_HEIGHT;
     const away = Math.max(current.scrollTop - top, top + ROW_HEIGHT - bottomOf(current));
     if (away <= 0) return;
-    // A step of the keyboard moves by a line; a leap puts it into the middle.
+    // Scroll by one row for keyboard navigation, and centre the row after a longer jump.
     if (away > ROW_HEIGHT) current.scrollTop = top - current.clientHeight / 2;
     else current.scrollTop += top < current.scrollTop ? -away : away;
   }, [subject, filter, isThere]);

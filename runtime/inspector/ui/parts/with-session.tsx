@@ -6,12 +6,12 @@ import { Empty } from './panel.tsx';
 import { Icon, Mark } from './icon.tsx';
 
 interface WithSessionProps {
-  /** The command line that prints an address with a token. */
+  /** The command that prints a URL with a token. */
   readonly command: string;
   readonly children: ComponentChildren;
 }
 
-/** What is shown to whoever may look; to others, how they get there. */
+/** Renders its children if there is a session, and otherwise explains how to get one. */
 export function WithSession({ command, children }: WithSessionProps) {
   if (typeof session.value === 'string') return <>{children}</>;
   if (session.value === undefined) return null;
@@ -25,7 +25,6 @@ export function WithSession({ command, children }: WithSessionProps) {
   );
 }
 
-/** How somebody gets in who is not logged in. */
 function LoginPage() {
   const [isAsking, setAsking] = useState(false);
   const ask = async (): Promise<void> => {
