@@ -5,8 +5,7 @@ export const INSPECT_ERRORS = {
   MESH_ERR_INSPECT_PORT: {
     hint: 'Choose another port, or 0 for any free port.',
     explain:
-      'The inspector could not listen on the port: it is in use, or not allowed for this ' +
-      'user.',
+      'The inspector could not listen on the port. The port is in use, or this user may not bind it.',
   },
   MESH_ERR_INSPECT_FLOW_TIMED_OUT: {
     hint: 'Call `listFlows()` to see what was recorded, or raise `timeoutMs`.',
@@ -14,90 +13,79 @@ export const INSPECT_ERRORS = {
       '`waitForFlow` found no matching flow before its timeout. It sees only the flows of its own process.',
   },
   MESH_ERR_INSPECT_PAGE: {
-    hint: 'Install the package again; in a clone, look at the cause.',
+    hint: 'Reinstall the package. In a clone, check the cause of this error.',
     explain:
-      'The page of the inspector is not there. The package has it built; in a clone it is built at ' +
-      'the first use, which needs the development packages.',
+      'The web UI files are missing. The package includes them prebuilt. A clone builds them on first use, which requires the development dependencies.',
   },
   MESH_ERR_INSPECT_HOST: {
-    hint: 'Open it as 127.0.0.1 or localhost, or add the name to allowed_hosts in mesh.toml.',
+    hint: 'Use 127.0.0.1 or localhost in the URL, or add the hostname to allowed_hosts in mesh.toml.',
     explain:
-      'The Host of the request is neither an IP address nor localhost nor an allowed name. A website ' +
-      'whose name was made to resolve to this machine (DNS rebinding) looks like this.',
+      'The Host header is not an IP address, localhost or an allowed hostname. Such requests are refused to prevent DNS rebinding attacks.',
   },
   MESH_ERR_INSPECT_ORIGIN: {
-    hint: 'Do it on the page of the inspector.',
+    hint: 'Make the change in the dashboard itself.',
     explain:
-      'A page of another origin tried to change something, which is refused whatever it knows.',
+      'A web page from another origin tried to make a change. Cross-origin changes are always refused.',
   },
   MESH_ERR_INSPECT_TOKEN: {
-    hint: 'Open the address that `mesh inspect` printed; it works once.',
+    hint: 'Open the one-time URL that `mesh inspect` printed.',
     explain:
-      'The page exchanges the token of the printed address for a session, once, and keeps it in its ' +
-      'tab. Run the command again for another address.',
+      'The browser exchanges the one-time token in the URL for a session, which it stores in the tab. Run the command again to get a new URL.',
   },
   MESH_ERR_INSPECT_READ_ONLY: {
     hint: 'Start the mesh or the inspector with --allow-send.',
     explain: 'Sending events to actors is disabled by default.',
   },
   MESH_ERR_INSPECT_RIGHTS: {
-    hint: 'Ask whoever runs the server for the right: `mesh access` gives it.',
+    hint: 'Ask an administrator to grant you access with `mesh access`.',
     explain:
-      'On the page that a team opens by HTTPS everybody sees and changes only the apps that ' +
-      '`mesh access` allows them. Actors, machines and settings are for those who may do everything.',
+      'On the team dashboard, users can view and change only the apps that `mesh access` grants them. Actors, servers and environment variables are visible only to administrators.',
   },
   MESH_ERR_INSPECT_LOGIN: {
-    hint: 'Ask for another link: `mesh access link NAME` prints one on the server.',
+    hint: 'Ask an administrator to create a new link with `mesh access link NAME`.',
     explain:
-      'The page at a host of its own is for those who logged in. A login link works once, for 15 minutes, and only ' +
-      'while the person it is for has access. A passkey works on the host that it was made for, until it is removed. ' +
-      'A login ends after seven days.',
+      'The team dashboard requires a login. A login link works once, expires after 15 minutes, and requires that its user still has access. A passkey works on the hostname it was created for until it is removed. A session expires after seven days.',
   },
   MESH_ERR_INSPECT_NO_HOST: {
-    hint: 'Set `page_host = "mesh.example.com"` in mesh.toml and run `mesh upgrade`; alone, use `mesh inspect`.',
+    hint: 'Set `page_host = "mesh.example.com"` in mesh.toml and run `mesh upgrade`. If you are the only user, use `mesh inspect` instead.',
     explain:
-      'Login links lead to the page that the mesh serves by HTTPS at a host of its own, and this mesh has none.',
+      'Login links point to the team dashboard, which the mesh serves over HTTPS on its own hostname. This mesh has no such hostname.',
   },
   MESH_ERR_INSPECT_HOST_TAKEN: {
-    hint: 'Choose another host for the app, or another `page_host`.',
+    hint: 'Choose another hostname for the app, or change `page_host`.',
     explain:
-      'The page of the mesh and an app cannot have the same host: an app there could take the logins of whoever ' +
-      'opens the page.',
+      'The dashboard and an app cannot share a hostname, because the app could steal the sessions of dashboard users.',
   },
   MESH_ERR_INSPECT_MESSAGE: {
     hint: 'Reload the page.',
-    explain: 'A message on the WebSocket of the inspector is none that its page sends.',
+    explain: 'The inspector received an invalid WebSocket message.',
   },
   MESH_ERR_INSPECT_REQUEST: {
     hint: 'Reload the page.',
-    explain: 'The body of a request to the inspector is too large, or not what it takes.',
+    explain: 'The body of a request to the inspector is invalid or too large.',
   },
   MESH_ERR_INSPECT_RECORDING: {
     hint: 'Create one with `mesh inspect record`.',
     explain:
-      'The file is not a recording, is too large, or is damaged. A recording whose end is ' +
-      'missing can be opened.',
+      'The file is not a recording, is too large, or is corrupt. A recording that is only truncated can still be opened.',
   },
   MESH_ERR_INSPECT_RECORDING_NEWER: {
-    hint: 'Open it with the version of `mesh` that made it, or a later one.',
-    explain: 'The recording was made by a later version of `mesh`.',
+    hint: 'Open the recording with the version of `mesh` that created it, or a newer one.',
+    explain: 'The recording was created by a newer version of `mesh`.',
   },
   MESH_ERR_INSPECT_FAILED: {
-    hint: 'Look at the log of the mesh.',
-    explain:
-      'A request of the page failed with an unexpected error. The log of the mesh has the ' +
-      'details.',
+    hint: 'Check the mesh log.',
+    explain: 'A dashboard request failed with an unexpected error. The mesh log has the details.',
   },
   MESH_ERR_INSPECT_BUSY: {
     retryable: true,
     hint: 'Try again in a moment.',
     explain:
-      'The mesh did not answer within 15 seconds, or too many requests are waiting. It is ' +
-      'busy or blocked.',
+      'The mesh did not respond within 15 seconds, or too many requests are waiting. It is busy or blocked.',
   },
   MESH_ERR_INSPECT_UNKNOWN: {
-    hint: 'Look at /api/tree and /api/machines for what there is.',
-    explain: 'There is no such actor, machine or address.',
+    hint: 'List the actors with /api/tree and the state machines with /api/machines.',
+    explain: 'The actor, state machine or URL does not exist.',
   },
 } as const;
 

@@ -115,6 +115,6 @@ export async function serveInThread(worker: Worker, where: string): Promise<Serv
   if (first.type === 'listening') return { worker, port: first.port };
   await worker.terminate();
   if (first.type === 'failed' && first.error) throw CodedError.fromJSON(first.error);
-  const why = first.type === 'failed' ? first.message : 'it did not start';
+  const why = first.type === 'failed' ? first.message : 'the server did not start';
   throw inspectError('MESH_ERR_INSPECT_PORT', `Listening on ${where} failed: ${why}.`);
 }

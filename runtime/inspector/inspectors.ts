@@ -47,12 +47,12 @@ export class Inspectors {
    */
   async send({ path, event }: SendRequest): Promise<void> {
     const isTaken = this.#tree.send(path, event);
-    const text = `sent ${event.type} from the command line${isTaken ? '' : ': nobody took it'}`;
+    const text = `sent ${event.type} from the command line${isTaken ? '' : ': not delivered'}`;
     for (const started of this.#running.values()) (await started).audit(path, text);
     if (isTaken) return;
     throw inspectError(
       'MESH_ERR_INSPECT_UNKNOWN',
-      `Sending ${event.type} to ${path}: there is no such actor, or it takes no mail now.`,
+      `Cannot send ${event.type} to ${path}: the actor does not exist or is not accepting events.`,
     );
   }
 

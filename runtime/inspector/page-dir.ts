@@ -25,7 +25,7 @@ export async function pageDir(
 ): Promise<string> {
   if (existsSync(fileURLToPath(builder))) await build(builder, what);
   if (existsSync(`${built}index.html`)) return built;
-  throw inspectError('MESH_ERR_INSPECT_PAGE', `There is no built page in ${built}.`);
+  throw inspectError('MESH_ERR_INSPECT_PAGE', `The web UI was not found in ${built}.`);
 }
 
 async function build(builder: URL, what: 'buildPage' | 'buildFeed'): Promise<void> {
@@ -33,7 +33,7 @@ async function build(builder: URL, what: 'buildPage' | 'buildFeed'): Promise<voi
     const built = (await import(builder.href)) as Record<typeof what, () => Promise<void>>;
     await built[what]();
   } catch (cause) {
-    throw inspectError('MESH_ERR_INSPECT_PAGE', 'Building the page failed.', {
+    throw inspectError('MESH_ERR_INSPECT_PAGE', 'Building the web UI failed.', {
       cause,
     });
   }

@@ -273,7 +273,7 @@ export class Session {
     const { mesh } = this.#sources;
     if (mesh?.startJob === undefined)
       throw inspectError('MESH_ERR_INSPECT_UNKNOWN', `Cannot run ${app}: this tree is not a mesh.`);
-    const where = by === undefined ? 'from the page' : `from the page by ${by}`;
+    const where = by === undefined ? 'from the dashboard' : `from the dashboard by ${by}`;
     try {
       const instance = await mesh.startJob(app);
       this.#done(app, `run started ${where}: ${instance}`);
@@ -291,9 +291,9 @@ export class Session {
     if (mesh === undefined)
       throw inspectError(
         'MESH_ERR_INSPECT_UNKNOWN',
-        `The ${what} of ${app}: there is no mesh, only a tree.`,
+        `The ${what} of ${app} is not possible: this tree is not a mesh.`,
       );
-    const where = by === undefined ? 'from the page' : `from the page by ${by}`;
+    const where = by === undefined ? 'from the dashboard' : `from the dashboard by ${by}`;
     try {
       const { generation } = await carryOut(mesh, change);
       this.#done(app, `${doneText(change)} ${where}: generation ${generation}`);
@@ -307,7 +307,7 @@ export class Session {
 
   #sendFor({ viewer, path, event }: Send): void {
     const ok = this.#tree.send(path, event);
-    this.#done(path, `sent ${event.type} from the page${ok ? '' : ': nobody took it'}`);
+    this.#done(path, `sent ${event.type} from the inspector${ok ? '' : ': not delivered'}`);
     this.#notify({ type: 'sent', viewer, message: { type: 'sent', path, event: event.type, ok } });
   }
 
@@ -336,5 +336,5 @@ function carryOut(mesh: MeshSource, change: AppChange): Promise<Pick<Plan, 'gene
 function errorJson(error: unknown): ErrorJson {
   if (error instanceof CodedError) return error.toJSON();
   const found = errorMessage(error);
-  return inspectError('MESH_ERR_INSPECT_FAILED', `The question failed: ${found}`).toJSON();
+  return inspectError('MESH_ERR_INSPECT_FAILED', `The request failed: ${found}`).toJSON();
 }

@@ -143,23 +143,41 @@ export function createFeedApp(door: Door, source: FeedSource, pageDir: string): 
     const query = Number.isSafeInteger(after) && after >= 0 ? { after } : {};
     const filter = filterQuery.safeParse(context.req.query());
     if (!filter.success)
-      return refuse(context, 'MESH_ERR_INSPECT_REQUEST', 'The query is no search.');
+      return refuse(
+        context,
+        'MESH_ERR_INSPECT_REQUEST',
+        'The search, from or kind parameter is invalid.',
+      );
     return context.json(await source.messages({ ...query, ...filter.data, limit: PAGE }));
   });
   app.post('/api/messages', async (context) => {
     const body = postBody.safeParse(jsonIn(await bodyText(context)));
     if (!body.success)
-      return refuse(context, 'MESH_ERR_INSPECT_REQUEST', 'The body is no message to post.');
+      return refuse(
+        context,
+        'MESH_ERR_INSPECT_REQUEST',
+        'The body must be JSON with "text" and at most one of "replyTo", "to" and "group".',
+      );
     return context.json(await say(source, body.data), 201);
   });
   app.post('/api/read', async (context) => {
     const body = readBody.safeParse(jsonIn(await bodyText(context)));
-    if (!body.success) return refuse(context, 'MESH_ERR_INSPECT_REQUEST', 'The body names no row.');
+    if (!body.success)
+      return refuse(
+        context,
+        'MESH_ERR_INSPECT_REQUEST',
+        'The body must be JSON with a "row" number.',
+      );
     return context.json(await source.markRead(body.data.row));
   });
   app.post('/api/rule', async (context) => {
     const body = ruleBody.safeParse(jsonIn(await bodyText(context)));
-    if (!body.success) return refuse(context, 'MESH_ERR_INSPECT_REQUEST', 'The body is no rule.');
+    if (!body.success)
+      return refuse(
+        context,
+        'MESH_ERR_INSPECT_REQUEST',
+        'The body must be JSON with "who" and "rule" ("muted", "blocked" or null).',
+      );
     return context.json(await source.setRule(body.data));
   });
   return withPage(app, pageDir);

@@ -43,7 +43,8 @@ const SLICE_MS = 20;
 export async function readRecording(text: string): Promise<Recorded> {
   if (text.length > RECORDING_BYTES_MAX * 2) throw damaged(1, 'the file is too large');
   const lines = text.split('\n');
-  if (lines.length > LINES_MAX + 1) throw damaged(1, `it has ${lines.length} lines`);
+  if (lines.length > LINES_MAX + 1)
+    throw damaged(1, `the file has too many lines (${lines.length})`);
   const { title, startedAtMs } = headerOf(lines[0] ?? '');
   const log: LogRow[] = [];
   const changes: Recorded['changes'][number][] = [];
@@ -59,7 +60,7 @@ export async function readRecording(text: string): Promise<Recorded> {
   for (const [index, line] of lines.entries()) {
     if (index === 0 || line === '') continue;
     if (line.length > LINE_CHARACTERS_MAX)
-      throw damaged(index + 1, `it has ${line.length} characters`);
+      throw damaged(index + 1, `the line is too long (${line.length} characters)`);
     if (performance.now() - sliceMs > SLICE_MS) {
       await turn();
       sliceMs = performance.now();
@@ -67,7 +68,7 @@ export async function readRecording(text: string): Promise<Recorded> {
     const value = jsonIn(line);
     const { data } = lineSchema.safeParse(isShallow(value) ? value : undefined);
     if (data === undefined && index === lines.length - 1) break;
-    if (data === undefined) throw damaged(index + 1, 'it is no line of a recording');
+    if (data === undefined) throw damaged(index + 1, 'the line is not a valid entry');
     if (data.type === 'log' || data.type === 'rows') changes.push(data);
     if (data.type === 'log' || data.type === 'end') endedAtMs = Math.max(endedAtMs, data.atMs);
     if (data.type === 'chart') machines.set(data.key, data.chart);
@@ -87,16 +88,18 @@ export async function readRecording(text: string): Promise<Recorded> {
 }
 
 const damaged = (line: number, found: string) =>
-  inspectError('MESH_ERR_INSPECT_RECORDING', `Reading a recording, line ${line}: ${found}.`);
+  inspectError(
+    'MESH_ERR_INSPECT_RECORDING',
+    `Cannot read the recording at line ${line}: ${found}.`,
+  );
 
 function headerOf(line: string): Header {
   const { success, data } = headerSchema.safeParse(jsonIn(line));
-  if (!success) throw damaged(1, 'this is no header of a recording');
+  if (!success) throw damaged(1, 'the header is missing or invalid');
   if (data.version > VERSION)
     throw inspectError(
       'MESH_ERR_INSPECT_RECORDING_NEWER',
-      `Reading a recording of version ${data.version}, which mesh ${data.writer} made: ` +
-        `this one reads version ${VERSION}.`,
+      `The recording has format version ${data.version} (written by mesh ${data.writer}), but this release reads only version ${VERSION}.`,
     );
   return data;
 }

@@ -9,8 +9,8 @@ import type { RecordedPath, Recorded } from './read-recording.ts';
 
 const NOT_RECORDED = {
   available: false,
-  why: 'A recording has the actors of a tree alone.',
-  hint: 'Close the recording to see what runs.',
+  why: 'A recording contains only actors and their events.',
+  hint: 'Close the recording to see live data.',
 } as const;
 
 /** A loaded recording, shared by all its viewers. */

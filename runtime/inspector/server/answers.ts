@@ -93,9 +93,9 @@ export async function answered(
 ): Promise<Response> {
   const given = await asked;
   if (given.type === 'busy')
-    return refuse(context, 'MESH_ERR_INSPECT_BUSY', 'The runtime does not answer.');
+    return refuse(context, 'MESH_ERR_INSPECT_BUSY', 'The runtime is not responding.');
   if (given.type === 'error') return refused(context, given.error);
   return given.body === undefined
-    ? refuse(context, 'MESH_ERR_INSPECT_UNKNOWN', 'No such thing.')
+    ? refuse(context, 'MESH_ERR_INSPECT_UNKNOWN', 'Not found.')
     : context.json(show(given.body));
 }

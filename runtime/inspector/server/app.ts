@@ -77,7 +77,7 @@ export function createApp(options: AppOptions): Hono<Env> {
 
 /** Adds the final routes: the static UI, the 404 response and the error handler. */
 export function withPage(app: Hono<Env>, pageDir: string, head = ''): Hono<Env> {
-  app.all('/api/*', (context) => refuse(context, 'MESH_ERR_INSPECT_UNKNOWN', 'No such thing.'));
+  app.all('/api/*', (context) => refuse(context, 'MESH_ERR_INSPECT_UNKNOWN', 'Not found.'));
   app.get('*', (context) => page(context, pageDir, head));
   // For example, a full disk prevents a session from being stored.
   app.onError((error, context) => {
@@ -95,9 +95,17 @@ export function protect(app: Hono<Env>, door: Door): void {
   app.use(async (context, next) => {
     const headers = context.req.header();
     if (!door.isOwnHost(headers))
-      return refuse(context, 'MESH_ERR_INSPECT_HOST', 'This server does not answer for that Host.');
+      return refuse(
+        context,
+        'MESH_ERR_INSPECT_HOST',
+        'The Host header is not an allowed hostname.',
+      );
     if (context.req.method !== 'GET' && !door.isSameOrigin(headers))
-      return refuse(context, 'MESH_ERR_INSPECT_ORIGIN', 'The Origin is not this server.');
+      return refuse(
+        context,
+        'MESH_ERR_INSPECT_ORIGIN',
+        'The Origin header does not match this server.',
+      );
     await next();
     for (const [name, value] of Object.entries(PAGE_HEADERS)) context.header(name, value);
     return undefined;
@@ -125,14 +133,22 @@ function keepToApps(app: Hono<Env>): void {
       OF_APPS.test(path) &&
       ['recording', 'machine'].every((name) => context.req.query(name) === undefined);
     if (!context.get('visitor').seesAll && !isOfApps)
-      return refuse(context, 'MESH_ERR_INSPECT_RIGHTS', `You may not look at ${path}.`);
+      return refuse(
+        context,
+        'MESH_ERR_INSPECT_RIGHTS',
+        `You do not have permission to view ${path}.`,
+      );
     await next();
     return undefined;
   });
   app.use('/api/workloads/:app/*', async (context, next) => {
     const name = context.req.param('app');
     if (!context.get('visitor').mayLook(name))
-      return refuse(context, 'MESH_ERR_INSPECT_RIGHTS', `You may not look at ${name}.`);
+      return refuse(
+        context,
+        'MESH_ERR_INSPECT_RIGHTS',
+        `You do not have permission to view ${name}.`,
+      );
     await next();
     return undefined;
   });
@@ -162,7 +178,7 @@ function look(app: Hono<Env>, options: AppOptions): void {
     const hours = Number(context.req.query('hours'));
     const minutes = PERIOD_MINUTES.get(hours);
     if (minutes === undefined)
-      return refuse(context, 'MESH_ERR_INSPECT_REQUEST', 'hours is 24, 168 or 840.');
+      return refuse(context, 'MESH_ERR_INSPECT_REQUEST', 'hours must be 24, 168 or 840.');
     const [stepMs, length] = [minutes * 60_000, (hours * 60) / minutes];
     const first = Math.floor(Date.now() / stepMs) - length + 1;
     const startsMs = Array.from({ length }, (_, at) => (first + at) * stepMs);
@@ -219,7 +235,7 @@ function change(app: Hono<Env>, { ask, recordings }: AppOptions): void {
       return refuse(
         context,
         'MESH_ERR_INSPECT_RECORDING',
-        `A recording of ${bytes} bytes is none.`,
+        `A recording needs a Content-Length of at most ${RECORDING_BYTES_MAX} bytes, but got ${bytes}.`,
       );
     return context.json(await recordings.open(() => context.req.text()), 201);
   });
@@ -228,12 +244,20 @@ function change(app: Hono<Env>, { ask, recordings }: AppOptions): void {
       const visitor = context.get('visitor');
       const name = context.req.param('app');
       if (!visitor.canChange)
-        return refuse(context, 'MESH_ERR_INSPECT_READ_ONLY', 'This page only shows.');
+        return refuse(context, 'MESH_ERR_INSPECT_READ_ONLY', 'This dashboard is read-only.');
       if (!visitor.mayChange(name))
-        return refuse(context, 'MESH_ERR_INSPECT_RIGHTS', `You may not change ${name}.`);
+        return refuse(
+          context,
+          'MESH_ERR_INSPECT_RIGHTS',
+          `You do not have permission to change ${name}.`,
+        );
       const body = schema.safeParse(await smallJson(context));
       if (!body.success)
-        return refuse(context, 'MESH_ERR_INSPECT_REQUEST', `The body says no ${what}.`);
+        return refuse(
+          context,
+          'MESH_ERR_INSPECT_REQUEST',
+          `The body is not a valid ${what} request.`,
+        );
       const by = visitor.name === undefined ? {} : { by: visitor.name, since: visitor.since };
       return answered(context, ask({ what, app: name, ...body.data, ...by } as Question));
     });

@@ -57,7 +57,11 @@ export function sessionDoor({ sessions, allowedHosts, canSend = false }: Session
         const token = length <= TOKEN_BYTES_MAX ? await context.req.text() : '';
         return sessions.open(context.req.header(), token)
           ? context.body(null, 204)
-          : refuse(context, 'MESH_ERR_INSPECT_TOKEN', 'This token is wrong, or was used.');
+          : refuse(
+              context,
+              'MESH_ERR_INSPECT_TOKEN',
+              'The token is invalid or has already been used.',
+            );
       });
       app.get('/api/session', (context) =>
         sessions.isIn(context.req.header())

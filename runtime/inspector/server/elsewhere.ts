@@ -37,13 +37,13 @@ export class Elsewhere {
     try {
       const { origin, session } = await this.#enter(machine);
       const answer = await fetch(`${origin}${path}`, optionsWith(session));
-      if (answer.status === 401) throw new Error('It was restarted.');
+      if (answer.status === 401) throw new Error('The remote inspector was restarted.');
       const headers = { 'Content-Type': answer.headers.get('content-type') ?? '' };
       return new Response(await answer.arrayBuffer(), { status: answer.status, headers });
     } catch (cause) {
       this.#entries.delete(machine);
       const found = errorMessage(cause);
-      const message = `Asking ${machine} for ${path} failed: ${found}`;
+      const message = `Fetching ${path} from ${machine} failed: ${found}`;
       throw inspectError('MESH_ERR_INSPECT_FAILED', message, { cause });
     }
   }
@@ -89,12 +89,12 @@ export class Elsewhere {
     const answer = await this.#ask({ what: 'inspector', machine });
     if (answer.type === 'error') throw new Error(answer.error.message);
     const url: Json | undefined = answer.type === 'body' ? answer.body : undefined;
-    if (typeof url !== 'string') throw new Error('It has no page.');
+    if (typeof url !== 'string') throw new Error('The server has no inspector.');
     const { origin, searchParams } = new URL(url);
     const session = randomBytes(32).toString('hex');
     const request = { ...optionsWith(session), method: 'POST', body: searchParams.get('token') };
     const { ok, status } = await fetch(`${origin}/api/session`, request);
-    if (!ok) throw new Error(`It answered ${status}.`);
+    if (!ok) throw new Error(`The remote inspector responded with status ${status}.`);
     return { origin, session };
   }
 }

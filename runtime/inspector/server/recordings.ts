@@ -90,11 +90,7 @@ export class ReplayViewer {
         if (message.view !== null) void this.#tellView(message.view);
         return;
       case 'send':
-        refuseFrame(
-          this.#socket,
-          'MESH_ERR_INSPECT_READ_ONLY',
-          'A recording can be looked at, and not changed.',
-        );
+        refuseFrame(this.#socket, 'MESH_ERR_INSPECT_READ_ONLY', 'A recording is read-only.');
     }
   }
 

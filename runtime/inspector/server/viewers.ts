@@ -143,7 +143,11 @@ export class Viewers {
     } else if (message.type === 'ping') {
       this.#options.notify({ type: 'ping', viewer: viewer.id });
     } else if (!mayAsk(viewer.visitor, message)) {
-      refuseFrame(viewer.socket, 'MESH_ERR_INSPECT_RIGHTS', 'You may not look at that.');
+      refuseFrame(
+        viewer.socket,
+        'MESH_ERR_INSPECT_RIGHTS',
+        'You do not have permission to view this.',
+      );
     } else if (message.type === 'watch') {
       viewer.watched = message.path;
       this.#tellLooking();
@@ -155,9 +159,13 @@ export class Viewers {
       viewer.apps = undefined;
       this.#tellFollowed();
     } else if (message.type === 'at') {
-      refuseFrame(socket, 'MESH_ERR_INSPECT_MESSAGE', 'Only a recording has moments to go to.');
+      refuseFrame(socket, 'MESH_ERR_INSPECT_MESSAGE', 'Seeking is only possible in a recording.');
     } else if (!visitor.canSend) {
-      refuseFrame(socket, 'MESH_ERR_INSPECT_READ_ONLY', 'Start it with --allow-send to send.');
+      refuseFrame(
+        socket,
+        'MESH_ERR_INSPECT_READ_ONLY',
+        'The inspector is read-only. Start it with --allow-send to send events.',
+      );
     } else {
       const { path, event } = message;
       this.#options.notify({ type: 'send', viewer: viewer.id, path, event });
@@ -266,7 +274,8 @@ const schema: z.ZodType<ClientMessage> = z.discriminatedUnion('type', [
 export function clientMessage(socket: WebSocket, data: RawData): ClientMessage | undefined {
   // ws delivers a single Buffer by default.
   const { data: message } = schema.safeParse(jsonIn((data as Buffer).toString('utf8')));
-  if (!message) refuseFrame(socket, 'MESH_ERR_INSPECT_MESSAGE', 'This is no message of the page.');
+  if (!message)
+    refuseFrame(socket, 'MESH_ERR_INSPECT_MESSAGE', 'The WebSocket message is invalid.');
   return message;
 }
 

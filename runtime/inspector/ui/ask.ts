@@ -86,7 +86,7 @@ export async function loadTraffic(app: string, hours: number): Promise<Traffic |
     return response.ok ? ((await response.json()) as Traffic) : await refusalOf(response);
   } catch {
     // `fetch` rejects if there is no connection.
-    return 'The mesh does not answer.';
+    return 'The mesh is not responding.';
   }
 }
 
@@ -101,7 +101,7 @@ export async function loadCluster(): Promise<void> {
     const response = await request(`/api/cluster?find=${encodeURIComponent(filter.trim())}`);
     cluster.value = response.ok
       ? ((await response.json()) as ClusterView)
-      : { available: false, why: await refusalOf(response), hint: 'The page keeps asking.' };
+      : { available: false, why: await refusalOf(response), hint: 'Retrying automatically.' };
   } catch {
     // There is no connection. The header shows that, and the page keeps its data.
   }
@@ -152,7 +152,7 @@ export async function changeApp(app: string, { what, ...body }: Change): Promise
     if (!response.ok) return refusalOf(response);
     const { generation } = (await response.json()) as { readonly generation: number };
     lastChange.value = { app, what, generation, fault: null };
-    if (isElsewhere) say(`${app} is being ${DONE[what]}, as generation ${generation}.`);
+    if (isElsewhere) say(`${app} is being ${DONE[what]} (generation ${generation}).`);
     return null;
   });
   if (fault === null) return;
@@ -175,7 +175,7 @@ async function faultOf(work: () => Promise<string | null>): Promise<string | nul
     return await work();
   } catch {
     // `fetch` rejects if there is no connection.
-    return 'The mesh does not answer. Look at what became of it before you try again.';
+    return 'The mesh is not responding. Check whether the action took effect before you try again.';
   }
 }
 

@@ -43,13 +43,13 @@ const isSecure = ({ url }: { readonly url: string }): boolean => url.startsWith(
 
 function clientsLine(edgeUrl: string): AccessLine {
   const { hostname, host } = new URL(edgeUrl);
-  const who = isLoopback(hostname) ? 'Anybody on this machine' : `Anybody who reaches ${host}`;
+  const who = isLoopback(hostname) ? 'Any process on this server' : `Anyone who can reach ${host}`;
   return {
     from: { name: 'clients', spiffeId: null },
     to: { name: 'edge', spiffeId: null },
     over: 'plain HTTP',
     guard: 'open',
-    meaning: `${who} may send requests to every app.`,
+    meaning: `${who} can send requests to every app.`,
   };
 }
 
@@ -72,25 +72,25 @@ function appLine(
     to: { name: app, spiffeId: own?.spiffeId ?? null },
   };
   if (endpoints.length === 0) {
-    const meaning = `No instance of ${app} serves, so the edge sends it nothing.`;
+    const meaning = `${app} has no healthy instances, so the edge sends it no requests.`;
     return { ...line, over: 'nothing', guard: 'silent', meaning };
   }
   if (secure === 0) {
-    const meaning = `The edge speaks plain HTTP to ${app}, and so may anybody on this machine.`;
+    const meaning = `The edge connects to ${app} over plain HTTP, and so can any process on this server.`;
     return { ...line, over: 'plain HTTP', guard: 'open', meaning };
   }
   if (edge === undefined || !hasOne(edge)) {
-    const why = `the edge has no valid certificate to show (${edge?.state ?? 'none'})`;
-    const meaning = `${app} serves TLS, and ${why}: it sends ${app} nothing.`;
+    const why = `the edge has no valid certificate (${edge?.state ?? 'none'})`;
+    const meaning = `${app} requires TLS, but ${why}, so it sends ${app} no requests.`;
     return { ...line, over: 'mutual TLS', guard: 'broken', meaning };
   }
-  const believed = `The edge speaks TLS to ${app} and accepts nobody but workload/${app}.`;
+  const believed = `The edge connects to ${app} over TLS and accepts only the identity workload/${app}.`;
   if (secure < endpoints.length) {
     const plain = `${endpoints.length - secure} of ${endpoints.length} instances`;
-    const meaning = `${believed} Anybody on this machine may speak plain HTTP to ${plain}.`;
+    const meaning = `${believed} Any process on this server can reach ${plain} over plain HTTP.`;
     return { ...line, over: 'mutual TLS, plain HTTP', guard: 'open', meaning };
   }
-  const meaning = `${believed} ${app} is to serve nobody without a certificate of the mesh.`;
+  const meaning = `${believed} ${app} is expected to reject clients without a mesh certificate.`;
   return { ...line, over: 'mutual TLS', guard: 'proven', meaning };
 }
 
@@ -106,7 +106,7 @@ function instancesLine(
   const named = asked
     .filter((one) => !hasOne(one))
     .map(({ instance, state }) => `${instance ?? ''} (${state})`);
-  const refused = named.length === 0 ? '' : ` Without a valid one: ${listed(named)}.`;
+  const refused = named.length === 0 ? '' : ` No valid certificate: ${listed(named)}.`;
   return [
     {
       from: { name: 'instances', spiffeId: null },
@@ -119,11 +119,11 @@ function instancesLine(
 }
 
 function heldText(holders: readonly CertificateView[], secure: readonly string[]): string {
-  if (holders.length === 0) return 'No instance holds a certificate of the mesh.';
-  const held = `Certificates of the mesh are held by ${perApp(holders)}`;
+  if (holders.length === 0) return 'No instance has a mesh certificate.';
+  const held = `Instances with a mesh certificate: ${perApp(holders)}`;
   return secure.length === 0
-    ? `${held}. No app serves TLS, so nobody asks for them.`
-    : `${held}. Who shows one is to be served by ${listed(secure)}, and nobody else.`;
+    ? `${held}. No app serves TLS, so the certificates are not checked.`
+    : `${held}. A mesh certificate is expected for connections to ${listed(secure)}.`;
 }
 
 /** Formats instance counts: `2 of hello and 1 of shop`. */
@@ -156,8 +156,7 @@ function coordinatorLines(
     to,
     over: 'TLS' as const,
     guard: 'open' as const,
-    meaning: `Anybody who reaches ${addressOf(coordinator.address)} may ask how it is doing and for \
-its manifests: nothing of them is secret.`,
+    meaning: `Anyone who can reach ${addressOf(coordinator.address)} can read the Coordinator's status and manifests, which are not secret.`,
   };
   const sure =
     coordinator.generation === null ? [] : [peersLine(coordinator), ownersLine(to, coordinator)];
@@ -175,30 +174,31 @@ function certificatesFor(
   if (generation === null)
     return {
       guard: 'silent',
-      meaning: 'It has no state in memory, so nobody is given a certificate.',
+      meaning: 'The Coordinator has no state in memory, so it issues no certificates.',
     };
   // The list of policies is truncated, so apps without a policy cannot be identified.
   if (policies.length < policyCount)
     return {
       guard: 'proven',
-      meaning: `Who proves by evidence what one of ${policyCount} policies names is given its certificate.`,
+      meaning: `A certificate is issued to a client whose evidence matches one of the ${policyCount} policies.`,
     };
   const known = new Set(policies.map(({ identity }) => identity));
   const missing = apps
     .filter(({ app, plan }) => !known.has(plan.digest) && !known.has(appIdentity(app)))
     .map((one) => one.app);
-  const none = ` None for the present spore of ${listed(missing)}: no policy names it.`;
-  const edge = policies.some(({ role }) => role === 'edge') ? ' The edge is given one, too.' : '';
+  const none = ` No policy matches the current package of ${listed(missing)}, so it gets no certificate.`;
+  const edge = policies.some(({ role }) => role === 'edge')
+    ? ' The edge also gets a certificate.'
+    : '';
   const meaning = givenText(policies) + edge + (missing.length === 0 ? '' : none);
   return { guard: 'proven', meaning };
 }
 
 function givenText(policies: readonly PolicyEntry[]): string {
   const names = new Set(policies.filter(isWorkload).map(({ name }) => name));
-  if (names.size === 0)
-    return 'The manifest names no spore, so no instance is given a certificate.';
-  const spore = `a spore of ${listed([...names], 'or')}`;
-  return `Who proves by evidence to be ${spore} is given a certificate.`;
+  if (names.size === 0) return 'The manifest lists no packages, so no instance gets a certificate.';
+  const spore = `a package of ${listed([...names], 'or')}`;
+  return `An instance gets a certificate if its evidence proves that it runs ${spore}.`;
 }
 
 const isWorkload = ({ role }: PolicyEntry): boolean => role === 'workload';
@@ -209,24 +209,23 @@ function peersLine({ policies }: CoordinatorView): readonly AccessLine[] {
   const isOpen = ones.some(({ nodeKeys }) => nodeKeys === null);
   const keys = ones.reduce((sum, { nodeKeys }) => sum + (nodeKeys ?? 0), 0);
   const proof = isOpen
-    ? 'A policy names no node keys: any node whose evidence of software counts may prove to be one.'
-    : `Only evidence by ${keys === 1 ? 'the 1 node key' : `one of the ${keys} node keys`} that \
-the manifest names counts.`;
+    ? 'A policy lists no agent keys, so any agent with accepted software evidence can act as a Coordinator.'
+    : `Evidence must be signed by ${keys === 1 ? 'the agent key' : `one of the ${keys} agent keys`} in the manifest.`;
   return [
     {
       from: { name: 'Coordinators', spiffeId: null },
       to: { name: 'Coordinators', spiffeId: ones[0]?.spiffeId ?? null },
       over: 'attested TLS',
       guard: isOpen ? 'open' : 'proven',
-      meaning: `They give each other the state. ${proof}`,
+      meaning: `Coordinators recover their state from each other. ${proof}`,
     },
   ];
 }
 
 function ownersLine(to: AccessLine['to'], { owners }: CoordinatorView): readonly AccessLine[] {
   if (owners === null) return [];
-  const set = `The next manifest may be set by ${keysText(owners.workload)}`;
-  const recover = `the state may be brought back by ${keysText(owners.seedShare)}`;
+  const set = `The next manifest can be set by ${keysText(owners.workload)}`;
+  const recover = `the state can be recovered by ${keysText(owners.seedShare)}`;
   return [
     {
       from: { name: 'owners', spiffeId: null },

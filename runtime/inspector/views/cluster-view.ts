@@ -30,7 +30,7 @@ export async function clusterView({ cluster }: Tree, text: string): Promise<Clus
     return {
       available: false,
       why: 'This tree has no keyed actors.',
-      hint: 'Give a pool `keyed: {}`.',
+      hint: 'Add `keyed: {}` to a pool.',
     };
   const [{ mail, deadLetters, held, ...rest }, found] = await Promise.all([
     cluster.overview(),

@@ -11,16 +11,16 @@ const MESSAGES_MAX = 500;
 const missing = (why: string, hint: string): Offer<never> => ({ available: false, why, hint });
 
 const NO_COORDINATOR = missing(
-  'No Coordinator belongs to this mesh.',
+  'This mesh has no Coordinator.',
   'Run `mesh coordinator init`, then `mesh coordinator start`.',
 );
 const NO_CERTIFICATES = missing(
   'No instance has a mesh certificate.',
-  'Tell `mesh up` of a Coordinator, and instances get one as they start.',
+  'Start `mesh up` with a Coordinator, and instances get a certificate when they start.',
 );
 const NO_GOSSIP = missing(
-  'No public messages are exchanged here.',
-  'Run `mesh peer start` with the same state folder.',
+  'No gossip peer is running.',
+  'Run `mesh peer start` with the same state directory.',
 );
 
 /**
@@ -108,7 +108,7 @@ async function tried<Body extends object>(
     return await question();
   } catch (error) {
     const why = errorMessage(error);
-    return { available: false, why, hint: 'Look at the log of the mesh.' };
+    return { available: false, why, hint: 'Check the mesh log.' };
   }
 }
 

@@ -23,8 +23,8 @@ const VIEW_PERIOD_MS = 800;
 
 const NO_MESH: Offer<never> = {
   available: false,
-  why: 'This is a tree of actors, and no mesh.',
-  hint: 'Run `mesh dev` for a mesh with a sample service.',
+  why: 'This actor tree is not a mesh.',
+  hint: 'Run `mesh dev` to start a mesh with a sample app.',
 };
 
 const MAKERS: Readonly<Record<string, (source: MeshSource) => Promise<Views[ViewName]>>> = {
@@ -142,7 +142,7 @@ export class FollowedViews {
       return view === 'workloads' ? this.#figures.of(body as WorkloadsView) : body;
     } catch (error) {
       const why = errorMessage(error);
-      return { available: false, why, hint: 'It is asked again every second.' };
+      return { available: false, why, hint: 'Retrying every second.' };
     }
   }
 
@@ -212,8 +212,8 @@ export async function coverageView(
   const hash = chartHash(chart);
   const isCurrent = files.some((file) => file.hash === hash);
   if (files.length === 0) {
-    const hint = `Run \`mesh machine test ${chart.name} --coverage\`, or give \`modelTests\` a coverage file.`;
-    return { available: false, why: `No run has said what it covers of ${chart.name}.`, hint };
+    const hint = `Run \`mesh machine test ${chart.name} --coverage\`, or pass a coverage file to \`modelTests\`.`;
+    return { available: false, why: `No test run has recorded coverage for ${chart.name}.`, hint };
   }
   const { transitions } = isCurrent
     ? coverageOf(chart, countsOf(chart, files))

@@ -81,7 +81,7 @@ export function Internals() {
     <button
       type="button"
       aria-pressed={hasInternals.value}
-      title="The mesh's own actors"
+      title="Show the mesh's internal actors"
       onClick={() => (hasInternals.value = !hasInternals.value)}
     >
       Internals
@@ -104,8 +104,8 @@ function Bar({ count }: { readonly count: number }) {
           type="search"
           value={route.value.filter}
           placeholder="state:failing restarts>0"
-          aria-label="Filter of the tree"
-          title="state: kind: status: machine: restarts> events> text, -not"
+          aria-label="Filter actors"
+          title="Filter by text, state:, kind:, status:, machine:, restarts> or events>. Prefix a term with - to exclude it."
           onInput={({ currentTarget }) => go({ filter: currentTarget.value })}
         />
         <kbd>/</kbd>
@@ -144,7 +144,7 @@ export function Tree() {
       </div>
       {all.length === 0 && (
         <Empty
-          title={actors.value.size === 0 ? 'Waiting for the tree…' : 'No actor is like that'}
+          title={actors.value.size === 0 ? 'Loading the tree…' : 'No actors match the filter'}
         />
       )}
       <div
@@ -165,7 +165,7 @@ export function Tree() {
       {hasCluster.value && (
         <p class="foot">
           <button type="button" class="link" onClick={() => go({ page: 'cluster', subject: null })}>
-            Find actors that sleep or run elsewhere
+            Find keyed actors that are asleep or in another process
           </button>
         </p>
       )}

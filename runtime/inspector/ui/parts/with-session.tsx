@@ -18,8 +18,8 @@ export function WithSession({ command, children }: WithSessionProps) {
   if (hasLogins) return <LoginPage />;
   return (
     <main>
-      <Empty title="This page needs an invitation" command={command}>
-        Run this command and open the address that it prints. Each address works once.
+      <Empty title="This page needs a one-time link" command={command}>
+        Run this command and open the URL that it prints. Each URL works once.
       </Empty>
     </main>
   );
@@ -50,8 +50,8 @@ function LoginPage() {
           </button>
         )}
         <p class="soft">
-          {canUsePasskeys ? 'No passkey yet? ' : ''}Ask whoever runs the server for a login link.
-          This command prints one:
+          {canUsePasskeys ? 'No passkey yet? ' : ''}Ask an administrator for a login link. They can
+          create one with:
         </p>
         <code class="command">mesh access link NAME</code>
       </section>
