@@ -165,7 +165,7 @@ function checkSettings({ sources, projectFile, port, nodes }: Settings): Finding
   const file = projectFile === null ? 'no configuration file' : projectFile;
   return ok(
     'settings',
-    `${file}; port ${String(port)} (${from('port')}), ${counted(nodes, 'node')} (${from('nodes')})`,
+    `${file}; port ${String(port)} (${from('port')}), ${counted(nodes, 'agent')} (${from('nodes')})`,
   );
 }
 

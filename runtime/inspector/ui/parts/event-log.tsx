@@ -321,7 +321,7 @@ function OpenRecording() {
         type="file"
         accept=".jsonl,.ndjson"
         hidden
-        aria-label="A recording"
+        aria-label="Recording file"
         onChange={({ currentTarget }) => {
           void open(currentTarget.files?.[0]);
           currentTarget.value = '';

@@ -105,7 +105,7 @@ function Numbers({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
           <dt>{shown.status}</dt>
           <dd>{ago(shown.saved.savedAtMs, shownAtMs.value)}</dd>
           <dt>mailbox</dt>
-          <dd>{counted(shown.saved.waiting, 'letter')}</dd>
+          <dd>{counted(shown.saved.waiting, 'message')}</dd>
           {shown.saved.heldReason && (
             <>
               <dt>suspended</dt>

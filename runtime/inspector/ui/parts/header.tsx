@@ -40,7 +40,7 @@ function Pulse() {
     : recording.value
       ? ['recorded', 'recording']
       : isHeld.value
-        ? ['held', 'held']
+        ? ['held', 'paused']
         : ['live', 'live'];
   return (
     <span class={`pulse ${kind}`} role="status">
@@ -51,11 +51,11 @@ function Pulse() {
 }
 
 /** Returns the number of log rows that have arrived since the view was paused. */
-const missed = (): number =>
+const newRowCount = (): number =>
   (liveLog.value.at(-1)?.seq ?? 0) - (frozen.value?.log.at(-1)?.seq ?? 0);
 
-function Hold() {
-  const count = isHeld.value ? missed() : 0;
+function PauseButton() {
+  const count = isHeld.value ? newRowCount() : 0;
   return (
     <button
       type="button"
@@ -64,7 +64,7 @@ function Hold() {
       title="Pause or resume the view (space)"
     >
       <Icon name={isHeld.value ? 'play' : 'pause'} />
-      {isHeld.value ? `Resume${count > 0 ? ` · ${count} new` : ''}` : 'Hold'}
+      {isHeld.value ? `Resume${count > 0 ? ` · ${count} new` : ''}` : 'Pause'}
     </button>
   );
 }
@@ -72,7 +72,7 @@ function Hold() {
 /**
  * Selects the server to inspect. Apps and servers are mesh-wide, but actors are shown per server.
  */
-function MachineChoice() {
+function ServerSelect() {
   const { here, machines = [] } = members.value ?? {};
   if (machines.length < 2) return null;
   return (
@@ -155,13 +155,13 @@ export function Header() {
             Close recording
           </button>
         )}
-        {!recording.value && SERVER_PAGES.includes(present) && <MachineChoice />}
-        {!recording.value && isOfActors && <Hold />}
+        {!recording.value && SERVER_PAGES.includes(present) && <ServerSelect />}
+        {!recording.value && isOfActors && <PauseButton />}
         <IconButton
           icon="keys"
           class="square keys-button"
-          name="Keys"
-          title="Keys (?)"
+          name="Keyboard shortcuts"
+          title="Keyboard shortcuts (?)"
           onClick={() => (isHelpOpen.value = true)}
         />
         <IconButton

@@ -167,7 +167,7 @@ const KEYS: readonly (readonly [readonly string[], string])[] = [
   [['←', 'h'], 'collapse, or go to the parent'],
   [['p'], 'pin the actor to the sequence diagram (up to three)'],
   [['[', ']'], 'step back or forward in time'],
-  [['/'], 'filter'],
+  [['/'], 'focus the filter'],
   [['space'], 'pause or resume the view'],
   [['+', '−', '0'], 'zoom in, zoom out, reset zoom'],
   [['?'], 'show this help'],
@@ -184,7 +184,7 @@ const WORDS: readonly (readonly [string, string])[] = [
 
 /** The help dialog with keyboard shortcuts and filter syntax. */
 export const KeyHelp = () => (
-  <Dialog name="Keys" onClose={() => (isHelpOpen.value = false)}>
+  <Dialog name="Keyboard shortcuts" onClose={() => (isHelpOpen.value = false)}>
     <dl class="keys">
       {[...KEYS, ...pages.value.map((page) => [[`${PAGES.indexOf(page) + 1}`], page] as const)].map(
         ([keys, what]) => (

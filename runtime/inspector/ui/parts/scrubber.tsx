@@ -86,7 +86,7 @@ function ActorScrubber({ steps }: { readonly steps: readonly Step[] }) {
       told={at ? `after ${at.event}` : 'now'}
       onPlace={goToStep}
       isNow={at === undefined}
-      endName={isHeld.value ? 'held' : 'now'}
+      endName={isHeld.value ? 'paused' : 'now'}
     >
       {isLost ? `step ${route.value.at} is no longer available` : told}
     </Slider>

@@ -47,7 +47,7 @@ export function AppLog({ entries: read }: { readonly entries: readonly LogEntry[
           <span class="sr">Search the logs</span>
           <input
             type="search"
-            placeholder="Find"
+            placeholder="Search"
             value={text}
             onInput={({ currentTarget }) => setText(currentTarget.value)}
           />
@@ -59,7 +59,7 @@ export function AppLog({ entries: read }: { readonly entries: readonly LogEntry[
           onClick={() => setHeld(held ? null : entries)}
         >
           <Icon name={held ? 'play' : 'pause'} />
-          {held ? 'Resume' : 'Hold'}
+          {held ? 'Resume' : 'Pause'}
         </button>
       </div>
       <Lines entries={shown} none={read ? 'No log output.' : 'Loading logs…'} />

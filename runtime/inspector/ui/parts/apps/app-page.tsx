@@ -237,7 +237,7 @@ interface EnvironmentProps {
 
 /** Secrets are shown as dots. Their values are never sent to the browser. */
 const Environment = ({ app, rows }: EnvironmentProps) => (
-  <Panel name="Environment">
+  <Panel name="Environment variables">
     {rows.length === 0 && <p class="soft fine">No environment variables are set.</p>}
     {rows.length > 0 && (
       <table class="plain-table">

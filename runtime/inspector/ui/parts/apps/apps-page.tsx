@@ -87,7 +87,7 @@ function Apps({ view: { apps, servers = [], unreachable, troubles } }: { readonl
     <>
       <div class="title">
         <h2>Apps</h2>
-        <div class="tabs" role="group" aria-label="Show">
+        <div class="tabs" role="group" aria-label="Filter by state">
           {(Object.keys(FILTERS) as Filter[]).map((name) => (
             <button
               key={name}

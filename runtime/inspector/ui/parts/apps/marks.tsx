@@ -18,7 +18,7 @@ const WORDS: Readonly<Record<MarkKind, string>> = {
   good: '',
   next: 'new version',
   bad: 'failing',
-  gone: 'ending',
+  gone: 'stopping',
   unknown: 'unknown',
 };
 
@@ -72,7 +72,7 @@ export const Value = ({ value, unit }: ValueProps) =>
     </>
   );
 
-const UNITS = ['MB', 'GB', 'TB'] as const;
+const UNITS = ['MiB', 'GiB', 'TiB'] as const;
 
 /** Converts bytes to the most readable binary unit. */
 export function sized(bytes: number): { readonly value: number; readonly unit: string } {

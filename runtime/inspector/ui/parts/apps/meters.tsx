@@ -22,13 +22,13 @@ interface Meter {
   readonly plot: ComponentChild;
 }
 
-const MEGABYTE = 1_048_576;
+const MIB = 1_048_576;
 /** The meters that apply only to apps that serve HTTP. */
 const OF_REQUESTS: ReadonlySet<string> = new Set(['requests', 'errors', 'p95']);
 
 /** A series with the unit `MiB` is given in bytes. */
 function line(given: Series = [], points: number, unit: string, kind?: 'quiet' | 'bad') {
-  const series = unit === 'MB' ? given.map((bytes) => bytes && bytes / MEGABYTE) : given;
+  const series = unit === 'MiB' ? given.map((bytes) => bytes && bytes / MIB) : given;
   const max = axisMax(series);
   return (
     <>
@@ -56,7 +56,7 @@ function lately({ app: { usage }, trend, restarts }: Known, nowMs: number): read
   ) => ({
     name,
     value: unit === '' ? <Memory bytes={usage?.[of]} /> : <Value value={usage?.[of]} unit={unit} />,
-    plot: line(trend?.[of], 180, unit || 'MB', kind),
+    plot: line(trend?.[of], 180, unit || 'MiB', kind),
   });
   const hasFailed = trend?.failuresPerSecond.some((value) => (value ?? 0) > 0) === true;
   return [
@@ -104,7 +104,7 @@ function past({ periods }: Traffic, shown: Period): readonly Meter[] {
     {
       name: 'mean memory',
       value: <Memory bytes={shown.memoryBytes} />,
-      plot: of('memoryBytes', 'MB', 'quiet'),
+      plot: of('memoryBytes', 'MiB', 'quiet'),
     },
     count('restarts'),
   ];
@@ -158,7 +158,7 @@ export function Meters({ view }: { readonly view: Known }) {
   return (
     <>
       <div class="ranges">
-        <div class="tabs" role="group" aria-label="Time">
+        <div class="tabs" role="group" aria-label="Time range">
           {(Object.keys(RANGES) as Range[]).map((name) => (
             <button
               key={name}

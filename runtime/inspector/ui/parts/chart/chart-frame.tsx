@@ -63,7 +63,7 @@ function Frame({ drawn: full, light, children, isPast = false }: FrameProps) {
   drawnAt.scale = scale;
   useFollowing(box, drawn, active, room.width > 0 ? scale : 0);
   useFollowing(box, drawn, outline ? toggled : [], room.width > 0 ? scale : 0, true);
-  useHands(box);
+  usePanAndZoom(box);
   return (
     <div class={isPast ? 'frame past' : 'frame'}>
       <div class="canvas" ref={box} tabIndex={0} role="region" aria-label="Scrollable statechart">
@@ -111,7 +111,7 @@ function Frame({ drawn: full, light, children, isPast = false }: FrameProps) {
             </button>
           </div>
         )}
-        <IconButton icon="minus" name="Smaller" onClick={() => zoomBy(0.8)} />
+        <IconButton icon="minus" name="Zoom out" onClick={() => zoomBy(0.8)} />
         <button
           type="button"
           title="Reset zoom (0)"
@@ -120,7 +120,7 @@ function Frame({ drawn: full, light, children, isPast = false }: FrameProps) {
         >
           {Math.round(scale * 100)} %
         </button>
-        <IconButton icon="plus" name="Larger" onClick={() => zoomBy(1.25)} />
+        <IconButton icon="plus" name="Zoom in" onClick={() => zoomBy(1.25)} />
         <IconButton
           icon="fit"
 
@@ -160,7 +160,7 @@ function useFollowing(
 }
 
 /** Pans on drag, and zooms on Ctrl+wheel. */
-function useHands(box: Box): void {
+function usePanAndZoom(box: Box): void {
   useEffect(() => {
     const { current } = box;
     if (!current) return undefined;

@@ -40,7 +40,7 @@ interface LinesProps {
 const Lines = ({ rows, hiddenApps }: LinesProps) => (
   <>
     <div class="picture flush" tabIndex={0} role="region" aria-label="Scrollable connections">
-      <Table class="access" columns={['who', 'to', 'over', 'security']}>
+      <Table class="access" columns={['from', 'to', 'protocol', 'security']}>
         {rows.map((row) => (
           <tr key={`${row.from.name} ${row.to.name}`}>
             <th scope="row">
@@ -92,11 +92,11 @@ function Policies({ one }: { readonly one: CoordinatorView }) {
   const hidden = one.policyCount - one.policies.length;
   return (
     <>
-      <h3>Policies of manifest generation {one.generation} lets in</h3>
+      <h3>Policies of manifest generation {one.generation}</h3>
       <div class="picture flush" tabIndex={0} role="region" aria-label="Scrollable policies">
         <Table
           class="access policies"
-          columns={['role and name', 'certificate identity', 'attested digest', 'by']}
+          columns={['role and name', 'certificate identity', 'attested digest', 'signed by']}
         >
           {one.policies.map((policy) => (
             <Policy key={policy.identity} policy={policy} />

@@ -128,7 +128,7 @@ function Actors({ found, hasMore }: Known) {
   return (
     <Panel name="Keyed actors" class="wide" aside={search}>
       <div class="scrolled">
-        <Table columns={['actor', 'state', 'process', '#mail', 'saved', 'next timer']}>
+        <Table columns={['actor', 'state', 'process', '#queued', 'saved', 'next timer']}>
           {found.map(
             ({ path, state, isFinished, process, waiting, savedAtMs, wakeAtMs, heldReason }) => (
               <tr key={path}>
@@ -157,7 +157,7 @@ function Actors({ found, hasMore }: Known) {
 }
 
 const Letters = ({ name, count, rows }: Known['mail'] & { readonly name: string }) => (
-  <Panel name={name} aside={<span class="soft tally">{counted(count, 'letter')}</span>}>
+  <Panel name={name} aside={<span class="soft tally">{counted(count, 'message')}</span>}>
     {rows.length > 0 && (
       <div class="scrolled">
         <Table columns={['to', 'event', 'age']}>

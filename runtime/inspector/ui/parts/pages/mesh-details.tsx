@@ -27,8 +27,8 @@ export const MeshDetails = ({ view }: MeshPart) => (
         <dl class="figures">
           <Figure name="version" value={view.version} />
           <Figure name="edge" value={view.edgeUrl} />
-          <Figure name="process" value={String(view.pid)} />
-          <Figure name="home" value={view.home} />
+          <Figure name="PID" value={String(view.pid)} />
+          <Figure name="state directory" value={view.home} />
         </dl>
       </section>
       <Access view={view} />
@@ -124,7 +124,7 @@ function Certificates({ view: { certificates } }: MeshPart) {
 
 function CertificateTable({ rows }: { readonly rows: readonly CertificateView[] }) {
   return (
-    <Table class="certificates" columns={['of', 'state', 'ends']}>
+    <Table class="certificates" columns={['holder', 'state', 'expires']}>
       {rows.map((row) => (
         <tr key={row.instance ?? 'edge'}>
           <th scope="row">
@@ -219,7 +219,7 @@ function CoordinatorFacts({ one }: { readonly one: CoordinatorView }) {
           <li key={row.transition} class={index === 0 ? 'good' : 'idle'}>
             <div>
               <b>{row.generation}</b> <code title={row.manifest}>{shortDigest(row.manifest)}</code>
-              {index === 0 && <Verdict severity="good" text="present" />}
+              {index === 0 && <Verdict severity="good" text="current" />}
             </div>
             <div class="soft">
               transition <code title={row.transition}>{shortDigest(row.transition)}</code>
@@ -254,7 +254,7 @@ function CoordinatorPeers({ view }: { readonly view: CoordinatorView }) {
                   severity={
                     peer.isLive ? (peer.state ? COORDINATOR_MOODS[peer.state] : 'good') : 'idle'
                   }
-                  text={peer.isLive ? (peer.state ?? 'there') : 'unreachable'}
+                  text={peer.isLive ? (peer.state ?? 'reachable') : 'unreachable'}
                 />
               </td>
             </tr>
