@@ -87,7 +87,7 @@ function upAt(running: ChildProcessByStdio<null, null, Readable>) {
 const mesh = (home: string, ...args: string[]) =>
   execa(process.execPath, [MESH, '--home', home, ...args]);
 
-const filterTree = (page: Page, text: string) => page.getByLabel('Filter of the tree').fill(text);
+const filterTree = (page: Page, text: string) => page.getByLabel('Filter actors').fill(text);
 
 /**
  * Shows an agent's app actor during a rollout, which produces a variety of states, transitions and

@@ -35,7 +35,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     await using at = await feedWorld();
     await using open = await openPage(at.feed.invite(), browser);
     const { page } = open;
-    const box = page.getByLabel('Post to everybody');
+    const box = page.getByLabel('Post to everyone');
     expect(await page.getByRole('button', { name: 'Post' }).isDisabled()).toBe(true);
     await box.fill('hello');
     await page.getByRole('button', { name: 'Post' }).click();
@@ -66,12 +66,12 @@ describe('the feed in Chromium', needs('chromium'), () => {
       until(async () => String(await shown(page)) === String(texts), texts.join(', '));
     await page.getByText('live', { exact: true }).waitFor();
     await page.getByLabel('Search').fill('door');
-    await page.getByLabel('Of whom').selectOption('me');
+    await page.getByLabel('Author').selectOption('me');
     await shows('the Door is open');
     await at.source.post({ text: 'the door is shut' });
     await shows('the door is shut', 'the Door is open');
     await page.getByLabel('Kind').selectOption('direct');
-    await page.getByText('There are no such messages.').waitFor();
+    await page.getByText('No messages match.').waitFor();
     expect(open.errors).toEqual([]);
   });
 
@@ -80,9 +80,9 @@ describe('the feed in Chromium', needs('chromium'), () => {
     await using open = await openPage(at.feed.invite(), browser);
     const { page } = open;
     const heard = await at.hear('who am I?');
-    await page.getByText('not verified').waitFor();
+    await page.getByText('unverified').waitFor();
     await at.meet(heard);
-    await page.getByText('not verified').waitFor({ state: 'detached' });
+    await page.getByText('unverified').waitFor({ state: 'detached' });
     expect(await shown(page)).toEqual(['who am I?']);
   });
 
@@ -92,7 +92,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     await at.source.addPeer({ publicKey: at.strangerKey, name: 'ann' });
     await using open = await openPage(at.feed.invite(), browser);
     const { page } = open;
-    const whom = page.getByLabel('For whom');
+    const whom = page.getByLabel('Recipient');
     await whom.selectOption('ann only');
     await page.getByLabel('Send a message').fill('for your eyes');
     await page.getByRole('button', { name: 'Post' }).click();
@@ -106,7 +106,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     const dinner = page.locator('li', { hasText: 'dinner at eight' });
     await dinner.getByText('group family').waitFor();
     await whom.selectOption('everybody');
-    await page.getByLabel('Post to everybody').waitFor();
+    await page.getByLabel('Post to everyone').waitFor();
     expect(open.errors).toEqual([]);
   });
 
@@ -119,8 +119,8 @@ describe('the feed in Chromium', needs('chromium'), () => {
     await page.getByLabel('Reply').fill('it is me');
     await page.getByRole('button', { name: 'Post' }).click();
     const reply = page.locator('li', { hasText: 'it is me' });
-    await reply.getByText('answers who is there?').waitFor();
-    await page.getByLabel('Post to everybody').waitFor();
+    await reply.getByText('in reply to who is there?').waitFor();
+    await page.getByLabel('Post to everyone').waitFor();
   });
 
   it('marks what is new since somebody looked last', async () => {
@@ -144,17 +144,17 @@ describe('the feed in Chromium', needs('chromium'), () => {
     await using open = await openPage(at.feed.invite(), browser, { viewport });
     const { page } = open;
     const advert = page.locator('li', { hasText: 'buy now' });
-    await advert.getByLabel('More about').click();
+    await advert.getByLabel('Actions for').click();
     expect(await faultsOf(page)).toEqual([]);
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(390);
     await advert.getByRole('button', { name: 'Mute' }).click();
     await advert.waitFor({ state: 'detached' });
     expect(await shown(page)).toEqual(['hello']);
     await page.getByRole('button', { name: 'Unmute' }).click();
-    await advert.getByLabel('More about').click();
+    await advert.getByLabel('Actions for').click();
     await advert.getByRole('button', { name: 'Block…' }).click();
     const dialog = page.getByRole('dialog');
-    await dialog.getByText('no more are accepted').waitFor();
+    await dialog.getByText('rejects new ones').waitFor();
     await dialog.getByRole('button', { name: 'Block' }).click();
     await page.getByText('is blocked').waitFor();
     expect(await shown(page)).toEqual(['hello']);
@@ -193,7 +193,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     for (const colorScheme of ['light', 'dark'] as const) {
       await using open = await openPage(at.feed.invite(), browser, { colorScheme });
       const { page } = open;
-      await page.getByText('not verified').waitFor();
+      await page.getByText('unverified').waitFor();
       expect(await faultsOf(page)).toEqual([]);
     }
   });

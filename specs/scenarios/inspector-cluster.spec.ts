@@ -23,8 +23,8 @@ describe('the page of a cluster', needs('chromium', 'postgres'), () => {
     await page.getByRole('link', { name: 'Cluster' }).click();
 
     web.send('shop/order/7', { type: 'crash', by: 'ann', token: 'canary' });
-    await part('Oldest mail').getByText('by: "ann", token: (secret)').waitFor();
-    await part('Processes').getByText('slots without a process').waitFor();
+    await part('Oldest queued messages').getByText('by: "ann", token: (secret)').waitFor();
+    await part('Processes').getByText('slots without an owner').waitFor();
 
     await join('worker', true);
     await Promise.all(
@@ -34,7 +34,7 @@ describe('the page of a cluster', needs('chromium', 'postgres'), () => {
       .getByRole('row', { name: /^worker .* left [1-9]/ })
       .waitFor();
     await part('Dead letters').getByText('out of paper').waitFor();
-    await page.getByText('These are the first 50.').waitFor();
+    await page.getByText('Showing the first 50.').waitFor();
     expect(await page.content()).not.toContain('canary');
     expect(await faultsOf(page)).toEqual([]);
 

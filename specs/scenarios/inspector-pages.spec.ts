@@ -51,7 +51,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await at.page.getByRole('cell', { name: 'closed 2 open 1' }).waitFor();
     await at.page.locator('.standing').first().waitFor();
     expect(await at.page.locator('.standing text').allTextContents()).toEqual(['2', '1']);
-    await at.page.getByRole('button', { name: 'Its actors' }).click();
+    await at.page.getByRole('button', { name: 'Show actors' }).click();
     await at.page.getByText('5 of 5').waitFor();
     expect(at.page.url()).toMatch(/#\/actors\?filter=machine%3Adoor$/);
   });
@@ -72,7 +72,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     apps[299] = { ...apps[299], state: 'stopped' };
     await last.getByText('stopped').waitFor();
     await at.inspector.close();
-    await at.page.getByRole('alert').getByText('does not answer').waitFor();
+    await at.page.getByRole('alert').getByText('is not responding').waitFor();
   });
 
   it('shows the week of an app above its days', async () => {
@@ -89,7 +89,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
       hash: '#/apps/hello',
     });
     await at.page.getByRole('button', { name: '7 days' }).click();
-    await at.page.getByText('2 visitors, 0 pages. The part of gamma is missing').waitFor();
+    await at.page.getByText('2 visitors, 0 page views. Data from gamma is missing').waitFor();
     expect(await at.page.locator('.meters > div').first().innerText()).toMatch(
       /^requests\s8,400\s100\s0\s\d+ [A-Z]/,
     );
@@ -102,7 +102,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     const members = async () => ({ here: 'alpha', machines, notes: ['The disk of beta is full.'] });
     const mesh = { ...sampleMesh(), members, inspectorOf: async () => beta.inspector.invite() };
     await using at = await world({ sources: { mesh } });
-    await at.page.getByLabel('Actors of the machine').selectOption('beta');
+    await at.page.getByLabel('Server to inspect').selectOption('beta');
     await at.actor('gate').waitFor({ state: 'detached' });
     await at.actor('door').getByText('open').waitFor();
     await at.open('Apps');
@@ -124,7 +124,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await writeFile(join(folder.path, 'door.json'), JSON.stringify(coverageOf(chart, counts)));
     await at.page.reload();
     await at.page.getByRole('button', { name: 'Coverage' }).click();
-    await at.page.getByText('transitions were taken by specs').waitFor();
+    await at.page.getByText('transitions are covered by specs').waitFor();
     expect(await at.page.locator('.edge.covered').count()).toBe(1);
     expect(await at.page.locator('.edge.covered .tally').textContent()).toBe('✓3');
     const missed = at.page.locator('.edge.missed .tally');
@@ -150,7 +150,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
       '182 /s',
       'p95 38 ms',
       '4.1 %',
-      '61 MB',
+      '61 MiB',
       '2 January',
     ]);
     await page.getByRole('link', { name: 'gamma is unreachable' }).waitFor();
@@ -160,7 +160,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await name.evaluate((link) => (link.textContent = 'shop-'.repeat(13).slice(0, 63)));
     expect(await name.evaluate((link) => link.scrollHeight - link.clientHeight)).toBe(0);
     await page.getByRole('button', { name: 'Failing' }).click();
-    await page.getByText('No app matches').waitFor();
+    await page.getByText('No apps match').waitFor();
     expect(await faultsOf(page)).toEqual([]);
     expect(phone.errors).toEqual([]);
   });
@@ -205,7 +205,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await region('Deployments').getByText('Hello-7 ended before it was healthy.').waitFor();
     await region('Deployments').getByText('Error: no database').waitFor();
     await region('Deployments').getByText('never went live, 1.0.0 kept serving').waitFor();
-    const rows = await region('Environment').locator('tbody tr').allInnerTexts();
+    const rows = await region('Environment variables').locator('tbody tr').allInnerTexts();
     expect(rows.map((row) => row.split(/\s+/))).toEqual([
       ['API_URL', '••••••••'],
       ['DATABASE_PASSWORD', '••••••••'],
@@ -227,15 +227,15 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await using at = await world({ allowSend: true, sources: { mesh } });
     await at.open('Apps');
     await at.page.getByRole('link', { name: 'hello', exact: true }).click();
-    const changes = at.page.getByRole('region', { name: 'Change it' });
+    const changes = at.page.getByRole('region', { name: 'Actions' });
     await changes
-      .getByText(/^\S+ starts beside \S+ and takes over once it is healthy\.$/)
+      .getByText(/^\S+ starts alongside \S+ and takes over once it is healthy\.$/)
       .waitFor();
     await changes.getByRole('button', { name: 'Roll back' }).click();
-    await changes.getByText('The rollback goes on').waitFor();
+    await changes.getByText('The rollback is in progress').waitFor();
     expect(mesh.fake.calls.at(-1)).toMatchObject({ method: 'rollback' });
     await changes.getByRole('button', { name: 'Restart' }).click();
-    await changes.getByText('The restart goes on').waitFor();
+    await changes.getByText('The restart is in progress').waitFor();
     expect(await faultsOf(at.page)).toEqual([]);
     await at.open('Events');
     await at.page.locator('.log .audit', { hasText: 'rolled back to generation 1' }).waitFor();
@@ -248,7 +248,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     const [lost, alpha] = await at.page.locator('.node').allInnerTexts();
     expect(lost).toMatch(/^gamma\s+unreachable\s+for [56] min/);
     expect(alpha).toContain('48 % of 2 cores');
-    expect(alpha).toContain('2.5 of 8 GB');
+    expect(alpha).toContain('2.5 of 8 GiB');
     expect(alpha).toMatch(/hello\s+2/);
     expect(await faultsOf(at.page)).toEqual([]);
   });
@@ -264,7 +264,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     const texts = (await ends.allInnerTexts()).map((text) => text.split('\n')[0]);
     expect(texts).toEqual([
       'in 23 h',
-      'in 1 h, less than a quarter left',
+      'in 1 h, less than 25 % of its lifetime left',
       'expired 1 h ago',
       'in 20 h',
     ]);
@@ -280,27 +280,27 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     const access = at.page.getByRole('region', { name: 'Access', exact: true });
     const row = (name: RegExp) => access.getByRole('row', { name });
     await row(/^edge \S+ docs /)
-      .getByText('so may anybody on this machine')
+      .getByText('so can any process on this server')
       .waitFor();
     const hello = await row(/^edge \S+ hello /).innerText();
-    expect(hello).toContain('proven');
-    expect(hello).toContain('accepts nobody but workload/hello');
+    expect(hello).toContain('authenticated');
+    expect(hello).toContain('accepts only the identity workload/hello');
     await row(/^owners/)
       .getByText('by the owner of any of 2 keys')
       .waitFor();
     await row(/^workload shop/)
-      .getByText('any node of the manifest')
+      .getByText('any agent in the manifest')
       .waitFor();
     expect(at.errors).toEqual([]);
   });
 
-  it('shows public and private messages as they arrive, and marks what was not verified', async () => {
+  it('shows public and private messages as they arrive, and marks what was unverified', async () => {
     const mesh = sampleMesh();
     await using at = await world({ sources: { mesh } });
     await at.open('Messages');
     const feed = at.page.getByRole('list', { name: 'Feed' });
     await feed.getByText('hello 2.0.0 serves.').waitFor();
-    expect(await feed.locator('.unverified').innerText()).toContain('not verified');
+    expect(await feed.locator('.unverified').innerText()).toContain('unverified');
     const [first] = sampleMessages();
     if (first)
       mesh.said.unshift({ ...first, id: 'm3', kind: 'direct', text: 'Live!', isVerified: true });
@@ -317,7 +317,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     ]);
     for (const name of ['apps', 'nodes', 'messages']) {
       await at.page.evaluate(`location.hash = '#/${name}'`);
-      await at.page.locator('.empty', { hasText: 'This is a tree of actors' }).waitFor();
+      await at.page.locator('.empty', { hasText: 'This actor tree is not a mesh' }).waitFor();
       await at.page.locator('.empty code', { hasText: 'mesh dev' }).waitFor();
     }
   });
@@ -328,7 +328,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await at.open('Messages');
     await at.page.locator('.empty .command', { hasText: 'mesh msg post' }).waitFor();
     await at.open('Servers');
-    await at.page.getByText('no exchange yet').waitFor();
+    await at.page.getByText('no sync yet').waitFor();
   });
 
   it('filters the whole log in the words of the tree, and gives it as JSONL', async () => {
@@ -337,7 +337,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     at.tree.send('house/door', { type: 'slam' });
     at.tree.send('house/window', { type: 'open' });
     await at.open('Events');
-    const filter = at.page.getByLabel('Filter of the log');
+    const filter = at.page.getByLabel('Filter the log');
     await filter.fill('restarts>0 kind:event');
     await at.page.getByText('2 rows').waitFor();
     expect(at.page.url()).toContain('filter=restarts%3E0+kind%3Aevent');
@@ -355,7 +355,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     const file = join(folder.path, 'house.jsonl');
     await writeFile(file, await recordingOf(at.tree, ['knock', 'open', 'slam']));
     await at.open('Events');
-    await at.page.getByLabel('A recording').setInputFiles(file);
+    await at.page.getByLabel('Recording file').setInputFiles(file);
     await at.page.locator('.pulse.recorded').waitFor();
     await at.page.locator('.log .row.event', { hasText: 'knock' }).getByRole('button').click();
     await at.open('Actors');
@@ -378,7 +378,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await using at = await world({ hash: '#/events' });
     const file = join(folder.path, 'notes.jsonl');
     await writeFile(file, '{"shopping": "milk"}\n');
-    await at.page.getByLabel('A recording').setInputFiles(file);
+    await at.page.getByLabel('Recording file').setInputFiles(file);
     await at.page.getByText('Opening the recording failed').waitFor();
     expect(await at.page.locator('.pulse.live').count()).toBe(1);
   });
@@ -390,7 +390,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await at.litIs('open');
     const take = (name: string) =>
       download(at.page, async () => {
-        await at.page.getByLabel('Export the chart').click();
+        await at.page.getByLabel('Export the statechart').click();
         await at.page.getByRole('button', { name, exact: true }).click();
       });
     const picture = await take('SVG');
@@ -410,7 +410,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await using at = await world();
     await at.page.emulateMedia({ colorScheme: 'dark' });
     await at.page.locator('html[data-theme=dark]').waitFor();
-    await at.page.getByRole('button', { name: 'Light or dark' }).click();
+    await at.page.getByRole('button', { name: 'Toggle theme' }).click();
     await at.page.reload();
     await at.actor('gate').waitFor();
     expect(await at.page.locator('html').getAttribute('data-theme')).toBe('light');
@@ -447,16 +447,16 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
       'Tree',
       'Machines',
       'Events',
-      'Hold',
-      'Keys',
-      'Light or dark',
-      'Filter of the tree',
+      'Pause',
+      'Keyboard shortcuts',
+      'Toggle theme',
+      'Filter actors',
       'Actors',
       'Internals',
       'door',
       'Pin',
-      'Chart, can be scrolled',
-      'Smaller',
+      'Scrollable statechart',
+      'Zoom out',
     ]);
   });
 });

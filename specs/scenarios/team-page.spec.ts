@@ -112,9 +112,9 @@ describe('the page of a team in Chromium', needs('chromium', 'openssl'), () => {
       },
     });
     await page.getByRole('button', { name: 'Add a passkey' }).click();
-    await page.getByText('From now on, log in with this passkey.').waitFor();
+    await page.getByText('Passkey added. You can now use it to log in.').waitFor();
     await page.getByRole('button', { name: 'root' }).click();
-    await page.getByText('You may see and change everything.').waitFor();
+    await page.getByText('You can view and change everything.').waitFor();
     await page.getByRole('button', { name: 'Log out' }).click();
     const byPasskey = page.getByRole('button', { name: 'Log in with a passkey' });
     await byPasskey.waitFor();
@@ -131,17 +131,17 @@ describe('the page of a team in Chromium', needs('chromium', 'openssl'), () => {
     const bob = await at.open({ person: 'bob' }, PHONE);
     await appIn(bob).click();
     expect(await appIn(bob, 'other').count()).toBe(0);
-    const changes = bob.getByRole('region', { name: 'Change it' });
+    const changes = bob.getByRole('region', { name: 'Actions' });
     await changes.getByLabel('Number of instances').fill('2');
     await changes.getByText('One more instance starts.').waitFor();
     expect(await faultsOf(bob)).toEqual([]);
     await changes.getByRole('button', { name: 'Scale' }).press('Enter');
-    await changes.getByText('Scaled: 1.0.0 runs.').waitFor();
-    await changes.getByText(/get the error 503 until somebody starts it again/).waitFor();
+    await changes.getByText('Scaled: 1.0.0 is running.').waitFor();
+    await changes.getByText(/get a 503 error until the app is started again/).waitFor();
     await changes.getByRole('button', { name: 'Stop' }).click();
     await changes.getByText('Stopped.').waitFor();
     await changes.getByRole('button', { name: 'Start' }).click();
-    await changes.getByText('Started: 1.0.0 runs.').waitFor();
+    await changes.getByText('Started: 1.0.0 is running.').waitFor();
     const history = await at.mesh.history('hello');
     expect(history.slice(0, 3).map(({ origin }) => origin?.by)).toEqual(['bob', 'bob', 'bob']);
 
@@ -154,7 +154,7 @@ describe('the page of a team in Chromium', needs('chromium', 'openssl'), () => {
     const stop = `fetch('/api/workloads/hello/stop', { method: 'POST', body: '{}' })`;
     expect(await alice.evaluate(`${stop}.then(({ status }) => status)`)).toBe(403);
     await changePeople(at.home, (people) => people.filter(({ name }) => name !== 'alice'));
-    await alice.getByText('Your login is over.').waitFor();
+    await alice.getByText('Your session has expired.').waitFor();
     await alice.getByText('mesh access link NAME').waitFor();
     expect(await alice.getByText('hello').count()).toBe(0);
     await bob.getByRole('button', { name: 'bob' }).waitFor();
@@ -165,10 +165,10 @@ describe('the page of a team in Chromium', needs('chromium', 'openssl'), () => {
     const page = await at.open({ person: 'bob' });
     await appIn(page).waitFor();
     await at.mesh.stop();
-    await page.getByText(`${HOST} does not answer.`).waitFor();
+    await page.getByText(`${HOST} is not responding.`).waitFor();
     await appIn(page).waitFor();
     const again = await at.start();
-    await page.getByText(`${HOST} does not answer.`).waitFor({ state: 'detached' });
+    await page.getByText(`${HOST} is not responding.`).waitFor({ state: 'detached' });
     await eventually(async () => expect(await page.locator('.pulse.live').count()).toBe(1));
     const used = await again.pageLink({ person: 'bob' });
     await page.goto(used.url);

@@ -49,7 +49,7 @@ export function enter(): Promise<void> {
 
 /** Broadcasts a session, or null to request one. */
 function tellTabs(message: string | null): void {
-  // oxlint-disable-next-line unicorn/require-post-message-target-origin -- only this origin hears a channel
+  // oxlint-disable-next-line unicorn/require-post-message-target-origin -- a BroadcastChannel is same-origin
   tabs.postMessage(message);
 }
 

@@ -209,8 +209,8 @@ function peersLine({ policies }: CoordinatorView): readonly AccessLine[] {
   const isOpen = ones.some(({ nodeKeys }) => nodeKeys === null);
   const keys = ones.reduce((sum, { nodeKeys }) => sum + (nodeKeys ?? 0), 0);
   const proof = isOpen
-    ? 'A policy lists no agent keys, so any agent with accepted software evidence can act as a Coordinator.'
-    : `Evidence must be signed by ${keys === 1 ? 'the agent key' : `one of the ${keys} agent keys`} in the manifest.`;
+    ? 'A policy lists no node keys, so any agent with accepted software evidence can act as a Coordinator.'
+    : `Evidence must be signed by ${keys === 1 ? 'the node key' : `one of the ${keys} node keys`} in the manifest.`;
   return [
     {
       from: { name: 'Coordinators', spiffeId: null },

@@ -178,14 +178,14 @@ describe('startInspector', () => {
     page.say({ type: 'send', path: 'house/door', event: { type: 'open' } });
     expect(await page.first(is('sent'))).toMatchObject({ ok: true, event: 'open' });
     const isAudit = ({ log }: { log: readonly { kind: string; text: string }[] }): boolean =>
-      log.some(({ kind, text }) => kind === 'audit' && text === 'sent open from the page');
+      log.some(({ kind, text }) => kind === 'audit' && text === 'sent open from the inspector');
     await page.first(is('delta', isAudit));
     expect(at.tree.snapshotOf('house/door')).toMatchObject({ value: 'open' });
     page.say({ type: 'send', path: 'house/nobody', event: { type: 'open' } });
     await page.first(is('sent', ({ ok }) => !ok));
     expect(done).toEqual([
-      'house/door sent open from the page',
-      'house/nobody sent open from the page: nobody took it',
+      'house/door sent open from the inspector',
+      'house/nobody sent open from the inspector: not delivered',
     ]);
   });
 

@@ -86,8 +86,8 @@ describe('the rollback of the page', () => {
     const unknown = await at.post('/api/workloads/nobody/rollback', session, {});
     expect(unknown.status).toBe(404);
     const log = await (await at.get('/api/log.jsonl', session)).text();
-    expect(log).toContain('rolled back to generation 1 from the page: generation 2');
-    expect(log).toContain('rollback from the page was refused');
+    expect(log).toContain('rolled back to generation 1 from the dashboard: generation 2');
+    expect(log).toContain('rollback from the dashboard was refused');
   });
 
   it('is refused from another origin, without the session, and with a body that is none', async () => {

@@ -62,18 +62,18 @@ describe('accessLines', () => {
         to: { name: 'edge', spiffeId: null },
         over: 'plain HTTP',
         guard: 'open',
-        meaning: 'Anybody on this machine may send requests to every app.',
+        meaning: 'Any process on this server can send requests to every app.',
       },
     ]);
   });
 
   it.each([
-    ['http://localhost:80', 'Anybody on this machine'],
-    ['http://[::1]:8080', 'Anybody on this machine'],
-    ['http://0.0.0.0:8080', 'Anybody who reaches 0.0.0.0:8080'],
-    ['http://mesh.example:8080', 'Anybody who reaches mesh.example:8080'],
+    ['http://localhost:80', 'Any process on this server'],
+    ['http://[::1]:8080', 'Any process on this server'],
+    ['http://0.0.0.0:8080', 'Anyone who can reach 0.0.0.0:8080'],
+    ['http://mesh.example:8080', 'Anyone who can reach mesh.example:8080'],
   ])('says who reaches an edge at %s', (edgeUrl, who) => {
-    expect(told({ edgeUrl })['clients → edge']?.[2]).toBe(`${who} may send requests to every app.`);
+    expect(told({ edgeUrl })['clients → edge']?.[2]).toBe(`${who} can send requests to every app.`);
   });
 
   it('says by their endpoints how the edge speaks to apps, by name', () => {
@@ -86,18 +86,18 @@ describe('accessLines', () => {
         over: 'mutual TLS',
         guard: 'proven',
         meaning:
-          'The edge speaks TLS to hello and accepts nobody but workload/hello. ' +
-          'hello is to serve nobody without a certificate of the mesh.',
+          'The edge connects to hello over TLS and accepts only the identity workload/hello. hello is expected to reject clients without a mesh certificate.',
       },
       expect.objectContaining({
         over: 'nothing',
         guard: 'silent',
-        meaning: 'No instance of idle serves, so the edge sends it nothing.',
+        meaning: 'idle has no healthy instances, so the edge sends it no requests.',
       }),
       expect.objectContaining({
         over: 'plain HTTP',
         guard: 'open',
-        meaning: 'The edge speaks plain HTTP to plain, and so may anybody on this machine.',
+        meaning:
+          'The edge connects to plain over plain HTTP, and so can any process on this server.',
       }),
     ]);
   });
@@ -107,8 +107,7 @@ describe('accessLines', () => {
     expect(told({ apps, certificates: [EDGE] })['edge → hello']).toEqual([
       'mutual TLS, plain HTTP',
       'open',
-      'The edge speaks TLS to hello and accepts nobody but workload/hello. ' +
-        'Anybody on this machine may speak plain HTTP to 2 of 3 instances.',
+      'The edge connects to hello over TLS and accepts only the identity workload/hello. Any process on this server can reach 2 of 3 instances over plain HTTP.',
     ]);
   });
 
@@ -119,8 +118,7 @@ describe('accessLines', () => {
     expect(told({ apps: [app('hello', 'https')], certificates })['edge → hello']).toEqual([
       'mutual TLS',
       'broken',
-      `hello serves TLS, and the edge has no valid certificate to show (${word}): ` +
-        'it sends hello nothing.',
+      `hello requires TLS, but the edge has no valid certificate (${word}), so it sends hello no requests.`,
     ]);
   });
 
@@ -131,21 +129,19 @@ describe('accessLines', () => {
     expect(told({ certificates, apps })['instances → instances']).toEqual([
       'mutual TLS',
       'proven',
-      'Certificates of the mesh are held by 2 of hello and 1 of shop. Who shows one is to be ' +
-        'served by hello and shop, and nobody else. Without a valid one: hello-1 (refused).',
+      'Instances with a mesh certificate: 2 of hello and 1 of shop. A mesh certificate is expected for connections to hello and shop. No valid certificate: hello-1 (refused).',
     ]);
     const plain = { certificates: [EDGE, HELD], apps: [app('hello', 'http')] };
     expect(told(plain)['instances → instances']).toEqual([
       'mutual TLS',
       'silent',
-      'Certificates of the mesh are held by 1 of hello. No app serves TLS, so nobody asks for them.',
+      'Instances with a mesh certificate: 1 of hello. No app serves TLS, so the certificates are not checked.',
     ]);
     const many = Array.from({ length: 6 }, () => REFUSED);
     expect(told({ certificates: [EDGE, ...many] })['instances → instances']).toEqual([
       'mutual TLS',
       'silent',
-      'No instance holds a certificate of the mesh. Without a valid one: hello-1 (refused), ' +
-        'hello-1 (refused), hello-1 (refused), hello-1 (refused) and 2 more.',
+      'No instance has a mesh certificate. No valid certificate: hello-1 (refused), hello-1 (refused), hello-1 (refused), hello-1 (refused) and 2 more.',
     ]);
   });
 
@@ -157,20 +153,17 @@ describe('accessLines', () => {
       'instances, edge → Coordinator': [
         'attested TLS',
         'proven',
-        'Who proves by evidence to be a spore of hello or shop is given a certificate. The edge ' +
-          'is given one, too. None for the present spore of docs: no policy names it.',
+        'An instance gets a certificate if its evidence proves that it runs a package of hello or shop. The edge also gets a certificate. No policy matches the current package of docs, so it gets no certificate.',
       ],
       'Coordinators → Coordinators': [
         'attested TLS',
         'proven',
-        'They give each other the state. Only evidence by one of the 2 node keys that the ' +
-          'manifest names counts.',
+        'Coordinators recover their state from each other. Evidence must be signed by one of the 2 node keys in the manifest.',
       ],
       'owners → Coordinator': [
         'TLS with their key',
         'proven',
-        'The next manifest may be set by the owner of 1 key; the state may be brought back by ' +
-          'the owner of any of 2 keys.',
+        'The next manifest can be set by the owner of 1 key; the state can be recovered by the owner of any of 2 keys.',
       ],
       'clients → Coordinator': ['TLS', 'open', expect.stringContaining('127.0.0.1:8443')],
     });
@@ -181,11 +174,10 @@ describe('accessLines', () => {
     const asking = (changes: Partial<CoordinatorView>) =>
       told({ coordinator: coordinator(changes), apps })['instances, edge → Coordinator']?.[2];
     expect(asking({ policyCount: 300 })).toBe(
-      'Who proves by evidence what one of 300 policies names is given its certificate.',
+      'A certificate is issued to a client whose evidence matches one of the 300 policies.',
     );
     expect(asking({ policies: [], policyCount: 0 })).toBe(
-      'The manifest names no spore, so no instance is given a certificate. ' +
-        'None for the present spore of hello: no policy names it.',
+      'The manifest lists no packages, so no instance gets a certificate. No policy matches the current package of hello, so it gets no certificate.',
     );
   });
 
@@ -195,7 +187,7 @@ describe('accessLines', () => {
       'Coordinators → Coordinators': [
         'attested TLS',
         'open',
-        expect.stringContaining('any node whose evidence of software counts'),
+        expect.stringContaining('any agent with accepted software evidence'),
       ],
     });
   });
@@ -207,7 +199,7 @@ describe('accessLines', () => {
       'instances, edge → Coordinator': [
         'attested TLS',
         'silent',
-        'It has no state in memory, so nobody is given a certificate.',
+        'The Coordinator has no state in memory, so it issues no certificates.',
       ],
     });
   });
@@ -226,7 +218,7 @@ describe('meshPage', () => {
     expect(page).toMatchObject({
       access: { available: false, why: 'it does not answer' },
       certificates: { available: false, why: 'it does not answer' },
-      coordinator: { available: false, why: 'No Coordinator belongs to this mesh.' },
+      coordinator: { available: false, why: 'This mesh has no Coordinator.' },
     });
   });
 });

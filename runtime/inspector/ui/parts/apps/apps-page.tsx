@@ -152,7 +152,7 @@ const Head = ({ servers }: { readonly servers: readonly ServerAgents[] }) => (
   <>
     <colgroup>
       {Array.from({ length: 10 }, (_, index) => (
-        // oxlint-disable-next-line react/no-array-index-key -- columns have only places
+        // oxlint-disable-next-line react/no-array-index-key -- columns have no other id
         <col key={index} />
       ))}
     </colgroup>

@@ -159,7 +159,7 @@ export function Bars({ values, isBad, max = 0, width, height, isWide = false }: 
         const tall = value === 0 ? 0 : Math.max(2, (value / top) * (height - 3));
         return (
           <rect
-            // oxlint-disable-next-line react/no-array-index-key -- a column is known by its place
+            // oxlint-disable-next-line react/no-array-index-key -- bars have no other id
             key={index}
             class={isBad(index) ? 'bar bad' : 'bar'}
             x={index * step + step * 0.1}

@@ -53,7 +53,7 @@ export function Why({ app }: { readonly app: WorkloadLine }) {
       {lines.length > 0 && (
         <pre class="lines" tabIndex={0} role="region" aria-label={`Last log lines of ${app.app}`}>
           {lines.map((line, index) => (
-            // oxlint-disable-next-line react/no-array-index-key -- lines may be the same
+            // oxlint-disable-next-line react/no-array-index-key -- lines may repeat
             <span key={index} class={isErrorLine(line) ? 'error' : ''}>
               {`${line}\n`}
             </span>

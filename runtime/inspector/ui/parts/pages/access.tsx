@@ -6,11 +6,11 @@ import { Verdict } from '../status.tsx';
 import { Unavailable, type MeshPart } from './offer.tsx';
 import { Table } from '../panel.tsx';
 
-const GUARDS: Readonly<Record<AccessLine['guard'], Severity>> = {
-  proven: 'good',
-  open: 'busy',
-  broken: 'bad',
-  silent: 'idle',
+const GUARDS: Readonly<Record<AccessLine['guard'], { severity: Severity; label: string }>> = {
+  proven: { severity: 'good', label: 'authenticated' },
+  open: { severity: 'busy', label: 'open' },
+  broken: { severity: 'bad', label: 'broken' },
+  silent: { severity: 'idle', label: 'unused' },
 };
 
 /**
@@ -50,8 +50,8 @@ const Lines = ({ rows, hiddenApps }: LinesProps) => (
               <End end={row.to} isArrived />
             </td>
             <td>
-              <Verdict severity={GUARDS[row.guard]} text={row.over} />
-              <div class="soft">{row.guard}</div>
+              <Verdict severity={GUARDS[row.guard].severity} text={row.over} />
+              <div class="soft">{GUARDS[row.guard].label}</div>
             </td>
             <td>{row.meaning}</td>
           </tr>
@@ -126,5 +126,5 @@ const Policy = ({ policy }: { readonly policy: PolicyEntry }) => (
 
 const keysOf = ({ nodeKeys }: PolicyEntry): string => {
   if (nodeKeys === null) return 'any agent in the manifest';
-  return nodeKeys === 1 ? '1 agent key' : `one of ${nodeKeys} agent keys`;
+  return nodeKeys === 1 ? '1 node key' : `one of ${nodeKeys} node keys`;
 };

@@ -156,7 +156,7 @@ function Expiry({ row: { renewAt, notAfter } }: { readonly row: CertificateView 
     <span class={isLate ? 'expiry late' : 'expiry'} title={day(Date.parse(notAfter))}>
       {isLate && <Icon name="warning" />}
       in {duration(left)}
-      {isLate && ', less than 25 % of its lifetime'}
+      {isLate && ', less than 25 % of its lifetime left'}
     </span>
   );
 }
