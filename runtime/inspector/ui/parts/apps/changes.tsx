@@ -5,7 +5,7 @@ import { counted } from '../../names.ts';
 import { lastChange, mayChangeApps, seesAll, type LastChange } from '../../store.ts';
 import type { DeploymentLine, WorkloadLine } from '../../views.types.ts';
 import { Icon, type IconName } from '../icon.tsx';
-import { rollbackTarget , versionOf, versionsBefore } from './app-look.ts';
+import { rollbackTarget, versionOf, versionsBefore } from './app-look.ts';
 
 /** Must match the server's limit. */
 const INSTANCES_MAX = 100;
