@@ -85,7 +85,7 @@ export class Session {
     });
     worker.on('message', (message: ToMain) => this.#onMessage(message));
     // A crash of the server thread must not affect the tree.
-    worker.on('error', () => this.#rest());
+    worker.on('error', () => this.#stopPolling());
     worker.unref();
     this.#poll(false);
   }
@@ -99,7 +99,7 @@ export class Session {
   }
 
   /** Records a user's action. */
-  #done(path: string, text: string): void {
+  #auditAction(path: string, text: string): void {
     this.audit(path, text);
     this.#sources.onAudit?.(path, text);
   }
@@ -109,7 +109,7 @@ export class Session {
   }
 
   async #end(): Promise<void> {
-    this.#rest();
+    this.#stopPolling();
     this.#recording?.close();
     for (const end of this.#feeds.values()) end();
     await this.#worker.terminate();
@@ -144,7 +144,7 @@ export class Session {
       : setInterval(() => this.#recording?.forget(), FORGET_PERIOD_MS).unref();
   }
 
-  #rest(): void {
+  #stopPolling(): void {
     clearInterval(this.#timer);
     this.#timer = undefined;
     this.#watched = [];
@@ -154,22 +154,22 @@ export class Session {
   #flush(): void {
     if (performance.now() - this.#supervisorsSentAtMs >= SUPERVISOR_PERIOD_MS) {
       this.#supervisorsSentAtMs = performance.now();
-      for (const path of this.#watched) if (this.#tree.supervisor(path)) this.#tellDetails(path);
+      for (const path of this.#watched) if (this.#tree.supervisor(path)) this.#sendDetails(path);
     }
     const delta = this.#recorder.delta();
     if (delta === undefined) return;
     this.#notify({ type: 'delta', delta });
     const changed = new Set([...delta.actors.map(({ path }) => path), ...delta.gone]);
-    for (const path of this.#watched) if (changed.has(path)) this.#tellDetails(path);
+    for (const path of this.#watched) if (changed.has(path)) this.#sendDetails(path);
   }
 
   #watch(paths: readonly string[]): void {
     this.#watched = paths;
     this.#recorder.watch(new Set(paths));
-    for (const path of paths) this.#tellDetails(path);
+    for (const path of paths) this.#sendDetails(path);
   }
 
-  #tellDetails(path: string): void {
+  #sendDetails(path: string): void {
     const details = this.#recorder.detailsOf(path);
     if (details === undefined && this.#tree.cluster?.logicOf(path)) void this.#followSaved(path);
     else this.#notify({ type: 'details', path, message: messageOf(path, details) });
@@ -276,11 +276,11 @@ export class Session {
     const where = by === undefined ? 'from the dashboard' : `from the dashboard by ${by}`;
     try {
       const instance = await mesh.startJob(app);
-      this.#done(app, `run started ${where}: ${instance}`);
+      this.#auditAction(app, `run started ${where}: ${instance}`);
       this.#views.refresh();
       return { app, instance };
     } catch (error) {
-      this.#done(app, `run ${where} was refused: ${String(error)}`);
+      this.#auditAction(app, `run ${where} was refused: ${String(error)}`);
       throw error;
     }
   }
@@ -295,19 +295,19 @@ export class Session {
       );
     const where = by === undefined ? 'from the dashboard' : `from the dashboard by ${by}`;
     try {
-      const { generation } = await carryOut(mesh, change);
-      this.#done(app, `${doneText(change)} ${where}: generation ${generation}`);
+      const { generation } = await applyChange(mesh, change);
+      this.#auditAction(app, `${doneText(change)} ${where}: generation ${generation}`);
       this.#views.refresh();
       return { app, generation };
     } catch (error) {
-      this.#done(app, `${what} ${where} was refused: ${String(error)}`);
+      this.#auditAction(app, `${what} ${where} was refused: ${String(error)}`);
       throw error;
     }
   }
 
   #sendFor({ viewer, path, event }: Send): void {
     const ok = this.#tree.send(path, event);
-    this.#done(path, `sent ${event.type} from the inspector${ok ? '' : ': not delivered'}`);
+    this.#auditAction(path, `sent ${event.type} from the inspector${ok ? '' : ': not delivered'}`);
     this.#notify({ type: 'sent', viewer, message: { type: 'sent', path, event: event.type, ok } });
   }
 
@@ -319,7 +319,7 @@ export class Session {
 const messageOf = (path: string, details: ActorDetails | undefined): ServerMessage =>
   details ? { type: 'details', details } : { type: 'absent', path };
 
-function carryOut(mesh: MeshSource, change: AppChange): Promise<Pick<Plan, 'generation'>> {
+function applyChange(mesh: MeshSource, change: AppChange): Promise<Pick<Plan, 'generation'>> {
   const { app, by, since } = change;
   switch (change.what) {
     case 'restart':

@@ -13,7 +13,7 @@ const SECRET_VARIABLE = /key|auth|dsn|webhook|signature|salt/i;
  * Process arguments, environments and output are hidden entirely, because any value could be a
  * secret.
  */
-const OF_PROCESSES = /^(args|argv|arguments|env|environment|logTail)$/i;
+const PROCESS_FIELDS = /^(args|argv|arguments|env|environment|logTail)$/i;
 const DEPTH_MAX = 6;
 const ENTRIES_MAX = 50;
 const TEXT_MAX = 500;
@@ -138,6 +138,6 @@ function showEntries(
 
 function showField(key: string, item: unknown, depth: number, budget: Budget): Json {
   if (!isHarmless(key, item) && SECRET_NAME.test(key)) return SECRET;
-  const isOfProcess = typeof item === 'object' && item !== null && OF_PROCESSES.test(key);
-  return show(isOfProcess ? withoutValues(item) : item, depth + 1, budget);
+  const isProcessField = typeof item === 'object' && item !== null && PROCESS_FIELDS.test(key);
+  return show(isProcessField ? withoutValues(item) : item, depth + 1, budget);
 }

@@ -38,7 +38,7 @@ export async function* recordTree(
   options: RecordOptions = {},
 ): AsyncGenerator<string, void, undefined> {
   const { signal, title = tree.path, bytesMax = RECORDING_BYTES_MAX } = options;
-  const taker = new Taker(tree);
+  const writer = new LineWriter(tree);
   const ended = new AbortController();
   void tree.ended.then(() => ended.abort());
   const over = AbortSignal.any([ended.signal, ...(signal ? [signal] : [])]);
@@ -57,7 +57,7 @@ export async function* recordTree(
       // Observers are notified on a later turn, so wait for the initial state and for the final
       // events.
       if (isFirst || isLast) await turn();
-      for (const line of isFirst ? taker.first() : taker.next()) {
+      for (const line of isFirst ? writer.first() : writer.next()) {
         const text = JSON.stringify(line);
         bytes += Buffer.byteLength(text) + 1;
         lines++;
@@ -73,7 +73,7 @@ export async function* recordTree(
     }
     yield end(ended.signal.aborted ? 'the tree ended' : 'asked');
   } finally {
-    taker.close();
+    writer.close();
   }
 }
 
@@ -87,7 +87,7 @@ interface TakenStep {
 }
 
 /** Converts the recorder's new data into lines of a recording. */
-class Taker {
+class LineWriter {
   readonly #recorder: Recorder;
   /** The same capacity as the log, so that a slow consumer loses steps and log rows together. */
   readonly #steps = new Ring<TakenStep>(LOG_ROWS_MAX);

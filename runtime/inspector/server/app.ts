@@ -63,13 +63,13 @@ const PERIOD_MINUTES: ReadonlyMap<number, number> = new Map([
 /**
  * The only routes that limited users may call. As an allowlist, it also refuses routes added later.
  */
-const OF_APPS = /^\/api\/workloads(?:\/[a-z0-9-]+(?:\/[a-z]+)?)?$/;
+const APP_ROUTES = /^\/api\/workloads(?:\/[a-z0-9-]+(?:\/[a-z]+)?)?$/;
 
 /** Creates the app that serves the UI and the REST API. */
 export function createApp(options: AppOptions): Hono<Env> {
   const app = new Hono<Env>();
   protect(app, options.door);
-  keepToApps(app);
+  restrictToOwnApps(app);
   look(app, options);
   change(app, options);
   return withPage(app, options.pageDir, options.door.head);
@@ -126,13 +126,13 @@ export function protect(app: Hono<Env>, door: Door): void {
 }
 
 /** Restricts limited users to the routes of their own apps. */
-function keepToApps(app: Hono<Env>): void {
+function restrictToOwnApps(app: Hono<Env>): void {
   app.use('/api/*', async (context, next) => {
     const { path } = context.req;
-    const isOfApps =
-      OF_APPS.test(path) &&
+    const isAppRoute =
+      APP_ROUTES.test(path) &&
       ['recording', 'machine'].every((name) => context.req.query(name) === undefined);
-    if (!context.get('visitor').seesAll && !isOfApps)
+    if (!context.get('visitor').seesAll && !isAppRoute)
       return refuse(
         context,
         'MESH_ERR_INSPECT_RIGHTS',

@@ -15,12 +15,12 @@ const KEPT_MAX = 2;
 
 export class Recordings {
   readonly #kept = new Map<string, Replay>();
-  #standing: Replay | undefined;
+  #default: Replay | undefined;
   #isReading = false;
 
   /** Loads the default recording, for a server that was started to replay it. */
   async stand(text: string): Promise<void> {
-    this.#standing = new Replay(await readRecording(text));
+    this.#default = new Replay(await readRecording(text));
   }
 
   /**
@@ -48,7 +48,7 @@ export class Recordings {
 
   /** Returns the recording with this id, or the default recording if no id is given. */
   get(id: string | null | undefined): Replay | undefined {
-    return id === null || id === undefined ? this.#standing : this.#kept.get(id);
+    return id === null || id === undefined ? this.#default : this.#kept.get(id);
   }
 }
 
@@ -74,20 +74,20 @@ export class ReplayViewer {
     if (message === undefined) return;
     switch (message.type) {
       case 'resume':
-        this.#tellAll();
+        this.#sendAll();
         return;
       case 'ping':
         write(this.#socket, JSON.stringify({ type: 'pong' }));
         return;
       case 'watch':
         this.#watched = message.path;
-        this.#tellDetails();
+        this.#sendDetails();
         return;
       case 'at':
         this.#goTo(message.seq);
         return;
       case 'follow':
-        if (message.view !== null) void this.#tellView(message.view);
+        if (message.view !== null) void this.#sendView(message.view);
         return;
       case 'send':
         refuseFrame(this.#socket, 'MESH_ERR_INSPECT_READ_ONLY', 'A recording is read-only.');
@@ -95,9 +95,9 @@ export class ReplayViewer {
   }
 
   /** Always sends the full state, because the browser may have been showing another source. */
-  #tellAll(): void {
+  #sendAll(): void {
     this.#moment.goTo(null);
-    this.#say({
+    this.#send({
       type: 'all',
       title: this.#replay.info.title,
       canSend: false,
@@ -111,23 +111,23 @@ export class ReplayViewer {
   #goTo(seq: number | null): void {
     const { actors, gone } = this.#moment.goTo(seq);
     const at = this.#moment.seq;
-    this.#say({ type: 'delta', cursor: ++this.#cursor, actors, gone, log: [], at });
-    this.#tellDetails();
+    this.#send({ type: 'delta', cursor: ++this.#cursor, actors, gone, log: [], at });
+    this.#sendDetails();
   }
 
-  #tellDetails(): void {
+  #sendDetails(): void {
     const path = this.#watched;
     if (path === null) return;
     const details = this.#replay.detailsAt(this.#moment, path);
-    this.#say(details ? { type: 'details', details } : { type: 'absent', path });
+    this.#send(details ? { type: 'details', details } : { type: 'absent', path });
   }
 
-  async #tellView(view: ViewName): Promise<void> {
+  async #sendView(view: ViewName): Promise<void> {
     const body = await this.#replay.answer({ what: 'view', view });
-    this.#say({ type: 'view', view, body } as ServerMessage);
+    this.#send({ type: 'view', view, body } as ServerMessage);
   }
 
-  #say(message: ServerMessage): void {
+  #send(message: ServerMessage): void {
     // A recording's log is sent as one large message, and only on request.
     write(this.#socket, JSON.stringify(message), RECORDING_BYTES_MAX);
   }

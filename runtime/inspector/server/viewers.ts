@@ -117,13 +117,13 @@ export class Viewers {
 
   #leave(viewer: Viewer): void {
     this.#viewers.delete(viewer.id);
-    if (viewer.watched !== null) this.#tellWatched();
-    if (viewer.followed !== null) this.#tellFollowed();
-    this.#tellLooking();
+    if (viewer.watched !== null) this.#reportWatched();
+    if (viewer.followed !== null) this.#reportFollowed();
+    this.#reportViewing();
   }
 
   /** The main thread only produces rows while a viewer wants them. */
-  #tellLooking(): void {
+  #reportViewing(): void {
     const isOn = [...this.#viewers.values()].some(
       (viewer) => viewer.watched !== null || wantsRows(viewer),
     );
@@ -138,7 +138,7 @@ export class Viewers {
     if (message.type === 'resume') {
       viewer.cursor = message.cursor;
       viewer.only = message.only;
-      this.#tellLooking();
+      this.#reportViewing();
       this.#catchUp(viewer);
     } else if (message.type === 'ping') {
       this.#options.notify({ type: 'ping', viewer: viewer.id });
@@ -150,14 +150,14 @@ export class Viewers {
       );
     } else if (message.type === 'watch') {
       viewer.watched = message.path;
-      this.#tellLooking();
-      this.#tellWatched();
+      this.#reportViewing();
+      this.#reportWatched();
     } else if (message.type === 'follow') {
       viewer.followed = message.view;
       viewer.told = null;
       viewer.takesChanges = message.takesChanges === true;
       viewer.apps = undefined;
-      this.#tellFollowed();
+      this.#reportFollowed();
     } else if (message.type === 'at') {
       refuseFrame(socket, 'MESH_ERR_INSPECT_MESSAGE', 'Seeking is only possible in a recording.');
     } else if (!visitor.canSend) {
@@ -172,13 +172,13 @@ export class Viewers {
     }
   }
 
-  #tellWatched(): void {
+  #reportWatched(): void {
     const watched = [...this.#viewers.values()].map((viewer) => viewer.watched);
     const paths = [...new Set(watched)].filter((path) => path !== null);
     this.#options.notify({ type: 'watching', paths });
   }
 
-  #tellFollowed(): void {
+  #reportFollowed(): void {
     const followed = [...this.#viewers.values()].map((viewer) => viewer.followed);
     const views = [...new Set(followed)].filter((view) => view !== null);
     this.#options.notify({ type: 'following', views });

@@ -41,7 +41,7 @@ const RECONNECT_MS = 1_000;
 /** The close code used when switching to another source, such as a recording. */
 const REPLACED = 4_000;
 /** The close code that the server sends when the user's permissions have changed. */
-const OTHER_RIGHTS = 4_403;
+const PERMISSIONS_CHANGED = 4_403;
 /** The polling interval for data that the server does not push. */
 const ASK_PERIOD_MS = 2_000;
 /**
@@ -75,7 +75,7 @@ export function connect(): void {
   addEventListener('hashchange', () => (route.value = routeOf(location.hash)));
   addEventListener('popstate', () => (route.value = routeOf(location.hash)));
   setInterval(() => (now.value = Date.now()), 1_000);
-  setInterval(askAgain, ASK_PERIOD_MS);
+  setInterval(pollAndPing, ASK_PERIOD_MS);
   let known: string | undefined;
   effect(() => {
     const wanted = ofSource(route.value);
@@ -89,10 +89,10 @@ export function connect(): void {
   effect(() => {
     if (session.value === null) forget();
   });
-  effect(tellResumed);
-  effect(tellWatched);
-  effect(tellFollowed);
-  effect(tellMoment);
+  effect(sendResume);
+  effect(sendWatch);
+  effect(sendFollow);
+  effect(sendSeek);
   effect(() => {
     document.title = `${title.value} · ${route.value.subject ?? route.value.page}`;
   });
@@ -104,7 +104,7 @@ export function connect(): void {
   });
 }
 
-function askAgain(): void {
+function pollAndPing(): void {
   if (pings++ >= PINGS_MAX) isLive.value = false;
   notify({ type: 'ping' });
   if (members.value && session.value !== null) void loadMembers();
@@ -133,9 +133,9 @@ function open(): void {
     isLive.value = route.peek().machine === undefined;
     if (notice.value?.text === RESTARTED) notice.value = null;
     resumed = null;
-    tellResumed();
-    tellWatched();
-    tellFollowed();
+    sendResume();
+    sendWatch();
+    sendFollow();
   });
   opened.addEventListener('message', ({ data }) => {
     pings = 0;
@@ -147,8 +147,8 @@ function open(): void {
     isLive.value = false;
     if (!isOpened) void explainRefusal(id !== null);
     else if (hasLogins) void isAccepted();
-    if (code === OTHER_RIGHTS) forget();
-    setTimeout(open, code === REPLACED || code === OTHER_RIGHTS ? 0 : RECONNECT_MS);
+    if (code === PERMISSIONS_CHANGED) forget();
+    setTimeout(open, code === REPLACED || code === PERMISSIONS_CHANGED ? 0 : RECONNECT_MS);
   });
 }
 
@@ -192,7 +192,7 @@ function notify(message: ClientMessage): void {
  * Subscribes only to the actors on screen, because hundreds of apps have thousands of constantly
  * changing actors.
  */
-function tellResumed(): void {
+function sendResume(): void {
   const { page, subject } = route.value;
   // If the URL has no route, the server's first message determines the page.
   const isUndecided = !isGreeted.value && location.hash === '';
@@ -204,12 +204,12 @@ function tellResumed(): void {
   hasAllActors = only === undefined;
 }
 
-function tellWatched(): void {
+function sendWatch(): void {
   const { page, subject } = route.value;
   notify({ type: 'watch', path: page === 'actors' ? subject : null });
 }
 
-function tellFollowed(): void {
+function sendFollow(): void {
   const { page, subject } = route.value;
   const ofApp = page === 'apps' && subject !== null;
   const view = ofApp ? (`app/${subject}` as const) : (VIEWS[page] ?? null);
@@ -223,17 +223,17 @@ export function send(path: string, event: { type: string; [key: string]: Json })
 }
 
 /** In a recording, the step in the URL selects a point in time for the whole tree. */
-function tellMoment(): void {
+function sendSeek(): void {
   if (recording.value) notify({ type: 'at', seq: route.value.at });
 }
 
 function onMessage(message: ServerMessage): void {
   switch (message.type) {
     case 'all':
-      takeAll(message);
+      applyAll(message);
       return;
     case 'delta':
-      batch(() => takeDelta(message));
+      batch(() => applyDelta(message));
       return;
     case 'details':
       if (message.details.path !== route.value.subject) return;
@@ -267,7 +267,7 @@ function onMessage(message: ServerMessage): void {
   }
 }
 
-function takeAll(message: Extract<ServerMessage, { type: 'all' }>): void {
+function applyAll(message: Extract<ServerMessage, { type: 'all' }>): void {
   batch(() => {
     title.value = message.title;
     canSend.value = message.canSend;
@@ -291,7 +291,7 @@ function openApps(): void {
   route.value = routeOf(location.hash);
 }
 
-function takeDelta(delta: Extract<ServerMessage, { type: 'delta' }>): void {
+function applyDelta(delta: Extract<ServerMessage, { type: 'delta' }>): void {
   cursor = delta.cursor;
   if (delta.actors.length > 0 || delta.gone.length > 0) {
     const next = new Map(liveActors.value);

@@ -41,14 +41,14 @@ export function enter(): Promise<void> {
   tabs.addEventListener('message', ({ data }) => {
     const given = data as string | null;
     if (given !== null) void adopt(given);
-    else if (typeof session.value === 'string') tellTabs(session.value);
+    else if (typeof session.value === 'string') broadcast(session.value);
   });
   void find();
   return entered.promise;
 }
 
 /** Broadcasts a session, or null to request one. */
-function tellTabs(message: string | null): void {
+function broadcast(message: string | null): void {
   // oxlint-disable-next-line unicorn/require-post-message-target-origin -- a BroadcastChannel is same-origin
   tabs.postMessage(message);
 }
@@ -57,10 +57,10 @@ async function find(): Promise<void> {
   await redeem();
   const known = sessionStorage.getItem(KEY);
   if (known !== null && (await adopt(known))) {
-    tellTabs(known);
+    broadcast(known);
     return;
   }
-  tellTabs(null);
+  broadcast(null);
   setTimeout(() => (session.value ??= null), OTHER_TABS_MS);
 }
 
@@ -88,7 +88,7 @@ const randomText = (): string =>
   ).join('');
 
 async function adopt(given: string): Promise<boolean> {
-  if (given !== session.value && !(await counts(given))) return false;
+  if (given !== session.value && !(await isValid(given))) return false;
   sessionStorage.setItem(KEY, given);
   session.value = given;
   entered.resolve();
@@ -96,7 +96,7 @@ async function adopt(given: string): Promise<boolean> {
 }
 
 /** Returns whether the server accepts the session. A restarted server does not. */
-async function counts(given: string): Promise<boolean> {
+async function isValid(given: string): Promise<boolean> {
   const response = await fetch('/api/session', { headers: { Authorization: `Bearer ${given}` } });
   return response.ok;
 }
@@ -105,7 +105,7 @@ async function counts(given: string): Promise<boolean> {
 export async function isAccepted(): Promise<boolean | undefined> {
   if (hasLogins) return lookAgain();
   try {
-    return await counts(session.value ?? '');
+    return await isValid(session.value ?? '');
   } catch {
     // The server is unreachable, so the session may still be valid.
     return undefined;

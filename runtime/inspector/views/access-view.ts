@@ -37,7 +37,7 @@ export function accessLines(facts: AccessFacts): readonly AccessLine[] {
   ];
 }
 
-const hasOne = ({ state }: CertificateView): boolean => state === 'valid' || state === 'renewing';
+const isValid = ({ state }: CertificateView): boolean => state === 'valid' || state === 'renewing';
 
 const isSecure = ({ url }: { readonly url: string }): boolean => url.startsWith('https:');
 
@@ -65,7 +65,7 @@ function appLine(
   certificates: readonly CertificateView[],
 ): AccessLine {
   const edge = certificates.find((one) => one.app === null);
-  const own = certificates.find((one) => one.app === app && hasOne(one));
+  const own = certificates.find((one) => one.app === app && isValid(one));
   const secure = endpoints.filter(isSecure).length;
   const line = {
     from: { name: 'edge', spiffeId: edge?.spiffeId ?? null },
@@ -79,18 +79,18 @@ function appLine(
     const meaning = `The edge connects to ${app} over plain HTTP, and so can any process on this server.`;
     return { ...line, over: 'plain HTTP', guard: 'open', meaning };
   }
-  if (edge === undefined || !hasOne(edge)) {
+  if (edge === undefined || !isValid(edge)) {
     const why = `the edge has no valid certificate (${edge?.state ?? 'none'})`;
     const meaning = `${app} requires TLS, but ${why}, so it sends ${app} no requests.`;
     return { ...line, over: 'mutual TLS', guard: 'broken', meaning };
   }
-  const believed = `The edge connects to ${app} over TLS and accepts only the identity workload/${app}.`;
+  const tlsText = `The edge connects to ${app} over TLS and accepts only the identity workload/${app}.`;
   if (secure < endpoints.length) {
     const plain = `${endpoints.length - secure} of ${endpoints.length} instances`;
-    const meaning = `${believed} Any process on this server can reach ${plain} over plain HTTP.`;
+    const meaning = `${tlsText} Any process on this server can reach ${plain} over plain HTTP.`;
     return { ...line, over: 'mutual TLS, plain HTTP', guard: 'open', meaning };
   }
-  const meaning = `${believed} ${app} is expected to reject clients without a mesh certificate.`;
+  const meaning = `${tlsText} ${app} is expected to reject clients without a mesh certificate.`;
   return { ...line, over: 'mutual TLS', guard: 'proven', meaning };
 }
 
@@ -101,10 +101,10 @@ function instancesLine(
 ): readonly AccessLine[] {
   const asked = certificates.filter(({ app }) => app !== null);
   if (asked.length === 0) return [];
-  const holders = asked.filter(hasOne);
+  const holders = asked.filter(isValid);
   const secure = apps.filter(({ endpoints }) => endpoints.some(isSecure)).map(({ app }) => app);
   const named = asked
-    .filter((one) => !hasOne(one))
+    .filter((one) => !isValid(one))
     .map(({ instance, state }) => `${instance ?? ''} (${state})`);
   const refused = named.length === 0 ? '' : ` No valid certificate: ${listed(named)}.`;
   return [

@@ -22,11 +22,11 @@ const WINDOW_MS = 10_000;
 const SPACING_MS = 900;
 const PERCENTILE = 0.95;
 
-type Look = { readonly atMs: number; readonly apps: ReadonlyMap<string, AppSample> };
+type Sample = { readonly atMs: number; readonly apps: ReadonlyMap<string, AppSample> };
 
 export class AppUsage {
   readonly #windowMs: number;
-  #looks: readonly Look[] = [];
+  #samples: readonly Sample[] = [];
 
   /** The window defaults to ten seconds. */
   constructor(windowMs = WINDOW_MS) {
@@ -38,11 +38,11 @@ export class AppUsage {
    * monotonic.
    */
   since(atMs: number, apps: ReadonlyMap<string, AppSample>): ReadonlyMap<string, UsageLine> {
-    const kept = this.#looks.filter((look) => atMs - look.atMs <= this.#windowMs);
+    const kept = this.#samples.filter((look) => atMs - look.atMs <= this.#windowMs);
     const [oldest] = kept;
     const last = kept.at(-1);
     if (last === undefined || atMs - last.atMs >= SPACING_MS)
-      this.#looks = [...kept, { atMs, apps }];
+      this.#samples = [...kept, { atMs, apps }];
     return new Map(
       [...apps].map(([app, now]) => [app, usageBetween(oldest, { atMs, apps }, app, now)]),
     );
@@ -50,8 +50,8 @@ export class AppUsage {
 }
 
 function usageBetween(
-  before: Look | undefined,
-  { atMs }: Look,
+  before: Sample | undefined,
+  { atMs }: Sample,
   app: string,
   now: AppSample,
 ): UsageLine {

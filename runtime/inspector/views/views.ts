@@ -53,28 +53,31 @@ export async function viewOf(
  * In a long list, every poll changes some metric and makes the browser render again. So metrics are
  * reused for one extra poll per this many apps.
  */
-const APPS_A_LOOK = 50;
-const LOOKS_KEPT_MAX = 5;
+const APPS_PER_EXTRA_POLL = 50;
+const EXTRA_POLLS_MAX = 5;
 
 /**
  * Throttles the metrics in a long app list. Other fields are always current, as are the metrics of
  * an app whose state or instance count changed.
  */
-class SlowFigures {
+class ThrottledMetrics {
   #lines = new Map<string, WorkloadLine>();
-  #looksLeft = 0;
+  #pollsLeft = 0;
 
   of(view: WorkloadsView): WorkloadsView {
     if (!view.available) return view;
-    const isDue = this.#looksLeft-- === 0;
+    const isDue = this.#pollsLeft-- === 0;
     if (isDue)
-      this.#looksLeft = Math.min(LOOKS_KEPT_MAX, Math.floor(view.apps.length / APPS_A_LOOK));
-    const apps = isDue ? view.apps : view.apps.map((line) => this.#withOldFigures(line));
+      this.#pollsLeft = Math.min(
+        EXTRA_POLLS_MAX,
+        Math.floor(view.apps.length / APPS_PER_EXTRA_POLL),
+      );
+    const apps = isDue ? view.apps : view.apps.map((line) => this.#withOldMetrics(line));
     this.#lines = new Map(apps.map((line) => [line.app, line]));
     return { ...view, apps };
   }
 
-  #withOldFigures(line: WorkloadLine): WorkloadLine {
+  #withOldMetrics(line: WorkloadLine): WorkloadLine {
     const old = this.#lines.get(line.app);
     if (old?.state !== line.state || old.instances.length !== line.instances.length) return line;
     return { ...line, usage: old.usage, trend: old.trend, diskBytes: old.diskBytes };
@@ -87,12 +90,12 @@ export class FollowedViews {
   readonly #logs: OpenLogs | undefined;
   readonly #notify: (view: ViewName, body: Views[ViewName]) => void;
   /** The JSON last sent for each view. */
-  readonly #told = new Map<ViewName, string>();
-  #figures = new SlowFigures();
+  readonly #lastSent = new Map<ViewName, string>();
+  #figures = new ThrottledMetrics();
   #followed: readonly ViewName[] = [];
   #timer: NodeJS.Timeout | undefined;
-  #isLooking = false;
-  #isAgain = false;
+  #isPolling = false;
+  #pollAgain = false;
 
   constructor(
     source: MeshSource | undefined,
@@ -110,8 +113,8 @@ export class FollowedViews {
   follow(views: readonly ViewName[]): void {
     this.#followed = views;
     this.#logs?.keep(views.flatMap((view) => appOf(view) ?? []));
-    this.#told.clear();
-    this.#figures = new SlowFigures();
+    this.#lastSent.clear();
+    this.#figures = new ThrottledMetrics();
     clearInterval(this.#timer);
     this.#timer = undefined;
     if (views.length === 0) return;
@@ -125,15 +128,15 @@ export class FollowedViews {
   }
 
   async #poll(): Promise<void> {
-    this.#isAgain = this.#isLooking;
-    if (this.#isLooking) return;
-    this.#isLooking = true;
+    this.#pollAgain = this.#isPolling;
+    if (this.#isPolling) return;
+    this.#isPolling = true;
     do {
-      this.#isAgain = false;
+      this.#pollAgain = false;
       for (const view of this.#followed)
         if (this.#followed.includes(view)) this.#compare(view, await this.#bodyOf(view));
-    } while (this.#isAgain);
-    this.#isLooking = false;
+    } while (this.#pollAgain);
+    this.#isPolling = false;
   }
 
   async #bodyOf(view: ViewName): Promise<Views[ViewName]> {
@@ -149,14 +152,14 @@ export class FollowedViews {
   #compare(view: ViewName, body: Views[ViewName]): void {
     if (!this.#followed.includes(view)) return;
     const text = JSON.stringify(body);
-    if (this.#told.get(view) === text) return;
-    this.#told.set(view, text);
+    if (this.#lastSent.get(view) === text) return;
+    this.#lastSent.set(view, text);
     this.#notify(view, body);
   }
 }
 
 /** How long a view waits for the log before it is sent without new lines. */
-const PATIENCE_MS = 150;
+const LOG_WAIT_MS = 150;
 
 interface OpenLog {
   readonly log: ReturnType<NonNullable<MeshSource['openLog']>>;
@@ -185,7 +188,7 @@ class OpenLogs {
 
   /** Like `lines`, but returns the previous result if reading is slow. For callers that poll. */
   async linesSoon(app: string): Promise<readonly AppLogLine[] | null> {
-    const lines = await withTimeout(systemClock, PATIENCE_MS, this.lines(app));
+    const lines = await withTimeout(systemClock, LOG_WAIT_MS, this.lines(app));
     return lines ?? this.#open.get(app)?.lines ?? null;
   }
 

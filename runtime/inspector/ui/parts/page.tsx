@@ -56,13 +56,13 @@ const CONTENTS: Readonly<Record<PageName, () => ComponentChild>> = {
 };
 
 /** The warning is delayed because most dropped connections recover quickly. */
-const PATIENCE_MS = 2_500;
+const WARNING_DELAY_MS = 2_500;
 
 /** The banner shown when the connection is lost. */
-function Gone() {
+function ConnectionLost() {
   const [isLate, setLate] = useState(false);
   useEffect(() => {
-    const timer = setTimeout(() => setLate(true), PATIENCE_MS);
+    const timer = setTimeout(() => setLate(true), WARNING_DELAY_MS);
     return () => clearTimeout(timer);
   }, []);
   return isLate ? (
@@ -83,7 +83,7 @@ export function Page() {
   return (
     <>
       <Header />
-      {isLive.value ? hasLogins && <PasskeyOffer /> : <Gone />}
+      {isLive.value ? hasLogins && <PasskeyOffer /> : <ConnectionLost />}
       {members.value?.notes.map((text) => (
         <p key={text} class="offer bad" role="status">
           <Icon name="warning" />

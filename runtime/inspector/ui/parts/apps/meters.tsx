@@ -13,7 +13,7 @@ type Known = Extract<AppView, { available: true }>;
 /** The time ranges, in hours. Null is the live data that the server already pushes. */
 const RANGES = { '30 min': null, '24 h': 24, '7 days': 168, '5 weeks': 840 } as const;
 type Range = keyof typeof RANGES;
-const AGAIN_MS = 60_000;
+const REFRESH_MS = 60_000;
 const BOX = { width: 240, height: 52, isWide: true } as const;
 
 interface Meter {
@@ -24,7 +24,7 @@ interface Meter {
 
 const MIB = 1_048_576;
 /** The meters that apply only to apps that serve HTTP. */
-const OF_REQUESTS: ReadonlySet<string> = new Set(['requests', 'errors', 'p95']);
+const HTTP_METERS: ReadonlySet<string> = new Set(['requests', 'errors', 'p95']);
 
 /** A series with the unit `MiB` is given in bytes. */
 function line(given: Series = [], points: number, unit: string, kind?: 'quiet' | 'bad') {
@@ -46,7 +46,7 @@ const bars = (values: readonly number[]) => (
 );
 
 /** The current values, each with a chart of the last 30 minutes. */
-function lately({ app: { usage }, trend, restarts }: Known, nowMs: number): readonly Meter[] {
+function liveMeters({ app: { usage }, trend, restarts }: Known, nowMs: number): readonly Meter[] {
   const moments = restarts.map(({ atMs }) => atMs).filter((atMs) => atMs > nowMs - CHART_MS);
   const meter = (
     name: string,
@@ -119,7 +119,7 @@ function useTraffic(app: string, hours: number | null): Traffic | string | undef
     let isWanted = true;
     const load = (): void =>
       void loadTraffic(app, hours).then((traffic) => isWanted && setFound({ hours, traffic }));
-    const timer = setInterval(load, AGAIN_MS);
+    const timer = setInterval(load, REFRESH_MS);
     load();
     return () => {
       isWanted = false;
@@ -151,9 +151,9 @@ export function Meters({ view }: { readonly view: Known }) {
     Math.min(100, (100 * (atMs - fromMs)) / (toMs - fromMs));
   const [last] = view.app.deployments;
   const mark = pointed ? placeOf(pointed.fromMs) : last ? placeOf(last.startedAtMs) : -1;
-  const all = traffic ? past(traffic, pointed ?? traffic.total) : lately(view, toMs);
+  const all = traffic ? past(traffic, pointed ?? traffic.total) : liveMeters(view, toMs);
   const meters = all.filter(
-    ({ name }) => ['web', 'files'].includes(view.app.kind) || !OF_REQUESTS.has(name),
+    ({ name }) => ['web', 'files'].includes(view.app.kind) || !HTTP_METERS.has(name),
   );
   return (
     <>

@@ -9,15 +9,15 @@ const BOX = { height: 32, top: 6, gap: 96, letter: 7.3 } as const;
 const LABEL_MAX = 15;
 
 /** Returns the actors that manage the app, one per instance slot. */
-const keepersOf = (app: string): readonly ActorRow[] =>
+const slotActorsOf = (app: string): readonly ActorRow[] =>
   [...actors.value.values()].filter(({ path }) => appKeptBy(path) === app);
 
-const isCalm = ({ state }: ActorRow): boolean => state === 'ready.steady';
+const isSteady = ({ state }: ActorRow): boolean => state === 'ready.steady';
 
 /** A small chart of the recent states of the app's actor. It links to the full statechart. */
 export function Now({ app }: { readonly app: string }) {
-  const all = keepersOf(app);
-  const shown = all.find((one) => !isCalm(one)) ?? all[0];
+  const all = slotActorsOf(app);
+  const shown = all.find((one) => !isSteady(one)) ?? all[0];
   if (shown === undefined) return null;
   const node = shown.path.split('/')[2] ?? '';
   const rows = log.value.filter(

@@ -17,7 +17,7 @@ const ERROR =
 export const isErrorLine = (text: string): boolean => ERROR.test(text);
 
 /** Returns the first error line and the stack trace after it, or else the last lines. */
-function tellingLines(lines: readonly string[]): readonly string[] {
+function relevantLines(lines: readonly string[]): readonly string[] {
   const found = lines.findIndex(isErrorLine);
   return found < 0 ? lines.slice(-LINES_MAX) : lines.slice(found, found + LINES_MAX);
 }
@@ -39,7 +39,7 @@ export function failureText({ failure, why }: WorkloadLine) {
 export function Why({ app }: { readonly app: WorkloadLine }) {
   const { failure, deployments } = app;
   const last = failure?.logTail ?? deployments[0]?.reason?.logTail ?? [];
-  const lines = tellingLines(last.filter((line) => line.trim() !== ''));
+  const lines = relevantLines(last.filter((line) => line.trim() !== ''));
   return (
     <div class="why">
       <p>{failureText(app)}</p>

@@ -26,8 +26,8 @@ export function ClusterPage() {
       <Processes {...view} />
       {view.held.count > 0 && <Held {...view.held} />}
       <Actors {...view} />
-      <Letters name="Oldest queued messages" {...view.mail} />
-      <Letters name="Dead letters" {...view.deadLetters} />
+      <MessageTable name="Oldest queued messages" {...view.mail} />
+      <MessageTable name="Dead letters" {...view.deadLetters} />
       {view.quarantined.length > 0 && (
         <Panel name="Quarantined snapshots">
           <Table columns={['actor', 'reason', 'age']}>
@@ -156,7 +156,7 @@ function Actors({ found, hasMore }: Known) {
   );
 }
 
-const Letters = ({ name, count, rows }: Known['mail'] & { readonly name: string }) => (
+const MessageTable = ({ name, count, rows }: Known['mail'] & { readonly name: string }) => (
   <Panel name={name} aside={<span class="soft tally">{counted(count, 'message')}</span>}>
     {rows.length > 0 && (
       <div class="scrolled">

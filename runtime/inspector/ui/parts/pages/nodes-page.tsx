@@ -34,7 +34,7 @@ export function NodesPage() {
           <Machine key={machine.name} machine={machine} />
         ))}
       </div>
-      <Together view={view} />
+      <MeshStatus view={view} />
       <MeshDetails view={view} />
     </>
   );
@@ -190,7 +190,7 @@ interface Fact {
 }
 
 /** The mesh-wide status of deployments, certificates and gossip. */
-const Together = ({ view }: MeshPart) => (
+const MeshStatus = ({ view }: MeshPart) => (
   <section class="panel" aria-label="Mesh status">
     <dl class="facts-row">
       {[deployments(view), certificates(view), messages(view)].map(
