@@ -60,7 +60,10 @@ export async function readRecording(text: string): Promise<Recorded> {
   for (const [index, line] of lines.entries()) {
     if (index === 0 || line === '') continue;
     if (line.length > LINE_CHARACTERS_MAX)
-      throw damaged(index + 1, `the line is too long (${line.length} characters)`);
+      throw damaged(
+        index + 1,
+        `it has ${line.length} characters, and the limit is ${LINE_CHARACTERS_MAX}`,
+      );
     if (performance.now() - sliceMs > SLICE_MS) {
       await turn();
       sliceMs = performance.now();

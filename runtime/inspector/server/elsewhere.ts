@@ -43,7 +43,7 @@ export class Elsewhere {
     } catch (cause) {
       this.#entries.delete(machine);
       const found = errorMessage(cause);
-      const message = `Fetching ${path} from ${machine} failed: ${found}`;
+      const message = `The request to ${machine} for ${path} failed: ${found}`;
       throw inspectError('MESH_ERR_INSPECT_FAILED', message, { cause });
     }
   }
