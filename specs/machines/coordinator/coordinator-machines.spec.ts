@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { coordinatorFrontMachine } from '../../../machines/coordinator/coordinator-front.machine.ts';
 import { recoveryMachine, jitteredMs } from '../../../machines/coordinator/recovery.machine.ts';
-import { RECOVERY_FAILURES } from '../../../machines/coordinator/errors.ts';
 import { stateguardMachine } from '../../../machines/coordinator/stateguard.machine.ts';
 import { machineSuite } from '../../support/machine.suite.ts';
 import { given, has, iff, when } from '../../support/model/invariants.ts';

@@ -41,7 +41,7 @@ describe('sequenceOf', () => {
   });
 
   it('has lanes for only the four busiest partners', () => {
-    const rows = [...'bcdeffedc'].map((source, index) => row(index, 'a', { source }));
+    const rows = 'bcdeffedc'.split('').map((source, index) => row(index, 'a', { source }));
     expect(drawn(rows, ['a']).lanes).toEqual(['others', 'a', 'c', 'd', 'e', 'f']);
   });
 
