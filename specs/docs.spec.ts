@@ -194,16 +194,14 @@ describe.each([
   ['of a Coordinator', coordinator?.[1] ?? ''],
 ])('the threat model %s', (_, text) => {
   const lines = text.split('\n');
-  const provenBy = (line: string) => [
-    ...line.matchAll(/\[([^\]]+)\]\((?:\.\.\/)*(specs\/[^)]+)\)/g),
-  ];
+  const provenBy = (line: string) => [...line.matchAll(/\]\((?:\.\.\/)*(specs\/\S+) "([^"]+)"\)/g)];
 
   it('names a spec by its title wherever it says that something is stopped', () => {
     const rows = lines.filter((line) => /^\| (?!What |Attack |-)/.test(line));
     expect(rows.length).toBeGreaterThan(10);
     expect(rows.filter((row) => provenBy(row).length === 0)).toEqual([]);
     const named = lines.flatMap(provenBy);
-    const absent = named.filter(([, title = '', path = '']) => !read(path).includes(title));
+    const absent = named.filter(([, path = '', title = '']) => !read(path).includes(title));
     expect(absent.map(([link]) => link)).toEqual([]);
   });
 });

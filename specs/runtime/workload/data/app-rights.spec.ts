@@ -106,13 +106,13 @@ describe('an import', () => {
   });
 
   it.for([
-    ['a pipe', ['p']],
-    ['a device', ['c', '1', '3']],
+    ['a pipe', 'p'],
+    ['a device', 'c 1 3'],
   ])('refuses an archive with %s', async ([kind, args], { skip }) => {
     skip(kind === 'a device' && process.getuid() !== 0, 'only root can create devices');
     using dir = scratch();
     fs.mkdirSync(dir.file('from'));
-    execFileSync('mknod', [dir.file('from/odd'), ...args]);
+    execFileSync('mknod', [dir.file('from/odd'), ...args.split(' ')]);
     await expect(unpacked(dir)).rejects.toThrow(errorWith('MESH_ERR_CLI_INPUT', 'odd'));
     const made = fs.lstatSync(dir.file('to/odd'), { throwIfNoEntry: false });
     expect(made?.isCharacterDevice() ?? false).toBe(false);
