@@ -199,7 +199,7 @@ const STEPS = [
         await joinPeer(guest, { invitation, name: 'bob', signal });
       }
       // New contacts sync by themselves. Let that finish, so that it does not overlap the catch-up.
-      for (const peer of [alice, bob, carol]) await syncPeer(peer, { signal });
+      for (const peer of [alice, bob, carol]) await syncPeer(peer, { now: true, signal });
       await alice.stop();
       ok('Alice went offline');
 
