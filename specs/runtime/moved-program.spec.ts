@@ -266,4 +266,26 @@ describe.each(Object.entries(WAYS))('an actor of %s', (_, run) => {
       '@xstate.snapshot',
     ]);
   });
+
+  it.each([true, false])('has no sender for its first event, with plans: %s', async (plans) => {
+    const senders: unknown[] = [];
+    const inspect = (seen: InspectionEvent): void => {
+      if (seen.type === '@xstate.event') senders.push(seen.sourceRef);
+    };
+    (await run(lightMachine, { inspect, plans })).stop();
+    expect(senders).toEqual([undefined]);
+  });
+
+  it.each(['stop', 'finish'])('can still be persisted after %s', async (ending) => {
+    const machine = createMachine({
+      initial: 'open',
+      states: { open: { tags: 'busy', on: { finish: 'closed' } }, closed: { type: 'final' } },
+    });
+    const [supervised, plain] = [await run(machine), createActor(machine).start()].map((actor) => {
+      if (ending === 'stop') actor.stop();
+      else actor.send({ type: ending });
+      return actor.getPersistedSnapshot();
+    });
+    expect(supervised).toEqual(plain);
+  });
 });

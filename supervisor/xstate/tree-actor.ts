@@ -15,7 +15,7 @@ import { Fifo } from '../delivery/fifo.ts';
 import type { AsyncAttribution } from '../ports.ts';
 import type { Supervisor } from '../supervisor.ts';
 import type { Tree } from '../tree.types.ts';
-import { PathRef } from './xstate-shape.ts';
+import { PathRef, isMachine } from './xstate-shape.ts';
 
 /** The parts of the tree that refs use. */
 interface RefsPort {
@@ -262,7 +262,12 @@ class TreeActor extends PathRef {
   }
 
   getPersistedSnapshot(): Snapshot<unknown> {
-    return this.#actor?.getPersistedSnapshot() ?? this.getSnapshot();
+    const actor = this.#actor;
+    if (actor) return actor.getPersistedSnapshot();
+    // A machine's last snapshot holds functions and actor refs, which cannot be stored.
+    const last = this.getSnapshot();
+    const { machine } = last as { machine?: unknown };
+    return isMachine(machine) ? machine.getPersistedSnapshot(last as never) : last;
   }
 
   /**
