@@ -135,7 +135,7 @@ async function failToUpgrade(world: MeshWorld, control: ControlClient): Promise<
 describe('mesh upgrade', () => {
   it.each([
     ['settings', 'mesh.toml', 'ports = 80', 'did you mean port?'],
-    ['a certificate', 'key.pem', 'half of a key', 'its key is not a private key'],
+    ['a certificate', 'key.pem', 'half of a key', 'contains no PEM private key'],
   ])('says that a new runtime cannot use %s, and the old one goes on', async (...row) => {
     const [, file, content, message] = row;
     await using world = await meshWorld();
