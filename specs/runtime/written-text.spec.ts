@@ -75,7 +75,9 @@ const PLACES: Record<string, (text: string) => unknown> = {
     const { body } = pages.error('MESH_ERR_EDGE_HOST_INVALID', text, 'id', { head, app: null });
     return shown(/<small>([^]*?)<br>/.exec(body)?.[1] ?? '');
   },
-  'a notice in Slack': (text) => shown(inChat('slack', text).text.slice('[a] c\n'.length)),
+  // The zero-width spaces that break up mentions and links are invisible.
+  'a notice in Slack': (text) =>
+    shown(inChat('slack', text).text.replaceAll('\u200B', '').slice('[a] c\n'.length)),
   'a notice in Discord': (text) =>
     inChat('discord', text)
       .content.replace(/^.*\n/, '')

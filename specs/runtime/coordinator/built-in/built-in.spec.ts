@@ -16,6 +16,7 @@ import { systemRandom } from '../../../../runtime/system/random.system.ts';
 import { createTreeReference } from '../../../../runtime/system/tree-reference.ts';
 import { createTree } from '../../../../supervisor/index.ts';
 import { scratch } from '../../../support/scratch.ts';
+import { until } from '../../../support/until.ts';
 
 const going = new AbortController().signal;
 const DAY_MS = 86_400_000;
@@ -85,6 +86,7 @@ describe('BuiltInCoordinator', { tags: ['slow'] }, () => {
     expect(actors()).toEqual([]);
     await at.ask('shop');
     await at.tree.kill('mesh/coordinator');
+    await until(() => actors().length === 4);
     expect(actors()).toEqual(['stateguard', 'history-watch', 'recovery', 'front']);
     await at.ask('wiki');
     expect(await at.coordinator.view()).toMatchObject({ state: 'ready', generation: 2 });
