@@ -111,11 +111,14 @@ export function Spark({ series, kind, isWide = false, ...box }: SparkProps) {
   );
 }
 
-/** The time labels below a chart. */
+/** The time labels below a chart. They are clamped so that none overflows a narrow chart. */
 export const Ticks = ({ fromMs, toMs }: { readonly fromMs: number; readonly toMs: number }) => (
   <>
     {ticksOf(fromMs, toMs).map(({ place, text }) => (
-      <span key={text} style={{ left: `${place}%` }}>
+      <span
+        key={text}
+        style={{ left: `clamp(${text.length / 2}ch, ${place}%, 100% - ${text.length / 2}ch)` }}
+      >
         {text}
       </span>
     ))}
