@@ -105,7 +105,7 @@ describe('the feed in Chromium', needs('chromium'), () => {
     await page.getByLabel('Send a message').press('Control+Enter');
     const dinner = page.locator('li', { hasText: 'dinner at eight' });
     await dinner.getByText('group family').waitFor();
-    await whom.selectOption('everybody');
+    await whom.selectOption('everyone');
     await page.getByLabel('Post to everyone').waitFor();
     expect(open.errors).toEqual([]);
   });
