@@ -1,10 +1,11 @@
 /** Unix sockets for instances whose manifest uses `{socket}`. */
 import { createHash } from 'node:crypto';
 import { chownSync, existsSync, mkdirSync, readdirSync } from 'node:fs';
+import { unlink } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { processError } from '../../machines/workload/process-errors.ts';
 import { SOCKET_PATH_BYTES_MAX } from '../system/socket/socket-path.ts';
-import { removeAppFilesSync } from './remove-app-files.ts';
+import { removeAppFiles } from './remove-app-files.ts';
 
 /**
  * Each socket gets its own folder, accessible only to the app's user. The folder name is short
@@ -35,12 +36,16 @@ export function createInstanceSockets(instances: string) {
       return path;
     },
     /** Idempotent. */
-    remove: (instance: string): void => removeAppFilesSync(dirname(pathOf(instance))),
+    async remove(instance: string): Promise<void> {
+      // This usually leaves an empty folder, whose removal starts no process.
+      await unlink(pathOf(instance)).catch(() => undefined);
+      await removeAppFiles(dirname(pathOf(instance)));
+    },
     /** Removes the sockets of all instances except those in `keep`. */
-    sweep(keep: ReadonlySet<string>): void {
+    async sweep(keep: ReadonlySet<string>, onError?: (error: unknown) => void): Promise<void> {
       const kept = new Set([...keep].map(nameOf));
       for (const name of existsSync(all) ? readdirSync(all) : [])
-        if (!kept.has(name)) removeAppFilesSync(join(all, name));
+        if (!kept.has(name)) await removeAppFiles(join(all, name)).catch(onError);
     },
   };
 }

@@ -1,31 +1,134 @@
 /**
- * Removes directories that an app can change. Node's recursive `rm` resolves each path from the
- * top, so it follows a symlink that replaces a directory during the removal. rm(1) works relative
- * to open directories and never follows a symlink.
+ * Removes directories that an app can change. The owner of a directory deletes its contents, and
+ * root deletes only what is left of the mesh's own files. Node's recursive `rm` is not used, because
+ * it follows a symlink that replaces a directory during the removal, and find(1) does not.
  */
-import { execFile, execFileSync } from 'node:child_process';
-import { lstatSync } from 'node:fs';
-import { promisify } from 'node:util';
-import { programOnPath } from './process/program.ts';
+import { execFile, spawnSync } from 'node:child_process';
+import * as fs from 'node:fs';
+import { join } from 'node:path';
+import { codeOf } from '../../machines/kernel/coded-error.ts';
+import { dataError } from './data/errors.ts';
+import { appUserRange } from './process/app-user.ts';
+import { PATH_DEFAULT } from './process/program.ts';
 
 /** Allows for millions of files on a slow disk. */
-const OPTIONS = { timeout: 3_600_000, killSignal: 'SIGKILL' } as const;
+const TIMEOUT_MS = 3_600_000;
 const ATTEMPTS = 3;
+/** Up to this many of the mesh's own entries are removed without starting a process. */
+const INLINE_MAX = 32;
+const LENIENT = { throwIfNoEntry: false } as const;
+/** Opens a directory without needing permission to read it (open(2)). */
+const O_PATH = 0o10_000_000;
+const DIRECTORY = O_PATH | fs.constants.O_DIRECTORY | fs.constants.O_NOFOLLOW;
 
-const rm = (): string => programOnPath('rm') ?? '/bin/rm';
-const isThere = (path: string): boolean => lstatSync(path, { throwIfNoEntry: false }) !== undefined;
+/** Yields the commands to run, and receives each command's error output, or '' if it succeeded. */
+type Steps<Result> = Generator<ReturnType<typeof command>, Result, string>;
 
-/** Idempotent. Retries, because the app's processes may still be finishing writes. */
-export async function removeAppFiles(path: string): Promise<void> {
-  for (let attempt = 1; isThere(path); attempt++)
-    try {
-      await promisify(execFile)(rm(), ['-rf', '--', path], OPTIONS);
-    } catch (error) {
-      if (attempt >= ATTEMPTS) throw error;
-    }
+function command(cwd: string, user: number, file: string, ...args: string[]) {
+  // The app's user can read the command's environment, so that contains no secrets.
+  const env = { PATH: process.env['PATH'] ?? PATH_DEFAULT };
+  const ids = user === process.getuid?.() ? {} : { uid: user, gid: user };
+  const options = { cwd, env, timeout: TIMEOUT_MS, killSignal: 'SIGKILL', ...ids } as const;
+  return { file, args, options };
 }
 
-/** For small directories. Idempotent. */
+/** Removes a file, a link or an empty directory. Returns false for a directory with contents. */
+function removeEntry(path: string): boolean {
+  const stat = fs.lstatSync(path, LENIENT);
+  try {
+    if (stat !== undefined) (stat.isDirectory() ? fs.rmdirSync : fs.unlinkSync)(path);
+  } catch (error) {
+    if (['ENOTEMPTY', 'EEXIST'].includes(codeOf(error) ?? '')) return false;
+    if (codeOf(error) !== 'ENOENT') throw error;
+  }
+  return true;
+}
+
+/** A find(1) expression for the files of root, of `owner` and of the users that the mesh assigns. */
+function ownedByMesh(owner: number): string[] {
+  const range = appUserRange();
+  const apps = range ? ` -o -uid +${range.first - 1} -uid -${range.first + range.count}` : '';
+  return `( -uid 0 -o -uid ${owner}${apps} )`.split(' ');
+}
+
+/** Empties a directory, and returns the reason if that failed. */
+function* empty(path: string, isTop: boolean): Steps<string> {
+  let fd;
+  try {
+    fd = fs.openSync(path, DIRECTORY);
+  } catch (error) {
+    if (['ENOENT', 'ENOTDIR'].includes(codeOf(error) ?? '')) return '';
+    throw error;
+  }
+  try {
+    // Unlike `path`, this name refers to the same directory whatever the app renames.
+    const folder = `/proc/self/fd/${fd}`;
+    const { uid, mode } = fs.fstatSync(fd);
+    if (isTop && uid === 0 && (mode & 0o077) !== 0 && (mode & 0o022) === 0) {
+      // The mesh's directory for an instance or a build contains the app's own directories.
+      const entries = fs.readdirSync(folder).map((name) => join(folder, name));
+      for (const entry of entries.filter((one) => fs.lstatSync(one, LENIENT)?.uid))
+        if (!removeEntry(entry)) {
+          const fault = yield* empty(entry, false);
+          if (!removeEntry(entry)) return fault;
+        }
+      if (entries.length <= INLINE_MAX) entries.forEach(removeEntry);
+      if (fs.readdirSync(folder).length === 0) return '';
+    }
+    const user = process.getuid?.() === 0 ? uid : (process.getuid?.() ?? uid);
+    const find = (as: number, ...tests: string[]) =>
+      command(folder, as, 'find', '.', '-mindepth', '1', ...tests, '-delete');
+    if ((yield find(user)) === '') return '';
+    // The app may have made directories read-only.
+    fs.chmodSync(folder, 0o700);
+    yield command(folder, user, 'chmod', '-Rf', 'u+rwX', '.');
+    const fault = yield find(user);
+    if (fault === '' || user === process.getuid?.()) return fault;
+    // Earlier releases stored data as root, and an interrupted import leaves files of two users.
+    yield find(0, ...ownedByMesh(uid));
+    return yield find(user);
+  } finally {
+    fs.closeSync(fd);
+  }
+}
+
+/** Retries, because the app's processes may still be finishing writes. */
+function* removal(path: string): Steps<void> {
+  let fault = '';
+  for (let attempt = 0; !removeEntry(path); attempt++) {
+    if (attempt === ATTEMPTS)
+      throw dataError(
+        'MESH_ERR_DATA_REMOVE',
+        `Removing ${path} failed: ${fault.split('\n', 1)[0] || 'files are still being added'}.`,
+      );
+    fault = yield* empty(path, true);
+  }
+}
+
+/** Idempotent. Starts no process for an empty directory. Rejects with MESH_ERR_DATA_REMOVE. */
+export async function removeAppFiles(path: string): Promise<void> {
+  const steps = removal(path);
+  try {
+    for (let step = steps.next(); !step.done;) {
+      const { file, args, options } = step.value;
+      const fault = await new Promise<string>((resolve) => {
+        execFile(file, args, options, (error, _, stderr) =>
+          resolve(error ? stderr || error.message : ''),
+        );
+      });
+      step = steps.next(fault);
+    }
+  } finally {
+    steps.return();
+  }
+}
+
+/** For commands that are about to exit. The server must not use it, because an app can delay it. */
 export function removeAppFilesSync(path: string): void {
-  if (isThere(path)) execFileSync(rm(), ['-rf', '--', path], { ...OPTIONS, stdio: 'pipe' });
+  const steps = removal(path);
+  for (let step = steps.next(); !step.done;) {
+    const { file, args, options } = step.value;
+    const { status, stderr, error } = spawnSync(file, args, { ...options, encoding: 'utf8' });
+    step = steps.next(status === 0 ? '' : stderr || (error?.message ?? `${file} was terminated`));
+  }
 }

@@ -3,7 +3,7 @@
  * pusher controls the commands, so they run like apps: as a dedicated user, and in a sandbox if the
  * server supports one.
  */
-import { execFile, execFileSync, spawn } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -15,6 +15,7 @@ import { homeIdOf, homePaths } from '../../system/home.ts';
 import { appUser } from '../../workload/process/app-user.ts';
 import { commandLineOf } from '../../workload/process/processes.execa.ts';
 import { PATH_DEFAULT } from '../../workload/process/program.ts';
+import { removeAppFilesSync } from '../../workload/remove-app-files.ts';
 import { findStart } from '../../workload/start-command.ts';
 import { has } from '../../workload/start/found.ts';
 import {
@@ -52,9 +53,7 @@ export interface Workplace {
  */
 const placeOf = (home: string, app: string): string => join(homePaths(home).instances, '@git', app);
 
-/** Uses rm, which does not follow symlinks that are created during the removal. */
-const remove = (...paths: readonly string[]): void =>
-  void execFileSync('rm', ['-rf', '--', ...paths]);
+const remove = (...paths: readonly string[]): void => paths.forEach(removeAppFilesSync);
 
 export const removeWorkplace = (home: string, app: string): void => remove(placeOf(home, app));
 

@@ -14,6 +14,12 @@ export const DATA_ERRORS = {
       'A consistent snapshot of the data could not be taken: the disk is too full, another program ' +
       "is writing to the data, or the app's backup command failed. The data itself is unchanged.",
   },
+  MESH_ERR_DATA_REMOVE: {
+    hint: 'Stop any process that writes to the directory, remove files that belong to other users, then try again.',
+    explain:
+      "Some of an app's files could not be deleted. The mesh deletes them as the app's user, and does not " +
+      'empty directories that belong to other users of the server.',
+  },
   MESH_ERR_BACKUP_TARGET: {
     hint: 'Check that the backup target is reachable and has free space, then try again.',
     explain:

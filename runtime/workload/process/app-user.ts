@@ -21,10 +21,13 @@ const FEW = { first: 61_184, count: 4_336 };
 /** Directories that are private to each sandboxed app. */
 export const TEMPORARY = ['/tmp', '/var/tmp'];
 
+/** Returns the uids from which app users are chosen. */
+export const appUserRange = (): typeof FREE | undefined => [FREE, FEW].find(isMapped);
+
 /** Returns null if the runtime is not root or no uid range is available. */
 export function appUser(homeId: string, app: string): number | null {
   if (process.getuid?.() !== 0) return null;
-  const range = [FREE, FEW].find(isMapped);
+  const range = appUserRange();
   if (range === undefined) return null;
   const number = createHash('sha256').update(`${homeId}/${app}`).digest().readUInt32BE();
   return range.first + (number % range.count);

@@ -269,9 +269,9 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
     socketOf: sockets.pathOf,
     manifest: (digest) => repo.manifest(digest as Digest),
   });
-  const remove = (instance: string): Promise<void> => {
+  const remove = async (instance: string): Promise<void> => {
     secretFiles.remove(instance);
-    sockets.remove(instance);
+    await sockets.remove(instance);
     return removeAppFiles(instanceFolder(paths, instance));
   };
   return {
@@ -336,7 +336,7 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
       removeUnused(instances, new Set(keep.map((one) => unpackedName(one.digest, one.app))), app),
     async sweep(keep, onError) {
       secretFiles.sweep(keep);
-      sockets.sweep(keep);
+      await sockets.sweep(keep, onError);
       await ensureUnpacked(paths);
       const isIdle = await removeOthers([instances, oldInstances], keep, onError);
       if (isIdle) moveDataOutside(paths);

@@ -5,7 +5,7 @@ import { createInstanceSockets } from '../../../runtime/workload/instance-socket
 import { scratch } from '../../support/scratch.ts';
 
 describe('createInstanceSockets', () => {
-  it('gives each instance a folder that nobody else can enter, with a short path', () => {
+  it('gives each instance a folder that nobody else can enter, with a short path', async () => {
     using folder = scratch();
     const sockets = createInstanceSockets(folder.path);
     const instance = `${'a'.repeat(63)}-0123abcd`;
@@ -13,18 +13,18 @@ describe('createInstanceSockets', () => {
     expect(path).toBe(sockets.pathOf(instance));
     expect(path.length - folder.path.length).toBeLessThan(25);
     expect(statSync(dirname(path)).mode & 0o777).toBe(0o700);
-    sockets.remove(instance);
-    sockets.remove(instance);
+    await sockets.remove(instance);
+    await sockets.remove(instance);
     expect(readdirSync(folder.file('@s'))).toEqual([]);
   });
 
-  it('removes what belongs to no instance any more', () => {
+  it('removes what belongs to no instance any more', async () => {
     using folder = scratch();
     const sockets = createInstanceSockets(folder.path);
-    sockets.sweep(new Set());
+    await sockets.sweep(new Set());
     const kept = sockets.prepare('shop-1', null);
     sockets.prepare('shop-2', null);
-    sockets.sweep(new Set(['shop-1']));
+    await sockets.sweep(new Set(['shop-1']));
     expect(readdirSync(folder.file('@s'))).toEqual([kept.split('/').at(-2)]);
   });
 

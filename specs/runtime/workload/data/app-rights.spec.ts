@@ -152,6 +152,59 @@ describe('other files of an app', () => {
 });
 
 describe('removeAppFiles', () => {
+  /** Replaces the tools with scripts that record their user. */
+  function recordUsers(dir) {
+    fs.chmodSync(dir.path, 0o711);
+    fs.mkdirSync(dir.file('bin'));
+    fs.writeFileSync(dir.file('users'), '');
+    fs.chmodSync(dir.file('users'), 0o666);
+    for (const tool of ['rm', 'find', 'chmod']) {
+      const script = `#!/bin/sh\nid -u >> ${dir.file('users')}\nPATH=/usr/bin:/bin exec ${tool} "$@"`;
+      fs.writeFileSync(dir.file(`bin/${tool}`), script, { mode: 0o755 });
+    }
+    vi.stubEnv('PATH', `${dir.file('bin')}:${process.env['PATH']}`);
+    return () => [...new Set(fs.readFileSync(dir.file('users'), 'utf8').match(/\d+/g))].map(Number);
+  }
+
+  it.for(['app', 'app/home'])("deletes %s as the app's user, even if read-only", async (own) => {
+    using dir = scratch();
+    put(dir.file('app'), { passwd: '', 'home/cache/module/file': '' });
+    const user = appUser('spec', 'shop');
+    if (user !== null) await giveTree(dir.file(own), user);
+    fs.chmodSync(dir.file('app/home/cache/module'), 0o500);
+    for (const folder of ['app/home/cache', own]) fs.chmodSync(dir.file(folder), 0);
+    const users = recordUsers(dir);
+    await removeAppFiles(dir.file('app'));
+    expect(fs.existsSync(dir.file('app'))).toBe(false);
+    expect(users()).toEqual([user ?? process.getuid()]);
+  });
+
+  it('starts no process for a missing or empty directory', async () => {
+    using dir = scratch();
+    fs.mkdirSync(dir.file('empty'));
+    const users = recordUsers(dir);
+    for (const name of ['missing', 'empty']) await removeAppFiles(dir.file(name));
+    expect([fs.existsSync(dir.file('empty')), users()]).toEqual([false, []]);
+  });
+
+  it("deletes root's files in a volume, but not another user's", needs('root'), async () => {
+    using dir = scratch();
+    put(dir.file('app'), { 'old/inner/file': '', 'foreign/file': '' });
+    const user = appUser('spec', 'shop');
+    for (const name of ['app', 'app/old/inner']) fs.chownSync(dir.file(name), user, user);
+    await giveTree(dir.file('app/foreign'), 12_345);
+    await expect(removeAppFiles(dir.file('app'))).rejects.toThrow(
+      errorWith('MESH_ERR_DATA_REMOVE', 'foreign'),
+    );
+    expect(fs.readdirSync(dir.file('app'), { recursive: true })).toEqual([
+      'foreign',
+      'foreign/file',
+    ]);
+    await giveTree(dir.file('app'), 0);
+    await removeAppFiles(dir.file('app'));
+    expect(fs.existsSync(dir.file('app'))).toBe(false);
+  });
+
   it('deletes nothing through a link that replaces a directory meanwhile', async () => {
     using dir = scratch();
     const files = Object.fromEntries(Array.from({ length: 300 }, (_, at) => [`${at}/file`, '']));
