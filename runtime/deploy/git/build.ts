@@ -6,15 +6,18 @@
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { chmod } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { logLineText } from '../../../machines/kernel/terminal-text.ts';
 import { homeIdOf, homePaths } from '../../system/home.ts';
+import { openCopier } from '../../workload/data/copier.ts';
 import { appUser } from '../../workload/process/app-user.ts';
 import { commandLineOf } from '../../workload/process/processes.execa.ts';
 import { PATH_DEFAULT } from '../../workload/process/program.ts';
+import { findSandbox } from '../../workload/process/sandbox.ts';
 import { removeAppFilesSync } from '../../workload/remove-app-files.ts';
 import { findStart } from '../../workload/start-command.ts';
 import { has } from '../../workload/start/found.ts';
@@ -31,6 +34,8 @@ import { killGroup } from './repository.ts';
 
 /** Large programs take minutes to compile. */
 const BUILD_TIMEOUT_MS = 1_800_000;
+/** How long to wait for the remaining output after a command has exited. */
+const OUTPUT_TIMEOUT_MS = 2_000;
 /** The shell's exit code for "command not found". */
 const NOT_FOUND = 127;
 
@@ -42,6 +47,8 @@ export interface Workplace {
   readonly home: string;
   readonly temp: string;
   readonly passwd: string;
+  /** Holds the copy of the built files while it is made. */
+  readonly staging: string;
   /** Null if apps do not run as dedicated users. */
   readonly user: number | null;
   readonly hidden: readonly string[];
@@ -64,7 +71,8 @@ export function makeWorkplace(home: string, app: string): Workplace {
   mkdirSync(place, { recursive: true, mode: 0o711 });
   const at = (name: string): string => join(place, name);
   const workplace = { files: at('files'), home: at('home'), temp: at('tmp'), passwd: at('passwd') };
-  remove(workplace.files, workplace.temp);
+  const staging = at('staging');
+  remove(workplace.files, workplace.temp, staging);
   for (const folder of [workplace.files, workplace.temp, workplace.home])
     mkdirSync(folder, { recursive: true, mode: 0o700 });
   const boundary = ['package.json', 'signed-modules.cjs'].map((name) => join(instances, name));
@@ -72,12 +80,14 @@ export function makeWorkplace(home: string, app: string): Workplace {
     app,
     user,
     ...workplace,
+    staging,
     hidden: [home, dirname(instances)],
     readable: [...boundary, workplace.passwd].filter((path) => existsSync(path)),
   };
 }
 
-export const clearWorkplace = ({ files, temp }: Workplace): void => remove(files, temp);
+export const clearWorkplace = ({ files, temp, staging }: Workplace): void =>
+  remove(files, temp, staging);
 
 /**
  * Each tool's commands to install all packages, install production packages, and prune development
@@ -153,8 +163,29 @@ export async function build(
     await chownTree(user, [files, place.home, place.temp]);
   }
   for (const one of commands) await runIn(options, place, one);
-  // Take ownership back, so that the build user cannot change the files while they are packed.
-  if (user !== null) await chownTree(process.getuid?.() ?? 0, [files]);
+  if (user === null) return;
+  if ((await findSandbox()).bwrap === null) return replaceWithCopy(place);
+  // The build's processes have exited with their sandbox, but it may have opened its directory.
+  await chmod(files, 0o700);
+  await chownTree(process.getuid?.() ?? 0, [files]);
+}
+
+/**
+ * Without a sandbox, a process can outlive the build and keep its directories open. The mesh packs
+ * a copy that is made with the build's rights, and that no such process can reach.
+ */
+async function replaceWithCopy({ app, files, staging, user, hidden }: Workplace): Promise<void> {
+  await using copier = await openCopier({ from: files, rights: { user, hidden }, staging });
+  await copier.call('scan');
+  const [changed] = await copier.call('update', 'paused', []);
+  if (changed !== undefined)
+    throw deployError(
+      'MESH_ERR_CLI_INPUT',
+      `Building ${app} failed: ${logLineText(changed)} changed after the build had finished.`,
+      { hint: 'Make the build wait for its background processes, then push again.' },
+    );
+  remove(files);
+  await copier.moveTo(files);
 }
 
 const chownTree = (user: number, folders: readonly string[]) =>
@@ -210,7 +241,14 @@ async function runIn(options: ProgressOptions, place: Workplace, command: string
   };
   const deadline = setTimeout(end, BUILD_TIMEOUT_MS);
   // Background processes left by the command would keep the streams open.
-  child.once('exit', end);
+  child.once('exit', () => {
+    end();
+    // Without a sandbox, a process that has left the group survives.
+    setTimeout(
+      () => [child.stdout, child.stderr].forEach((one) => one.destroy()),
+      OUTPUT_TIMEOUT_MS,
+    ).unref();
+  });
   // Runs first, so that the build has stopped before its files are removed.
   process.prependOnceListener('exit', end);
   for (const stream of [child.stdout, child.stderr])
