@@ -120,7 +120,7 @@ export class Database {
   }
 
   /**
-   * Returns a cached prepared statement. Call this, `exec`, `pragma` and `shrink` only inside `use`
+   * Returns a cached prepared statement. This method, `exec`, `pragma` and `shrink` may be called only inside `use`
    * or `transaction`.
    */
   statement(sql: string): StatementSync {

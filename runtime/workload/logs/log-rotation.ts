@@ -79,7 +79,7 @@ async function leaveOut(source: FileHandle, copy: FileHandle, bytes: number): Pr
   const window = Buffer.alloc(LINE_WINDOW_BYTES);
   const { bytesRead } = await source.read(window, 0, window.length, bytes);
   const skipped = bytes + window.subarray(0, bytesRead).indexOf('\n') + 1;
-  const note = `[mesh] ${skipped} bytes were left out here: they came faster than logs are kept.\n`;
+  const note = `[mesh] ${skipped} bytes were left out here: the app wrote them faster than the log could be rotated.\n`;
   await copy.write(note, 0);
   return skipped - note.length;
 }

@@ -21,7 +21,7 @@ export interface OpenFile {
 }
 
 /**
- * Opens a regular file for reading. O_NONBLOCK, because opening a FIFO would otherwise wait for a
+ * Opens a regular file for reading. It uses O_NONBLOCK, because opening a FIFO would otherwise wait for a
  * writer. Throws MESH_ERR_SPORE_UNREADABLE.
  */
 export function openRegular(path: string, { followLink = false } = {}): OpenFile {
