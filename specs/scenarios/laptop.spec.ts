@@ -100,7 +100,7 @@ describe('a laptop and a server', here, () => {
     const mesh = `mesh --host root@${SERVER}`;
 
     expect((await laptop.sh(`${mesh} setup`)).stderr).toMatch(
-      /nginx has port 80 of .*add --behind-proxy/s,
+      /nginx is using port 80 on .*add --behind-proxy/s,
     );
     expect(await server.ok('ls -A /opt')).toBe('');
 

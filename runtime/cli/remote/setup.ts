@@ -248,7 +248,7 @@ async function sayNext(
 }
 
 export const nginxText = (port: number): string =>
-  `For nginx, such as in /etc/nginx/conf.d/shop.conf:
+  `For nginx, add this to a file such as /etc/nginx/conf.d/shop.conf:
   server {
     listen 80;
     server_name shop.example.com;
