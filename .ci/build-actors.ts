@@ -32,9 +32,9 @@ const IMPORT =
 
 const LINK = /\[([^\]]+)\]\(([\w./-]+)(#[^)]*)?\)/g;
 
-/** The last section of docs/api.md and the link to it, whose functions this package does not have. */
+/** Parts of the manual about exports that this package does not have. */
 const PLATFORM_ONLY =
-  / and for \[scripting the platform\]\(.*?\)|\n## Scripting the platform\n[^]*/g;
+  / and for \[scripting the platform\]\(.*?\)|\n## (?:Scripting the platform|Test the built-in machines)\n[^]*?(?=\n## |$)|\n\|.*mycelium-mesh\/machines.*/g;
 
 /** Collects a file and every file that it imports, starts as a worker or refers to in its types. */
 function collect(from: string, path: string, found: Set<string>): void {

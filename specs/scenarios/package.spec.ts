@@ -331,10 +331,11 @@ describe('what is supported', () => {
     ]);
   });
 
-  it('XState 6 is refused by name, by every entry', registry, async () => {
+  it('XState 6 is refused by name, by every entry that runs actors', registry, async () => {
     using made = await projectWith('xstate@6.0.0-alpha.52');
     cpSync(installed, made.file('node_modules/mycelium-mesh'), { recursive: true });
-    for (const entry of ['actors', 'actors/testing', 'mesh', 'mesh/supervisor', 'mesh/machines']) {
+    // `mesh/machines` imports XState 5's actions by name, so Node itself reports the missing export.
+    for (const entry of ['actors', 'actors/testing', 'mesh', 'mesh/supervisor']) {
       const args = ['--eval', `import 'mycelium-${entry}'`];
       const { stderr } = await execa(process.execPath, args, { cwd: made.path, reject: false });
       expect(stderr, entry).toContain('XState 6.0.0-alpha.52 is not supported: it has no assign');

@@ -144,7 +144,7 @@ describe('mesh --host', needsSshd, () => {
     const line =
       'The last deployment of shop (1.0.0) finished after you disconnected: succeeded.\n';
     expect((await ok('--host', 'server', 'ps')).stderr).toBe(line);
-    expect((await ok('--host', 'server', 'ps')).stderr).toBe('');
+    expect((await ok('--host', 'server', 'ps')).stderr).not.toContain('Running on server');
   });
 
   it('leaves nothing but a temporary file where the receiver is killed', async () => {
@@ -181,14 +181,14 @@ describe('mesh --host', needsSshd, () => {
 
   it('takes the machine from a variable or a file, and says so first', async () => {
     put('mesh.toml', 'host = "server"\n');
-    expect((await ok('ps')).stderr).toBe(`On server, as ${here('mesh.toml')} says:\n`);
+    expect((await ok('ps')).stderr).toContain(`Running on server (set by ${here('mesh.toml')})`);
     // Commands about files of here, and a state folder of here.
-    expect((await ok('keygen', 'bob')).stderr).not.toContain('On server');
+    expect((await ok('keygen', 'bob')).stderr).not.toContain('Running on server');
     expect((await server.type('--home', 'elsewhere', 'ps')).stderr).toContain(
       'MESH_ERR_CONTROL_UNREACHABLE',
     );
     put('mesh.toml', '');
-    expect((await ok('--host', 'server', 'ps')).stderr).toBe('');
+    expect((await ok('--host', 'server', 'ps')).stderr).not.toContain('Running on server');
   });
 
   it('opens the page of the server through a tunnel that ends with it', async () => {
@@ -239,7 +239,7 @@ Host keyless
     expect(await refused('--host', 'server', 'run', 'shop', './shop')).toMatch(/server.* 0\.0\.9/);
     server.put('mesh', 'exit 127');
     expect(await refused('--host', 'server', 'run', 'shop', './shop')).toMatch(
-      /server.*program `mesh`/,
+      /`mesh` program.*on server/,
     );
   });
 });

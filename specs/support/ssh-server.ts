@@ -87,7 +87,8 @@ SetEnv PATH=${path} MESH_HOME=${home} MESH_APPS_DIR=${apps} NODE_COMPILE_CACHE=$
   const there = { MESH_HOME: home, MESH_APPS_DIR: apps, HOME: server };
   const running = startMeshCommand(['up', '--port', '0', '--nodes', '1', '--json'], {
     cwd: server,
-    env: there,
+    // Apps can see only the programs on the mesh's own PATH.
+    env: { ...there, PATH: path },
   });
   const meshEnded = once(running, 'exit');
   running.stderr?.resume();

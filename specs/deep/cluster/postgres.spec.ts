@@ -323,7 +323,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       });
     expect(await run()).toMatchObject({ stdout: 'Actors imported: 1.\n', stderr: '' });
     expect(await sql('SELECT wake_at FROM @.mesh_actor')).toEqual([{ wake_at: wakeAtMs }]);
-    expect((await run()).stderr).toMatch(/actors, mail[^]*MESH_ERR_CLUSTER_SETUP/);
+    expect((await run()).stderr).toMatch(/actors, messages[^]*MESH_ERR_CLUSTER_SETUP/);
     const tree = await start();
     await tree.sendDurably(ORDER, add(1), { id: 'a', timeoutMs: HOUR });
     expect(await itemsOf(tree, ORDER)).toEqual([1, 2, 3]);
