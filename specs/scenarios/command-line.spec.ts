@@ -154,8 +154,8 @@ describe('mesh', () => {
     const { stdout } = await at.mesh('status');
     expect(stdout.split('\n').map((line) => line.split(/ +/).slice(0, 5).join(' '))).toEqual([
       'APP STATE SERVING VERSION DIGEST',
-      'another healthy 0 1.0.0 222222222222',
-      'hello healthy 0 1.0.0 111111111111',
+      'another running 0 1.0.0 222222222222',
+      'hello running 0 1.0.0 111111111111',
       '',
     ]);
     const { stdout: rows } = await at.mesh('status', '--json');

@@ -68,7 +68,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     await last.waitFor();
     expect(await at.page.locator('td.state').count()).toBeLessThan(40);
     await last.scrollIntoViewIfNeeded();
-    await last.getByText('healthy').waitFor();
+    await last.getByText('running').waitFor();
     apps[299] = { ...apps[299], state: 'stopped' };
     await last.getByText('stopped').waitFor();
     await at.inspector.close();
@@ -144,7 +144,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     expect(await hello.getByRole('link', { name: 'hello.localhost:8080' }).isVisible()).toBe(true);
     const cells = await hello.getByRole('cell').allInnerTexts();
     expect(cells.map((text) => text.replaceAll(/\s+/g, ' ').trim())).toEqual([
-      'healthy',
+      'running',
       '1.0.0',
       '2 on alpha',
       '182 /s',

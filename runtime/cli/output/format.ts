@@ -34,6 +34,5 @@ export const age = (since: string | number, nowMs: number): string =>
 /** Quotes text as a single shell word. */
 export const quoted = (text: string): string => `'${text.replaceAll("'", `'\\''`)}'`;
 
-/** Names an app's state as the dashboard does. JSON output keeps the raw value. */
-export const stateText = (state: string): string =>
-  state === 'running' ? 'healthy' : state.replaceAll('_', ' ');
+/** Formats an app's state for display. JSON output keeps the raw value. */
+export const stateText = (state: string): string => state.replaceAll('_', ' ');

@@ -85,7 +85,7 @@ async function serve(
   out.note(
     `Coordinator ${name} listens on https://${host}:${String(port)}, with its state in ${folder}.`,
   );
-  if (!out.json) out.note(`Node key: ${coordinator.nodeKey}`);
+  if (!out.json) out.note(`Its node key: ${coordinator.nodeKey}`);
   let given = '';
   const notify = async (): Promise<void> => {
     const { state, reason, generation } = await coordinator.view();

@@ -10,7 +10,7 @@ interface AppLook {
 
 export const APP_STATES: Readonly<Record<WorkloadLine['state'], AppLook>> = {
   deploying: { severity: 'next', text: 'deploying' },
-  running: { severity: 'good', text: 'healthy' },
+  running: { severity: 'good', text: 'running' },
   degraded: { severity: 'bad', text: 'degraded' },
   crash_looping: { severity: 'bad', text: 'crash looping' },
   failed: { severity: 'bad', text: 'failed' },
