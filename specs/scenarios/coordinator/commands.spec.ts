@@ -44,7 +44,7 @@ describe('mesh coordinator', () => {
     for (const name of ['node', 'workload-owner', 'seed-share-owner'])
       expect(modeOf(join(at, 'keys', `${name}.key`))).toBe(0o600);
     await server.start();
-    expect(server.text).toContain(`Node key: ${String(init['nodeKey'])}`);
+    expect(server.text).toContain(`Its node key: ${String(init['nodeKey'])}`);
     expect(await json('coordinator', 'start')).toMatchObject({
       exitCode: 6,
       error: { code: 'MESH_ERR_CONTROL_ALREADY_RUNNING' },
