@@ -153,7 +153,8 @@ export class Services implements PortPicker, Routes {
         settle();
       }),
     );
-    await this.#reconcileAll(OPEN_WAIT_MS);
+    // The previous runtime releases the addresses once this one has started, so wait longer for it.
+    await this.#reconcileAll(this.#hasPredecessor ? PACKAGES_WAIT_MS : OPEN_WAIT_MS);
     dropServiceSockets((port) =>
       this.#ports.names().some((name) => this.#ports.get(name) === port),
     );
