@@ -77,7 +77,7 @@ it('a copy does not speak for a machine that runs', () => {
   mkdirSync(copy.machine);
   writeFileSync(join(copy.machine, 'machine.json'), '{}');
   const running = tryLock(paths.lock);
-  expect(() => checkHome(copy)).toThrow(errorWith('MESH_ERR_CONTROL_COPY', 'several'));
+  expect(() => checkHome(copy)).toThrow(errorWith('MESH_ERR_CONTROL_COPY', 'multi-server'));
   running.release();
 });
 

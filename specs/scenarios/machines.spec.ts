@@ -64,7 +64,7 @@ describe('a mesh on three machines', need, () => {
     expect(() => gamma.mesh(...used)).toThrow(/invitation.* used[^]*MESH_ERR_MACHINE_JOIN/);
     const [, ...command] = alpha.mesh('invite').trim().split(' ');
     expect(() => gamma.mesh(...command, '--name', 'beta')).toThrow(
-      /beta.*already[^]*MESH_ERR_MACHINE_JOIN/,
+      /already.*beta[^]*MESH_ERR_MACHINE_JOIN/,
     );
     // Where nobody else finds it.
     gamma.run('ip', 'addr', 'add', '10.99.0.3/24', 'dev', 'eth0');

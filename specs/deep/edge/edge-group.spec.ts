@@ -110,9 +110,10 @@ describe('createEdgeGroup', { ...needs('openssl'), tags: ['slow'] }, () => {
     slow.resolve();
     expect(await (await answer).text()).toBe('old');
     expect(await drained).toEqual({ cancelled: 0 });
-    await until(() => (world.group.counters().apps['app']?.inFlight ?? 1) === 0, 'its counters');
-    const { requests = 0, byClass } = world.group.counters().apps['app'] ?? {};
-    expect(requests).toBeGreaterThan(2);
+    // Each process reports its counters separately.
+    const counters = () => world.group.counters().apps['app'] ?? {};
+    await until(() => counters().inFlight === 0 && counters().requests > 2, 'its counters');
+    const { requests, byClass } = counters();
     expect(byClass).toMatchObject({ '2xx': requests });
     expect(JSON.parse(world.lines.at(-1) ?? '')).toMatchObject({ app: 'app', status: 200 });
   });

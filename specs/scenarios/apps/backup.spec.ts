@@ -121,8 +121,11 @@ describe('a backup', need, () => {
   });
 
   it('brings back the data of an app, which does not start without it', async () => {
+    // Pause the app, which would otherwise crash by itself when its data disappears.
+    const pid = await world.pidOf('wiki');
+    process.kill(pid, 'SIGSTOP');
     rmSync(world.file('.mesh/data/wiki'), { recursive: true });
-    process.kill(await world.pidOf('wiki'), 'SIGKILL');
+    process.kill(pid, 'SIGKILL');
     await eventually(async () =>
       expect(await ok('status', 'wiki')).toContain('mesh restore --app wiki'),
     );

@@ -142,7 +142,7 @@ it('Recover: both ends attest, then one request, then seed and mesh key, which o
     expect(captured.includes(Buffer.from(secret))).toBe(false);
   // The arrows inside of each of the two.
   expect(asking.recoverSteps.join(' ')).toBe(
-    'reset unverified attested authorised requested answered engine reread verified swapped',
+    'reset unverified connecting attested authorised requested answered engine keyed reread verified swapped',
   );
   expect(ready.recoverSteps).toEqual([
     'serving.requested',
