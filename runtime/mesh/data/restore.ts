@@ -19,6 +19,7 @@ import { createSecrets } from '../../workload/secrets.fs.ts';
 import { loginsIn, readPeople } from '../access/people.ts';
 import { connectControl } from '../control/client.ts';
 import type { UpgradeRequest } from '../control/mesh-control.ts';
+import { Logins } from '../team-page/logins.ts';
 import { FORMATS, finishRestore, meshIdOf, restoredIn } from './backup-format.ts';
 import { readBackupSettings, writeBackupSettings, type TargetAccess } from './backup-settings.ts';
 import { Restic, targetText, type Backup } from './restic.ts';
@@ -165,9 +166,11 @@ async function installBackup(
   const { apps } = lonelyState(saved.fabric, systemClock);
   // An unreadable list grants no access, and must not prevent the restore.
   const users = (await readPeople(saved.home).catch(() => [])).map(({ name }) => name);
-  // Sessions and passkeys may have been revoked after the backup was made.
-  for (const file of [loginsIn(saved.home), peerPaths(saved.home).pages])
-    await rm(file, { force: true });
+  // Sessions may have been revoked after the backup was made. Passkeys are restored like SSH keys.
+  await rm(peerPaths(saved.home).pages, { force: true });
+  // An unreadable file admits nobody, and the dashboard reports it.
+  const logins = await Logins.open(loginsIn(saved.home)).catch(() => undefined);
+  await logins?.endAll();
   const sealed = await createSecrets(saved.secrets).seal(JSON.stringify(access));
   // Disable the schedule, or the backups of a trial restore would be mistaken for those of the
   // original mesh.

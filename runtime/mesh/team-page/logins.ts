@@ -180,6 +180,12 @@ export class Logins {
     return found !== undefined && found.untilMs > this.#now() && this.personOf(found) !== undefined;
   }
 
+  /** Ends every session and login link. Passkeys are kept. */
+  async endAll(): Promise<void> {
+    if (this.#kept !== NOTHING)
+      await this.#change((kept) => ({ ...kept, links: [], sessions: [] }));
+  }
+
   end(id: string): Promise<void> {
     return this.#change(({ sessions, ...rest }) => ({
       ...rest,

@@ -178,7 +178,7 @@ export const restore: Run = async (invocation) => {
   );
   if (users.length > 0)
     out.warn(
-      `These users have the access and the keys that they had at the time of the backup: ${users.join(', ')}. Review them with \`mesh access ls\`. Dashboard logins and passkeys were not restored.`,
+      `These users have the access, keys and passkeys that they had at the time of the backup: ${users.join(', ')}. Review them with \`mesh access ls\`. Everyone must log in to the dashboard again.`,
     );
   if (schedule !== null)
     out.note(

@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync } from 'node:fs';
+import { mkdirSync, readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { changePeople, loginsIn } from '../../../../../runtime/mesh/access/people.ts';
 import { findBackup, restoreMesh } from '../../../../../runtime/mesh/data/restore.ts';
@@ -14,7 +14,17 @@ describe('restoreMesh', { ...needs('restic'), tags: ['slow'] }, () => {
     await changePeople(world.home, () => [
       { ...alice, apps: null, may: 'look', keys: [], signers: [] },
     ]);
-    await (await Logins.open(loginsIn(world.home))).begin({ ...alice, isOperator: false });
+    const logins = await Logins.open(loginsIn(world.home));
+    const owner = { ...alice, isOperator: false };
+    const passkey = {
+      ...owner,
+      id: 'a',
+      publicKey: 'b',
+      counter: 0,
+      transports: [],
+      createdAtMs: 0,
+    };
+    await Promise.all([logins.begin(owner), logins.invite(owner), logins.putPasskey(passkey)]);
     const access = { target: world.file('vault'), variables: { RESTIC_PASSWORD: 'four words' } };
     await mesh.backup(access);
 
@@ -22,6 +32,12 @@ describe('restoreMesh', { ...needs('restic'), tags: ['slow'] }, () => {
     mkdirSync(home, { mode: 0o700 });
     const { users } = await restoreMesh({ home, access, backup: await findBackup(access) });
 
-    expect([users, existsSync(loginsIn(home))]).toEqual([['alice'], false]);
+    expect(users).toEqual(['alice']);
+    expect(JSON.parse(readFileSync(loginsIn(home), 'utf8'))).toEqual({
+      format: 1,
+      links: [],
+      sessions: [],
+      passkeys: [passkey],
+    });
   });
 });
