@@ -169,7 +169,7 @@ describe("the inspector's pages in Chromium", needs('chromium'), () => {
     const mesh = failingMesh();
     await using at = await world({ allowSend: true, sources: { mesh } });
     await at.open('Apps');
-    const [first] = await at.page.locator('tbody th a:first-child').allInnerTexts();
+    const first = await at.page.locator('tbody th a:first-child').first().innerText();
     expect(first).toBe('billing');
     const billing = at.page.getByRole('rowgroup').filter({ hasText: 'billing' });
     await billing.getByText('crash looping').waitFor();
