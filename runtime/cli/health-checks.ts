@@ -1,7 +1,7 @@
 /** The checks of `mesh doctor`. Each function returns a finding with advice. */
 import { accessSync, constants, existsSync, statSync, statfsSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { delimiter, dirname, join } from 'node:path';
+import { dirname } from 'node:path';
 import semver from 'semver';
 import { shellWord } from '../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
@@ -12,7 +12,7 @@ import { homePaths } from '../system/home.ts';
 import { initAdvice } from '../system/init-process.ts';
 import type { MeshInfo } from '../workload/mesh-status.ts';
 import { findControlGroups } from '../workload/process/control-groups.ts';
-import { findSandbox } from '../workload/process/sandbox.ts';
+import { isUnsandboxed, isolationHere, type Isolation } from '../workload/process/isolation.ts';
 import { createTrustStore } from '../workload/spore/trust.fs.ts';
 import { checkMachines } from './commands/node/checks.ts';
 import type { Settings } from './config.ts';
@@ -62,10 +62,12 @@ const LOG_ADVICE =
 /** Runs all checks. Never rejects. */
 export async function checkAll(settings: Settings): Promise<readonly Finding[]> {
   const mesh = await runningMesh(settings.home);
+  // A running mesh may have a different user and PATH than this command.
+  const isolation = mesh.info?.isolation ?? (await isolationHere());
   return [
     checkNode(),
     checkPlatform(),
-    checkSettings(settings),
+    checkSettings(settings, mesh.info),
     checkHome(settings.home),
     checkSpace(settings.home),
     mesh.finding,
@@ -76,27 +78,61 @@ export async function checkAll(settings: Settings): Promise<readonly Finding[]> 
     checkConnections(settings, mesh.info),
     await checkTrust(settings.home),
     await checkEvidence(),
-    await checkIsolation(),
-    await checkNetworks(),
+    checkIsolation(isolation, await unsandboxedApps(settings.home, mesh.info)),
+    await checkNetworks(isolation),
     checkLimits(mesh.info),
-    checkProgram('setpriv', 'Install util-linux if you want to use --on-runtime-death kill.'),
-    checkProgram('prlimit', 'Install util-linux, so that daemons cannot outlive their instance.'),
+    checkProgram(
+      isolation,
+      'setpriv',
+      'Install util-linux if you want to use --on-runtime-death kill.',
+    ),
+    checkProgram(
+      isolation,
+      'prlimit',
+      'Install util-linux, so that daemons cannot outlive their instance.',
+    ),
   ];
 }
 
 /** Reports how apps are isolated from each other and from the mesh. */
-async function checkIsolation(): Promise<Finding> {
-  const { bwrap, missing, advice } = await findSandbox();
-  const users =
-    process.getuid?.() === 0 ? 'each app runs as its own user' : 'apps run as this user';
-  if (bwrap !== null) return ok('isolation', `${users}, in a sandbox`);
-  return notice('isolation', `${users}, without a sandbox: ${missing ?? 'unknown'}`, advice ?? '');
+function checkIsolation(
+  { hasOwnUsers, noSandbox }: Isolation,
+  outside: readonly string[],
+): Finding {
+  const users = hasOwnUsers ? 'each app runs as its own user' : "apps run as the mesh's user";
+  if (noSandbox !== null)
+    return notice(
+      'isolation',
+      `${users}, without a sandbox: ${noSandbox.reason}`,
+      noSandbox.advice,
+    );
+  if (outside.length === 0) return ok('isolation', `${users}, in a sandbox`);
+  return notice(
+    'isolation',
+    `${users}, and new instances get a sandbox, but these apps still run without one: ${outside.join(', ')}`,
+    `Restart them: ${outside.map((app) => `mesh restart ${app}`).join('; ')}`,
+  );
+}
+
+/** Lists the apps on this server that have an instance outside a sandbox. */
+async function unsandboxedApps(home: string, mesh: MeshInfo | null): Promise<readonly string[]> {
+  if (mesh === null) return [];
+  // The `mesh` check reports a mesh that does not respond.
+  const instances = await connectControl(home)
+    .ps()
+    .catch(() => []);
+  const outside = instances.filter(
+    ({ node, pid }) => mesh.nodes.includes(node) && pid !== null && isUnsandboxed(pid, mesh.pid),
+  );
+  return [...new Set(outside.map(({ app }) => app))];
 }
 
 /** Checks whether several apps can listen on the same fixed port. */
-async function checkNetworks(): Promise<Finding> {
+async function checkNetworks({ programs }: Isolation): Promise<Finding> {
   const { whyNoOwnNetwork } = await import('../workload/process/own-ports.ts');
-  const why = await whyNoOwnNetwork();
+  const why =
+    (await whyNoOwnNetwork()) ??
+    (programs.pasta === null ? "pasta is not on the mesh's PATH" : null);
   if (why === null)
     return ok('ports', 'an app whose fixed port is in use gets its own network namespace');
   return notice(
@@ -160,12 +196,19 @@ function checkPlatform(): Finding {
   return failed('platform', found, 'A mesh runs on Linux only.');
 }
 
-function checkSettings({ sources, projectFile, port, nodes }: Settings): Finding {
+function checkSettings(
+  { sources, projectFile, port, nodes }: Settings,
+  mesh: MeshInfo | null,
+): Finding {
   const from = (key: string): string => sources[key] ?? 'default';
   const file = projectFile === null ? 'no configuration file' : projectFile;
+  const configured = `${file}; port ${String(port)} (${from('port')}), ${counted(nodes, 'agent')} (${from('nodes')})`;
+  if (mesh === null) return ok('settings', configured);
+  const actual = Number(new URL(mesh.edgeUrl).port || 80);
+  if (actual === port && mesh.nodes.length === nodes) return ok('settings', configured);
   return ok(
     'settings',
-    `${file}; port ${String(port)} (${from('port')}), ${counted(nodes, 'agent')} (${from('nodes')})`,
+    `${configured}; the running mesh uses port ${actual} and ${counted(mesh.nodes.length, 'agent')}`,
   );
 }
 
@@ -301,10 +344,13 @@ async function checkTrust(home: string): Promise<Finding> {
   }
 }
 
-function checkProgram(name: string, advice: string): Finding {
-  const folders = (process.env['PATH'] ?? '').split(delimiter).filter((folder) => folder !== '');
-  const folder = folders.find((folder) => existsSync(join(folder, name)));
-  return folder === undefined ? notice(name, 'not on PATH', advice) : ok(name, join(folder, name));
+function checkProgram(
+  { programs }: Isolation,
+  name: 'setpriv' | 'prlimit',
+  advice: string,
+): Finding {
+  const path = programs[name];
+  return path === null ? notice(name, 'not on PATH', advice) : ok(name, path);
 }
 
 /** Returns the folder, or its nearest existing ancestor. */

@@ -28,6 +28,11 @@ const ENDED_BY_HAND: readonly Outcome[] = ['pending', 'stopped'];
 const RUN_AGAIN =
   'The app was stopped or removed during the deployment. Run it again if you still need it.';
 
+const NOT_EXECUTABLE =
+  'The program is not executable. Make it executable, then run the app again: chmod +x FILE';
+/** The exit code of a shell for a file that it cannot execute. */
+const CANNOT_EXECUTE = 126;
+
 /** Hints for common first-deployment failures, matched against the app's log. */
 const HINTS: readonly (readonly [RegExp, string])[] = [
   [
@@ -35,8 +40,8 @@ const HINTS: readonly (readonly [RegExp, string])[] = [
     'The program must listen on the port in PORT. Apps cannot use ports below 1024.',
   ],
   [
-    /^(?:\S*sh|env): .*: Permission denied$/m,
-    'The program is not executable. Make it executable, then run the app again: chmod +x FILE',
+    /^(?:\S*sh|env): (?!.*(?:cannot (?:create|open)|can't (?:create|open))).*: Permission denied$|\bspawn(?:Sync)? \S+ EACCES|^\S+: (?:line )?\d+: (?:exec: )?\S+\.sh: Permission denied$/m,
+    NOT_EXECUTABLE,
   ],
   [
     /\$'[^'\n]*\\r'|\^M: bad interpreter|\\r['’]: No such file/,
@@ -150,6 +155,18 @@ const STATUS_HINTS: readonly (readonly [RegExp, string])[] = [
     'The health check response never finishes. Set a path with a short response in mesh.json: "health": { "path": "/PATH" }. If there is none, set "type": "tcp"',
   ],
   [
+    /^no valid response \(ERR_SSL_\w*(?:PROTOCOL_VERSION|UNSUPPORTED_PROTOCOL)|^connection reset during the TLS/,
+    'The mesh connects to apps with TLS 1.3 only. Enable TLS 1.3 in the app. For nginx, set: ssl_protocols TLSv1.3;',
+  ],
+  [
+    /^no valid response \(ERR_SSL_(?:WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG)/,
+    'mesh.json sets serve.tls, but the port does not speak TLS. Serve HTTPS with the files in MESH_CERT_FILE and MESH_KEY_FILE, or remove serve.tls.',
+  ],
+  [
+    /^no valid response \((?:ERR_SSL_|\w*(?:CERT|SIGNATURE))/,
+    'The TLS handshake failed. The app must offer TLS 1.3, present the certificate in MESH_CERT_FILE, and trust the clients of MESH_CA_FILE.',
+  ],
+  [
     /^(?:no valid (?:response|answer)|connection reset before)/,
     'The port does not speak plain HTTP. Turn off TLS in the app, because the mesh terminates TLS. For another protocol, set in mesh.json: "type": "tcp"',
   ],
@@ -199,6 +216,8 @@ export function hintFor(reason: Reason | null): { readonly hint?: string } {
   const text = reason?.logTail?.map((line) => line.slice(0, SEARCHED_LENGTH_MAX)).join('\n') ?? '';
   const found = HINTS.find(([pattern]) => pattern.test(text));
   if (found !== undefined) return { hint: found[1] };
+  if (reason?.exitCode === CANNOT_EXECUTE && /permission denied/i.test(text))
+    return { hint: NOT_EXECUTABLE };
   const name = NO_VARIABLE.map((pattern) => pattern.exec(text)?.[1]).find(Boolean);
   if (name !== undefined)
     return {

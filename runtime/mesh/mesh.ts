@@ -15,6 +15,7 @@ import { keepReserve } from '../system/space-reserve.ts';
 import { VERSION } from '../system/version.ts';
 import type { MeshAddresses, MeshInfo } from '../workload/mesh-status.ts';
 import { findControlGroups } from '../workload/process/control-groups.ts';
+import { isolationHere } from '../workload/process/isolation.ts';
 import { certificateControl } from './certificates/certificate-control.ts';
 import { backgroundSpec, openFeatures, type Features } from './background.ts';
 import { MeshResources, composeMesh, type MeshOptions, type MeshParts } from './compose.ts';
@@ -262,7 +263,8 @@ function controlOf(
     openRelay: peer?.openRelay ?? withoutPeer,
     info: async () => {
       const lastOverload = parts.edge()?.counters().lastOverload;
-      return { ...(await info), ...(lastOverload && { lastOverload }) };
+      const isolation = await isolationHere();
+      return { ...(await info), isolation, ...(lastOverload && { lastOverload }) };
     },
     upgrade,
     ...appCommands(parts),

@@ -13,6 +13,7 @@ import type { HostCertificate } from '../edge/tls/acme.ts';
 import type { EdgeFailure, Overload } from '../edge/telemetry.ts';
 import type { OutputFailure } from '../system/log-output.ts';
 import type { Controller } from './process/control-groups.ts';
+import type { Isolation } from './process/isolation.ts';
 import type { AppState, InstanceView } from './instance-view.types.ts';
 import type { InstanceEvent } from './instance-events.ts';
 
@@ -69,6 +70,8 @@ export interface MeshInfo {
    * not enforced.
    */
   readonly limits: readonly Controller[];
+  /** How this server isolates new instances. Absent if the mesh runs an earlier release. */
+  readonly isolation?: Isolation;
   /** Set while the mesh cannot write its own log. */
   readonly logFailure?: OutputFailure;
   /** The last time the edge was too overloaded to accept a client, if ever. */

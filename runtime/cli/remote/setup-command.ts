@@ -40,6 +40,11 @@ export const SETUP_COMMAND: CommandSpec = {
       flags: '--replace',
       summary: 'install this release even if the server already has the same version',
     },
+    {
+      flags: '--install <tools>',
+      summary:
+        'optional tools to install if they are missing: all, none, or a list such as bubblewrap,git,npm; without this option, setup asks in a terminal',
+    },
     ...SETTING_OPTIONS,
   ],
   examples: [

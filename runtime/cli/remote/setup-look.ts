@@ -4,6 +4,7 @@
  */
 import { cliError } from '../errors.ts';
 import { type Platform } from '../release/archive.ts';
+import { TOOLS, type PackageManager, type Tool } from './setup-tools.ts';
 
 /** Ports that a mesh may need. */
 const PORTS = [80, 443, 8080] as const;
@@ -34,8 +35,8 @@ say user "\${SUDO_USER:-$(id -un)}"
 say uid "$(id -u)"
 say sudo "$(command -v sudo)"
 say systemd "$([ -d /run/systemd/system ] && echo yes)"
-say bwrap "$(command -v bwrap)"
-say apt "$(command -v apt-get)"
+for one in ${TOOLS.map(({ program }) => program).join(' ')}; do command -v $one > /dev/null || say missing $one; done
+for one in apt-get dnf; do command -v $one > /dev/null && say manager $one; done
 say tar "$(command -v tar > /dev/null && command -v gzip)"
 room() { at=$1; while [ ! -d "$at" ]; do at=$(dirname "$at"); done; df -Pk "$at" | awk 'NR == 2 { print $4 }'; }
 say room "$(room ${RELEASES})"
@@ -89,11 +90,9 @@ export interface ServerFacts {
   readonly root: 'is' | 'sudo' | 'password' | 'never';
   readonly hasSystemd: boolean;
   readonly hasTar: boolean;
-  /**
-   * Whether bubblewrap, which isolates apps, is installed. Null if it is missing and apt is not
-   * available.
-   */
-  readonly hasSandbox: boolean | null;
+  readonly missingTools: readonly Tool[];
+  /** Null if the server has no package manager that setup can use. */
+  readonly packageManager: PackageManager | null;
   /** Free bytes for releases, and in the user's home directory. */
   readonly room: number;
   readonly roomAtHome: number;
@@ -167,7 +166,8 @@ export function factsIn(text: string, host: string, nowS: number): ServerFacts {
     root: isRoot ? (first('user') === 'root' ? 'is' : 'sudo') : bySudo,
     hasSystemd: first('systemd') === 'yes',
     hasTar: first('tar') !== '',
-    hasSandbox: first('bwrap') !== '' || (first('apt') === '' ? null : false),
+    missingTools: TOOLS.filter(({ program }) => given.get('missing')?.includes(program)),
+    packageManager: (['apt-get', 'dnf'] as const).find((one) => one === first('manager')) ?? null,
     room: kilobytes('room'),
     roomAtHome: kilobytes('roomAtHome'),
     releases: given.get('release') ?? [],

@@ -7,6 +7,7 @@ import { byteCount, quoted } from '../output/format.ts';
 import type { Platform } from '../release/archive.ts';
 import { COMMAND, RELEASES, type ServerFacts } from './setup-look.ts';
 import { changedSettings, settingsIn, type Wanted } from './setup-settings.ts';
+import { isFromDistribution, npmScript, packagesScript, type Tool } from './setup-tools.ts';
 
 /** The glibc version that the bundled Node requires. */
 const GLIBC_MIN = '2.28';
@@ -31,6 +32,8 @@ export interface SetupOptions extends Wanted {
    * True if sudo can prompt for a password, or if no prompt is needed because this is a dry run.
    */
   readonly canAsk: boolean;
+  /** The tools to install if they are missing. Absent if the user has not chosen. */
+  readonly tools?: readonly Tool[];
 }
 
 export interface SetupPlan {
@@ -47,6 +50,10 @@ export interface SetupPlan {
   readonly service: 'install' | 'renew' | null;
   /** Whether to allow the user to run `mesh` as root without a password. */
   readonly rule: boolean;
+  /** The tools to install. */
+  readonly tools: readonly Tool[];
+  /** The missing tools that setup could install, if the user has not chosen any. */
+  readonly offered: readonly Tool[];
   /** The configuration that the mesh will run with. */
   readonly result: Settings;
 }
@@ -78,6 +85,10 @@ export function planSetup(facts: ServerFacts, wish: SetupOptions): SetupPlan {
     !wish.hasService || (isRunning && !isOutdated) ? null : isRunning ? 'renew' : 'install';
   const rule = facts.root === 'password' && !facts.mayRunMesh;
   const changes: (readonly [string, string])[] = [];
+  const canInstall = (tool: Tool) => facts.packageManager !== null || !isFromDistribution(tool);
+  const chosen = facts.missingTools.filter((tool) => wish.tools?.includes(tool));
+  const tools = chosen.filter(canInstall);
+  for (const { name, purpose } of tools) changes.push([name, `is installed; it ${purpose}`]);
   if (!isThere) {
     const size = isSent ? 'with a bundled Node' : 'already on the server';
     const from = program === null ? '' : `, replacing ${program}`;
@@ -106,7 +117,17 @@ export function planSetup(facts: ServerFacts, wish: SetupOptions): SetupPlan {
   if (changes.length > 0) checkRoot(facts, wish);
   return {
     changes,
-    notes: notesOn(facts, host, result),
+    notes: [
+      ...notesOn(facts, host, result),
+      ...(wish.tools === undefined ? facts.missingTools : chosen)
+        .filter((tool) => !canInstall(tool))
+        .map(
+          ({ name, purpose }) =>
+            `${host} has neither apt nor dnf, so install ${name} yourself. It ${purpose}.`,
+        ),
+    ],
+    tools,
+    offered: wish.tools === undefined ? facts.missingTools.filter(canInstall) : [],
     platform: isSent ? facts.platform : null,
     switchTo,
     settings: areNew ? settings : null,
@@ -244,7 +265,7 @@ function settingsText({ edge, port }: Settings): string {
   return `listens on ${addresses.join(' and ')}${https}`;
 }
 
-function notesOn({ aheadS, hasSandbox }: ServerFacts, host: string, { edge }: Settings): string[] {
+function notesOn({ aheadS }: ServerFacts, host: string, { edge }: Settings): string[] {
   const notes: string[] = [];
   const minutes = Math.round(Math.abs(aheadS) / 60);
   if (Math.abs(aheadS) > CLOCK_S)
@@ -253,10 +274,6 @@ function notesOn({ aheadS, hasSandbox }: ServerFacts, host: string, { edge }: Se
     );
   if (edge.listen !== undefined && edge.acme === undefined && edge.certificateFiles === undefined)
     notes.push('HTTPS is off. To get certificates, add: --email YOU@EXAMPLE.COM');
-  if (hasSandbox === false)
-    notes.push(
-      'Each app runs as its own user. To also hide apps from each other, install bubblewrap on the server: apt-get install bubblewrap',
-    );
   return notes;
 }
 
@@ -299,8 +316,18 @@ done
  * Builds the script that applies a plan on the server, as root. Each step is idempotent and ends
  * with an atomic rename.
  */
-export function applyScript(plan: SetupPlan, facts: ServerFacts, sent: Sent | null): string {
-  const { user } = facts;
+export function applyScript(
+  plan: SetupPlan,
+  facts: ServerFacts,
+  {
+    sent,
+    npm,
+    isQuiet,
+  }: { readonly sent: Sent | null; readonly npm: string | null; readonly isQuiet: boolean },
+): string {
+  const { user, packageManager } = facts;
+  const say = (text: string): string => (isQuiet ? ':' : `echo ${quoted(text)} >&2`);
+  const packages = plan.tools.filter(isFromDistribution);
   const release = sent?.release ?? plan.switchTo;
   const steps = [
     // Take a lock, because the script of an interrupted setup may still be running.
@@ -308,8 +335,18 @@ export function applyScript(plan: SetupPlan, facts: ServerFacts, sent: Sent | nu
     `link() { ln -sfn "$1" "$2.new"; mv -fT "$2.new" "$2"; }`,
     `put() { mkdir -p "\${1%/*}"; cat > "$1.new"; mv -f "$1.new" "$1"; }`,
   ];
+  if (packageManager !== null && packages.length > 0)
+    steps.push(
+      say(`Installing ${packages.map(({ name }) => name).join(', ')} with ${packageManager}.`),
+      packagesScript(packageManager, packages),
+    );
+  if (npm !== null) steps.push(say('Installing npm.'), npmScript(npm));
   if (sent !== null)
-    steps.push(UNPACK, `unpack ${quoted(sent.file)} ${sent.sha256} ${sent.release}`);
+    steps.push(
+      say('Unpacking the release.'),
+      UNPACK,
+      `unpack ${quoted(sent.file)} ${sent.sha256} ${sent.release}`,
+    );
   if (release !== null)
     steps.push(
       `link ${release} "$at/current"`,
@@ -327,7 +364,10 @@ export function applyScript(plan: SetupPlan, facts: ServerFacts, sent: Sent | nu
     );
   }
   if (plan.service !== null)
-    steps.push(`${MESH} service install --config ${MACHINE_FILE} > /dev/null`);
+    steps.push(
+      say(plan.service === 'install' ? 'Starting the mesh.' : 'Updating the running mesh.'),
+      `${MESH} service install --config ${MACHINE_FILE} > /dev/null`,
+    );
   if (release !== null) steps.push(TIDY);
   steps.push('rm -f "$at/.pending" "$0"');
   if (sent !== null) steps.push(`rm -f ${quoted(sent.file)}`);

@@ -3,10 +3,11 @@
  * rerun, even after an interruption.
  */
 import { execFile } from 'node:child_process';
-import { createReadStream, mkdtempSync, rmSync } from 'node:fs';
+import { createReadStream, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { createInterface } from 'node:readline';
 import { Transform } from 'node:stream';
 import { text as textOf } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
@@ -18,7 +19,7 @@ import { text } from '../option-values.ts';
 import { quoted } from '../output/format.ts';
 import type { Output } from '../output/output.ts';
 import { createByteProgress } from '../output/progress.ts';
-import { writeRelease, type Platform } from '../release/archive.ts';
+import { fetchPinned, writeRelease, type Platform } from '../release/archive.ts';
 import { SETTING_OPTIONS } from './setup-command.ts';
 import { LOOK, factsIn, type ServerFacts } from './setup-look.ts';
 import {
@@ -29,6 +30,7 @@ import {
   type SetupOptions,
 } from './setup-plan.ts';
 import { checkFlags, type SettingValue } from './setup-settings.ts';
+import { PINNED_NPM, isFromDistribution, toolsIn, type Tool } from './setup-tools.ts';
 import { startSsh, type SshOptions } from './ssh.ts';
 
 /** The upload directory, relative to the login user's home directory. */
@@ -44,9 +46,13 @@ export const run: Run = async (invocation) => {
       hint: 'Or run this on the server itself: sudo mesh service install --listen :80 --listen :443 --email YOU@EXAMPLE.COM',
     });
   const wish = wishOf(invocation, host);
+  out.note(`Inspecting ${host}.`);
   const facts = await look(host);
-  const plan = planSetup(facts, wish);
   const isPlan = options['plan'] === true;
+  let plan = planSetup(facts, wish);
+  const canOffer = !isPlan && !out.json && wish.canAsk && plan.changes.length > 0;
+  if (canOffer && plan.offered.length > 0 && (await accepts(host, plan.offered)))
+    plan = planSetup(facts, { ...wish, tools: plan.offered });
   const { changes, notes } = plan;
   const result = { host, version: VERSION, changes: changes.map(([what, how]) => ({ what, how })) };
   if (changes.length > 0) {
@@ -54,7 +60,9 @@ export const run: Run = async (invocation) => {
     const width = Math.max(...changes.map(([what]) => what.length));
     for (const [what, how] of changes) out.note(`  ${what.padEnd(width)}  ${how}`);
   }
-  if (changes.length > 0) for (const note of notes) out.note(note);
+  if (changes.length > 0 || wish.tools !== undefined) for (const note of notes) out.note(note);
+  if (plan.offered.length > 0 && !canOffer)
+    out.note(`${offerText(host, plan.offered)}To install them, add: --install all`);
   if (isPlan || changes.length === 0) {
     out.data(result, () =>
       changes.length === 0 ? `${host} has mesh ${VERSION}, set up as it should be.` : '',
@@ -66,6 +74,18 @@ export const run: Run = async (invocation) => {
   out.data(result, () => `${host} has mesh ${VERSION} now.`);
   await sayNext(host, plan, wish, out);
 };
+
+const offerText = (host: string, tools: readonly Tool[]): string =>
+  `These optional tools are missing on ${host}:\n${tools.map(({ name, purpose }) => `  ${name} ${purpose}\n`).join('')}`;
+
+/** Asks whether to install the tools. The end of input means no. */
+async function accepts(host: string, tools: readonly Tool[]): Promise<boolean> {
+  process.stderr.write(`${offerText(host, tools)}Install them? [Y/n] `);
+  const lines = createInterface({ input: process.stdin, terminal: false });
+  const { value = 'no' } = (await lines[Symbol.asyncIterator]().next()) as { value?: string };
+  lines.close();
+  return /^\s*(?:y|yes)?\s*$/i.test(value);
+}
 
 function wishOf({ options }: Invocation, host: string): SetupOptions {
   const values: Record<string, SettingValue> = {};
@@ -85,7 +105,9 @@ function wishOf({ options }: Invocation, host: string): SetupOptions {
       'MESH_ERR_CLI_USAGE',
       'You cannot combine --behind-proxy with --listen or --email. Behind another web server, the mesh has no public ports or certificates.',
     );
+  const install = text(options['install']);
   return {
+    ...(install !== undefined && { tools: toolsIn(install) }),
     host,
     version: VERSION,
     values,
@@ -100,7 +122,7 @@ function wishOf({ options }: Invocation, host: string): SetupOptions {
  * Runs a remote command with `input` as its stdin and returns its stdout. Throws MESH_ERR_CLI_SETUP
  * if it fails.
  */
-async function ask(host: string, command: string, input = ''): Promise<string> {
+async function ask(host: string, command: string, input: string | Buffer = ''): Promise<string> {
   const { child, ended } = await startSsh(host, `sh -c ${quoted(command)}`, {
     stdio: ['pipe', 'pipe'],
   });
@@ -112,6 +134,12 @@ async function ask(host: string, command: string, input = ''): Promise<string> {
   throw cliError('MESH_ERR_CLI_SETUP', `A command on ${host} failed with exit code ${status}.`, {
     hint: 'See the output above. Completed steps are kept, so run setup again to finish.',
   });
+}
+
+/** Returns the one line that a remote command prints, without the output of the login shell. */
+async function valueOf(host: string, command: string): Promise<string> {
+  const given = await ask(host, `value=$(${command}) && echo && echo "mesh-value=$value"`);
+  return /^mesh-value=(.*)$/m.exec(given)?.[1] ?? '';
 }
 
 /**
@@ -133,14 +161,12 @@ async function apply(
   facts: ServerFacts,
   out: Output,
 ): Promise<void> {
-  const home =
-    (await ask(host, `umask 077; mkdir -p ${INBOX}; cd ${INBOX}; pwd -P`))
-      .trim()
-      .split('\n')
-      .at(-1) ?? '';
+  const home = await valueOf(host, `umask 077; mkdir -p ${INBOX} && cd ${INBOX} && pwd -P`);
   const sent = plan.platform === null ? null : await sendRelease(host, home, plan.platform, out);
+  const npm = plan.tools.every(isFromDistribution) ? null : await sendNpm(host, home, out);
+  const isQuiet = out.progress === 'quiet';
   const script = join(home, 'setup.sh');
-  await ask(host, `cat > ${quoted(script)}`, applyScript(plan, facts, sent));
+  await ask(host, `cat > ${quoted(script)}`, applyScript(plan, facts, { sent, npm, isQuiet }));
   if (facts.root === 'password') {
     out.note(`sudo on ${host} needs your password for that server.`);
     await inTerminal(host, `sudo sh ${quoted(script)}`);
@@ -157,6 +183,20 @@ async function inTerminal(host: string, command: string): Promise<void> {
     });
 }
 
+/** Downloads npm here, where a registry is known to be reachable, and returns its remote path. */
+async function sendNpm(host: string, folder: string, out: Output): Promise<string> {
+  const here = mkdtempSync(join(tmpdir(), 'mesh-npm-'));
+  try {
+    out.note(`Sending ${PINNED_NPM.name} to ${host}.`);
+    const tarball = readFileSync(await fetchPinned(PINNED_NPM, PINNED_NPM.name, here));
+    const file = join(folder, 'npm.tar.gz');
+    await ask(host, `cat > ${quoted(file)}`, tarball);
+    return file;
+  } finally {
+    rmSync(here, { recursive: true, force: true });
+  }
+}
+
 /** Uploads the release, resuming the upload of an interrupted setup. */
 async function sendRelease(
   host: string,
@@ -171,7 +211,7 @@ async function sendRelease(
     const { digest, bytes: total } = await writeRelease({ platform, to: archive });
     const release = `mycelium-mesh-${VERSION}-${digest.slice(0, 8)}`;
     const file = join(folder, `${release}.tar.gz`);
-    const there = Number(await ask(host, `cat ${quoted(file)} 2>/dev/null | wc -c`));
+    const there = Number(await valueOf(host, `cat ${quoted(file)} 2>/dev/null | wc -c`));
     const start = there <= total ? there : 0;
     if (start === total) return { file, sha256: digest, release };
     const progress = createByteProgress(out, `Sending the release to ${host}`);

@@ -1,12 +1,13 @@
 /**
- * When the runtime is root, each app runs as its own user, which has no name and no entry in
- * /etc/passwd. The uid is derived from the state directory and the app name, so it is stable across
- * restarts without being stored.
+ * When the runtime is root, each app runs as its own user, which is listed only in the app's own
+ * copy of /etc/passwd. The uid is derived from the state directory and the app name, so it is
+ * stable across restarts without being stored.
  */
 import { createHash } from 'node:crypto';
 import { constants, copyFileSync, lstatSync, readFileSync, realpathSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { ProcessSpec } from '../../../actors/workload/ports/process.ts';
+import { shellWord } from '../../../machines/kernel/shell-word.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { isIn } from './program.ts';
 
@@ -51,6 +52,20 @@ export function closedFolder(path: string): string | null {
   for (let folder = path; folder !== '/'; folder = dirname(folder))
     if ((statSync(folder).mode & 0o001) === 0) closed = folder;
   return closed;
+}
+
+/**
+ * Explains why the users of apps cannot reach `instances`, or returns null if they can. A sandbox
+ * replaces the `covered` directories, so their modes do not matter.
+ */
+export function whyUnreachable(instances: string, covered: readonly string[]): string | null {
+  const closed = closedFolder(instances);
+  if (closed === null || covered.some((folder) => isIn(folder, closed))) return null;
+  const mode = (statSync(closed).mode & 0o777).toString(8);
+  return (
+    `Apps cannot reach ${dirname(instances)} (MESH_APPS_DIR), because ${closed} has mode ${mode} ` +
+    `and each app runs as its own user. Run \`chmod o+x ${shellWord(closed)}\`, or choose another directory.`
+  );
 }
 
 /**

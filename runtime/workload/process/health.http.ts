@@ -170,6 +170,8 @@ class Attempt {
       if (error === NO_IDENTITY) this.#conclude(inconclusive(error.message, 'own_identity'));
       else if (isIdentityFault(socket, error))
         this.#conclude(inconclusive(connectionMessageOf(error), 'identity'));
+      else if (codeOf(error) === 'ECONNRESET')
+        this.#conclude(failed('connection reset during the TLS handshake'));
       else this.#refused(error);
     });
     socket.once('connect', () => (this.#isRefused = false));

@@ -11,7 +11,7 @@ import {
   writeSync,
   type BigIntStats,
 } from 'node:fs';
-import { dirname } from 'node:path';
+import { basename, dirname } from 'node:path';
 import type { execa as Execa } from 'execa';
 import type { Unsubscribe } from '../../../actors/workload/ports/fabric.ts';
 import type {
@@ -25,7 +25,7 @@ import { pause, type Clock, type TimerId } from '../../../machines/kernel/clock.
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { ProcessIdentity } from '../../../machines/workload/instance-record.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
-import { reachable } from './app-user.ts';
+import { TEMPORARY, reachable } from './app-user.ts';
 import { findControlGroups, type ControlGroups } from './control-groups.ts';
 import { ExitWatcher } from './exit-watcher.ts';
 import { inheritedFds } from './inherited-fds.ts';
@@ -41,7 +41,7 @@ import {
   signalMember,
 } from './process-group.ts';
 import { canMark, markText } from './process-mark.ts';
-import { PATH_DEFAULT, programOnPath, resolveProgram } from './program.ts';
+import { PATH_DEFAULT, isIn, programOnPath, resolveProgram } from './program.ts';
 import { findSandbox, sandboxArgs, sandboxedPid } from './sandbox.ts';
 import { createStartQueue } from './start-queue.ts';
 import { dropOwned, loopbackListeners, portsOf } from './tcp-listeners.ts';
@@ -566,7 +566,8 @@ export async function commandLineOf(
 ): Promise<LaunchCommand> {
   refuseNul(spec);
   const { instance, cwd, confinement, onRuntimeDeath } = spec;
-  const { bwrap = null, hasPerms = true } = confinement === undefined ? {} : await findSandbox();
+  const sandbox = confinement === undefined ? undefined : await findSandbox();
+  const { bwrap = null, hasPerms = true, canMount = false } = sandbox ?? {};
   const path = spec.env['PATH'] ?? PATH_DEFAULT;
   const isSandboxed = bwrap !== null && confinement !== undefined;
   const found = resolveProgram({ instance, command: spec.command, path, cwd });
@@ -582,22 +583,27 @@ export async function commandLineOf(
   const user = confinement?.user ?? null;
   const given = { ...spec.env, MESH_TOKEN: spec.token };
   const { env, back } = isSandboxed || user !== null ? hide(given) : { env: given, back: null };
-  if (back !== null) steps.unshift([shell(), '-c', back, 'sh']);
+  // A sandbox has its own /tmp, so a tool that the runtime finds there does not exist inside.
+  const inside = (tool: string): string =>
+    isSandboxed && TEMPORARY.some((folder) => isIn(folder, tool))
+      ? (programOnPath(basename(tool), PATH_DEFAULT) ?? tool)
+      : tool;
+  if (back !== null) steps.unshift([inside(shell()), '-c', back, 'sh']);
   const diesWithParent = onRuntimeDeath === 'kill';
   const privileges = [
     ...userFlags(user),
     ...(diesWithParent && !isSandboxed ? ['--pdeathsig', 'KILL'] : []),
   ];
-  if (privileges.length > 0) steps.unshift([resolveSetpriv(instance), ...privileges, '--']);
+  if (privileges.length > 0) steps.unshift([inside(resolveSetpriv(instance)), ...privileges, '--']);
   if (isSandboxed) {
     // Start a new session, as for an unsandboxed process.
-    if (!spec.isAttached) steps.unshift([programOnPath('setsid') ?? 'setsid']);
+    if (!spec.isAttached) steps.unshift([inside(programOnPath('setsid') ?? 'setsid')]);
     steps.unshift([
       bwrap,
       ...sandboxArgs(confinement, { cwd, file, path, diesWithParent, hasPerms }),
     ]);
   }
-  steps.unshift(...preparing(spec, isSandboxed, groupOf(spec, tools)));
+  steps.unshift(...preparing(spec, { isSandboxed, canMount }, groupOf(spec, tools)));
   steps.unshift(...(network?.enter(cwd) ?? []));
   if (tools.prlimit !== null) steps.unshift([tools.prlimit, `--locks=${markOf(spec)}`, '--']);
   const [first = file, ...args] = steps.flat();
@@ -636,16 +642,18 @@ function hide(given: Readonly<Record<string, string>>): {
 
 function preparing(
   { confinement }: ProcessSpec,
-  isSandboxed: boolean,
+  { isSandboxed, canMount }: { readonly isSandboxed: boolean; readonly canMount: boolean },
   group: string,
 ): (readonly [string, ...string[]])[] {
   const data = confinement?.data ?? null;
   const hosts = confinement?.hosts;
+  const passwd = canMount && existsSync('/etc/passwd') ? (confinement?.passwd ?? null) : null;
   const wanted = [
     ...(data === null || data.from === data.to
       ? []
       : [data.to, ...(data.aliases ?? [])].map((to) => [data.from, to])),
     ...(hosts !== undefined && existsSync(hosts) ? [[hosts, '/etc/hosts']] : []),
+    ...(passwd === null ? [] : [[passwd, '/etc/passwd']]),
   ];
   const [first, ...more] = isSandboxed ? [] : wanted;
   const prepare = [shell(), '-c', PREPARE, group, ...(first ?? ['', ''])] as const;

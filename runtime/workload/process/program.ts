@@ -39,9 +39,9 @@ export interface ProgramRequest {
   readonly cwd: string;
 }
 
-/** Finds a tool on the runtime's own PATH. Returns null if it is missing. */
-export function programOnPath(name: string): string | null {
-  const found = candidatesOf({ instance: '', command: name, path: process.env['PATH'], cwd: '/' });
+/** Finds a tool, by default on the runtime's own PATH. Returns null if it is missing. */
+export function programOnPath(name: string, path = process.env['PATH']): string | null {
+  const found = candidatesOf({ instance: '', command: name, path, cwd: '/' });
   return found.find((candidate) => refusalOf(candidate) === null) ?? null;
 }
 
@@ -104,6 +104,8 @@ function refusalOf(file: string): string | null {
 }
 
 function formatRefusalOf(file: string): string | null {
+  // The formats below are those of Linux. The client also runs on macOS, whose programs are Mach-O.
+  if (process.platform !== 'linux') return null;
   const head = readHead(file);
   // A program may be executable but not readable, in which case only the kernel can check its
   // format.

@@ -39,7 +39,9 @@ const rootEntries = (): string[] =>
       : ['--ro-bind-try', path, path];
   });
 
-const found = new Map<string, Promise<Sandbox>>();
+/** The results of `findSandbox` for each PATH. */
+const withBwrap = new Map<string, Promise<Sandbox>>();
+const withoutBwrap = new Map<string, Promise<Sandbox>>();
 
 /** The sandboxing features available on this server. */
 export interface Sandbox {
@@ -55,16 +57,22 @@ export interface Sandbox {
   readonly canMount: boolean;
 }
 
-/** Tests bubblewrap and caches the result for each PATH. Never rejects. */
+/**
+ * Tests bubblewrap and caches the result. A running mesh notices when bubblewrap is installed, and
+ * uses it for the next instance. Never rejects.
+ */
 export function findSandbox(): Promise<Sandbox> {
+  const bwrap = programOnPath('bwrap');
   const path = process.env['PATH'] ?? '';
-  const known = found.get(path) ?? tryOut();
-  found.set(path, known);
-  return known;
+  // If bubblewrap is removed, apps must fail to start rather than silently lose their sandbox.
+  const known = withBwrap.get(path) ?? (bwrap === null ? withoutBwrap.get(path) : undefined);
+  if (known !== undefined) return known;
+  const tried = tryOut(bwrap);
+  (bwrap === null ? withoutBwrap : withBwrap).set(path, tried);
+  return tried;
 }
 
-async function tryOut(): Promise<Sandbox> {
-  const bwrap = programOnPath('bwrap');
+async function tryOut(bwrap: string | null): Promise<Sandbox> {
   const unshare = process.getuid?.() === 0 ? programOnPath('unshare') : null;
   const [fault, canMount] = await Promise.all([
     bwrap === null ? 'bubblewrap is not installed' : faultOf(bwrap, true),

@@ -39,7 +39,7 @@ import { hostsFor } from '../hosts-file.fs.ts';
 import { pathWithNode } from '../find-programs.ts';
 import { createInstanceSockets } from '../instance-sockets.fs.ts';
 import { createLaunchSettings } from '../launch-settings.fs.ts';
-import { appUser } from '../process/app-user.ts';
+import { TEMPORARY, appUser, whyUnreachable } from '../process/app-user.ts';
 import { findSandbox } from '../process/sandbox.ts';
 import { removeAppFiles } from '../remove-app-files.ts';
 import type { SecretFiles } from '../secrets.fs.ts';
@@ -118,6 +118,13 @@ async function ensureBoundary(folder: string): Promise<string> {
     if (found !== text) await writeFileAtomic(path, text, { mode: 0o644 });
   }
   return `--require=${JSON.stringify(join(folder, 'signed-modules.cjs'))}`;
+}
+
+async function assertReachable(paths: SporeFilesOptions['paths']): Promise<void> {
+  const covered =
+    (await findSandbox()).bwrap === null ? [] : [...TEMPORARY, ...hiddenFromApps(paths)];
+  const why = whyUnreachable(paths.instances, covered);
+  if (why !== null) throw controlError('MESH_ERR_CONTROL_HOME_UNUSABLE', why);
 }
 
 /** Creates the folder into which the CLI unpacks a package while packing it. */
@@ -289,6 +296,7 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
       const { cwd, names, files, own } = placed;
       const manifest = manifestFor(app, placed.manifest, ties);
       const user = ofApp !== null && manifest.security.root === true ? ROOT : ofApp;
+      if (user !== null && user !== ROOT) await assertReachable(paths);
       await makeFolders(destDir, app, user);
       const data = manifest.data === true ? await ensureData(paths, dataName, user) : null;
       const socket = usesSocket(manifest) ? sockets.prepare(instance, user) : null;

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { type ServerFacts } from '../../../../runtime/cli/remote/setup-look.ts';
 import { planSetup } from '../../../../runtime/cli/remote/setup-plan.ts';
+import { TOOLS, toolsIn } from '../../../../runtime/cli/remote/setup-tools.ts';
 import { errorWith } from '../../../support/thrown-code.ts';
 
 const HOST = 'me@server';
@@ -16,7 +17,8 @@ const FRESH = {
   root: 'is',
   hasSystemd: true,
   hasTar: true,
-  hasSandbox: true,
+  missingTools: [],
+  packageManager: 'apt-get',
   room: 4e9,
   roomAtHome: 4e9,
   releases: [],
@@ -69,6 +71,23 @@ describe('planSetup', () => {
       /^# .*\nacme_email = "me@example.com"\nlisten = \[ ":80", ":443" \]\n$/s,
     );
     expect(plan.changes).toHaveLength(4);
+  });
+
+  it('offers missing tools, and installs only those that the user chose', () => {
+    const bare = { ...SET_UP, missingTools: TOOLS };
+    expect(planSetup(bare, WISH)).toMatchObject({ changes: [], tools: [], offered: TOOLS });
+    expect(planSetup(bare, { ...WISH, tools: toolsIn('none') }).offered).toEqual([]);
+    const plan = planSetup(bare, { ...WISH, tools: toolsIn('npm,git') });
+    expect([whatOf(plan), plan.service]).toEqual([['git', 'npm'], null]);
+    expect(whatOf(planSetup(SET_UP, { ...WISH, tools: toolsIn('all') }))).toEqual([]);
+    expect(() => toolsIn('git,gti')).toThrow(errorWith('MESH_ERR_CLI_USAGE', 'gti'));
+  });
+
+  it('names the tools that it cannot install without a package manager', () => {
+    const facts = { ...SET_UP, missingTools: TOOLS, packageManager: null };
+    const plan = planSetup(facts, { ...WISH, tools: toolsIn('bubblewrap,npm') });
+    expect(whatOf(plan)).toEqual(['npm']);
+    expect(plan.notes).toContainEqual(expect.stringContaining('bubblewrap'));
   });
 
   it('changes nothing on one that is set up', () => {

@@ -1,0 +1,61 @@
+/** The optional programs that `mesh setup` offers to install on a server. */
+import { cliError } from '../errors.ts';
+import { quoted } from '../output/format.ts';
+
+/** `name` is the package name for both apt and dnf. `program` shows whether it is installed. */
+export const TOOLS = [
+  { name: 'bubblewrap', program: 'bwrap', purpose: 'runs each app in a sandbox' },
+  { name: 'git', program: 'git', purpose: 'lets you deploy with `git push`' },
+  { name: 'npm', program: 'npm', purpose: 'builds Node apps on the server and runs `npm start`' },
+] as const;
+
+export type Tool = (typeof TOOLS)[number];
+export type PackageManager = 'apt-get' | 'dnf';
+
+/**
+ * npm comes from the registry, because a distribution's package brings an older Node, which apps
+ * would then use instead of the mesh's own. Version 10 also runs on the Node 18 of Debian 12.
+ */
+export const PINNED_NPM = {
+  name: 'npm@10.9.4',
+  integrity:
+    'sha512-OnUG836FwboQIbqtefDNlyR0gTHzIfwRfE3DuiNewBvnMnWEpB0VEXwBlFVgqpNzIgYo/MHh3d2Hel/pszapAA==',
+} as const;
+
+export const isFromDistribution = ({ name }: Tool): boolean => name !== 'npm';
+
+/** Parses the value of `--install`. Throws MESH_ERR_CLI_USAGE. */
+export function toolsIn(value: string): readonly Tool[] {
+  if (value === 'all') return TOOLS;
+  if (value === 'none') return [];
+  const names = value.split(',');
+  const unknown = names.find((name) => !TOOLS.some((tool) => tool.name === name));
+  if (unknown === undefined) return TOOLS.filter(({ name }) => names.includes(name));
+  throw cliError('MESH_ERR_CLI_USAGE', `--install does not accept "${unknown}".`, {
+    hint: `Pass all, none, or a comma-separated list of: ${TOOLS.map(({ name }) => name).join(', ')}.`,
+  });
+}
+
+/** A new server often runs unattended upgrades, which hold the lock of dpkg for minutes. */
+const APT = 'DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300';
+
+/** Returns the shell code that installs packages of the distribution. */
+export function packagesScript(manager: PackageManager, tools: readonly Tool[]): string {
+  const names = tools.map(({ name }) => name).join(' ');
+  const install =
+    manager === 'dnf'
+      ? `dnf install -q -y ${names}`
+      : // One broken source must not prevent the installation from the others.
+        `${APT} update || true\n${APT} install -y --no-install-recommends ${names}`;
+  return `{\n${install}\n} < /dev/null > /dev/null 9>&-`;
+}
+
+/** Returns the shell code that unpacks npm into "$at/npm" and links its commands. */
+export const npmScript = (tarball: string): string => `
+rm -rf "$at/.npm" "$at/npm"
+mkdir -p "$at/.npm" /usr/local/bin
+tar -xzf ${quoted(tarball)} -C "$at/.npm" --strip-components=1 --no-same-owner
+mv -T "$at/.npm" "$at/npm"
+link "$at/npm/bin/npx-cli.js" /usr/local/bin/npx
+link "$at/npm/bin/npm-cli.js" /usr/local/bin/npm
+rm -f ${quoted(tarball)}`;
