@@ -14,12 +14,12 @@ import { keyId } from '../../workload/spore/signing.ts';
 import { certificateOf } from '../certificates/certificate-view.ts';
 import type { MeshParts } from '../compose.ts';
 import type { DeploymentProgress, JobView } from '../control/mesh-control.ts';
-import { whyDataIsAway } from '../data/data-guards.ts';
 import { failureOf, wasInterrupted } from '../jobs/job-history.ts';
 import { manifestOfPlan } from '../jobs/jobs.ts';
 import type { AppState, AppStatus, InstanceView } from '../../workload/mesh-status.ts';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import { broadcast } from '../servers/broadcast.ts';
+import { dataObstacle, obstacleOf, obstacleText } from './obstacles.ts';
 
 export const unknownApp = (app: string) =>
   fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `There is no app named ${app}.`, { details: { app } });
@@ -175,8 +175,11 @@ async function signerOf({ repo }: MeshParts, digest: Digest): Promise<string | n
 async function stateOfApp(mesh: MeshParts, view: AppView): Promise<Verdict> {
   const verdict = verdictOf(view);
   const { plan } = view;
-  const away = plan.intent === 'run' ? await whyDataIsAway(mesh, plan.app) : undefined;
-  if (away !== undefined) return { state: 'degraded', why: away };
+  const away = plan.intent === 'run' ? await dataObstacle(mesh, plan.app) : undefined;
+  if (away !== undefined) return { state: 'degraded', why: obstacleText(away) };
+  const isShort = verdict.state === 'deploying' || verdict.state === 'degraded';
+  const obstacle = isShort ? await obstacleOf(mesh, plan) : undefined;
+  if (obstacle) return { ...verdict, why: `${verdict.why} ${obstacleText(obstacle)}` };
   if (verdict.state !== 'stopped' || plan.intent === 'stop') return verdict;
   const schedule = scheduleOf(await manifestOfPlan(mesh, plan));
   const next = schedule && nextRunMs(schedule, mesh.clock.now());

@@ -11,8 +11,8 @@ import { dataNameOf, manifestFor } from '../../../machines/workload/ties.ts';
 import { instanceFolder } from '../../system/home.ts';
 import { rightsOn } from '../../workload/data/app-rights.ts';
 import { openCopier } from '../../workload/data/copier.ts';
-import { missingData, missingDataHint, dataError } from '../../workload/data/errors.ts';
-import { dataHomeOf, dataNameIn } from '../../workload/data/names.ts';
+import { missingData, dataError } from '../../workload/data/errors.ts';
+import { dataNameIn } from '../../workload/data/names.ts';
 import { checkData } from '../../workload/data/records.ts';
 import { APP_FOLDER } from '../../workload/spore/unpacked.fs.ts';
 import type { MeshParts } from '../compose.ts';
@@ -86,25 +86,6 @@ export async function refuseWithoutData(
       details: { app },
     },
   );
-}
-
-/**
- * Explains why an app cannot run on the server with its volume. Undefined if it can, or if it has
- * no volume.
- */
-export async function whyDataIsAway(
-  { fabric, machines, machine: here }: MeshParts,
-  app: string,
-): Promise<string | undefined> {
-  const home = await dataHomeOf(fabric, app);
-  if (home === undefined) return undefined;
-  const { machine, next } = home;
-  if (machine === REMOVED_MACHINE)
-    return `Its data was on a server that was removed. ${missingDataHint(app)}`;
-  const hasNodes = (await fabric.nodes()).some((node) => node.machine === machine);
-  if (machine !== here && (!hasNodes || machines?.isSilent(machine) === true))
-    return `Its data is on ${machine}, which is unreachable. Start that server. If it is permanently gone, run: mesh node rm ${machine}, then mesh restore --app ${app}.`;
-  return next === null ? undefined : `Its data is being moved from ${machine} to ${next}.`;
 }
 
 /**

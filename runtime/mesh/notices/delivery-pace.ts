@@ -77,6 +77,13 @@ export function undelivered(
   };
 }
 
-/** Whether the next attempt is due. Also true if the wall clock was set far back. */
-export const mayTry = ({ nextMs }: RetryState, nowMs: number): boolean =>
-  nowMs >= nextMs || nextMs - nowMs > 2 * RETRY_AFTER_MS_MAX;
+/**
+ * Whether the next attempt is due. Also true if the wall clock was set far back. An urgent message
+ * is exempt from the hourly limit, but not from the backoff of a failing channel.
+ */
+export const mayTry = (
+  { nextMs, failures }: RetryState,
+  nowMs: number,
+  isUrgent = false,
+): boolean =>
+  (isUrgent && failures === 0) || nowMs >= nextMs || nextMs - nowMs > 2 * RETRY_AFTER_MS_MAX;

@@ -3,7 +3,7 @@
  * structured data.
  */
 import { plainText } from '../../../machines/kernel/terminal-text.ts';
-import type { News, TroubleKind } from './trouble-ledger.ts';
+import { rankOf, type News, type TroubleKind } from './trouble-ledger.ts';
 
 /** One incident, as sent to plain JSON webhooks. */
 interface NoticeItem {
@@ -111,9 +111,11 @@ const titleOf = ({ episode, what }: News): string => {
   return (text.split(': ')[0] ?? text).replace(/\.$/, '');
 };
 
-/** Combines alerts into one message, with open incidents first. `news` must not be empty. */
+/** Combines alerts into one message, the worst open incident first. `news` must not be empty. */
 export function messageOf(news: readonly News[], machine: string, nowMs: number): Message {
-  const sorted = [...news.filter((one) => !isGood(one)), ...news.filter(isGood)];
+  const sorted = news.toSorted(
+    (a, b) => Number(isGood(a)) - Number(isGood(b)) || rankOf(a.episode) - rankOf(b.episode),
+  );
   const [first] = sorted;
   const title = first === undefined ? '' : titleOf(first);
   const rest = sorted.length - 1;

@@ -31,6 +31,8 @@ export interface ReceiverView {
 
 /** An open incident. */
 export interface TroubleView {
+  /** The ID that webhooks receive. Absent if a server with an earlier release reports it. */
+  readonly id?: string;
   readonly kind: TroubleKind;
   readonly app: string | null;
   /** The affected server. Null if the incident is mesh-wide or there is only one server. */

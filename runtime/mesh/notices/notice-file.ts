@@ -9,6 +9,7 @@ import { writeFileAtomic } from '../../system/durable.ts';
 import type { HomePaths } from '../../system/home.ts';
 import type { RetryState } from './delivery-pace.ts';
 import { RECEIVER_KINDS, type Receiver } from './receivers.ts';
+import type { Reported } from './removed-servers.ts';
 import { TROUBLE_KINDS, type Incident } from './trouble-ledger.ts';
 
 const FORMAT = 1;
@@ -18,6 +19,7 @@ export interface NoticeState {
   readonly episodes: readonly Incident[];
   /** The delivery state by channel name. */
   readonly paces: Readonly<Record<string, RetryState>>;
+  readonly reported?: Reported;
 }
 
 export const NOTHING_NOTED: NoticeState = { receivers: [], episodes: [], paces: {} };
@@ -35,6 +37,16 @@ const receiverSchema = z.object({
   addedMs: z.number(),
 });
 export const receiversSchema: z.ZodType<readonly Receiver[]> = z.array(receiverSchema);
+
+const reportedSchema = z.object({
+  id: z.string().exactOptional(),
+  kind: z.enum(TROUBLE_KINDS),
+  app: z.string().nullable(),
+  machine: z.string().nullable(),
+  text: z.string(),
+  command: z.string(),
+  since: z.string(),
+});
 
 const fileSchema = z.object({
   format: z.literal(FORMAT),
@@ -68,6 +80,7 @@ const fileSchema = z.object({
       sentMs: z.array(z.number()),
     }),
   ),
+  reported: z.record(z.string(), z.array(reportedSchema)).exactOptional(),
 });
 
 export const noticesPath = ({ home }: Pick<HomePaths, 'home'>): string =>

@@ -33,8 +33,10 @@ import {
   type Receiver,
   type Target,
 } from './receivers.ts';
+import { closeRemoved, latestReports } from './removed-servers.ts';
 import { SharedReceivers } from './shared-receivers.ts';
 import {
+  hasOutage,
   isThere,
   newsFor,
   noteTold,
@@ -130,6 +132,7 @@ export class Notices implements NoticeControl {
     await this.#followReceivers().catch((error: unknown) =>
       this.#warnOnce('reading the alert channels', error),
     );
+    this.#followMembers();
     const open = this.#state.episodes.filter(({ endedMs }) => endedMs === null);
     const keys = new Set(open.map(({ key }) => key));
     const withDeployed = this.#state.receivers.some(({ only }) => only?.includes('deployed'));
@@ -171,6 +174,17 @@ export class Notices implements NoticeControl {
       return noteTold(all, news, [name]);
     }, without);
     this.#state = { ...this.#state, receivers: next, episodes: told };
+  }
+
+  /** Closes the incidents of removed servers, and remembers those of the others for that day. */
+  #followMembers(): void {
+    const members = this.#shared.members();
+    if (members === undefined) return;
+    const { episodes, receivers, reported: before = {} } = this.#state;
+    const at = { channels: receivers.map(({ name }) => name), nowMs: this.#parts.clock.now() };
+    this.#setEpisodes(closeRemoved(episodes, before, members, at));
+    const reported = latestReports(before, this.#elsewhere(), members);
+    if (!isDeepStrictEqual(reported, before)) this.#state = { ...this.#state, reported };
   }
 
   #recordObservation({ troubles, unsure, ends }: Observation): void {
@@ -215,7 +229,7 @@ export class Notices implements NoticeControl {
       // Another server has delivered the alerts in the meantime, so clear the failure.
       if (news.length === 0 && pace.problem !== null)
         this.#setPace(name, { ...NEW_PACE, sentMs: pace.sentMs });
-      if (!mayTry(pace, nowMs)) continue;
+      if (!mayTry(pace, nowMs, hasOutage(news))) continue;
       const isGathered = news.some(
         ({ episode: { sinceMs, endedMs } }) => Math.abs(nowMs - (endedMs ?? sinceMs)) >= GATHER_MS,
       );
@@ -364,7 +378,8 @@ export class Notices implements NoticeControl {
       receivers: receivers.map((one) => this.#viewOf(one)),
       troubles: episodes
         .filter((one) => isThere(one, nowMs))
-        .map(({ kind, app, text, command, sinceMs, isShared }) => ({
+        .map(({ id, kind, app, text, command, sinceMs, isShared }) => ({
+          id,
           kind,
           app,
           machine: isShared ? null : this.#parts.machine,
@@ -447,6 +462,7 @@ export class Notices implements NoticeControl {
       const { episodes, paces } = this.#state;
       const told = noteTold(episodes, news, [name], this.#parts.machine);
       this.#state = {
+        ...this.#state,
         receivers,
         episodes: told,
         paces: { ...paces, [name]: isUntested ? NEW_PACE : delivered(NEW_PACE, clock.now()) },
@@ -465,6 +481,7 @@ export class Notices implements NoticeControl {
       const { episodes, paces } = this.#state;
       const { [name]: _, ...others } = paces;
       this.#state = {
+        ...this.#state,
         receivers,
         episodes: withoutReceiver(episodes, name),
         paces: others,

@@ -20,6 +20,8 @@ import type {
 } from '../../../machines/workload/plan.ts';
 import type { Https } from '../../edge/tls/https.ts';
 import { endsOf, phraseOf } from '../../inspector/views/workloads-view.ts';
+import { isHeard } from '../apps/mesh-view.ts';
+import { obstacleOf } from '../apps/obstacles.ts';
 import { certificateRows, certificateWarnings } from '../certificates/certificate-view.ts';
 import type { MeshParts } from '../compose.ts';
 import type { JobRun } from '../control/mesh-control.ts';
@@ -43,6 +45,8 @@ const CERTIFICATE_LEFT_MS = 14 * 86_400_000;
 const CERTIFICATE_LEFT = 0.2;
 /** The grace period for an app with no running instance, which often recovers by itself. */
 const DOWN_MS = 60_000;
+/** The same as the grace period of an unreachable server, so that both arrive in one message. */
+const STRANDED_MS = 30_000;
 /** The slot states in which an instance is starting or serving. */
 const STARTED = ['launching', 'candidate_ready', 'serving'] as const;
 /** The window in which crashes are counted. */
@@ -163,16 +167,42 @@ export class Observer {
     const newest = isCurrent ? known.newest : (await fabric.history(app))[0];
     this.#apps.set(app, { generation, newest });
     await this.#checkDeployment(found, plan, newest);
+    const reports = (await fabric.slotReports(app)).filter((one) => isHeard(this.#parts, one));
+    if (await this.#checkStranded(found, plan, reports)) return;
     // A deployment in progress reports its own outcome.
     if (newest?.outcome === 'pending') found.unsure.add(`crash ${app}`).add(`down ${app}`);
-    else await this.#checkSlots(found, plan, await fabric.slotReports(app), open);
+    else await this.#checkSlots(found, plan, reports, open);
+  }
+
+  /** Resolves to true if the app is down because it has no server to run on. */
+  async #checkStranded(
+    { troubles, unsure }: Found,
+    plan: Plan,
+    reports: readonly SlotReport[],
+  ): Promise<boolean> {
+    const { app, max } = plan;
+    if (max === 0 || reports.some(({ state }) => state !== 'stopped')) return false;
+    const obstacle = await obstacleOf(this.#parts, plan);
+    if (obstacle === undefined || obstacle.isPlanned) return false;
+    unsure.add(`crash ${app}`);
+    troubles.push({
+      key: `down ${app}`,
+      kind: 'crash',
+      app,
+      text: `${app} is down: ${obstacle.cause}`,
+      command: `mesh status ${app}`,
+      isShared: true,
+      graceMs: STRANDED_MS,
+    });
+    return true;
   }
 
   async #checkDeployment(
     { troubles, unsure, ends }: Found,
-    { app, intent }: Plan,
+    plan: Plan,
     newest: Deployment | undefined,
   ): Promise<void> {
+    const { app, intent } = plan;
     const key = `deployment ${app}`;
     if (newest === undefined) return;
     const { outcome, version, reason, generation, endedAtMs, origin } = newest;
@@ -201,8 +231,12 @@ export class Observer {
       return;
     }
     const why = reason === null ? '' : `: ${await this.#reasonOf(app, reason)}`;
-    const rest =
-      outcome === 'reverted' ? 'The previous version is still running.' : `${app} is not running.`;
+    const isRunning = outcome === 'reverted' && (await obstacleOf(this.#parts, plan)) === undefined;
+    const rest = isRunning
+      ? 'The previous version is still running.'
+      : outcome === 'reverted'
+        ? 'It was rolled back.'
+        : `${app} is not running.`;
     troubles.push({
       key,
       kind: 'deployment',

@@ -8,8 +8,10 @@ import { z } from 'zod';
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import { EtcdClient, EtcdError } from '../../system/etcd/etcd-client.ts';
 import type { MeshParts } from '../compose.ts';
+import type { RemovedMachine } from '../servers/ca.ts';
 import { receiversSchema } from './notice-file.ts';
 import type { Receiver } from './receivers.ts';
+import type { Members } from './removed-servers.ts';
 
 const KEY = 'notices';
 /**
@@ -78,6 +80,20 @@ export class SharedReceivers {
     this.#reachable = there.join();
     const isLong = clock.monotonicNow() - this.#awaySinceMs >= AWAY_MS;
     return { hasMajority: false, silent, there, teller: isLong ? first : null };
+  }
+
+  /** The current and former servers. Undefined in a single-server mesh, and without a quorum. */
+  members(): Members | undefined {
+    const { machines } = this.#parts;
+    if (machines === undefined || machines.agreement.isAway) return undefined;
+    const removed = [...machines.agreement.neighbours.records]
+      .filter(([key]) => key.startsWith('removed/'))
+      .map(([, value]) => JSON.parse(value) as RemovedMachine)
+      .toSorted((a, b) => a.removedAtMs - b.removedAtMs);
+    return {
+      names: machines.view().map(({ name }) => name),
+      removedMs: new Map(removed.map(({ name, removedAtMs }) => [name, removedAtMs])),
+    };
   }
 
   async #isReachable(machine: string): Promise<boolean> {

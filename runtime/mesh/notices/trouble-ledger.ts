@@ -129,8 +129,32 @@ const CALM_MS: Readonly<Record<TroubleKind, number>> = {
   notice: 0,
 };
 
+/** The first words of incident keys, worst first. Any other incident comes after these. */
+const WORST = ['machine', 'majority', 'down', 'crash', 'disk', 'backup'];
+/** The rank of the last incident that means an outage. */
+const OUTAGE = WORST.indexOf('crash');
+
+/** Lower is worse. */
+export function rankOf({ key, kind }: Pick<Problem, 'key' | 'kind'>): number {
+  const ranks = [key.split(' ')[0] ?? '', kind].map((word) => WORST.indexOf(word));
+  return ranks.find((rank) => rank >= 0) ?? WORST.length;
+}
+
 /**
- * More simultaneous incidents almost certainly share one cause, so only the first ones are tracked.
+ * Whether the alerts include an outage that the channel does not know about. If the end of the
+ * previous outage is still unsent, the channel knows, so that flapping cannot flood it.
+ */
+export const hasOutage = (news: readonly News[]): boolean =>
+  news.some(
+    ({ what, episode }) =>
+      what === 'begun' &&
+      episode.endedMs === null &&
+      rankOf(episode) <= OUTAGE &&
+      !news.some((other) => other.what === 'ended' && other.episode.key === episode.key),
+  );
+
+/**
+ * More simultaneous incidents almost certainly share one cause, so only the worst ones are tracked.
  */
 export const EPISODES_MAX = 500;
 
@@ -150,6 +174,9 @@ export function noteTroubles(
     if (trouble !== undefined && trouble.occurrence !== occurrence)
       return [{ ...episode, endedMs: nowMs, end: null }];
     found.delete(key);
+    // An app can stay down for a new reason, such as the removal of its server.
+    if (trouble !== undefined && key.startsWith('down ') && trouble.text !== episode.text)
+      return [{ ...episode, text: trouble.text, goneMs: null }];
     if (trouble !== undefined || unsure.has(key) || unsure.has(kind))
       return [goneMs === null ? episode : { ...episode, goneMs: null }];
     const sinceMs = Math.min(goneMs ?? nowMs, nowMs);
@@ -163,8 +190,9 @@ export function noteTroubles(
     };
     return isDue(ended, nowMs) ? [ended] : [];
   });
-  for (const trouble of found.values()) {
-    if (next.length >= EPISODES_MAX) break;
+  for (const trouble of [...found.values()].toSorted((a, b) => rankOf(a) - rankOf(b))) {
+    // There are few servers, so their incidents always fit.
+    if (next.length >= EPISODES_MAX && trouble.kind !== 'machine') break;
     const id = `${trouble.key}@${nowMs}`;
     const times = { sinceMs: nowMs, goneMs: null, endedMs: null };
     next.push({ ...trouble, id, ...times, end: null, told: {} });

@@ -42,13 +42,24 @@ describe('messageOf', () => {
     expect(messageOf([newsOf(what)], 'web-1', beganMs + laterMs).lines).toEqual([line]);
   });
 
-  it('begins with what still fails, and counts the rest in its title', () => {
-    const disk = { text: 'The disk at / fills: 1 GiB is left', key: 'disk /', app: null };
-    const news = [newsOf('ended'), newsOf('begun', disk), newsOf('begun')];
+  it('begins with the worst open incident, and counts the rest in its title', () => {
+    const disk = { key: 'disk /', kind: 'disk', app: null } as const;
+    const server = {
+      text: 'beta is gone: no reply',
+      key: 'machine beta',
+      kind: 'machine',
+    } as const;
+    const begun = [disk, {}, server].map((over) => newsOf('begun', over));
+    const news = [newsOf('ended'), ...begun];
     expect(messageOf(news, 'web-1', beganMs)).toMatchObject({
-      title: 'The disk at / fills, and 2 more',
+      title: 'beta is gone, and 3 more',
       isGood: false,
-      items: [{ state: 'failing' }, { state: 'failing' }, { state: 'ended', command: null }],
+      items: [
+        { kind: 'machine' },
+        { kind: 'crash' },
+        { kind: 'disk' },
+        { state: 'ended', command: null },
+      ],
     });
     expect(messageOf(news.slice(0, 1), 'web-1', beganMs)).toMatchObject({
       title: 'shop serves again',

@@ -2,6 +2,7 @@ import { readFileSync, statSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import type { SlotReport } from '../../../../machines/workload/plan.ts';
 import type { MeshParts } from '../../../../runtime/mesh/compose.ts';
+import { MESSAGES_AN_HOUR, SUMMARY_MS } from '../../../../runtime/mesh/notices/delivery-pace.ts';
 import { Notices } from '../../../../runtime/mesh/notices/notices.ts';
 import { homePaths } from '../../../../runtime/system/home.ts';
 import { InstanceEvents } from '../../../../runtime/workload/instance-events.ts';
@@ -16,7 +17,7 @@ const POLL_MS = 5_000;
 const CRASHED = { code: 'MESH_ERR_INSTANCE_EXITED', message: 'The process exited with code 1.' };
 
 /** Notices of an app `hello` on one node, which end and begin again as a runtime does. */
-async function world() {
+async function world(machines?: object, elsewhere = new Map()) {
   const dir = scratch();
   const hook = await startHook();
   const control = inMemory();
@@ -28,6 +29,7 @@ async function world() {
     fabric,
     clock,
     machine: 'local',
+    machines,
     secrets: createSecrets(paths.secrets),
     instanceEvents: new InstanceEvents(),
     tree: { snapshotOf: () => undefined, whichChildren: () => [] },
@@ -43,15 +45,17 @@ async function world() {
   await fabric.endDeployment('hello', 1, 'succeeded', null);
   let stopPolling;
   const start = (): Notices => {
-    const notices = new Notices(parts, () => new Map());
+    const notices = new Notices(parts, () => elsewhere);
     stopPolling = repeatedly(clock, POLL_MS, (signal) => notices.poll(signal));
     return notices;
   };
   const at = {
     notices: start(),
     hook,
+    fabric,
     clock,
     warned,
+    seal: (text: string) => parts.secrets.seal(text),
     file: dir.file('notices.json'),
     report: (state: SlotReport['state']) =>
       fabric.reportSlot(slotReport({ state, reason: state === 'serving' ? null : CRASHED })),
@@ -81,7 +85,89 @@ async function world() {
   return at;
 }
 
+/** The servers `local` and `beta`, as the alerts see them. */
+function twoServers() {
+  const records = new Map([['leader', 'local']]);
+  const states = new Map([
+    ['local', 'alive'],
+    ['beta', 'alive'],
+  ]);
+  return {
+    states,
+    records,
+    identity: { certificate: { validTo: '2999-01-01' } },
+    agreement: { isAway: false, neighbours: { records, alive: [] } },
+    view: () => [...states].map(([name, state]) => ({ name, state, isHere: name === 'local' })),
+    machineOf: () => 'beta',
+    isSilent: (name: string) => states.get(name) !== 'alive',
+  };
+}
+
 describe('Notices', () => {
+  it('sends an outage despite the hourly limit, but not each flap of it', async () => {
+    await using at = await world();
+    await at.notices.addReceiver({ address: at.hook.url });
+    await at.report('serving');
+    const pass = async (ms: number): Promise<void> => {
+      const endMs = at.clock.now() + ms;
+      await at.passUntil(() => at.clock.now() >= endMs);
+    };
+    for (let sent = 1; sent < MESSAGES_AN_HOUR; sent++) {
+      const { generation } = await at.fabric.publishPlan(planRequest({ restart: true }));
+      await at.fabric.endDeployment('hello', generation, 'reverted', CRASHED);
+      await at.passUntil(() => at.texts().length === sent);
+    }
+    const limitEndsMs = at.clock.now() + SUMMARY_MS - 2 * POLL_MS;
+    await at.report('crash_looping');
+    await at.passUntil(() => at.texts().length === MESSAGES_AN_HOUR);
+    expect(at.clock.now()).toBeLessThan(limitEndsMs - SUMMARY_MS / 2);
+    await at.report('serving');
+    await pass(60_000);
+    await at.report('crash_looping');
+    await pass(60_000);
+    expect(at.texts()).toHaveLength(MESSAGES_AN_HOUR);
+  });
+
+  it.each(['removed', 'replaced'])(
+    'names the app of a dead server, and closes the alerts of a server that was %s',
+    async (fate) => {
+      const servers = twoServers();
+      const elsewhere = new Map();
+      await using at = await world(servers, elsewhere);
+      const hook = { name: 'ops', kind: 'json', address: '', addedMs: 0 };
+      const sealed = await at.seal(JSON.stringify({ kind: 'json', url: at.hook.url }));
+      servers.records.set(
+        'notices',
+        JSON.stringify({ version: 1, receivers: [{ ...hook, sealed }] }),
+      );
+      const since = new Date(at.clock.now()).toISOString();
+      const disk = { id: 'disk /@1', kind: 'disk', app: null, text: 'Full', command: 'df', since };
+      elsewhere.set('beta', { receivers: [], troubles: [{ ...disk, machine: 'beta' }] });
+      await at.report('serving');
+      servers.states.set('beta', 'silent');
+      const items = () => at.hook.posted.flatMap(({ body }) => body.notices);
+      await at.passUntil(() => items().length === 2);
+      expect(items()).toMatchObject([
+        { kind: 'machine', state: 'failing' },
+        { app: 'hello', state: 'failing', text: expect.stringContaining('beta') },
+      ]);
+      elsewhere.clear();
+      await at.restart();
+      servers.records.set(
+        'removed/key',
+        JSON.stringify({ name: 'beta', removedAtMs: at.clock.now() }),
+      );
+      if (fate === 'removed') servers.states.delete('beta');
+      else servers.states.set('beta', 'alive');
+      await at.passUntil(() => items().length >= 4);
+      const text = expect.stringContaining('beta was removed');
+      expect(items().slice(2, 4)).toMatchObject([
+        { id: items()[0].id, state: 'ended', text },
+        { id: disk.id, state: 'ended', text },
+      ]);
+    },
+  );
+
   it('tells a crash loop once and its end once, also over restarts of the runtime', async () => {
     await using at = await world();
     await at.notices.addReceiver({ address: `${at.hook.url}/in/secret-token` });

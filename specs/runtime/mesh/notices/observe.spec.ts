@@ -212,6 +212,7 @@ describe('Observer', () => {
     const identity = { certificate: { validTo } };
     at.parts.machines = {
       identity,
+      machineOf: () => undefined,
       view: () => ['alpha', 'beta', 'gamma'].map((name) => ({ name })),
     };
     const contact = { hasMajority: false, silent: ['beta', 'gamma'], there: [], teller: 'alpha' };
