@@ -130,18 +130,22 @@ interface StopSettings {
 }
 
 /**
- * Sends the stop signal, then SIGKILL after the timeout, and finally kills the rest of the process
- * group.
+ * Sends the stop signal, waits for the processes and their descendants, and kills what is left
+ * after the timeout.
  */
-export async function endProcess(
+export async function endProcesses(
   ports: EndPorts,
-  identity: ProcessIdentity,
+  identities: readonly ProcessIdentity[],
   { stopSignal = 'SIGTERM', stopTimeoutMs = DEFAULT_SETTINGS.stopTimeoutMs }: StopSettings = {},
 ): Promise<void> {
-  const isEnding = await ports.processes.signal(identity, stopSignal);
-  if (isEnding && (await hasEnded(ports, identity, stopTimeoutMs)))
-    await ports.processes.reap(identity);
-  else await killProcess(ports, identity);
+  // Wait for all before killing any: several may belong to one instance, which is killed as a whole.
+  await Promise.all(
+    identities.map(async (identity) => {
+      if (await ports.processes.signal(identity, stopSignal))
+        await hasEnded(ports, identity, stopTimeoutMs);
+    }),
+  );
+  await Promise.all(identities.map((identity) => killProcess(ports, identity)));
 }
 
 /**
@@ -278,7 +282,7 @@ export async function runOnce(
       ports.warn(`rotating the log of ${instance}`, error),
     );
     const stop = (): void => {
-      endProcess(ports, process, one.stop).catch((error: unknown) =>
+      endProcesses(ports, [process], one.stop).catch((error: unknown) =>
         ports.warn(`stopping ${instance}`, error),
       );
     };

@@ -86,11 +86,14 @@ async function adoptProcess(
   record: InstanceRecord,
 ) {
   const process = record.process ?? (await findByToken(ports, record.token));
-  if (process === undefined || record.port === null || !(await ports.processes.isAlive(process)))
+  if (process === undefined || record.port === null || !(await ports.processes.isAlive(process))) {
+    // The previous runtime may have been stopping the instance, whose program outlives its shell.
+    if (record.process !== null) await ports.processes.endAll(record.token);
     throw workloadError(
       'MESH_ERR_INSTANCE_GONE',
       `Instance ${record.instance} is no longer running.`,
     );
+  }
   const settings = await ports.files.settings(record.digest, record.instance);
   // The instance can keep using its current certificate, so a renewal error is no reason to stop
   // it.

@@ -18,7 +18,12 @@ import type { MeshLogger } from '../mesh/telemetry/logger.ts';
 import { cliError } from './errors.ts';
 import { EXIT, type ExitCode } from './exit-code.ts';
 import { throwWithPort } from './output/port-error.ts';
-import { activatedSockets, areSocketsHeld, notifyManager } from './service/systemd.ts';
+import {
+  activatedSockets,
+  areSocketsHeld,
+  isServerStopping,
+  notifyManager,
+} from './service/systemd.ts';
 import { onSignals, serviceExitCode, type Signals } from './signals.ts';
 import { startSuccessor, type Predecessor, type Successor } from './service/successor.ts';
 
@@ -70,7 +75,7 @@ const FREE_PAUSE_MS = 20;
  * Ctrl-C, and 129 if the terminal was closed.
  *
  * Instances keep running if another runtime takes over: after `mesh upgrade`, and after SIGTERM if
- * a service manager holds the listening sockets.
+ * a service manager holds the listening sockets and the server is not shutting down.
  *
  * Rejects with the errors of `startMesh` and `serveControl`, MESH_ERR_EDGE_LISTEN or
  * MESH_ERR_CLI_MESH_ENDED.
@@ -168,7 +173,9 @@ async function serveOnce(
     if (typeof ended !== 'number') return { successor: ended, edge: await mesh.handOver() };
     const isRestart =
       areSocketsHeld() && sockets.length > 0 && signals.signal.aborted && ended === EXIT.ok;
-    if (isRestart && options.mesh.onRuntimeDeath !== 'kill') {
+    // At a reboot, systemd would signal all remaining apps at once, so stop them in order first.
+    const isReboot = isRestart && (await isServerStopping());
+    if (isRestart && !isReboot && options.mesh.onRuntimeDeath !== 'kill') {
       await drain(await mesh.handOver(IDLE_MS), RESTART_DRAIN_MS, FIRST_REQUEST_MS);
     }
     return ended;

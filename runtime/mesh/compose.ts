@@ -65,7 +65,7 @@ import {
 } from '../workload/secrets.fs.ts';
 import { DeploymentFlows } from '../workload/deployment-flow.ts';
 import { createRepo } from '../workload/spore/repo.fs.ts';
-import { createSporeFiles, type SporeFilesOnDisk } from '../workload/spore/spore-files.fs.ts';
+import { createSporeFiles } from '../workload/spore/spore-files.fs.ts';
 import { createTrustStore } from '../workload/spore/trust.fs.ts';
 import { composeEdge, httpsOf, type EdgeSettings } from './ingress/compose-edge.ts';
 import type { LastEdge } from './ingress/last-edge.ts';
@@ -76,6 +76,8 @@ import type { MeshPeerOptions } from './mesh-peer.ts';
 import { JobRuns } from './jobs/job-runs.ts';
 import { lastFailedRun } from './jobs/job-history.ts';
 import { Packages } from './apps/packages.ts';
+import { holdable, type HoldableFiles } from './apps/orphans.ts';
+import { withdrawable } from './apps/stop-order.ts';
 import { appAt, publishPage } from './team-page/page-host.ts';
 import { Services } from './services/services.ts';
 import { watchTreeHealth } from './telemetry/tree-health.ts';
@@ -162,7 +164,9 @@ export interface MeshParts {
   readonly trust: TrustStore;
   readonly pool: WorkerPool;
   readonly ports: WorkloadPorts;
-  readonly files: SporeFilesOnDisk;
+  readonly files: HoldableFiles;
+  /** Makes this server's agents stop these apps until the mesh restarts. */
+  readonly withdraw: (apps: readonly string[]) => void;
   readonly secrets: Secrets;
   readonly services: Services;
   readonly instanceEvents: InstanceEvents;
@@ -248,7 +252,8 @@ async function createPorts(
   const homeId = homeIdOf(paths.home);
   const secretFiles = createSecretFiles(paths, homeId);
   const ofFiles = { paths, homeId, secretFiles, repo, trust, pool, rootApps, visibleDirs };
-  const files = createSporeFiles({ ...ofFiles, tiesOf: (...of) => fabric.ties(...of) });
+  const onDisk = createSporeFiles({ ...ofFiles, tiesOf: (...of) => fabric.ties(...of) });
+  const files = stack.use(holdable(onDisk));
   const ports: WorkloadPorts = {
     tree,
     fabric,
@@ -410,7 +415,7 @@ export async function composeMesh(
   const nodes = nodesOf(machines, options);
   const capacity = options.nodeCapacity ?? { cpuMilli: 0, memoryMb: 0 };
   const instanceLogic = createInstanceLogic(recorded);
-  const ofAgents = machines?.fence(recorded, repo) ?? recorded;
+  const { ports: ofAgents, withdraw } = withdrawable(machines?.fence(recorded, repo) ?? recorded);
   const edgeParts = { ports, routes, services, identities, repo, paths, machines, https };
   const { edgeLogic, ...edgeOfMesh } = composeEdge(
     { ...edgeParts, settings: options.edge ?? {}, onRoutes: flows.onRoutes },
@@ -455,6 +460,7 @@ export async function composeMesh(
     journal,
     ports,
     ...kept,
+    withdraw,
     jobRuns: new JobRuns(ports, paths.jobs),
     packages: new Packages({ fabric, folder: paths.repo, warn: ports.warn }),
     https,

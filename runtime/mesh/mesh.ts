@@ -31,6 +31,7 @@ import { MeshPeer } from './mesh-peer.ts';
 import { execInApp } from './jobs/one-offs.ts';
 import { endStrays, removeOrphans } from './apps/orphans.ts';
 import { retireAgents } from './apps/retire-agents.ts';
+import { stopDependents } from './apps/stop-order.ts';
 import { meshMetrics } from './telemetry/metrics.ts';
 
 /** A running mesh. */
@@ -130,6 +131,7 @@ async function openMesh(
   const tree = buildTree(backgroundSpec(parts, features, inspection.page));
   treeStack.defer(() => tree.stop());
   treeStack.defer(() => (stack.reason === 'stop' ? retireAgents(parts) : undefined));
+  treeStack.defer(() => (stack.reason === 'stop' ? stopDependents(parts) : undefined));
   const peer = options.peer && new MeshPeer(parts, options.peer);
   stack.defer(() => peer?.stop());
   const info = Promise.withResolvers<MeshInfo>();

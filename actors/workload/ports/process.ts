@@ -84,7 +84,8 @@ export interface Processes {
   isAlive(identity: ProcessIdentity): Promise<boolean>;
   /**
    * Calls the listener once, within 50 ms of the exit, even if the process is not a child of this
-   * one. If it has already exited, the call comes on the next turn.
+   * one. If it has already exited, the call comes on the next turn. After a stop signal, the call
+   * waits until the instance's other processes have exited too, or until SIGKILL or `reap`.
    */
   watchExit(identity: ProcessIdentity, listener: (exit: ProcessExit) => void): Unsubscribe;
   /**

@@ -47,6 +47,17 @@ export function socketsFrom(first: number, count: number): readonly ListenAddres
 /** Whether a service manager expects status notifications. */
 export const isManaged = (): boolean => process.env['NOTIFY_SOCKET'] !== undefined;
 
+/** Whether systemd is rebooting or powering off the server. Never rejects. */
+export const isServerStopping = (): Promise<boolean> =>
+  new Promise((resolve) => {
+    if (!isManaged()) return resolve(false);
+    // The exit code is nonzero in every state except `running`.
+    const options = { timeout: NOTIFY_TIMEOUT_MS };
+    return void execFile('systemctl', ['is-system-running'], options, (_, state) =>
+      resolve(state.trim() === 'stopping'),
+    );
+  });
+
 /**
  * Sends states such as `READY=1` or `MAINPID=…` to the service manager, if there is one. Retries
  * while the manager is busy, for example reloading its units. Never rejects: a manager that

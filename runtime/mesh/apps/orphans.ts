@@ -1,9 +1,9 @@
 /** Cleans up the processes and files that a previous runtime left behind. */
 import { existsSync } from 'node:fs';
-import { endProcess } from '../../../actors/workload/app-process.ts';
+import { endProcesses } from '../../../actors/workload/app-process.ts';
 import { homeIdOf } from '../../system/home.ts';
 import { formerPlace, takePlace } from '../../system/home-place.ts';
-import type { Version } from '../../workload/spore/spore-files.fs.ts';
+import type { SporeFilesOnDisk, Version } from '../../workload/spore/spore-files.fs.ts';
 import type { MeshParts } from '../compose.ts';
 
 /** Gracefully stops this state directory's processes, except those whose tokens are in `known`. */
@@ -11,8 +11,27 @@ export async function endStrays(
   ports: MeshParts['ports'],
   known: ReadonlySet<string>,
 ): Promise<void> {
-  const strays = await ports.processes.strays(ports.homeId, known);
-  await Promise.all(strays.map((stray) => endProcess(ports, stray)));
+  await endProcesses(ports, await ports.processes.strays(ports.homeId, known));
+}
+
+export interface HoldableFiles extends SporeFilesOnDisk, AsyncDisposable {
+  /** No process is prepared, and the mesh does not close, until `cleared` resolves. */
+  holdUntil(cleared: Promise<void>): void;
+}
+
+export function holdable(files: SporeFilesOnDisk): HoldableFiles {
+  let held: Promise<void> | undefined;
+  return {
+    ...files,
+    holdUntil: (cleared) => void (held = cleared),
+    async prepare(record, signal) {
+      await held;
+      signal.throwIfAborted();
+      return files.prepare(record, signal);
+    },
+    // A clean-up that outlived this runtime would remove the next runtime's directories.
+    [Symbol.asyncDispose]: async () => held,
+  };
 }
 
 /** How many versions of an app stay unpacked, so that a rollback is fast. */
@@ -53,7 +72,7 @@ async function leaveFormerPlace({
       if (nodes.includes(node)) await fabric.forgetInstance(instance);
     if (!existsSync(former)) {
       const left = await ports.processes.strays(homeIdOf(former), new Set());
-      await Promise.all(left.map((stray) => endProcess(ports, stray)));
+      await endProcesses(ports, left);
     }
   }
   takePlace(paths);
@@ -78,10 +97,19 @@ export async function removeOrphans(
     if (!nodes.includes(node)) await fabric.forgetInstance(instance);
   const records = await fabric.instances();
   const known = new Set(records.map(({ token }) => token));
-  await endStrays(ports, known);
+  const strays = await ports.processes.strays(ports.homeId, known);
   // Files that cannot be removed must not keep the mesh from starting.
   const warn = (error: unknown): void =>
     ports.warn('removing the files of old instances and versions', error);
-  await files.sweep(new Set(records.map(({ instance }) => instance)), warn);
-  await pruneVersions(parts).catch(warn);
+  const clear = async (): Promise<void> => {
+    await endProcesses(ports, strays);
+    await files.sweep(new Set(records.map(({ instance }) => instance)), warn);
+    await pruneVersions(parts).catch(warn);
+  };
+  if (strays.length === 0 || records.length === 0) return clear();
+  // A stray job may use its whole stop time. Meanwhile the edge serves the instances that survived,
+  // but nothing new starts, because it could share a port or a volume with the stray.
+  return files.holdUntil(
+    clear().catch((error: unknown) => ports.warn('stopping leftover processes', error)),
+  );
 }

@@ -53,6 +53,8 @@ const keyOf = (identity: ProcessIdentity): string =>
 export class ExitWatcher {
   readonly #clock: Clock;
   readonly #children = new Map<string, ChildProcess>();
+  /** The sandboxes that kill their remaining processes when their program exits. */
+  readonly #tied = new WeakSet<ChildProcess>();
   readonly #watched = new Map<string, Watched>();
   readonly #ended = new Map<string, Ended>();
   readonly #buffer = Buffer.alloc(STAT_BYTES_MAX);
@@ -63,8 +65,9 @@ export class ExitWatcher {
   }
 
   /** Tracks a child process through its exit event. */
-  own(identity: ProcessIdentity, child: ChildProcess): void {
+  own(identity: ProcessIdentity, child: ChildProcess, diesWithParent = false): void {
     const key = keyOf(identity);
+    if (diesWithParent && child.pid !== identity.pid) this.#tied.add(child);
     this.#children.set(key, child);
     // The child may outlive the runtime, so it keeps the event loop alive only while it is being
     // watched.
@@ -76,7 +79,19 @@ export class ExitWatcher {
     });
   }
 
-  /** Implements `Processes.watchExit`. */
+  /**
+   * With `--die-with-parent`, bubblewrap exits with its program, and the kernel then kills the rest
+   * of the sandbox. This suspends such a bubblewrap, which still dies with the runtime, and returns
+   * a function that resumes it. Returns undefined for any other process.
+   */
+  suspendSandbox(identity: ProcessIdentity): (() => void) | undefined {
+    const child = this.#children.get(keyOf(identity));
+    if (child === undefined || !this.#tied.has(child)) return undefined;
+    child.kill('SIGSTOP');
+    return () => void child.kill('SIGCONT');
+  }
+
+  /** Calls the listener once, when this one process has exited. */
   watch(identity: ProcessIdentity, listener: (exit: ProcessExit) => void): Unsubscribe {
     const key = keyOf(identity);
     // Wrap the listener, so that subscribing the same function twice creates two subscriptions.

@@ -28,6 +28,7 @@ import { processError } from '../../../machines/workload/process-errors.ts';
 import { TEMPORARY, reachable } from './app-user.ts';
 import { findControlGroups, type ControlGroups } from './control-groups.ts';
 import { ExitWatcher } from './exit-watcher.ts';
+import { GracefulStops } from './graceful-stops.ts';
 import { inheritedFds } from './inherited-fds.ts';
 import { openNetwork, type OpenNetwork } from './own-network.ts';
 import { portsToForward, processesOf } from './own-ports.ts';
@@ -81,6 +82,7 @@ export function createProcesses(options: ProcessesOptions): Processes {
   const { clock, reapTimeoutMs: timeoutMs = REAP_TIMEOUT_MS, onNoLog = () => undefined } = options;
   const masked = inheritedFds();
   const exits = new ExitWatcher(clock);
+  const stops = new GracefulStops(clock, exits);
   const prlimit = canMark() ? programOnPath('prlimit') : null;
   const memory = new MemoryWatch(clock);
   const { groups = findControlGroups() } = options;
@@ -88,6 +90,7 @@ export function createProcesses(options: ProcessesOptions): Processes {
     memory.isOver(identity) || (groups?.isOverMemory(identity.token) ?? false);
   const reap = async (identity: ProcessIdentity): Promise<number> => {
     if (confirm(identity) !== null) return 0;
+    stops.cancel(identity);
     const killed = groups?.kill(identity.token) ?? 0;
     const endedAtTicks = exits.endedAtTicks(identity);
     const others = await reapGroup(identity, { clock, timeoutMs, endedAtTicks });
@@ -119,17 +122,17 @@ export function createProcesses(options: ProcessesOptions): Processes {
         onNoLog,
         prlimit,
         groups,
-        onStarted: (identity, child) => exits.own(identity, child),
+        onStarted: (identity, child) => exits.own(identity, child, spec.onRuntimeDeath === 'kill'),
       }),
     isAlive: (identity) => Promise.resolve(confirm(identity) !== null),
     watchExit: (identity, listener) =>
-      exits.watch(identity, (exit) =>
+      stops.watch(identity, (exit) =>
         listener(isOver(identity) ? { ...exit, isOverMemory: true } : exit),
       ),
     limitMemory: (identity, megabytes) =>
       groups?.limitsMemory(identity.token) ? () => undefined : memory.watch(identity, megabytes),
     async signal(identity, signal) {
-      return signalGroup(identity, signal);
+      return stops.signal(identity, signal);
     },
     reap,
     listenerOf: (identity, port, host = '127.0.0.1') => ownerOf(identity, { host, port }, exits),

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { lstatSync, mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { endProcess, killProcess, processSpecOf } from '../../../actors/workload/app-process.ts';
+import { endProcesses, killProcess, processSpecOf } from '../../../actors/workload/app-process.ts';
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
 import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
@@ -57,6 +57,8 @@ describe('what an app keeps in its own folder', () => {
   });
 });
 
+const endProcess = (ports, identity) => endProcesses(ports, [identity]);
+
 /** Started in a played machine; how long its end took, and what was noticed. */
 async function ended(end: typeof endProcess | typeof killProcess, mode: string) {
   await using world = await createFakeWorld();
@@ -74,7 +76,7 @@ async function ended(end: typeof endProcess | typeof killProcess, mode: string) 
   return { tookMs, warnings, left: machine.running.length };
 }
 
-describe('endProcess', () => {
+describe('endProcesses', () => {
   it('leaves it at SIGTERM where that is obeyed, and takes the group along', async () => {
     const { tookMs, left } = await ended(endProcess, 'no_listen,grandchild');
     expect(tookMs).toBeLessThan(50);

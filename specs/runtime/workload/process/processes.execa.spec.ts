@@ -17,6 +17,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import type { Readable } from 'node:stream';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { endProcesses } from '../../../../actors/workload/app-process.ts';
 import type { ProcessSpec } from '../../../../actors/workload/ports/process.ts';
 import type {
   ProcessIdentity,
@@ -318,6 +319,44 @@ describe('a confined process', () => {
       expect(await world.processes.reap(identity)).toBe(0);
     },
   );
+
+  describe.each([
+    ['without a sandbox', false, 'keep', {}],
+    ['in a sandbox', true, 'keep', needs('bwrap')],
+    ['in a sandbox that dies with the runtime', true, 'kill', needs('bwrap', 'setpriv')],
+  ] as const)('behind a shell %s', (_, isConfined, onRuntimeDeath, need) => {
+    const start = async (wrapper: string, onTerm: string) => {
+      const work = `trap "${onTerm}" TERM; echo ready; while :; do sleep 0.05; done`;
+      const line = `${wrapper} sh -c '${work}'; :`;
+      const spec = { ...(isConfined ? confined(line) : shell(line)), onRuntimeDeath };
+      const identity = await world.processes.spawn(spec);
+      await until(() => logOf(spec).includes('ready'), 'its trap is set');
+      return { spec, identity };
+    };
+    const ports = () => ({ processes: world.processes, clock: systemClock, warn: () => {} });
+    const strays = () => world.processes.strays(world.homeId, new Set());
+    const SAVE = 'sleep 0.3 && echo saved; exit';
+
+    it.for(['', 'setsid'])('gets its stop time (wrapper %j)', need, async (wrapper) => {
+      const { spec, identity } = await start(wrapper, SAVE);
+      await world.processes.signal(identity, 'SIGTERM');
+      expect(await exitOf(identity)).toEqual({ exitCode: null, signal: 'SIGTERM' });
+      expect(logOf(spec)).toContain('saved');
+    });
+
+    it('gets its stop time as a stray', need, async () => {
+      const { spec } = await start('', SAVE);
+      await endProcesses(ports(), await strays());
+      expect(logOf(spec)).toContain('saved');
+    });
+
+    it('is killed after its stop time', need, async () => {
+      const { identity } = await start('', ':');
+      await endProcesses(ports(), [identity], { stopTimeoutMs: 100 });
+      await exitOf(identity);
+      expect(await strays()).toEqual([]);
+    });
+  });
 
   it('says by which signal it was ended', needs('bwrap'), async () => {
     const identity = await world.processes.spawn(confined('sleep 1000; :'));
