@@ -157,6 +157,12 @@ export class AcmeOrders {
     this.#authority = new Authority(options, options.folder);
   }
 
+  /** Starts serving the stored certificates of the claimed hosts. Does not contact the CA. */
+  loadSaved(): void {
+    const nowMs = this.#options.clock.now();
+    for (const host of this.#wanted()) if (!this.#held.has(host)) this.#loadSaved(host, nowMs);
+  }
+
   /** Call this once the edge is listening. Idempotent. */
   start(): void {
     if (this.#state !== 'new') return;
@@ -233,7 +239,7 @@ export class AcmeOrders {
     const wanted = this.#wanted();
     for (const [host, { isUnderWay }] of this.#orders)
       if (!isUnderWay && !wanted.includes(host)) this.#orders.delete(host);
-    for (const host of wanted) if (!this.#held.has(host)) this.#loadSaved(host, nowMs);
+    this.loadSaved();
     // One request per poll is enough for thousands of hosts.
     const unasked = wanted
       .map((host) => this.#held.get(host))

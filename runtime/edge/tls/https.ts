@@ -31,8 +31,12 @@ export interface Https {
   readonly certificates: Certificates;
   /** Undefined if all certificates come from files. */
   readonly orders: AcmeOrders | undefined;
-  /** Starts requesting certificates. Call this once the edge is listening. Idempotent. */
-  start(hosts: () => readonly string[]): void;
+  /**
+   * Loads the stored certificates of `hosts`, awaits `listen`, and then starts requesting
+   * certificates. Clients may already be waiting on an inherited socket, and the CA needs an edge
+   * that listens.
+   */
+  start<Result>(hosts: () => readonly string[], listen: () => Promise<Result>): Promise<Result>;
   /** Reloads the certificate files that have changed. Undefined if no files are configured. */
   readonly reloadFiles: (() => void) | undefined;
   certificateOf(host: string): HostCertificate;
@@ -63,9 +67,12 @@ export function openHttps(options: HttpsOptions): Https | undefined {
   return {
     certificates,
     orders,
-    start(claimed) {
+    async start(claimed, listen) {
       hosts = claimed;
+      orders?.loadSaved();
+      const listening = await listen();
       orders?.start();
+      return listening;
     },
     reloadFiles: files.length > 0 ? fromFiles.reload : undefined,
     certificateOf(host) {

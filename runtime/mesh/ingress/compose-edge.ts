@@ -234,9 +234,8 @@ export function composeEdge(parts: EdgeParts, port: number, stack: AsyncDisposab
       return {
         listen: async () => {
           try {
-            const listening = await opened.listen();
-            https?.start(() => routes.claimedHosts());
-            return listening;
+            const listen = () => opened.listen();
+            return await (https?.start(() => routes.claimedHosts(), listen) ?? listen());
           } catch (error) {
             edge = undefined;
             throw error;

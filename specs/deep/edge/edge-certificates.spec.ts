@@ -67,7 +67,10 @@ async function startMachines() {
         })),
     } as unknown as SharingParts['machines'];
     stack.use(shareCertificates({ machines, https, isPublic: true, secrets, clock: systemClock }));
-    https.start(() => ['shop.test']);
+    void https.start(
+      () => ['shop.test'],
+      async () => {},
+    );
     stack.defer(() => https.orders.stop());
     stack.defer(repeatedly(systemClock, 1_000, () => https.orders.poll()));
     return https;
