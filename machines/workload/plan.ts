@@ -192,6 +192,8 @@ export interface Plan extends Revision {
   readonly publishedAtMs: number;
   /** Warnings for the caller that published the plan. They are not stored. */
   readonly warnings?: readonly string[];
+  /** The last lines that the release command printed, for the same caller. They are not stored. */
+  readonly releaseOutput?: readonly string[];
   readonly hosts?: readonly HostClaim[];
   readonly ties?: Ties;
 }

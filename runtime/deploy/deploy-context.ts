@@ -44,6 +44,12 @@ export type DeployEvent =
   | { readonly type: 'packing.ended'; readonly path: string }
   /** The app's `release` command failed, and these are the last lines of its output. */
   | { readonly type: 'release.failed'; readonly logTail: readonly string[] }
+  /** The app's `release` command succeeded, and these are the last 200 lines of its output. */
+  | {
+      readonly type: 'release.succeeded';
+      readonly app: string;
+      readonly logTail: readonly string[];
+    }
   /** The mesh has accepted the plan, and carries it out even if the caller stops waiting. */
   | { readonly type: 'deployment.started'; readonly plan: Plan }
   /** `progress.deployment.outcome` of `deployment.ended` says whether it succeeded. */

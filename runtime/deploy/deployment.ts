@@ -83,7 +83,8 @@ export async function waitForDeployment(
   options: WaitOptions,
 ): Promise<DeploymentProgress> {
   const { onProgress, signal, timeoutMs = TIMEOUT_MS_DEFAULT } = options;
-  const { app, generation, warnings = [] } = plan;
+  const { app, generation, warnings = [], releaseOutput } = plan;
+  if (releaseOutput) onProgress?.({ type: 'release.succeeded', app, logTail: releaseOutput });
   for (const warning of warnings) note(options, warning);
   onProgress?.({ type: 'deployment.started', plan });
   const deadline = AbortSignal.timeout(timeoutMs);

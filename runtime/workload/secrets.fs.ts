@@ -21,6 +21,7 @@ import type { InstanceRecord } from '../../machines/workload/instance-record.ts'
 import { createFileAtomic } from '../system/durable.ts';
 import type { HomePaths } from '../system/home.ts';
 import { appUser } from './process/app-user.ts';
+import { withAddresses } from './services.fs.ts';
 
 const { keyLength, nonceLength } = nacl.secretbox;
 
@@ -114,7 +115,7 @@ export type SecretFiles = ReturnType<typeof createSecretFiles>;
 
 /**
  * Builds an instance's environment from service addresses, `mesh env`, `mesh secret` and `mesh run
- * --env`. Later sources take precedence.
+ * --env`. Later sources take precedence. `${MESH_SERVICE_NAME}` in a value becomes that address.
  */
 export const createVariables = (
   fabric: Fabric,
@@ -133,11 +134,13 @@ export const createVariables = (
       const value = secrets.open(sealed);
       return [name, files && isFile(sealed) ? files.write(record, name, value) : value];
     });
-    return {
-      ...(await services?.environment()),
+    const addresses = (await services?.environment()) ?? {};
+    const own: Record<string, string> = {
       ...found?.env,
       ...Object.fromEntries(opened),
       ...found?.once,
     };
+    for (const [name, value] of Object.entries(own)) own[name] = withAddresses(value, addresses);
+    return { ...addresses, ...own };
   },
 });

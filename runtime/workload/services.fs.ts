@@ -11,6 +11,19 @@ import { writeFileAtomic } from '../system/durable.ts';
 /** Formats a name for use in an environment variable name. */
 export const inCapitals = (name: string): string => name.toUpperCase().replaceAll('-', '_');
 
+/** The variable that contains a service's address. */
+export const serviceVariable = (name: string): string => `MESH_SERVICE_${inCapitals(name)}`;
+
+/** Matches `${MESH_SERVICE_DB}` (group 1) and `$MESH_SERVICE_DB` (group 2). */
+export const SERVICE_REFERENCE = /\$\{(MESH_SERVICE_\w+)\}|\$(MESH_SERVICE_\w+)/g;
+
+/** Replaces references to service addresses. An unknown service is left as it is. */
+export const withAddresses = (value: string, addresses: Readonly<Record<string, string>>): string =>
+  value.replaceAll(
+    SERVICE_REFERENCE,
+    (all, braced: string | undefined, plain: string) => addresses[braced ?? plain] ?? all,
+  );
+
 /** The prefix of a marker file. Earlier releases ignore names that start with a dot. */
 const RECENT = '.proxied-';
 

@@ -28,7 +28,10 @@ export function eventPrinter(out: Output): OnProgress & Disposable {
       endLines();
       if (event.type === 'note') out.note(event.message);
       else if (event.type === 'warning') out.warn(event.message);
-      else if (!out.json) for (const line of failureLines(event)) out.note(line);
+      else if (event.type === 'release.succeeded') {
+        out.note(`Ran the release command of ${event.app}.`);
+        for (const line of event.logTail) out.note(`  ${logLineText(line)}`);
+      } else if (!out.json) for (const line of failureLines(event)) out.note(line);
     }
   };
   return Object.assign(print, { [Symbol.dispose]: endLines });

@@ -122,9 +122,11 @@ async function publishKept(mesh: MeshParts, request: Wanted, counts: Counts): Pr
     for (const app of apps) await coordinator?.admit({ app, digest: request.digest });
   if (identity !== 'none') await refuseDowngrade(mesh, request);
   await machines?.syncTrust();
+  let releaseOutput: readonly string[] | undefined;
   if (manifest.release) {
     using access = watchAccess(mesh.clock, authorized);
-    await release(mesh, { ...request, version }, manifest.release, settings, access.signal);
+    const next = { ...request, version };
+    releaseOutput = await release(mesh, next, manifest.release, settings, access.signal);
   }
   const rescued = await rescueDatabases(mesh, request.app);
   await authorized();
@@ -140,7 +142,11 @@ async function publishKept(mesh: MeshParts, request: Wanted, counts: Counts): Pr
     ports.warn('removing the files of old versions', error),
   );
   const warnings = [...(rescued.warnings ?? []), ...(others?.warnings ?? [])];
-  return { ...plan, ...(warnings.length > 0 && { warnings }) };
+  return {
+    ...plan,
+    ...(warnings.length > 0 && { warnings }),
+    ...(releaseOutput && { releaseOutput }),
+  };
 }
 
 export function refuseMissing(
@@ -261,7 +267,8 @@ async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
   const range = schedule === undefined ? rangeOf(request, last) : { min: 0, max: 0 };
   const configuration = await configurationOf(mesh, request);
   const origin = request.origin && { origin: request.origin };
-  const what = { app, digest, ...range, strategy, budget };
+  const restart = request.restart === true && { restart: true };
+  const what = { app, digest, ...range, strategy, budget, ...restart };
   const twin = last === null ? await twinOf(mesh, manifest) : undefined;
   const wanted = { ...what, ...hosts, ...configuration, ...origin };
   const plan = await publish(mesh, wanted, request.processes);
@@ -388,6 +395,20 @@ async function rollbackTarget(
   return undefined;
 }
 
+/**
+ * The values of `mesh run --env` belong to a version, so they return with it. The exception is a
+ * name whose stored variable or secret has changed since then.
+ */
+function withRunVariablesOf(
+  then: Configuration,
+  { once: _replaced, ...stored }: Configuration,
+): Configuration {
+  const restored = Object.entries(then.once ?? {}).filter(
+    ([name]) => then.env[name] === stored.env[name] && then.secrets[name] === stored.secrets[name],
+  );
+  return restored.length === 0 ? stored : { ...stored, once: Object.fromEntries(restored) };
+}
+
 async function rollbackApp(
   mesh: MeshParts,
   app: string,
@@ -419,6 +440,9 @@ async function rollbackApp(
     );
   const { min, max, strategy } = plan;
   const { digest, generation: rollbackTo, restart } = target;
+  const then = await settingsAt(mesh, app, restart);
+  const now = await settingsAt(mesh, app, plan.restart);
+  const configuration = withSettings ? then : withRunVariablesOf(then, now);
   return publish(mesh, {
     app,
     digest,
@@ -426,7 +450,7 @@ async function rollbackApp(
     max,
     strategy,
     rollbackTo,
-    ...(withSettings && { configuration: await settingsAt(mesh, app, restart) }),
+    ...((withSettings || !isDeepStrictEqual(configuration, now)) && { configuration }),
     ...(origin && { origin }),
   });
 }

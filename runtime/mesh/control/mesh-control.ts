@@ -59,6 +59,8 @@ export interface RunRequest {
    * unchanged.
    */
   readonly variables?: Readonly<Record<string, string>>;
+  /** Replaces the instances even if nothing has changed. Default: false. */
+  readonly restart?: boolean;
   /** Allows the spore's name to differ from `app`. Default: false. */
   readonly anyName?: boolean;
   /**

@@ -228,6 +228,7 @@ export const MESH_API: SocketApi<MeshControl> = {
             env: variables(z).optional(),
             variables: variables(z).optional(),
             onlyData: z.array(z.string()).optional(),
+            restart: z.boolean().optional(),
             anyName: z.boolean().optional(),
             takesHosts: z.boolean().optional(),
             newerOnly: z.boolean().optional(),

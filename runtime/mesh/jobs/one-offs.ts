@@ -24,10 +24,12 @@ import { execOn } from './machine-exec.ts';
 import { dataElsewhere } from './machine-jobs.ts';
 import { unknownApp } from '../apps/mesh-view.ts';
 
+const RELEASE_LINES_MAX = 200;
+
 /**
  * Runs the release command once per version, with that version's variables, while the previous
- * version keeps running. Rejects with MESH_ERR_FABRIC_RELEASE, or with the reason of `revoked`, which
- * stops a command that runs on this server.
+ * version keeps running. Resolves to the end of its output, or undefined if it did not run. Rejects
+ * with MESH_ERR_FABRIC_RELEASE, or with the reason of `revoked`, which stops a command that runs on this server.
  */
 export async function release(
   mesh: MeshParts,
@@ -35,7 +37,7 @@ export async function release(
   command: readonly string[],
   settings: Configuration | null,
   revoked: AbortSignal = new AbortController().signal,
-): Promise<void> {
+): Promise<readonly string[] | undefined> {
   const { fabric, nodes } = mesh;
   const { variables } = mesh.ports;
   const ports: WorkloadPorts = {
@@ -43,7 +45,7 @@ export async function release(
     variables: { of: (record) => variables.of(record, settings ?? undefined) },
   };
   const before = await fabric.history(app);
-  if (before.some((one) => one.digest === digest && one.outcome === 'succeeded')) return;
+  if (before.some((one) => one.digest === digest && one.outcome === 'succeeded')) return undefined;
   const machine = await dataElsewhere(mesh, (await mesh.repo.manifest(digest)).dataName ?? app);
   if (machine !== undefined) {
     const body = [{ app, digest, version }, command, settings];
@@ -56,7 +58,12 @@ export async function release(
   const deadline = AbortSignal.any([AbortSignal.timeout(RELEASE_TIMEOUT_MS), revoked]);
   const { exitCode, signal } = await runOnce(ports, one, instance, deadline);
   revoked.throwIfAborted();
-  if (exitCode === 0) return;
+  if (exitCode === 0) {
+    const lines = await ports.logs.tail(app, instance, RELEASE_LINES_MAX + 1);
+    return lines.length > RELEASE_LINES_MAX
+      ? lines.with(0, `(For the earlier lines, run: mesh logs ${app})`)
+      : lines;
+  }
   const logTail = await ports.logs.tail(app, instance, LOG_TAIL_LINES);
   const how = signal === null ? `exited with code ${exitCode}` : `was terminated by ${signal}`;
   throw fabricError(

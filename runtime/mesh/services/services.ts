@@ -27,7 +27,7 @@ import type { HomePaths } from '../../system/home.ts';
 import { MACHINE_HOSTS, writeHosts } from '../../workload/hosts-file.fs.ts';
 import { createListenerCheck } from '../../workload/process/listener-check.ts';
 import { listeningPorts } from '../../workload/process/tcp-listeners.ts';
-import { KeptPorts, inCapitals } from '../../workload/services.fs.ts';
+import { KeptPorts, serviceVariable } from '../../workload/services.fs.ts';
 import { dropServiceSockets, listenAsService } from './service-sockets.ts';
 import { Relays, type RelayOptions } from './tcp-proxy.ts';
 
@@ -39,6 +39,8 @@ const PACKAGE_RETRY_MS = 10_000;
 const PACKAGES_WAIT_MS = 10_000;
 /** How long the mesh's own start waits for those packages. */
 const OPEN_WAIT_MS = 2_000;
+/** The same wait during a handover. It must be shorter than the edge's own start timeout of 10 s. */
+const HANDOVER_WAIT_MS = 8_000;
 const CONNECTIONS_MAX = 4_096;
 /**
  * The drain limit for connections to a remote instance, whose server closes them at the app's own
@@ -154,7 +156,7 @@ export class Services implements PortPicker, Routes {
       }),
     );
     // The previous runtime releases the addresses once this one has started, so wait longer for it.
-    await this.#reconcileAll(this.#hasPredecessor ? PACKAGES_WAIT_MS : OPEN_WAIT_MS);
+    await this.#reconcileAll(this.#hasPredecessor ? HANDOVER_WAIT_MS : OPEN_WAIT_MS);
     dropServiceSockets((port) =>
       this.#ports.names().some((name) => this.#ports.get(name) === port),
     );
@@ -193,9 +195,7 @@ export class Services implements PortPicker, Routes {
     return Object.fromEntries(
       [...this.#modes.keys()].flatMap((name) => {
         const port = this.#ports.get(name);
-        return port === undefined
-          ? []
-          : [[`MESH_SERVICE_${inCapitals(name)}`, `127.0.0.1:${port}`]];
+        return port === undefined ? [] : [[serviceVariable(name), `127.0.0.1:${port}`]];
       }),
     );
   }
