@@ -9,6 +9,7 @@ import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
 import type { Warn } from '../../../actors/workload/ports/instance.ts';
 import { serialize } from '../../../machines/kernel/serialize.ts';
 import type { Plan } from '../../../machines/workload/plan.ts';
+import type { Logger } from '../../../supervisor/index.ts';
 import { RepoFolder } from '../../workload/spore/repo-folder.fs.ts';
 
 /**
@@ -22,6 +23,7 @@ export interface PackagesParts {
   readonly fabric: Pick<Fabric, 'watchPlans' | 'history' | 'instances'>;
   readonly folder: string;
   readonly warn: Warn;
+  readonly logger?: Logger | undefined;
 }
 
 interface Named {
@@ -51,7 +53,12 @@ export class Packages {
 
   constructor(parts: PackagesParts) {
     this.#parts = parts;
-    this.#repo = new RepoFolder(parts.folder);
+    this.#repo = new RepoFolder(parts.folder, (digest) =>
+      parts.logger?.({
+        level: 'info',
+        message: `Removed the package ${digest}, which no app uses.`,
+      }),
+    );
   }
 
   /** Starts watching plans. `onChange` is called for each app that was redeployed or removed. */
@@ -107,6 +114,7 @@ export class Packages {
       for (const [app, digest] of this.#last) if (!stored.has(digest)) this.#last.delete(app);
       for (const { versions } of this.#named.values())
         for (const digest of versions.keys()) stored.delete(digest);
+      if (!this.#repo.isSweptFor(UNUSED_KEPT_MS)) return;
       await attemptAll(stored, (digest) => this.#remove(digest, UNUSED_KEPT_MS));
     });
   }

@@ -22,8 +22,21 @@ const isYounger = (path: string, ageMs: number): boolean =>
 export class RepoFolder {
   readonly #dir: string;
 
-  constructor(dir: string) {
+  readonly #onRemoved: ((digest: string) => void) | undefined;
+
+  constructor(dir: string, onRemoved?: (digest: string) => void) {
     this.#dir = dir;
+    this.#onRemoved = onRemoved;
+  }
+
+  /**
+   * Whether the first call for this repository was at least `ageMs` ago. Earlier releases kept
+   * packages forever, so the time before an upgrade does not count towards a package's age.
+   */
+  isSweptFor(ageMs: number): boolean {
+    const mark = join(this.#dir, '.swept-since');
+    if (!existsSync(mark)) writeFileSync(mark, '', { mode: 0o600 });
+    return !isYounger(mark, ageMs);
   }
 
   async digests(): Promise<string[]> {
@@ -70,6 +83,7 @@ export class RepoFolder {
       return false;
     }
     this.unwant(digest);
+    this.#onRemoved?.(digest);
     await rm(aside);
     return true;
   }

@@ -1,4 +1,4 @@
-import { mkdirSync, readdirSync, utimesSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { Packages } from '../../../../runtime/mesh/apps/packages.ts';
 import { systemClock } from '../../../../runtime/system/clock.system.ts';
@@ -15,9 +15,10 @@ async function world() {
   mkdirSync(folder);
   const fabric = createFabric({ path: dir.file('fabric.sqlite'), clock: systemClock });
   await fabric.registerNode({ node: 'node-1', cpuMilli: 0, memoryMb: 0 });
-  const [read, warnings] = [[], []];
+  const [read, warnings, logged] = [[], [], []];
   const packages = new Packages({
     folder,
+    logger: ({ message }) => logged.push(message),
     warn: (_, error) => warnings.push(error),
     fabric: {
       watchPlans: (listener) => fabric.watchPlans(listener),
@@ -26,6 +27,7 @@ async function world() {
     },
   });
   packages.watch();
+  await packages.sweep();
   const publish = (app, nth) =>
     fabric.publishPlan({
       app,
@@ -43,6 +45,7 @@ async function world() {
     packages,
     folder,
     read,
+    logged,
     store,
     publish,
     async deploy(app, nth) {
@@ -149,6 +152,18 @@ describe('Packages', () => {
     });
     await at.packages.sweep();
     expect(at.stored()).toEqual(left);
+  });
+
+  it('counts the 30 days from the upgrade for a package of an earlier release, and logs its removal', async () => {
+    await using at = await world();
+    await at.store(1);
+    rmSync(`${at.folder}/.swept-since`);
+    at.age(400);
+    await at.packages.sweep();
+    expect([at.stored(), at.logged]).toEqual([[1], []]);
+    at.age(31);
+    await at.packages.sweep();
+    expect([at.stored(), at.logged]).toEqual([[], [expect.stringContaining(digestOf(1))]]);
   });
 
   it('keeps one that was never deployed for 30 days, and one that is named for ever', async () => {
