@@ -1,5 +1,5 @@
 /** Exports, replaces and moves an app's data from outside the mesh process. */
-import { closeSync, existsSync, fsyncSync, openSync, rmSync } from 'node:fs';
+import { closeSync, existsSync, fsyncSync, openSync, readdirSync, rmSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -21,12 +21,14 @@ import { rightsOn } from '../workload/data/app-rights.ts';
 import { dataError } from '../workload/data/errors.ts';
 import { specialFileIn, unpackInto } from '../workload/data/incoming.ts';
 import { checkData } from '../workload/data/records.ts';
+import { REPLACED_KEPT_DAYS } from '../workload/data/replaced.ts';
 import { snapshot } from '../workload/data/snapshot.ts';
 import { readEnvironment } from '../workload/process/proc.ts';
 import { findStrays } from '../workload/process/process-group.ts';
 import { removeAppFiles } from '../workload/remove-app-files.ts';
 import { note, type DeployTarget, type ProgressOptions } from './deploy-context.ts';
 import { deployError } from './errors.ts';
+import { checkImport } from './import-checks.ts';
 import { originHere, withOrigin } from './origin.ts';
 
 const STOP_POLL_MS = 50;
@@ -43,7 +45,7 @@ export async function exportAppData(home: string, app: string, path: string): Pr
   let saved: SavedData | undefined;
   try {
     for await (const copy of copyOf(home, app)) {
-      const tar = { file: 'tar', args: ['-cz', '-C', copy.folder, '.'] };
+      const tar = { file: 'tar', args: ['-czS', '-C', copy.folder, '.'] };
       await runTar(`Saving the data of ${app}`, tar, { stdout: output });
       // A stopping mesh removes its copy, even while tar is reading it.
       if (existsSync(copy.folder)) saved = copy;
@@ -118,6 +120,15 @@ export const fromArchive =
   (file: string): FillData =>
   async (folder) => {
     await runTar(`Reading ${file}`, await unpackInto(folder, '-z'), { inputFile: file });
+    // tar also succeeds on input that is shorter than one header. An exported empty volume has `./`.
+    const listing = { file: 'tar', args: ['-tzf', '-'] };
+    if (
+      readdirSync(folder).length === 0 &&
+      (await runTar(`Reading ${file}`, listing, { inputFile: file, stdout: 'pipe' })) === ''
+    )
+      throw deployError('MESH_ERR_CLI_INPUT', `${file} is empty or is not a tar archive.`, {
+        hint: 'Specify a file from `mesh data export`. To load a database dump, run the client of that database with `mesh exec`.',
+      });
     const special = await specialFileIn(folder);
     if (special !== undefined)
       throw deployError(
@@ -128,12 +139,18 @@ export const fromArchive =
   };
 
 interface ReplaceOptions<Result> extends Pick<ProgressOptions, 'onProgress'> {
-  readonly fill: FillData;
+  /** Creates the new data. A string is the ID of replaced data to bring back. */
+  readonly fill: FillData | string;
+  /** Whether to compare the new data with the volume first. */
+  readonly isChecked?: boolean;
   /** Waits for the deployments that restart the apps. If it rejects, the old data is restored. */
   readonly follow: (plans: readonly Plan[]) => Promise<Result>;
 }
 
-/** Stops the apps that use the data, swaps it, and starts them again. Resolves to undefined if none of them was running. */
+/**
+ * Stops the apps that use the data, swaps it, and starts them again. The mesh keeps the replaced data.
+ * Resolves to undefined if none of the apps was running.
+ */
 export async function replaceAppData<Result>(
   control: DeployTarget,
   app: string,
@@ -142,16 +159,27 @@ export async function replaceAppData<Result>(
   if (!isName(app)) throw deployError('MESH_ERR_CLI_USAGE', `"${app}" is not a valid app name.`);
   const { name, users } = await dataOf(control, app);
   const paths = ensureHome(control.home);
-  const id = randomBytes(8).toString('hex');
+  const { fill } = options;
+  const isNew = typeof fill !== 'string';
+  const id = isNew ? randomBytes(8).toString('hex') : fill;
+  const before = await control.describeData(app).catch((error: unknown) => {
+    // A server with an earlier release lacks the route. It neither lists replaced data nor deletes it.
+    if (!/^MESH_ERR_(?:CONTROL_UNKNOWN_ROUTE|MACHINE_REFUSED)$/.test(codeOf(error) ?? ''))
+      throw error;
+  });
   const folder = join(paths.data, `.import-${id}`);
   const take = (step: ImportStep['step']): Promise<void> => control.importData({ app, id, step });
   renewDataFolder(paths);
   try {
-    await options.fill(folder, name);
-    await take('stage');
+    if (isNew) {
+      await fill(folder, name);
+      if (options.isChecked)
+        await checkImport(folder, { app, current: before?.entries ?? [] }, options);
+      await take('stage');
+    }
     await stopped(control, users);
   } catch (error) {
-    await removeAppFiles(folder);
+    if (isNew) await removeAppFiles(folder);
     throw error;
   }
   // After the swap, `folder` holds the old data, so no failure may remove it.
@@ -163,12 +191,18 @@ export async function replaceAppData<Result>(
   } catch (error) {
     await stopped(control, users);
     await take('swap');
-    await take('drop');
+    if (isNew) await take('drop');
     await restartAll(control, running);
     note(options, `Restored the previous data of ${app}.`);
     throw error;
   }
-  await take('drop');
+  if (before === undefined)
+    note(options, `The replaced data is in ${folder} on the volume's server until you delete it.`);
+  else if (before.entries.length > 0)
+    note(
+      options,
+      `The replaced data is kept for ${REPLACED_KEPT_DAYS} days. Bring it back with \`mesh data undo ${app}\`, or delete it with \`mesh data prune ${app}\`.`,
+    );
   return result;
 }
 
@@ -259,8 +293,8 @@ export async function moveAppData(
 async function runTar(
   attempt: string,
   { file, args, options }: { file: string; args: readonly string[]; options?: object },
-  { inputFile, stdout }: { readonly inputFile?: string; readonly stdout?: number },
-): Promise<void> {
+  { inputFile, stdout }: { readonly inputFile?: string; readonly stdout?: number | 'pipe' },
+): Promise<string | undefined> {
   await using input =
     inputFile === undefined
       ? undefined
@@ -271,13 +305,19 @@ async function runTar(
             { cause },
           );
         });
-  const { cause, stderr, failed, exitCode } = await execa(file, args, {
+  const {
+    cause,
+    stdout: output,
+    stderr,
+    failed,
+    exitCode,
+  } = await execa(file, args, {
     ...(options && { ...options, extendEnv: false }),
     stdin: (input?.fd ?? 'ignore') as 'ignore',
     stdout: (stdout ?? 'ignore') as 'ignore',
     reject: false,
   });
-  if (!failed) return;
+  if (!failed) return output;
   const isMissing = codeOf(cause) === 'ENOENT' || stderr.includes('execvp tar');
   const said = stderr.trim().split('\n')[0] ?? '';
   throw deployError(

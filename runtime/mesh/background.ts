@@ -61,7 +61,7 @@ export function openFeatures(parts: MeshParts, stack: AsyncDisposableStack): Fea
 /** The subtree `mesh/background`. A feature that is not configured has no child. */
 export function backgroundSpec(
   { clock, machines, https, identities, packages }: MeshParts,
-  { data: { backups, moves }, jobs, measurements, notices, reloader }: Features,
+  { data: { backups, moves, expire }, jobs, measurements, notices, reloader }: Features,
   page: TeamPage,
 ): SupervisorSpec {
   const task = (
@@ -84,6 +84,7 @@ export function backgroundSpec(
     https?.reloadFiles && task('certificate-files', 5_000, https.reloadFiles),
     // `Backups.close` aborts a backup, whether it was scheduled or requested.
     task('backups', 10_000, () => backups.runIfDue(), { ...copying, shutdown: 'brutal_kill' }),
+    task('replaced-data', 600_000, expire, copying),
     task('package-gc', 600_000, () => packages.sweep()),
     identities && task('certificate-reload', 2_000, () => reloader.poll(identities)),
     task('usage', SAMPLE_MS, () => measurements.sample(), atOnce),

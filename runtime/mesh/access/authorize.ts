@@ -41,6 +41,7 @@ export const RULES = {
   pageLogOut: 'filtered',
   remove: 'administrator',
   copyData: 'administrator',
+  describeData: 'administrator',
   importData: 'administrator',
   initData: 'administrator',
   moveData: 'administrator',

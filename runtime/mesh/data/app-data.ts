@@ -6,7 +6,7 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, readdirSync, renameSync } from 'node:fs';
-import { mkdir, rename } from 'node:fs/promises';
+import { mkdir, readdir, rename } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import { nameOneOff, runOnce, type OneOff } from '../../../actors/workload/app-process.ts';
@@ -25,13 +25,14 @@ import { adoptData } from '../../workload/data/incoming.ts';
 import { recordEarlierData } from '../../workload/data/mount.ts';
 import { dataNameIn, usersOf } from '../../workload/data/names.ts';
 import { isDataMissing, checkData, recordData } from '../../workload/data/records.ts';
+import { listReplaced, recordReplaced, removeReplaced } from '../../workload/data/replaced.ts';
 import { snapshot } from '../../workload/data/snapshot.ts';
 import { readEnvironment } from '../../workload/process/proc.ts';
 import { membersOf } from '../../workload/process/process-group.ts';
 import { removeAppFiles } from '../../workload/remove-app-files.ts';
-import type { MeshParts } from '../compose.ts';
+import type { MeshOptions, MeshParts } from '../compose.ts';
 import type { MachineRoute } from '../servers/machine-server.ts';
-import type { ImportStep, SavedData } from './data-control.ts';
+import type { DataDescription, ImportStep, SavedData } from './data-control.ts';
 import { answering, askMachine, fetchFolder, sendFolder } from './transfer.ts';
 
 /**
@@ -41,6 +42,7 @@ const DUMP = '.mesh-backup';
 const WITH_DUMP = `export MESH_BACKUP_DIR="$MESH_DATA_DIR/${DUMP}"; mkdir -m 700 "$MESH_BACKUP_DIR" && exec "$@"`;
 const COMMAND_TIMEOUT_MS = 6 * 3_600_000;
 const LOG_LINES = 20;
+const ENTRIES_MAX = 10_000;
 const STAGING_NAME = /^\.(?:copy|import)-[0-9a-f]{16}$/;
 
 export class AppData {
@@ -80,6 +82,7 @@ export class AppData {
           );
         await this.#importHere(step);
       }),
+      'data-describe': answering((app: string) => this.#describeHere(app)),
       'data-init': answering((app: string) => this.#initHere(app)),
     };
   }
@@ -281,6 +284,36 @@ export class AppData {
     }
   }
 
+  /** Implements `DataControl.describeData`. */
+  async describe(asked: string): Promise<DataDescription> {
+    const app = await dataNameIn(this.#mesh.fabric, asked);
+    const machine = await this.#machineOf(app);
+    if (machine === this.#mesh.machine || machine === REMOVED_MACHINE)
+      return this.#describeHere(app);
+    return askMachine(this.#mesh, machine, '/data-describe', { body: app });
+  }
+
+  async #describeHere(app: string): Promise<DataDescription> {
+    const folder = this.#pathOf(app);
+    return {
+      entries: existsSync(folder) ? (await readdir(folder)).slice(0, ENTRIES_MAX) : [],
+      replaced: listReplaced(this.#mesh.paths.data).filter((one) => one.app === app),
+    };
+  }
+
+  async expire(): Promise<void> {
+    const { paths, clock, logger } = this.#mesh as MeshParts & Pick<MeshOptions, 'logger'>;
+    const isDue = ({ expires }: { expires: string }): boolean => Date.parse(expires) <= clock.now();
+    // List the data again each time, because an undo may renew it during a long removal.
+    for (let due; (due = listReplaced(paths.data).find(isDue));) {
+      await removeReplaced(paths.data, due.id);
+      logger?.({
+        level: 'info',
+        message: `Deleted the data of ${due.app} that was replaced at ${due.at}.`,
+      });
+    }
+  }
+
   /**
    * Implements `DataControl.importData`. If the volume's server was removed, the data is imported
    * on this server.
@@ -294,9 +327,9 @@ export class AppData {
   }
 
   async #importHere({ app, id, step }: ImportStep): Promise<void> {
-    const { paths, fabric, jobRuns } = this.#mesh;
+    const { paths, fabric, jobRuns, clock } = this.#mesh;
     const [data, other] = [this.#pathOf(app), this.#pathOf(`.import-${id}`, STAGING_NAME)];
-    if (step === 'drop') return removeAppFiles(other);
+    if (step === 'drop') return removeReplaced(paths.data, id);
     const { execa } = await import('execa');
     if (step === 'stage') {
       await adoptData(paths.home, app, other);
@@ -313,11 +346,13 @@ export class AppData {
         `Cannot replace the data of ${app} while ${running.app === app ? 'it' : running.app} is running.`,
       );
     const last = `${other}-last`;
+    await recordReplaced(paths.data, id, app, clock.now());
     // Data that was missing must be reported as missing again if the swap is undone.
     if (isDataMissing(paths, app)) await removeAppFiles(data);
     if (existsSync(data)) renameSync(data, last);
     if (existsSync(other)) renameSync(other, data);
     if (existsSync(last)) await rename(last, other);
+    else await removeReplaced(paths.data, id);
     await syncFolder(paths.data);
     await this.#settleHere(app);
   }

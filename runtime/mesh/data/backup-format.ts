@@ -24,6 +24,8 @@ import { MIGRATIONS } from '../../workload/fabric/schema.ts';
 import type { MeshParts } from '../compose.ts';
 
 export const FORMATS = { format: 1, fabric: MIGRATIONS.length } as const;
+/** The format of a backup with sparse files, which earlier releases would restore without them. */
+export const SPARSE_FORMAT = 2;
 
 /**
  * Top-level entries of the state directory to exclude. Everything else is saved, so that new files

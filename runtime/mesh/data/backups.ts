@@ -12,7 +12,7 @@ import { isIn } from '../../workload/process/program.ts';
 import { faultOf, nextRunMs } from '../../workload/schedule.ts';
 import type { MeshParts } from '../compose.ts';
 import type { AppData } from './app-data.ts';
-import { FORMATS, meshIdOf, saveState } from './backup-format.ts';
+import { FORMATS, SPARSE_FORMAT, meshIdOf, saveState } from './backup-format.ts';
 import {
   accessOf,
   readBackupSettings,
@@ -26,6 +26,7 @@ import {
   type SavedData,
 } from './data-control.ts';
 import { Restic } from './restic.ts';
+import { packSparseFiles } from './sparse-files.ts';
 import { askMachine } from './transfer.ts';
 
 /**
@@ -232,7 +233,13 @@ export class Backups {
           );
           await rm(join(folder, 'data', name), { recursive: true, force: true });
         }
-      const about = { ...FORMATS, mesh: meshIdOf(this.#mesh.paths) ?? '', release: VERSION };
+      const format = (await packSparseFiles(folder)) ? SPARSE_FORMAT : FORMATS.format;
+      const about = {
+        ...FORMATS,
+        format,
+        mesh: meshIdOf(this.#mesh.paths) ?? '',
+        release: VERSION,
+      };
       if (skipped.size === 0) return { ...(await restic.save(folder, about)), data };
       // The backup fails, but one app's fault must not leave the other apps without a recent copy.
       const { id } = await restic.save(folder, { ...about, isPartial: true });

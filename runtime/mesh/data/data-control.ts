@@ -2,6 +2,7 @@
 import type * as zod from 'zod';
 import { isName } from '../../../machines/kernel/ids.ts';
 import type { OperationsOf } from '../../system/socket/operation.ts';
+import type { ReplacedData } from '../../workload/data/replaced.ts';
 
 /** Describes how one app's data was saved. */
 export interface SavedData {
@@ -17,9 +18,17 @@ export interface ImportStep {
   readonly id: string;
   /**
    * `stage` transfers the new data to the app's server. `swap` exchanges it with the current data,
-   * and a second `swap` undoes that. `drop` deletes the copy that is not in use.
+   * and a second `swap` undoes that. `drop` deletes the copy that is not in use, which
+   * otherwise expires seven days after the last `swap`.
    */
   readonly step: 'stage' | 'swap' | 'drop';
+}
+
+export interface DataDescription {
+  /** Up to 10,000 of the top-level names in the volume. */
+  readonly entries: readonly string[];
+  /** Newest first. A `swap` with one of these IDs brings that data back. */
+  readonly replaced: readonly ReplacedData[];
 }
 
 /** Omitted fields keep their previous values. */
@@ -62,6 +71,8 @@ export interface DataControl {
     app: string,
     signal?: AbortSignal,
   ): AsyncIterable<SavedData & { readonly folder: string }>;
+  /** Lists what an app's volume contains, and the data that imports and restores have replaced. */
+  describeData(app: string): Promise<DataDescription>;
   /** Performs one step of an import. The app must be stopped for `swap`. */
   importData(step: ImportStep): Promise<void>;
   /**
@@ -91,6 +102,13 @@ export const DATA_OPERATIONS = {
     path: '/v1/apps/:app/data/copies',
     takes: ['app'],
     timeoutMs: null,
+    input: ofApp,
+  },
+  describeData: {
+    method: 'GET',
+    path: '/v1/apps/:app/data',
+    takes: ['app'],
+    timeoutMs: TIMEOUT_MS,
     input: ofApp,
   },
   importData: {

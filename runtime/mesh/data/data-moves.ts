@@ -117,7 +117,7 @@ export class DataMoves {
     const home = await this.#homeOf(app);
     if (home?.machine !== machine || home.next !== null)
       throw machineError('MESH_ERR_MACHINE_DATA', `${machine} does not store the data of ${app}.`);
-    await removeData(this.#mesh.paths, app);
+    await removeData(this.#mesh.paths, app, true);
     return {};
   }
 

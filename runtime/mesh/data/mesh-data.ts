@@ -18,6 +18,8 @@ export interface MeshData {
   /** Defined only in a multi-server mesh. */
   readonly moves: DataMoves | undefined;
   open(): Promise<void>;
+  /** Deletes replaced data that has expired. */
+  readonly expire: () => Promise<void>;
 }
 
 export function meshData(mesh: MeshParts): MeshData {
@@ -29,6 +31,7 @@ export function meshData(mesh: MeshParts): MeshData {
     moves,
     control: {
       copyData: (app, signal) => data.lend(app, signal),
+      describeData: (app) => data.describe(app),
       importData: (step) => data.import(step),
       initData: (app) => data.init(app),
       backup: (request) => backups.run(request),
@@ -41,6 +44,7 @@ export function meshData(mesh: MeshParts): MeshData {
       'backup-status': answering(() => backups.statusHere()),
       ...(moves && { data: moves.route }),
     },
+    expire: () => data.expire(),
     open: () =>
       data.open().catch((error: unknown) => mesh.ports.warn('checking app volumes', error)),
   };

@@ -2,12 +2,21 @@
  * A wrapper around restic (0.14 or newer), which encrypts and deduplicates backups.
  * https://restic.readthedocs.io
  */
+import { readFileSync } from 'node:fs';
+import { pause } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { systemClock } from '../../system/clock.system.ts';
 import { dataError } from '../../workload/data/errors.ts';
+import { orGone } from '../../workload/process/proc.ts';
 import { TRANSFER_TIMEOUT_MS } from './data-control.ts';
 
 /** Without a timeout, restic retries an unreachable target for many minutes. */
 const ANSWER_TIMEOUT_MS = 90_000;
+/** restic never gives up on a stalled connection or mount, so it is stopped after this long without progress. */
+const STALL_MS = 120_000;
+/** Keep-alive messages and the Go runtime's wake-ups stay below this. */
+const PROGRESS_BYTES_MIN = 32 * 1024;
+const WATCH_MS = 500;
 /**
  * The variables inherited from this process. The target and the passphrase are never among them.
  */
@@ -36,9 +45,29 @@ export interface Backup {
 /** Formats a target for display, without any embedded password. */
 export const targetText = (target: string): string => target.replace(/(\/\/[^/:@]*):[^/]*@/, '$1@');
 
+/**
+ * Resolves to true once a process has read and written almost nothing for `stallMs`, or to false when
+ * it has exited.
+ */
+async function stalls(pid: number, stallMs: number, ended: AbortSignal, onWritten?: OnWritten) {
+  for (let mark = 0, idleMs = 0; idleMs < stallMs; idleMs += WATCH_MS) {
+    await pause(systemClock, WATCH_MS, ended);
+    const counters = orGone(() => readFileSync(`/proc/${pid}/io`, 'latin1')) ?? '';
+    const [, read, written] = /rchar: (\d+)\nwchar: (\d+)/.exec(counters) ?? [];
+    if (ended.aborted || written === undefined) return false;
+    onWritten?.(Number(written));
+    const total = Number(read) + Number(written);
+    if (total - mark >= PROGRESS_BYTES_MIN) [mark, idleMs] = [total, 0];
+  }
+  return true;
+}
+
+export type OnWritten = (bytes: number) => void;
+
 /** All methods reject with MESH_ERR_BACKUP_TARGET. */
 export class Restic {
   readonly target: string;
+  stallMs = STALL_MS;
   readonly #env: Readonly<Record<string, string | undefined>>;
   readonly #signal: AbortSignal | undefined;
 
@@ -147,18 +176,27 @@ export class Restic {
   }
 
   /** Restores the whole backup, or only the given paths, and verifies each file. */
-  async restore(id: string, folder: string, only: readonly string[] = []): Promise<void> {
+  async restore(
+    id: string,
+    folder: string,
+    only: readonly string[] = [],
+    onWritten?: OnWritten,
+  ): Promise<void> {
     const args = ['restore', id, '--no-lock', '--verify', `--target=${folder}`];
-    await this.#run(`Reading the backup ${id} from`, [
-      ...args,
-      ...only.map((path) => `--include=${path}`),
-    ]);
+    await this.#run(
+      `Reading the backup ${id} from`,
+      [...args, ...only.map((path) => `--include=${path}`)],
+      { onWritten },
+    );
   }
 
   async #run(
     attempt: string,
     args: readonly string[],
-    options: { cwd?: string; timeout?: number } = {},
+    {
+      onWritten,
+      ...options
+    }: { cwd?: string; timeout?: number; onWritten?: OnWritten | undefined } = {},
   ) {
     const { execa } = await import('execa');
     // A cache would hide data that the target has lost.
@@ -177,7 +215,13 @@ export class Restic {
     running.stderr.on('data', (text: Buffer) => {
       if (this.target.startsWith('/') && UNREADABLE.test(text.toString())) running.kill();
     });
+    const ended = new AbortController();
+    const stalled = stalls(running.pid ?? 0, this.stallMs, ended.signal, onWritten).then(
+      (isStalled) => isStalled && running.kill(),
+    );
     const { failed, cause, timedOut, isCanceled, stdout, stderr } = await running;
+    ended.abort();
+    const isStalled = await stalled;
     if (!failed && !running.nodeChildProcess.killed) return { stdout, stderr };
     if (codeOf(cause) === 'ENOENT')
       throw dataError('MESH_ERR_BACKUP_TARGET', 'Backups require restic, which is not installed.', {
@@ -195,6 +239,7 @@ export class Restic {
           .replace(/^Fatal: /, '')
           .trim(),
       );
+    if (isStalled) said.unshift(`the target stopped responding for ${this.stallMs / 1_000} s`);
     if (timedOut) said.unshift('the target did not respond');
     const why = isCanceled ? 'it was interrupted' : said.join('; ');
     const hint = HINTS.find(([pattern]) => pattern.test(stderr))?.[1];

@@ -15,18 +15,23 @@ import { tryLock } from '../../system/sqlite/file-lock.sqlite.ts';
 import { renewDataFolder } from '../../workload/data-folder.fs.ts';
 import { dataError } from '../../workload/data/errors.ts';
 import { lonelyState } from '../../workload/fabric/own-nodes.ts';
+import type { AppStatus } from '../../workload/mesh-status.ts';
 import { createSecrets } from '../../workload/secrets.fs.ts';
 import { loginsIn, readPeople } from '../access/people.ts';
 import { connectControl } from '../control/client.ts';
 import type { UpgradeRequest } from '../control/mesh-control.ts';
 import { Logins } from '../team-page/logins.ts';
-import { FORMATS, finishRestore, meshIdOf, restoredIn } from './backup-format.ts';
+import { FORMATS, SPARSE_FORMAT, finishRestore, meshIdOf, restoredIn } from './backup-format.ts';
 import { readBackupSettings, writeBackupSettings, type TargetAccess } from './backup-settings.ts';
-import { Restic, targetText, type Backup } from './restic.ts';
+import { Restic, targetText, type Backup, type OnWritten } from './restic.ts';
+import { unpackSparseFiles } from './sparse-files.ts';
 
 const POLL_MS = 250;
+const OUTPUT_LINES = 3;
 /** Databases recover first, and apps that need them fail until then. */
 const START_TIMEOUT_MS = 180_000;
+
+type Reasons = Readonly<Record<string, string>>;
 
 export interface RestoreSource {
   /** The state directory to restore into. It must exist. */
@@ -35,6 +40,10 @@ export interface RestoreSource {
   readonly backup: Backup;
   /** Stops the download. Nothing has been changed until the download is complete. */
   readonly signal?: AbortSignal;
+  /** Called repeatedly during the download, with the number of bytes written so far. */
+  readonly onWritten?: OnWritten;
+  /** Called repeatedly while apps are starting, with the reason why each is not running yet. */
+  readonly onStarting?: (reasons: Reasons) => void;
 }
 
 export interface RestoredMesh {
@@ -43,6 +52,8 @@ export interface RestoredMesh {
   readonly isRunning: boolean;
   /** The apps that failed to start in that mesh. */
   readonly failing: readonly string[];
+  /** Why each of those apps failed. */
+  readonly reasons: Reasons;
   /** The users in the backup, who have access again even if they were removed since. */
   readonly users: readonly string[];
   /** The backup schedule of the original mesh. It is turned off in the restored one. */
@@ -68,7 +79,7 @@ export async function findBackup(
       'MESH_ERR_BACKUP_REFUSED',
       `${restic.target} has no ${id === undefined ? 'complete backup of a mesh' : `backup ${id}`}.`,
     );
-  if (found.format <= FORMATS.format && found.fabric <= FORMATS.fabric) return found;
+  if (found.format <= SPARSE_FORMAT && found.fabric <= FORMATS.fabric) return found;
   throw refused(
     `The backup ${found.id} was made by a newer release, ${found.release}.`,
     'Install that release or a later one, and try again.',
@@ -110,7 +121,8 @@ export async function withAppData<Result>(
     );
   return withStaging(source, (folder, restic) =>
     replace(async (to, name) => {
-      await restic.restore(id, folder, [`/data/${name}`]);
+      await restic.restore(id, folder, [`/data/${name}`, `/sparse/${name}.tar`], source.onWritten);
+      await unpackSparseFiles(folder);
       if (!existsSync(join(folder, 'data', name)))
         throw refused(
           `The backup ${id} contains no data for ${app}.`,
@@ -127,7 +139,8 @@ export const restoreMesh = (
   upgrade: UpgradeRequest,
 ): Promise<RestoredMesh> =>
   withStaging(source, async (folder, restic) => {
-    await restic.restore(source.backup.id, folder);
+    await restic.restore(source.backup.id, folder, [], source.onWritten);
+    await unpackSparseFiles(folder);
     return installBackup(source, folder, upgrade);
   });
 
@@ -155,7 +168,7 @@ async function withStaging<Result>(
 }
 
 async function installBackup(
-  { home, access, backup: { id, at } }: RestoreSource,
+  { home, access, backup: { id, at }, onStarting }: RestoreSource,
   folder: string,
   upgrade: UpgradeRequest,
 ): Promise<RestoredMesh> {
@@ -187,15 +200,27 @@ async function installBackup(
   const lock = isRunning ? undefined : lockHome(home);
   await rename(folder, restoredIn(paths));
   if (lock !== undefined) await finishRestore(paths).finally(() => lock.release());
-  const failing = isRunning ? await restartMesh(paths, upgrade) : [];
-  return { apps, users, isRunning, failing, schedule: settings.schedule };
+  const reasons = isRunning ? await restartMesh(paths, upgrade, onStarting) : {};
+  const failing = Object.keys(reasons);
+  return { apps, users, isRunning, failing, reasons, schedule: settings.schedule };
+}
+
+/** Prefers an instance's failure and its last output to the app's summary, which only counts instances. */
+function reasonOf({ slots, why, state }: AppStatus): string {
+  const reason = slots.find((slot) => slot.reason !== null)?.reason;
+  const output = reason?.logTail?.slice(-OUTPUT_LINES).join(' | ');
+  return `${reason?.message ?? why ?? state}${output ? ` Last output: ${output}` : ''}`;
 }
 
 /**
  * Starts a new runtime, which finishes the restore before it opens anything. Resolves to the apps
  * that fail to start.
  */
-async function restartMesh(paths: HomePaths, upgrade: UpgradeRequest): Promise<readonly string[]> {
+async function restartMesh(
+  paths: HomePaths,
+  upgrade: UpgradeRequest,
+  onStarting: RestoreSource['onStarting'],
+): Promise<Reasons> {
   const control = connectControl(paths.home);
   const { pid } = await control.upgrade(upgrade).catch(async (cause: unknown) => {
     await rename(restoredIn(paths), stagingIn(paths));
@@ -213,7 +238,9 @@ async function restartMesh(paths: HomePaths, upgrade: UpgradeRequest): Promise<r
       const failing = (await control.apps()).filter(({ state }) =>
         ['deploying', 'degraded', 'crash_looping'].includes(state),
       );
-      if (failing.length === 0 || isLate) return failing.map(({ app }) => app);
+      const reasons = Object.fromEntries(failing.map((one) => [one.app, reasonOf(one)]));
+      if (failing.length === 0 || isLate) return reasons;
+      onStarting?.(reasons);
     } else if (isLate)
       throw new RetryableError(
         'MESH_ERR_CLI_TIMED_OUT',

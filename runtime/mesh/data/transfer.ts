@@ -104,7 +104,7 @@ export async function sendFolder(
   const { execa } = await import('execa');
   const hash = createHash('sha256');
   const { file, args, options } = existsSync(folder)
-    ? await toolIn(rightsOn(paths, folder), folder, ['tar', '-c', '.'])
+    ? await toolIn(rightsOn(paths, folder), folder, ['tar', '-cS', '.'])
     : { file: 'tar', args: ['-c', '-T', '/dev/null'], options: {} };
   response.writeHead(200, { trailer: CHECKSUM });
   const tar = execa(file, args, { ...options, extendEnv: false, stdin: 'ignore', buffer: false });

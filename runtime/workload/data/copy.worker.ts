@@ -2,6 +2,7 @@
  * The process that reads an app's files for `copier.ts`, with the app's rights. It imports only
  * Node's own modules, because its sandbox may hide the rest of the mesh.
  */
+import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { constants, lstatSync, readdirSync, type BigIntStats } from 'node:fs';
 import * as fs from 'node:fs/promises';
@@ -20,6 +21,14 @@ export const SQLITE_COMPANION = /-(?:wal|shm|journal)$/;
  */
 const TICK_MS = { fine: 20, coarse: 2_000 };
 const BUSY_MS = 200;
+/** The offset of the header byte that is 2 in WAL mode. */
+const SQLITE_WRITE_VERSION = 18;
+const HOLES_BYTES_MIN = 1024 ** 2;
+const BLOCK_BYTES = 64 * 1024;
+
+/** Whether a file has enough holes to be worth preserving them. */
+export const isSparse = ({ size, blocks }: Record<'size' | 'blocks', number | bigint>): boolean =>
+  Number(size) - Number(blocks) * 512 >= HOLES_BYTES_MIN;
 
 export type Phase = 'running' | 'catching up' | 'paused';
 
@@ -77,7 +86,7 @@ export class Copy {
   bytes(): number {
     return list(this.#from)
       .values()
-      .reduce((sum, { size }) => sum + Number(size), 0);
+      .reduce((sum, stat) => sum + Number(isSparse(stat) ? stat.blocks * 512n : stat.size), 0);
   }
 
   /** Lists the files for `update`, and waits until a further write would get a new timestamp. */
@@ -109,8 +118,9 @@ export class Copy {
       if (!due.has(path) && !mapped.has(stat.ino)) continue;
       const [from, to] = [at(this.#from, path), at(this.#to, path)];
       // A paused process may hold a lock on its database, so use SQLite only while the writers are
-      // running.
-      if (phase === 'running' && stat.isFile() && (await isDatabase(from))) databases.add(path);
+      // running. Without WAL, a reader's lock makes writes fail, so copy those databases as files.
+      if (phase === 'running' && stat.isFile() && (await isDatabase(from, 'wal')))
+        databases.add(path);
       const isSkipped = !due.has(path) || (isOfDatabase(path) && !databases.has(path));
       const isCopied = isSkipped || (await copyEntry(from, to, stat, databases.has(path)));
       if (!isCopied) databases.delete(path);
@@ -220,6 +230,7 @@ async function copyFile(from: Buffer, to: Buffer, listed: BigIntStats, bySqlite:
   };
   await using file = await openFile(from);
   assertListed(await file.stat({ bigint: true }));
+  if (!bySqlite && isSparse(listed)) return await copySparse(file, to);
   if (!bySqlite)
     return await fs.copyFile(`/proc/self/fd/${file.fd}`, to, constants.COPYFILE_FICLONE);
   // SQLite opens the path itself.
@@ -227,11 +238,45 @@ async function copyFile(from: Buffer, to: Buffer, listed: BigIntStats, bySqlite:
   return assertListed(lstatSync(from, { bigint: true }));
 }
 
-async function isDatabase(path: string | Buffer): Promise<boolean> {
+/**
+ * Node cannot seek to the end of a hole, but cp(1) can. This shell copies between this process's
+ * descriptors. It starts before the user is switched, so that the app cannot trace it.
+ */
+const CP = `while read -r from to; do
+cp --sparse=always --reflink=auto "/proc/$PPID/fd/$from" "/proc/$PPID/fd/$to" 2>&-; echo $?; done`;
+
+function startCp() {
+  const shell = spawn('/bin/sh', ['-c', CP]);
+  // The missing answer reports a shell that has exited.
+  for (const emitter of [shell, shell.stdin]) emitter.on('error', () => undefined);
+  return { input: shell.stdin, codes: createInterface(shell.stdout)[Symbol.asyncIterator]() };
+}
+
+let cp: ReturnType<typeof startCp> | undefined;
+
+async function copySparse(file: fs.FileHandle, to: Buffer): Promise<void> {
+  await using copy = await fs.open(to, 'w', 0o600);
+  cp?.input.write(`${file.fd} ${copy.fd}\n`);
+  if ((await cp?.codes.next())?.value === '0') return;
+  // BusyBox lacks these options, and a container may deny access to the descriptors.
+  await copy.truncate(0);
+  const [block, zeros] = [Buffer.alloc(BLOCK_BYTES), Buffer.alloc(BLOCK_BYTES)];
+  for (let position = 0; ;) {
+    const { bytesRead } = await file.read(block, 0, BLOCK_BYTES, position);
+    if (bytesRead === 0) return await copy.truncate(position);
+    // After a short write, the next read continues where the write ended.
+    position += block.equals(zeros)
+      ? bytesRead
+      : (await copy.write(block, 0, bytesRead, position)).bytesWritten;
+  }
+}
+
+async function isDatabase(path: string | Buffer, mode?: 'wal'): Promise<boolean> {
   await using file = await openFile(path).catch(ignoreGone);
-  const head = Buffer.alloc(SQLITE_MAGIC.length);
+  const head = Buffer.alloc(SQLITE_WRITE_VERSION + 1);
   if ((await file?.stat())?.isFile()) await file?.read(head, 0, head.length, 0);
-  return head.toString('latin1') === SQLITE_MAGIC;
+  if (mode === 'wal' && head[SQLITE_WRITE_VERSION] !== 2) return false;
+  return head.toString('latin1').startsWith(SQLITE_MAGIC);
 }
 
 async function isSame(...paths: readonly [string, string]): Promise<boolean> {
@@ -276,11 +321,13 @@ async function serve(): Promise<void> {
       reply({ error: { message: (error as Error).message, code: codeOf(error) } });
       if (copy === undefined) process.exit(1);
     }
+  cp?.input.end();
 }
 
 const reply = (answer: object): void => void process.stdout.write(`${JSON.stringify(answer)}\n`);
 
 async function start(places: CopyStart): Promise<Copy> {
+  cp = startCp();
   // After switching users without an exec, the process cannot be traced by the app (prctl(2),
   // PR_SET_DUMPABLE).
   if (places.user !== null) {

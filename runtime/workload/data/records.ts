@@ -10,6 +10,7 @@ import { writeFileAtomic } from '../../system/durable.ts';
 import type { HomePaths } from '../../system/home.ts';
 import { removeAppFiles } from '../remove-app-files.ts';
 import { missingData } from './errors.ts';
+import { listReplaced, removeReplaced } from './replaced.ts';
 
 type Paths = Pick<HomePaths, 'home' | 'data'>;
 
@@ -43,7 +44,10 @@ export async function recordData(paths: Paths, app: string, path?: string): Prom
   await writeFileAtomic(join(recordsIn(paths), app), JSON.stringify(record));
 }
 
-export async function removeData(paths: Paths, app: string): Promise<void> {
+/** After a move, replaced data stays on this server until it expires. */
+export async function removeData(paths: Paths, app: string, isMoved = false): Promise<void> {
+  for (const replaced of isMoved ? [] : listReplaced(paths.data))
+    if (replaced.app === app) await removeReplaced(paths.data, replaced.id);
   await removeAppFiles(join(paths.data, app));
   await rm(join(paths.home, 'rescued', app), { recursive: true, force: true });
   await rm(join(recordsIn(paths), app), { force: true });

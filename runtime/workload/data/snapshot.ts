@@ -1,6 +1,6 @@
 /**
  * Takes a point-in-time copy of a directory while processes write to it. If only SQLite databases
- * change, no process is paused. Otherwise the writers are paused while their latest changes are
+ * in WAL mode change, no process is paused. Otherwise the writers are paused while their latest changes are
  * copied. The copy is then crash-consistent: it matches what `kill -9` would have left, which
  * databases can recover from.
  */
@@ -85,7 +85,7 @@ async function copyConsistently(
         `The changes in ${from} could not be copied within the maximum pause of ${PAUSE_MS_MAX / 1_000} s.`,
         {
           cause,
-          hint: 'Set "backup" in mesh.json to a command that saves the data, or stop the app first.',
+          hint: 'Set "backup" in mesh.json to a command that saves the data, or stop the app first. A SQLite database in WAL mode needs no pause.',
         },
       );
     } finally {

@@ -1,5 +1,6 @@
 import { resolve } from 'node:path';
 import { parseEnv } from 'node:util';
+import { plainText } from '../../../../machines/kernel/terminal-text.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import {
   accessOf,
@@ -8,7 +9,13 @@ import {
   type TargetAccess,
 } from '../../../mesh/data/backup-settings.ts';
 import { Restic, targetText } from '../../../mesh/data/restic.ts';
-import { assertEmpty, findBackup, restoreMesh, withAppData } from '../../../mesh/data/restore.ts';
+import {
+  assertEmpty,
+  findBackup,
+  restoreMesh,
+  withAppData,
+  type RestoreSource,
+} from '../../../mesh/data/restore.ts';
 import { ensureHome, homePaths } from '../../../system/home.ts';
 import { savedText } from '../../../system/saved-text.ts';
 import { isLiving } from '../../../system/socket/living.ts';
@@ -20,11 +27,14 @@ import { cliError } from '../../errors.ts';
 import { EXIT } from '../../exit-code.ts';
 import { text } from '../../option-values.ts';
 import { age, byteCount } from '../../output/format.ts';
+import { createProgress } from '../../output/progress.ts';
 import { table } from '../../output/table.ts';
 import { readHidden, readStdin } from '../../stdin.ts';
 import { importWith, noteSaved } from './data.ts';
 
 const INPUT_BYTES_MAX = 16 * 1024;
+/** Without a terminal, each progress update is a new line. */
+const PLAIN_PROGRESS_MS = 5_000;
 
 const refused = (message: string, hint: string): Error =>
   dataError('MESH_ERR_BACKUP_REFUSED', message, { hint });
@@ -158,6 +168,9 @@ export const ls: Run = async (invocation) => {
   );
 };
 
+const reasonLines = (reasons: Readonly<Record<string, string>>): string[] =>
+  Object.entries(reasons).map(([app, why]) => `${app}: ${plainText(why)}`);
+
 export const restore: Run = async (invocation) => {
   const { options, home, out } = invocation;
   const app = text(options['app']);
@@ -167,12 +180,29 @@ export const restore: Run = async (invocation) => {
   const backup = await findBackup(access, text(options['id']));
   const { id, at } = backup;
   out.note(`Restoring backup ${id}, created ${age(at, Date.now())} ago (${at}).`);
-  const source = { home, access, backup };
+  const progress = createProgress(out);
+  let shownMs = -Infinity;
+  const show = (status: string): void => {
+    if (out.progress === 'plain' && performance.now() - shownMs < PLAIN_PROGRESS_MS) return;
+    shownMs = performance.now();
+    progress.update(status);
+  };
+  const source: RestoreSource = {
+    home,
+    access,
+    backup,
+    onWritten: (bytes) => show(`Downloading and verifying the backup: ${byteCount(bytes)} so far.`),
+    onStarting: (reasons) => show(`Waiting for apps to start. ${reasonLines(reasons).join(' ')}`),
+  };
   if (app !== undefined)
-    return withAppData(source, app, (extract) => importWith(invocation, app, extract));
+    return withAppData(source, app, (extract) =>
+      importWith(invocation, app, (to, name) => extract(to, name).finally(() => progress.end())),
+    );
   const program = [process.execPath, resolve(process.argv[1] ?? '')] as const;
-  const { apps, users, isRunning, failing, schedule } = await restoreMesh(source, { program });
-  out.data({ id, at, apps, users, isRunning, failing }, () => id);
+  const { apps, users, isRunning, failing, reasons, schedule } = await restoreMesh(source, {
+    program,
+  }).finally(() => progress.end());
+  out.data({ id, at, apps, users, isRunning, failing, reasons }, () => id);
   out.note(
     `Restored: ${apps.join(', ') || 'a mesh without apps'}.${isRunning ? '' : ' Start the mesh: mesh up'}`,
   );
@@ -185,6 +215,7 @@ export const restore: Run = async (invocation) => {
       `Scheduled backups are off. If this mesh replaces the original: mesh backup --schedule "${schedule}"`,
     );
   if (failing.length === 0) return EXIT.ok;
-  out.note(`Not running yet: ${failing.join(', ')}. For details, run: mesh status`);
+  out.note(`Not running yet: ${failing.join(', ')}. For details, run: mesh status APP`);
+  for (const line of reasonLines(reasons)) out.note(`  ${line}`);
   return EXIT.failed;
 };

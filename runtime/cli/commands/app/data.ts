@@ -21,6 +21,7 @@ import { followDeployment } from '../../output/follow-deployment.ts';
 import { duration, byteCount, stateText } from '../../output/format.ts';
 import type { Output } from '../../output/output.ts';
 import { createProgress } from '../../output/progress.ts';
+import { table } from '../../output/table.ts';
 
 export const exportData: Run = async ({ args, options, home, out }) => {
   const app = args['app'] ?? '';
@@ -42,17 +43,55 @@ export const importData: Run = async (invocation) => {
   const { app = '', file = '' } = invocation.args;
   if (isName(app) && !existsSync(file))
     throw cliError('MESH_ERR_CLI_INPUT', `The file ${file} does not exist.`);
-  return importWith(invocation, app, fromArchive(file));
+  return importWith(invocation, app, fromArchive(file), invocation.options['force'] !== true);
+};
+
+export const replaced: Run = async ({ args, home, out }) => {
+  const { replaced: all } = await connectControl(home).describeData(args['app'] ?? '');
+  out.data(all, () =>
+    table(
+      ['id', 'replaced', 'expires'],
+      all.map(({ id, at, expires }) => [id, at, expires]),
+    ),
+  );
+};
+
+export const undo: Run = async (invocation) => {
+  const app = invocation.args['app'] ?? '';
+  const id = text(invocation.options['id']);
+  const { replaced: all } = await connectControl(invocation.home).describeData(app);
+  const found = all.find((one) => id === undefined || one.id === id);
+  if (found !== undefined) return importWith(invocation, app, found.id);
+  throw cliError(
+    'MESH_ERR_CLI_INPUT',
+    `${app} has no replaced data${id ? ` with the ID ${id}` : ''}.`,
+    {
+      hint: `List what is kept with: mesh data replaced ${app}`,
+    },
+  );
+};
+
+export const prune: Run = async ({ args, home, out }) => {
+  const app = args['app'] ?? '';
+  const control = connectControl(home);
+  const deleted = (await control.describeData(app)).replaced.map(({ id }) => id);
+  for (const id of deleted) await control.importData({ app, id, step: 'drop' });
+  out.data({ app, deleted }, () => deleted.join('\n'));
+  out.note(
+    deleted.length > 0 ? `Deleted the replaced data of ${app}.` : `${app} has no replaced data.`,
+  );
 };
 
 export async function importWith(
   invocation: Invocation,
   app: string,
-  fill: FillData,
+  fill: FillData | string,
+  isChecked = false,
 ): Promise<ExitCode> {
   const { home, out } = invocation;
   const exitCode = await replaceAppData(connectControl(home), app, {
     fill,
+    isChecked,
     follow: (plans) => followAll(invocation, plans),
     onProgress: eventPrinter(out),
   });

@@ -288,9 +288,37 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
     name: 'data import',
     summary: "replace an app's data; the app is stopped during the import",
     args: [APP, { name: '<file>', summary: 'file created by `mesh data export`' }],
-    options: FOLLOW.slice(1),
+    options: [
+      {
+        flags: '--force',
+        summary: "import the archive as it is, even if it does not look like the app's data",
+      },
+      ...FOLLOW.slice(1),
+    ],
     examples: ['mesh data import shop backup.tar.gz'],
     load: async () => (await import('./data.ts')).importData,
+  },
+  {
+    name: 'data undo',
+    summary: 'bring back the data that an import or a restore replaced',
+    args: [APP],
+    options: [
+      { flags: '--id <id>', summary: 'ID from `mesh data replaced` (default: the newest)' },
+      ...FOLLOW.slice(1),
+    ],
+    load: async () => (await import('./data.ts')).undo,
+  },
+  {
+    name: 'data replaced',
+    summary: "list an app's replaced data, which is kept for 7 days",
+    args: [APP],
+    load: async () => (await import('./data.ts')).replaced,
+  },
+  {
+    name: 'data prune',
+    summary: "delete an app's replaced data now",
+    args: [APP],
+    load: async () => (await import('./data.ts')).prune,
   },
   {
     name: 'data move',

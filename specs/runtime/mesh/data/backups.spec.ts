@@ -1,8 +1,19 @@
 import { randomBytes } from 'node:crypto';
-import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { once } from 'node:events';
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  rmSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs';
+import { createServer } from 'node:net';
 import { describe, expect, it } from 'vitest';
 import { nextBackupMs } from '../../../../runtime/mesh/data/backups.ts';
 import { Restic } from '../../../../runtime/mesh/data/restic.ts';
+import { findBackup, restoreMesh } from '../../../../runtime/mesh/data/restore.ts';
 import { startMesh } from '../../../../runtime/mesh/mesh.ts';
 import {
   readBackupSettings,
@@ -64,6 +75,40 @@ describe('a partial backup', { ...needs('restic'), tags: ['slow'] }, () => {
       'good',
       'good/dump',
     ]);
+  });
+});
+
+describe('a backup', { ...needs('restic'), tags: ['slow'] }, () => {
+  it('restores a sparse file with its holes, and reports progress', async () => {
+    await using world = await meshWorld();
+    const mesh = await world.start({ nodes: 1 });
+    const digest = await world.spore({ version: '1.0.0', manifest: { data: true } });
+    await deploy(mesh, digest, { min: 1, max: 1 });
+    const name = '-a b\n.mdb';
+    writeFileSync(`${world.home}/data/hello/${name}`, '42');
+    truncateSync(`${world.home}/data/hello/${name}`, 2 ** 42);
+    const access = { target: world.file('vault'), variables };
+    await mesh.backup(access);
+    const [home, backup, written] = [world.file('new'), await findBackup(access), []];
+    expect(backup.format).toBe(2);
+    mkdirSync(home, { mode: 0o700 });
+    await restoreMesh({ home, access, backup, onWritten: (bytes) => written.push(bytes) }, {});
+    const { size, blocks } = statSync(`${home}/data/hello/${name}`);
+    expect([size, blocks > 0 && blocks < 1_000]).toEqual([2 ** 42, true]);
+    expect(written).not.toEqual([]);
+  });
+
+  it('gives up on a target that stops responding', async () => {
+    using dir = scratch();
+    await using silent = createServer((socket) => socket.on('error', () => undefined).resume());
+    await once(silent.listen(0, '127.0.0.1'), 'listening');
+    const restic = Object.assign(
+      new Restic(`rest:http://127.0.0.1:${silent.address().port}/`, variables),
+      { stallMs: 1_500 },
+    );
+    await expect(restic.save(dir.path, {})).rejects.toThrow(
+      errorWith('MESH_ERR_BACKUP_TARGET', 'stopped responding'),
+    );
   });
 });
 

@@ -5,12 +5,14 @@ import {
   readFileSync,
   readdirSync,
   readlinkSync,
+  statSync,
   symlinkSync,
+  truncateSync,
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { snapshot } from '../../../../runtime/workload/data/snapshot.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { needs } from '../../../support/needs.ts';
@@ -32,6 +34,45 @@ describe('snapshot', () => {
     expect(readdirSync(dir.file('copy/inner'))).toEqual(['notes.db']);
     using copy = new DatabaseSync(dir.file('copy/inner/notes.db'));
     expect(copy.prepare('SELECT text FROM notes').all()).toEqual([{ text: 'kept' }]);
+  });
+
+  it('takes no lock on a SQLite database with a rollback journal', async () => {
+    using dir = scratch();
+    mkdirSync(dir.file('data'));
+    const program = `const db = new (require('node:sqlite').DatabaseSync)('a.db');
+      db.exec('PRAGMA synchronous=OFF; CREATE TABLE big AS SELECT zeroblob(3e7); CREATE TABLE t (n)');
+      console.log();
+      setInterval(() => db.exec('INSERT INTO t VALUES (1)'), 1);
+      process.stdin.on('end', () => process.exit(0)).resume();`;
+    using writer = spawn(process.execPath, ['-e', program], { cwd: dir.file('data') });
+    const exit = once(writer, 'exit');
+    await once(writer.stdout, 'data');
+    await snapshot(dir.file('data'), dir.file('copy'), { writers: async () => [writer.pid] });
+    writer.stdin.end();
+    expect(await exit).toEqual([0, null]);
+    using copy = new DatabaseSync(dir.file('copy/a.db'));
+    expect(copy.prepare('PRAGMA quick_check').get()).toEqual({ quick_check: 'ok' });
+  });
+
+  it.for(['with', 'without'])('keeps the holes of a sparse file %s GNU cp', async (how) => {
+    using dir = scratch();
+    mkdirSync(dir.file('data'));
+    const content = Buffer.concat([Buffer.from('head'), Buffer.alloc(8e6)]);
+    writeFileSync(dir.file('data/a'), 'head');
+    truncateSync(dir.file('data/a'), content.length);
+    writeFileSync(dir.file('data/a'), 'tail', { flag: 'a' });
+    // Reading these holes would take hours.
+    const size = how === 'with' ? 2 ** 42 : 2e7;
+    truncateSync(dir.file('data/a'), size);
+    symlinkSync('/usr/bin/find', dir.file('find'));
+    if (how === 'without') vi.stubEnv('PATH', dir.path);
+    await snapshot(dir.file('data'), dir.file('copy')).finally(() => vi.unstubAllEnvs());
+    expect(statSync(dir.file('copy/a')).size).toBe(size);
+    expect(statSync(dir.file('copy/a')).blocks).toBeLessThan(1_000);
+    truncateSync(dir.file('copy/a'), content.length + 4);
+    expect(
+      readFileSync(dir.file('copy/a')).equals(Buffer.concat([content, Buffer.from('tail')])),
+    ).toBe(true);
   });
 
   it('copies other files and links as they are', async () => {

@@ -1,0 +1,45 @@
+/**
+ * Tracks the data that an import or a restore has replaced. That data stays in `.import-ID` next to
+ * the volumes, and the record `.replaced-ID` holds its volume's name and its expiry.
+ */
+import { existsSync, readFileSync, readdirSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { writeFileAtomic } from '../../system/durable.ts';
+import { removeAppFiles } from '../remove-app-files.ts';
+
+export const REPLACED_KEPT_DAYS = 7;
+
+export interface ReplacedData {
+  /** The `id` of the import that replaced the data. */
+  readonly id: string;
+  /** The volume's name. */
+  readonly app: string;
+  /** When the data was replaced, and when it will be deleted (RFC 3339). */
+  readonly at: string;
+  readonly expires: string;
+}
+
+/** `data` is the directory that contains the volumes. */
+export async function recordReplaced(data: string, id: string, app: string, nowMs: number) {
+  const [at, expires] = [nowMs, nowMs + REPLACED_KEPT_DAYS * 86_400_000].map((ms) => new Date(ms));
+  await writeFileAtomic(join(data, `.replaced-${id}`), JSON.stringify({ app, at, expires }));
+}
+
+/** Lists the replaced data of all volumes, newest first. */
+export function listReplaced(data: string): readonly ReplacedData[] {
+  return (existsSync(data) ? readdirSync(data) : [])
+    .flatMap((name) => /^\.replaced-([0-9a-f]{16})$/.exec(name)?.[1] ?? [])
+    .filter((id) => existsSync(join(data, `.import-${id}`)))
+    .map((id) => {
+      const record = readFileSync(join(data, `.replaced-${id}`), 'utf8');
+      return { ...(JSON.parse(record) as ReplacedData), id };
+    })
+    .toSorted((a, b) => b.at.localeCompare(a.at));
+}
+
+export async function removeReplaced(data: string, id: string): Promise<void> {
+  // Remove the record first, so that half-deleted data can never be swapped back in.
+  await rm(join(data, `.replaced-${id}`), { force: true });
+  await removeAppFiles(join(data, `.import-${id}`));
+}

@@ -1,0 +1,60 @@
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
+import { describe, expect, it } from 'vitest';
+import { EXIT } from '../../../../runtime/cli/exit-code.ts';
+import { AppData } from '../../../../runtime/mesh/data/app-data.ts';
+import { listReplaced, recordReplaced } from '../../../../runtime/workload/data/replaced.ts';
+import { appWorld } from '../../../support/apps/app-world.ts';
+import { scratch } from '../../../support/scratch.ts';
+
+describe('replaced data', () => {
+  it('can be brought back until it is deleted', { tags: ['slow'] }, async () => {
+    await using world = await appWorld();
+    const mesh = world.mesh().control;
+    await world.deploy('hello', {
+      'mesh.json': '{ "data": true, "health": { "stableMs": 0 } }',
+      'server.js':
+        "require('http').createServer((q, r) => r.end()).listen(process.env.PORT, '127.0.0.1');",
+    });
+    const run = async (...args) => (await world.run('data', ...args)).exitCode;
+    const volume = world.file('.mesh/data/hello');
+    const replaced = async () => (await mesh.describeData('hello')).replaced;
+    writeFileSync(`${volume}/orders`, 'first');
+    mkdirSync(world.file('dump'));
+    const pack = () => execFileSync('tar', ['-czf', 'a.tgz', 'dump'], { cwd: world.file('.') });
+    pack();
+    expect(await run('import', 'hello', 'a.tgz')).toBe(EXIT.failed);
+    writeFileSync(world.file('dump/orders'), 'second');
+    pack();
+    expect(await run('import', 'hello', 'a.tgz')).toBe(0);
+    expect(readFileSync(`${volume}/orders`, 'utf8')).toBe('second');
+    await mesh.stopApp('hello');
+    expect(await run('import', 'hello', 'a.tgz', '--force')).toBe(0);
+    expect(readdirSync(volume)).toEqual(['dump']);
+
+    const [, oldest] = await replaced();
+    expect(await run('undo', 'hello', '--id', oldest.id)).toBe(0);
+    expect(readFileSync(`${volume}/orders`, 'utf8')).toBe('first');
+    expect(await replaced()).toHaveLength(2);
+    expect(await run('prune', 'hello')).toBe(0);
+    expect(readdirSync(world.file('.mesh/data'))).toEqual(['hello']);
+  });
+
+  it('expires after seven days', async () => {
+    using dir = scratch();
+    const ids = ['a', 'b'].map((digit) => digit.repeat(16));
+    for (const [atMs, id] of ids.entries()) {
+      mkdirSync(dir.file(`.import-${id}`));
+      await recordReplaced(dir.path, id, 'shop', atMs);
+    }
+    const logged = [];
+    await new AppData({
+      paths: { data: dir.path },
+      clock: { now: () => 7 * 86_400_000 },
+      logger: (entry) => logged.push(entry),
+    }).expire();
+    expect(listReplaced(dir.path)).toMatchObject([{ id: ids[1] }]);
+    expect(readdirSync(dir.path)).toHaveLength(2);
+    expect(logged).toHaveLength(1);
+  });
+});
