@@ -11,6 +11,8 @@ const ANSWER_MS = 3_000;
 const UNHEARD_MS = 6_000;
 /** The number of servers polled per round. The rest are learned about second-hand. */
 const ASKED_MAX = 8;
+/** This many heartbeats take longer than `UNHEARD_MS`, so a dead server is not a broken link. */
+const BROKEN_HEARTBEATS = 4;
 
 /**
  * A problem with the etcd that a server runs or uses: its data is lost, it does not start, or it
@@ -26,7 +28,16 @@ export interface Condition {
   readonly storeTrouble: StoreTrouble | null;
 }
 
+/** A server that is alive, but to which the reporting server cannot connect directly. */
+export interface BrokenLink {
+  readonly to: string;
+  /** The server that relays the traffic, or null if none can. */
+  readonly via: string | null;
+}
+
 interface Answer extends Condition {
+  /** Older releases omit this. */
+  readonly brokenLinks?: readonly BrokenLink[];
   readonly nowMs: number;
   /** How long ago each other server was last seen, and by which server. */
   readonly heard: Readonly<Record<string, { readonly agoMs: number; readonly by: string }>>;
@@ -39,13 +50,18 @@ interface Known {
   heardBy?: string;
   hasFailed?: boolean;
   isAsked?: boolean;
-  condition?: Condition & { readonly clockOffsetMs: number };
+  /** The number of heartbeats in a row that could not be sent directly although it was alive. */
+  indirect?: number;
+  condition?: Condition & {
+    readonly clockOffsetMs: number;
+    readonly brokenLinks: readonly BrokenLink[];
+  };
 }
 
 export interface HearingParts {
   readonly name: string;
   readonly address: string;
-  readonly links: Pick<MachineLinks, 'json'>;
+  readonly links: Pick<MachineLinks, 'json' | 'relayOf'>;
   readonly others: () => readonly string[];
   readonly own: () => Condition;
 }
@@ -70,7 +86,14 @@ export class Heartbeats {
     const heard = [...this.#known].flatMap(([name, { heardMs, heardBy = '' }]) =>
       heardMs === undefined ? [] : [[name, { agoMs: nowMs - heardMs, by: heardBy }] as const],
     );
-    return { ...this.#parts.own(), nowMs: Date.now(), heard: Object.fromEntries(heard) };
+    return { ...this.#own(), nowMs: Date.now(), heard: Object.fromEntries(heard) };
+  }
+
+  #own() {
+    const brokenLinks = [...this.#known].flatMap(([to, { indirect = 0 }]) =>
+      indirect >= BROKEN_HEARTBEATS ? [{ to, via: this.#parts.links.relayOf(to) ?? null }] : [],
+    );
+    return { ...this.#parts.own(), brokenLinks };
   }
 
   /** Whether any server has seen this one in the last few seconds. */
@@ -85,10 +108,14 @@ export class Heartbeats {
 
   /** When a server was last seen, and the condition that it last reported. */
   of(machine: string) {
-    const { name, own } = this.#parts;
+    const { name } = this.#parts;
     const known: Known =
       machine === name
-        ? { heardMs: performance.now(), heardBy: name, condition: { ...own(), clockOffsetMs: 0 } }
+        ? {
+            heardMs: performance.now(),
+            heardBy: name,
+            condition: { ...this.#own(), clockOffsetMs: 0 },
+          }
         : (this.#known.get(machine) ?? {});
     const { heardMs, heardBy = null, condition } = known;
     const agoMs = heardMs === undefined ? null : performance.now() - heardMs;
@@ -135,10 +162,10 @@ export class Heartbeats {
         signal,
         isRepeated: true,
       });
-      const { hasMajority, freeBytes, storeTrouble, heard } = answer;
+      const { hasMajority, freeBytes, storeTrouble, heard, brokenLinks = [] } = answer;
       const nowMs = performance.now();
       const clockOffsetMs = Math.round(answer.nowMs - Date.now() + (nowMs - askedMs) / 2);
-      known.condition = { hasMajority, freeBytes, storeTrouble, clockOffsetMs };
+      known.condition = { hasMajority, freeBytes, storeTrouble, clockOffsetMs, brokenLinks };
       known.hasFailed = false;
       this.#hear(machine, nowMs, name);
       // Count from when the request was sent, so that a sighting passed back and forth never
@@ -151,11 +178,21 @@ export class Heartbeats {
       if (!known.hasFailed) this.#hear(machine, performance.now(), name);
     } finally {
       known.isAsked = false;
+      const isIndirect = known.hasFailed
+        ? this.isHeard(machine)
+        : links.relayOf(machine) !== undefined;
+      known.indirect = isIndirect ? (known.indirect ?? 0) + 1 : 0;
     }
   }
 }
 
-const UNKNOWN = { hasMajority: null, freeBytes: null, storeTrouble: null, clockOffsetMs: null };
+const UNKNOWN = {
+  hasMajority: null,
+  freeBytes: null,
+  storeTrouble: null,
+  clockOffsetMs: null,
+  brokenLinks: [] as readonly BrokenLink[],
+};
 
 /** The smallest free space among the directories that exist. */
 export function freeBytesIn(folders: readonly string[]): number | null {

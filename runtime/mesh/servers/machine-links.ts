@@ -1,12 +1,13 @@
 /** Outgoing connections from this server to the others in its mesh. */
-import { X509Certificate } from 'node:crypto';
+import { X509Certificate, randomInt } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import { Agent, request as httpsRequest } from 'node:https';
-import { Socket, connect as connectTcp, isIP, type OnReadOpts } from 'node:net';
+import { Socket, isIP, type OnReadOpts } from 'node:net';
 import { addAbortSignal } from 'node:stream';
 import {
   connect as connectTls,
   createSecureContext,
+  type ConnectionOptions,
   type PeerCertificate,
   type SecureContext,
 } from 'node:tls';
@@ -14,7 +15,9 @@ import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { Target } from '../../edge/routing-table.ts';
 import { machineIn } from './ca.ts';
 import { machineError } from './errors.ts';
+import { RELAY_TO, emulateOnRead, isRelaying, relay, relayed } from './link-relay.ts';
 import { MACHINE_PORT, type MachineIdentity } from './machine-identity.ts';
+import { KEEPALIVE_MS, probe } from './reachability.ts';
 
 /** The ALPN protocol of a tunnel to one instance. */
 export const TUNNEL_PROTOCOL = 'mesh-tunnel/1';
@@ -22,11 +25,6 @@ export const TUNNEL_PROTOCOL = 'mesh-tunnel/1';
  * Like `TUNNEL_PROTOCOL`, but `NOBODY_LISTENS` tells the caller that the instance received nothing.
  */
 export const TOLD_TUNNEL_PROTOCOL = 'mesh-tunnel/2';
-/**
- * The kernel accepts connections however busy the programs are, so a server that takes longer than
- * this is down.
- */
-const REACH_TIMEOUT_MS = 2_000;
 const REACH_INTERVAL_MS = 1_000;
 /** An error response is only a sentence and a hint. */
 const REASON_CHARACTERS_MAX = 10_000;
@@ -47,25 +45,33 @@ export class MachineLinks {
   readonly #identity: MachineIdentity;
   readonly #addressOf: (machine: string) => string | undefined;
   readonly #nameOf: (certificate: X509Certificate) => string | undefined;
-  readonly #tunnels = new Map<string, Set<Socket>>();
+  readonly #others: () => readonly string[];
+  /** The open tunnels to each server, and whether each one is relayed. */
+  readonly #tunnels = new Map<string, Map<Socket, boolean>>();
   /** The keep-alive HTTP agents, by server. */
   readonly #agents = new Map<string, Agent>();
   #context: { readonly of: MachineIdentity['tls']; readonly made: SecureContext } | undefined;
-  readonly #checks = new Map<string, NodeJS.Timeout>();
-  /** The servers that did not accept a connection at the last probe. */
+  /** The servers that are being probed, and the timer for the next probe. */
+  readonly #checks = new Map<string, { timer?: NodeJS.Timeout }>();
+  /** The relay for each server that cannot be reached directly. */
+  readonly #relays = new Map<string, string>();
+  #isClosed = false;
+  /** The servers that accepted no connection at the last probe, directly or through a relay. */
   readonly #silent = new Set<string>();
   /** Called whenever `isSilent` changes. */
   onSilence: ((machine: string, isSilent: boolean) => void) | null = null;
 
   /**
    * `nameOf` identifies a server by its key, because a just-renamed server still presents its old
-   * name.
+   * name. `others` lists the servers that may be asked to relay.
    */
   constructor(
     identity: MachineIdentity,
     addressOf: (machine: string) => string | undefined,
     nameOf: (certificate: X509Certificate) => string | undefined = () => undefined,
+    others: () => readonly string[] = () => [],
   ) {
+    this.#others = others;
     this.#nameOf = nameOf;
     this.#identity = identity;
     this.#addressOf = addressOf;
@@ -105,6 +111,8 @@ export class MachineLinks {
    */
   #connectionOptions(machine: string, isKept: boolean) {
     const { host, port, ...tls } = this.#options(machine);
+    if (this.#relays.has(machine))
+      return { host, port, createConnection: () => this.#connectTls(machine, {}) };
     if (!isKept) return { host, port, ...tls, agent: false };
     // Disable session resumption, because a resumed session presents no certificate.
     const agent =
@@ -142,6 +150,7 @@ export class MachineLinks {
           () => request.destroy(new Error(`no response within ${timeoutMs} ms`)),
           timeoutMs,
         );
+        request.once('socket', (socket) => socket.setKeepAlive(true, KEEPALIVE_MS));
         request.on('error', (error) => {
           clearTimeout(timer);
           wasClosed = request.reusedSocket && ['ECONNRESET', 'EPIPE'].includes(codeOf(error) ?? '');
@@ -151,6 +160,8 @@ export class MachineLinks {
       });
     } catch (cause) {
       if (wasClosed) return this.call(machine, path, { ...call, isRepeated: false });
+      // Look for a relay, so that the next call can succeed.
+      if (isIP(machine) === 0 && this.#others().length > 0) this.#startChecking(machine);
       const found = errorMessage(cause);
       throw machineError(
         'MESH_ERR_MACHINE_SILENT',
@@ -186,22 +197,47 @@ export class MachineLinks {
       );
     // Node's types omit `onread` for TLS.
     const options = {
-      ...this.#options(machine),
       // Only the edge reads with `onread`.
       ALPNProtocols: onread ? [TOLD_TUNNEL_PROTOCOL, TUNNEL_PROTOCOL] : [TUNNEL_PROTOCOL],
       ...(onread ? { onread } : { allowHalfOpen: true }),
     };
-    const socket = connectTls(options);
-    socket.setNoDelay(true);
+    const socket = this.#connectTls(machine, options);
+    const isRelayed = this.#relays.has(machine);
+    if (isRelayed && onread) emulateOnRead(socket, onread);
+    socket.setNoDelay(true).setKeepAlive(true, KEEPALIVE_MS);
     socket.once('secureConnect', () => socket.write(`${instance}\n`));
-    const tunnels = this.#tunnels.get(machine) ?? new Set();
-    this.#tunnels.set(machine, tunnels.add(socket));
-    socket.once('close', () => {
-      tunnels.delete(socket);
-      if (tunnels.size === 0 && !this.#silent.has(machine)) this.#stopChecking(machine);
-    });
-    if (!this.#checks.has(machine)) this.#check(machine);
+    return this.#track(machine, socket, isRelayed);
+  }
+
+  #connectTls(machine: string, options: ConnectionOptions & { allowHalfOpen?: boolean }): Socket {
+    const all = { ...this.#options(machine), ...options };
+    const via = this.#relays.get(machine);
+    if (via === undefined) return connectTls(all);
+    const socket = connectTls({ ...all, socket: relayed(this.open(via, RELAY_TO + machine)) });
+    // Node would take this option from the wrapped stream.
+    socket.allowHalfOpen = options.allowHalfOpen ?? false;
     return socket;
+  }
+
+  /** Registers a tunnel, which is closed if its server becomes unreachable. */
+  #track(machine: string, socket: Socket, isRelayed: boolean): Socket {
+    const tunnels = this.#tunnels.get(machine) ?? new Map<Socket, boolean>();
+    this.#tunnels.set(machine, tunnels.set(socket, isRelayed));
+    socket.once('close', () => tunnels.delete(socket));
+    this.#startChecking(machine);
+    return socket;
+  }
+
+  /** Relays another server's tunnel to `machine`. A connection never passes through two relays. */
+  relay(tunnel: Socket, machine: string): void {
+    const host = this.#addressOf(machine);
+    if (host === undefined || this.#relays.has(machine)) tunnel.destroy();
+    else this.#track(machine, relay(tunnel, host), false);
+  }
+
+  /** The server that relays connections to `machine`, if the direct link is broken. */
+  relayOf(machine: string): string | undefined {
+    return this.#relays.get(machine);
   }
 
   /** Whether requests should avoid a server. Known only for servers that have been used. */
@@ -219,63 +255,77 @@ export class MachineLinks {
     this.onSilence?.(machine, isSilent);
   }
 
+  #startChecking(machine: string): void {
+    if (this.#checks.has(machine) || this.#isClosed) return;
+    this.#checks.set(machine, {});
+    void this.#check(machine);
+  }
+
   /**
-   * Probes a server periodically. One that loses power does not close its connections, so requests
-   * in flight would hang for minutes.
+   * Probes a server for as long as it has tunnels or cannot be reached directly. One that loses
+   * power does not close its connections, so requests in flight would hang for minutes.
    */
-  #check(machine: string): void {
+  async #check(machine: string): Promise<void> {
+    const check = this.#checks.get(machine);
     const host = this.#addressOf(machine);
-    if (host === undefined) return this.#stopChecking(machine);
-    const probe = connectTcp({ host, port: MACHINE_PORT });
-    let isOver = false;
-    const end = (isGone: boolean): void => {
-      if (isOver) return;
-      isOver = true;
-      clearTimeout(timer);
-      probe.destroy();
-      if (!this.#checks.has(machine)) return;
-      if (isGone) {
-        this.#setSilent(machine, true);
-        this.disconnect(machine);
-      } else {
-        this.#setSilent(machine, false);
-        if ((this.#tunnels.get(machine)?.size ?? 0) === 0) return this.#stopChecking(machine);
-      }
-      this.#checks.set(
-        machine,
-        setTimeout(() => this.#check(machine), REACH_INTERVAL_MS),
-      );
-    };
-    const timer = setTimeout(() => {
-      // This process may have been stalled while the response was already waiting.
-      setImmediate(() => end(probe.connecting));
-    }, REACH_TIMEOUT_MS);
-    this.#checks.set(machine, timer);
+    if (host === undefined || check === undefined) return this.#stopChecking(machine);
+    const reach = await probe(host);
+    if (this.#isClosed) return;
     // A refused connection means that the host is up, and its kernel closes the connections of an
     // exited program.
-    probe
-      .once('connect', () => end(false))
-      .on('error', (error) => end(codeOf(error) !== 'ECONNREFUSED'));
+    if (reach === 'silent') {
+      this.#setSilent(machine, !this.#relays.has(machine));
+      this.#disconnect(machine, false);
+    }
+    const via = reach === 'open' ? undefined : await this.#findRelay(machine);
+    if (this.#isClosed) return;
+    if (via === undefined) this.#relays.delete(machine);
+    else this.#relays.set(machine, via);
+    const isSilent = reach === 'silent' && via === undefined;
+    this.#setSilent(machine, isSilent);
+    // Tunnels that were opened during the search for a relay would hang.
+    if (reach === 'silent') this.#disconnect(machine, isSilent);
+    const isNeeded = isSilent || via !== undefined || (this.#tunnels.get(machine)?.size ?? 0) > 0;
+    if (isNeeded) check.timer = setTimeout(() => void this.#check(machine), REACH_INTERVAL_MS);
+    else this.#stopChecking(machine);
+  }
+
+  /** Tries the current relay, and then any server that can be reached directly. */
+  async #findRelay(machine: string): Promise<string | undefined> {
+    const able = this.#others().filter(
+      (one) => one !== machine && !this.#silent.has(one) && !this.#relays.has(one),
+    );
+    const current = able.find((one) => one === this.#relays.get(machine));
+    // The current relay may only have been busy, so it can be the second choice too.
+    for (const via of [current, able[randomInt(able.length || 1)]]) {
+      if (via === undefined || this.#isClosed || this.#relays.has(via)) continue;
+      const tunnel = this.open(via, RELAY_TO + machine);
+      if (!(await isRelaying(tunnel))) continue;
+      tunnel.destroy();
+      return via;
+    }
+    return undefined;
   }
 
   #stopChecking(machine: string): void {
-    clearTimeout(this.#checks.get(machine));
+    clearTimeout(this.#checks.get(machine)?.timer);
     this.#checks.delete(machine);
+    this.#relays.delete(machine);
     this.#setSilent(machine, false);
   }
 
-  /** Aborts all requests in flight to a server. */
-  disconnect(machine: string): void {
-    for (const socket of this.#tunnels.get(machine) ?? [])
-      socket.destroy(machineError('MESH_ERR_MACHINE_SILENT', `${machine} is unreachable.`));
+  /** Aborts the requests in flight to a server. */
+  #disconnect(machine: string, alsoRelayed: boolean): void {
+    for (const [socket, isRelayed] of this.#tunnels.get(machine) ?? [])
+      if (alsoRelayed || !isRelayed)
+        socket.destroy(machineError('MESH_ERR_MACHINE_SILENT', `${machine} is unreachable.`));
   }
 
   close(): void {
+    this.#isClosed = true;
     for (const agent of this.#agents.values()) agent.destroy();
-    for (const machine of this.#tunnels.keys()) {
-      this.disconnect(machine);
-      this.#stopChecking(machine);
-    }
+    for (const machine of this.#tunnels.keys()) this.#disconnect(machine, true);
+    for (const machine of this.#checks.keys()) this.#stopChecking(machine);
   }
 }
 

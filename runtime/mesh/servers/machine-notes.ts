@@ -1,6 +1,6 @@
 /** Describes the problems of a mesh's servers in sentences for the operator. */
 import type { DataHome } from '../../../machines/workload/plan.ts';
-import type { StoreTrouble } from './heartbeats.ts';
+import type { BrokenLink, StoreTrouble } from './heartbeats.ts';
 
 /** A server of the mesh, as shown by `mesh node ls`. */
 export interface MachineView {
@@ -44,6 +44,8 @@ export interface MachineView {
   readonly storeTrouble: StoreTrouble | null;
   /** Its clock minus this server's clock. */
   readonly clockOffsetMs: number | null;
+  /** The live servers to which it cannot connect directly. */
+  readonly brokenLinks: readonly BrokenLink[];
   /** Its problems, as sentences. */
   readonly problems: readonly string[];
 }
@@ -103,6 +105,7 @@ export function problemsOf(one: Seen, all: readonly Seen[]): readonly string[] {
   const problems = one.isHere ? isolationOf(one, all) : [];
   if (!one.isHere && hasMajority === false && all.some((other) => other.hasMajority))
     problems.push(`${name} is reachable, but has no contact with the etcd quorum.`);
+  problems.push(...brokenLinksOf(one, all).map((link) => brokenLinkText(name, link)));
   if (freeBytes !== null && freeBytes < NEARLY_FULL_BYTES)
     problems.push(
       isDiskFull(freeBytes)
@@ -118,6 +121,19 @@ export function problemsOf(one: Seen, all: readonly Seen[]): readonly string[] {
     );
   return problems;
 }
+
+/** The broken links of a server, unless one end is down, which explains the link. */
+export const brokenLinksOf = (one: Seen, all: readonly Seen[]): readonly BrokenLink[] =>
+  one.brokenLinks.filter(
+    ({ to }) => one.isHeard && all.some(({ name, isHeard }) => name === to && isHeard),
+  );
+
+export const brokenLinkText = (from: string, { to, via }: BrokenLink): string =>
+  `${from} cannot connect to ${to}, although ${to} is running. ${
+    via === null
+      ? `No other server can relay the traffic, so requests from ${from} to ${to} fail`
+      : `The traffic is relayed through ${via}`
+  }. Check the network and the firewall between them (TCP ports 7400 to 7402).`;
 
 function isolationOf({ name, hasMajority, hasStore }: Seen, all: readonly Seen[]): string[] {
   if (hasMajority !== false) return [];

@@ -17,10 +17,13 @@ import { NOBODY_LISTENS } from '../../edge/upstream-tls.ts';
 import { systemClock } from '../../system/clock.system.ts';
 import { requestUrl } from '../../system/untrusted-input.ts';
 import { viaAppSocket } from '../../system/socket/app-socket.ts';
+import { DeadConnections } from './dead-connections.ts';
 import { machineError } from './errors.ts';
+import { RELAY_TO } from './link-relay.ts';
 import { offerMachineSocket, openMachineSocket } from './machine-socket.ts';
 import { MACHINE_PORT, type MachineIdentity } from './machine-identity.ts';
 import { TOLD_TUNNEL_PROTOCOL, TUNNEL_PROTOCOL } from './machine-links.ts';
+import { KEEPALIVE_MS } from './reachability.ts';
 
 /** The body size limits. A member's request may include an app's variables. */
 const BODY_BYTES_MAX = { anybody: 64 * 1024, member: 4 * 1024 * 1024 };
@@ -83,6 +86,8 @@ export interface MachineServerOptions {
    * none.
    */
   readonly ends?: ReadonlyMap<string, (socket: Socket) => void>;
+  /** Relays a tunnel to another server. Default: such tunnels are closed. */
+  readonly relay?: (tunnel: Socket, machine: string) => void;
 }
 
 /** Accepts connections once `listen` has resolved. */
@@ -98,6 +103,7 @@ export class MachineServer {
   /** The subset that are request tunnels from an edge, excluding WebSockets. */
   readonly #requests = new Set<Socket>();
   readonly #tunnels = new Map<string, number>();
+  readonly #dead = new DeadConnections();
 
   constructor(options: MachineServerOptions) {
     this.#options = options;
@@ -112,7 +118,7 @@ export class MachineServer {
       ALPNProtocols: ['http/1.1', TOLD_TUNNEL_PROTOCOL, TUNNEL_PROTOCOL],
     });
     this.#tls.on('connection', (socket: Socket) => {
-      this.#sockets.add(socket);
+      this.#sockets.add(socket.setKeepAlive(true, KEEPALIVE_MS));
       socket.once('close', () => this.#sockets.delete(socket));
     });
     this.#tls.on('secureConnection', (socket) => this.#accept(socket));
@@ -147,6 +153,11 @@ export class MachineServer {
     this.#tls.setSecureContext(this.#options.identity.tls);
   }
 
+  /** Closes the connections of servers that are gone. Call it every two seconds. */
+  closeDeadConnections(): Promise<void> {
+    return this.#dead.round();
+  }
+
   #accept(socket: TLSSocket): void {
     socket.on('error', () => socket.destroy());
     const raw = socket.getPeerCertificate().raw as Buffer | undefined;
@@ -154,8 +165,10 @@ export class MachineServer {
     // Checked on every call, because a server may be removed while its connection stays open.
     const member = (): string | undefined =>
       certificate && socket.authorized ? this.#options.memberWith(certificate) : undefined;
+    const machine = member();
+    if (machine !== undefined) this.#dead.watch(machine, socket);
     if (socket.alpnProtocol === TUNNEL_PROTOCOL || socket.alpnProtocol === TOLD_TUNNEL_PROTOCOL) {
-      if (member() === undefined) socket.destroy();
+      if (machine === undefined) socket.destroy();
       else this.#readInstance(socket);
       return;
     }
@@ -230,7 +243,9 @@ export class MachineServer {
   }
 
   async #tunnel(socket: TLSSocket, wanted: string, first: Buffer): Promise<void> {
-    const end = this.#options.ends?.get(wanted);
+    const { ends, relay } = this.#options;
+    if (relay && wanted.startsWith(RELAY_TO)) return relay(socket, wanted.slice(RELAY_TO.length));
+    const end = ends?.get(wanted);
     if (end !== undefined) {
       socket.unshift(first);
       return end(socket);

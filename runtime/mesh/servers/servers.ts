@@ -174,6 +174,7 @@ export class Servers {
       identity,
       (machine) => this.#membership.addressOf(machine),
       (certificate) => this.#membership.nameOf(certificate),
+      () => this.others(),
     );
     this.#heartbeats = new Heartbeats({
       name,
@@ -349,6 +350,7 @@ export class Servers {
       identity: this.identity,
       find,
       ends,
+      relay: (tunnel, machine) => this.links.relay(tunnel, machine),
       open: ['join', 'renew', 'voters'],
       memberWith: (certificate) => membership.memberWith(certificate),
       routes: Object.assign(this.#routes, {
@@ -553,6 +555,12 @@ export class Servers {
     return [
       ...(this.identity.store === undefined ? ownEtcd : []),
       periodic(clock, { id: 'heartbeats', everyMs: ROUND_MS, run: () => this.#heartbeats.round() }),
+      periodic(clock, {
+        id: 'dead-connections',
+        everyMs: ROUND_MS,
+        run: () => this.#server?.closeDeadConnections(),
+        shutdown: 'brutal_kill',
+      }),
       ...Object.entries(tasks).map(([id, work]) =>
         periodic(clock, {
           id,

@@ -13,7 +13,13 @@ it('knows who has heard a machine that it cannot reach, and that an earlier rele
     b.answer('c');
     return b.answer('a');
   };
-  const a = new Heartbeats({ name: 'a', address: '', own, others, links: { json } });
+  const a = new Heartbeats({
+    name: 'a',
+    address: '',
+    own,
+    others,
+    links: { json, relayOf: () => undefined },
+  });
   a.round();
   await until(() => a.isUnreachable('gone') && a.isHeard('c'));
   a.close();

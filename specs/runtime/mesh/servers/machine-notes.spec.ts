@@ -8,6 +8,7 @@ const WELL = {
   freeBytes: 2 ** 30,
   storeTrouble: null,
   clockOffsetMs: 0,
+  brokenLinks: [],
 };
 const SILENT = { state: 'silent', isHeard: false, heardAt: null };
 const HOUR_MS = 3_600_000;
@@ -42,6 +43,12 @@ describe('machineNotes', () => {
       'whose etcd has lost its data',
       [{}, {}, { storeTrouble: 'lost' }],
       ['c has lost its etcd data'],
+    ],
+    ['which link is broken', [{}, { brokenLinks: [{ to: 'a', via: 'c' }] }], ['through c']],
+    [
+      'nothing of the link to a server that is down',
+      [{ brokenLinks: [{ to: 'b', via: null }] }, SILENT],
+      ['b has not been seen'],
     ],
     ['whose clock is off', [{}, { clockOffsetMs: HOUR_MS }], ['b is 60 minutes ahead']],
     [
