@@ -29,6 +29,13 @@ export const CHART_ERRORS = {
       'shortest path to the failure as a Mermaid diagram. Without a model, events have only a ' +
       'type, so a machine that reads their data throws.',
   },
+  MESH_ERR_CHART_EXPLORE: {
+    hint: 'Correct the machine or the option of `exploreTree` that the message names.',
+    explain:
+      '`exploreTree` never runs real promises. Each needs a name in `setup({ actors })` and its ' +
+      'possible outcomes under `effects`. Events, results and the world must be plain data, and ' +
+      'each event must be addressed to a machine of the tree.',
+  },
   MESH_ERR_CHART_OLD: {
     hint: 'Save the chart of the old release: `mesh machine graph MODULE --format json -o FILE`.',
     explain: 'The file cannot be read, or does not contain a chart in JSON format.',

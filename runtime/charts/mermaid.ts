@@ -19,7 +19,8 @@ export function mermaidOf({ name, root }: Chart): string {
 const aliasOf = (id: string): string => (id === '' ? 'root_' : id.replaceAll('.', '__'));
 
 /** Statements end at a semicolon, and a hash starts an entity. */
-const escaped = (text: string): string => text.replace(/[#;]/g, (one) => `#${one.charCodeAt(0)};`);
+export const escaped = (text: string): string =>
+  text.replace(/[#;]/g, (one) => `#${one.charCodeAt(0)};`);
 
 function blockOf(state: ChartState): string[] {
   const head = `state ${JSON.stringify(escaped(state.key))} as ${aliasOf(state.id)}`;

@@ -98,6 +98,7 @@ const EXAMPLES: Readonly<Record<string, Example>> = {
   },
   'websocket-sessions.ts': { says: '1: hello' },
   'cron.ts': { says: 'report written' },
+  'explore-a-tree.ts': { says: 'Violation: a cancelled order is not charged' },
   'test-a-tree.ts': { says: 'an hour passed, and a crash' },
   'thread-placed.ts': {
     says:

@@ -11,6 +11,8 @@ export { edgePaths, exploreMachine, graphOptions, stateName } from './model-path
 export type { EdgePath, GraphOptions, Model, ModelOptions, ThrownStep } from './model-paths.ts';
 export { createProbe, startTestTree } from './test-tree.ts';
 export type { Probe, TestTools, TestTree } from './test-tree.ts';
+export { exploreTree } from '../explore/explore-tree.ts';
+export type * from '../explore/explore.types.ts';
 export { checkRelease } from '../releases/check-release.ts';
 export type { CheckReleaseOptions, Finding, ReleaseCheck } from '../releases/check-release.ts';
 export {

@@ -1,0 +1,98 @@
+/** Describes moves as text, as a Mermaid sequence diagram and as a regression test. */
+import { leavesOf } from '../../../supervisor/xstate/xstate-chart.ts';
+import { escaped } from '../mermaid.ts';
+import type { Move, Remark } from './moves.ts';
+
+const timerName = (type: string): string =>
+  type.replace(/^xstate\.after\.([^.]*)\..*/s, 'after $1');
+const typeOf = (json: string): string => (JSON.parse(json) as { type: string }).type;
+const isError = (result = ''): boolean => result.startsWith('{"error"');
+
+/** Returns a sentence that tells the move apart from all others of its state. */
+export function sentenceOf<World>(move: Move<World>): string {
+  const { path, actionsRun } = move;
+  const crash = actionsRun === undefined ? '' : `, and crashes before action ${actionsRun + 1}`;
+  switch (move.type) {
+    case 'arrive': {
+      const { json, id } = move.arrival;
+      const note = move.isRepeated ? ', to be repeated' : id === undefined ? '' : ` with ID ${id}`;
+      return `${path} receives ${json} from outside${note}${crash}`;
+    }
+    case 'deliver':
+      return `${path} receives ${move.letter.json} from ${move.letter.from}${crash}`;
+    case 'call': {
+      const { name, id, input } = move.call;
+      const value = input.slice('{"value":'.length, -1);
+      return `${name}(${value}) of ${path}${id === undefined ? ', abandoned,' : ''} ${move.outcome}`;
+    }
+    case 'return':
+      return `${path} receives the result of ${move.call.id}${crash}`;
+    case 'timer':
+      return `${path} receives ${move.name}${crash}`;
+    case 'crash':
+      return `${path} crashes${crash}`;
+    case 'restart':
+      return `${path} restarts${crash}`;
+  }
+}
+
+const OUTSIDE = 'outside';
+
+/** Draws the moves, each followed by what the actors did. The start of the tree has no move. */
+export function sequenceDiagramOf<World>(
+  steps: readonly { readonly move?: Move<World>; readonly remarks: readonly Remark[] }[],
+  violation: string,
+): string {
+  const participants = [OUTSIDE];
+  const alias = (path: string): string => {
+    if (!participants.includes(path)) participants.push(path);
+    return `p${participants.indexOf(path)}`;
+  };
+  const clean = (text: string): string => escaped(text).replace(/\s+/g, ' ');
+  const lines: string[] = [];
+  const arrow = (from: string, shape: string, to: string, text: string): void =>
+    void lines.push(`${alias(from)}${shape}${alias(to)}: ${clean(text)}`);
+  const note = (path: string, text: string): void =>
+    void lines.push(`Note over ${alias(path)}: ${clean(text)}`);
+  const states = new Map<string, string>();
+
+  for (const { move, remarks } of steps) {
+    if (move?.type === 'arrive') arrow(OUTSIDE, '->>', move.path, move.arrival.event.type);
+    else if (move?.type === 'deliver')
+      arrow(move.letter.from, '->>', move.path, typeOf(move.letter.json));
+    else if (move?.type === 'timer') arrow(move.path, '->>', move.path, timerName(move.name));
+    else if (move?.type === 'call') {
+      const late = move.call.id === undefined ? ' (no longer awaited)' : '';
+      arrow(move.path, '->>', OUTSIDE, `${move.call.name} ${move.outcome}${late}`);
+    } else if (move?.type === 'return') {
+      const { name, result } = move.call;
+      arrow(OUTSIDE, '-->>', move.path, `${isError(result) ? 'error' : 'done'}(${name})`);
+    }
+    for (const remark of remarks) {
+      const { path } = remark;
+      if (remark.type === 'state') {
+        const state = leavesOf(remark.state.snapshot.value).join(', ');
+        if (state !== (states.get(path) ?? '')) note(path, state);
+        states.set(path, state);
+      } else if ('name' in remark)
+        arrow(path, remark.type === 'action' ? '->>' : '-x', OUTSIDE, remark.name);
+      else note(path, remark.type);
+    }
+  }
+  return [
+    'sequenceDiagram',
+    ...participants.map((path) => `participant ${alias(path)} as ${clean(path)}`),
+    ...lines,
+    `Note over p0,p${participants.length - 1}: Violation: ${clean(violation)}`,
+  ].join('\n  ');
+}
+
+/** Returns a test for any runner. `spec` and `options` are the arguments of the failed search. */
+export const regressionTestOf = (steps: readonly string[]): string =>
+  [
+    'const replay = [',
+    ...steps.map((step) => `  '${step.replace(/[\\']/g, '\\$&').replace(/\n/g, '\\n')}',`),
+    '];',
+    'const { violation, mermaid } = await exploreTree(spec, { ...options, replay });',
+    'assert.equal(violation, undefined, mermaid);',
+  ].join('\n');

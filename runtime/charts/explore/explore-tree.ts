@@ -1,0 +1,166 @@
+/** Searches the interleavings of a tree's actors breadth first, so a counterexample is a shortest one. */
+import { checkSupervisorSpec } from '../../../supervisor/check-spec.ts';
+import type { SupervisorSpec } from '../../../supervisor/index.ts';
+import { chartError } from '../errors.ts';
+import { settle } from '../testing/virtual-clock.ts';
+import { regressionTestOf, sentenceOf, sequenceDiagramOf } from './counterexample.ts';
+import type { Exploration, ExploreOptions, ExploreProgress } from './explore.types.ts';
+import { Moves, viewOf, type Move, type Remark, type TreeState } from './moves.ts';
+import { Outside } from './outside.ts';
+import { stateKeys } from './state-keys.ts';
+import { TreeActors } from './tree-actors.ts';
+
+const STATES_MAX_DEFAULT = 200_000;
+const PROGRESS_EVERY_STATES = 10_000;
+const LIVELOCK = 'livelock: the tree can never come to rest';
+
+interface Node<World> {
+  readonly state: TreeState<World>;
+  readonly depth: number;
+  readonly parent?: Node<World>;
+  readonly move?: Move<World>;
+  readonly remarks: readonly Remark[];
+  /** The nodes that reach this one by a move that is not optional. */
+  readonly sources: Node<World>[];
+}
+
+const printProgress = ({ states, depth }: ExploreProgress): void =>
+  void process.stderr.write(`exploreTree: ${states} states, depth ${depth}\n`);
+
+/**
+ * Checks invariants in every state that the machines of a tree can reach together. It varies the
+ * order of messages and timers, the outcomes of promises, crashes and repeated events. The machines
+ * run on the real runtime, but their promises and custom actions are replaced by stand-ins.
+ *
+ * @example
+ * const { violation, mermaid } = await exploreTree(shop, {
+ *   events: [{ to: 'shop/order/ann', event: { type: 'place' } }],
+ *   world: { charges: 0 },
+ *   effects: { charge: { succeeds: (world) => void world.charges++ } },
+ *   always: { 'the order is charged once': ({ world }) => world.charges <= 1 },
+ * });
+ */
+export async function exploreTree<World = Record<string, never>>(
+  spec: SupervisorSpec,
+  options: ExploreOptions<World> = {},
+): Promise<Exploration> {
+  checkSupervisorSpec(spec);
+  checkLimits(options);
+  const unmodelled = new Set<string>();
+  const actors = new TreeActors(spec, unmodelled);
+  const outside = new Outside(options, (path) => actors.at(path) !== undefined);
+  const moves = new Moves(actors, outside, unmodelled);
+
+  let start: Node<World> = { ...(await moves.initial(options)), depth: 0, sources: [] };
+  for (const sentence of options.replay ?? []) {
+    const possible = moves.from(start.state);
+    if (violationIn(start.state, possible, options) !== undefined) break;
+    const children = await childrenOf(start, possible, moves);
+    const next = children.find(({ move }) => sentenceOf(move) === sentence);
+    if (!next) break;
+    start = next;
+  }
+  const { violation, at, ...found } = await search(start, moves, options);
+  await actors.checkDeterminism();
+
+  const path: Node<World>[] = [];
+  for (let node = at; node; node = node.parent) path.unshift(node);
+  const steps = path.flatMap(({ move }) => (move ? sentenceOf(move) : []));
+  return {
+    ...found,
+    violation,
+    steps,
+    mermaid: violation && sequenceDiagramOf(path, violation),
+    test: violation && regressionTestOf(steps),
+    unmodelled: [...unmodelled],
+  };
+}
+
+function checkLimits<World>(options: ExploreOptions<World>): void {
+  for (const name of ['crashes', 'duplicates', 'earlyTimers', 'statesMax'] as const) {
+    const limit = options[name] ?? 0;
+    if (limit !== Infinity && !(Number.isInteger(limit) && limit >= 0))
+      throw chartError(
+        'MESH_ERR_CHART_EXPLORE',
+        `The option ${name} must be a whole number of 0 or more, but it is ${limit}.`,
+      );
+  }
+}
+
+async function childrenOf<World>(
+  parent: Node<World>,
+  possible: readonly Move<World>[],
+  moves: Moves<World>,
+): Promise<(Node<World> & { readonly move: Move<World> })[]> {
+  const children = [];
+  const queue = [...possible];
+  for (const move of queue) {
+    const step = await moves.take(parent.state, move);
+    queue.push(...moves.losingActions(move, step));
+    const { state, remarks } = step;
+    children.push({ state, remarks, depth: parent.depth + 1, parent, move, sources: [] });
+  }
+  return children;
+}
+
+const isAtRest = <World>(possible: readonly Move<World>[]): boolean =>
+  possible.every(({ isOptional }) => isOptional);
+
+function violationIn<World>(
+  state: TreeState<World>,
+  possible: readonly Move<World>[],
+  { always = {}, atRest = {} }: ExploreOptions<World>,
+): string | undefined {
+  if (state.error !== undefined) return state.error;
+  const view = viewOf(state);
+  for (const invariants of isAtRest(possible) ? [always, atRest] : [always])
+    for (const [name, holds] of Object.entries(invariants))
+      try {
+        if (!holds(view)) return name;
+      } catch (error) {
+        return `${name} (${error instanceof Error ? error.message : String(error)})`;
+      }
+  return undefined;
+}
+
+async function search<World>(
+  start: Node<World>,
+  moves: Moves<World>,
+  options: ExploreOptions<World>,
+): Promise<ExploreProgress & { isComplete: boolean; violation?: string; at?: Node<World> }> {
+  const { statesMax = STATES_MAX_DEFAULT, onProgress = printProgress } = options;
+  const keyOf = stateKeys<World>();
+  const nodes = new Map([[keyOf(start.state), start]]);
+  const resting = new Set<Node<World>>();
+  let transitions = 0;
+  let depth = start.depth;
+  let isComplete = true;
+  const progress = () => ({ states: nodes.size, transitions, depth });
+
+  // A Map also iterates over the entries that are added meanwhile, so it serves as the queue.
+  for (const node of nodes.values()) {
+    const possible = moves.from(node.state);
+    const violation = violationIn(node.state, possible, options);
+    if (violation !== undefined) return { ...progress(), isComplete: false, violation, at: node };
+    if (isAtRest(possible)) resting.add(node);
+    if (!isComplete) continue;
+    ({ depth } = node);
+    for (const child of await childrenOf(node, possible, moves)) {
+      transitions++;
+      const key = keyOf(child.state);
+      const target = nodes.get(key) ?? child;
+      if (!child.move.isOptional) target.sources.push(node);
+      if (target !== child) continue;
+      if (nodes.size >= statesMax) isComplete = false;
+      else if (nodes.set(key, child).size % PROGRESS_EVERY_STATES === 0) {
+        onProgress(progress());
+        // Cached steps never wait, so let the test runner's timeout and output have a turn.
+        await settle(1);
+      }
+    }
+  }
+  if (!isComplete || !options.atRest) return { ...progress(), isComplete };
+  for (const node of resting) for (const source of node.sources) resting.add(source);
+  const at = nodes.values().find((node) => !resting.has(node));
+  return { ...progress(), isComplete, ...(at && { violation: LIVELOCK, at }) };
+}

@@ -1,0 +1,272 @@
+/** Defines the state of a whole tree and its environment, and the moves that lead from one to the next. */
+import { restartOf, resumeOf } from '../../../supervisor/child-spec.ts';
+import type { ActorState, ActorSteps, Cause } from './actor-steps.ts';
+import type { ExploredState, ExploreOptions } from './explore.types.ts';
+import type { Arrival, Outside, WorldState } from './outside.ts';
+import { canFire } from './timer-bounds.ts';
+import type { TreeActors } from './tree-actors.ts';
+
+/** A committed message between two actors. */
+export interface Letter {
+  readonly from: string;
+  readonly to: string;
+  readonly json: string;
+}
+
+/** A running promise. It first takes effect outside, and its result reaches the actor later. */
+interface Call {
+  readonly path: string;
+  /** Undefined if the actor has stopped waiting. The call may still take effect. */
+  readonly id: string | undefined;
+  readonly name: string;
+  readonly input: string;
+  readonly result?: string;
+}
+
+/** The fields are replaced, never changed in place, so that states share them. */
+export interface TreeState<World> {
+  actors: Readonly<Record<string, ActorState>>;
+  /** Oldest first. Only messages with the same sender and recipient keep their order. */
+  letters: readonly Letter[];
+  calls: readonly Call[];
+  arrivals: readonly Arrival<World>[];
+  /** The recipients and IDs of the outside events that were applied. */
+  applied: readonly string[];
+  world: WorldState<World>;
+  /** What remains of each limit in the options. */
+  crashes: number;
+  duplicates: number;
+  earlyTimers: number;
+  /** Describes the error that an actor threw. */
+  error?: string;
+}
+
+/** A move is optional if a run can end without it, as is true of every fault. */
+export type Move<World> = { readonly path: string; readonly isOptional?: boolean | undefined } & (
+  | { readonly type: 'arrive'; readonly arrival: Arrival<World>; readonly isRepeated?: true }
+  | { readonly type: 'deliver'; readonly letter: Letter }
+  | { readonly type: 'call'; readonly call: Call; readonly outcome: string }
+  | { readonly type: 'return'; readonly call: Call }
+  | { readonly type: 'timer'; readonly index: number; readonly name: string }
+  | { readonly type: 'crash' | 'restart' }
+) & {
+    /** The process crashes after the step's commit, when this many of its actions have run. */
+    readonly actionsRun?: number;
+  };
+
+/** What an actor did during a move, for the sequence diagram. */
+export type Remark = { readonly path: string } & (
+  | { readonly type: 'state'; readonly state: ActorState }
+  | { readonly type: 'action' | 'lost action'; readonly name: string }
+  | { readonly type: 'crash' | 'dead letter' | 'duplicate' }
+);
+
+interface Step<World> {
+  readonly state: TreeState<World>;
+  readonly remarks: Remark[];
+}
+
+const without = <Item>(list: readonly Item[], item: Item): Item[] =>
+  list.toSpliced(list.indexOf(item), 1);
+
+export const viewOf = <World>({ world, actors }: TreeState<World>): ExploredState<World> => ({
+  world: world.value,
+  actors: Object.fromEntries(Object.entries(actors).map(([path, one]) => [path, one.snapshot])),
+});
+
+export class Moves<World> {
+  readonly #actors: TreeActors;
+  readonly #outside: Outside<World>;
+  readonly #unmodelled: Set<string>;
+
+  constructor(actors: TreeActors, outside: Outside<World>, unmodelled: Set<string>) {
+    this.#actors = actors;
+    this.#outside = outside;
+    this.#unmodelled = unmodelled;
+  }
+
+  async initial(options: ExploreOptions<World>): Promise<Step<World>> {
+    const { crashes = 1, duplicates = 1, earlyTimers = Infinity } = options;
+    const { world, arrivals } = this.#outside;
+    const empty = { actors: {}, letters: [], calls: [], applied: [] };
+    const state = { ...empty, world, arrivals, crashes, duplicates, earlyTimers };
+    const step = { state, remarks: [] };
+    for (const path of this.#actors.fixed) await this.#run(step, path, { type: 'start' });
+    return step;
+  }
+
+  /** Lists everything that can happen next, except the crashes that lose actions. */
+  from(state: TreeState<World>): Move<World>[] {
+    const moves: Move<World>[] = [];
+    for (const arrival of state.arrivals) {
+      if (arrival.when?.(viewOf(state)) === false) continue;
+      const { to: path, isOptional, id } = arrival;
+      moves.push({ type: 'arrive', path, arrival, isOptional });
+      if (state.duplicates > 0 && id === undefined)
+        moves.push({ type: 'arrive', path, arrival, isOptional: true, isRepeated: true });
+    }
+    for (const letter of state.letters)
+      if (letter === state.letters.find(({ from, to }) => from === letter.from && to === letter.to))
+        moves.push({ type: 'deliver', path: letter.to, letter });
+    for (const call of state.calls) {
+      const { path, id, name, result } = call;
+      if (result !== undefined) moves.push({ type: 'return', path, call });
+      else
+        for (const outcome of this.#outside.outcomesOf(name))
+          moves.push({ type: 'call', path, call, outcome, isOptional: id === undefined });
+    }
+    const isEarly = state.earlyTimers < Infinity && isBusy(state);
+    for (const [path, { timers, bounds, snapshot }] of Object.entries(state.actors)) {
+      const { child, handlesResume } = this.#stepsOf(path);
+      if (snapshot.status === 'done') {
+        // A permanent keyed actor starts again with its next event instead.
+        if (restartOf(child) === 'permanent' && this.#actors.fixed.includes(path))
+          moves.push({ type: 'restart', path });
+        continue;
+      }
+      for (const [index, name] of timers.entries())
+        if (canFire(bounds, index) && (!isEarly || state.earlyTimers > 0))
+          moves.push({ type: 'timer', path, index, name, isOptional: isEarly });
+      const isWaiting = state.calls.some((call) => call.path === path && call.id !== undefined);
+      if (state.crashes > 0 && (isWaiting || handlesResume || !resumeOf(child)))
+        moves.push({ type: 'crash', path, isOptional: true });
+    }
+    return moves;
+  }
+
+  /** Returns the variants of a move in which a crash loses some of the actions that it ran. */
+  losingActions(move: Move<World>, { state, remarks }: Step<World>): Move<World>[] {
+    if (state.crashes === 0 || move.actionsRun !== undefined) return [];
+    return remarks
+      .filter(({ type }) => type === 'action')
+      .map((_, actionsRun) => ({ ...move, actionsRun, isOptional: true }));
+  }
+
+  async take(from: TreeState<World>, move: Move<World>): Promise<Step<World>> {
+    const state = { ...from };
+    const step: Step<World> = { state, remarks: [] };
+    const { path, actionsRun } = move;
+    const run = (cause: Cause) => this.#run(step, path, cause, actionsRun);
+    switch (move.type) {
+      case 'arrive': {
+        const { json, id } = move.arrival;
+        if (move.isRepeated) state.duplicates--;
+        else state.arrivals = without(state.arrivals, move.arrival);
+        if (id !== undefined && state.applied.includes(`${path} ${id}`)) {
+          step.remarks.push({ type: 'duplicate', path });
+          break;
+        }
+        if (id !== undefined) state.applied = [...state.applied, `${path} ${id}`];
+        await this.#deliver(step, move, json);
+        break;
+      }
+      case 'deliver':
+        state.letters = without(state.letters, move.letter);
+        await this.#deliver(step, move, move.letter.json);
+        break;
+      case 'call': {
+        const { call, outcome } = move;
+        const result = this.#react(state, call.name, call.input, outcome);
+        const returning = call.id === undefined ? [] : [{ ...call, result }];
+        state.calls = [...without(state.calls, call), ...returning];
+        break;
+      }
+      case 'return':
+        state.calls = without(state.calls, move.call);
+        await run({ type: 'result', id: move.call.id ?? '', json: move.call.result ?? '' });
+        break;
+      case 'timer':
+        if (isBusy(from)) state.earlyTimers--;
+        await run({ type: 'timer', index: move.index });
+        break;
+      case 'restart':
+        await run({ type: 'start' });
+        break;
+      case 'crash':
+        await this.#crash(step, path, actionsRun);
+        break;
+    }
+    if (actionsRun !== undefined) await this.#crash(step, path);
+    return step;
+  }
+
+  #stepsOf(path: string): ActorSteps {
+    return this.#actors.at(path) as ActorSteps;
+  }
+
+  async #deliver(step: Step<World>, { path, actionsRun }: Move<World>, json: string) {
+    const steps = this.#actors.at(path);
+    const status = step.state.actors[path]?.snapshot.status;
+    if (!steps)
+      this.#unmodelled.add(`Messages to ${path} are dropped: it is not a modelled actor.`);
+    if (!steps || (status === 'done' && restartOf(steps.child) !== 'permanent')) {
+      step.remarks.push({ type: 'dead letter', path });
+      return;
+    }
+    if (status !== 'active') await this.#run(step, path, { type: 'start' }, actionsRun);
+    if (step.state.actors[path]?.snapshot.status === 'active')
+      await this.#run(step, path, { type: 'event', json }, actionsRun);
+  }
+
+  async #crash(step: Step<World>, path: string, actionsRun?: number): Promise<void> {
+    step.state.crashes--;
+    step.remarks.push({ type: 'crash', path });
+    if (step.state.actors[path]?.snapshot.status !== 'active') return;
+    const type = resumeOf(this.#stepsOf(path).child) ? 'resume' : 'start';
+    await this.#run(step, path, { type }, actionsRun);
+  }
+
+  /** Takes one step of an actor, and applies its effects. */
+  async #run({ state, remarks }: Step<World>, path: string, cause: Cause, actionsRun = Infinity) {
+    const before = cause.type === 'start' ? undefined : state.actors[path];
+    const taken = await this.#stepsOf(path).take(before, cause);
+    const { next, letters, started, awaited, actions, crash } = taken;
+    if (crash !== undefined) {
+      state.error ??= `${path} throws: ${crash}`;
+      return;
+    }
+    state.actors = { ...state.actors, [path]: next };
+    remarks.push({ type: 'state', path, state: next });
+    const sent = letters.map(({ path: to, event: json }) => ({ from: path, to, json }));
+    if (sent.length > 0) state.letters = [...state.letters, ...sent];
+    const isAwaited = ({ id = '' }: Call): boolean =>
+      awaited.includes(id) && !started.some((one) => one.id === id);
+    for (const call of state.calls)
+      if (call.path === path && call.id !== undefined && !isAwaited(call))
+        state.calls = abandoned(state.calls, call);
+    for (const call of started.map((one) => ({ path, ...one }))) {
+      state.calls = [...state.calls, call];
+      if (!awaited.includes(call.id)) state.calls = abandoned(state.calls, call);
+    }
+    for (const { name, params } of actions)
+      if (!this.#outside.hasAction(name))
+        this.#unmodelled.add(`The action ${name} has no stand-in, so it is not run.`);
+      else if (remarks.filter(({ type }) => type === 'action').length >= actionsRun)
+        remarks.push({ type: 'lost action', path, name });
+      else {
+        remarks.push({ type: 'action', path, name });
+        this.#react(state, name, params);
+      }
+  }
+
+  #react(state: TreeState<World>, name: string, input: string, outcome?: string): string {
+    const { world, result, sent } = this.#outside.react(state.world, name, input, outcome);
+    state.world = world;
+    if (sent.length > 0) state.arrivals = [...state.arrivals, ...sent];
+    return result;
+  }
+}
+
+const isBusy = <World>({ letters, calls, arrivals }: TreeState<World>): boolean =>
+  letters.length > 0 ||
+  calls.some(({ id }) => id !== undefined) ||
+  arrivals.some(({ when, isOptional }) => !when && !isOptional);
+
+/** Equal abandoned calls count as one, so that a retry loop has a finite number of states. */
+function abandoned(calls: readonly Call[], call: Call): Call[] {
+  const rest = without(calls, call);
+  const isEqual = ({ id, path, name, input }: Call): boolean =>
+    id === undefined && path === call.path && name === call.name && input === call.input;
+  const isSettled = call.result !== undefined;
+  return isSettled || rest.some(isEqual) ? rest : [...rest, { ...call, id: undefined }];
+}

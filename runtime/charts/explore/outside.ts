@@ -1,0 +1,108 @@
+/** Runs the user's stand-ins for the world outside the tree, and caches their results. */
+import { fromPlainJson, toPlainJson } from '../../../supervisor/durable/plain-json.ts';
+import { chartError } from '../errors.ts';
+import type { ExploreOptions, OutsideEvent, SendFromOutside, StandIn } from './explore.types.ts';
+
+/** A state of the world. Equal states are the same object. */
+export interface WorldState<World> {
+  readonly json: string;
+  readonly value: World;
+}
+
+/** An outside event that has not arrived yet. `json` is the event, and `key` identifies all of it. */
+export interface Arrival<World> extends OutsideEvent<World> {
+  readonly json: string;
+  readonly key: string;
+}
+
+interface Reaction<World> {
+  readonly world: WorldState<World>;
+  /** The JSON of `{ output }` or `{ error }`. */
+  readonly result: string;
+  readonly sent: readonly Arrival<World>[];
+}
+
+function jsonOf(subject: string, value: unknown): string {
+  try {
+    return toPlainJson('', value, new Set());
+  } catch (cause) {
+    throw chartError('MESH_ERR_CHART_EXPLORE', `${subject} is not plain data.`, { cause });
+  }
+}
+
+export class Outside<World> {
+  readonly world: WorldState<World>;
+  readonly arrivals: readonly Arrival<World>[];
+  readonly #options: ExploreOptions<World>;
+  readonly #isActor: (path: string) => boolean;
+  readonly #worlds = new Map<string, WorldState<World>>();
+  readonly #reactions = new Map<WorldState<World>, Map<string, Reaction<World>>>();
+
+  constructor(options: ExploreOptions<World>, isActor: (path: string) => boolean) {
+    this.#options = options;
+    this.#isActor = isActor;
+    this.world = this.#worldOf(options.world ?? {});
+    this.arrivals = (options.events ?? []).map((one, at) => this.#arrivalOf(one, one.when && at));
+  }
+
+  /** Throws MESH_ERR_CHART_EXPLORE if the promise has no outcomes. */
+  outcomesOf(name: string): string[] {
+    const outcomes = Object.keys(this.#options.effects?.[name] ?? {});
+    if (outcomes.length > 0) return outcomes;
+    throw chartError(
+      'MESH_ERR_CHART_EXPLORE',
+      `The promise ${name} has no outcomes. Add them as in \`effects: { ${name}: { succeeds: () => {} } }\`.`,
+    );
+  }
+
+  hasAction(name: string): boolean {
+    return this.#options.actions?.[name] !== undefined;
+  }
+
+  /** Runs an outcome of the promise `name`, or the action `name` if there is no outcome. */
+  react(from: WorldState<World>, name: string, input: string, outcome?: string): Reaction<World> {
+    let known = this.#reactions.get(from);
+    if (!known) this.#reactions.set(from, (known = new Map()));
+    const key = `${name} ${outcome} ${input}`;
+    const cached = known.get(key);
+    if (cached) return cached;
+    const { actions, effects } = this.#options;
+    const standIn = (outcome ? effects?.[name]?.[outcome] : actions?.[name]) as StandIn<World>;
+    const world = fromPlainJson(from.json) as World;
+    const events: OutsideEvent<World>[] = [];
+    const send: SendFromOutside = (to, event, options) => events.push({ ...options, to, event });
+    let result: object;
+    try {
+      result = { output: standIn(world, (fromPlainJson(input) as { value: unknown }).value, send) };
+    } catch (error) {
+      if (outcome === undefined) throw error;
+      result = { error };
+    }
+    const reaction = {
+      world: this.#worldOf(world),
+      result: jsonOf(`The result of the stand-in for ${name}`, result),
+      sent: events.map((one) => this.#arrivalOf(one)),
+    };
+    known.set(key, reaction);
+    return reaction;
+  }
+
+  #worldOf(value: unknown): WorldState<World> {
+    const json = jsonOf('The world', value);
+    let world = this.#worlds.get(json);
+    if (!world) this.#worlds.set(json, (world = { json, value: fromPlainJson(json) as World }));
+    return world;
+  }
+
+  /** `condition` tells apart events that differ only in their `when`. */
+  #arrivalOf(one: OutsideEvent<World>, condition?: number): Arrival<World> {
+    const { to, event, id, isOptional } = one;
+    if (!this.#isActor(to))
+      throw chartError(
+        'MESH_ERR_CHART_EXPLORE',
+        `The event ${event.type} is addressed to ${to}, but the tree has no machine at that path.`,
+      );
+    const json = jsonOf(`The event ${event.type}`, event);
+    return { ...one, json, key: JSON.stringify([to, id, isOptional, condition]) + json };
+  }
+}

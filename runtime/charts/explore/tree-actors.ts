@@ -1,0 +1,56 @@
+/** Finds the machines of a supervisor spec that the search can model, by path. */
+import {
+  isSupervisorSpec,
+  type AnyChildSpec,
+  type ChildSpec,
+  type SupervisorSpec,
+} from '../../../supervisor/child-spec.ts';
+import { kindAt } from '../../../supervisor/cluster/kind.ts';
+import { isMachine } from '../../../supervisor/xstate/xstate-shape.ts';
+import { ActorSteps } from './actor-steps.ts';
+
+export class TreeActors {
+  /** The paths of the actors that start with the tree, in start order. */
+  readonly fixed: string[] = [];
+  readonly #byPath = new Map<string, ActorSteps>();
+  readonly #kinds: { readonly path: string; readonly template: ChildSpec }[] = [];
+  readonly #unmodelled: Set<string>;
+
+  constructor(spec: SupervisorSpec, unmodelled: Set<string>) {
+    this.#unmodelled = unmodelled;
+    this.#add(spec, spec.id);
+  }
+
+  #add(spec: AnyChildSpec, path: string): void {
+    const skip = (text: string): void => void this.#unmodelled.add(text);
+    if (!isSupervisorSpec(spec)) {
+      if (!isMachine(spec.logic)) return skip(`${path} is not a local machine, so it is not run.`);
+      if (typeof spec.resume === 'object' && spec.resume.beginAnew)
+        skip(`${path} resumes from its snapshot, and not through beginAnew.`);
+      this.fixed.push(path);
+      this.#byPath.set(path, new ActorSteps(path, spec, this.#unmodelled));
+      return;
+    }
+    const { strategy = 'one_for_one', keyed, children = [] } = spec;
+    const template = children[0] as ChildSpec;
+    if (strategy !== 'simple_one_for_one') {
+      if (strategy !== 'one_for_one')
+        skip(`The ${strategy} strategy of ${path} is ignored: its children crash one at a time.`);
+      for (const child of children) this.#add(child, `${path}/${child.id}`);
+    } else if (keyed && isMachine(template.logic)) this.#kinds.push({ path, template });
+    else skip(`The children of ${path} are not keyed machines, so none is started.`);
+  }
+
+  /** Returns undefined if no modelled actor can have this path. */
+  at(path: string): ActorSteps | undefined {
+    let steps = this.#byPath.get(path);
+    const kind = steps ? undefined : kindAt(this.#kinds, path);
+    if (kind)
+      this.#byPath.set(path, (steps = new ActorSteps(path, kind.template, this.#unmodelled)));
+    return steps;
+  }
+
+  async checkDeterminism(): Promise<void> {
+    for (const steps of this.#byPath.values()) await steps.checkDeterminism();
+  }
+}
