@@ -38,7 +38,8 @@ export async function sendMeta(
   } catch (error) {
     posted = { type: 'lost', code: relayCodeOf(error) };
   }
-  if (posted.type !== 'posted')
+  // A post is also aborted when its response has already arrived.
+  if (posted.type !== 'posted' && !signal.aborted)
     report?.({ type: 'unsent', peer: recipientId, message, code: posted.code });
   return posted;
 }

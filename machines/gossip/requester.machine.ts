@@ -209,6 +209,28 @@ const unlessRefused = <Next extends string>(next: Next) =>
     { target: next, actions: { type: 'assignPosted', params: posted } },
   ] as const;
 
+const received = <Event>({ event }: { readonly event: Event }): Event => event;
+
+// A response can overtake the relay's confirmation of its request, so it is accepted while posting.
+const ON_AVAILABLE = [
+  {
+    guard: { type: 'isAbsurd', params: received },
+    target: 'closing',
+    actions: 'assignMisbehaviour',
+  },
+  {
+    guard: { type: 'isAnswer', params: received },
+    target: 'deduplicating',
+    actions: { type: 'assignPage', params: received },
+  },
+] as const;
+
+const ON_DELIVERY = {
+  guard: { type: 'isDelivery', params: received },
+  target: 'verifying',
+  actions: { type: 'assignDelivery', params: received },
+} as const;
+
 export const requesterMachine = setup({
   types: {} as {
     input: RequesterInput;
@@ -353,23 +375,13 @@ export const requesterMachine = setup({
         }),
         onDone: unlessRefused('awaitingAvailable'),
       },
+      on: { 'available.received': ON_AVAILABLE },
       after: { STEP_TIMEOUT_MS: 'awaitingAvailable' },
     },
     awaitingAvailable: {
       on: {
         'relay.reached': { guard: 'canResend', target: 'opening' },
-        'available.received': [
-          {
-            guard: { type: 'isAbsurd', params: ({ event }) => event },
-            target: 'closing',
-            actions: 'assignMisbehaviour',
-          },
-          {
-            guard: { type: 'isAnswer', params: ({ event }) => event },
-            target: 'deduplicating',
-            actions: { type: 'assignPage', params: ({ event }) => event },
-          },
-        ],
+        'available.received': ON_AVAILABLE,
       },
       after: {
         ANSWER_TIMEOUT_MS: [{ guard: 'canAskAgain', target: 'opening' }, ...UNANSWERED],
@@ -417,16 +429,13 @@ export const requesterMachine = setup({
         }),
         onDone: unlessRefused('awaitingDelivery'),
       },
+      on: { 'delivery.received': ON_DELIVERY },
       after: { STEP_TIMEOUT_MS: 'awaitingDelivery' },
     },
     awaitingDelivery: {
       on: {
         'relay.reached': { guard: 'canResend', target: 'requesting' },
-        'delivery.received': {
-          guard: { type: 'isDelivery', params: ({ event }) => event },
-          target: 'verifying',
-          actions: { type: 'assignDelivery', params: ({ event }) => event },
-        },
+        'delivery.received': ON_DELIVERY,
       },
       after: {
         ANSWER_TIMEOUT_MS: [{ guard: 'canAskAgain', target: 'requesting' }, ...UNANSWERED],

@@ -43,14 +43,14 @@ machineSuite(requesterMachine, {
     'accepts exactly the page that answers its latest question': iff(
       (s) => s.on === 'available.received' && s.to !== s.from,
       (s) =>
-        s.was('awaitingAvailable') &&
+        (s.was('opening') || s.was('awaitingAvailable')) &&
         s.on === 'available.received' &&
         has(s.event.answer, { session_id: SESSION, answers: s.last('askAvailable').cursor }),
     ),
     'accepts exactly the delivery that answers its latest request': iff(
       (s) => s.did('verifyDelivery'),
       (s) =>
-        s.was('awaitingDelivery') &&
+        (s.was('requesting') || s.was('awaitingDelivery')) &&
         s.on === 'delivery.received' &&
         s.event.answer.cursor === s.last('askMessages').cursor,
     ),
