@@ -11,7 +11,7 @@ import { asCoded } from '../../deploy/errors.ts';
 import type { Output } from '../output/output.ts';
 import { Channel } from './channel.ts';
 import { answerSchema, helloSchema, type Answer } from './messages.ts';
-import { meshCommand, startSsh, type SshRun } from './ssh.ts';
+import { meshCommand, outputOf, startSsh, type SshRun } from './ssh.ts';
 import { offerSchema, receiveFile, sendFile, type Offer } from './transfer.ts';
 
 /** Matches the temporary path of a file on the server while it is being verified. */
@@ -161,10 +161,9 @@ export class RemoteFiles implements AsyncDisposable {
 const ended = () => cliError('MESH_ERR_CLI_TRANSFER', 'The server closed the connection.');
 
 async function olderError(host: string) {
-  const run = await startSsh(host, meshCommand(['--version']), { stdio: ['ignore', 'pipe'] });
-  const { text } = await import('node:stream/consumers');
-  const version = run.child.stdout === null ? '' : (await text(run.child.stdout)).trim();
-  await run.ended;
+  const { output, speak } = await outputOf(host, meshCommand(['--version']));
+  speak();
+  const version = output.trim().split('\n').at(-1);
   return cliError(
     'MESH_ERR_CLI_HOST',
     `${host} has mesh ${version || 'of an unknown version'}, which cannot receive files from the local version, ${VERSION}.`,

@@ -4,6 +4,8 @@
  */
 import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
+import type { Readable } from 'node:stream';
+import { pipeline } from 'node:stream/promises';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { cliError } from '../errors.ts';
 import { EXIT, type ExitCode } from '../exit-code.ts';
@@ -12,7 +14,8 @@ import { readStdin } from '../stdin.ts';
 import { type CommandLine, parseCommandLine } from './command-line.ts';
 import { type ThereOptions } from './named-files.ts';
 import { type Target } from './host.ts';
-import { meshCommand, startSsh } from './ssh.ts';
+import { afterMark } from './login-shell.ts';
+import { loginShellOf, meshCommand, startSsh } from './ssh.ts';
 import { forgetUnderWay, noteUnderWay, reportEnds } from './under-way.ts';
 
 /**
@@ -141,25 +144,43 @@ async function runThere(
   const { rewrite, input } = options;
   const stdin = input === undefined ? options.stdin : 'pipe';
   const isOwn = rewrite === undefined && stdin === undefined;
+  const isTerminal = options.isTerminal ?? (isOwn && hasTerminal());
+  // A greeting would corrupt output that a program reads, such as JSON or a database dump.
+  const isData = !process.stdout.isTTY && (args.includes('--json') || args.includes('exec'));
+  const skipsGreeting = isData && !isTerminal && (await loginShellOf(host)).greets;
   const signals = onSignals();
   try {
     const { child, ended } = await startSsh(host, meshCommand(args), {
-      isTerminal: options.isTerminal ?? (isOwn && hasTerminal()),
-      stdio: [stdin ?? 'inherit', rewrite ? 'pipe' : 'inherit'],
+      isTerminal,
+      skipsGreeting,
+      stdio: [stdin ?? 'inherit', rewrite || skipsGreeting ? 'pipe' : 'inherit'],
       ...(rewrite && { rewrite }),
     });
     // A command that exits before reading its input reports its own error.
     child.stdin?.on('error', () => undefined).end(input);
-    child.stdout?.on('data', (text: Buffer) =>
-      process.stdout.write(rewrite?.(text.toString()) ?? text),
-    );
+    const copied = child.stdout && copyOutput(child.stdout, skipsGreeting, rewrite);
     signals.signal.addEventListener('abort', () => child.kill(), { once: true });
     const status = await ended.catch((error: unknown) => {
       if (signals.signal.aborted) return EXIT.ok;
       throw error;
     });
+    await Promise.race([copied, signals.first]);
     return signals.signal.aborted ? signals.exitCode() : (status as ExitCode);
   } finally {
     signals.release();
   }
+}
+
+/** Copies a remote command's stdout to ours, at the pace of our reader. Never rejects. */
+async function copyOutput(
+  from: Readable,
+  skipsGreeting: boolean,
+  rewrite: ThereOptions['rewrite'],
+): Promise<void> {
+  async function* edited(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer | string> {
+    for await (const bytes of skipsGreeting ? afterMark(chunks) : chunks)
+      yield rewrite?.(bytes.toString()) ?? bytes;
+  }
+  // The reader may exit early, as `head` does. ssh then ends the command.
+  await pipeline(from, edited, process.stdout, { end: false }).catch(() => undefined);
 }

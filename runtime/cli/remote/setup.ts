@@ -2,7 +2,6 @@
  * `mesh --host USER@SERVER setup`: installs this release on a server and starts it. It is safe to
  * rerun, even after an interruption.
  */
-import { execFile } from 'node:child_process';
 import { createReadStream, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -11,7 +10,6 @@ import { createInterface } from 'node:readline';
 import { Transform } from 'node:stream';
 import { text as textOf } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
-import { promisify } from 'node:util';
 import { VERSION } from '../../system/version.ts';
 import type { Invocation, Run } from '../command.ts';
 import { cliError } from '../errors.ts';
@@ -31,7 +29,7 @@ import {
 } from './setup-plan.ts';
 import { checkFlags, type SettingValue } from './setup-settings.ts';
 import { PINNED_NPM, isFromDistribution, toolsIn, type Tool } from './setup-tools.ts';
-import { startSsh, type SshOptions } from './ssh.ts';
+import { sshSettings, startSsh, type SshOptions } from './ssh.ts';
 
 /** The upload directory, relative to the login user's home directory. */
 const INBOX = '.cache/mycelium-mesh';
@@ -249,10 +247,8 @@ async function sendRelease(
 }
 
 /** The address that ssh resolves the host to. */
-async function addressOf(host: string): Promise<string> {
-  const { stdout } = await promisify(execFile)('ssh', ['-G', '--', host]);
-  return /^hostname (.*)$/m.exec(stdout)?.[1] ?? host;
-}
+const addressOf = async (host: string): Promise<string> =>
+  (await sshSettings(host)).get('hostname') ?? host;
 
 const isOpen = (host: string, port: number): Promise<boolean> =>
   new Promise((resolve) => {

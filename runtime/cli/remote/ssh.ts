@@ -2,12 +2,14 @@
  * Runs OpenSSH's `ssh` as a child process, shares one connection between commands, and turns its
  * failures into short errors.
  */
-import { spawn, type ChildProcess, type StdioOptions } from 'node:child_process';
+import { execFile, spawn, type ChildProcess, type StdioOptions } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, lstatSync, mkdirSync, readFileSync } from 'node:fs';
 import { homedir, tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { promisify } from 'node:util';
 import { withTimeout } from '../../../machines/kernel/clock.ts';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { systemClock } from '../../system/clock.system.ts';
@@ -15,11 +17,27 @@ import { writeFileAtomic } from '../../system/durable.ts';
 import { programOnPath } from '../../workload/process/program.ts';
 import { cliError } from '../errors.ts';
 import { quoted } from '../output/format.ts';
+import {
+  SHELL_PROBE,
+  dependsOnShell,
+  forAnyShell,
+  loginShellIn,
+  withMark,
+  type LoginShell,
+} from './login-shell.ts';
 
 /** The exit code of ssh(1) for its own failures. */
 const SSH_FAILED = 255;
 /** The exit code of a shell for "command not found". */
 const NOT_FOUND = 127;
+/** Matches the last line that ssh prints when it cannot connect or loses its connection. */
+const SSH_MESSAGE =
+  /^(?:ssh: |kex_|client_loop: |Host key |Timeout, server |Connection (?:to|closed by|reset by) |(?:Received disconnect|Disconnected) from )|Permission denied \(|bad configuration options/;
+/** Matches the commands that exit with the code of an app's program. */
+const PASSES_EXIT_CODE = /^mesh (?:.* )?'(?:exec|job)'/s;
+const PORT_MAX = 65_535;
+/** The timeout of ssh commands that open no connection. */
+const LOCAL_MS = 10_000;
 /** How long to wait for remaining stderr output after ssh exits. */
 const LAST_WORDS_MS = 200;
 /** How much of ssh's stderr is kept to find the cause of a failure. */
@@ -120,7 +138,9 @@ export interface SshOptions {
   readonly isSilent?: boolean;
   /** Rewrites the remote command's stderr, for example to replace remote paths with local ones. */
   readonly rewrite?: (text: string) => string;
-  /** Additional ssh options, such as `-L`. */
+  /** Whether the command marks the start of its stdout; see `afterMark`. Default false. */
+  readonly skipsGreeting?: boolean;
+  /** Additional ssh options, such as `-N`. */
   readonly options?: readonly string[];
 }
 
@@ -134,27 +154,133 @@ export interface SshRun {
   speak(): void;
 }
 
-/**
- * Pass a null `command` to run nothing, as for a tunnel. Throws MESH_ERR_CLI_HOST if `ssh` is not
- * installed.
- */
-export async function startSsh(
-  host: string,
-  command: string | null,
-  { stdio = ['inherit', 'inherit'], isTerminal, isSilent, rewrite, options = [] }: SshOptions = {},
-): Promise<SshRun> {
+/** Splits `USER@SERVER:PORT`, which ssh itself does not accept. Throws MESH_ERR_CLI_USAGE. */
+export function destinationOf(host: string): { readonly to: string; readonly port?: string } {
+  const found = /^(?<user>[^:]*@)?(?:\[(?<v6>.+)\]|(?<name>[^:@]+))(?::(?<port>[^:/]*))?$/.exec(
+    host,
+  );
+  if (found === null) return { to: host };
+  const { user = '', v6, name, port } = found.groups ?? {};
+  const to = `${user}${v6 ?? name}`;
+  if (port === undefined) return { to };
+  if (/^[1-9]\d*$/.test(port) && Number(port) <= PORT_MAX) return { to, port };
+  throw cliError(
+    'MESH_ERR_CLI_USAGE',
+    `The port in ${host} must be a number from 1 to ${PORT_MAX}.`,
+  );
+}
+
+/** Builds an ssh invocation. Throws MESH_ERR_CLI_HOST if `ssh` is not installed. */
+function sshLine(host: string, options: readonly string[]) {
   const ssh = programOnPath('ssh');
   if (ssh === null)
     throw cliError('MESH_ERR_CLI_HOST', 'The `ssh` program was not found.', {
       hint: 'Install the OpenSSH client, for example with `apt install openssh-client`.',
     });
+  const { to, port } = destinationOf(host);
+  const args = [...options, ...(port === undefined ? [] : ['-p', port]), '--', to];
+  return { ssh, args, env: { ...process.env, MESH_TO: hash('sha256', host).slice(0, 8) } };
+}
+
+/** Runs an ssh command that opens no connection, such as `-G` or `-O`. Returns null if it fails. */
+export async function askSsh(host: string, options: readonly string[]): Promise<string | null> {
+  const { ssh, args, env } = sshLine(host, options);
+  return promisify(execFile)(ssh, args, { env, timeout: LOCAL_MS }).then(
+    ({ stdout }) => stdout,
+    () => null,
+  );
+}
+
+const settingsByHost = new Map<string, ReadonlyMap<string, string>>();
+
+/** Returns ssh's effective settings for a host, by their lowercase names. */
+export async function sshSettings(host: string): Promise<ReadonlyMap<string, string>> {
+  const known = settingsByHost.get(host);
+  if (known !== undefined) return known;
+  // If the configuration is invalid, the connection attempt reports that.
+  const lines = (await askSsh(host, [...(await sharedConnection()), '-G'])) ?? '';
+  const pairs = lines
+    .matchAll(/^(\S+) (.*)$/gm)
+    .map(([, key = '', value = '']) => [key, value] as const);
+  const settings = new Map(pairs);
+  settingsByHost.set(host, settings);
+  return settings;
+}
+
+/**
+ * Settings for interactive logins that would break a command. scp overrides them too. They are
+ * passed only if ssh lists them, because older versions reject some of the names.
+ */
+const OVERRIDES = {
+  clearallforwardings: 'yes',
+  forkafterauthentication: 'no',
+  permitlocalcommand: 'no',
+  remotecommand: 'none',
+  sessiontype: 'default',
+  stdinnull: 'no',
+};
+
+const shells = new Map<string, LoginShell>();
+
+/** Asks the server about its login shell. Throws MESH_ERR_CLI_HOST. */
+export async function loginShellOf(host: string): Promise<LoginShell> {
+  const shell = shells.get(host) ?? loginShellIn((await outputOf(host, SHELL_PROBE)).output);
+  shells.set(host, shell);
+  return shell;
+}
+
+/** Runs a remote command without input, and holds back its stderr. Throws MESH_ERR_CLI_HOST. */
+export async function outputOf(host: string, command: string) {
+  const run = await startSsh(host, command, { stdio: ['ignore', 'pipe'], isSilent: true });
+  const output = run.child.stdout === null ? '' : await text(run.child.stdout);
+  return { output, status: await run.ended, speak: () => run.speak() };
+}
+
+/** Whether exit code 255 came from the remote command rather than from ssh. */
+async function isStillConnected(host: string, stderr: string): Promise<boolean> {
+  const settings = await sshSettings(host);
+  const isShared =
+    settings.has('controlpath') &&
+    settings.get('controlmaster') !== 'false' &&
+    settings.get('controlpersist') !== 'no';
+  if (!isShared) return !SSH_MESSAGE.test(stderr.trimEnd().split('\n').at(-1) ?? '');
+  return (await askSsh(host, [...(await sharedConnection()), '-O', 'check'])) !== null;
+}
+
+/**
+ * `command` is a POSIX command line, or null to run nothing, as for a tunnel. Throws
+ * MESH_ERR_CLI_HOST if `ssh` is not installed.
+ */
+export async function startSsh(
+  host: string,
+  command: string | null,
+  {
+    stdio = ['inherit', 'inherit'],
+    isTerminal,
+    isSilent,
+    rewrite,
+    skipsGreeting,
+    options = [],
+  }: SshOptions = {},
+): Promise<SshRun> {
+  const settings = await sshSettings(host);
+  const overrides = Object.entries(OVERRIDES).flatMap(([key, value]) =>
+    (settings.get(key) ?? value) === value || (command === null && key === 'sessiontype')
+      ? []
+      : ['-o', `${key}=${value}`],
+  );
   // Without this log level, ssh prints "Connection closed" after every command.
-  const terminal = isTerminal === true ? ['-t', '-o', 'LogLevel=ERROR'] : [];
-  const args = [...(await sharedConnection()), ...terminal, ...options, '--', host];
-  const child = spawn(ssh, command === null ? args : [...args, command], {
-    stdio: [...stdio, 'pipe'] as StdioOptions,
-    env: { ...process.env, MESH_TO: hash('sha256', host).slice(0, 8) },
-  });
+  const terminal = isTerminal === true ? ['-t', '-o', 'LogLevel=ERROR'] : ['-T'];
+  const shared = await sharedConnection();
+  const { ssh, args, env } = sshLine(host, [...shared, ...terminal, ...options, ...overrides]);
+  if (command !== null && skipsGreeting === true) args.push(withMark(command));
+  else if (command !== null)
+    args.push(
+      dependsOnShell(command) && !(await loginShellOf(host)).isPosix
+        ? forAnyShell(command)
+        : command,
+    );
+  const child = spawn(ssh, args, { stdio: [...stdio, 'pipe'] as StdioOptions, env });
   let given = '';
   let isHeld = isSilent === true;
   // This includes the remote command's stderr, unless it has a terminal.
@@ -172,12 +298,17 @@ export async function startSsh(
     if (child.stderr?.readableEnded === false)
       await withTimeout(systemClock, LAST_WORDS_MS, once(child.stderr, 'end'));
     child.stderr?.destroy();
-    if (status === SSH_FAILED) {
+    const isOfApp = PASSES_EXIT_CODE.test(command ?? '');
+    if (status === SSH_FAILED && !(isOfApp && (await isStillConnected(host, given)))) {
       speak();
       throw connectionError(host, given);
     }
-    // A command run by `mesh exec` can also exit with 127, and prints its own error.
-    if (status === NOT_FOUND && command?.includes(` 'exec'`) === false) throw missingError(host);
+    // csh exits with 1 instead of 127.
+    const isMissing =
+      status === NOT_FOUND || (status === 1 && /^mesh: Command not found/m.test(given));
+    // An app's program can exit in the same way. This rejects only if `mesh` is missing.
+    if (isMissing && isOfApp) await outputOf(host, meshCommand(['--version']));
+    else if (isMissing && command?.startsWith('mesh ') === true) throw missingError(host);
     return status ?? 128 + (signal === 'SIGINT' ? 2 : 15);
   })();
   // Callers see the rejection when they await `ended`.
@@ -218,20 +349,22 @@ const REASONS: readonly (readonly [RegExp, string, string])[] = [
   [
     /Connection refused/,
     'the connection was refused',
-    'Start an SSH server, for example with `apt install openssh-server`, or set its port in ~/.ssh/config.',
+    'Start an SSH server, for example with `apt install openssh-server`, or specify its port: USER@SERVER:PORT.',
   ],
   [
     /timed out|No route to host|Network is unreachable/,
     'the server is not responding',
-    'Check that the server is running and that the firewall allows port 22.',
+    'Check that the server is running and that the firewall allows its SSH port.',
   ],
 ];
 
 function connectionError(host: string, given: string): CodedError {
+  const { to, port } = destinationOf(host);
+  const destination = port === undefined ? to : `-p ${port} ${to}`;
   const [, reason, hint] = REASONS.find(([pattern]) => pattern.test(given)) ?? [];
   return cliError(
     'MESH_ERR_CLI_HOST',
     `Could not connect to ${host} over SSH${reason === undefined ? '' : `: ${reason}`}.`,
-    hint === undefined ? {} : { hint: hint.replace('HOST', host) },
+    hint === undefined ? {} : { hint: hint.replace('HOST', destination) },
   );
 }

@@ -3,9 +3,7 @@
  * command runs.
  */
 import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { connect } from 'node:net';
-import { text } from 'node:stream/consumers';
+import { existsSync, mkdtempDisposableSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { programOnPath } from '../../workload/process/program.ts';
@@ -14,7 +12,8 @@ import { EXIT, type ExitCode } from '../exit-code.ts';
 import { freePort } from '../../system/free-port.ts';
 import { onSignals, serviceExitCode } from '../signals.ts';
 import { type CommandLine } from './command-line.ts';
-import { meshCommand, startSsh } from './ssh.ts';
+import { jsonAfterGreeting } from './login-shell.ts';
+import { askSsh, meshCommand, outputOf, startSsh, type SshRun } from './ssh.ts';
 
 const POLL_MS = 50;
 const OPEN_TIMEOUT_MS = 20_000;
@@ -28,13 +27,14 @@ interface Invitation {
 export async function inspectThere(host: string, line: CommandLine): Promise<ExitCode> {
   const { out } = line;
   const command = meshCommand(line.with([], { json: true }));
-  const asked = await startSsh(host, command, { stdio: ['ignore', 'pipe'], isSilent: true });
-  const given = asked.child.stdout === null ? '' : await text(asked.child.stdout);
-  const status = await asked.ended;
-  const invitation = JSON.parse(given || '{}') as Partial<Invitation> & { error?: unknown };
+  const { output, status, speak } = await outputOf(host, command);
+  const isAnswered = status === 0 || output.includes('"error"');
+  const invitation = (isAnswered ? jsonAfterGreeting(output, host) : {}) as Partial<Invitation> & {
+    error?: unknown;
+  };
   if (invitation.error !== undefined) throw CodedError.fromJSON(invitation.error);
   if (invitation.url === undefined) {
-    asked.speak();
+    speak();
     return status as ExitCode;
   }
   const { url, statelyUrl, machines } = invitation as Invitation;
@@ -59,18 +59,18 @@ export async function inspectThere(host: string, line: CommandLine): Promise<Exi
     '-L',
     `127.0.0.1:${port}:127.0.0.1:${there}`,
   ]);
+  // The temporary directory of macOS is too long for a socket path.
+  using folder = mkdtempDisposableSync('/tmp/mesh-tunnel-');
+  const socket = `${folder.path}/ssh`;
   const signals = onSignals();
   const tunnel = await startSsh(host, null, {
     stdio: ['ignore', 'pipe'],
     // Use a dedicated connection, so that the forwarded ports close when it exits.
-    options: ['-N', '-S', 'none', '-o', 'ExitOnForwardFailure=yes', ...forwards],
+    options: ['-N', '-M', '-S', socket, '-o', 'ControlPersist=no'],
   });
   signals.signal.addEventListener('abort', () => tunnel.child.kill(), { once: true });
   try {
-    const isOpen = await Promise.race([
-      Promise.all([...ports.values()].map((port) => opened(Number(port), signals.signal))),
-      tunnel.ended,
-    ]);
+    const isOpen = await Promise.race([forward(host, tunnel, socket, forwards), tunnel.ended]);
     if (typeof isOpen === 'number' && !signals.signal.aborted)
       throw cliError('MESH_ERR_CLI_HOST', `The tunnel to ${host} closed immediately.`);
     const data = {
@@ -97,25 +97,36 @@ export async function inspectThere(host: string, line: CommandLine): Promise<Exi
   }
 }
 
-/** Resolves when the local port accepts connections. */
-async function opened(port: number, signal: AbortSignal): Promise<void> {
-  for (const endMs = performance.now() + OPEN_TIMEOUT_MS; performance.now() < endMs;) {
-    if (signal.aborted) return;
-    const socket = connect(port, '127.0.0.1');
-    try {
-      await once(socket, 'connect');
-      return;
-    } catch {
-      // ssh has not opened the port yet.
-      await pause(POLL_MS);
-    } finally {
-      socket.destroy();
-    }
+/** Waits for the login, which may prompt for a password, and then opens the local ports. */
+async function forward(
+  host: string,
+  { child, ended }: SshRun,
+  socket: string,
+  forwards: readonly string[],
+): Promise<void> {
+  for (
+    const endMs = performance.now() + OPEN_TIMEOUT_MS;
+    !existsSync(socket);
+    await pause(POLL_MS)
+  ) {
+    if (child.exitCode !== null || child.signalCode !== null) return void (await ended);
+    if (performance.now() > endMs)
+      throw cliError(
+        'MESH_ERR_CLI_HOST',
+        `The tunnel did not open within ${OPEN_TIMEOUT_MS / 1_000} s.`,
+      );
   }
-  throw cliError(
-    'MESH_ERR_CLI_HOST',
-    `The tunnel did not open within ${OPEN_TIMEOUT_MS / 1_000} s.`,
-  );
+  // Without a configuration file, the forwards that the user has for this host stay closed.
+  if (
+    (await askSsh(host, ['-F', '/dev/null', '-S', socket, '-O', 'forward', ...forwards])) === null
+  )
+    throw cliError(
+      'MESH_ERR_CLI_HOST',
+      `Could not open the local ports of the tunnel to ${host}.`,
+      {
+        hint: 'Run the command again.',
+      },
+    );
 }
 
 /**

@@ -5,10 +5,10 @@
 import { createHash } from 'node:crypto';
 import { mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { text } from 'node:stream/consumers';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { type Output } from '../output/output.ts';
-import { meshCommand, startSsh, userFolder } from './ssh.ts';
+import { jsonAfterGreeting } from './login-shell.ts';
+import { meshCommand, outputOf, userFolder } from './ssh.ts';
 
 interface UnderWay {
   readonly host: string;
@@ -52,15 +52,13 @@ export async function reportEnds(host: string, out: Output): Promise<void> {
     if (found?.host !== host || isAlive(found.pid)) continue;
     const { app, digest, sinceMs } = found;
     const command = meshCommand(['history', app, '--json']);
-    const { child, ended } = await startSsh(host, command, {
-      stdio: ['ignore', 'pipe'],
-      isSilent: true,
-    });
-    const given = child.stdout === null ? '' : await text(child.stdout);
-    const isKnown = (await ended) === 0;
-    const history = isKnown ? (JSON.parse(given) as readonly Deployment[]) : [];
+    const { output, status } = await outputOf(host, command);
+    // Forget it first, so that an unreadable response cannot fail every later command.
+    forgetUnderWay(found);
+    const history = status === 0 ? (jsonAfterGreeting(output, host) as readonly Deployment[]) : [];
     const last = history.find((one) => one.digest === digest && one.startedAtMs >= sinceMs);
     if (last?.outcome === 'pending') {
+      writeFileSync(path, JSON.stringify(found), { mode: 0o600 });
       out.note(`The earlier deployment of ${app} ${last.version} is still in progress.`);
       continue;
     }
@@ -69,7 +67,6 @@ export async function reportEnds(host: string, out: Output): Promise<void> {
         ? `The last deployment of ${app} had not started when the connection closed.`
         : `The last deployment of ${app} (${last.version}) finished after you disconnected: ${last.outcome}.`,
     );
-    forgetUnderWay(found);
   }
 }
 
