@@ -140,6 +140,7 @@ export function createRolloutLogic({ fabric }: { readonly fabric: Fabric }) {
               type: 'slots.changed',
               assignments: view.assignments,
               reports: view.reports,
+              ...(view.assignments.length === 0 && view.plan.max > 0 && { isUnplaced: true }),
             });
         }),
     ),

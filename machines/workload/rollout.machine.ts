@@ -36,8 +36,8 @@ export interface RolloutContext extends RolloutInput {
   readonly reports: readonly SlotReport[];
   readonly reason: Reason | null;
   /**
-   * The slots have been reported at least once. Before that, an empty list does not mean that there
-   * are no slots.
+   * False until the slots have been reported, and while the plan's instances have no slot. An empty
+   * list then does not mean that there is nothing to wait for.
    */
   readonly isSeen: boolean;
 }
@@ -47,6 +47,8 @@ export type RolloutEvent =
       type: 'slots.changed';
       assignments: readonly Assignment[];
       reports: readonly SlotReport[];
+      /** True if the plan asks for instances, but no agent can run one. */
+      isUnplaced?: boolean;
     }
   | { type: 'deployment.ended'; outcome: Outcome }
   | { type: 'mesh.stop' };
@@ -121,6 +123,11 @@ const SILENT: Reason = {
   message: 'The deployment made no progress for ten minutes.',
 };
 
+const UNPLACED: Reason = {
+  code: 'MESH_ERR_ROLLOUT_TIMEOUT',
+  message: 'No server was able to run an instance before the deployment timed out.',
+};
+
 /** The transitions to the final state for a recorded outcome. `failed` is a revert with no earlier version to return to. */
 const finishAs = <Args>(outcomeIn: (args: Args) => Outcome) => {
   const params = (args: Args) => ({ outcome: outcomeIn(args) });
@@ -159,19 +166,19 @@ export const rolloutMachine = setup({
     >('endDeployment'),
   },
   actions: {
-    assignSlots: assign(
-      (_, seen: { assignments: readonly Assignment[]; reports: readonly SlotReport[] }) => ({
-        assignments: seen.assignments,
-        reports: seen.reports,
-        isSeen: true,
-      }),
-    ),
+    assignSlots: assign((_, seen: Extract<RolloutEvent, { type: 'slots.changed' }>) => ({
+      assignments: seen.assignments,
+      reports: seen.reports,
+      isSeen: seen.isUnplaced !== true,
+    })),
     assignFailure: assign(({ context }) => {
       const failure = lossOf(context);
       return {
         reason:
           failure === undefined
-            ? SILENT
+            ? context.isSeen
+              ? SILENT
+              : UNPLACED
             : {
                 ...(failure.reason ?? {
                   code: 'MESH_ERR_INSTANCE_FAILED',
@@ -188,6 +195,8 @@ export const rolloutMachine = setup({
     isLost: ({ context }) => lossOf(context) !== undefined,
     areCandidatesReady: ({ context }) => areCandidatesReady(context),
     areAllServing: ({ context }) => areAllServing(context),
+    hasNewSlot: (_, { assignments }: { assignments: readonly Assignment[] }) =>
+      assignments.some((slot) => slot.permission === 'launch'),
     isNextDue: ({ context }) => nextHeld(context) !== undefined && areAllowedServing(context),
     hasSucceeded: (_, { outcome }: { outcome: Outcome }) => outcome === 'succeeded',
     wasReverted: (_, { outcome }: { outcome: Outcome }) =>
@@ -242,6 +251,14 @@ export const rolloutMachine = setup({
           },
         },
         switching: {
+          on: {
+            // A slot that replaces one of a lost server has not been permitted to serve yet.
+            'slots.changed': {
+              guard: { type: 'hasNewSlot', params: ({ event }) => event },
+              target: 'proving',
+              actions: { type: 'assignSlots', params: ({ event }) => event },
+            },
+          },
           always: [
             { guard: 'isFailed', target: 'reverting', actions: 'assignFailure' },
             { guard: 'areAllServing', target: 'watching' },

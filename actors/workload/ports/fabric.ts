@@ -150,6 +150,7 @@ export interface Fabric {
    */
   drainMachine(machine: string, isDrained: boolean): Promise<void>;
   drainedMachines(): Promise<readonly string[]>;
+  watchDrained(listener: (machines: readonly string[]) => void): Unsubscribe;
   dataHomes(): Promise<readonly DataHome[]>;
   /**
    * A compare-and-swap of a volume's location: ignored unless it is currently `from`. While `next`

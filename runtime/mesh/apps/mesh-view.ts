@@ -175,8 +175,10 @@ async function signerOf({ repo }: MeshParts, digest: Digest): Promise<string | n
 async function stateOfApp(mesh: MeshParts, view: AppView): Promise<Verdict> {
   const verdict = verdictOf(view);
   const { plan } = view;
-  const away = plan.intent === 'run' ? await dataObstacle(mesh, plan.app) : undefined;
-  if (away !== undefined) return { state: 'degraded', why: obstacleText(away) };
+  const isWanted = plan.intent === 'run' || verdict.state === 'failed';
+  const away = isWanted ? await dataObstacle(mesh, plan.app) : undefined;
+  if (away !== undefined)
+    return { state: plan.intent === 'run' ? 'degraded' : 'failed', why: obstacleText(away) };
   const isShort = verdict.state === 'deploying' || verdict.state === 'degraded';
   const obstacle = isShort ? await obstacleOf(mesh, plan) : undefined;
   if (obstacle) return { ...verdict, why: `${verdict.why} ${obstacleText(obstacle)}` };

@@ -4,6 +4,8 @@
  */
 import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
+import { REMOVED_MACHINE } from '../../../machines/workload/plan.ts';
+import { missingData } from '../../workload/data/errors.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
 import { createListenerCheck } from '../../workload/process/listener-check.ts';
 import type { MeshParts } from '../compose.ts';
@@ -12,6 +14,7 @@ import type { LogRequest, MeshControl } from '../control/mesh-control.ts';
 import type { MeshData } from '../data/mesh-data.ts';
 import { answering, askMachine } from '../data/transfer.ts';
 import { EXEC, execFor } from '../jobs/machine-exec.ts';
+import { refuseDrained } from '../servers/drained.ts';
 import { machineError } from '../servers/errors.ts';
 import type { Invitation, SendRequest } from '../../inspector/inspectors.ts';
 import { INSPECTOR } from './machine-inspectors.ts';
@@ -156,7 +159,9 @@ export const machineControl = (parts: MeshParts): MachineControl => ({
     const home = await dataHomeOf(parts.fabric, app);
     if (home === undefined)
       throw fabricError('MESH_ERR_FABRIC_UNKNOWN_APP', `${app} has no persistent volume.`);
+    if (home.machine === REMOVED_MACHINE) throw missingData(app, 'its server was removed');
     const next = home.machine === name ? null : name;
+    if (next !== null) await refuseDrained(parts, next, home.app);
     await parts.fabric.putDataHome(home, { ...home, next, ...(origin && { origin }) });
   },
   drainMachine: async (name, isDrained) => {

@@ -4,7 +4,7 @@
  */
 import { pause } from '../../../machines/kernel/clock.ts';
 import { systemClock } from '../../system/clock.system.ts';
-import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
+import { EtcdClient, EtcdError } from '../../system/etcd/etcd-client.ts';
 import { peerUrlOf, type EtcdProcess } from './etcd-process.ts';
 import type { MachineIdentity } from './machine-identity.ts';
 
@@ -69,6 +69,37 @@ export class EtcdMembers {
         await pause(systemClock, PROMOTION_PAUSE_MS);
       });
     }
+  }
+
+  /** Whether etcd has a full member at none of these addresses, such as one that is being removed. */
+  async hasOtherThan(addresses: readonly string[]): Promise<boolean> {
+    if (this.#parts.identity.store !== undefined) return false;
+    const urls = addresses.map(peerUrlOf);
+    return (await this.#list()).some(
+      ({ peerURLs, isLearner }) =>
+        isLearner !== true && !urls.some((url) => peerURLs.includes(url)),
+    );
+  }
+
+  /**
+   * Makes the member at `address` etcd's leader if the local member leads. Removing the leader would
+   * block all writes until the next election.
+   */
+  async passLead(address: string): Promise<void> {
+    const { identity } = this.#parts;
+    if (identity.store !== undefined) return;
+    const next = (await this.#list()).find(({ peerURLs }) => peerURLs.includes(peerUrlOf(address)));
+    // Only the leader accepts the request, and only from its own clients.
+    const own = new EtcdClient({
+      urls: identity.etcdUrls([identity.settings.address]),
+      tls: () => identity.tls,
+    });
+    await own
+      .admin('maintenance/transfer-leadership', { targetID: next?.ID })
+      .catch((error: unknown) => {
+        // The local member does not lead, or is not running.
+        if (!(error instanceof EtcdError)) throw error;
+      });
   }
 
   async remove(address: string): Promise<void> {

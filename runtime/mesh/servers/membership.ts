@@ -316,9 +316,20 @@ export class Membership {
     }
     if (!this.machines.has(name) || (!this.voters.has(name) && !process.hasData)) return;
     // Step down only once the replacement members have caught up.
-    const alive = this.#parts.agreement.neighbours.alive.map(({ machine }) => machine);
-    if (wanted.every((one) => this.voters.has(one) && alive.includes(one)))
-      await this.#stopVoting();
+    const alive = this.#alive;
+    if (!wanted.every((one) => this.voters.has(one) && alive.includes(one))) return;
+    if (this.voters.has(name)) {
+      // Members step down one at a time, because etcd drops a change while another is in progress.
+      const [first] = [...this.voters.keys()]
+        .filter((one) => !wanted.includes(one) && alive.includes(one))
+        .toSorted();
+      if (first !== name || (await this.#members.hasOtherThan([...this.voters.values()]))) return;
+    }
+    await this.#stopVoting(wanted.flatMap((one) => this.voters.get(one) ?? []));
+  }
+
+  get #alive(): readonly string[] {
+    return this.#parts.agreement.neighbours.alive.map(({ machine }) => machine);
   }
 
   /** True if this server should be an etcd member but has lost its data. */
@@ -375,11 +386,13 @@ export class Membership {
     await etcd.transact({ unchanged: {}, write });
   }
 
-  async #stopVoting(): Promise<void> {
+  /** `staying` lists the addresses of the members that are not about to step down too. */
+  async #stopVoting(staying: readonly string[]): Promise<void> {
     const { identity, etcd, process } = this.#parts;
     const { name, address } = identity.settings;
     const others = [...this.voters].filter(([voter]) => voter !== name);
-    this.#members.use(others.map(([, one]) => one));
+    this.#members.use(staying);
+    await this.#members.passLead(staying[0] ?? '');
     await etcd.transact({
       unchanged: {},
       write: [{ key: this.#key(`voters/${name}`), value: null }],
@@ -450,6 +463,7 @@ export class Membership {
    */
   async leave(): Promise<void> {
     const { name, address } = this.#parts.identity.settings;
+    this.#refuseLosingQuorum(name);
     this.#isLeaving = true;
     try {
       await this.setVote(name, 'leaving');
@@ -460,6 +474,22 @@ export class Membership {
     } finally {
       this.#isLeaving = false;
     }
+  }
+
+  /** Throws MESH_ERR_MACHINE_VOTERS if an unreachable server is needed once `name` has left. */
+  #refuseLosingQuorum(name: string): void {
+    if (!this.voters.has(name)) return;
+    const isAway = (one: string): boolean => !this.#alive.includes(one);
+    const wanted = votersOf(new Map([...this.machines].filter(([one]) => one !== name)));
+    const others = [...this.voters.keys()].filter((one) => one !== name);
+    const away = this.#parts.identity.store === undefined ? others.filter(isAway) : [];
+    const needed = wanted.find(isAway) ?? (2 * away.length >= others.length ? away[0] : undefined);
+    if (needed === undefined) return;
+    throw machineError(
+      'MESH_ERR_MACHINE_VOTERS',
+      `${name} cannot leave while ${needed} is unreachable, because the mesh needs ${needed} as an etcd member.`,
+      { hint: `Start that server. If it is permanently gone, run: mesh node rm ${needed}` },
+    );
   }
 
   async #handOver(name: string): Promise<void> {

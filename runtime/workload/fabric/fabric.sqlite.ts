@@ -288,9 +288,11 @@ class SqliteFabric implements Fabric {
 
   removeMachine: Fabric['removeMachine'] = async (machine) => {
     const name = checked('Removing a server', schema.nameSchema, machine);
+    const nowMs = this.#clock.now();
     await this.#decideLive(TOPICS, (db) => {
       for (const one of rows.nodeRows(db)) if (one.machine === name) rows.forgetNode(db, one.node);
       rows.forgetMachine(db, name);
+      revertWithoutData(db, nowMs);
       rebalance(db);
     });
   };
@@ -304,6 +306,9 @@ class SqliteFabric implements Fabric {
   };
 
   drainedMachines: Fabric['drainedMachines'] = async () => this.#read(rows.drainedMachines);
+
+  watchDrained: Fabric['watchDrained'] = (listener) =>
+    this.#watch('plans', 'drained', rows.drainedMachines, listener);
 
   dataHomes: Fabric['dataHomes'] = async () => this.#read(rows.dataHomes);
 
@@ -650,7 +655,15 @@ function settleData(db: Database, plan: PlanRow, here: string): void {
   const home = rows.dataHome(db, dataNameOf(plan));
   if (home === undefined) {
     const [slot] = readCapacity(db).slotsOf(plan.app);
-    const machine = nodes.find(({ node }) => node === slot?.node)?.machine ?? here;
+    const drained = rows.drainedMachines(db);
+    const running = nodes.find(({ node }) => node === slot?.node)?.machine;
+    const machine = [running ?? here, here].find((one) => !drained.includes(one));
+    if (machine === undefined)
+      throw fabricError(
+        'MESH_ERR_FABRIC_CAPACITY_EXCEEDED',
+        `Publishing ${plan.app} was refused: its volume would be created on ${here}, which is drained.`,
+        { hint: `Deploy on another server, or run: mesh node drain ${here} --off` },
+      );
     rows.putDataHome(db, { app: dataNameOf(plan), machine, next: null });
     return;
   }
@@ -662,7 +675,7 @@ function settleData(db: Database, plan: PlanRow, here: string): void {
       (home.next === null
         ? `on ${home.machine}, which is unreachable.`
         : `being moved from ${home.machine} to ${home.next}.`),
-    { hint: 'Try again later. `mesh node ls` shows the state of each server.' },
+    { hint: `To see what the app is waiting for, run: mesh status ${plan.app}` },
   );
 }
 
@@ -890,6 +903,20 @@ function end(
     if (rows.pendingDeployment(db, other.app))
       revert(db, rows.planRow(db, other.app) as PlanRow, named, nowMs);
   return revert(db, plan, reason, nowMs);
+}
+
+/**
+ * Rolls back the deployments whose volume was on a removed server. They cannot succeed, and restored
+ * data must start with the last version that did.
+ */
+function revertWithoutData(db: Database, nowMs: number): void {
+  for (const plan of rows.planRows(db)) {
+    if (rows.dataHome(db, dataNameOf(plan))?.machine !== REMOVED_MACHINE) continue;
+    const { app, generation } = plan;
+    const message = `The data of ${app} was on a server that was removed.`;
+    const reason = { code: 'MESH_ERR_DATA_MISSING', message };
+    end(db, { app, generation, outcome: 'reverted', reason }, nowMs);
+  }
 }
 
 /**

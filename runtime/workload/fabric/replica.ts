@@ -110,7 +110,8 @@ export class Replica {
   }
 
   machineOf(node: string): string | undefined {
-    const sql = 'SELECT machine FROM nodes WHERE node = :node';
+    const sql = `SELECT machine FROM nodes WHERE node = :node
+      UNION ALL SELECT machine FROM lostNodes WHERE node = :node`;
     return this.#db.get<{ machine: string }>(sql, { node })?.machine;
   }
 

@@ -102,6 +102,55 @@ describe.each([
   });
 });
 
+describe('a rollout whose server is removed', () => {
+  async function start(request = {}) {
+    const world = inMemory();
+    const { fabric, clock } = world;
+    await join(world, 'node-1');
+    const plan = await fabric.publishPlan(planRequest({ min: 1, max: 1, ...request }));
+    const input = rolloutChild(plan, 0).input;
+    createActor(createRolloutLogic({ fabric }), { clock, input }).start();
+    const after = async (ms: number) => {
+      await settle();
+      await clock.advance(ms);
+      await settle();
+      return (await fabric.history('hello'))[0];
+    };
+    return { ...world, after };
+  }
+
+  it.each(['blue_green', 'stop_first'])(
+    'never succeeds without an instance: %s',
+    async (strategy) => {
+      await using world = await start({ strategy });
+      await world.fabric.removeMachine('local');
+      expect(await world.after(1_000)).toMatchObject({ outcome: 'pending' });
+      expect(await world.after(PHASE_TIMEOUT_MS)).toMatchObject({
+        outcome: 'failed',
+        reason: { code: 'MESH_ERR_ROLLOUT_TIMEOUT' },
+      });
+    },
+  );
+
+  it('ends at once if the volume was on that server', async () => {
+    await using world = await start({ dataOn: 'local' });
+    await world.fabric.removeMachine('local');
+    expect((await world.after(0)).reason).toMatchObject({ code: 'MESH_ERR_DATA_MISSING' });
+  });
+
+  it('permits the slot that replaces one during the switch', async () => {
+    await using world = await start();
+    const { fabric } = world;
+    await fabric.reportSlot(slotReport({ state: 'candidate_ready' }));
+    await world.after(0);
+    await fabric.removeMachine('local');
+    await join(world, 'node-2');
+    await fabric.reportSlot(slotReport({ node: 'node-2', state: 'candidate_ready' }));
+    await world.after(0);
+    expect(await fabric.assignments('hello')).toMatchObject([{ permission: 'serve' }]);
+  });
+});
+
 describe('a rollout', () => {
   it('waits for silent slots no longer because its runtime was killed', async () => {
     await using world = inMemory();

@@ -42,7 +42,7 @@ export const drainMachine: Run = async ({ args, options, home, out }) => {
       `Not moved, because their data is stored there: ${left.join(', ')}. To move them: mesh data move APP SERVER.`,
     );
   out.note(
-    `${name} is drained and gets no instances until you run \`mesh node drain ${name} --off\`.`,
+    `${name} is drained. It gets no new instances or volumes, and its health endpoint fails, until you run \`mesh node drain ${name} --off\`.`,
   );
 };
 
@@ -97,7 +97,12 @@ export const leave: Run = async ({ home, out }) => {
   // Leaving is rejected if the server stores app data, so there is no point in draining it.
   if (here?.data.length === 0) await drain(control, here.name, out);
   const backups = await backupsOf(control);
-  await control.leave();
+  await control.leave().catch(async (error: unknown) => {
+    // The server stays, so its health endpoint must not keep failing.
+    if (here?.state === 'alive' && codeOf(error) === 'MESH_ERR_MACHINE_VOTERS')
+      await control.drainMachine(here.name, false);
+    throw error;
+  });
   if (backups?.machine === null) out.note(`This server made the backups. ${NO_BACKUPS}`);
   out.data({ name: here?.name }, () => here?.name ?? '');
   out.note('This server has left the mesh, and its `mesh up` is exiting.');
@@ -128,6 +133,7 @@ export const replace: Run = async ({ args, home, out }) => {
   out.data({ invitation, command }, () => command);
   out.note(`Removed ${name} from the mesh.`);
   out.note('Run this command on the replacement server. It works once, within an hour.');
+  out.note(`Add the options that ${name} was started with, such as --listen.`);
   out.note(AS_SERVICE);
 };
 

@@ -1,8 +1,10 @@
 /**
  * In a multi-server mesh, each server saves its options in its state directory, so that a plain
- * `mesh up` restarts it unchanged.
+ * `mesh up` restarts it unchanged. A single server saves them too, but reuses them only for the
+ * start that makes it part of a multi-server mesh.
  */
 import { existsSync, readFileSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { writeFileAtomic } from '../../../system/durable.ts';
 import { homePaths } from '../../../system/home.ts';
@@ -25,13 +27,17 @@ const FLAGS = [
 ];
 
 const fileOf = (home: string): string => join(homePaths(home).machine, 'options.json');
+const singleFileOf = (home: string): string => join(home, 'options.json');
 
 /**
  * Fills in options that were not given from the previous start, and prints a note that lists them.
  */
 export function withRemembered(invocation: Invocation, home = invocation.home): Invocation {
-  const file = fileOf(home);
-  const isKept = existsSync(file) && invocation.options['forgetOptions'] !== true;
+  const { address, join: invitation, forgetOptions } = invocation.options;
+  // The start that founded the mesh may have failed before it saved its options.
+  const isMember = (address ?? invitation) !== undefined || existsSync(homePaths(home).machine);
+  const file = [fileOf(home), singleFileOf(home)].find(existsSync);
+  const isKept = isMember && file !== undefined && forgetOptions !== true;
   const before = isKept ? (JSON.parse(readFileSync(file, 'utf8')) as Options) : {};
   const added = FLAGS.flatMap((flag) => {
     const value = before[flag];
@@ -60,17 +66,20 @@ export function withRemembered(invocation: Invocation, home = invocation.home): 
   };
 }
 
-/** Saves the options for the next start. Does nothing in a single-server mesh. */
-export async function remember({ home, options }: Invocation): Promise<void> {
-  if (!existsSync(homePaths(home).machine)) return;
+/** Saves the options for the next start. A service that is a member has them in its unit instead. */
+export async function remember({ home, options }: Invocation, isService = false): Promise<void> {
+  const isMember = existsSync(homePaths(home).machine);
   const typed = FLAGS.flatMap((flag) => {
     const value = options[keyOf(flag)];
     if (value === undefined || value === false) return [];
     return [[flag, value === true ? value : withFullPaths(flag, value)] as const];
   });
-  const [file, text] = [fileOf(home), JSON.stringify(Object.fromEntries(typed))];
-  if (existsSync(file) && readFileSync(file, 'utf8') === text) return;
-  await writeFileAtomic(file, text, { mode: 0o600 });
+  const file = isMember ? fileOf(home) : singleFileOf(home);
+  const text = JSON.stringify(Object.fromEntries(typed));
+  const isWanted = isMember ? !isService : typed.length > 0;
+  if (isWanted && !(existsSync(file) && readFileSync(file, 'utf8') === text))
+    await writeFileAtomic(file, text, { mode: 0o600 });
+  if (isMember || !isWanted) await rm(singleFileOf(home), { force: true });
 }
 
 /** Makes paths absolute, because the next start may use another working directory. */

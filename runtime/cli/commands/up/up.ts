@@ -129,10 +129,9 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
     predecessor,
     onServing: async (mesh, signal, adminUrl) => {
       const info = await mesh.info();
-      if (!isManaged())
-        await remember(invocation).catch((error: unknown) =>
-          out.note(`Cannot save the options for the next start: ${String(error)}`),
-        );
+      await remember(invocation, isManaged()).catch((error: unknown) =>
+        out.note(`Cannot save the options for the next start: ${String(error)}`),
+      );
       if (out.json) out.data({ ...info, adminUrl }, () => '');
       out.note(
         `The mesh serves at ${info.edgeUrl}, with its state in ${info.home}.${isManaged() ? '' : ' Press Ctrl-C to stop it.'}`,

@@ -23,6 +23,16 @@ describe('options of `mesh up`', () => {
     expect(withRemembered(typed({})).options).toEqual({});
   });
 
+  it.each([{ address: '10.0.0.1' }, { join: '-' }])('survive growing with %j', async (grow) => {
+    await remember(typed({ listen: ':80' }));
+    const grown = withRemembered(typed(grow));
+    expect(grown.options).toEqual({ ...grow, listen: ':80' });
+    mkdirSync(folder.file('machine'));
+    expect(withRemembered(typed({})).options).toEqual({ listen: ':80' });
+    await remember(typed({}), true);
+    expect(withRemembered(typed({})).options).toEqual({});
+  });
+
   it('are not kept by a mesh on one machine', async () => {
     await remember(typed(FIRST));
     expect(withRemembered(typed({})).options).toEqual({});
