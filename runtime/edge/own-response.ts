@@ -80,6 +80,8 @@ export class OwnResponses {
   }
 
   #wellKnown(path: string, place: Place | null): OwnResponse | null {
+    if (HEALTH.test(path) && this.#options.routes.isDrained)
+      return { status: 503, fields: TEXT, body: 'This server is drained.\n' };
     if (HEALTH.test(path))
       return place === null || isServed(place.route)
         ? { status: 200, fields: TEXT, body: 'ok\n' }

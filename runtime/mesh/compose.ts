@@ -229,6 +229,8 @@ async function createPorts(
   const link = options.coordinator;
   const { logger, builtInCoordinator = false } = options;
   const machine = machines?.identity.settings.name;
+  if (machine !== undefined)
+    stack.defer(fabric.watchDrained((drained) => routes.setDrained(drained.includes(machine))));
   const builtIn = builtInCoordinator
     ? { share: machines?.syncRoots.bind(machines), fabric, tree }
     : undefined;

@@ -11,6 +11,7 @@ import { createByteProgress, createProgress, type Progress } from './progress.ts
 export function eventPrinter(out: Output): OnProgress & Disposable {
   let packing: ReturnType<typeof createByteProgress> | undefined;
   let deploying: Progress | undefined;
+  let waitedFor: string | undefined;
   const endLines = (): void => {
     packing?.end();
     deploying?.end();
@@ -21,7 +22,12 @@ export function eventPrinter(out: Output): OnProgress & Disposable {
       packing ??= createByteProgress(out, `Packing ${event.path}`);
       packing.onProgress(event.doneBytes, event.totalBytes);
     } else if (event.type === 'deployment.progressed') {
-      const { wanted, serving } = event.progress;
+      const { deployment, wanted, serving, waiting } = event.progress;
+      if (waiting !== undefined && waiting !== waitedFor) {
+        endLines();
+        out.note(`${deploymentName(deployment)} is waiting. ${waiting}`);
+      }
+      waitedFor = waiting;
       deploying ??= createProgress(out);
       deploying.update(stepOf(event.progress), wanted === 0 ? 1 : serving / wanted);
     } else {

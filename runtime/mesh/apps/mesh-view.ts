@@ -277,8 +277,10 @@ export async function progressOf(
   const digestOf = new Map(view.deployments.map((one) => [one.generation, one.digest]));
   digestOf.set(view.plan.generation, view.plan.digest);
   const digests = endpoints.flatMap((endpoint) => digestOf.get(endpoint.generation) ?? []);
+  const obstacle = deployment.outcome === 'pending' && (await obstacleOf(mesh, view.plan));
   return {
     deployment,
+    ...(obstacle && { waiting: obstacleText(obstacle) }),
     wanted: view.plan.generation === generation ? view.assignments.length : 0,
     ready: count('candidate_ready', 'serving'),
     serving: count('serving'),

@@ -161,6 +161,8 @@ export interface DeploymentProgress {
   readonly slots: readonly SlotReport[];
   /** The digests that are serving now, regardless of the deployment's outcome. */
   readonly servingDigests: readonly string[];
+  /** What a pending deployment is waiting for, if its instances have no server to run on. */
+  readonly waiting?: string;
   readonly reason: Reason | null;
 }
 

@@ -84,6 +84,7 @@ class EdgeGroup implements Edge {
     routes.follower = {
       publish: (...change) => this.#notify((calls) => calls.publish(...change)),
       setAvailable: (...change) => this.#notify((calls) => calls.setAvailable(...change)),
+      setDrained: (isDrained) => this.#notify((calls) => calls.setDrained(isDrained)),
       spent: (...client) => this.#notify((calls) => calls.spent(...client)),
       drain: async (instance, deadlineMs) => {
         const drained = await this.#ask((calls) => calls.drain(instance, deadlineMs), deadlineMs);
@@ -181,6 +182,7 @@ class EdgeGroup implements Edge {
     this.#notifyOne(member, (own) => own.open({ ...given, port, sockets }));
     for (const change of certificates?.all() ?? [])
       this.#notifyOne(member, (own) => own.certificateChanged(change));
+    if (routes.isDrained) this.#notifyOne(member, (own) => own.setDrained(true));
     for (const machine of links?.silent() ?? [])
       this.#notifyOne(member, (own) => own.setSilent(machine, true));
     for (const { app, targets, settings: ofApp } of routes.routes()) {

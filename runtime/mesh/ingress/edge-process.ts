@@ -35,6 +35,7 @@ export interface EdgeProcess extends RouteFollower, Pick<Edge, 'close' | 'leave'
   listen(): Promise<unknown>;
   /** Marks a server as unreachable, so that its instances are tried last. */
   setSilent(machine: string, isSilent: boolean): void;
+  setDrained(isDrained: boolean): void;
   closeWebSockets(): void;
   counters(): EdgeCounters;
 }
@@ -105,6 +106,7 @@ const own: EdgeProcess = {
   spent: (app, client) => void routes.routeOf(app)?.rates.spend(client, systemClock.monotonicNow()),
   certificateChanged: (change) => certificates?.apply(change),
   setSilent: (machine, isSilent) => void (isSilent ? silent.add(machine) : silent.delete(machine)),
+  setDrained: (isDrained) => routes.setDrained(isDrained),
   counters: () => edge.counters(),
   closeWebSockets: () => edge.closeWebSockets(),
   leave: (idleMs) => edge.leave(idleMs),

@@ -15,3 +15,13 @@ export async function refuseDrained(
     { hint: `Use another server, or run: mesh node drain ${machine} --off` },
   );
 }
+
+/** The server for a new volume: this one, or a reachable one that is not drained if this one is. */
+export async function serverForVolume({ fabric, machine, machines }: MeshParts): Promise<string> {
+  const drained = await fabric.drainedMachines();
+  if (!drained.includes(machine)) return machine;
+  const open = (await fabric.nodes()).find(
+    (node) => !drained.includes(node.machine) && machines?.isSilent(node.machine) !== true,
+  );
+  return open?.machine ?? machine;
+}

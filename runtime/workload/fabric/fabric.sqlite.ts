@@ -913,7 +913,7 @@ function revertWithoutData(db: Database, nowMs: number): void {
   for (const plan of rows.planRows(db)) {
     if (rows.dataHome(db, dataNameOf(plan))?.machine !== REMOVED_MACHINE) continue;
     const { app, generation } = plan;
-    const message = `The data of ${app} was on a server that was removed.`;
+    const message = `The data of ${app} is missing: its server was removed.`;
     const reason = { code: 'MESH_ERR_DATA_MISSING', message };
     end(db, { app, generation, outcome: 'reverted', reason }, nowMs);
   }

@@ -117,6 +117,8 @@ describe('a public address of the edge', needs('openssl'), () => {
     expect([await ask('10.0.0.1'), await ask('a.test')]).toEqual([200, 503]);
     world.routes.publish('app', [], { hosts: [{ host: 'a.test', path: '/' }], waitMs: 3_600_000 });
     expect(await ask('a.test')).toBe(200);
+    world.routes.setDrained(true);
+    expect([await ask('10.0.0.1'), await ask('a.test')]).toEqual([503, 503]);
   });
 
   it('answers the challenges of an ACME server before anything else', async () => {
