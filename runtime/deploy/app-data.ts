@@ -167,6 +167,9 @@ export async function replaceAppData<Result>(
     if (!/^MESH_ERR_(?:CONTROL_UNKNOWN_ROUTE|MACHINE_REFUSED)$/.test(codeOf(error) ?? ''))
       throw error;
   });
+  const servers = await control.machines();
+  const wasLost =
+    servers.length > 0 && !servers.some(({ data }) => data.some((one) => one.app === name));
   const folder = join(paths.data, `.import-${id}`);
   const take = (step: ImportStep['step']): Promise<void> => control.importData({ app, id, step });
   renewDataFolder(paths);
@@ -189,6 +192,11 @@ export async function replaceAppData<Result>(
   try {
     if (running.length > 0) result = await options.follow(await restartAll(control, running));
   } catch (error) {
+    // There is nothing to go back to, and without data no other version could be deployed either.
+    if (wasLost) {
+      note(options, `The imported data of ${app} was kept, so that another version can use it.`);
+      throw error;
+    }
     await stopped(control, users);
     await take('swap');
     if (isNew) await take('drop');
@@ -196,6 +204,7 @@ export async function replaceAppData<Result>(
     note(options, `Restored the previous data of ${app}.`);
     throw error;
   }
+  noteStopped(options, users);
   if (before === undefined)
     note(options, `The replaced data is in ${folder} on the volume's server until you delete it.`);
   else if (before.entries.length > 0)
@@ -214,7 +223,15 @@ export async function initAppData(
 ): Promise<readonly Plan[]> {
   await control.initData(app);
   note(options, `${app} starts with an empty data directory.`);
-  return restartAll(control, toStart((await dataOf(control, app)).users));
+  const { users } = await dataOf(control, app);
+  noteStopped(options, users);
+  return restartAll(control, toStart(users));
+}
+
+function noteStopped(options: Pick<ProgressOptions, 'onProgress'>, users: readonly Plan[]): void {
+  for (const { app, intent, ties } of users)
+    if (intent === 'stop' && ties?.partOf === undefined)
+      note(options, `${app} is stopped. To start it, run: mesh restart ${app}`);
 }
 
 /** Returns the name of an app's data, which may be shared, and the apps that use it. */

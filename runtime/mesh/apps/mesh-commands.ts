@@ -37,6 +37,7 @@ import type {
   ScaleRequest,
 } from '../control/mesh-control.ts';
 import { refuseWithoutData, rescueDatabases } from '../data/data-guards.ts';
+import { serverForVolume } from '../servers/drained.ts';
 import { refuseFullDisks } from '../server-api/machine-views.ts';
 import { instanceRows, progressOf, unknownApp, viewOf } from './mesh-view.ts';
 import { release } from '../jobs/one-offs.ts';
@@ -123,9 +124,10 @@ async function publishKept(mesh: MeshParts, request: Wanted, counts: Counts): Pr
   if (identity !== 'none') await refuseDowngrade(mesh, request);
   await machines?.syncTrust();
   let releaseOutput: readonly string[] | undefined;
+  const dataOn = manifest.data === true ? await serverForVolume(mesh) : undefined;
   if (manifest.release) {
     using access = watchAccess(mesh.clock, authorized);
-    const next = { ...request, version };
+    const next = { ...request, version, ...(dataOn && { dataOn }) };
     releaseOutput = await release(mesh, next, manifest.release, settings, access.signal);
   }
   const rescued = await rescueDatabases(mesh, request.app);
@@ -134,7 +136,7 @@ async function publishKept(mesh: MeshParts, request: Wanted, counts: Counts): Pr
     ...request,
     ties,
     ...(others && { processes: others.processes }),
-    ...(manifest.data === true && { dataOn: mesh.machine }),
+    ...(dataOn && { dataOn }),
     version,
     nutrients: { cpuMilli: nutrients.cpu_milli, memoryMb: nutrients.memory_mb },
   });

@@ -3,6 +3,7 @@ import { REMOVED_MACHINE, type Plan } from '../../../machines/workload/plan.ts';
 import { missingDataHint } from '../../workload/data/errors.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
 import type { MeshParts } from '../compose.ts';
+import { startOrRemove } from '../servers/errors.ts';
 
 export interface Obstacle {
   /** A clause without closing punctuation, such as `its data is on beta, which is unreachable`. */
@@ -15,9 +16,6 @@ export interface Obstacle {
 
 export const obstacleText = ({ cause, fix }: Obstacle): string =>
   `${cause.charAt(0).toUpperCase()}${cause.slice(1)}.${fix === undefined ? '' : ` ${fix}`}`;
-
-const startOrRemove = (machine: string): string =>
-  `Start that server. If it is permanently gone, run: mesh node rm ${machine}`;
 
 /** Why an app cannot run on the server with its volume. Undefined if it can, or has no volume. */
 export async function dataObstacle(

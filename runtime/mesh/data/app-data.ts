@@ -31,6 +31,8 @@ import { readEnvironment } from '../../workload/process/proc.ts';
 import { membersOf } from '../../workload/process/process-group.ts';
 import { removeAppFiles } from '../../workload/remove-app-files.ts';
 import type { MeshOptions, MeshParts } from '../compose.ts';
+import { refuseDrained } from '../servers/drained.ts';
+import { unreachableData } from '../servers/errors.ts';
 import type { MachineRoute } from '../servers/machine-server.ts';
 import type { DataDescription, ImportStep, SavedData } from './data-control.ts';
 import { answering, askMachine, fetchFolder, sendFolder } from './transfer.ts';
@@ -134,6 +136,8 @@ export class AppData {
       throw dataError('MESH_ERR_DATA_COPY', `The data of ${app} is being moved to ${home.next}.`, {
         hint: 'Try again after the move has finished.',
       });
+    if (home && home.machine !== REMOVED_MACHINE && this.#mesh.machines?.isSilent(home.machine))
+      throw unreachableData(app, home.machine);
     return home?.machine ?? this.#mesh.machine;
   }
 
@@ -321,9 +325,15 @@ export class AppData {
   async import(asked: ImportStep): Promise<void> {
     const step = { ...asked, app: await dataNameIn(this.#mesh.fabric, asked.app) };
     const machine = await this.#machineOf(step.app);
+    if (step.step === 'stage') await this.#refuseUnfit(step.app, machine);
     if (machine === this.#mesh.machine || machine === REMOVED_MACHINE)
       return this.#importHere(step);
     return askMachine(this.#mesh, machine, '/data-import', { body: step });
+  }
+
+  /** The data of a removed server is recreated on this one, which must therefore not be drained. */
+  async #refuseUnfit(app: string, machine: string): Promise<void> {
+    if (machine === REMOVED_MACHINE) await refuseDrained(this.#mesh, this.#mesh.machine, app);
   }
 
   async #importHere({ app, id, step }: ImportStep): Promise<void> {
@@ -361,6 +371,7 @@ export class AppData {
   async init(asked: string): Promise<void> {
     const app = await dataNameIn(this.#mesh.fabric, asked);
     const machine = await this.#machineOf(app);
+    await this.#refuseUnfit(app, machine);
     if (machine === this.#mesh.machine || machine === REMOVED_MACHINE) return this.#initHere(app);
     return askMachine(this.#mesh, machine, '/data-init', { body: app });
   }

@@ -21,6 +21,7 @@ import { RELEASE_TIMEOUT_MS } from '../control/operations.ts';
 import type { ExecRequest } from '../control/mesh-control.ts';
 import { askMachine } from '../data/transfer.ts';
 import { execOn } from './machine-exec.ts';
+import { dataHomeOf } from '../../workload/data/names.ts';
 import { dataElsewhere } from './machine-jobs.ts';
 import { unknownApp } from '../apps/mesh-view.ts';
 
@@ -33,7 +34,7 @@ const RELEASE_LINES_MAX = 200;
  */
 export async function release(
   mesh: MeshParts,
-  { app, digest, version }: Pick<PlanRequest, 'app' | 'digest' | 'version'>,
+  { app, digest, version, dataOn }: Pick<PlanRequest, 'app' | 'digest' | 'version' | 'dataOn'>,
   command: readonly string[],
   settings: Configuration | null,
   revoked: AbortSignal = new AbortController().signal,
@@ -46,8 +47,10 @@ export async function release(
   };
   const before = await fabric.history(app);
   if (before.some((one) => one.digest === digest && one.outcome === 'succeeded')) return undefined;
-  const machine = await dataElsewhere(mesh, (await mesh.repo.manifest(digest)).dataName ?? app);
-  if (machine !== undefined) {
+  const volume = (await mesh.repo.manifest(digest)).dataName ?? app;
+  const isNew = (await dataHomeOf(fabric, volume)) === undefined;
+  const machine = isNew ? dataOn : await dataElsewhere(mesh, volume);
+  if (machine !== undefined && machine !== mesh.machine) {
     const body = [{ app, digest, version }, command, settings];
     return askMachine(mesh, machine, '/release', { body });
   }

@@ -67,3 +67,15 @@ export const MACHINE_ERRORS = {
 
 /** Creates an error from `MACHINE_ERRORS`. */
 export const machineError = errorsOf(MACHINE_ERRORS);
+
+export const startOrRemove = (machine: string): string =>
+  `Start that server. If it is permanently gone, run: mesh node rm ${machine}`;
+
+export const unreachableData = (app: string, machine: string): Error =>
+  machineError(
+    'MESH_ERR_MACHINE_SILENT',
+    `The data of ${app} is on ${machine}, which is unreachable.`,
+    {
+      hint: startOrRemove(machine),
+    },
+  );

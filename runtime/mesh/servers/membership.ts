@@ -18,7 +18,7 @@ import {
   machineIn,
   type RemovedMachine,
 } from './ca.ts';
-import { machineError } from './errors.ts';
+import { machineError, startOrRemove } from './errors.ts';
 import { EtcdMembers } from './etcd-members.ts';
 import type { EtcdProcess } from './etcd-process.ts';
 import { INVITATION_SECONDS, createInvitation, secretHash } from './invitation.ts';
@@ -488,7 +488,7 @@ export class Membership {
     throw machineError(
       'MESH_ERR_MACHINE_VOTERS',
       `${name} cannot leave while ${needed} is unreachable, because the mesh needs ${needed} as an etcd member.`,
-      { hint: `Start that server. If it is permanently gone, run: mesh node rm ${needed}` },
+      { hint: startOrRemove(needed) },
     );
   }
 
