@@ -1,9 +1,14 @@
 import { once } from 'node:events';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { get } from 'node:http';
 import { connect, createServer } from 'node:net';
 import { text } from 'node:stream/consumers';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
+import { systemClock } from '../../runtime/system/clock.system.ts';
+import { homeIdOf } from '../../runtime/system/home.ts';
+import { systemRandom } from '../../runtime/system/random.system.ts';
+import { createProcesses } from '../../runtime/workload/process/processes.execa.ts';
 import { freePort } from '../support/mesh/free-port.ts';
 import { deploymentOf, meshWorld } from '../support/mesh/world.ts';
 import { needs } from '../support/needs.ts';
@@ -151,6 +156,40 @@ describe('MESH_SERVICE_NAME', { tags: ['slow'] }, () => {
     await world.restart(() => once(stranger.listen(place), 'listening'));
     const { MESH_SERVICE_SHOP: after } = await world.found();
     expect([after === before, await http(after)]).toEqual([false, 'shop 1.0.0']);
+  });
+});
+
+describe('a mesh that finds a leftover job', { tags: ['slow'] }, () => {
+  it('serves at once, starts nothing until the job has exited, and can be stopped', async () => {
+    await using world = await servicesWorld();
+    await world.run('shop');
+    const homeId = homeIdOf(world.home);
+    const processes = createProcesses({ clock: systemClock });
+    const [logPath, done] = [world.file('job.log'), world.file('done')];
+    let job;
+    await world.restart(async () => {
+      job = await processes.spawn({
+        instance: 'job',
+        command: '/bin/sh',
+        args: ['-c', `trap '' TERM; echo ready; until [ -e ${done} ]; do sleep 0.05; done`],
+        env: { MESH_HOME_ID: homeId },
+        cwd: '/',
+        token: systemRandom.hex(16),
+        logPath,
+        onRuntimeDeath: 'keep',
+      });
+      await eventually(() => expect(readFileSync(logPath, 'utf8')).toBe('ready\n'));
+    });
+    expect(await http(world.edge(), 'shop.localhost')).toBe('shop 1.0.0');
+    await world.mesh().restart('shop');
+    await sleep(500);
+    const waiting = (await world.mesh().ps()).filter(({ role }) => role === 'candidate');
+    expect(waiting).toMatchObject([{ state: 'preparing', pid: null }]);
+    expect(await processes.isAlive(job)).toBe(true);
+    const stopped = world.mesh().stop();
+    writeFileSync(done, '');
+    await stopped;
+    expect(await processes.strays(homeId, new Set())).toEqual([]);
   });
 });
 

@@ -1,8 +1,9 @@
 /** A runtime that is replaced by another one, under load: what clients notice of it. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { request } from 'node:http';
+import { get } from 'node:https';
 import { createServer } from 'node:net';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
@@ -11,6 +12,7 @@ import { describe, expect, it } from 'vitest';
 import { connectControl, type ControlClient } from '../../runtime/mesh/control/client.ts';
 import { homeIdOf } from '../../runtime/system/home.ts';
 import { theAuthority } from '../runtime/edge/edge-certificates.ts';
+import { startPebble } from '../runtime/edge/pebble.ts';
 import { MESH_MAIN, end, mesh, meshUp } from '../support/mesh/command.ts';
 import { freePort } from '../support/mesh/free-port.ts';
 import { processesOf } from '../support/mesh/processes-of.ts';
@@ -37,6 +39,28 @@ interface Ports {
   readonly tls: number;
 }
 
+/** Resolves to the status or the error code of a request on a new TLS connection. */
+const visit = ({ tls }: Ports): Promise<unknown> =>
+  new Promise((resolve) => {
+    const to = { host: '127.0.0.1', port: tls, servername: HOST, headers: { host: HOST } };
+    get({ ...to, agent: false, rejectUnauthorized: false }, (response) =>
+      resolve(response.resume().statusCode),
+    ).on('error', ({ code }: NodeJS.ErrnoException) => resolve(code));
+  });
+
+/** Every request needs a handshake, and therefore the certificate. */
+function handshakeLoad(ports: Ports) {
+  const visits: Promise<unknown>[] = [];
+  const timer = setInterval(() => visits.push(visit(ports)), 40).unref();
+  return {
+    async stop() {
+      clearInterval(timer);
+      const failed = (await Promise.all(visits)).filter((status) => status !== 200);
+      return { sent: visits.length, failures: failed.map((one) => `HTTPS: ${String(one)}`) };
+    },
+  };
+}
+
 /** All ways in which clients come, each with its share of the load. */
 const LOADS = [
   ({ own }: Ports) =>
@@ -48,6 +72,7 @@ const LOADS = [
     }),
   ({ own }: Ports) => socketLoad(`ws://127.0.0.1:${own}/hello/`, PER_SECOND / 3),
   ({ tls }: Ports) => http2Load(tls, HOST, PER_SECOND / 3),
+  handshakeLoad,
 ];
 
 /** Writes the settings of a mesh that speaks TLS, too. */
@@ -64,6 +89,15 @@ async function configure(world: MeshWorld, edgeThreads = 1): Promise<Ports> {
       '[[certificates]]\ncert = "cert.pem"\nkey = "key.pem"\n',
   );
   return ports;
+}
+
+/** Replaces the certificate files with an ACME CA. `env` makes the mesh trust the CA's API. */
+async function useAcme(world: MeshWorld, { tls }: Ports) {
+  const pebble = await startPebble(world, tls);
+  const [settings] = readFileSync(world.file('mesh.toml'), 'utf8').split('[[certificates]]');
+  const acme = `acme_email = "me@example.com"\nacme_directory = "${pebble.directoryUrl}"\n`;
+  writeFileSync(world.file('mesh.toml'), settings + acme);
+  return { ...pebble, env: { NODE_EXTRA_CA_CERTS: pebble.apiRoot } };
 }
 
 async function switchVersion(
@@ -97,6 +131,7 @@ async function failuresOf(
 ): Promise<readonly string[]> {
   const control = connectControl(world.home);
   await switchVersion(world, control, '0.0.0');
+  await eventually(async () => expect(await visit(ports)).toBe(200));
   const loads = LOADS.map((start) => start(ports));
   for (let turn = 1; turn <= SWITCHES; turn++) {
     if (REPLACED_BEFORE.includes(turn)) {
@@ -301,29 +336,36 @@ describe('mesh upgrade', () => {
   });
 
   it.each([
-    ['a runtime', 1],
-    ['one whose edge has two processes', 2],
-  ])('replaces %s under load without a failed request', needs('openssl'), async (_, threads) => {
-    await using world = await meshWorld();
-    const at = { cwd: world.file('.') };
-    const ports = await configure(world, threads);
-    const child = await up(at);
-    const failures = await failuresOf(world, ports, async () => {
-      const { exitCode, stderr } = await mesh(['upgrade'], at);
-      expect([exitCode, stderr]).toEqual([0, '']);
-    });
-    expect(failures).toEqual([]);
-    // The process that was started first is the one to stop.
-    expect(await end(child, 'SIGTERM')).toBe(0);
-    expect(processesOf(homeIdOf(world.home))).toEqual([]);
-  });
+    ['a runtime with ACME certificates', 1, true],
+    ['one whose edge has two processes', 2, false],
+  ])(
+    'replaces %s under load without a failed request',
+    needs('openssl', 'pebble'),
+    async (...row) => {
+      const [, threads, hasAcme] = row;
+      await using world = await meshWorld();
+      const ports = await configure(world, threads);
+      await using acme = hasAcme ? await useAcme(world, ports) : undefined;
+      const at = { cwd: world.file('.'), env: { ...acme?.env } };
+      const child = await up(at);
+      const failures = await failuresOf(world, ports, async () => {
+        const { exitCode, stderr } = await mesh(['upgrade'], at);
+        expect([exitCode, stderr]).toEqual([0, '']);
+      });
+      expect(failures).toEqual([]);
+      // The process that was started first is the one to stop.
+      expect(await end(child, 'SIGTERM')).toBe(0);
+      expect(processesOf(homeIdOf(world.home))).toEqual([]);
+    },
+  );
 });
 
 /** Starts `mesh up` as a service manager does; `started` resolves to its process id once it has begun. */
-function hold(world: MeshWorld, ports: Ports, ...options: readonly string[]) {
+function hold(world: MeshWorld, ports: Ports, env = {}, ...options: readonly string[]) {
   const command = [process.execPath, MESH_MAIN, 'up', ...options];
   const holder = spawn('python3', [HOLDER, `${ports.own},${ports.tls}`, ...command], {
     cwd: world.file('.'),
+    env: { ...process.env, ...env },
     stdio: ['ignore', 'pipe', 'ignore'],
   });
   const lines = createInterface({ input: holder.stdout })[Symbol.asyncIterator]();
@@ -338,7 +380,7 @@ describe('a service manager that holds the sockets', needs('openssl', 'python3')
     await using world = await meshWorld();
     const ports = await configure(world);
     const adminPort = await freePort();
-    const { started, ended } = hold(world, ports, '--admin-port', `${adminPort}`);
+    const { started, ended } = hold(world, ports, {}, '--admin-port', `${adminPort}`);
     const control = connectControl(world.home);
     const serving = async (pid: number): Promise<void> =>
       eventually(async () => expect(await control.info()).toMatchObject({ pid }));
@@ -360,10 +402,32 @@ describe('a service manager that holds the sockets', needs('openssl', 'python3')
     expect(processesOf(homeIdOf(world.home))).toEqual([]);
   });
 
-  it('restarts the runtime under load without a failed request', async () => {
+  it('gets the apps stopped by the mesh when the server shuts down', async () => {
+    await using world = await meshWorld();
+    const ports = await configure(world);
+    for (const tool of ['systemctl', 'systemd-notify'])
+      writeFileSync(world.file(tool), '#!/bin/sh\necho stopping\n', { mode: 0o755 });
+    const PATH = `${world.file('.')}:${process.env['PATH']}`;
+    const { started, ended } = hold(world, ports, { PATH, NOTIFY_SOCKET: world.file('notify') });
+    const control = connectControl(world.home);
+    const first = await started();
+    await eventually(() => control.info());
+    await switchVersion(world, control, '1.0.0');
+    const before = await instancesOf(control);
+    process.kill(first, 'SIGTERM');
+    const second = await started();
+    const left = before.filter((pid) => existsSync(`/proc/${pid}`));
+    await eventually(() => control.info());
+    process.kill(second, 'SIGINT');
+    await ended;
+    expect(left).toEqual([]);
+  });
+
+  it('restarts the runtime under load without a failed request', needs('pebble'), async () => {
     await using world = await meshWorld();
     const ports = await configure(world, 2);
-    const holder = hold(world, ports);
+    await using acme = await useAcme(world, ports);
+    const holder = hold(world, ports, acme.env);
     const control = connectControl(world.home);
     let pid = 0;
     const started = async (): Promise<void> => {

@@ -32,6 +32,9 @@ export async function followDeployment(
   const { options, out } = invocation;
   if (options['detach'] !== true)
     return showDeployment(invocation, control, (wait) => waitForDeployment(control, plan, wait));
+  using print = eventPrinter(out);
+  const { app, releaseOutput } = plan;
+  if (releaseOutput) print({ type: 'release.succeeded', app, logTail: releaseOutput });
   for (const warning of plan.warnings ?? []) out.note(warning);
   out.data(plan, () => String(plan.generation));
   out.note(
