@@ -1,4 +1,5 @@
 /** Starts and stops processes in an app's environment, for both instances and one-off commands. */
+import { workloadError } from '../../machines/workload/errors.ts';
 import type {
   InstanceRecord,
   ProcessExit,
@@ -188,6 +189,8 @@ export interface OneOff extends Revision {
   readonly node: string;
   /** Appears in the command's log name, as in `shop-release-1a2b3c4d`. */
   readonly kind: 'release' | 'job' | 'exec' | 'health' | 'backup';
+  /** The related instance. For an image, the command runs inside that instance. */
+  readonly instance?: string;
   /** The port of the related instance. Default: none. */
   readonly port?: number | null;
   /** Default: the command of the manifest. */
@@ -242,6 +245,26 @@ async function certifyOnce(
   });
 }
 
+/**
+ * For an image, health commands and `mesh exec` run inside an instance. Release commands and cron
+ * jobs get their own container, and so does `mesh exec` if no instance runs on this server.
+ */
+async function confinementOfOnce(
+  { fabric, processes }: WorkloadPorts,
+  { app, kind, instance: related }: OneOff,
+  { confinement }: PreparedFiles,
+): Promise<Pick<PreparedFiles, 'confinement'>> {
+  if (!confinement?.image || kind === 'release' || kind === 'job') return {};
+  for (const { instance, role, process } of await fabric.instances({ app })) {
+    const isWanted = related === undefined ? role === 'active' : instance === related;
+    if (!isWanted || process === null || !(await processes.isAlive(process))) continue;
+    const joins = { instance, pid: process.pid };
+    return { confinement: { ...confinement, image: { ...confinement.image, joins } } };
+  }
+  if (related === undefined) return {};
+  throw workloadError('MESH_ERR_INSTANCE_GONE', `Instance ${related} is no longer running.`);
+}
+
 /** Prepares the command's files, which remain until `discardOnce`. */
 export async function specOfOnce(
   ports: WorkloadPorts,
@@ -253,7 +276,12 @@ export async function specOfOnce(
   const [command = files.command, ...args] = one.command ?? [files.command, ...files.args];
   const certificate = await certifyOnce(ports, one, record, files.settings, signal);
   const env = { ...files.env, ...one.env, ...certificate };
-  return processSpecOf(ports, record, { ...files, command, args, env }, record.port);
+  return processSpecOf(
+    ports,
+    record,
+    { ...files, ...(await confinementOfOnce(ports, one, files)), command, args, env },
+    record.port,
+  );
 }
 
 /** Cleans up after `specOfOnce`, whether or not it succeeded. */

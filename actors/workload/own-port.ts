@@ -61,6 +61,7 @@ export async function expectTaken(
   record: InstanceRecord,
   settings: LaunchSettings,
 ): Promise<readonly number[] | null> {
+  if (settings.isImage) return settings.port === undefined ? [] : [settings.port];
   const { ownPorts } = ports;
   if (ownPorts === undefined || !answersAtPort(settings)) return null;
   const wanted = settings.port === undefined ? await portsOfOthers(ports, record) : [settings.port];
@@ -91,7 +92,7 @@ async function findTaken(
   { ownPorts, logs }: WorkloadPorts,
   { record, settings, exit, failure }: InstanceContext,
 ): Promise<readonly number[] | null> {
-  if (ownPorts === undefined || !answersAtPort(settings)) return null;
+  if (ownPorts === undefined || !answersAtPort(settings) || settings.isImage) return null;
   // Some servers share their port with any other process that binds it.
   const own = ownPorts.of(record.instance);
   if (failure?.code === 'MESH_ERR_INSTANCE_PORT_HIJACKED') return own === null ? null : [own];

@@ -27,6 +27,36 @@ export interface Confinement {
     readonly to: string;
     readonly aliases?: readonly string[];
   } | null;
+  /** If present, the instance sees this image instead of the server's files. */
+  readonly image?: InstanceImage;
+}
+
+/** A path on the server, and the path at which an instance sees it. */
+export interface Mount {
+  readonly from: string;
+  readonly to: string;
+}
+
+export interface ImageUser {
+  readonly uid: number;
+  readonly gid: number;
+  readonly additionalGids: readonly number[];
+}
+
+/** An unpacked container image, and what is mounted into it. */
+export interface InstanceImage {
+  readonly rootfs: string;
+  readonly user: ImageUser;
+  readonly cwd: string;
+  readonly isReadOnly: boolean;
+  readonly volumes: readonly Mount[];
+  readonly files: readonly Mount[];
+  /** The directory with the instance's secret files. */
+  readonly secrets: string;
+  /** Maps an address such as `db:5432` to a port on the server's loopback interface. */
+  readonly links: Readonly<Record<string, number>>;
+  /** The running instance to start the program in. If absent, a new container is created. */
+  readonly joins?: { readonly instance: string; readonly pid: number };
 }
 
 /** Resource limits for one instance. An absent field means no limit. */

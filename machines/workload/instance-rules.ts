@@ -10,6 +10,8 @@ export interface LaunchSettings {
   readonly type?: 'web' | 'tcp' | 'worker';
   /** A fixed port, for programs that do not read PORT. */
   readonly port?: number;
+  /** The instance runs a container image, which always has its own network namespace. */
+  readonly isImage?: true;
   readonly healthPath: string;
   /** A command that must also succeed for the instance to be healthy. */
   readonly healthCommand?: readonly string[];

@@ -8,6 +8,7 @@ import { z } from 'zod';
 import { orWithUnit, withUnits } from '../kernel/quantities.ts';
 import type { CodedError } from '../kernel/coded-error.ts';
 import { withoutValues } from '../kernel/secrets.ts';
+import { checkImage, imageSchema } from './image.schema.ts';
 import { nutrients, writtenNutrients } from './nutrients.schema.ts';
 import { sporeError } from './spore-errors.ts';
 import { BINARY_BYTES_FORMAT_MAX, FILES_MAX } from './spore-limits.ts';
@@ -194,6 +195,7 @@ const edge = z.strictObject({
   redirectToFirstHost: z.boolean().exactOptional(),
 });
 const stopSignal = z.enum(['SIGTERM', 'SIGINT', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGWINCH']);
+export const STOP_SIGNALS = stopSignal.options;
 export type StopSignal = z.output<typeof stopSignal>;
 
 /** Fields without a schema default. If the user omits one, it is absent from the built form too. */
@@ -286,6 +288,8 @@ const optional = {
   /** The signal for a graceful stop, such as SIGINT for PostgreSQL. Default: SIGTERM. */
   stopSignal: stopSignal.exactOptional(),
   stopTimeoutMs: milliseconds(0).exactOptional(),
+  /** Set by the mesh when it packs a container image. */
+  image: imageSchema.exactOptional(),
   slo: slo.exactOptional(),
   identity: identity.exactOptional(),
   onRenewal: onRenewal.exactOptional(),
@@ -419,7 +423,8 @@ const sourceSchema = z
   .refine(hasIdentity, HAS_IDENTITY)
   .refine(hasDataToKeep, HAS_DATA)
   .refine(hasNamedData, HAS_NAMED_DATA)
-  .refine(maySocket, MAY_SOCKET);
+  .refine(maySocket, MAY_SOCKET)
+  .superRefine(checkImage);
 
 /** The source form for a single program. */
 const sporeManifestSourceSchema = sourceSchema.refine(usesBinary, USES_BINARY);
@@ -468,7 +473,8 @@ const sporeManifestSchema = z
   .refine(hasIdentity, HAS_IDENTITY)
   .refine(hasDataToKeep, HAS_DATA)
   .refine(hasNamedData, HAS_NAMED_DATA)
-  .refine(maySocket, MAY_SOCKET);
+  .refine(maySocket, MAY_SOCKET)
+  .superRefine(checkImage);
 
 /** The manifest as a user writes it. */
 export type SporeManifestSource = z.input<typeof sporeManifestSourceSchema>;
@@ -532,6 +538,9 @@ export function manifestView(manifest: SporeManifest): SporeManifest {
   return {
     ...manifest,
     runtime: view(manifest.runtime),
+    ...(manifest.image && {
+      image: { ...manifest.image, entrypoint: withoutValues(manifest.image.entrypoint) },
+    }),
     ...(manifest.processes && { processes: Object.fromEntries(others) }),
   };
 }

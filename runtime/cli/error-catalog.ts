@@ -13,6 +13,7 @@ import { POOL_ERRORS } from '../../machines/pool/errors.ts';
 import { CERTIFICATE_ERRORS } from '../../machines/workload/certificate-errors.ts';
 import { WORKLOAD_ERRORS } from '../../machines/workload/errors.ts';
 import { FABRIC_ERRORS } from '../../machines/workload/fabric-errors.ts';
+import { IMAGE_ERRORS } from '../../machines/workload/image-errors.ts';
 import { PROCESS_ERRORS } from '../../machines/workload/process-errors.ts';
 import { SPORE_ERRORS } from '../../machines/workload/spore-errors.ts';
 import { CLUSTER_ERRORS } from '../../supervisor/cluster/errors.ts';
@@ -44,6 +45,7 @@ export const ERROR_TABLES: Readonly<Record<string, ErrorTable>> = {
   fabric: FABRIC_ERRORS,
   workload: WORKLOAD_ERRORS,
   process: PROCESS_ERRORS,
+  image: IMAGE_ERRORS,
   certificate: CERTIFICATE_ERRORS,
   edge: EDGE_ERRORS,
   control: CONTROL_ERRORS,

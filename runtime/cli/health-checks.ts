@@ -19,6 +19,7 @@ import type { Settings } from './config.ts';
 import { becomeOwner } from './machine-owner.ts';
 import { byteCount, counted, logFailureText } from './output/format.ts';
 import { asCoded } from '../deploy/errors.ts';
+import { programOnPath } from '../workload/process/program.ts';
 import { checkIsOurs } from './safe-folder.ts';
 
 export interface Finding {
@@ -80,6 +81,7 @@ export async function checkAll(settings: Settings): Promise<readonly Finding[]> 
     await checkEvidence(),
     checkIsolation(isolation, await unsandboxedApps(settings.home, mesh.info)),
     await checkNetworks(isolation),
+    ...checkImages(isolation),
     checkLimits(mesh.info),
     checkProgram(
       isolation,
@@ -125,6 +127,21 @@ async function unsandboxedApps(home: string, mesh: MeshInfo | null): Promise<rea
     ({ node, pid }) => mesh.nodes.includes(node) && pid !== null && isUnsandboxed(pid, mesh.pid),
   );
   return [...new Set(outside.map(({ app }) => app))];
+}
+
+/** Images are optional, so a missing tool is only a notice. */
+function checkImages({ noImages }: Isolation): readonly Finding[] {
+  if (noImages === undefined) return [];
+  if (noImages !== null)
+    return [notice('images', `container images cannot run: ${noImages.why}`, noImages.hint)];
+  if (programOnPath('skopeo') !== null) return [ok('images', 'container images can run')];
+  return [
+    notice(
+      'images',
+      'container images can run, but not be fetched here: skopeo is not installed',
+      'Run: sudo apt-get install skopeo',
+    ),
+  ];
 }
 
 /** Checks whether several apps can listen on the same fixed port. */

@@ -9,6 +9,14 @@ import { cliError } from './errors.ts';
 import type { Invocation, OptionValue } from './command.ts';
 import { duration } from './output/format.ts';
 
+/** The options of `mesh run` that apply only to images, or undefined if none is given. */
+export function imageOptions({ options }: Pick<Invocation, 'options'>) {
+  const volumes = text(options['volume'])?.split('\0');
+  const port = text(options['imagePort']);
+  if (volumes === undefined && port === undefined) return undefined;
+  return { volumes, manifest: port === undefined ? {} : { port: Number(port) } };
+}
+
 /**
  * Parses an integer option; durations and sizes may have a unit. Returns undefined if the option is
  * absent. Throws MESH_ERR_CLI_USAGE.

@@ -36,7 +36,11 @@ export type DeployEvent =
   | { readonly type: 'note' | 'warning'; readonly message: string }
   /** Not sent for small sources, which are handled in one step. */
   | {
-      readonly type: 'packing.progressed' | 'verifying.progressed' | 'extracting.progressed';
+      readonly type:
+        | 'fetching.progressed'
+        | 'packing.progressed'
+        | 'verifying.progressed'
+        | 'extracting.progressed';
       readonly path: string;
       readonly doneBytes: number;
       readonly totalBytes: number;

@@ -37,6 +37,7 @@ function userName(): string {
 /** Returns the origin of a local folder or file. The commit is omitted if Git finds none. */
 export async function originOf(source: string): Promise<Origin> {
   const by = currentUser();
+  if (source.startsWith('docker://')) return { by };
   const cwd = statSync(source).isDirectory() ? source : dirname(source);
   // Inside a Git hook, the GIT_ variables would point git at the hook's repository.
   const env = Object.fromEntries(

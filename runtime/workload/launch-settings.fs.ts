@@ -26,6 +26,7 @@ function settingsOf(manifest: SporeManifest): LaunchSettings {
   return {
     ...(type && { type }),
     ...(port !== undefined && { port }),
+    ...(manifest.image && { isImage: true }),
     healthPath: health.path,
     ...(health.command && { healthCommand: health.command }),
     ...(health.readyPath !== undefined && { readyPath: health.readyPath }),

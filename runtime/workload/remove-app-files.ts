@@ -8,6 +8,7 @@ import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
 import { dataError } from './data/errors.ts';
+import { IMAGE_USERS, asImageRoot, hasSubIds, imageRoot } from './image/users.ts';
 import { appUserRange } from './process/app-user.ts';
 import { PATH_DEFAULT } from './process/program.ts';
 
@@ -46,9 +47,9 @@ function removeEntry(path: string): boolean {
 
 /** A find(1) expression for the files of root, of `owner` and of the users that the mesh assigns. */
 function ownedByMesh(owner: number): string[] {
-  const range = appUserRange();
-  const apps = range ? ` -o -uid +${range.first - 1} -uid -${range.first + range.count}` : '';
-  return `( -uid 0 -o -uid ${owner}${apps} )`.split(' ');
+  const ranges = [appUserRange() ?? [], { first: imageRoot() ?? 0, count: IMAGE_USERS }].flat();
+  const apps = ranges.map(({ first, count }) => ` -o -uid +${first - 1} -uid -${first + count}`);
+  return `( -uid 0 -o -uid ${owner}${apps.join('')} )`.split(' ');
 }
 
 /** Empties a directory, and returns the reason if that failed. */
@@ -83,6 +84,11 @@ function* empty(path: string, isTop: boolean): Steps<string> {
     fs.chmodSync(folder, 0o700);
     yield command(folder, user, 'chmod', '-Rf', 'u+rwX', '.');
     const fault = yield find(user);
+    if (fault !== '' && imageRoot() === null && hasSubIds()) {
+      // The files may belong to the users of an image.
+      const [file = '', ...args] = asImageRoot();
+      return yield command(folder, user, file, ...args, 'find', ...find(user).args);
+    }
     if (fault === '' || user === process.getuid?.()) return fault;
     // Earlier releases stored data as root, and an interrupted import leaves files of two users.
     yield find(0, ...ownedByMesh(uid));

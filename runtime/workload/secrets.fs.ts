@@ -21,7 +21,7 @@ import type { InstanceRecord } from '../../machines/workload/instance-record.ts'
 import { createFileAtomic } from '../system/durable.ts';
 import type { HomePaths } from '../system/home.ts';
 import { appUser } from './process/app-user.ts';
-import { withAddresses } from './services.fs.ts';
+import { withAddresses, withAppAddresses } from './services.fs.ts';
 
 const { keyLength, nonceLength } = nacl.secretbox;
 
@@ -115,7 +115,8 @@ export type SecretFiles = ReturnType<typeof createSecretFiles>;
 
 /**
  * Builds an instance's environment from service addresses, `mesh env`, `mesh secret` and `mesh run
- * --env`. Later sources take precedence. `${MESH_SERVICE_NAME}` in a value becomes that address.
+ * --env`. Later sources take precedence. `{address:APP}` or `${MESH_SERVICE_NAME}` in a value
+ * becomes that address.
  */
 export const createVariables = (
   fabric: Fabric,
@@ -130,11 +131,12 @@ export const createVariables = (
 ): Variables => ({
   async of(record, configuration) {
     const found = configuration ?? (await fabric.configuration(record.app, record.restart));
+    const addresses = (await services?.environment()) ?? {};
     const opened = Object.entries(found?.secrets ?? {}).map(([name, sealed]) => {
       const value = secrets.open(sealed);
-      return [name, files && isFile(sealed) ? files.write(record, name, value) : value];
+      if (!files || !isFile(sealed)) return [name, value];
+      return [name, files.write(record, name, withAppAddresses(value, addresses))];
     });
-    const addresses = (await services?.environment()) ?? {};
     const own: Record<string, string> = {
       ...found?.env,
       ...Object.fromEntries(opened),

@@ -17,9 +17,19 @@ export const serviceVariable = (name: string): string => `MESH_SERVICE_${inCapit
 /** Matches `${MESH_SERVICE_DB}` (group 1) and `$MESH_SERVICE_DB` (group 2). */
 export const SERVICE_REFERENCE = /\$\{(MESH_SERVICE_\w+)\}|\$(MESH_SERVICE_\w+)/g;
 
+/** Replaces `{address:APP}`. An unknown app is left as it is, because the text may be a template. */
+export const withAppAddresses = (
+  value: string,
+  addresses: Readonly<Record<string, string>>,
+): string =>
+  value.replaceAll(
+    /\{address:([a-z0-9-]+)\}/g,
+    (all, app: string) => addresses[serviceVariable(app)] ?? all,
+  );
+
 /** Replaces references to service addresses. An unknown service is left as it is. */
 export const withAddresses = (value: string, addresses: Readonly<Record<string, string>>): string =>
-  value.replaceAll(
+  withAppAddresses(value, addresses).replaceAll(
     SERVICE_REFERENCE,
     (all, braced: string | undefined, plain: string) => addresses[braced ?? plain] ?? all,
   );

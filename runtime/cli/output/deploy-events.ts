@@ -10,15 +10,21 @@ import { createByteProgress, createProgress, type Progress } from './progress.ts
 /** Disposing of the printer removes a progress line that is still shown. */
 export function eventPrinter(out: Output): OnProgress & Disposable {
   let packing: ReturnType<typeof createByteProgress> | undefined;
+  let fetching: typeof packing;
   let deploying: Progress | undefined;
   let waitedFor: string | undefined;
   const endLines = (): void => {
+    fetching?.end();
     packing?.end();
     deploying?.end();
-    packing = deploying = undefined;
+    fetching = packing = deploying = undefined;
   };
   const print = (event: DeployEvent): void => {
-    if (event.type === 'packing.progressed') {
+    if (event.type === 'fetching.progressed') {
+      fetching ??= createByteProgress(out, `Fetching ${event.path}`);
+      fetching.onProgress(event.doneBytes, event.totalBytes);
+    } else if (event.type === 'packing.progressed') {
+      if (fetching) endLines();
       packing ??= createByteProgress(out, `Packing ${event.path}`);
       packing.onProgress(event.doneBytes, event.totalBytes);
     } else if (event.type === 'deployment.progressed') {

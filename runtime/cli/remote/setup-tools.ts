@@ -7,6 +7,14 @@ export const TOOLS = [
   { name: 'bubblewrap', program: 'bwrap', purpose: 'runs each app in a sandbox' },
   { name: 'git', program: 'git', purpose: 'lets you deploy with `git push`' },
   { name: 'npm', program: 'npm', purpose: 'builds Node apps on the server and runs `npm start`' },
+  { name: 'runc', program: 'runc', purpose: 'runs container images' },
+  { name: 'skopeo', program: 'skopeo', purpose: 'fetches container images' },
+  { name: 'umoci', program: 'umoci', purpose: 'unpacks container images' },
+  {
+    name: 'passt',
+    program: 'pasta',
+    purpose: 'gives container images and apps with a fixed port their own network',
+  },
 ] as const;
 
 export type Tool = (typeof TOOLS)[number];

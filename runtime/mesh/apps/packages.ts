@@ -3,6 +3,7 @@
  * app's history or an instance refers to it, or while it is being deployed. Each server collects
  * its own repo.
  */
+import { join } from 'node:path';
 import { setImmediate as turn } from 'node:timers/promises';
 import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
@@ -10,12 +11,15 @@ import type { Warn } from '../../../actors/workload/ports/instance.ts';
 import { serialize } from '../../../machines/kernel/serialize.ts';
 import type { Plan } from '../../../machines/workload/plan.ts';
 import type { Logger } from '../../../supervisor/index.ts';
+import { glanceAt } from '../../workload/spore/pieces.ts';
 import { RepoFolder } from '../../workload/spore/repo-folder.fs.ts';
 
 /**
  * A user who published a package, or removed an app but kept its data, may still want to run it.
  */
 const UNUSED_KEPT_MS = 30 * 86_400_000;
+/** Each version of an image is a whole package, so only this many successful ones are kept. */
+const IMAGES_KEPT = 5;
 /** Yield to the event loop after reading this many histories. */
 const APPS_A_TURN = 10;
 
@@ -148,7 +152,14 @@ export class Packages {
       });
       for (const [at, plan] of news.entries()) {
         if (at % APPS_A_TURN === APPS_A_TURN - 1) await turn();
-        const named = [plan, ...(await this.#parts.fabric.history(plan.app))];
+        const history = await this.#parts.fabric.history(plan.app);
+        const good = history.filter(({ outcome }) => outcome === 'succeeded');
+        const newest = [...new Set(good.map(({ digest }) => digest))].slice(0, IMAGES_KEPT);
+        const isKept = ({ digest }: Pick<Plan, 'digest'>, index: number): boolean =>
+          index === 0 ||
+          newest.includes(digest) ||
+          glanceAt(join(this.#parts.folder, `${digest}.spore`))?.image === undefined;
+        const named = [plan, ...history.filter(isKept)];
         const versions = new Map(named.map(({ digest, version }) => [digest, version]));
         await this.#replace(plan.app, { plan, versions });
       }

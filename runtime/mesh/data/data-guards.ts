@@ -17,6 +17,7 @@ import { checkData } from '../../workload/data/records.ts';
 import { APP_FOLDER } from '../../workload/spore/unpacked.fs.ts';
 import type { MeshParts } from '../compose.ts';
 import { ANSWER_MS } from '../servers/broadcast.ts';
+import { refuseLostVolumes } from './image-volumes.ts';
 import { askMachine } from './transfer.ts';
 
 /**
@@ -48,8 +49,9 @@ export const manifestOf = (
 export async function refuseWithoutData(
   mesh: MeshParts,
   app: string,
-  { data, dataName = app }: SporeManifest,
+  manifest: SporeManifest,
 ): Promise<void> {
+  const { data, dataName = app } = manifest;
   const { fabric, paths, machine } = mesh;
   const named = dataName === app ? app : await dataNameIn(fabric, dataName);
   if (named !== dataName)
@@ -68,6 +70,12 @@ export async function refuseWithoutData(
   const home = homes.find((one) => one.app === dataName);
   if (home?.machine === REMOVED_MACHINE) throw missingData(dataName, 'its server was removed');
   if (data === true && home?.machine === machine) checkData(paths, dataName);
+  if (data !== false && home !== undefined && (data || manifest.image))
+    refuseLostVolumes(
+      app,
+      manifest,
+      home.machine === machine ? join(paths.data, dataName) : before,
+    );
   if (had === undefined || data === false || (data === true && had === home)) return;
   if (data === true)
     throw dataError(

@@ -200,6 +200,11 @@ export class Services implements PortPicker, Routes {
     );
   }
 
+  /** Returns the port of an app's address, and reserves one if the app is not deployed yet. */
+  portOf(app: string): Promise<number> {
+    return this.#inTurn(async () => this.#ports.get(app) ?? this.#ports.assignFirst(app));
+  }
+
   async pick(service?: string): Promise<number> {
     const plan = service === undefined ? undefined : this.#plans.get(service);
     if (plan === undefined) return this.#ports.free();

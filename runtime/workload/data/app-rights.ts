@@ -6,6 +6,7 @@
 import { existsSync, lstatSync, realpathSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { HomePaths } from '../../system/home.ts';
+import { asImageRoot, isImageData, withImageUsers } from '../image/users.ts';
 import { TEMPORARY } from '../process/app-user.ts';
 import { isIn } from '../process/program.ts';
 import { findSandbox } from '../process/sandbox.ts';
@@ -15,6 +16,8 @@ export interface AppRights {
   readonly user: number | null;
   /** The directories that the app's sandbox hides. */
   readonly hidden: readonly string[];
+  /** The files belong to the users of an image, and `user` stands for its user 0. */
+  readonly isImage?: boolean;
 }
 
 export const hiddenFromApps = (paths: Pick<HomePaths, 'home' | 'instances'>): readonly string[] => [
@@ -34,6 +37,7 @@ export const rightsOn = (
 ): AppRights => ({
   user: ownerOf(folder),
   hidden: hiddenFromApps(paths),
+  isImage: isImageData(folder),
 });
 
 /** Mounts the pairs of paths that precede `--` on an empty /dev, then runs the remaining arguments. */
@@ -57,9 +61,20 @@ interface Confined<Folders> {
  * must switch to the app's user itself.
  */
 export async function confine<Folders extends Readonly<Record<string, string>>>(
-  { user, hidden }: AppRights,
+  rights: AppRights,
   folders: Folders,
   programs: readonly string[] = [],
+): Promise<Confined<Folders>> {
+  const { wrapper, seen } = await mountsFor(rights, folders, programs);
+  const users = rights.isImage ? withImageUsers() : [];
+  // Root must mount before it gives up its privileges. Other users cannot map IDs in a sandbox.
+  return { wrapper: rights.user === null ? [...users, ...wrapper] : [...wrapper, ...users], seen };
+}
+
+async function mountsFor<Folders extends Readonly<Record<string, string>>>(
+  { user, hidden }: AppRights,
+  folders: Folders,
+  programs: readonly string[],
 ): Promise<Confined<Folders>> {
   const { bwrap, canMount } = await findSandbox();
   const isMounted = bwrap !== null || (canMount && user !== null);
@@ -91,14 +106,16 @@ export async function confine<Folders extends Readonly<Record<string, string>>>(
  * rights. The tool must refer to the directory as `.`.
  */
 export async function toolIn(rights: AppRights, folder: string, line: readonly string[]) {
-  const { user } = rights;
-  const sandbox = user === null ? await confine(rights, { folder }) : null;
-  const [file = '', ...args] = sandbox?.wrapper.length
-    ? [...sandbox.wrapper, '--chdir', sandbox.seen.folder, ...line]
-    : line;
+  const { user, isImage = false } = rights;
+  const sandbox = user === null ? await mountsFor(rights, { folder }, []) : null;
+  const [file = '', ...args] = [
+    ...(isImage ? asImageRoot() : []),
+    ...(sandbox?.wrapper.length ? [...sandbox.wrapper, '--chdir', sandbox.seen.folder] : []),
+    ...line,
+  ];
   // The directory is entered before the user is switched, so its parents need not be open. The
   // app's user can read the tool's environment, so that contains no secrets.
   const env = { PATH: process.env['PATH'] ?? '' };
-  const options = { cwd: folder, env, ...(user !== null && { uid: user, gid: user }) };
+  const options = { cwd: folder, env, ...(user !== null && !isImage && { uid: user, gid: user }) };
   return { file, args, options };
 }

@@ -50,7 +50,7 @@ interface Answer {
 /** Disposing of the copier removes the staging directory. */
 export async function openCopier(places: CopyPlaces, signal?: AbortSignal): Promise<Copier> {
   const { from, rights, staging, packed } = places;
-  const { user } = rights;
+  const { user, isImage = false } = rights;
   await using stack = new AsyncDisposableStack();
   await mkdir(staging, { recursive: true, mode: 0o700 });
   stack.defer(() => removeAppFiles(staging));
@@ -62,7 +62,7 @@ export async function openCopier(places: CopyPlaces, signal?: AbortSignal): Prom
   const folders = { from, work, ...(packed !== undefined && { packed }) };
   const { wrapper, seen } = await confine(rights, folders, programs);
   // Without mounts, only the secret name of `work` keeps the app out.
-  if (wrapper.length === 0 && user !== null) await chmod(staging, 0o711);
+  if (seen.work === realpathSync(work) && user !== null) await chmod(staging, 0o711);
   const [file = '', ...args] = [...wrapper, ...programs];
   const child = spawn(file, args, {
     cwd: '/',
@@ -86,7 +86,7 @@ export async function openCopier(places: CopyPlaces, signal?: AbortSignal): Prom
   child.stdin.on('error', () => undefined);
   const send = (message: unknown): void => void child.stdin.write(`${JSON.stringify(message)}\n`);
   const answers = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
-  send({ user, ...seen } satisfies CopyStart);
+  send({ user: user && (isImage ? 0 : user), isImage, ...seen } satisfies CopyStart);
   const kept = stack.move();
   return {
     kill,

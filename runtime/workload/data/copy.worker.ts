@@ -30,11 +30,19 @@ const BLOCK_BYTES = 64 * 1024;
 export const isSparse = ({ size, blocks }: Record<'size' | 'blocks', number | bigint>): boolean =>
   Number(size) - Number(blocks) * 512 >= HOLES_BYTES_MIN;
 
+/**
+ * Lists the owners and modes in a copy of an image's volumes, as JSON rows of path, UID, GID and
+ * mode. Archives and backups therefore need not keep owners.
+ */
+export const OWNERS = '.mesh-owners';
+
 export type Phase = 'running' | 'catching up' | 'paused';
 
 /** The first line of input. Each further line is a method of `Copy` with its arguments. */
 export interface CopyStart {
   readonly user: number | null;
+  /** Whether the copy gets an OWNERS file. */
+  readonly isImage?: boolean;
   readonly from: string;
   /** An empty directory. The copy is created in it as `copy`. */
   readonly work: string;
@@ -127,10 +135,30 @@ export class Copy {
       if (!isCopied || isOfDatabase(path) || (stat.isFile() && mapped.has(stat.ino)))
         this.#stale.add(path);
     }
+    // An existing list has not been applied yet, and is copied like any other file.
+    if (this.#places.isImage && !now.has(OWNERS)) {
+      const rows = [...now].map(([path, { uid, gid, mode }]) => [
+        path,
+        ...[uid, gid, mode].map(Number),
+      ]);
+      await fs.writeFile(join(this.#to, OWNERS), JSON.stringify(rows));
+    }
     const changed = changes(now, list(this.#from));
     return phase === 'paused'
       ? changed
       : [...changed, ...this.#stale].filter((path) => !isOfDatabase(path));
+  }
+
+  /** Applies and removes OWNERS. Only listed files are changed, so no path in it can lead outside. */
+  async restoreOwners(): Promise<void> {
+    const listing = list(this.#from);
+    await using file = await openFile(join(this.#from, OWNERS));
+    const rows = JSON.parse(await file.readFile('utf8')) as [string, number, number, number][];
+    for (const [path, uid, gid, mode] of rows.filter(([one]) => listing.has(one))) {
+      await fs.lchown(at(this.#from, path), uid, gid);
+      if (!listing.get(path)?.isSymbolicLink()) await fs.chmod(at(this.#from, path), mode & 0o3777);
+    }
+    await fs.rm(join(this.#from, OWNERS));
   }
 
   /** Merges each SQLite database with its journal into a single file. */

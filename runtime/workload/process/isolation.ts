@@ -1,5 +1,6 @@
 /** Describes how this process isolates the instances that it starts, for `mesh doctor`. */
 import { readFileSync } from 'node:fs';
+import { whyNoImages, type Obstacle } from '../image/support.ts';
 import { appUserRange } from './app-user.ts';
 import { orGone } from './proc.ts';
 import { programOnPath } from './program.ts';
@@ -10,6 +11,8 @@ export interface Isolation {
   readonly hasOwnUsers: boolean;
   /** Why new instances get no sandbox and how to fix that, or null if they get one. */
   readonly noSandbox: { readonly reason: string; readonly advice: string } | null;
+  /** Why container images cannot run, or null if they can. Earlier releases do not report it. */
+  readonly noImages?: Obstacle | null;
   /** The path of each helper program, or null if it is not on the PATH. */
   readonly programs: Readonly<Record<'setpriv' | 'prlimit' | 'pasta', string | null>>;
 }
@@ -19,6 +22,7 @@ export async function isolationHere(): Promise<Isolation> {
   return {
     hasOwnUsers: process.platform === 'linux' && process.getuid?.() === 0 && !!appUserRange(),
     noSandbox: missing === null ? null : { reason: missing, advice: advice ?? '' },
+    noImages: await whyNoImages(),
     programs: {
       setpriv: programOnPath('setpriv'),
       prlimit: programOnPath('prlimit'),

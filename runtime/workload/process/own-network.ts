@@ -12,6 +12,7 @@ import { networkInterfaces } from 'node:os';
 import { text } from 'node:stream/consumers';
 import type { Address } from '../../../actors/workload/ports/process.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
+import { SUB_IDS } from '../image/users.ts';
 import { inheritedFds } from './inherited-fds.ts';
 import { orGone, parentOf } from './proc.ts';
 import { canMark } from './process-mark.ts';
@@ -33,8 +34,11 @@ export interface Forward extends Address {
 
 export interface Forwards {
   readonly inward: readonly Forward[];
-  /** Host loopback ports that the instance can reach on its own loopback interface. */
-  readonly outward: readonly number[];
+  /**
+   * Host loopback ports that the instance can reach on its own loopback interface. `5432:10300`
+   * makes the host's port 10300 available as 5432.
+   */
+  readonly outward: readonly (number | string)[];
 }
 
 const isRoot = (): boolean => process.getuid?.() === 0;
@@ -180,6 +184,7 @@ export async function openNetwork(
   mark: string,
   forwards: Forwards,
   folder: string | null,
+  isForImage = false,
 ): Promise<OpenNetwork> {
   const tool = (name: string): string => {
     const found = programOnPath(name);
@@ -194,7 +199,7 @@ export async function openNetwork(
   const holder = startTool(
     [
       [unshare, '--net'],
-      isRoot() ? [] : ['--user', '--map-current-user', '--keep-caps'],
+      isRoot() ? [] : ['--user', ...(isForImage ? SUB_IDS : ['--map-current-user']), '--keep-caps'],
       settings === null ? [] : ['--mount', '--propagation', 'slave'],
       ['sh', '-c', HOLD, file],
     ].flat(),

@@ -8,6 +8,7 @@ import type { Address, OwnPorts, PortPicker } from '../../../actors/workload/por
 import type { ProcessIdentity } from '../../../machines/workload/instance-record.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
 import { systemRandom } from '../../system/random.system.ts';
+import { isStartedByRunc } from '../image/first-process.ts';
 import { forward, forwardsOf, hasOwnNetwork, openNetwork, type Forward } from './own-network.ts';
 import { orGone, readBootId, type ProcStat } from './proc.ts';
 import { membersOf, signalMember } from './process-group.ts';
@@ -108,6 +109,8 @@ export function createOwnPorts({ homeId, picker, folderOf }: OwnPortsOptions): O
    * the instance itself.
    */
   const missing = (instance: string, { pid }: ProcessIdentity): number[] => {
+    // An image reaches only its links and the addresses of apps.
+    if (isStartedByRunc(pid)) return [];
     const inside = listeningPorts(`/proc/${pid}/net`);
     const own = of(instance);
     return loopbackPorts().filter((port) => !inside.has(port) && port !== own);

@@ -8,6 +8,7 @@ import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { serialize } from '../../../machines/kernel/serialize.ts';
 import type { ProcessIdentity } from '../../../machines/workload/instance-record.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
+import { signalForContainer } from '../image/first-process.ts';
 import { forwardsOf } from './own-network.ts';
 import {
   isRunning,
@@ -49,6 +50,8 @@ export function confirm(identity: ProcessIdentity): ProcStat | null {
 export function signalGroup(identity: ProcessIdentity, signal: NodeJS.Signals): boolean {
   const stat = confirm(identity);
   if (stat === null) return false;
+  const forContainer = signalForContainer(stat.pid, signal);
+  if (forContainer !== null) return send(...forContainer);
   return send(stat.group === stat.pid ? -stat.pid : stat.pid, signal);
 }
 

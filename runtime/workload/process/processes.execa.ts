@@ -23,8 +23,11 @@ import type {
 } from '../../../actors/workload/ports/process.ts';
 import { pause, type Clock, type TimerId } from '../../../machines/kernel/clock.ts';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
+import type { InstanceImage } from '../../../machines/workload/confinement.ts';
 import type { ProcessIdentity } from '../../../machines/workload/instance-record.ts';
 import { processError } from '../../../machines/workload/process-errors.ts';
+import { isStartedByRunc } from '../image/first-process.ts';
+import { imageSteps, outwardOf } from '../image/runc.ts';
 import { TEMPORARY, reachable } from './app-user.ts';
 import { findControlGroups, type ControlGroups } from './control-groups.ts';
 import { ExitWatcher } from './exit-watcher.ts';
@@ -160,6 +163,8 @@ async function ownerOf(
   if (way === null) return 'foreign';
   const inodes = way.by === undefined ? first : new Set(loopbackListeners(way.port, host, net));
   if (inodes.size === 0) return 'none';
+  // Nothing else listens in a container's network, and its users' sockets may be hidden.
+  if (way.by !== undefined && isStartedByRunc(identity.pid)) return 'own';
   for (const pid of own) dropOwned(pid, inodes);
   if (inodes.size === 0) return 'own';
   // Many programs listen briefly to test whether their port is free. The owner of such a socket can
@@ -223,21 +228,24 @@ interface Child {
 
 /** Implements `Processes.spawn`. See process-errors.ts for the errors. */
 async function launch(spec: ProcessSpec, options: LaunchOptions): Promise<ProcessIdentity> {
-  if (spec.network === undefined) return launchIn(null, spec, options);
-  const { taken, inward } = spec.network;
+  const { image } = spec.confinement ?? {};
+  if (image ? image.joins : spec.network === undefined) return launchIn(null, spec, options);
+  const { taken = [], inward = [] } = spec.network ?? {};
   const forwards = {
     inward: inward.map(([port, to]) => ({ host: '127.0.0.1' as const, port, to })),
-    outward: portsToForward(taken, spec.env).filter((port) => !inward.flat().includes(port)),
+    outward: image
+      ? outwardOf(spec, image)
+      : portsToForward(taken, spec.env).filter((port) => !inward.flat().includes(port)),
   };
   const folder = spec.confinement === undefined ? spec.cwd : dirname(spec.confinement.temp);
   try {
-    using network = await openNetwork(markOf(spec), forwards, folder);
+    using network = await openNetwork(markOf(spec), forwards, folder, image !== undefined);
     // The log may contain an error from the first attempt.
     const why =
       taken.length === 0
         ? 'the app exited before it was ready, possibly because its port is in use; retrying'
         : 'a port that the app needs is in use; starting';
-    note(spec, options, `${why} in its own network namespace`);
+    if (!image) note(spec, options, `${why} in its own network namespace`);
     return await launchIn(network, spec, options);
   } catch (error) {
     const nobody = { pid: -1, startTicks: 0, bootId: readBootId(), token: spec.token };
@@ -433,7 +441,9 @@ async function executed(
         (!(tools[index] ?? '').endsWith('/sh') || isPreparing(given)),
     );
     // The command line is briefly empty during an exec.
-    if (wanted !== null && program !== null && isSame && !isTool && given !== '') return wanted;
+    const isExecuted = program !== null && isSame && !isTool && given !== '';
+    if (wanted !== null && (spec.confinement?.image ? isStartedByRunc(wanted) : isExecuted))
+      return wanted;
     const stat = readStat(pid);
     if (stat === null || !isRunning(stat)) {
       const { exitCode } = await child.outcome;
@@ -568,6 +578,7 @@ export async function commandLineOf(
   network: OpenNetwork | null = null,
 ): Promise<LaunchCommand> {
   refuseNul(spec);
+  if (spec.confinement?.image) return imageCommandOf(spec, spec.confinement.image, tools, network);
   const { instance, cwd, confinement, onRuntimeDeath } = spec;
   const sandbox = confinement === undefined ? undefined : await findSandbox();
   const { bwrap = null, hasPerms = true, canMount = false } = sandbox ?? {};
@@ -612,6 +623,28 @@ export async function commandLineOf(
   const [first = file, ...args] = steps.flat();
   const names = steps.slice(0, -1).map(([tool]) => tool);
   return { file: first, args, env, cwd, tools: names, isSandboxed, invisible: refused?.path ?? [] };
+}
+
+/** The app's environment is in runc's settings, so it cannot affect the wrapper tools. */
+function imageCommandOf(
+  spec: ProcessSpec,
+  image: InstanceImage,
+  tools: Tools,
+  network: OpenNetwork | null,
+): LaunchCommand {
+  const {
+    cwd,
+    token: MESH_TOKEN,
+    env: { MESH_HOME_ID = '' },
+  } = spec;
+  const [file = '', ...args] = [
+    tools.prlimit === null ? [] : [tools.prlimit, `--locks=${markOf(spec)}`, '--'],
+    network?.enter(cwd).flat() ?? [],
+    [shell(), '-c', PREPARE, groupOf(spec, tools), '', ''],
+    imageSteps(spec, image),
+  ].flat();
+  const env = { PATH: process.env['PATH'] ?? '', MESH_HOME_ID, MESH_TOKEN };
+  return { file, args, env, cwd, tools: [shell()], isSandboxed: true, invisible: [] };
 }
 
 const markOf = ({ env, token }: ProcessSpec): string => markText(env['MESH_HOME_ID'] ?? '', token);

@@ -14,6 +14,7 @@ import {
 import { dirname } from 'node:path';
 import { promisify } from 'node:util';
 import { DATA_PATH, type Confinement } from '../../../machines/workload/confinement.ts';
+import { isLauncher } from '../image/first-process.ts';
 import { TEMPORARY } from './app-user.ts';
 import { orGone } from './proc.ts';
 import { isIn, programOnPath } from './program.ts';
@@ -215,7 +216,12 @@ export function sandboxArgs(
 
 /** Returns null if the process is gone or the kernel does not list children. */
 export function childrenOf(pid: number): number[] | null {
-  const text = orGone(() => readFileSync(`/proc/${pid}/task/${pid}/children`, 'latin1'));
+  const of = (task: number | string): string | null =>
+    orGone(() => readFileSync(`/proc/${pid}/task/${task}/children`, 'latin1'));
+  // runc starts its child from any of its threads.
+  const text = isLauncher(pid)
+    ? orGone(() => readdirSync(`/proc/${pid}/task`).map(of).join(' '))
+    : of(pid);
   return text === null ? null : text.split(' ').filter(Boolean).map(Number);
 }
 
@@ -227,11 +233,13 @@ export function sandboxedPid(pid: number): number | null {
 }
 
 /**
- * Whether the process is one of bubblewrap's own processes, which exit with the sandboxed program.
+ * Whether the process is one of bubblewrap's or runc's own, which exit with the sandboxed program.
  */
 export function isSandbox(pid: number): boolean {
-  if (orGone(() => readFileSync(`/proc/${pid}/comm`, 'latin1')) !== 'bwrap\n') return false;
-  const program = programOnPath('bwrap');
+  const name = orGone(() => readFileSync(`/proc/${pid}/comm`, 'latin1').trim()) ?? '';
+  if (name !== 'bwrap' && !(['runc', 'unshare', 'nsenter'].includes(name) && isLauncher(pid)))
+    return false;
+  const program = programOnPath(name);
   if (program === null) return false;
   const [one, other] = [program, `/proc/${pid}/exe`].map((path) => orGone(() => statSync(path)));
   return one?.ino === other?.ino && one?.dev === other?.dev;

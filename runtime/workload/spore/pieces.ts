@@ -202,6 +202,7 @@ const digestOf = (bytes: Uint8Array): Buffer =>
 /** The fields read from an unverified manifest. */
 export interface ManifestGlance {
   readonly name?: unknown;
+  readonly image?: unknown;
   readonly integrity?: { readonly binary_size?: unknown; readonly files?: unknown };
   readonly runtime?: { readonly env?: { readonly PATH?: unknown } };
 }

@@ -37,6 +37,9 @@ import { hiddenFromApps } from '../data/app-rights.ts';
 import { ensureData } from '../data/mount.ts';
 import { hostsFor } from '../hosts-file.fs.ts';
 import { pathWithNode } from '../find-programs.ts';
+import { imageName, prepareImage } from '../image/prepare.ts';
+import { removeUnusedImages } from '../image/rootfs.ts';
+import { imageRoot } from '../image/users.ts';
 import { createInstanceSockets } from '../instance-sockets.fs.ts';
 import { createLaunchSettings } from '../launch-settings.fs.ts';
 import { TEMPORARY, appUser, whyUnreachable } from '../process/app-user.ts';
@@ -62,6 +65,8 @@ export interface SporeFilesOptions {
   readonly pool: WorkerPool;
   /** Returns the ties for instances with this restart count. Default: none. */
   readonly tiesOf?: (app: string, restart: number) => Promise<Ties>;
+  /** Resolves to the port of an app's service address, for the links of images. */
+  readonly portOf?: (app: string) => Promise<number>;
   /** The apps that may run as root if their manifest requests it. Default: none. */
   readonly rootApps?: readonly string[];
   /** See `Confinement.visible`. Default: none. */
@@ -195,7 +200,7 @@ async function placeFiles(
     await grantAccess(unpacked, user);
   }
   const isSite = manifest.runtime.args.includes(SITE_PLACEHOLDER);
-  const own = isSite || manifest.security.read_only_fs ? null : filesOf(destDir);
+  const own = isSite || manifest.image || manifest.security.read_only_fs ? null : filesOf(destDir);
   const copy = { task: 'copy', from: files, to: filesOf(destDir), user } as const;
   if (own !== null) await pool.run(copyTask, copy, { signal });
   const cwd = own ?? files;
@@ -290,11 +295,17 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
       const ties = (await options.tiesOf?.(app, restart)) ?? {};
       // A Procfile process uses its app's package, and apps that share data run as one user.
       const version = { digest, app: ties.partOf ?? app };
-      const { dataName = version.app } = manifestFor(app, await repo.manifest(digest), ties);
-      const ofApp = appUser(homeId, dataName);
+      const { dataName = version.app, image } = manifestFor(app, await repo.manifest(digest), ties);
+      const ofApp = image ? imageRoot() : appUser(homeId, dataName);
       const placed = await placeFiles(options, version, { destDir, user: ofApp, signal });
       const { cwd, names, files, own } = placed;
       const manifest = manifestFor(app, placed.manifest, ties);
+      if (image) {
+        const { portOf = () => Promise.resolve(0) } = options;
+        const wanted = { app, instance, manifest, image, files, portOf };
+        const prepared = await prepareImage(paths, wanted, signal);
+        return { ...prepared, settings: await launchSettings.keep(instance, digest, manifest) };
+      }
       const user = ofApp !== null && manifest.security.root === true ? ROOT : ofApp;
       if (user !== null && user !== ROOT) await assertReachable(paths);
       await makeFolders(destDir, app, user);
@@ -340,8 +351,22 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
     },
     settings: (digest, instance = '') => launchSettings.of(digest, instance),
     discard: remove,
-    prune: (keep, app) =>
-      removeUnused(instances, new Set(keep.map((one) => unpackedName(one.digest, one.app))), app),
+    async prune(keep, app) {
+      await removeUnused(
+        instances,
+        new Set(keep.map((one) => unpackedName(one.digest, one.app))),
+        app,
+      );
+      // A version whose package cannot be read cannot start, so it needs no image.
+      const isKept = async (name: string): Promise<boolean> => {
+        for (const one of keep.filter((kept) => name.endsWith(`-${kept.app}`))) {
+          const manifest = await repo.manifest(one.digest).catch(() => undefined);
+          if (manifest && imageName(manifest, one.app) === name) return true;
+        }
+        return false;
+      };
+      await removeUnusedImages(instances, isKept, app);
+    },
     async sweep(keep, onError) {
       secretFiles.sweep(keep);
       await sockets.sweep(keep, onError);

@@ -1,0 +1,192 @@
+/** Reads and copies images with skopeo, which finds the credentials for a registry by itself. */
+import { execFile } from 'node:child_process';
+import { hash } from 'node:crypto';
+import { existsSync, readdirSync, statSync, symlinkSync } from 'node:fs';
+import { homedir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { promisify } from 'node:util';
+import { z } from 'zod';
+import { codeOf } from '../../machines/kernel/coded-error.ts';
+import { byteCount } from '../../machines/kernel/quantities.ts';
+import { plainText } from '../../machines/kernel/terminal-text.ts';
+import { imageError } from '../../machines/workload/image-errors.ts';
+import { IMAGE_LAYOUT } from '../../machines/workload/image.schema.ts';
+import { FOLDER_BYTES_MAX } from '../../machines/workload/spore-limits.ts';
+import { writeFailure } from '../system/durable.ts';
+import { orGone } from '../workload/process/proc.ts';
+import type { ProgressOptions } from './deploy-context.ts';
+import { imageTransport } from './source-kind.ts';
+
+const INSPECT_TIMEOUT_MS = 120_000;
+const COPY_TIMEOUT_MS = 3_600_000;
+const PROGRESS_EVERY_MS = 200;
+const OUTPUT_BYTES_MAX = 8 * 1024 ** 2;
+
+/** Captures the repository of `docker://[HOST[:PORT]/]NAME[:TAG][@DIGEST]`, and the digest. */
+const REFERENCE =
+  /^(docker:\/\/(?:[\w.-]+:\d+\/|\[[\da-f:]+\](?::\d+)?\/)?\w[\w./-]*)(?::[\w.-]+)?(?:@(sha256:[\da-f]{64}))?$/;
+const LOOPBACK = /^docker:\/\/(?:localhost|127(?:\.\d+){3}|\[::1\])(?::\d+)?\//;
+const POLICIES = ['/etc/containers/policy.json', join(homedir(), '.config/containers/policy.json')];
+
+const line = z.array(z.string()).nullish();
+const keys = z
+  .record(z.string(), z.unknown())
+  .nullish()
+  .transform((record) => Object.keys(record ?? {}));
+const platform = z.object({ os: z.string(), architecture: z.string() });
+const manifestSchema = z.object({
+  manifests: z.array(z.object({ platform: platform.optional() })).optional(),
+  layers: z.array(z.object({ size: z.number() })).default([]),
+});
+const configSchema = platform.extend({
+  config: z.preprocess(
+    (config) => config ?? {},
+    z.object({
+      Entrypoint: line,
+      Cmd: line,
+      User: z.string().nullish(),
+      StopSignal: z.string().nullish(),
+      ExposedPorts: keys,
+      Volumes: keys,
+      Healthcheck: z
+        .object({ Test: line, Interval: z.number().nullish(), StartPeriod: z.number().nullish() })
+        .nullish(),
+    }),
+  ),
+});
+
+export type ImageConfig = z.output<typeof configSchema>['config'];
+
+export interface ImageRequest {
+  /** A `docker://` reference, or the path of a layout or an archive. */
+  readonly source: string;
+  /** The digest to fetch instead of the one that the tag has now. */
+  readonly pinned?: string | undefined;
+  readonly architecture: string;
+  /** An empty directory, in which the layout is created. */
+  readonly folder: string;
+}
+
+function failureOf({ source }: ImageRequest, cause: unknown): Error {
+  if (codeOf(cause) === 'ENOENT')
+    return imageError('MESH_ERR_IMAGE_UNSUPPORTED', `Reading ${source} needs skopeo.`, {
+      hint: 'Install it on this computer: `sudo apt-get install skopeo` or `brew install skopeo`.',
+    });
+  const { stderr = '' } = cause as { readonly stderr?: string };
+  const last = stderr.trim().split('\n').at(-1) ?? '';
+  // The address of a redirect may contain a token.
+  const said = plainText(/msg="(.*)"/.exec(last)?.[1] ?? last).replaceAll(/\?[^\s"]+/g, '');
+  const message = `Reading ${source} failed: ${said.replaceAll('\\"', '"') || 'skopeo did not finish'}.`;
+  if (said.includes('no space left'))
+    return writeFailure(`Copying ${source}`, Object.assign(new Error(said), { code: 'ENOSPC' }));
+  if (!source.startsWith('docker://') || /digest did not match/i.test(said))
+    return imageError('MESH_ERR_IMAGE_INVALID', message);
+  if (/unauthorized|denied|authentication required|invalid username/i.test(said))
+    return imageError('MESH_ERR_IMAGE_LOGIN', message);
+  const isUnknown = /(?:manifest|name) unknown|invalid reference|(?:code|status):? 404/i.test(said);
+  return imageError(isUnknown ? 'MESH_ERR_IMAGE_NOT_FOUND' : 'MESH_ERR_IMAGE_FETCH', message);
+}
+
+async function skopeo(request: ImageRequest, args: readonly string[], signal?: AbortSignal) {
+  const { architecture, folder: cwd } = request;
+  const all = [
+    ...(POLICIES.some((path) => existsSync(path)) ? [] : ['--insecure-policy']),
+    ...['--override-os=linux', `--override-arch=${architecture}`, `--tmpdir=${cwd}`, ...args],
+  ];
+  const timeout = args[0] === 'copy' ? COPY_TIMEOUT_MS : INSPECT_TIMEOUT_MS;
+  const options = { timeout, signal, maxBuffer: OUTPUT_BYTES_MAX };
+  const auth = process.env['REGISTRY_AUTH_FILE'];
+  const env = { ...process.env, ...(auth && { REGISTRY_AUTH_FILE: resolve(auth) }) };
+  try {
+    return (await promisify(execFile)('skopeo', all, { ...options, cwd, env })).stdout;
+  } catch (cause) {
+    signal?.throwIfAborted();
+    throw failureOf(request, cause);
+  }
+}
+
+function parsed<Schema extends z.ZodType>(source: string, schema: Schema, text: string) {
+  try {
+    return schema.parse(JSON.parse(text));
+  } catch {
+    throw imageError('MESH_ERR_IMAGE_INVALID', `${source} is not a valid container image.`);
+  }
+}
+
+function assertPlatform(request: ImageRequest, found: readonly z.output<typeof platform>[]): void {
+  const wanted = `linux/${request.architecture}`;
+  const names = found.map(({ os, architecture }) => plainText(`${os}/${architecture}`));
+  if (names.length === 0 || names.includes(wanted)) return;
+  throw imageError(
+    'MESH_ERR_IMAGE_PLATFORM',
+    `${request.source} is for ${[...new Set(names)].join(', ')}, but the server is ${wanted}.`,
+  );
+}
+
+const tooLarge = (source: string): Error =>
+  imageError(
+    'MESH_ERR_IMAGE_TOO_LARGE',
+    `The layers of ${source} are larger than ${byteCount(FOLDER_BYTES_MAX)}.`,
+  );
+
+const bytesIn = (folder: string): number =>
+  (orGone(() => readdirSync(folder, { recursive: true, encoding: 'utf8' })) ?? [])
+    .map((name) => orGone(() => statSync(join(folder, name)))?.size ?? 0)
+    .reduce((sum, size) => sum + size, 0);
+
+/** Returns the name that skopeo reads, and for a registry also the name without its tag. */
+function nameOf({ source, folder, pinned }: ImageRequest): { name: string; repository?: string } {
+  const transport = imageTransport(source);
+  if (transport !== 'docker') {
+    // skopeo would take a colon in the path as the start of a tag.
+    symlinkSync(resolve(source), join(folder, 'source'));
+    return { name: `${transport}:source` };
+  }
+  const [, repository, digest = pinned] = REFERENCE.exec(source) ?? [];
+  if (repository !== undefined)
+    return { name: digest === undefined ? source : `${repository}@${digest}`, repository };
+  // The source is not repeated, because it may contain a password.
+  throw imageError('MESH_ERR_IMAGE_NOT_FOUND', 'The source is not a valid image reference.', {
+    hint: 'Write it as docker://REGISTRY/NAME:TAG, without credentials. To log in, run `skopeo login REGISTRY`.',
+  });
+}
+
+/**
+ * Reads an image's configuration, and returns a function that copies exactly that image. The
+ * configuration is read first, because the conversion to OCI drops HEALTHCHECK.
+ */
+export async function inspectImage({ signal, onProgress }: ProgressOptions, request: ImageRequest) {
+  const { source, folder } = request;
+  const { name: tagged, repository } = nameOf(request);
+  const tls = (prefix = '') => (LOOPBACK.test(source) ? [`--${prefix}tls-verify=false`] : []);
+  const raw = await skopeo(request, ['inspect', '--raw', ...tls(), tagged], signal);
+  const { manifests = [], layers } = parsed(source, manifestSchema, raw);
+  const platforms = manifests.flatMap((one) => one.platform ?? []);
+  assertPlatform(request, platforms);
+  const digest = repository && `sha256:${hash('sha256', raw)}`;
+  const name = digest ? `${repository}@${digest}` : tagged;
+  const text = await skopeo(request, ['inspect', '--raw', '--config', ...tls(), name], signal);
+  const { config, ...found } = parsed(source, configSchema, text);
+  assertPlatform(request, [found]);
+  const expected = layers.reduce((sum, { size }) => sum + size, 0);
+  if (digest && expected > FOLDER_BYTES_MAX) throw tooLarge(source);
+  const copy = async (): Promise<void> => {
+    const full = new AbortController();
+    const check = (): void => {
+      const doneBytes = bytesIn(join(folder, IMAGE_LAYOUT.folder));
+      if (doneBytes > FOLDER_BYTES_MAX) full.abort(tooLarge(source));
+      const totalBytes = expected > 0 ? Math.max(expected, doneBytes) : 0;
+      onProgress?.({ type: 'fetching.progressed', path: source, doneBytes, totalBytes });
+    };
+    const timer = setInterval(check, PROGRESS_EVERY_MS);
+    // Debian's umoci cannot read zstd.
+    const format = ['--format=oci', '--dest-compress', '--dest-compress-format=gzip'];
+    const to = `oci:${IMAGE_LAYOUT.folder}:${IMAGE_LAYOUT.tag}`;
+    const args = ['copy', '--quiet', '--remove-signatures', ...format, ...tls('src-'), name, to];
+    const ending = AbortSignal.any([full.signal, ...(signal ? [signal] : [])]);
+    await skopeo(request, args, ending).finally(() => clearInterval(timer));
+    check();
+    full.signal.throwIfAborted();
+  };
+  return { config, digest, copy };
+}

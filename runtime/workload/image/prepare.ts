@@ -1,0 +1,167 @@
+/** Prepares an instance of an image: its root file system, user, volumes and links. */
+import { randomBytes } from 'node:crypto';
+import { lstatSync } from 'node:fs';
+import { chmod, chown, mkdir, realpath, rename, symlink } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { InstanceImage } from '../../../machines/workload/confinement.ts';
+import { imageError } from '../../../machines/workload/image-errors.ts';
+import {
+  packedFile,
+  volumeFolder,
+  type ImageManifest,
+} from '../../../machines/workload/image.schema.ts';
+import type { PreparedFiles } from '../../../machines/workload/instance-rules.ts';
+import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
+import type { HomePaths } from '../../system/home.ts';
+import { rightsOn } from '../data/app-rights.ts';
+import { openCopier } from '../data/copier.ts';
+import { OWNERS } from '../data/copy.worker.ts';
+import { ensureData } from '../data/mount.ts';
+import { orGone } from '../process/proc.ts';
+import { removeAppFiles } from '../remove-app-files.ts';
+import { inTurn, unpackedName } from '../spore/unpacked.fs.ts';
+import { LOWER, findIn, imageTool, imagesIn, readLayout, unpackImage, userIn } from './rootfs.ts';
+import { assertImageRuns } from './support.ts';
+import { imageRoot } from './users.ts';
+
+/** Docker's default. */
+const IMAGE_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
+
+type Paths = Pick<HomePaths, 'home' | 'instances' | 'data' | 'secretFiles'>;
+
+/**
+ * Names an unpacked image after the verified hash of its package's files, so that a package cannot
+ * claim an image that it does not contain.
+ */
+export const imageName = ({ integrity }: SporeManifest, app: string): string =>
+  unpackedName(integrity.binary_sha256, app);
+
+/** The mesh removes a directory of this name at its next start. */
+const stagingIn = ({ data }: Paths): string =>
+  join(data, `.copy-${randomBytes(8).toString('hex')}`);
+
+/** Data that was imported, restored or moved belongs to one user, and lists its real owners. */
+async function restoreOwners(paths: Paths, from: string, signal: AbortSignal): Promise<void> {
+  if (lstatSync(join(from, OWNERS), { throwIfNoEntry: false }) === undefined) return;
+  const rights = { ...rightsOn(paths, from), isImage: true };
+  await using copier = await openCopier({ from, rights, staging: stagingIn(paths) }, signal);
+  await copier.call('restoreOwners');
+}
+
+/** Creates a volume with the files that the image has at its path. */
+async function createVolume(paths: Paths, to: string, seed: string | null, signal: AbortSignal) {
+  const staging = stagingIn(paths);
+  const root = imageRoot();
+  await mkdir(staging, { mode: 0o755 });
+  try {
+    if (root !== null) await chown(staging, root, root);
+    if (seed !== null && lstatSync(seed).isDirectory())
+      await imageTool(staging, ['sh', '-c', 'cp -a "$0/." . && sync -f .', seed], signal);
+    await rename(staging, to);
+  } finally {
+    await removeAppFiles(staging);
+  }
+}
+
+async function prepareVolumes(
+  paths: Paths,
+  { app, rootfs, volumes }: { app: string; rootfs: string; volumes: readonly string[] },
+  signal: AbortSignal,
+): Promise<InstanceImage['volumes']> {
+  const { from: data = '' } = (await ensureData(paths, app, imageRoot())) ?? {};
+  await restoreOwners(paths, data, signal);
+  const mounts = volumes.map((to) => ({ from: join(data, volumeFolder(to)), to }));
+  for (const { from, to } of mounts) {
+    const stat = lstatSync(from, { throwIfNoEntry: false });
+    if (stat === undefined)
+      await createVolume(
+        paths,
+        from,
+        orGone(() => findIn(rootfs, to)),
+        signal,
+      );
+    else if (!stat.isDirectory())
+      throw imageError('MESH_ERR_IMAGE_VOLUME', `The volume ${to} of ${app} is not a directory.`);
+  }
+  return mounts;
+}
+
+function filesIn(files: string, image: ImageManifest): InstanceImage['files'] {
+  return image.files.map((to, index) => {
+    const from = findIn(files, packedFile(index));
+    if (from !== null) return { from, to };
+    throw imageError('MESH_ERR_IMAGE_INVALID', `The package lacks the file for ${to}.`);
+  });
+}
+
+interface ImageInstance {
+  readonly app: string;
+  readonly instance: string;
+  readonly manifest: SporeManifest;
+  readonly image: ImageManifest;
+  /** The package's verified files. */
+  readonly files: string;
+  /** Resolves to the port of an app's service address. The app need not be deployed yet. */
+  readonly portOf: (app: string) => Promise<number>;
+}
+
+/** The instance's directory must exist. See image-errors.ts for the errors. */
+export async function prepareImage(
+  paths: Paths,
+  { app, instance, manifest, image, files, portOf }: ImageInstance,
+  signal: AbortSignal,
+): Promise<Omit<PreparedFiles, 'settings'>> {
+  await assertImageRuns(image.architecture, paths.instances);
+  const folder = await realpath(join(paths.instances, instance));
+  const unpacked = join(imagesIn(paths.instances), imageName(manifest, app));
+  const rootfs = join(unpacked, 'rootfs');
+  // Create the link first, so that the image is not pruned as unused.
+  await symlink(rootfs, join(folder, LOWER));
+  await unpackImage(files, unpacked, signal);
+  const { home: HOME, ...user } = userIn(rootfs, image.user);
+  const root = imageRoot();
+  if (root === null && user.uid !== 0 && manifest.identity === 'required')
+    throw imageError(
+      'MESH_ERR_IMAGE_UNSUPPORTED',
+      `${app} requires a certificate, but a mesh that is not root cannot give one to user ${user.uid} of an image.`,
+      { hint: 'Set user = "0" in apps.toml, or run the mesh as root.' },
+    );
+  if (root !== null) {
+    // The group of this directory becomes the owner of the instance's certificate.
+    await chown(folder, 0, root + user.uid);
+    await chmod(folder, 0o751);
+  }
+  const wanted = { app, rootfs, volumes: image.volumes };
+  const volumes = manifest.data
+    ? await inTurn(join(paths.data, app), () => prepareVolumes(paths, wanted, signal))
+    : [];
+  const links: Record<string, number> = {};
+  for (const [address, other] of Object.entries(image.links)) links[address] = await portOf(other);
+  const { env, cwd } = readLayout(files);
+  const [command = '', ...args] = [...image.entrypoint, ...manifest.runtime.args];
+  return {
+    command,
+    args,
+    env: { PATH: IMAGE_PATH, HOME, HOSTNAME: app, ...env, ...manifest.runtime.env },
+    folder,
+    confinement: {
+      user: root,
+      hidden: [],
+      readable: [],
+      writable: [],
+      temp: join(folder, 'tmp'),
+      passwd: null,
+      data: null,
+      image: {
+        rootfs,
+        user,
+        cwd,
+        isReadOnly: manifest.security.read_only_fs,
+        volumes,
+        files: filesIn(files, image),
+        secrets: join(paths.secretFiles, instance),
+        links,
+      },
+    },
+  };
+}

@@ -1,0 +1,146 @@
+/**
+ * Builds the commands that start an instance of an image with runc, or a program inside a running
+ * instance. runc is the first process of a pid namespace, so if unshare, runc or the program is
+ * killed, the others exit and the mounts disappear.
+ */
+import * as fs from 'node:fs';
+import { basename, dirname, join, resolve } from 'node:path';
+import type { ProcessSpec } from '../../../actors/workload/ports/process.ts';
+import { plainText } from '../../../machines/kernel/terminal-text.ts';
+import type { InstanceImage, Mount } from '../../../machines/workload/confinement.ts';
+import { imageError } from '../../../machines/workload/image-errors.ts';
+import { linkPort } from '../../../machines/workload/image.schema.ts';
+import { orGone, parentOf } from '../process/proc.ts';
+import { isIn } from '../process/program.ts';
+import { LOWER, findIn } from './rootfs.ts';
+import { containerConfig, processConfig } from './runc-config.ts';
+import { imageRoot } from './users.ts';
+
+/** runc's bundle, in the instance's directory. */
+const BUNDLE = 'container';
+const IDENTITY = 'identity';
+
+/** The settings contain secrets, so runc reads them from a file that is already deleted. */
+const RUNC = 'rm config*; ln -s /proc/self/fd/3 config.json; exec runc --root "$0" --rootless=true';
+
+/**
+ * The arguments are the volumes. Each is entered before it is checked and mounted, so that it cannot
+ * be replaced with a symlink in between. runc finds the cgroups read-only and leaves them alone.
+ */
+const RUN = `set -e; cat /etc/resolv.conf >resolv.conf; chmod 644 resolv.conf; here=$PWD
+mount -t overlay -o "lowerdir=../${LOWER},upperdir=upper,workdir=work,nodev,volatile$1" overlay rootfs; shift
+for at; do cd -P "$at"; [ "$PWD" = "$at" ]; mount -c --bind . "$here/\${at##*/}"; cd "$here"; done
+while read -r _ at type _; do
+  case $type in cgroup|cgroup2) mount -o remount,bind,ro "$at";; esac
+done <<END
+$(cat /proc/self/mounts)
+END
+exec 3<config; ${RUNC} run app`;
+
+const EXEC = `set -e; if [ -t 0 ] && [ -t 1 ]; then exec 3<config-terminal; else exec 3<config; fi
+${RUNC} exec --process /proc/self/fd/3 app`;
+
+/** runc would only exit with code 1. A path that the mesh cannot check is left to runc. */
+function assertProgram({ command, env }: ProcessSpec, image: InstanceImage): void {
+  const folders = command.includes('/') ? [''] : (env['PATH'] ?? '').split(':');
+  const isThere = folders
+    .map((folder) => resolve(image.cwd, folder, command))
+    .some(
+      (path) =>
+        [...image.volumes, ...image.files].some(({ to }) => to === path || isIn(to, path)) ||
+        orGone(() => findIn(image.rootfs, path) !== null) !== false,
+    );
+  if (!isThere)
+    throw imageError('MESH_ERR_IMAGE_PROGRAM', `The image has no program ${plainText(command)}.`);
+}
+
+/** Mounts secret files and the certificate at the paths that the environment variables name. */
+function credentialsOf(folder: string, { secrets }: InstanceImage): Mount[] {
+  const files = (orGone(() => fs.readdirSync(secrets)) ?? []).map((name) => join(secrets, name));
+  // Many programs switch users before they read a secret. On the server, its directory protects it.
+  for (const file of files) fs.chmodSync(file, 0o444);
+  const all = [...files, join(folder, IDENTITY)].filter((path) => fs.existsSync(path));
+  return all.map((path) => ({ from: path, to: path }));
+}
+
+const save = (path: string, config: object): void =>
+  fs.writeFileSync(path, JSON.stringify(config), { mode: 0o600 });
+
+function makeFolder(path: string, mode: number): void {
+  const root = imageRoot();
+  fs.mkdirSync(path, { recursive: true });
+  fs.chmodSync(path, mode);
+  if (root !== null) fs.chownSync(path, root, root);
+}
+
+function runSteps(spec: ProcessSpec, image: InstanceImage, bundle: string): string[] {
+  assertProgram(spec, image);
+  const volumes = image.volumes.map(({ from, to }) => ({ from: join(bundle, basename(from)), to }));
+  for (const name of ['upper', 'work', 'rootfs']) makeFolder(join(bundle, name), 0o755);
+  for (const { from } of volumes) makeFolder(from, 0o755);
+  const names = Object.keys(image.links).map((link) => link.split(':')[0]);
+  const hosts = `127.0.0.1 localhost ${spec.env['MESH_APP']} ${names.join(' ')}\n::1 ip6-localhost\n`;
+  fs.writeFileSync(join(bundle, 'hosts'), hosts);
+  fs.chmodSync(join(bundle, 'hosts'), 0o644);
+  const readable = [
+    ...['hosts', 'resolv.conf'].map((name) => ({ from: join(bundle, name), to: `/etc/${name}` })),
+    ...image.files,
+    ...credentialsOf(dirname(bundle), image),
+  ];
+  save(join(bundle, 'config'), containerConfig(spec, image, { writable: volumes, readable }));
+  return [
+    spec.onRuntimeDeath === 'kill' && !spec.isAttached ? ['setpriv', '--pdeathsig', 'KILL'] : [],
+    ['unshare', '--pid', '--kill-child', '--mount-proc', 'sh', '-c', RUN, join(bundle, 'state')],
+    imageRoot() === null ? ',userxattr' : '',
+    image.volumes.map(({ from }) => from),
+  ].flat();
+}
+
+function execSteps(
+  spec: ProcessSpec,
+  image: InstanceImage,
+  bundle: string,
+  { instance, pid }: NonNullable<InstanceImage['joins']>,
+): string[] {
+  // Only the running instance's secret files and certificate are mounted.
+  const own = [image.secrets, dirname(bundle)];
+  const moved = Object.entries(spec.env).map(([name, value]) => {
+    const folder = own.find((one) => value.startsWith(`${one}/`));
+    return [name, folder ? join(folder, '..', instance, value.slice(folder.length)) : value];
+  });
+  const config = processConfig({ ...spec, env: Object.fromEntries(moved) }, image);
+  save(join(bundle, 'config'), config);
+  if (spec.isAttached) save(join(bundle, 'config-terminal'), { ...config, terminal: true });
+  return [
+    ['nsenter', `--target=${parentOf(pid)}`, '--mount', '--pid', '--net'],
+    imageRoot() === null ? ['--user', '--preserve-credentials'] : [],
+    ['env', `--chdir=${bundle}`, 'sh', '-c', EXEC],
+    join(bundle, '../..', instance, BUNDLE, 'state'),
+  ].flat();
+}
+
+/**
+ * Writes runc's bundle and returns the command that starts the program as its grandchild. Throws
+ * MESH_ERR_IMAGE_PROGRAM.
+ */
+export function imageSteps(spec: ProcessSpec, image: InstanceImage): string[] {
+  const bundle = join(spec.cwd, BUNDLE);
+  makeFolder(bundle, 0o700);
+  return image.joins
+    ? execSteps(spec, image, bundle, image.joins)
+    : ['env', `--chdir=${bundle}`, ...runSteps(spec, image, bundle)];
+}
+
+/**
+ * Returns the server's ports that the instance can reach, in pasta's notation: each link at the
+ * port that the image expects, and the addresses of apps.
+ */
+export function outwardOf({ env, network }: ProcessSpec, { links }: InstanceImage): string[] {
+  const services = Object.entries(env)
+    .filter(([name]) => name.startsWith('MESH_SERVICE_'))
+    .map(([, address]) => [linkPort(address), linkPort(address)] as const);
+  const linked = Object.entries(links).map(([link, port]) => [linkPort(link), port] as const);
+  const ports = new Map([...services, ...linked]);
+  for (const [, own] of network?.inward ?? []) ports.delete(own);
+  return [...ports].map((pair) => pair.join(':'));
+}
