@@ -1,5 +1,7 @@
 /** Sends alerts by email through the configured SMTP server. */
-import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { hostname } from 'node:os';
+import { domainToASCII } from 'node:url';
+import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { plainText } from '../../../machines/kernel/terminal-text.ts';
 import type { DeliveryFailure } from './delivery-pace.ts';
 import type { Message } from './message.ts';
@@ -12,6 +14,21 @@ import { connectionProblem } from './webhook.ts';
 const STEP_TIMEOUT_MS = 10_000;
 /** The timeout for the whole delivery. */
 const MAIL_TIMEOUT_MS = 25_000;
+const REPLY_CHARS_MAX = 400;
+
+/**
+ * The name for EHLO, which should be a fully qualified domain (RFC 5321 §4.1.4). Without one,
+ * nodemailer sends `[127.0.0.1]`, which many relays reject.
+ */
+export function greetingName(from: string, own = hostname()): string {
+  const names = [own, from.slice(from.lastIndexOf('@') + 1)]
+    .map((name) => domainToASCII(name))
+    .filter((name) => /[a-z]/.test(name) && !/^localhost\b/.test(name));
+  const isPublic = (name: string): boolean =>
+    /\.(?!(?:local|localdomain|lan|internal)$)[^.]+$/.test(name);
+  return names.find(isPublic) ?? names[0] ?? 'localhost';
+}
+
 /** Resolves to undefined if the server accepted the message, or to the failure. Never rejects. */
 export async function sendMail(
   target: MailTarget,
@@ -24,6 +41,7 @@ export async function sendMail(
   const transport = createTransport({
     host,
     port,
+    name: greetingName(from),
     secure: isTls,
     // Never send a password over the network in plain text.
     requireTLS: user !== undefined && !isLocal,
@@ -67,17 +85,32 @@ export async function sendMail(
 interface SmtpError {
   readonly responseCode?: number;
   readonly response?: string;
+  /** The SMTP command that failed. */
+  readonly command?: string;
   readonly cause?: unknown;
 }
 
-function failureOf(error: unknown, { host, port, user, to }: MailTarget): DeliveryFailure {
-  const { responseCode, response = '' } = error as SmtpError;
+function failureOf(error: unknown, { host, port, user, from, to }: MailTarget): DeliveryFailure {
+  const { responseCode, response = '', command } = error as SmtpError;
   const code = codeOf(error);
   const where = `${host}:${port}`;
   const said =
-    response === '' ? '' : ` (${plainText(response.slice(0, 150)).replaceAll('\n', ' ')})`;
+    response === ''
+      ? ''
+      : ` (${plainText(response.slice(0, REPLY_CHARS_MAX)).replaceAll('\n', ' ')})`;
   // 4yz replies are transient and 5yz replies are permanent (RFC 5321 §4.2.1).
   const isRefused = responseCode !== undefined && responseCode >= 500;
+  if (command === 'EHLO' || command === 'HELO')
+    return {
+      problem: `${where} rejected the greeting from ${greetingName(from)}${said}`,
+      isRefused,
+    };
+  if (code === 'EAUTH' && responseCode !== undefined && !isRefused)
+    return { problem: `${where} cannot log in the user ${user} at the moment${said}`, isRefused };
+  if (command === 'MAIL FROM' && said !== '')
+    return { problem: `${where} rejected the sender ${from}${said}`, isRefused };
+  if (command === 'STARTTLS' && said !== '')
+    return { problem: `${where} refused to start TLS${said}`, isRefused };
   if (code === 'EAUTH')
     return {
       problem: `${where} rejected the user ${user} or the password${said}`,
@@ -96,5 +129,9 @@ function failureOf(error: unknown, { host, port, user, to }: MailTarget): Delive
   if (String(error).includes('wrong version number'))
     return { problem: connectionProblem({ code: 'EPROTO' }, where), isRefused: false };
   const [found = code] = /\b(?:E[A-Z]{4,}|[A-Z]+(?:_[A-Z]+){2,})\b/.exec(String(error)) ?? [];
-  return { problem: connectionProblem({ code: found }, where), isRefused: false };
+  // These codes of nodemailer's cover many causes, such as an untrusted certificate.
+  const problem = /^E(?:SOCKET|CONNECTION|PROTOCOL)$/.test(found ?? '')
+    ? `${where}: ${plainText(errorMessage(error).slice(0, REPLY_CHARS_MAX))}`
+    : connectionProblem({ code: found }, where);
+  return { problem, isRefused: false };
 }

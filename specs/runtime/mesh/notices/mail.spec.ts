@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { sendMail } from '../../../../runtime/mesh/notices/mail.ts';
+import { greetingName, sendMail } from '../../../../runtime/mesh/notices/mail.ts';
 import type { Message } from '../../../../runtime/mesh/notices/message.ts';
 import type { MailTarget } from '../../../../runtime/mesh/notices/receivers.ts';
 import { startMailServer } from '../../../support/notices/receivers.ts';
@@ -71,6 +71,40 @@ describe('sendMail', needs('openssl'), () => {
       problem: `127.0.0.1:${port} rejected email to nobody@example.com (550 No such user)`,
     });
     expect(server.mails).toEqual([]);
+  });
+
+  it('greets with a name, and reports which step the server rejected', async () => {
+    const greetings = [];
+    await using server = await startMailServer({
+      authOptional: true,
+      hideSTARTTLS: true,
+      onMailFrom: (_, session, callback) => {
+        greetings.push(session.hostNameAppearsAs);
+        callback(Object.assign(new Error('Not verified'), { responseCode: 553 }));
+      },
+    });
+    expect(await send(targetAt(server.port))).toMatchObject({
+      isRefused: true,
+      problem: expect.stringMatching(/sender mesh@example.com \(553 Not verified/),
+    });
+    expect(greetings).toEqual([greetingName('mesh@example.com')]);
+  });
+
+  it('retries a login that failed temporarily', async () => {
+    const onAuth = (_auth, _session, callback) =>
+      callback(Object.assign(new Error('Try later'), { responseCode: 454 }));
+    await using server = await startMailServer({ ...certified, onAuth });
+    expect(await send(targetAt(server.port, login))).toMatchObject({ isRefused: false });
+  });
+
+  it.each([
+    ['web-1.example.org', 'a@example.com', 'web-1.example.org'],
+    ['web-1', 'a@example.com', 'example.com'],
+    ['localhost.localdomain', 'a@bücher.de', 'xn--bcher-kva.de'],
+    ['ip-1.ec2.internal', 'a@example.com', 'example.com'],
+    ['web-1', 'a@localhost', 'web-1'],
+  ])('greets from the host %s for %s as %s', (own, from, name) => {
+    expect(greetingName(from, own)).toBe(name);
   });
 
   it('says in words why there is no connection', async () => {
