@@ -8,12 +8,28 @@ import type { CertificateControl } from './certificate-operations.ts';
 import type { MeshParts } from '../compose.ts';
 import { askAll } from '../server-api/machine-views.ts';
 import { instanceRows } from '../apps/mesh-view.ts';
+import { manifestOfPlan } from '../jobs/jobs.ts';
+
+/** Follows the rules of `CertificateReloader`, which can check only what a TLS server presents. */
+async function appsNotReloading(mesh: MeshParts): Promise<readonly string[]> {
+  const holders = (await instanceRows(mesh)).filter(({ identity }) => identity?.spiffeId);
+  const apps = [];
+  for (const app of new Set(holders.map((row) => row.app))) {
+    const plan = await mesh.fabric.plan(app);
+    // An app with an unreadable package is not notified either.
+    const manifest = plan && (await manifestOfPlan(mesh, plan).catch(() => undefined));
+    const { onRenewal, serve } = manifest ?? {};
+    if (onRenewal === 'none' || (onRenewal === undefined && serve?.tls !== 'mesh')) apps.push(app);
+  }
+  return apps;
+}
 
 export const certificateControl = (mesh: MeshParts): CertificateControl => ({
   issuedCertificates: async () => {
-    const [{ answers, silent }, standing] = await Promise.all([
+    const [{ answers, silent }, standing, notReloading] = await Promise.all([
       askAll(mesh, 'issued'),
       mesh.identities?.certifier.standing(),
+      appsNotReloading(mesh),
     ]);
     const withEnd = (one: IssuedCertificate): IssuedCertificate => {
       if (standing === undefined || standing.roots.length === 0) return one;
@@ -22,7 +38,11 @@ export const certificateControl = (mesh: MeshParts): CertificateControl => ({
       return rootEnd === null ? one : { ...one, rootEnd };
     };
     const all = answers.flatMap(({ answer }) => answer).map(withEnd);
-    return { silent, certificates: all.toSorted((a, b) => b.issuedAt.localeCompare(a.issuedAt)) };
+    return {
+      silent,
+      notReloading,
+      certificates: all.toSorted((a, b) => b.issuedAt.localeCompare(a.issuedAt)),
+    };
   },
   replaceRoot: async (replacement) => {
     const owned = mesh.identities?.builtIn ?? mesh.coordinator;

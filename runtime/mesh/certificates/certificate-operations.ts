@@ -9,6 +9,8 @@ export interface CertificateControl {
     readonly certificates: readonly IssuedCertificate[];
     /** The servers that did not respond. */
     readonly silent: readonly string[];
+    /** The apps with a certificate that the mesh neither notifies nor restarts after a renewal. */
+    readonly notReloading?: readonly string[];
   }>;
   /**
    * Rotates the root certificate of the built-in or `mesh dev` Coordinator, and resolves to its

@@ -33,13 +33,17 @@ const SERIAL_CHARS = 12;
 const minuteOf = (time: string): string => `${time.slice(0, 16).replace('T', ' ')} UTC`;
 
 /** Returns the certificates issued on all servers, newest first. */
-async function issuedIn({ home, out }: Invocation): Promise<readonly IssuedCertificate[]> {
-  const { certificates, silent } = await connectControl(home).issuedCertificates();
+async function issuedIn({ home, out }: Invocation) {
+  const {
+    certificates,
+    silent,
+    notReloading = [],
+  } = await connectControl(home).issuedCertificates();
   if (silent.length > 0)
     out.note(
       `Cannot reach ${silent.join(', ')}, so the certificates issued there are not included.`,
     );
-  return certificates;
+  return { certificates, notReloading };
 }
 
 const isUnexpired = ({ notAfter, rootEnd }: IssuedCertificate): boolean =>
@@ -53,7 +57,7 @@ function untilText({ notAfter, rootEnd = notAfter }: IssuedCertificate): string 
 export const ls: Run = async (invocation) => {
   const { args, options, out } = invocation;
   const { app } = args;
-  const rows = (await issuedIn(invocation)).filter(
+  const rows = (await issuedIn(invocation)).certificates.filter(
     (one) =>
       (app === undefined || one.app === app) && (options['all'] === true || isUnexpired(one)),
   );
@@ -149,7 +153,8 @@ function named(all: readonly IssuedCertificate[], given: string): readonly Issue
 export const revoke: Run = async (invocation) => {
   const { args, home, out } = invocation;
   const control = connectControl(home);
-  const certificates = named(await issuedIn(invocation), args['what'] ?? '');
+  const issued = await issuedIn(invocation);
+  const certificates = named(issued.certificates, args['what'] ?? '');
   const holders = new Set(certificates.map(({ instance }) => instance));
   // Only running instances matter: an exited one requests nothing, and the edge uses a new key for
   // each certificate.
@@ -158,12 +163,18 @@ export const revoke: Run = async (invocation) => {
   const steps = await replaceRoot(invocation, { overlapMs: OVERLAP_MS_MIN, revoked });
   const restarted = [...new Set(running.map(({ app }) => app))];
   const serialNumbers = certificates.map(({ serialNumber }) => serialNumber);
+  const notReloading = issued.notReloading.filter((app) => !restarted.includes(app));
   out.data(
-    { serialNumbers, restarted, ...steps },
+    { serialNumbers, restarted, notReloading, ...steps },
     () =>
       `Revoked ${counted(serialNumbers.length, 'certificate')}. The revocation takes effect at ` +
       `${minuteOf(steps.oldTrustedUntil)}, when the old root expires.`,
   );
+  if (notReloading.length > 0)
+    out.warn(
+      `Every other certificate is replaced too, and the mesh does not make these apps reload theirs: ${notReloading.join(', ')}. ` +
+        'If one of them reads MESH_CERT_FILE or MESH_CA_FILE only at startup, restart it after that time, and set "onRenewal" in its mesh.json.',
+    );
   await attemptAll(restarted, async (app) => {
     await control.restart(app, originHere());
     out.note(`Restarting ${app} with a new key. Check it with: mesh status ${app}`);

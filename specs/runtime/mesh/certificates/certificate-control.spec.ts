@@ -1,0 +1,18 @@
+import { expect, it } from 'vitest';
+import { deploy, meshWorld } from '../../../support/mesh/world.ts';
+
+it('names the apps that will not reload their certificate', { tags: ['slow'] }, async () => {
+  await using world = await meshWorld();
+  const mesh = await world.start({ nodes: 1, builtInCoordinator: true });
+  const manifests = {
+    plain: {},
+    never: { onRenewal: 'none' },
+    restarts: { onRenewal: 'restart' },
+    without: { identity: 'none' },
+  };
+  for (const [app, manifest] of Object.entries(manifests)) {
+    const digest = await world.spore({ name: app, version: '1.0.0', manifest });
+    await deploy(mesh, digest, { app, min: 1, max: 1 });
+  }
+  expect((await mesh.issuedCertificates()).notReloading).toEqual(['never', 'plain']);
+});
