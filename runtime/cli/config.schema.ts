@@ -3,6 +3,7 @@ import { isIP } from 'node:net';
 import { availableParallelism } from 'node:os';
 import { TomlError, parse } from 'smol-toml';
 import { z } from 'zod';
+import { pastedHex } from '../system/saved-text.ts';
 import { CodedError, errorMessage } from '../../machines/kernel/coded-error.ts';
 import { isName } from '../../machines/kernel/ids.ts';
 import type { CoordinatorLink } from '../coordinator/client/coordinator-link.ts';
@@ -193,7 +194,12 @@ const projectSchema = z.strictObject({
     z.string().regex(/^(?:[^\s,]+:\d{1,5}|none)$/, 'is not HOST:PORT or none'),
   ),
   /** The Coordinators' Ed25519 public keys in hex. Only these keys are trusted. */
-  coordinator_key: commaList(z.string().regex(/^[0-9a-f]{64}$/, 'is not 64 lower-case hex digits')),
+  coordinator_key: commaList(
+    z
+      .string()
+      .overwrite(pastedHex)
+      .regex(/^[0-9a-f]{64}$/, 'is not 64 hex digits'),
+  ),
   /** Resources that each agent may allocate to instances; 0 means no limit. */
   node_capacity: z
     .strictObject({

@@ -1,6 +1,7 @@
 /** Invitations and sync rounds of gossip peers, for the CLI and for scripts. Documented in `runtime/gossip-calls.ts`. */
 import { hostname } from 'node:os';
 import { setTimeout as pause } from 'node:timers/promises';
+import { peerIdOf } from '../gossip/envelope-crypto.ts';
 import { peerError } from '../gossip/errors.ts';
 import type { PeerView } from '../gossip/message-view.ts';
 import { PEER_NAME, needRunningPeer } from '../gossip/peer/control-socket.ts';
@@ -78,7 +79,10 @@ export const joinPeer = (peer: PeerControl, options: JoinPeerOptions): Promise<P
   scriptCall('joinPeer', options, ['invitation'], async () => {
     const invitation = readInvitation(options.invitation);
     const over = deadlineOf(options.timeoutMs ?? JOIN_TIMEOUT_MS, options.signal);
-    const { name = PEER_NAME.test(invitation.name) ? invitation.name : 'mesh' } = options;
+    const inviter = peerIdOf(Buffer.from(invitation.key, 'hex'));
+    const known = (await peer.peers()).find(({ peerId }) => peerId === inviter)?.name;
+    const { name = known ?? (PEER_NAME.test(invitation.name) ? invitation.name : 'mesh') } =
+      options;
     const { home, meshId, relays } = await peer.info();
     const used = relays.map(({ url }) => url);
     assertSameMeshAndRelay(invitation, meshId, used);
@@ -123,7 +127,7 @@ export function assertSameMeshAndRelay(
 async function failureReason(peer: PeerApi, relays: readonly string[]): Promise<string> {
   const [sent] = await peer.messages({ from: 'me', kind: 'direct', limit: 1 });
   const [delivery] = sent?.deliveries ?? [];
-  if (delivery?.arrivedAt) return 'the invitation has already been used';
+  if (delivery?.arrivedAt) return 'the invitation has already been used or was revoked';
   const later = 'The join completes automatically during a later `mesh sync`';
   return delivery?.state === 'sent'
     ? `its peer is not running. ${later}`

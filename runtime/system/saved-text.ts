@@ -142,3 +142,7 @@ export function plainJson(text: string): string {
       : found.replaceAll(/[^\n]/g, ' ');
   return text.replace(COMMENTS, blank).replace(LAST_COMMAS, blank);
 }
+
+/** Normalizes hex digits pasted from a chat or an email, which may add spaces and line breaks. */
+export const pastedHex = (text: string): string =>
+  text.replaceAll(/[\s\p{Cf}]/gu, '').toLowerCase();

@@ -198,6 +198,8 @@ const ROWS: readonly Row[] = [
   ['peer start --feed-port no', USAGE, EXIT.usage],
   ['peer id --mesh-id My.Mesh', USAGE, EXIT.usage],
   ['peer invite Not/A/Name', USAGE, EXIT.usage],
+  ['peer invitations extra', USAGE, EXIT.usage],
+  ['peer revoke nobody', 'MESH_ERR_PEER_UNKNOWN', EXIT.notFound],
   ['peer join peer1-cut', 'MESH_ERR_PEER_INVITATION', EXIT.failed],
   ['msg ls --kind secret', USAGE, EXIT.usage],
   ['peer add absent.pub', 'MESH_ERR_PEER_KEY', EXIT.usage],

@@ -6,6 +6,7 @@ import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { EVERYBODY, type Envelope } from '../../../machines/gossip/envelope.ts';
+import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { peerIdOf } from '../envelope-crypto.ts';
 import { peerError } from '../errors.ts';
 import type { GroupView } from '../message-view.ts';
@@ -69,9 +70,20 @@ export async function changeGroup(
     await writeGroup(paths.groups, group);
     return group;
   };
-  const exists = groupsIn(paths.groups).some((group) => group.name === name);
-  if (exists && (change === 'create' || change === 'join'))
+  const existing = groupsIn(paths.groups).find((group) => group.name === name);
+  if (existing && (change === 'create' || change === 'join')) {
+    // Repeating either command changes nothing, but another group with this name is a conflict.
+    const invited = await invitedTo(parts, name).catch((error: unknown) => {
+      if (codeOf(error) !== 'MESH_ERR_PEER_GROUP') throw error;
+    });
+    const isInvitedTo = (key: Uint8Array | undefined): boolean =>
+      key !== undefined && invited?.keys.some((one) => Buffer.compare(one, key) === 0) === true;
+    // The oldest key is one that this peer either generated or was given.
+    const isRepeat =
+      change === 'join' ? existing.keys.some(isInvitedTo) : !isInvitedTo(existing.keys.at(-1));
+    if (isRepeat && existing.error === null) return rowOf(parts, existing);
     throw peerError('MESH_ERR_PEER_GROUP', `This peer is already in a group named ${name}.`);
+  }
   switch (change) {
     case 'create':
       return rowOf(

@@ -8,7 +8,7 @@
  */
 import { hash, randomBytes } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, readdirSync, rmSync, statSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { z } from 'zod';
 import { signingKeySchema } from '../../../machines/gossip/envelope.ts';
 import { TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
@@ -19,6 +19,7 @@ import type { PeerPaths } from './peer-home.ts';
 
 const LIFE_MS = TTL_SECONDS_MAX * 1_000;
 const TOKEN_BYTES = 16;
+const ID_CHARS = 12;
 const LINE_BEGINS = 'peer1-';
 const ANSWER = /^\{"mesh":"contact\/1","token":"([\w-]{22})"\}$/;
 
@@ -37,6 +38,41 @@ export type PeerInvitation = z.output<typeof lineSchema>;
 const fileOf = (paths: PeerPaths, token: string): string =>
   join(paths.invited, hash('sha256', token));
 const hasEnded = (file: string): boolean => statSync(file).mtimeMs + LIFE_MS < Date.now();
+
+export interface OpenInvitation {
+  /** The first digits of the token's hash. */
+  readonly id: string;
+  readonly name: string;
+  /** RFC 3339. */
+  readonly expiresAt: string;
+}
+
+const openFiles = ({ invited }: PeerPaths): string[] =>
+  (existsSync(invited) ? readdirSync(invited) : [])
+    .filter((name) => /^[0-9a-f]{64}$/.test(name))
+    .map((name) => join(invited, name))
+    .filter((file) => !hasEnded(file));
+
+const describe = (file: string): OpenInvitation => ({
+  id: basename(file).slice(0, ID_CHARS),
+  name: readFileSync(file, 'utf8'),
+  expiresAt: new Date(statSync(file).mtimeMs + LIFE_MS).toISOString(),
+});
+
+/** Lists the invitations that can still be accepted, oldest first. */
+export const openInvitations = (paths: PeerPaths): OpenInvitation[] =>
+  openFiles(paths)
+    .map(describe)
+    .toSorted((a, b) => a.expiresAt.localeCompare(b.expiresAt));
+
+/** Revokes the open invitations with this guest name or ID, and returns them. */
+export const revokeInvitations = (paths: PeerPaths, who: string): OpenInvitation[] =>
+  openFiles(paths).flatMap((file) => {
+    const one = describe(file);
+    if (one.id !== who && one.name !== who.normalize('NFC')) return [];
+    rmSync(file, { force: true });
+    return one;
+  });
 
 /** Creates an invitation for the named guest. It works once and expires after seven days. */
 export async function invite(

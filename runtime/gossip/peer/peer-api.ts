@@ -6,6 +6,7 @@ import { EVERYBODY, type Envelope } from '../../../machines/gossip/envelope.ts';
 import { BODY_BYTES_MAX, TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { isAcceptableKey } from '../../system/ed25519.ts';
+import { pastedHex } from '../../system/saved-text.ts';
 import { peerIdOf } from '../envelope-crypto.ts';
 import { peerError } from '../errors.ts';
 import type { PeerInfo, PeerView, RelayRow } from '../message-view.ts';
@@ -42,7 +43,7 @@ export function createPeerApi(parts: PeerApiParts): PeerApi {
   return {
     info: () => infoOf(parts),
     peers: () => peersOf(parts),
-    addPeer: (peer) => addPeer(parts, peer),
+    addPeer: (peer) => addPeer(parts, { ...peer, publicKey: pastedHex(peer.publicKey) }),
     removePeer: async (who) => {
       const record = await findPeer(store, who);
       await store.removePeer(record.peerId);
@@ -59,7 +60,8 @@ export function createPeerApi(parts: PeerApiParts): PeerApi {
       await (changing ??= changeOwnKey(parts, sendText).finally(() => (changing = undefined)));
       return { peerId: own.peerId, publicKey: own.publicKey };
     },
-    replacePeer: async ({ who, publicKey }) => {
+    replacePeer: async ({ who, publicKey: pasted }) => {
+      const publicKey = pastedHex(pasted);
       checkPeerKey(parts, publicKey);
       return rowOfPeer(parts, await replaceContactKey(parts, { who, publicKey }, sendText));
     },
@@ -213,8 +215,7 @@ const keyError = (publicKey: string, found: string): Error =>
 /** Validates another peer's public key and returns its ID. */
 function checkPeerKey({ own }: PeerApiParts, publicKey: string): string {
   const raw = Buffer.from(publicKey, 'hex');
-  if (!/^[0-9a-f]{64}$/.test(publicKey))
-    throw keyError(publicKey, 'the key is not 64 lower-case hex digits');
+  if (!/^[0-9a-f]{64}$/.test(publicKey)) throw keyError(publicKey, 'the key is not 64 hex digits');
   if (!isAcceptableKey(raw)) throw keyError(publicKey, 'the key is not a valid Ed25519 public key');
   const peerId = peerIdOf(raw);
   if (own.isOwn(peerId)) throw keyError(publicKey, "that is this peer's own key");
@@ -285,6 +286,7 @@ async function replaceContactKey(
   const { paths, store, clock } = parts;
   const { peerId: formerId } = await findPeer(store, who);
   const peer = peerIdOf(Buffer.from(publicKey, 'hex'));
+  if (peer === formerId) return peer;
   const { [formerId]: formerKey = '' } = await store.keysOf([formerId]);
   const groups = groupsIn(paths.groups).filter(({ members }) => members.includes(formerKey));
   for (const { name } of groups)

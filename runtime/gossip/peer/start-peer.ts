@@ -24,7 +24,7 @@ import { openPeerStore } from '../store/peer-store.sqlite.ts';
 import { SyncFlows } from '../sync-flow.ts';
 import { PEER_API } from './control-socket.ts';
 import { followGroups } from './group-api.ts';
-import { acceptedBy } from './invitations.ts';
+import { acceptedBy, isAnswer } from './invitations.ts';
 import { createPeerApi } from './peer-api.ts';
 import type { CreateFeed, PeerControl, RunningPeer } from './peer-control.ts';
 import { ensurePeerFolder, openOwnKeys } from './peer-home.ts';
@@ -209,8 +209,14 @@ async function addGuest(
   const { sender_id: sender, message_id: id } = envelope.header;
   if (!existsSync(paths.invited) || own.isOwn(sender)) return;
   const keys = await store.keysOf([sender]);
-  const accepted = acceptedBy(paths, textOf(envelope, keys, { own, groups: [] }).text);
-  if (accepted === undefined) return;
+  const { text } = textOf(envelope, keys, { own, groups: [] });
+  const accepted = acceptedBy(paths, text);
+  if (accepted === undefined) {
+    // A guest who joins again waits for a confirmation too.
+    if (isAnswer(text) && (await store.peers()).some(({ peerId }) => peerId === sender))
+      await api.send({ to: sender, text: 'You are already a contact.', replyTo: id });
+    return;
+  }
   const { guest } = accepted;
   const isTaken = (await store.peers()).some(
     ({ name, peerId }) => name === guest && peerId !== sender,

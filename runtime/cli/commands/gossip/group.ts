@@ -20,9 +20,15 @@ export const changing =
     const { meshId } = await settings();
     const peer = args['peer'];
     const request = { name: args['group'] ?? '', change, ...(peer === undefined ? {} : { peer }) };
-    const group = await withPeerApi(home, meshId, (api) => api.group(request));
+    const [{ groups }, group] = await withPeerApi(
+      home,
+      meshId,
+      async (api) => [await api.info(), await api.group(request)] as const,
+    );
     out.data(group, () => groupLine(group));
-    out.note(`${DONE[change]} the group ${request.name}.`);
+    const isRepeat =
+      ['create', 'join'].includes(change) && groups.some(({ name }) => name === group.name);
+    out.note(`${isRepeat ? 'This peer is already in' : DONE[change]} the group ${request.name}.`);
   };
 
 export const list: Run = async ({ home, out, settings }) => {

@@ -10,14 +10,22 @@ import {
   joinPeer,
   unusedName,
 } from '../../../deploy/peers.ts';
+import { peerError } from '../../../gossip/errors.ts';
 import { runningPeer, withPeerApi } from '../../../gossip/peer/control-socket.ts';
-import { keptRelay, readInvitation } from '../../../gossip/peer/invitations.ts';
+import {
+  keptRelay,
+  openInvitations,
+  readInvitation,
+  revokeInvitations,
+} from '../../../gossip/peer/invitations.ts';
 import type { RunningPeer } from '../../../gossip/peer/peer-control.ts';
-import { ensurePeerFolder } from '../../../gossip/peer/peer-home.ts';
+import { ensurePeerFolder, peerPaths } from '../../../gossip/peer/peer-home.ts';
 import type { Peer } from '../../../gossip/peer/start-peer.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { count, text } from '../../option-values.ts';
+import { counted } from '../../output/format.ts';
+import { table } from '../../output/table.ts';
 import { readStdin } from '../../stdin.ts';
 import { peerName } from './message-lines.ts';
 import { relayOf } from './sync.ts';
@@ -41,11 +49,41 @@ export const invite: Run = async (invocation) => {
   );
   out.data({ name: guest, line, relays }, () => `mesh peer join ${line}`);
   out.note(`Send this line privately to ${guest}. It can be used once, within seven days.`);
+  const open = openInvitations(peerPaths(home)).filter(({ name }) => name === guest);
+  if (open.length > 1)
+    out.note(`${guest} has ${open.length} open invitations. List them with: mesh peer invitations`);
   out.note(
     own
       ? `This mesh acts as the relay at ${own.join(', ')}, so ${guest} must be able to reach that port. To use another address: --at HOST:PORT`
       : `${guest} must be able to reach the relay ${relays.join(' or ')}.`,
   );
+};
+
+export const list: Run = async ({ home, out }) => {
+  const rows = openInvitations(peerPaths(home));
+  if (rows.length === 0) out.note('There are no open invitations.');
+  if (rows.length === 0 && !out.json) return;
+  out.data(rows, () =>
+    table(
+      ['id', 'name', 'expires'],
+      rows.map(({ id, name, expiresAt }) => [id, name, expiresAt]),
+    ),
+  );
+};
+
+export const revoke: Run = async ({ args, home, out }) => {
+  const who = args['invitation'] ?? '';
+  const revoked = revokeInvitations(peerPaths(home), who);
+  if (revoked.length === 0)
+    throw peerError(
+      'MESH_ERR_PEER_UNKNOWN',
+      `No open invitation has the name or ID ${who.slice(0, 80)}.`,
+      {
+        hint: 'List them with `mesh peer invitations`. If it was already accepted, remove the contact with `mesh peer rm`.',
+      },
+    );
+  out.data(revoked, () => revoked.map(({ id }) => id).join('\n'));
+  out.note(`Revoked ${counted(revoked.length, 'invitation')}.`);
 };
 
 /** If a mesh is running and uses no external relay, makes it the relay and returns its URLs. */

@@ -1,7 +1,11 @@
 import { existsSync } from 'node:fs';
+import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { peerError } from '../../../gossip/errors.ts';
 import type { DeliveryView, PeerInfo } from '../../../gossip/message-view.ts';
 import { PEER_NAME, withPeerApi } from '../../../gossip/peer/control-socket.ts';
+import { revokeInvitations } from '../../../gossip/peer/invitations.ts';
+import { peerPaths } from '../../../gossip/peer/peer-home.ts';
+import { pastedHex } from '../../../system/saved-text.ts';
 import { readPublicKey } from '../../../workload/spore/keys.fs.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
@@ -39,7 +43,7 @@ export const add: Run = async ({ args, options, home, out, settings }) => {
 
 /** Resolves a key argument to hex. Throws MESH_ERR_PEER_KEY. */
 function keyOf(said: string): string {
-  if (/^[0-9a-f]{64}$/.test(said)) return said;
+  if (/^[0-9a-f]{64}$/.test(pastedHex(said))) return pastedHex(said);
   if (existsSync(said)) return Buffer.from(readPublicKey(said).publicKey).toString('hex');
   throw peerError(
     'MESH_ERR_PEER_KEY',
@@ -74,7 +78,17 @@ export const ls: Run = async ({ home, out, settings }) => {
 
 export const rm: Run = async ({ args, home, out, settings }) => {
   const { meshId } = await settings();
-  const row = await withPeerApi(home, meshId, (api) => api.removePeer(args['peer'] ?? ''));
+  const who = args['peer'] ?? '';
+  // Revoke first, so that an invitation accepted at this moment still ends with no contact.
+  const revoked = revokeInvitations(peerPaths(home), who);
+  const row = await withPeerApi(home, meshId, (api) => api.removePeer(who)).catch(
+    (error: unknown) => {
+      if (revoked.length === 0 || codeOf(error) !== 'MESH_ERR_PEER_UNKNOWN') throw error;
+    },
+  );
+  if (row?.name) revoked.push(...revokeInvitations(peerPaths(home), row.name));
+  if (revoked.length > 0) out.note(`Revoked ${counted(revoked.length, 'open invitation')}.`);
+  if (row === undefined) return out.data({ revoked }, () => who);
   out.data(row, () => row.peerId);
   out.note('Stopped syncing with the peer. Its messages are kept.');
 };

@@ -109,6 +109,22 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
     load: async () => (await import('./invite.ts')).invite,
   },
   {
+    name: 'peer invitations',
+    summary: 'list the invitations that can still be accepted',
+    load: async () => (await import('./invite.ts')).list,
+  },
+  {
+    name: 'peer revoke',
+    summary: 'revoke an invitation before it is accepted',
+    args: [
+      {
+        name: '<invitation>',
+        summary: 'name of the invited peer, or an id from `mesh peer invitations`',
+      },
+    ],
+    load: async () => (await import('./invite.ts')).revoke,
+  },
+  {
     name: 'peer join',
     summary: 'accept an invitation, so that both peers add each other',
     args: [{ name: '<line>', summary: 'invitation printed by `mesh peer invite`; - reads stdin' }],
@@ -155,7 +171,7 @@ export const GOSSIP_COMMANDS: readonly CommandSpec[] = [
   },
   {
     name: 'peer rm',
-    summary: 'stop syncing with a peer; its messages are kept',
+    summary: 'stop syncing with a peer and revoke its invitations; its messages are kept',
     args: [PEER],
     options: [MESH_ID],
     load: async () => (await import('./peer.ts')).rm,

@@ -142,7 +142,7 @@ describe('a peer and its people', () => {
     await using at = await people();
     await at.alice.group({ name: 'ops', change: 'create' });
     const again = at.alice.group({ name: 'ops', change: 'create' });
-    await expect(again).rejects.toEqual(code('MESH_ERR_PEER_GROUP'));
+    await expect(again).resolves.toMatchObject({ name: 'ops', members: [] });
     await expect(at.bob.group({ name: 'ops', change: 'join' })).rejects.toEqual(
       code('MESH_ERR_PEER_GROUP'),
     );
@@ -152,7 +152,14 @@ describe('a peer and its people', () => {
       const told = await at.hears(peer, '(shares the group ops)');
       expect(told.invitation).toBe('ops');
       await peer.group({ name: 'ops', change: 'join' });
+      await peer.group({ name: 'ops', change: 'join' });
+      await expect(peer.group({ name: 'ops', change: 'create' })).rejects.toEqual(
+        code('MESH_ERR_PEER_GROUP'),
+      );
     }
+    await expect(at.alice.group({ name: 'ops', change: 'join' })).rejects.toEqual(
+      code('MESH_ERR_PEER_GROUP'),
+    );
     const isWhole = async () => (await at.bob.info()).groups[0]?.members.length === 2;
     await until(isWhole, 'Bob knows of Carol');
     await at.carol.send({ group: 'ops', text: 'for all of us' });
