@@ -1,4 +1,5 @@
-/** `backup-N.tar.gz` is a target as `mesh backup` wrote it in format N: one app with data and a secret. It is never made again. */
+/** `backup-N.tar.gz` is a target as `mesh backup` wrote it in format N: one app with data and a secret, and in format 2 a sparse file. It is never made again. */
+import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { execa } from 'execa';
 import { expect, it } from 'vitest';
@@ -8,18 +9,28 @@ import { needs } from '../support/needs.ts';
 import { scratch } from '../support/scratch.ts';
 import { eventually } from '../support/until.ts';
 
-it('restores a backup of format 1', { ...needs('restic'), tags: ['slow'] }, async () => {
-  using dir = scratch();
-  await execa('tar', ['-xzf', join(import.meta.dirname, 'backup-1.tar.gz'), '-C', dir.path]);
-  const { stderr } = await mesh(['restore', './vault'], { cwd: dir.path, input: 'words' });
-  expect(stderr).toContain('Restored: notes.');
-  const restored = await startMesh({ home: dir.file('.mesh'), port: 0, nodes: 1 });
-  try {
-    await eventually(async () => {
-      const answer = await fetch(`${restored.edgeUrl}/notes/`);
-      expect(await answer.text()).toBe('kept sealed');
-    });
-  } finally {
-    await restored.stop();
-  }
-});
+it.for([1, 2])(
+  'restores a backup of format %i',
+  { ...needs('restic'), tags: ['slow'] },
+  async (format) => {
+    using dir = scratch();
+    await execa('tar', [
+      '-xzf',
+      join(import.meta.dirname, `backup-${format}.tar.gz`),
+      '-C',
+      dir.path,
+    ]);
+    const { stderr } = await mesh(['restore', './vault'], { cwd: dir.path, input: 'words' });
+    expect(stderr).toContain('Restored: notes.');
+    if (format === 2) expect(statSync(dir.file('.mesh/data/notes/sparse')).size).toBe(2 ** 30);
+    const restored = await startMesh({ home: dir.file('.mesh'), port: 0, nodes: 1 });
+    try {
+      await eventually(async () => {
+        const answer = await fetch(`${restored.edgeUrl}/notes/`);
+        expect(await answer.text()).toBe('kept sealed');
+      });
+    } finally {
+      await restored.stop();
+    }
+  },
+);
