@@ -49,6 +49,7 @@ import { openJournal } from '../system/journal/journal.sqlite.ts';
 import { createSupervisedWorkerPool } from '../system/pool/worker-pool.piscina.ts';
 import { systemRandom } from '../system/random.system.ts';
 import { createTreeReference } from '../system/tree-reference.ts';
+import { withEarlierDefaults } from '../workload/earlier-defaults.ts';
 import { createFabric } from '../workload/fabric/fabric.sqlite.ts';
 import { InstanceEvents } from '../workload/instance-events.ts';
 import type { AccessFiles } from '../workload/logs/access-files.fs.ts';
@@ -151,6 +152,7 @@ export interface MeshParts {
   readonly machines: Servers | undefined;
   readonly nodes: readonly string[];
   readonly clock: Clock;
+  readonly logger: Logger | undefined;
   /** Available only after `buildTree` has been called. */
   readonly tree: Tree;
   /** Describes the supervision tree, including the health of each child. */
@@ -259,7 +261,11 @@ async function createPorts(
   const ports: WorkloadPorts = {
     tree,
     fabric,
-    files,
+    files: withEarlierDefaults(files, {
+      fabric,
+      repo,
+      isCoordinatorBuiltIn: identities?.builtIn !== undefined,
+    }),
     clock,
     random,
     warn,
@@ -464,7 +470,13 @@ export async function composeMesh(
     ...kept,
     withdraw,
     jobRuns: new JobRuns(ports, paths.jobs),
-    packages: new Packages({ fabric, folder: paths.repo, warn: ports.warn }),
+    logger: options.logger,
+    packages: new Packages({
+      fabric,
+      folder: paths.repo,
+      warn: ports.warn,
+      logger: options.logger,
+    }),
     https,
     coordinator,
     identities,

@@ -67,6 +67,11 @@ const typeOf = (path) => TYPES.get(extname(path).toLowerCase());
 const HIDDEN = /\/\.(?!well-known\/)/;
 
 const root = realpathSync(process.argv[2]);
+/**
+ * For sites that an earlier release deployed: a folder is served without a redirect, `.html` is never
+ * appended, and every unknown page is `index.html`.
+ */
+const hasIndexFallback = process.argv.includes('--index-fallback');
 
 /** Returns the first of these files that exists. Files outside the folder are ignored. */
 async function find(...paths) {
@@ -184,6 +189,13 @@ async function answer(request, response) {
     path = posix.normalize(`/${decodeURIComponent(written)}`);
   } catch {
     return response.writeHead(400).end();
+  }
+  if (hasIndexFallback && !HIDDEN.test(path)) {
+    const isPage = extname(path) === '' && (request.headers.accept ?? '').includes('text/html');
+    const found =
+      (await find(path, `${path}/index.html`)) ??
+      (isPage && !(await find('404.html')) && (await find('index.html')));
+    if (found) return send(request, response, found, 200);
   }
   if (!HIDDEN.test(path)) {
     const found = path.endsWith('/')

@@ -30,7 +30,7 @@ import { snapshot } from '../../workload/data/snapshot.ts';
 import { readEnvironment } from '../../workload/process/proc.ts';
 import { membersOf } from '../../workload/process/process-group.ts';
 import { removeAppFiles } from '../../workload/remove-app-files.ts';
-import type { MeshOptions, MeshParts } from '../compose.ts';
+import type { MeshParts } from '../compose.ts';
 import { refuseDrained } from '../servers/drained.ts';
 import { unreachableData } from '../servers/errors.ts';
 import type { MachineRoute } from '../servers/machine-server.ts';
@@ -306,7 +306,7 @@ export class AppData {
   }
 
   async expire(): Promise<void> {
-    const { paths, clock, logger } = this.#mesh as MeshParts & Pick<MeshOptions, 'logger'>;
+    const { paths, clock, logger } = this.#mesh;
     const isDue = ({ expires }: { expires: string }): boolean => Date.parse(expires) <= clock.now();
     // List the data again each time, because an undo may renew it during a long removal.
     for (let due; (due = listReplaced(paths.data).find(isDue));) {

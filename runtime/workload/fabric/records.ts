@@ -138,6 +138,11 @@ export function putDeployment(db: Database, deployment: DeploymentRow): void {
   forgetOldest(db, deployment.app);
 }
 
+/** The deployment that shows that an earlier release deployed the running package. See `earlier-defaults.ts`. */
+const EARLIER_RELEASE = `SELECT MAX(generation) FROM deployments
+  WHERE app = :app AND changes IS NULL AND digest = (SELECT digest FROM deployments
+    WHERE app = :app AND generation = (${LAST_SUCCEEDED}))`;
+
 /**
  * Trims the history. The latest successful deployment is always kept, because a failed deployment
  * rolls back to it. Restarts for certificate renewal are deleted first, or they would push out
@@ -148,7 +153,8 @@ function forgetOldest(db: Database, app: string): void {
     `DELETE FROM deployments WHERE app = :app AND generation IN (
        SELECT generation FROM deployments
        WHERE app = :app AND generation IS NOT (${LAST_SUCCEEDED})
-       ORDER BY outcome = 'succeeded' AND origin ->> 'by' IS :renewal DESC, generation
+       ORDER BY generation IS (${EARLIER_RELEASE}),
+         outcome = 'succeeded' AND origin ->> 'by' IS :renewal DESC, generation
        LIMIT MAX(0, (SELECT COUNT(*) FROM deployments WHERE app = :app) - :kept))`,
     { app, kept: HISTORY_PER_APP_MAX, renewal: BY_RENEWAL },
   );

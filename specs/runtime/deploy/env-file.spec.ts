@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { parseEnvFile } from '../../../runtime/deploy/env-file.ts';
+import { changedReading, parseEnvFile } from '../../../runtime/deploy/env-file.ts';
 import { errorWith, thrownBy } from '../../support/thrown-code.ts';
 
 const { raw } = String;
@@ -68,5 +68,24 @@ describe('parseEnvFile', () => {
     const error = thrownBy(() => read(lines));
     expect(error).toEqual(errorWith('MESH_ERR_CLI_INPUT', told));
     expect(JSON.stringify(error)).not.toContain('hush');
+  });
+});
+
+describe('changedReading', () => {
+  const warningsFor = (lines: string) => changedReading(ABOVE + lines, '.env', read(lines));
+
+  it.each([
+    'KEY=hush$USER',
+    'KEY=hush#2',
+    raw`KEY="\\hush"`,
+    'KEY=${NONE:-hush}',
+    raw`KEY="\thush"`,
+  ])('names the variable in %j, but not its value', (line) => {
+    expect(warningsFor(line)).toEqual([expect.stringContaining('read KEY differently')]);
+    expect(warningsFor(line).join()).not.toContain('hush');
+  });
+
+  it('is silent if both readings agree', () => {
+    expect(warningsFor(`A=b # c\nB='$USER#'\nC="d\\ne"`)).toEqual([]);
   });
 });

@@ -12,11 +12,13 @@ import { eventually } from '../../support/until.ts';
 const SERVER = fileURLToPath(new URL('../../../runtime/workload/static-site.cjs', import.meta.url));
 const SHELL = '<head><title>Shop</title></head><div id="root"></div><script src="/a.js"></script>';
 
-async function site(files: Record<string, string>) {
+async function site(files: Record<string, string>, ...flags: string[]) {
   const folder = scratch();
   put(folder.path, files);
   const port = await freePort();
-  const server = spawn(process.execPath, [SERVER, folder.path], { env: { PORT: String(port) } });
+  const server = spawn(process.execPath, [SERVER, folder.path, ...flags], {
+    env: { PORT: String(port) },
+  });
   const ask = async (path: string, more = {}) => {
     const headers = { accept: 'text/html', ...more };
     const request = get({ host: '127.0.0.1', port, path, headers, agent: false });
@@ -64,6 +66,26 @@ describe('the server of static files', () => {
       expect(await pages.short(path), path).toBe(answer);
     expect(await pages.short('/docs', { 'x-forwarded-prefix': '/site' })).toBe('301 /site/docs/');
     expect((await pages.ask('/old.htm'))['content-type']).toBe('text/html; charset=utf-8');
+  });
+
+  it('resolves paths as an earlier release did for the sites that it deployed', async () => {
+    const files = {
+      'index.html': 'home',
+      'cart.html': 'cart',
+      'a/index.html': 'a',
+      '.env': 'secret',
+    };
+    using pages = await site(files, '--index-fallback');
+    const wanted = {
+      '/shop/1': '200 home',
+      '/cart': '200 home',
+      '/cart.html': '200 cart',
+      '/a': '200 a',
+      '/a.png': '404 Not found',
+      '/.env': '404 Not found',
+    };
+    for (const [path, answer] of Object.entries(wanted))
+      expect(await pages.short(path), path).toBe(answer);
   });
 
   it.each([

@@ -22,7 +22,7 @@ import { isLiving } from '../../../system/socket/living.ts';
 import { dataError } from '../../../workload/data/errors.ts';
 import { createSecrets } from '../../../workload/secrets.fs.ts';
 import type { Invocation, Run } from '../../command.ts';
-import { parseEnvFile } from '../../../deploy/env-file.ts';
+import { changedReading, parseEnvFile } from '../../../deploy/env-file.ts';
 import { cliError } from '../../errors.ts';
 import { EXIT } from '../../exit-code.ts';
 import { text } from '../../option-values.ts';
@@ -90,7 +90,8 @@ async function namedAccess(
     const [opened] = await Promise.allSettled([new Restic(target, earlier).list()]);
     if (opened.status === 'fulfilled') return { target, variables: earlier };
   }
-  for (const note of notes) out.warn(note);
+  const changed = LINES.test(given) ? changedReading(given, 'stdin', { variables }) : [];
+  for (const note of [...notes, ...changed]) out.warn(note);
   return { target, variables };
 }
 

@@ -5,7 +5,7 @@ import { connectControl } from '../../../mesh/control/client.ts';
 import type { ConfigureRequest } from '../../../mesh/control/mesh-control.ts';
 import { savedText, trimmed } from '../../../system/saved-text.ts';
 import type { Invocation, Run } from '../../command.ts';
-import { parseEnvFile } from '../../../deploy/env-file.ts';
+import { changedReading, parseEnvFile } from '../../../deploy/env-file.ts';
 import { cliError } from '../../errors.ts';
 import { EXIT, type ExitCode } from '../../exit-code.ts';
 import { count, text, variablesIn } from '../../option-values.ts';
@@ -116,8 +116,9 @@ export function valueIn(
 }
 
 function variablesOf(bytes: Buffer, source: string, out: Output): Record<string, string> {
-  const { variables, notes } = parseEnvFile(savedText(bytes, source), source);
-  for (const note of notes) out.warn(note);
+  const content = savedText(bytes, source);
+  const { variables, notes } = parseEnvFile(content, source);
+  for (const note of [...notes, ...changedReading(content, source, { variables })]) out.warn(note);
   const names = Object.keys(variables);
   if (names.length === 0)
     throw cliError('MESH_ERR_CLI_INPUT', `${source} contains no NAME=VALUE lines.`);
