@@ -77,6 +77,7 @@ export function backgroundSpec(
       moves &&
       supervisor('servers', [
         ...machines.children(),
+        task('backup-settings', 2_000, () => backups.shared?.sync(), { shutdown: 'brutal_kill' }),
         task('data-moves', 1_000, (signal) => moves.fetchAll(signal), copying),
       ]),
     jobs.spec(),

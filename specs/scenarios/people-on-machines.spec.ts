@@ -41,7 +41,8 @@ it('shares people among machines', needs('root', 'ip', 'etcd'), async () => {
   // Both at once, while they do not hear each other.
   beta.plug(false);
   alpha.mesh('access', 'rm', 'alice');
-  beta.mesh('access', 'add', keyOf('cem'), '--app', 'site');
+  const added = beta.start('access', 'add', keyOf('cem'), '--app', 'site');
+  await expect(added).rejects.toThrow('MESH_ERR_ACCESS_NOT_SHARED');
   beta.plug(true);
   await bothHave('bob deploy', 'cem deploy');
   await eventually(() => expect(beta.mesh('tree')).toMatch(/─ trust .*last error/));

@@ -2,6 +2,7 @@
 import { expect } from 'vitest';
 import { JobRuns } from '../../runtime/mesh/jobs/job-runs.ts';
 import { Jobs } from '../../runtime/mesh/jobs/jobs.ts';
+import { SharedRuns } from '../../runtime/mesh/jobs/shared-runs.ts';
 import { JobClaims } from '../../runtime/mesh/servers/job-claims.ts';
 import { createTree } from '../../supervisor/index.ts';
 import { etcdKey } from './etcd-key.ts';
@@ -40,6 +41,8 @@ export async function jobsWorld({
   const repo = { manifest: async (_digest) => ({ schedule: '* * * * *', ...manifest }) };
   const etcd = etcdKey();
   const routes = new Map();
+  /** The servers that do not respond. */
+  const silent = new Set();
   const json = (server, path) =>
     routes.get(`${server} ${path.split('/')[1]}`)({ url: new URL(path, 'https://server') });
   const servers = [];
@@ -57,7 +60,10 @@ export async function jobsWorld({
     const machines = {
       claims: new JobClaims(etcd, '/mesh', { records: isReplicated ? etcd : new Map() }),
       route: (name, handler) => routes.set(`${machine} ${name}`, handler),
-      others: () => names.filter((other) => other !== machine),
+      others: () => names.filter((other) => other !== machine && !silent.has(other)),
+      isSilent: (other) => silent.has(other),
+      runs: new SharedRuns(etcd, '/runs/', machine),
+      agreement: { isAway: false },
       view: () => names.map((name) => ({ name })),
       hasFullDisk: () => false,
       links: { json },
@@ -100,6 +106,7 @@ export async function jobsWorld({
     ...store,
     ...servers[0],
     servers,
+    silent,
     host,
     processes: ports.processes,
     repo,

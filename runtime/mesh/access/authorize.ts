@@ -58,6 +58,7 @@ export const RULES = {
   upgrade: 'administrator',
   setBudget: 'administrator',
   invite: 'administrator',
+  shareAccess: 'administrator',
   removeMachine: 'administrator',
   drainMachine: 'administrator',
   setVoter: 'administrator',

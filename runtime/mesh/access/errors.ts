@@ -30,6 +30,13 @@ export const ACCESS_ERRORS = {
       'A key identifies one user, and sshd uses the first line of authorized_keys that contains it. If that line grants ' +
       'a shell, the key has all the permissions of the system user, regardless of `mesh access`.',
   },
+  MESH_ERR_ACCESS_NOT_SHARED: {
+    hint: 'Run the same command on a server that has a quorum. `mesh node ls` shows the state of the servers.',
+    explain:
+      'A change to users or trusted keys succeeds only once a quorum of the servers has it. This server has no quorum, ' +
+      'or the mesh is not running on it. The change applies on this server, which shares it as soon as it can. Until ' +
+      'then, the other servers keep the previous users and keys, and the change is lost if this server is lost.',
+  },
   MESH_ERR_ACCESS_FILE: {
     hint: 'Check the file named in the message.',
     explain:

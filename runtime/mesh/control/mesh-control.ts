@@ -329,6 +329,11 @@ export interface MeshControl
    * MESH_ERR_MACHINE_ALONE.
    */
   invite(): Promise<{ readonly invitation: string }>;
+  /**
+   * Resolves once a quorum has this server's users and trusted keys, and at once on a single
+   * server. Rejects with MESH_ERR_FABRIC_UNAVAILABLE.
+   */
+  shareAccess(): Promise<void>;
   /** Removes a server that is permanently gone. Rejects with MESH_ERR_MACHINE_UNKNOWN. */
   removeMachine(name: string): Promise<void>;
   /**

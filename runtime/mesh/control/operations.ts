@@ -126,6 +126,7 @@ export const MESH_API: SocketApi<MeshControl> = {
     machines: question('/v1/machines'),
     silentMachines: question('/v1/machines/silent'),
     invite: { method: 'POST', path: '/v1/invitations', takes: [], timeoutMs: TIMEOUT_MS },
+    shareAccess: { method: 'POST', path: '/v1/access/sync', takes: [], timeoutMs: TIMEOUT_MS },
     removeMachine: {
       method: 'DELETE',
       path: '/v1/machines/:name',

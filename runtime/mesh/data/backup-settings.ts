@@ -28,6 +28,34 @@ export const writeBackupSettings = (home: string, settings: BackupSettings): Pro
     mode: 0o600,
   });
 
+/** The copy of one server's settings that all servers of a mesh have. */
+export interface SharedBackup {
+  /** The hash of that server's public key. */
+  readonly owner: string;
+  readonly machine: string;
+  readonly settings: BackupSettings;
+  /** The server that has changed the copy since the owner last saw it. */
+  readonly standIn?: string;
+}
+
+const sharedIn = (home: string): string => join(home, 'machine', 'backups.json');
+
+export const readSharedBackups = (home: string): readonly SharedBackup[] =>
+  existsSync(sharedIn(home))
+    ? (JSON.parse(readFileSync(sharedIn(home), 'utf8')) as SharedBackup[])
+    : [];
+
+export const writeSharedBackups = (home: string, all: readonly SharedBackup[]): Promise<void> =>
+  writeFileAtomic(sharedIn(home), JSON.stringify(all), { mode: 0o600 });
+
+/** This server's settings, or else those of another server whose target can be read from here. */
+export const usableBackupSettings = (home: string): BackupSettings | undefined =>
+  readBackupSettings(home) ??
+  readSharedBackups(home)
+    .map(({ settings }) => settings)
+    .filter(({ target }) => !target.startsWith('/') || existsSync(join(target, 'config')))
+    .toSorted((a, b) => (b.lastGood?.at ?? '').localeCompare(a.lastGood?.at ?? ''))[0];
+
 export const accessOf = ({ sealed }: BackupSettings, secrets: Secrets): TargetAccess =>
   JSON.parse(secrets.open(sealed)) as TargetAccess;
 

@@ -1,9 +1,10 @@
 /**
  * Manual and scheduled backups of the whole mesh. They run on the server where they were
- * configured.
+ * configured, or on another server if that one is gone.
  */
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { withTimeout } from '../../../machines/kernel/clock.ts';
 import { CodedError, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { VERSION } from '../../system/version.ts';
 import { dataError } from '../../workload/data/errors.ts';
@@ -18,6 +19,7 @@ import {
   readBackupSettings,
   writeBackupSettings,
   type BackupSettings,
+  type SharedBackup,
 } from './backup-settings.ts';
 import {
   type BackupRequest,
@@ -27,6 +29,7 @@ import {
 } from './data-control.ts';
 import { Restic } from './restic.ts';
 import { packSparseFiles } from './sparse-files.ts';
+import { SharedBackups } from './shared-backups.ts';
 import { askMachine } from './transfer.ts';
 
 /**
@@ -35,6 +38,7 @@ import { askMachine } from './transfer.ts';
  */
 const RETRY_MS = 3_600_000;
 const STATUS_TIMEOUT_MS = 1_000;
+const SYNC_TIMEOUT_MS = 3_000;
 
 const refused = (message: string, hint: string): Error =>
   dataError('MESH_ERR_BACKUP_REFUSED', message, { hint });
@@ -78,24 +82,37 @@ export class Backups {
   readonly #data: AppData;
   readonly #closing = new AbortController();
   #running: Promise<BackupResult> | undefined;
-  /** The last scheduled attempt. On a full disk, its failure cannot be written to the settings. */
-  #tried: { readonly dueMs: number; readonly atMs: number } | undefined;
+  /** Undefined on a single server. */
+  readonly shared: SharedBackups | undefined;
+  /**
+   * The last scheduled attempt for each owner. On a full disk, its failure cannot be written to the
+   * settings.
+   */
+  readonly #tried = new Map<string | undefined, { dueMs: number; atMs: number }>();
 
   constructor(mesh: MeshParts, data: AppData) {
     this.#mesh = mesh;
     this.#data = data;
+    this.shared = mesh.machines && new SharedBackups(mesh, mesh.machines);
   }
 
-  /** Runs the scheduled backup if it is due. Rejects if that backup fails. */
+  /**
+   * Runs a scheduled backup if one is due. The leader also runs those of unreachable servers. Rejects
+   * if the backup fails.
+   */
   async runIfDue(): Promise<void> {
-    const { clock, paths } = this.#mesh;
-    const settings = readBackupSettings(paths.home);
-    const dueMs = (settings && nextBackupMs(settings)) ?? Infinity;
-    const nowMs = clock.now();
-    const retryMs = this.#tried?.dueMs === dueMs ? this.#tried.atMs + RETRY_MS : dueMs;
-    if (retryMs > nowMs || this.#running) return;
-    this.#tried = { dueMs, atMs: nowMs };
-    await this.runHere({});
+    const { clock, paths, machines } = this.#mesh;
+    const others = machines?.agreement.isLeading === true ? (this.shared?.elsewhere() ?? []) : [];
+    for (const other of [undefined, ...others.filter(({ isAway }) => isAway)]) {
+      const settings = other?.settings ?? readBackupSettings(paths.home);
+      const dueMs = (settings && nextBackupMs(settings)) ?? Infinity;
+      const [nowMs, tried] = [clock.now(), this.#tried.get(other?.owner)];
+      const retryMs = tried?.dueMs === dueMs ? tried.atMs + RETRY_MS : dueMs;
+      if (retryMs > nowMs || this.#running) continue;
+      this.#tried.set(other?.owner, { dueMs, atMs: nowMs });
+      await this.runHere({}, other);
+      return;
+    }
   }
 
   async close(): Promise<void> {
@@ -109,8 +126,17 @@ export class Backups {
   }
 
   async status(): Promise<BackupStatus | undefined> {
+    const { clock, ports } = this.#mesh;
+    // After `mesh node rm`, the server that is asked first adopts the removed server's backups.
+    const synced = this.shared
+      ?.sync(0)
+      .catch((error: unknown) => ports.warn('sharing the backup settings', error));
+    if (synced) await withTimeout(clock, SYNC_TIMEOUT_MS, synced);
     const own = this.statusHere();
     if (own !== undefined) return own;
+    const [other] = this.shared?.elsewhere() ?? [];
+    if (other !== undefined) return { ...statusOf(other.settings), machine: other.machine };
+    // An older release does not share its settings.
     const asked = (this.#mesh.machines?.others() ?? []).map(async (machine) => {
       const status = await askMachine<BackupStatus | undefined>(
         this.#mesh,
@@ -127,23 +153,36 @@ export class Backups {
   async run(request: BackupRequest): Promise<BackupResult> {
     const machine = request.target === undefined ? (await this.status())?.machine : null;
     if (!machine) return this.runHere(request);
+    const away = this.shared?.elsewhere().find((one) => one.machine === machine && one.isAway);
+    if (away !== undefined) return this.runHere(request, away);
     const call = { body: request, signal: this.#closing.signal };
     return { ...(await askMachine<BackupResult>(this.#mesh, machine, '/backup', call)), machine };
   }
 
-  async runHere(request: BackupRequest): Promise<BackupResult> {
+  /** `other` holds the settings of a server for which this one stands in. */
+  async runHere(request: BackupRequest, other?: SharedBackup): Promise<BackupResult> {
     if (this.#running)
       throw refused(
         'Another backup is in progress.',
         'Wait for it to finish. It then appears in `mesh backup ls`.',
       );
-    this.#running = this.#attempt(request).finally(() => (this.#running = undefined));
+    this.#running = this.#attempt(request, other).finally(() => (this.#running = undefined));
     return this.#running;
   }
 
-  async #attempt(request: BackupRequest): Promise<BackupResult> {
+  async #attempt(request: BackupRequest, other?: SharedBackup): Promise<BackupResult> {
     const { paths, clock, ports } = this.#mesh;
-    const { settings, restic, isNew } = await this.#settingsFor(request);
+    const { shared } = this;
+    const isChange = Object.values(request).some((value) => value !== undefined);
+    // Without a quorum, fail now rather than after the backup.
+    if (isChange || other) await shared?.confirm();
+    const before = other?.settings ?? readBackupSettings(paths.home);
+    const { settings, restic, isNew } = await this.#settingsFor(request, before);
+    const keep = (made: BackupSettings): Promise<void> => {
+      if (shared === undefined) return writeBackupSettings(paths.home, made);
+      return other ? shared.saveFor(other.owner, made, isChange) : shared.save(made, isChange);
+    };
+    let { lastGood } = settings;
     const now = (): string => new Date(clock.now()).toISOString();
     // An untested target or passphrase must not replace one that has worked.
     let isKept = !isNew && request.variables === undefined;
@@ -156,10 +195,16 @@ export class Backups {
           `${restic.target} contains backups of another mesh.`,
           'Choose another directory or bucket, or restore that mesh with `mesh restore`.',
         );
-      isKept ||= readBackupSettings(paths.home) === undefined;
+      isKept ||= before === undefined;
+      const newest = earlier.find(({ isPartial }) => !isPartial);
+      if (newest) lastGood ??= { id: newest.id, at: newest.at };
+      await shared
+        ?.announceHost()
+        .catch((error: unknown) => ports.warn('announcing a backup', error));
+      await restic.removeLocksOf(shared?.removedHosts() ?? []);
       const saved = await this.#save(restic, settings);
       const good = { ...settings, lastGood: { id: saved.id, at: now() }, failure: null };
-      await writeBackupSettings(paths.home, good);
+      await keep(good);
       if (earlier.length > 0)
         await restic
           .removeOld()
@@ -167,15 +212,13 @@ export class Backups {
       return { ...statusOf(good), ...saved };
     } catch (error) {
       const failure = { at: now(), message: (error as Error).message };
-      if (isKept && !this.#closing.signal.aborted)
-        await writeBackupSettings(paths.home, { ...settings, failure });
+      if (isKept && !this.#closing.signal.aborted) await keep({ ...settings, lastGood, failure });
       throw error;
     }
   }
 
-  async #settingsFor(request: BackupRequest) {
+  async #settingsFor(request: BackupRequest, before: BackupSettings | undefined) {
     const { paths, secrets } = this.#mesh;
-    const before = readBackupSettings(paths.home);
     const known = before && accessOf(before, secrets);
     const { target = known?.target, variables = known?.variables ?? {} } = request;
     const { schedule = before?.schedule ?? null, timeZone = before?.timeZone ?? 'UTC' } = request;

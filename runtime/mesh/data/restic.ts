@@ -165,6 +165,24 @@ export class Restic {
     };
   }
 
+  /**
+   * Removes the locks if all of them belong to these hosts, which are gone. restic itself waits
+   * 30 minutes before it considers the lock of another host stale, and cannot remove single locks.
+   */
+  async removeLocksOf(hosts: readonly string[]): Promise<void> {
+    if (hosts.length === 0) return;
+    const read = async (...args: string[]): Promise<string> =>
+      (await this.#run('Opening', [...args, '--no-lock'], { timeout: ANSWER_TIMEOUT_MS })).stdout;
+    await this.#run('Opening', ['unlock']);
+    const locks = (await read('list', 'locks')).match(/^[0-9a-f]{64}$/gm) ?? [];
+    for (const id of locks) {
+      // A lock that cannot be read was probably just released by a live process.
+      const text = await read('cat', 'lock', id).catch(() => '{}');
+      if (!hosts.includes((JSON.parse(text) as { hostname?: string }).hostname ?? '')) return;
+    }
+    if (locks.length > 0) await this.#run('Unlocking', ['unlock', '--remove-all']);
+  }
+
   async removeOld(isPartial = false): Promise<void> {
     await this.#run('Removing old backups from', [
       'forget',

@@ -13,6 +13,11 @@ import type { JobRun } from '../control/mesh-control.ts';
 
 export const RUNS_KEPT = 100;
 
+const startOf = ({ startedAt, due }: JobRun): string => startedAt ?? due ?? '';
+
+export const newestFirst = (runs: readonly JobRun[]): JobRun[] =>
+  runs.toSorted((a, b) => startOf(b).localeCompare(startOf(a)));
+
 export const historyPath = (folder: string, app: string): string => join(folder, `${app}.json`);
 
 /** Newest first. Throws MESH_ERR_FABRIC_JOB_HISTORY if the file is damaged. */

@@ -41,6 +41,8 @@ export class JobRuns {
   readonly #folder: string;
   readonly #active = new Set<ActiveRun>();
   readonly #inTurn = serialize();
+  /** Called after a history has changed. It must settle within seconds, and never reject. */
+  onChange: ((app: string, isForgotten: boolean) => Promise<void>) | undefined;
   #state: 'open' | 'closing' | 'closed' = 'open';
 
   constructor(ports: WorkloadPorts, folder: string) {
@@ -127,6 +129,7 @@ export class JobRuns {
     if (!(await this.end(app)))
       throw fabricError('MESH_ERR_FABRIC_APP_RUNNING', `A run of ${app} has not exited yet.`);
     await this.#inTurn(() => rm(historyPath(this.#folder, app), { force: true }));
+    await this.onChange?.(app, true);
   }
 
   /** Completes the records of runs that a killed mesh or a full disk left open. */
@@ -216,11 +219,12 @@ export class JobRuns {
   }
 
   /** Adds the run, or replaces its earlier record. */
-  #record(app: string, run: JobRun): Promise<void> {
-    return this.#inTurn(() => {
+  async #record(app: string, run: JobRun): Promise<void> {
+    await this.#inTurn(() => {
       const others = this.history(app).filter(({ instance }) => instance !== run.instance);
       return this.#write(app, [run, ...others]);
     });
+    if (this.#state !== 'closed') await this.onChange?.(app, false);
   }
 
   async #write(app: string, runs: readonly JobRun[]): Promise<void> {

@@ -18,8 +18,8 @@ import { dataError } from '../../workload/data/errors.ts';
 import { dataHomeOf } from '../../workload/data/names.ts';
 import { nextRunMs, scheduleOf, type Schedule } from '../../workload/schedule.ts';
 import type { MeshParts } from '../compose.ts';
-import type { ExecStep, JobRun, JobView } from '../control/mesh-control.ts';
-import { RUNS_KEPT } from './job-history.ts';
+import type { ExecStep, JobView } from '../control/mesh-control.ts';
+import { RUNS_KEPT, newestFirst } from './job-history.ts';
 import type { RunRequest } from './job-runs.ts';
 import { MachineJobs, dataElsewhere } from './machine-jobs.ts';
 
@@ -79,7 +79,7 @@ export class Jobs {
   }
 
   /**
-   * Includes the runs on all servers that respond. Rejects with MESH_ERR_FABRIC_INVALID if the app
+   * Includes the runs on all servers. Rejects with MESH_ERR_FABRIC_INVALID if the app
    * is not a job.
    */
   async view(app: string): Promise<JobView> {
@@ -89,11 +89,8 @@ export class Jobs {
     const next = nextMs === null ? null : new Date(nextMs).toISOString();
     const view = { app, ...schedule, next, runs: jobRuns.history(app) };
     if (this.#others === undefined) return view;
-    const startOf = ({ startedAt, due }: JobRun): string => startedAt ?? due ?? '';
-    const runs = [
-      ...view.runs.map((run) => ({ ...run, machine })),
-      ...(await this.#others.elsewhere(app)).flatMap(({ runs }) => runs),
-    ].toSorted((a, b) => startOf(b).localeCompare(startOf(a)));
+    const own = view.runs.map((run) => ({ ...run, machine }));
+    const runs = newestFirst(await this.#others.withRunsElsewhere(app, own));
     return { ...view, runs: runs.slice(0, RUNS_KEPT) };
   }
 
@@ -144,6 +141,8 @@ export class Jobs {
         }),
       run: async (signal) => {
         await jobRuns.recordLost(app);
+        // Catches up after an outage, without delaying a run.
+        void this.#others?.share(app);
         const job = await this.#jobOf(app);
         if (job === undefined) return undefined;
         const claimedMs = machines?.claims.last(app)?.dueMs ?? 0;
@@ -225,8 +224,7 @@ export class Jobs {
   async #allowsRun({ plan, manifest }: Job, isOverlappingHere: boolean): Promise<boolean> {
     if (manifest.overlap === true) return true;
     if (isOverlappingHere) return false;
-    const others = (await this.#others?.elsewhere(plan.app)) ?? [];
-    return others.every(({ running }) => running === 0);
+    return (await this.#others?.isRunningElsewhere(plan.app)) !== true;
   }
 
   #requestOf({ plan, manifest }: Job, due: string | null): RunRequest {

@@ -7,7 +7,7 @@ import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { StringDecoder } from 'node:string_decoder';
-import { pause } from '../../../machines/kernel/clock.ts';
+import { pause, withTimeout } from '../../../machines/kernel/clock.ts';
 import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../machines/kernel/ids.ts';
 import { REMOVED_MACHINE } from '../../../machines/workload/plan.ts';
@@ -22,6 +22,8 @@ import type { MachineQuestion } from '../servers/machine-server.ts';
 import type { Servers } from '../servers/servers.ts';
 
 const CLAIM_PAUSE_MS = 1_000;
+/** How long a run waits until etcd has its record. After that, the record follows later. */
+const SHARE_MS = 3_000;
 const OUTPUT_LOOK_MS = 100;
 const BLOCK_BYTES = 65_536;
 /**
@@ -31,7 +33,7 @@ const BLOCK_BYTES = 65_536;
 const SILENCE_MS_MAX = 30_000;
 
 /** One server's record of a job. */
-export interface OwnRuns {
+interface OwnRuns {
   readonly runs: readonly JobRun[];
   readonly running: number;
 }
@@ -80,6 +82,52 @@ export class MachineJobs {
       return { runs: mesh.jobRuns.history(app), running: mesh.jobRuns.rows(app).length };
     });
     machines.route('run-job', (question) => this.#runFor(question));
+    mesh.jobRuns.onChange = (app, isForgotten) => this.share(app, isForgotten);
+  }
+
+  /** Copies this server's history of the job to etcd, or deletes the copies. Never rejects. */
+  async share(app: string, isForgotten = false): Promise<void> {
+    const { clock, jobRuns, ports } = this.#mesh;
+    const { runs, agreement } = this.#machines;
+    if (agreement.isAway) return;
+    const work = isForgotten ? runs.forget(app) : runs.store(app, () => jobRuns.history(app));
+    const warn = (error: unknown): void => ports.warn(`storing the runs of ${app} in etcd`, error);
+    await withTimeout(clock, SHARE_MS, work.catch(warn));
+  }
+
+  /** Adds the runs of the other servers. Those of a server that does not respond come from etcd. */
+  async withRunsElsewhere(app: string, own: readonly JobRun[]): Promise<readonly JobRun[]> {
+    const { clock, machine: here, ports } = this.#mesh;
+    const machines = this.#machines;
+    const warn = (error: unknown): void => ports.warn(`reading the runs of ${app} in etcd`, error);
+    const [{ answers }, stored] = await Promise.all([
+      broadcast<OwnRuns>(this.#mesh, `/runs/${app}`),
+      machines.agreement.isAway
+        ? undefined
+        : withTimeout(clock, SHARE_MS, machines.runs.read(app).catch(warn)),
+    ]);
+    const live = [...answers].flatMap(([machine, { runs }]) =>
+      runs.map((run) => ({ ...run, machine })),
+    );
+    const known = new Set([...own, ...live].map(({ instance }) => instance));
+    // A server that responds without knowing a run has replaced the one that made it, unless the
+    // run has only just started.
+    const isGone = ({ machine = '', startedAt }: JobRun): boolean =>
+      machine === here || answers.has(machine)
+        ? clock.now() - Date.parse(startedAt ?? '') > SILENCE_MS_MAX
+        : machines.isSilent(machine);
+    const others = (stored ?? [])
+      .filter(({ instance }) => !known.has(instance))
+      .map((run) =>
+        run.startedAt !== null && run.endedAt === null && isGone(run)
+          ? {
+              ...run,
+              endedAt: run.startedAt,
+              failure: `The server ${run.machine} was lost during this run, so its result is unknown.`,
+            }
+          : run,
+      );
+    return [...own, ...live, ...others];
   }
 
   /**
@@ -128,13 +176,10 @@ export class MachineJobs {
     return (living.find(isFit) ?? living[0] ?? machine) === machine;
   }
 
-  /** The job's runs on the other servers that respond. */
-  async elsewhere(app: string): Promise<readonly OwnRuns[]> {
+  /** Whether another server that responds has an active run of the job. */
+  async isRunningElsewhere(app: string): Promise<boolean> {
     const { answers } = await broadcast<OwnRuns>(this.#mesh, `/runs/${app}`);
-    return [...answers].map(([machine, own]) => ({
-      ...own,
-      runs: own.runs.map((run) => ({ ...run, machine })),
-    }));
+    return [...answers.values()].some(({ running }) => running > 0);
   }
 
   /**

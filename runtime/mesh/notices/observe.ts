@@ -25,9 +25,10 @@ import { obstacleOf } from '../apps/obstacles.ts';
 import { certificateRows, certificateWarnings } from '../certificates/certificate-view.ts';
 import type { MeshParts } from '../compose.ts';
 import type { JobRun } from '../control/mesh-control.ts';
-import { lastGoodText, readBackupSettings } from '../data/backup-settings.ts';
+import { lastGoodText, readBackupSettings, readSharedBackups } from '../data/backup-settings.ts';
 import { failureOf, readHistory, wasInterrupted } from '../jobs/job-history.ts';
 import { MACHINE_CERTIFICATE_MS } from '../servers/ca.ts';
+import { linkIncidents } from './link-incidents.ts';
 import { oneLine, span } from './message.ts';
 import type { Contact } from './shared-receivers.ts';
 import type { Observation, Problem } from './trouble-ledger.ts';
@@ -520,8 +521,17 @@ export class Observer {
   }
 
   #checkBackup({ troubles, ends }: Found): void {
-    const settings = readBackupSettings(this.#parts.paths.home);
-    if (!settings?.failure) return void ends.set('backup', 'Backups are succeeding again');
+    const { paths, machine } = this.#parts;
+    const failing = readSharedBackups(paths.home).filter(
+      (one) => one.machine !== machine && one.settings.failure,
+    );
+    const own = readBackupSettings(paths.home);
+    const settings = own?.failure
+      ? own
+      : failing.find(({ standIn }) => standIn === machine)?.settings;
+    // A server that has returned reports the failure of its stand-in itself.
+    const end = own === undefined && failing.length > 0 ? null : 'Backups are succeeding again';
+    if (!settings?.failure) return void ends.set('backup', end);
     const text = `The backup failed: ${settings.failure.message} ${lastGoodText(settings)}`;
     troubles.push({
       key: 'backup',
@@ -533,10 +543,14 @@ export class Observer {
     });
   }
 
-  #checkMachines({ troubles, ends }: Found, { hasMajority, silent }: Contact): void {
+  #checkMachines({ troubles, unsure, ends }: Found, { hasMajority, silent }: Contact): void {
     const { machines, machine: here } = this.#parts;
     if (machines === undefined) return;
     const about = { kind: 'machine', app: null, command: 'mesh node ls', isShared: true } as const;
+    const links = linkIncidents(machines.view());
+    troubles.push(...links.troubles);
+    for (const key of links.unsure) unsure.add(key);
+    for (const [key, text] of links.ends) ends.set(key, text);
     ends.set('majority', 'The etcd quorum is restored');
     if (!hasMajority)
       troubles.push({

@@ -132,6 +132,7 @@ type MachineControl = Pick<
   | 'silentMachines'
   | 'moveData'
   | 'invite'
+  | 'shareAccess'
   | 'removeMachine'
   | 'drainMachine'
   | 'setVoter'
@@ -181,6 +182,7 @@ export const machineControl = (parts: MeshParts): MachineControl => ({
       );
     await machines.leave();
   },
+  shareAccess: async () => parts.machines?.shareAccess(),
   invite: async () => ({ invitation: await machinesOf(parts).invite() }),
   removeMachine: async (name) => {
     await machinesOf(parts).remove(name);

@@ -22,9 +22,11 @@ import { systemClock } from '../../system/clock.system.ts';
 import { EtcdClient, EtcdError } from '../../system/etcd/etcd-client.ts';
 import { VERSION, commit } from '../../system/version.ts';
 import { EtcdControlPlane, unavailable } from '../../workload/fabric/agreement.etcd.ts';
+import { createSecrets } from '../../workload/secrets.fs.ts';
 import { changeTrust, trustEntriesIn } from '../../workload/spore/trust.fs.ts';
 import { changePeople, peopleIn, readPeople, type PersonRecord } from '../access/people.ts';
 import { LEAVING, edgeWith } from '../ingress/last-edge.ts';
+import { SharedRuns } from '../jobs/shared-runs.ts';
 import { MACHINE_CERTIFICATE_MS, certifyMachine, machineIn } from './ca.ts';
 import { machineError } from './errors.ts';
 import { EtcdProcess, peerUrlOf } from './etcd-process.ts';
@@ -32,7 +34,8 @@ import { fenceWorkers, type Fence } from './fenced-workers.ts';
 import { Heartbeats, freeBytesIn, type Condition, type StoreTrouble } from './heartbeats.ts';
 import { JobClaims } from './job-claims.ts';
 import { isReachable, type JoinRequest } from './join-mesh.ts';
-import type { MachineIdentity } from './machine-identity.ts';
+import { ListCopy } from './list-copy.ts';
+import type { MachineIdentity, MachineRecord } from './machine-identity.ts';
 import { MachineLinks } from './machine-links.ts';
 import { isDiskFull, problemsOf, type MachineView } from './machine-notes.ts';
 import {
@@ -122,6 +125,9 @@ export class Servers {
   readonly agreement: EtcdControlPlane;
   readonly links: MachineLinks;
   readonly claims: JobClaims;
+  readonly runs: SharedRuns;
+  /** For features that keep their own keys under `prefix`, which every server watches. */
+  readonly store: { readonly etcd: EtcdClient; readonly prefix: string };
   /** Cached, because in a source checkout each lookup runs Git. */
   readonly #commit = commit();
   readonly #routes: Record<string, MachineRoute> = {};
@@ -169,6 +175,11 @@ export class Servers {
         warn('etcd', `${key} was changed by a client outside this mesh and is ignored.`),
     });
     this.claims = new JobClaims(this.#etcd, prefix, this.agreement.neighbours);
+    this.store = { etcd: this.#etcd, prefix };
+    // Large values are stored beside the watched prefix, and are read only when they are needed.
+    this.runs = new SharedRuns(this.#etcd, `${prefix}.runs/`, name);
+    const copyOf = (list: string): ListCopy =>
+      new ListCopy(this.#etcd, `${prefix}.lists/${list}/`, createSecrets(options.secretsFile));
     this.#process = new EtcdProcess(options);
     this.links = new MachineLinks(
       identity,
@@ -200,15 +211,22 @@ export class Servers {
     this.#trust = new SharedList({
       ...shared,
       name: 'trust',
+      copy: copyOf('trust'),
       read: () => trust.list(),
       change: (to) => changeTrust(trustFile, to),
       parse: trustEntriesIn,
       identify: { keyOf: ({ id, app = '' }) => `${id} ${app}` },
     });
-    this.#roots = new SharedList({ ...shared, name: 'roots', ...sharedRoots(home) });
+    this.#roots = new SharedList({
+      ...shared,
+      name: 'roots',
+      copy: copyOf('roots'),
+      ...sharedRoots(home),
+    });
     this.#people = new SharedList({
       ...shared,
       name: 'people',
+      copy: copyOf('people'),
       read: () => readPeople(home),
       change: (to) => changePeople(home, to),
       parse: peopleIn,
@@ -406,13 +424,23 @@ export class Servers {
   }
 
   /** Call this before other servers have to run a package signed by a new key. */
-  syncTrust(): Promise<void> {
-    return retryEtcd(() => this.#trust.sync(), ELECTION_MS);
+  async syncTrust(): Promise<void> {
+    await retryEtcd(() => this.#trust.sync(), ELECTION_MS);
+  }
+
+  /** Resolves once a quorum has this server's users and trusted keys. */
+  async shareAccess(): Promise<void> {
+    await Promise.all([this.#people, this.#trust].map((list) => withQuorum(() => list.confirm())));
+  }
+
+  /** The servers of the mesh by name. Without a quorum, these are the last known ones. */
+  get members(): ReadonlyMap<string, MachineRecord> {
+    return this.#membership.known;
   }
 
   /** Shares the root certificates of the built-in Coordinator. */
-  syncRoots(): Promise<void> {
-    return retryEtcd(() => this.#roots.sync(), ELECTION_MS);
+  async syncRoots(): Promise<void> {
+    await retryEtcd(() => this.#roots.sync(), ELECTION_MS);
   }
 
   invite(): Promise<string> {
@@ -713,6 +741,10 @@ async function retryEtcd<Result>(work: () => Promise<Result>, againMs = 0): Prom
       if (cause.isFull || performance.now() + RETRY_MS > deadlineMs) throw unavailable(cause);
     }
 }
+
+/** Outlasts a leader election. Rejects with MESH_ERR_FABRIC_UNAVAILABLE if there is no quorum. */
+export const withQuorum = <Result>(work: () => Promise<Result>): Promise<Result> =>
+  retryEtcd(work, ELECTION_MS);
 
 function requireCertificate(certificate: X509Certificate | undefined): X509Certificate {
   if (certificate !== undefined) return certificate;

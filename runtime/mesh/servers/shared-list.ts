@@ -1,15 +1,17 @@
 /**
- * A list that is replicated to all servers, such as trusted keys or users. etcd holds only the hash
- * of the newest version, and the list itself is fetched from an authenticated server, so write
- * access to etcd is not enough to grant anyone access. Each server also stores the last agreed
- * version, so that an item removed on one server is not restored by another.
+ * A list that is replicated to all servers, such as trusted keys or users. etcd holds the hash of
+ * the newest version and an encrypted copy. An older release writes only the hash, and its list is
+ * fetched from an authenticated server. Write access to etcd is not enough to grant anyone access.
+ * Each server also stores the last agreed version, so that an item removed on one server is not
+ * restored by another.
  */
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { serialize } from '../../../machines/kernel/serialize.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
-import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
+import { EtcdError, type EtcdClient } from '../../system/etcd/etcd-client.ts';
+import type { ListCopy } from './list-copy.ts';
 import type { MachineIdentity } from './machine-identity.ts';
 import type { MachineLinks } from './machine-links.ts';
 
@@ -17,6 +19,7 @@ export interface SharedListParts<Item> {
   readonly identity: Pick<MachineIdentity, 'folder'>;
   readonly etcd: Pick<EtcdClient, 'read' | 'transact' | 'foreign'>;
   readonly prefix: string;
+  readonly copy: ListCopy;
   readonly links: Pick<MachineLinks, 'json'>;
   /** The other servers that are alive. */
   readonly others: () => readonly string[];
@@ -35,6 +38,9 @@ export interface Identify<Item> {
   /** A name that must be unique in the list. Default: the key. */
   readonly nameOf?: (item: Item) => string;
 }
+
+/** How often a change is merged again after another server has published first. */
+const RACES_MAX = 5;
 
 const hashOf = (list: readonly unknown[]): string =>
   createHash('sha256').update(JSON.stringify(list)).digest('hex');
@@ -61,23 +67,36 @@ export function mergeLists<Item>(
 export class SharedList<Item> {
   readonly #parts: SharedListParts<Item>;
   readonly #inTurn = serialize();
+  /** The last version that is known to have a copy in etcd, as its revision and hash. */
+  #copied = '';
 
   constructor(parts: SharedListParts<Item>) {
     this.#parts = parts;
   }
 
-  /** Publishes local changes and applies remote ones. */
-  sync(): Promise<void> {
-    return this.#inTurn(() => this.#sync());
+  /** Publishes local changes and applies remote ones. Resolves to whether a quorum has the list. */
+  sync(): Promise<boolean> {
+    return this.#inTurn(async () => {
+      for (let race = 0; race < RACES_MAX; race++) if (await this.#sync()) return true;
+      return false;
+    });
   }
 
-  async #sync(): Promise<void> {
-    const { etcd, prefix, name, read, change, identify } = this.#parts;
+  /** Resolves once a quorum has all local changes. */
+  async confirm(): Promise<void> {
+    // No command can have changed an unreadable list, and the periodic `sync` reports it.
+    const [own] = await Promise.allSettled([this.#parts.read()]);
+    if (own.status === 'fulfilled' && !(await this.sync()))
+      throw new EtcdError(`other servers keep changing the ${this.#parts.name} list`);
+  }
+
+  async #sync(): Promise<boolean> {
+    const { etcd, prefix, name, read, change, identify, copy } = this.#parts;
     const key = `${prefix}/${name}`;
     const [record] = (await etcd.read(key)).records;
     const own = await read();
-    if (record === undefined && own.length === 0) return;
-    if (record?.value === hashOf(own)) return this.#keep(own);
+    if (record === undefined && own.length === 0) return true;
+    if (record?.value === hashOf(own)) await this.#keep(own);
     const base = this.#base(own);
     if (record !== undefined && record.value !== hashOf(base)) {
       const theirs = await this.#fetch(record.value);
@@ -86,16 +105,26 @@ export class SharedList<Item> {
     }
     const list = await read();
     const value = hashOf(list);
-    if (value === record?.value) return;
-    const { isDone } = await etcd.transact({
-      unchanged: { [key]: record?.revision ?? etcd.foreign.get(key) ?? 0 },
-      write: [{ key, value }],
-    });
-    if (isDone) await this.#keep(list);
+    const unchanged = { [key]: record?.revision ?? etcd.foreign.get(key) ?? 0 };
+    if (value !== record?.value) {
+      const isDone = await copy.write(value, list, { unchanged, write: [{ key, value }] });
+      if (isDone) await this.#keep(list);
+      return isDone;
+    }
+    const version = `${record.revision} ${value}`;
+    const isCopied =
+      this.#copied === version ||
+      (await copy.read(value)) !== undefined ||
+      // Writing the hash again makes all but one of the servers that add a copy fail.
+      (await copy.write(value, list, { unchanged, write: [{ key, value }] }));
+    if (isCopied) this.#copied = version;
+    return isCopied;
   }
 
   async #fetch(hash: string): Promise<readonly Item[]> {
-    const { name, others, links, parse } = this.#parts;
+    const { name, others, links, parse, copy } = this.#parts;
+    const copied = await copy.read(hash);
+    if (copied !== undefined) return parse(copied);
     let failure: unknown = new Error(`No other server has the latest version of the ${name} list.`);
     for (const machine of others())
       try {

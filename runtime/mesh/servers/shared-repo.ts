@@ -16,7 +16,7 @@ export interface SharedRepoParts {
   /** A local directory for downloads in progress. */
   readonly folder: string;
   readonly links: Pick<MachineLinks, 'call'>;
-  readonly trust: { sync(): Promise<void> };
+  readonly trust: { sync(): Promise<unknown> };
   readonly others: () => readonly string[];
 }
 

@@ -4,6 +4,7 @@
  */
 import { readFileSync, statSync } from 'node:fs';
 import { basename } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { isName } from '../../../../machines/kernel/ids.ts';
 import { accessError } from '../../../mesh/access/errors.ts';
@@ -36,6 +37,7 @@ import {
   type KeyLine,
 } from './authorized-keys.ts';
 import { addressHere, findLogin, findProgram, type Login } from './login.ts';
+import { shareAccess } from './share.ts';
 
 /** Enough for fifty keys of the longest type. */
 const KEYS_BYTES_MAX = 256 * 1024;
@@ -196,6 +198,18 @@ const shown = ({ name, apps, may, hosts = [], since, keys }: PersonRecord) => ({
   keys: keys.map(fingerprintOf),
 });
 
+/** If two servers change the same user at once, the change that reaches the quorum first wins. */
+async function shareUser(invocation: Invocation, record: PersonRecord): Promise<void> {
+  await shareAccess(invocation);
+  const now = (await readPeople(invocation.home)).find(({ name }) => name === record.name);
+  if (now !== undefined && isDeepStrictEqual(shown(now), shown(record))) return;
+  throw accessError(
+    'MESH_ERR_ACCESS_NOT_SHARED',
+    `The change was not kept, because ${record.name} was changed elsewhere at the same time.`,
+    { hint: 'Check the user with `mesh access ls`, and run the command again.' },
+  );
+}
+
 export const add: Run = async (invocation) => {
   const { args, options, home, out } = invocation;
   const { keys, signing, names } = await keysOf(args['file'] ?? '');
@@ -220,6 +234,7 @@ export const add: Run = async (invocation) => {
   });
   if (signing !== null)
     for (const app of record.apps ?? [null]) await trustSigner(home, name, signing, app);
+  await shareUser(invocation, record);
   out.data(shown(record), () => name);
   out.note(`Added user ${name}, who may ${rightsText(record)}, and nothing else.`);
   if (signing !== null)
@@ -269,11 +284,12 @@ export const set: Run = async (invocation) => {
   const { apps: signed } = await takeBackTrust(home, record.signers, isReplaced ? null : record);
   if (given?.signing && record.may === 'deploy')
     for (const app of record.apps ?? [null]) await trustSigner(home, name, given.signing, app);
+  noteSigned(out, signed);
+  await shareUser(invocation, record);
   out.data(shown(record), () => name);
   out.note(`Updated user ${name}, who may ${rightsText(record)}, and nothing else.`);
   if (isReplaced)
     out.note(`Revoked the sessions, dashboard logins, passkeys and signing keys of ${name}.`);
-  noteSigned(out, signed);
   if (isReplaced) noteDeployed(out, name, await deployedBy(home, name));
 };
 
@@ -387,7 +403,8 @@ export const ls: Run = async ({ home, out }) => {
   for (const problem of login.problems) out.note(`warning: ${problem}`);
 };
 
-export const rm: Run = async ({ args, home, out }) => {
+export const rm: Run = async (invocation) => {
+  const { args, home, out } = invocation;
   const name = args['name'] ?? '';
   refuseOtherUser(home);
   const login = await findLogin();
@@ -424,8 +441,12 @@ export const rm: Run = async ({ args, home, out }) => {
       out.note(
         `warning: The key can still log in as ${login.user}. See line ${line} of ${login.file}.`,
       );
-  if (failure !== undefined) throw failure;
-  out.note(`Removed user ${name}.`);
-  noteSigned(out, apps);
-  noteDeployed(out, name, deployed);
+  try {
+    await shareAccess(invocation);
+    if (failure !== undefined) throw failure;
+    out.note(`Removed user ${name}.`);
+  } finally {
+    noteSigned(out, apps);
+    noteDeployed(out, name, deployed);
+  }
 };

@@ -1,5 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
+import { lastGoodText } from '../../../mesh/data/backup-settings.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { MeshControl } from '../../../mesh/control/mesh-control.ts';
 import type { MachineView } from '../../../mesh/servers/servers.ts';
@@ -83,6 +84,9 @@ async function appsOn(
 const NO_BACKUPS =
   'Configure backups on a remaining server: mesh backup TARGET --schedule "0 3 * * *"';
 
+const needsTarget = ({ target }: { readonly target: string }): string =>
+  `That requires restic and access to ${target}. To test that, run: mesh backup`;
+
 const backupsOf = (control: MeshControl) =>
   control.backupStatus().catch((error: unknown) => {
     // An older runtime has no backups.
@@ -103,7 +107,10 @@ export const leave: Run = async ({ home, out }) => {
       await control.drainMachine(here.name, false);
     throw error;
   });
-  if (backups?.machine === null) out.note(`This server made the backups. ${NO_BACKUPS}`);
+  if (backups?.machine === null)
+    out.note(
+      `This server made the backups. Another server takes them over. ${needsTarget(backups)}`,
+    );
   out.data({ name: here?.name }, () => here?.name ?? '');
   out.note('This server has left the mesh, and its `mesh up` is exiting.');
 };
@@ -111,15 +118,19 @@ export const leave: Run = async ({ home, out }) => {
 /** Resolves to the apps whose data was stored on the server. */
 async function removeMachine(control: MeshControl, name: string, out: Output): Promise<string[]> {
   const machine = (await control.machines()).find((one) => one.name === name);
+  const before = await backupsOf(control);
   await control.removeMachine(name);
   const apps = machine?.data.map(({ app }) => app) ?? [];
   for (const app of apps)
     out.note(
       `The data of ${app} was stored on that server, and the app cannot run without it. ${missingDataHint(app)}`,
     );
-  // Only the server that makes the backups knows about them, and it may have been the removed one.
-  if ((await backupsOf(control)) === undefined)
-    out.note(`No reachable server makes backups. ${NO_BACKUPS}`);
+  const backups = await backupsOf(control);
+  if (backups === undefined) out.note(`No reachable server makes backups. ${NO_BACKUPS}`);
+  else if (before?.machine === name)
+    out.note(
+      `${backups.machine ?? 'This server'} now makes the backups. ${lastGoodText(backups)}. ${needsTarget(backups)}`,
+    );
   return apps;
 }
 

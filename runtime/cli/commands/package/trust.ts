@@ -7,10 +7,13 @@ import { listTrustedKeys, nameOrIdOf, trustKey, untrustKey } from '../../../depl
 import type { Run } from '../../command.ts';
 import { text } from '../../option-values.ts';
 import { table } from '../../output/table.ts';
+import { shareAccess } from '../access/share.ts';
 
-export const add: Run = async ({ args, options, home, out }) => {
+export const add: Run = async (invocation) => {
+  const { args, options, home, out } = invocation;
   const app = text(options['app']);
   const entry = await trustKey({ home, publicKey: args['file'] ?? '', app });
+  await shareAccess(invocation);
   out.data(entry, () => entry.id);
   out.note(`${entry.name} is trusted for ${app ?? 'all apps'}.`);
 };
@@ -31,9 +34,11 @@ export const ls: Run = async ({ home, out }) => {
  * Removes a key and lists the running apps that it signed. They keep running until someone stops
  * them.
  */
-export const rm: Run = async ({ args, options, home, out }) => {
+export const rm: Run = async (invocation) => {
+  const { args, options, home, out } = invocation;
   const name = await nameOrIdOf(args['name'] ?? '', await listTrustedKeys({ home }));
   const removed = await untrustKey({ home, key: name });
+  await shareAccess(invocation);
   const control = connectControl(home);
   const apps = await appsBy(removed, await listTrustedKeys({ home }), control);
   if (options['stop'] === true) await attemptAll(apps, (app) => control.stopApp(app));

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { SharedRuns } from '../../../../runtime/mesh/jobs/shared-runs.ts';
 import { JobClaims } from '../../../../runtime/mesh/servers/job-claims.ts';
 import { etcdKey } from '../../../support/etcd-key.ts';
 import { join } from '../../../support/fabric-world.ts';
@@ -25,6 +26,21 @@ describe('a job on several servers', () => {
     });
     await world.exit();
     expect(await world.nextMinute()).toMatchObject([STARTED]);
+  });
+
+  it('keeps the runs of a server that is lost, including the active one', async () => {
+    await using world = await threeServers();
+    await world.runByHand(world.servers[1]);
+    await world.exit(3);
+    await world.runByHand(world.servers[1]);
+    const runs = async () => (await world.jobs.view('hello')).runs;
+    const ended = { machine: 'b', exitCode: 3, failure: null };
+    expect(await runs()).toMatchObject([{ machine: 'b', endedAt: null }, ended]);
+    world.silent.add('b');
+    const lost = { machine: 'b', endedAt: expect.any(String), failure: expect.any(String) };
+    expect(await runs()).toMatchObject([lost, ended]);
+    await world.runs.forget('hello');
+    expect(await runs()).toEqual([]);
   });
 
   it('overlaps if its manifest allows it', async () => {
@@ -83,6 +99,20 @@ describe('a job on several servers', () => {
     await world.scheduled(world);
     expect(world.history()).toHaveLength(1);
   });
+});
+
+it('keeps only the newest runs of all servers in etcd', async () => {
+  const etcd = etcdKey();
+  const [a, b] = ['a', 'b'].map((machine) => new SharedRuns(etcd, '/runs/', machine));
+  const runsFrom = (first) =>
+    Array.from({ length: 100 }, (_, at) => ({
+      instance: `run-${first + at}`,
+      due: `${first + at}`,
+    }));
+  await a.store('hello', () => runsFrom(100));
+  await b.store('hello', () => runsFrom(200).slice(0, 60));
+  const kept = (await a.read('hello')).map(({ due }) => Number(due));
+  expect([kept.length, Math.min(...kept), Math.max(...kept)]).toEqual([100, 160, 259]);
 });
 
 describe('JobClaims', () => {

@@ -1,39 +1,92 @@
+import { mkdirSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
+import { ListCopy } from '../../../../../runtime/mesh/servers/list-copy.ts';
 import { SharedList } from '../../../../../runtime/mesh/servers/shared-list.ts';
+import { createSecrets } from '../../../../../runtime/workload/secrets.fs.ts';
 import { etcdKey } from '../../../../support/etcd-key.ts';
-import { scratch } from '../../../../support/scratch.ts';
+import { scratchPerSpec } from '../../../../support/scratch-per-spec.ts';
+
+const folder = scratchPerSpec();
+const [ALICE, BOB] = [{ name: 'alice' }, { name: 'bob' }];
+
+/** The servers in `older` run a release that neither writes nor reads a copy in etcd. */
+function twoServers(older = []) {
+  const etcd = etcdKey();
+  const lists = { a: [], b: [] };
+  const dead = new Set();
+  const copy = new ListCopy(etcd, '/copies/', createSecrets(folder.file('key')));
+  const noCopy = {
+    read: async () => undefined,
+    write: async (_hash, _list, transaction) => (await etcd.transact(transaction)).isDone,
+  };
+  for (const server of ['a', 'b']) mkdirSync(folder.file(server));
+  /** Each call stands for a restart: only the server's folder and list are kept. */
+  const sync = (server) =>
+    new SharedList({
+      identity: { folder: folder.file(server) },
+      etcd,
+      copy: older.includes(server) ? noCopy : copy,
+      prefix: '/mesh',
+      name: 'people',
+      others: () => ['a', 'b'].filter((one) => one !== server && !dead.has(one)),
+      links: { json: async (other) => lists[other] },
+      read: async () => lists[server],
+      change: async (to) => (lists[server] = to(lists[server])),
+      parse: (value) => value,
+      identify: { keyOf: ({ name }) => name },
+    }).sync();
+  const publish = (server, list) => ((lists[server] = list), sync(server));
+  return { etcd, lists, dead, sync, publish };
+}
 
 describe('SharedList', () => {
-  it('brings a demotion and a removal to the other server, across restarts', async () => {
-    using a = scratch();
-    using b = scratch();
-    const etcd = etcdKey();
-    const lists = { a: [], b: [] };
-    /** Each call stands for a restart: only the server's folder and list are kept. */
-    const sync = (server) =>
-      new SharedList({
-        identity: { folder: { a, b }[server].path },
-        etcd,
-        prefix: '/mesh',
-        name: 'people',
-        others: () => [server === 'a' ? 'b' : 'a'],
-        links: { json: async (other) => lists[other] },
-        read: async () => lists[server],
-        change: async (to) => (lists[server] = to(lists[server])),
-        parse: (value) => value,
-        identify: { keyOf: ({ name }) => name },
-      }).sync();
+  it.each([[[]], [['a']]])(
+    'brings a demotion and a removal to the other server, across restarts (older: %j)',
+    async (older) => {
+      const { lists, sync, publish } = twoServers(older);
+      for (const [from, to, list] of [
+        ['a', 'b', [{ name: 'alice', may: 'deploy' }]],
+        ['b', 'a', [{ name: 'alice', may: 'look' }]],
+        ['a', 'b', [{ name: 'bob', may: 'deploy' }]],
+        ['b', 'a', []],
+      ]) {
+        await publish(from, list);
+        await sync(to);
+        expect(lists).toEqual({ a: list, b: list });
+      }
+    },
+  );
 
-    for (const [from, to, list] of [
-      ['a', 'b', [{ name: 'alice', may: 'deploy' }]],
-      ['b', 'a', [{ name: 'alice', may: 'look' }]],
-      ['a', 'b', [{ name: 'bob', may: 'deploy' }]],
-      ['b', 'a', []],
-    ]) {
-      lists[from] = list;
-      await sync(from);
-      await sync(to);
-      expect(lists).toEqual({ a: list, b: list });
-    }
+  it('keeps a change whose server dies right after publishing it, and encrypts it', async () => {
+    const { etcd, lists, dead, sync, publish } = twoServers();
+    await publish('a', [ALICE, BOB]);
+    await sync('b');
+    const large = { name: 'bob', keys: 'k'.repeat(600_000) };
+    expect(await publish('a', [large])).toBe(true);
+    dead.add('a');
+    await sync('b');
+    expect(lists.b).toEqual([large]);
+    const { records } = await etcd.read('/copies/');
+    expect(records).toHaveLength(3);
+    expect(JSON.stringify(records)).not.toContain('"bob');
+  });
+
+  it('merges the changes of two servers that publish at once', async () => {
+    const { lists, sync, publish } = twoServers();
+    await createSecrets(folder.file('key')).seal('');
+    expect(await Promise.all([publish('a', [ALICE]), publish('b', [BOB])])).toEqual([true, true]);
+    await Promise.all([sync('a'), sync('b')]);
+    expect([lists.a.length, lists.b]).toEqual([2, lists.a]);
+  });
+
+  it('does not bring back a removed user if old etcd values are written again', async () => {
+    const { etcd, lists, sync, publish } = twoServers();
+    await publish('a', [ALICE, BOB]);
+    const { records: write } = await etcd.read('/');
+    await publish('a', [BOB]);
+    await sync('b');
+    await etcd.transact({ unchanged: {}, write });
+    await expect(sync('b')).rejects.toThrow();
+    expect(lists.b).toEqual([BOB]);
   });
 });

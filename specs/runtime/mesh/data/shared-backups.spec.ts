@@ -1,0 +1,120 @@
+import { mkdirSync } from 'node:fs';
+import { describe, expect, it } from 'vitest';
+import {
+  readBackupSettings,
+  usableBackupSettings,
+  writeBackupSettings,
+} from '../../../../runtime/mesh/data/backup-settings.ts';
+import { SharedBackups } from '../../../../runtime/mesh/data/shared-backups.ts';
+import { keyHashOf } from '../../../../runtime/mesh/servers/ca.ts';
+import { foundMesh } from '../../../../runtime/mesh/servers/join-mesh.ts';
+import { systemClock } from '../../../../runtime/system/clock.system.ts';
+import { etcdKey } from '../../../support/etcd-key.ts';
+import { scratchPerSpec } from '../../../support/scratch-per-spec.ts';
+
+const folder = scratchPerSpec();
+const good = (day) => ({ id: `day-${day}`, at: `2027-03-0${day}T03:00:00.000Z` });
+const NIGHTLY = {
+  target: 's3:host/bucket',
+  schedule: '0 3 * * *',
+  timeZone: 'UTC',
+  sealed: 'sealed',
+  lastGood: good(1),
+  failure: null,
+};
+
+/** Server a has settings from before they were shared. */
+async function threeServers() {
+  const etcd = etcdKey();
+  await etcd.transact({ unchanged: {}, write: [{ key: '/mesh/leader', value: 'b' }] });
+  const [members, silent] = [new Map(), new Set()];
+  async function join(machine, home = folder.file(machine)) {
+    mkdirSync(home);
+    const place = { home, name: machine, secrets: '', nodesOf: () => [] };
+    const identity = await foundMesh(place, '127.0.0.1');
+    members.set(machine, { keyHash: keyHashOf(identity.certificate) });
+    const neighbours = {
+      get records() {
+        return etcd.watched();
+      },
+    };
+    const shared = new SharedBackups(
+      { machine, paths: { home }, clock: systemClock, ports: { warn() {} } },
+      {
+        identity,
+        members,
+        store: { etcd, prefix: '/mesh' },
+        agreement: { neighbours },
+        isSilent: (name) => silent.has(name),
+      },
+    );
+    return Object.assign(shared, { home, own: () => readBackupSettings(home) });
+  }
+  const [a, b, c] = [await join('a'), await join('b'), await join('c')];
+  await writeBackupSettings(a.home, NIGHTLY);
+  for (const server of [a, b, c]) await server.sync();
+  return { a, b, c, etcd, members, silent, join };
+}
+
+describe('the backup settings of a server', () => {
+  it('are usable on the others, which do not schedule them', async () => {
+    const { b } = await threeServers();
+    expect(b.elsewhere()).toMatchObject([{ machine: 'a', isAway: false }]);
+    expect([b.own(), usableBackupSettings(b.home)]).toEqual([undefined, NIGHTLY]);
+  });
+
+  it('include what a stand-in did while the server was unreachable', async () => {
+    const { a, b, silent } = await threeServers();
+    silent.add('a');
+    const [{ owner, isAway }] = b.elsewhere();
+    expect(isAway).toBe(true);
+    await b.saveFor(owner, { ...NIGHTLY, schedule: null, lastGood: good(2) }, true);
+    await a.save({ ...NIGHTLY, lastGood: good(3) }, false);
+    const merged = { ...NIGHTLY, schedule: null, lastGood: good(3) };
+    expect([a.own(), b.elsewhere()[0].settings]).toEqual([merged, merged]);
+  });
+
+  it('are adopted by one server once it is removed, even if a successor has its name', async () => {
+    const { b, c, join } = await threeServers();
+    await join('a', folder.file('successor'));
+    await b.sync();
+    expect(b.own()).toBeUndefined();
+    await Promise.all([b.sync(0), c.sync(0)]);
+    expect([b.own(), c.own()].filter(Boolean)).toEqual([NIGHTLY]);
+  });
+
+  it('stay with a server that is renamed', async () => {
+    const { b, members } = await threeServers();
+    members.set('z', members.get('a')).delete('a');
+    await b.sync(0);
+    expect([b.own(), b.elsewhere()[0].machine]).toEqual([undefined, 'z']);
+  });
+
+  it("do not replace another server's own target", async () => {
+    const { b, c, members } = await threeServers();
+    const other = { ...NIGHTLY, target: 's3:host/other' };
+    await b.save(other, true);
+    members.delete('a');
+    for (const server of [b, c]) await server.sync(0);
+    expect([b.own(), c.own()]).toEqual([other, NIGHTLY]);
+  });
+
+  it('get a result that was reached without a quorum', async () => {
+    const { a, b, etcd } = await threeServers();
+    etcd.hasQuorum = false;
+    await a.save({ ...NIGHTLY, lastGood: good(2) }, false);
+    etcd.hasQuorum = true;
+    await a.sync();
+    expect(b.elsewhere()[0].settings.lastGood).toEqual(good(2));
+  });
+});
+
+it('treats a host name as removed only if no member has used it', async () => {
+  const { a, b, c, members } = await threeServers();
+  await a.announceHost();
+  expect(b.removedHosts()).toEqual([]);
+  members.delete('a');
+  expect(b.removedHosts()).toHaveLength(1);
+  await c.announceHost();
+  expect(b.removedHosts()).toEqual([]);
+});
