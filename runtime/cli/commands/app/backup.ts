@@ -5,7 +5,7 @@ import { connectControl } from '../../../mesh/control/client.ts';
 import {
   accessOf,
   lastGoodText,
-  readBackupSettings,
+  usableBackupSettings,
   type TargetAccess,
 } from '../../../mesh/data/backup-settings.ts';
 import { Restic, targetText } from '../../../mesh/data/restic.ts';
@@ -54,7 +54,7 @@ function targetOf(said: string): string {
 }
 
 function knownAccess(home: string): TargetAccess | undefined {
-  const settings = readBackupSettings(home);
+  const settings = usableBackupSettings(home);
   return settings && accessOf(settings, createSecrets(homePaths(home).secrets));
 }
 
@@ -151,7 +151,7 @@ export const backup: Run = async (invocation) => {
 
 export const ls: Run = async (invocation) => {
   const { target, variables } = await accessFor(invocation);
-  const settings = readBackupSettings(invocation.home);
+  const settings = usableBackupSettings(invocation.home);
   if (settings?.failure)
     invocation.out.note(
       `The last backup failed: ${settings.failure.message} ${lastGoodText(settings)}.`,
