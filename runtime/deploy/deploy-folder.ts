@@ -22,6 +22,11 @@ export interface DeployFolderOptions extends Omit<RunRequest, 'digest' | 'newerO
   readonly process?: string | undefined;
   /** The time in the signed manifest, such as `2026-01-02T03:04:05Z`. Default: when the newest file was changed. */
   readonly createdAt?: string | undefined;
+  /**
+   * For a folder that was exported from a Git commit: the paths in that commit. They are packed
+   * even if `.gitignore` matches them. Default: the files that Git tracks in the folder.
+   */
+  readonly committed?: readonly string[] | undefined;
 }
 
 /** Documented in `runtime/index.ts`. */
@@ -39,6 +44,7 @@ export function startFolder(mesh: DeployTarget, options: DeployFolderOptions): P
     folder,
     process,
     createdAt,
+    committed,
     onProgress: _onProgress,
     signal,
     timeoutMs: _timeoutMs,
@@ -53,7 +59,7 @@ export function startFolder(mesh: DeployTarget, options: DeployFolderOptions): P
     const info = await mesh.info();
     const [origin, digest] = await Promise.all([
       request.origin ?? originOf(folder),
-      publishSource(context, { app, path: folder, process, createdAt, mesh: info }),
+      publishSource(context, { app, path: folder, process, createdAt, committed, mesh: info }),
     ]);
     signal?.throwIfAborted();
     return startDeployment(mesh, info, { ...request, digest, origin }, context);

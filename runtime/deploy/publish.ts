@@ -4,7 +4,6 @@ import { basename, dirname, join, relative, resolve } from 'node:path';
 import type { Digest } from '../../machines/kernel/ids.ts';
 import { byteCount, counted } from '../../machines/kernel/quantities.ts';
 import { shellWord } from '../../machines/kernel/shell-word.ts';
-import { plainText } from '../../machines/kernel/terminal-text.ts';
 import {
   FOLDER_PLACEHOLDER,
   SITE_PLACEHOLDER,
@@ -33,15 +32,13 @@ import { startedIn, workspaceRoot } from '../workload/workspace.ts';
 import { note, warn, type DeployContext, type ProgressOptions } from './deploy-context.ts';
 import { noteLimit } from './deployment.ts';
 import { deployError } from './errors.ts';
+import { leftOutText, namesText } from './left-out.ts';
 
 /** The name of the key that signs packages built by this mesh. */
 const KEY_NAME = 'this-mesh';
 
 /** Never packed, because it holds local secrets. */
 const DOT_ENV = '.env';
-
-/** The maximum number of paths listed in one message. */
-const NAMES_MAX = 8;
 
 export interface SourceOptions {
   readonly app: string;
@@ -63,6 +60,8 @@ export interface SourceOptions {
   readonly mesh?: { readonly limits: readonly string[] };
   /** RFC 3339 in whole UTC seconds. Default: the modification time of the newest file. */
   readonly createdAt?: string | undefined;
+  /** See `ListOptions`. */
+  readonly committed?: readonly string[] | undefined;
 }
 
 /**
@@ -99,13 +98,16 @@ export async function packSource(
     relative(folder, join(own, path)),
   );
   const wanted = { only: found.only, needed: named, onMany: () => startThreads(pool) };
-  const listing = isFolder ? lookAtFolder(folder, wanted) : undefined;
+  const listing = isFolder
+    ? lookAtFolder(folder, { ...wanted, committed: options.committed })
+    : undefined;
   const files = listing?.files ?? [fileAt(folder, basename(place))];
   const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
   if (isFolder) noteDotEnv(context, options);
   const around = shared === undefined ? '' : ` of all workspaces in ${shared}`;
   const amount = `${counted(files.length, 'file')}${around}, ${byteCount(bytes)}`;
-  note(context, `Found ${started.from}; packing ${amount}.${listing ? leftOutText(listing) : ''}`);
+  const leftOut = listing ? leftOutText(listing, found.only) : '';
+  note(context, `Found ${started.from}; packing ${amount}.${leftOut}`);
   for (const message of started.notes ?? []) warn(context, message);
   if (listing) warnOfUnfetched(context, folder, listing);
   if (options.mesh && manifest.nutrients?.processes !== undefined)
@@ -142,26 +144,6 @@ function hasNodeOptions(file: string): boolean {
     // The file is not packed, so it may belong to another user and be unreadable.
     return false;
   }
-}
-
-/** Lists the first few paths, with folders and shallow paths first. */
-function namesText(paths: readonly string[]): string {
-  const rank = (path: string): number =>
-    (path.endsWith('/') ? 0 : 1_000) + (path.startsWith('.') ? 2_000 : 0) + path.split('/').length;
-  const sorted = paths.toSorted((a, b) => rank(a) - rank(b) || (a < b ? -1 : 1));
-  const more = paths.length - NAMES_MAX;
-  return plainText(sorted.slice(0, NAMES_MAX).join(', ')) + (more > 0 ? ` and ${more} more` : '');
-}
-
-function leftOutText({ byGitignore, byMeshignore, emptyFolders }: Listing): string {
-  const reasons = {
-    'by .gitignore': byGitignore,
-    'by .meshignore': byMeshignore,
-    'as empty': emptyFolders,
-  };
-  return Object.entries(reasons)
-    .map(([why, paths]) => (paths.length === 0 ? '' : ` Left out ${why}: ${namesText(paths)}.`))
-    .join('');
 }
 
 function warnOfUnfetched(context: ProgressOptions, folder: string, listing: Listing): void {

@@ -14,18 +14,29 @@ export const processName = (line: string): string =>
 
 /**
  * Adds the other Procfile processes if `found` is the `web:` line. `except` lists lines that run as
- * separate apps.
+ * separate apps. `isJob` is true if the caller gives the app a schedule.
  */
 export function withProcesses(
   folder: string,
   found: FoundStart,
   except: readonly string[] = [],
+  isJob = false,
 ): FoundStart {
   const lines = [...(readProcfile(folder)?.processes.keys() ?? [])];
   const others = lines.filter((line) => line !== 'web' && !except.includes(line));
   if (!lines.includes('web') || others.length === 0) return found;
   const { runtime, processes, schedule } = readManifest(folder) ?? {};
-  if ((runtime?.command ?? processes ?? schedule) !== undefined) return found;
+  // `findStart` has already reported that such an app does not use its Procfile.
+  if (runtime?.command !== undefined) return found;
+  const skipping = (names: readonly string[], why: string): FoundStart => {
+    const note = `These Procfile lines do not run, because ${why}: ${names.join(', ')}.`;
+    return names.length === 0 ? found : { ...found, notes: [...(found.notes ?? []), note] };
+  };
+  if (processes !== undefined) return skipping(others, 'mesh.json sets processes');
+  if (schedule !== undefined || isJob) return skipping(others, 'the app is a cron job');
+  const replaced = [...Map.groupBy(others, processName).values()].flatMap((same) =>
+    same.slice(0, -1),
+  );
   const shared = Object.entries(runtime?.env ?? {}).filter(
     ([, value]) => !value.includes(SOCKET_PLACEHOLDER),
   );
@@ -34,7 +45,7 @@ export function withProcesses(
     return [processName(line), { command, args, env: { ...env, ...Object.fromEntries(shared) } }];
   });
   return {
-    ...found,
+    ...skipping(replaced, 'a later line has the same name apart from case and punctuation'),
     from: `${found.from}, and ${others.join(', ')}`,
     manifest: { ...found.manifest, processes: Object.fromEntries(starts) },
   };

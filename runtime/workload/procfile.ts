@@ -13,8 +13,8 @@ export interface Procfile {
   readonly processes: ReadonlyMap<string, string>;
   /** The command that runs once before each new version. */
   readonly release: string | undefined;
-  /** The line numbers of lines that could not be parsed. */
-  readonly skipped: readonly number[];
+  /** A message for each line that is malformed or has no effect. */
+  readonly notes: readonly string[];
 }
 
 /** Each process type is detected separately, and becomes an app. */
@@ -24,6 +24,11 @@ const BYTES_MAX = 64 * 1024;
 /** Includes spellings that editors on Windows and macOS may produce. */
 const NAMES = ['Procfile', 'procfile', 'ProcFile', 'PROCFILE', 'Procfile.txt'];
 
+export const procfileIn = (folder: string): string | undefined =>
+  NAMES.map((name) => join(folder, name)).find((one) =>
+    statSync(one, { throwIfNoEntry: false })?.isFile(),
+  );
+
 /**
  * Returns undefined if the folder has no Procfile. Throws MESH_ERR_FILE_ENCODING,
  * MESH_ERR_SPORE_TOO_LARGE, or
@@ -31,9 +36,7 @@ const NAMES = ['Procfile', 'procfile', 'ProcFile', 'PROCFILE', 'Procfile.txt'];
  * one.
  */
 export function readProcfile(folder: string): Procfile | undefined {
-  const path = NAMES.map((name) => join(folder, name)).find((one) =>
-    statSync(one, { throwIfNoEntry: false })?.isFile(),
-  );
+  const path = procfileIn(folder);
   if (path === undefined) return undefined;
   const tooLarge = (fault: string, hint: string): Error =>
     sporeError('MESH_ERR_SPORE_TOO_LARGE', `Reading ${path}: ${fault}.`, { hint });
@@ -45,11 +48,15 @@ export function readProcfile(folder: string): Procfile | undefined {
     );
   const processes = new Map<string, string>();
   const skipped: number[] = [];
+  const notes: string[] = [];
   for (const [index, line] of trimmedLines(readSavedText(path)).entries()) {
     const [, name, command] = /^([\w-]+)\s*:\s*(\S.*)$/.exec(line) ?? [];
-    if (name !== undefined && command !== undefined)
-      processes.set(/^(?:web|release)$/i.test(name) ? name.toLowerCase() : name, command);
-    else if (line !== '' && !line.startsWith('#')) skipped.push(index + 1);
+    if (name !== undefined && command !== undefined) {
+      const key = /^(?:web|release)$/i.test(name) ? name.toLowerCase() : name;
+      if (processes.has(key))
+        notes.push(`Line ${index + 1} of ${path} replaces an earlier "${key}:" line.`);
+      processes.set(key, command);
+    } else if (line !== '' && !line.startsWith('#')) skipped.push(index + 1);
   }
   if (processes.size > PROCESSES_MAX)
     throw tooLarge(
@@ -65,5 +72,11 @@ export function readProcfile(folder: string): Procfile | undefined {
     );
   const release = processes.get('release');
   processes.delete('release');
-  return { path, processes, release, skipped };
+  for (const line of skipped)
+    notes.push(`Line ${line} of ${path} is not "NAME: COMMAND", so it is skipped.`);
+  if (release !== undefined && !processes.has('web'))
+    notes.push(
+      `The "release:" line of ${path} does not run, because there is no "web:" line. Set "release" in mesh.json instead.`,
+    );
+  return { path, processes, release, notes };
 }

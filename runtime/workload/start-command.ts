@@ -18,7 +18,7 @@ import {
   readManifest,
   versionOf,
 } from './folder-manifest.ts';
-import { readProcfile } from './procfile.ts';
+import { procfileIn, readProcfile } from './procfile.ts';
 import {
   BEFORE_PROGRAM,
   PHP_SESSIONS,
@@ -67,6 +67,9 @@ export function findStart(folder: string, app: string, process?: string): FoundS
   if (own?.runtime?.command !== undefined) {
     const manifest = checked(folder, { ...said, ...own });
     const { runtime, notes } = withScript(folder, own.runtime);
+    const procfile = procfileIn(folder);
+    if (procfile !== undefined)
+      notes.push(`No line of ${procfile} runs, because ${FOLDER_MANIFEST} sets runtime.command.`);
     const more = listed({ notes, needed: archivesOf(folder, runtime) });
     return { from: FOLDER_MANIFEST, manifest: { ...manifest, runtime }, ...more };
   }
@@ -74,6 +77,10 @@ export function findStart(folder: string, app: string, process?: string): FoundS
   const manifest = { ...manifestOf(app, runtime), ...said, ...rest };
   const unrun =
     own === undefined && !from.startsWith('Procfile') ? migrationsOf(folder, runtime) : [];
+  if (own?.release !== undefined && rest.release !== undefined)
+    unrun.push(
+      `The Procfile's "release:" line does not run, because ${FOLDER_MANIFEST} sets release.`,
+    );
   const more = listed({
     notes: [...notes, ...unrun],
     needed: [...needed, ...archivesOf(folder, runtime)],
@@ -291,7 +298,7 @@ function fromProcfile(folder: string, wanted: string | undefined): Found | undef
       `Cannot find the process ${wanted}: ${path} does not exist.`,
     );
   }
-  const { path, processes, release, skipped } = procfile;
+  const { path, processes, release, notes } = procfile;
   const names = [...processes.keys()];
   const name = wanted ?? (names.includes('web') ? 'web' : only(names));
   const command = processes.get(name ?? '');
@@ -316,11 +323,7 @@ function fromProcfile(folder: string, wanted: string | undefined): Found | undef
     : languagesOf(command).flatMap((one) => missingIn(folder, one) ?? []);
   return {
     ...found,
-    notes: [
-      ...skipped.map((line) => `Line ${line} of ${path} is not "NAME: COMMAND", so it is skipped.`),
-      ...missing.map((one) => missingNote(folder, one)),
-      ...(found.notes ?? []),
-    ],
+    notes: [...notes, ...missing.map((one) => missingNote(folder, one)), ...(found.notes ?? [])],
     ...(name !== 'web' && { type: 'worker' }),
     ...(name === 'web' && release !== undefined && { release: argumentsOf(folder, release) }),
   };

@@ -8,6 +8,7 @@ import { serveControl } from '../../runtime/mesh/control/server.ts';
 import { mesh, watchStderr } from '../support/mesh/command.ts';
 import { meshWorld } from '../support/mesh/world.ts';
 import { needs } from '../support/needs.ts';
+import { put } from '../support/scratch.ts';
 import { startSshd } from '../support/ssh/server.ts';
 
 interface Said {
@@ -90,6 +91,33 @@ async function pushWorld() {
 }
 
 describe('git push', needs('git', 'sshd'), () => {
+  it("deploys the files of the commit, whatever the server's Git settings", async () => {
+    await using at = await pushWorld();
+    const home = join(at.clone, '../server');
+    put(home, {
+      '.gitconfig': `[core]\nhooksPath = /dev/null\nautocrlf = true\n[safe]\nbareRepository = explicit
+[filter "upper"]\nsmudge = tr a-z A-Z`,
+      '.config/git/attributes': '* filter=upper',
+    });
+    const server = { PATH: at.env.PATH, HOME: home, GIT_DEFAULT_HASH: 'sha256' };
+    const { stdout } = await mesh(['git', 'create', 'other', '--json'], {
+      env: { ...server, MESH_HOME: at.control.home },
+    });
+    at.write('built', ' and\ntwo');
+    await at.commit('Add a file', 'one');
+    at.write('.gitignore', 'built');
+    await at.commit('Ignore it');
+    const pushed = await run(
+      'git',
+      ['-C', at.clone, 'push', JSON.parse(stdout).repository, 'main'],
+      {
+        env: { ...server, GIT_DEFAULT_HASH: 'sha1' },
+      },
+    );
+    expect(pushed.exitCode, pushed.text).toBe(0);
+    expect(await (await fetch(`${at.control.edgeUrl}/other/`)).text()).toBe('one and\ntwo');
+  });
+
   it('deploys the main branch, and refuses what does not start', async () => {
     await using at = await pushWorld();
     const first = await at.commit('Open the "shop" 💥', 'one');

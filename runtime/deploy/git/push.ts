@@ -14,17 +14,25 @@ import { connectControl } from '../../mesh/control/client.ts';
 import { tryLock } from '../../system/sqlite/file-lock.sqlite.ts';
 import { note, type ProgressOptions } from '../deploy-context.ts';
 import { deployError } from '../errors.ts';
+import { namesText } from '../left-out.ts';
 import { assertRoom, pushTooLarge, roomIn, sizeOnDisk } from '../push-limits.ts';
 import { build, clearWorkplace, makeWorkplace } from './build.ts';
 import { pointersIn, removeOuter } from './pushed-files.ts';
-import { SETTINGS, branchOf, git, gitMaybe, gitProgram, repositoryOf } from './repository.ts';
+import {
+  SETTINGS,
+  branchOf,
+  git,
+  gitMaybe,
+  gitOptions,
+  gitProgram,
+  repositoryOf,
+} from './repository.ts';
 
 /** Longer than any deployment and its build. */
 const TURN_TIMEOUT_MS = 3_600_000;
 const TURN_POLL_MS = 200;
 /** Git updates the branch within milliseconds after its hook exits. */
 const TAKEN_TIMEOUT_MS = 2_000;
-const NAMES_MAX = 5;
 
 /** One call of Git's `update` hook. */
 export interface Push extends Pick<ProgressOptions, 'onProgress'> {
@@ -42,6 +50,8 @@ export interface Checkout {
   readonly origin: Origin;
   /** The time of the commit, because its files were written just now. */
   readonly createdAt: string;
+  /** The paths in the commit. */
+  readonly committed: readonly string[];
   /** The hosts of `mesh git create --host`, if the app is new. */
   readonly host: string | undefined;
 }
@@ -140,7 +150,8 @@ async function deployCommit(options: Push, repository: string, deploy: Deploy): 
     rmSync(join(place.files, '.git'), { recursive: true, force: true });
     const origin: Origin = { commit, subject, isChanged: false };
     const createdAt = `${new Date(committedAt).toISOString().slice(0, 19)}Z`;
-    return await deploy({ folder: place.files, origin, createdAt, host });
+    const committed = entries.map(({ path }) => path);
+    return await deploy({ folder: place.files, origin, createdAt, committed, host });
   } catch (error) {
     throw asPushed(error, place.files);
   } finally {
@@ -171,8 +182,10 @@ async function isKnown(home: string, app: string): Promise<boolean> {
 
 /** Extracts all files of the commit, with the commit time as their modification time. */
 async function unpack(repository: string, commit: string, folder: string): Promise<void> {
-  const archive = spawn(gitProgram(), ['archive', '--format=tar', commit], { cwd: repository });
-  const tar = spawn('tar', ['-x', '--no-same-owner', '-C', folder]);
+  const archive = spawn(gitProgram(), ['archive', '--format=tar', commit], gitOptions(repository));
+  const tar = spawn('tar', ['-x', '--no-same-owner', '-C', folder], {
+    env: { ...process.env, TAR_OPTIONS: '' },
+  });
   const said: Buffer[] = [];
   for (const { stderr } of [archive, tar])
     stderr.on('data', (bytes: Buffer) => void (said.length < 100 && said.push(bytes)));
@@ -196,10 +209,6 @@ async function unpack(repository: string, commit: string, folder: string): Promi
     hint: 'Check whether the disk on the server is full (df -h), then push again.',
   });
 }
-
-const namesText = (names: readonly string[]): string =>
-  names.slice(0, NAMES_MAX).join(', ') +
-  (names.length > NAMES_MAX ? ` and ${names.length - NAMES_MAX} more` : '');
 
 const FROM_A_CLONE = 'Deploy from a clone that has them: mesh --host USER@MACHINE run APP FOLDER';
 

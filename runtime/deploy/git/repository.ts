@@ -56,11 +56,35 @@ export function gitProgram(): string {
 }
 
 /**
+ * The options for running git in a repository. They switch off this server's Git settings and any
+ * pushed `refs/replace`, which could change the files of a commit or the format of the repository.
+ */
+export function gitOptions(repository: string) {
+  const others = Object.entries(process.env).filter(([name]) => !name.startsWith('GIT_'));
+  const env = {
+    ...Object.fromEntries(others),
+    GIT_DIR: repository,
+    // The user's settings and attributes are looked up in these two folders.
+    HOME: '/dev/null',
+    XDG_CONFIG_HOME: '/dev/null',
+    GIT_CONFIG_NOSYSTEM: '1',
+    GIT_ATTR_NOSYSTEM: '1',
+    GIT_NO_REPLACE_OBJECTS: '1',
+    GIT_DEFAULT_HASH: 'sha1',
+  };
+  return { env };
+}
+
+/**
  * Runs git and resolves to its output without the trailing newline. Rejects with git's error if it
  * fails.
  */
 export async function git(repository: string, ...args: readonly string[]): Promise<string> {
-  const options = { cwd: repository, timeout: GIT_TIMEOUT_MS, maxBuffer: OUTPUT_BYTES_MAX };
+  const options = {
+    ...gitOptions(repository),
+    timeout: GIT_TIMEOUT_MS,
+    maxBuffer: OUTPUT_BYTES_MAX,
+  };
   return (await promisify(execFile)(gitProgram(), args, options)).stdout.trimEnd();
 }
 
@@ -112,14 +136,16 @@ async function setUp(
   const repository = repositoryOf(home, app);
   if (
     branch !== undefined &&
-    (await gitMaybe(home, 'check-ref-format', '--branch', branch)) === undefined
+    (await gitMaybe(repository, 'check-ref-format', '--branch', branch)) === undefined
   )
     throw deployError('MESH_ERR_CLI_USAGE', `"${branch}" is not a valid branch name.`);
   const isNew = !existsSync(join(repository, 'HEAD'));
-  if (isNew) await git(home, 'init', '--quiet', '--bare', repository);
+  if (isNew) await git(repository, 'init', '--quiet', '--bare', '--template=');
   chmodSync(repository, 0o700);
   const head = branch ?? (isNew ? BRANCH_DEFAULT : undefined);
   if (head !== undefined) await git(repository, 'symbolic-ref', 'HEAD', `refs/heads/${head}`);
+  // Git itself receives a push with this server's settings, which may name other hooks.
+  await git(repository, 'config', 'core.hooksPath', 'hooks');
   // Validate incoming objects, and allow force pushes.
   await git(repository, 'config', 'receive.fsckObjects', 'true');
   await git(repository, 'config', 'receive.denyNonFastForwards', 'false');

@@ -52,6 +52,12 @@ export function checkoutAround(folder: string): Checkout | undefined {
   };
 }
 
+/** Describes a folder that holds the files of a commit, but no repository. */
+export function checkoutOf(top: string, committed: readonly string[]): Checkout {
+  const tracked = withFolders(committed.join('\0'));
+  return { top, prefix: '', ignoresCase: false, excludes: [], tracked: () => tracked };
+}
+
 /**
  * Returns an empty string if git is not installed, fails, or distrusts another user's repository.
  */

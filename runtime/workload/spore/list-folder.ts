@@ -4,7 +4,13 @@ import { basename, join } from 'node:path';
 import { codeOf, type CodedError } from '../../../machines/kernel/coded-error.ts';
 import { sporeError } from '../../../machines/workload/spore-errors.ts';
 import { FILES_MAX } from '../../../machines/workload/spore-limits.ts';
-import { checkoutAround, emptySubmodules, isLfsPointer, type Checkout } from './checkout.ts';
+import {
+  checkoutAround,
+  checkoutOf,
+  emptySubmodules,
+  isLfsPointer,
+  type Checkout,
+} from './checkout.ts';
 import type { ListedFile } from './file-identity.ts';
 import { IgnoreRules, verdictOf } from './ignore-rules.ts';
 import { MODES, faultOfPath, isInnerTarget } from './layout.ts';
@@ -50,6 +56,8 @@ export interface ListOptions {
    * the ignored folder.
    */
   readonly needed?: readonly string[];
+  /** If the folder was exported from a commit, its paths. No repository is consulted then. */
+  readonly committed?: readonly string[] | undefined;
   /** Called once if there are enough files to need worker threads. */
   readonly onMany?: () => void;
 }
@@ -60,6 +68,8 @@ export interface Listing {
   readonly files: readonly ListedFile[];
   readonly byGitignore: readonly string[];
   readonly byMeshignore: readonly string[];
+  /** Version control history, local secrets, caches and sockets. */
+  readonly byDefault: readonly string[];
   /** Empty folders are excluded, because a spore contains only files. */
   readonly emptyFolders: readonly string[];
   /** Submodules and LFS files that Git has not fetched. */
@@ -88,15 +98,18 @@ const PLAIN: Place = { kind: 'sources', git: [], own: [] };
  * unreadable ignore file.
  */
 export function lookAtFolder(folder: string, options: ListOptions = {}): Listing {
-  const { only = '', needed = [], onMany } = options;
-  const checkout = checkoutAround(folder);
+  const { only = '', needed = [], committed, onMany } = options;
+  const checkout = committed ? checkoutOf(folder, committed) : checkoutAround(folder);
   const { prefix = '', ignoresCase = false } = checkout ?? {};
   const obeysGit = !existsSync(join(folder, '.meshignore'));
   const files: ListedFile[] = [];
-  const found = { byGitignore: [], byMeshignore: [], emptyFolders: [], lfsPointers: [] } as Record<
-    Exclude<keyof Listing, 'files' | 'submodules'>,
-    string[]
-  >;
+  const found = {
+    byGitignore: [],
+    byMeshignore: [],
+    byDefault: [],
+    emptyFolders: [],
+    lfsPointers: [],
+  } as Record<Exclude<keyof Listing, 'files' | 'submodules'>, string[]>;
   const isWanted = (path: string): boolean => only === '' || `${path}/`.startsWith(`${only}/`);
 
   /** Returns undefined if the path is excluded. */
@@ -134,9 +147,11 @@ export function lookAtFolder(folder: string, options: ListOptions = {}): Listing
     for (const entry of entries) {
       const path = `${below}${entry.name}`;
       const isFolder = entry.isDirectory();
-      // Sockets belong to local processes and are skipped.
-      if (entry.isSocket() || !(isWanted(path) || only.startsWith(`${path}/`))) continue;
-      if (NEVER.has(entry.name) || VENV_LINKS.test(path) || CACHES.test(path)) continue;
+      if (!(isWanted(path) || only.startsWith(`${path}/`))) continue;
+      if (entry.isSocket() || NEVER.has(entry.name) || VENV_LINKS.test(path) || CACHES.test(path)) {
+        found.byDefault.push(isFolder ? `${path}/` : path);
+        continue;
+      }
       const isOut =
         isWanted(path) && path !== only && verdictOf(place.own, prefix + path, isFolder);
       const kind = isOut === true ? undefined : kindOf(path, isFolder, place);
@@ -152,7 +167,7 @@ export function lookAtFolder(folder: string, options: ListOptions = {}): Listing
   function enter(path: string, place: Place): void {
     const [count, empty] = [files.length, found.emptyFolders.length];
     walk(`${path}/`, path === only ? { ...place, kind: 'built' } : place);
-    if (files.length === count && place.kind === 'sources')
+    if (files.length === count && place.kind !== 'ignored')
       found.emptyFolders.splice(empty, Infinity, `${path}/`);
   }
 

@@ -154,7 +154,7 @@ describe('limits', () => {
   ])('refuses a Procfile with more than %s', (_, textOf) => {
     using folder = scratch();
     put(folder.path, { Procfile: textOf(0) });
-    expect(readProcfile(folder.path)?.skipped).toEqual([]);
+    expect(readProcfile(folder.path)?.notes).toEqual([]);
     put(folder.path, { Procfile: textOf(1) });
     expect(() => readProcfile(folder.path)).toThrow(coded('MESH_ERR_SPORE_TOO_LARGE'));
   });
