@@ -6,7 +6,7 @@ import type { Origin, Plan } from '../../machines/workload/plan.ts';
 import type { MeshControl } from '../mesh/control/mesh-control.ts';
 import { APPS_FILE, parseProject, readText } from './apps-file.ts';
 import { deployCall } from './deploy-call.ts';
-import { note, type DeployTarget, type ProjectChanges } from './deploy-context.ts';
+import { note, warn, type DeployTarget, type ProjectChanges } from './deploy-context.ts';
 import {
   reportRelease,
   TIMEOUT_MS_DEFAULT,
@@ -16,6 +16,7 @@ import {
 import { asCoded, deployError } from './errors.ts';
 import { readState } from './mesh-state.ts';
 import { originHere, originOf } from './origin.ts';
+import { replaceVariables, type ProcessStep } from './process-settings.ts';
 import { publishFile, publishSource } from './publish.ts';
 import { publishProject } from './sources.ts';
 import { countsIn, hostsIn, settingsIn, stepsOf, type MeshState, type Step } from './steps.ts';
@@ -99,16 +100,27 @@ export async function rollOut(
 ): Promise<void> {
   const { control, origin } = rollout;
   const published: Plan[] = [];
-  for (const { app, request } of steps)
+  const touched: ProcessStep[] = [];
+  for (const { app, request, processes = [], secrets } of steps)
     try {
       signal?.throwIfAborted();
+      const restart = secrets && (await control.configure({ app, secrets, origin }));
+      if (restart) await succeeded(rollout, restart, signal);
       const plan = await control.run({ ...request, origin });
       published.push(plan);
       await succeeded(rollout, plan, signal);
+      for (const one of processes) {
+        touched.push(one);
+        await setUpProcess(rollout, one, signal);
+      }
     } catch (cause) {
       reportRelease(rollout, cause);
       const isInterrupted = signal?.aborted === true;
       const left: string[] = [];
+      for (const one of touched)
+        await restoreProcess(rollout, { ...one, missingSecrets: [] }).catch((error: unknown) =>
+          left.push(`${one.app} was not rolled back: ${asCoded(error).message}`),
+        );
       for (const plan of published.toReversed()) {
         note(rollout, `Rolling back ${plan.app}.`);
         await rollBack(rollout, plan).catch((error: unknown) =>
@@ -125,6 +137,29 @@ export async function rollOut(
         { details: { app, left }, ...(!isInterrupted && { cause, hint: asCoded(cause).hint }) },
       );
     }
+}
+
+async function setUpProcess(rollout: Rollout, step: ProcessStep, signal?: AbortSignal) {
+  const { control, origin } = rollout;
+  const { app, env, range, missingSecrets } = step;
+  const restart = env && (await replaceVariables(control, app, env, origin));
+  if (restart) await succeeded(rollout, restart, signal);
+  // The secrets of a process can only be set once the process exists.
+  for (const name of missingSecrets)
+    warn(
+      rollout,
+      `${app} is not started. Run \`mesh secret set ${app} ${name}\`, then apply again.`,
+    );
+  if (range && missingSecrets.length === 0)
+    await succeeded(rollout, await control.scale({ app, ...range, origin }), signal);
+}
+
+async function restoreProcess(rollout: Rollout, step: ProcessStep): Promise<void> {
+  const { min = 0, max = 0 } = rollout.before.plans.get(step.app) ?? {};
+  const { env } = settingsIn(rollout.before, step.app);
+  // A new process stops before it loses its variables.
+  if (step.isNew) await setUpProcess(rollout, { ...step, env: undefined, range: { min, max } });
+  await setUpProcess(rollout, { ...step, env, range: step.range && { min, max } });
 }
 
 async function succeeded(
@@ -160,8 +195,7 @@ async function rollBack(rollout: Rollout, { app, generation }: Plan): Promise<vo
   const { env } = settingsIn(before, app);
   if (then === undefined) {
     await control.remove(app, false, true);
-    const set = Object.keys((await control.settings(app)).env);
-    await control.configure({ app, env, remove: set.filter((name) => !Object.hasOwn(env, name)) });
+    await replaceVariables(control, app, env);
     return;
   }
   // The mesh has already rolled back to the previous version.

@@ -50,6 +50,20 @@ export function claimIn(text: string): HostClaim {
 const count = z.int().min(0).max(APP_INSTANCES_MAX);
 const host = z.preprocess((text) => claimIn(String(text)), hostClaimSchema).transform(hostText);
 const value = z.union([z.string(), z.int(), z.boolean()], 'must be quoted').transform(String);
+const instances = z
+  .union(
+    [count, z.strictObject({ min: count, max: count })],
+    'must be an unquoted number, or { min = 1, max = 3 }',
+  )
+  .transform((said) => (typeof said === 'number' ? { min: said, max: said } : said))
+  .refine(({ min, max }) => min <= max, 'min must not be greater than max')
+  .optional();
+const env = z.record(z.string(), value).pipe(variables).default({});
+const secrets = z
+  .array(z.string().regex(/^[A-Za-z_]\w*$/, 'must be a name, without a value'))
+  .default([]);
+const PROCESSES_FORM =
+  'must be counts such as { worker = 2 }, or tables with instances, env and secrets';
 
 const appSchema = z.looseObject({
   source: z.string('must be the path of a folder, a program or a package').min(1),
@@ -57,20 +71,23 @@ const appSchema = z.looseObject({
   command: z.string().trim().min(1).optional(),
   after: z.array(z.string()).default([]),
   hosts: z.array(host).default([]),
-  instances: z
-    .union(
-      [count, z.strictObject({ min: count, max: count })],
-      'must be an unquoted number, or { min = 1, max = 3 }',
+  instances,
+  processes: z
+    .record(
+      nameSchema,
+      z.union([count, z.strictObject({ instances, env, secrets })], PROCESSES_FORM),
+      PROCESSES_FORM,
     )
-    .transform((said) => (typeof said === 'number' ? { min: said, max: said } : said))
-    .refine(({ min, max }) => min <= max, 'min must not be greater than max')
     .optional(),
-  processes: z.record(nameSchema, count, 'must be counts such as { worker = 2 }').optional(),
   strategy: z.enum(['blue_green', 'stop_first']).optional(),
-  env: z.record(z.string(), value).pipe(variables).default({}),
-  secrets: z
-    .array(z.string().regex(/^[A-Za-z_]\w*$/, 'must be a name, without a value'))
-    .default([]),
+  env,
+  secrets,
+  secretsFrom: z
+    .string()
+    .regex(/^[^#]+#[^#]+$/, 'must be a compose file and a service, such as compose.yaml#db')
+    .optional(),
+  /** The values that `secretsFrom` gave, as `mesh --host` sends them to the server on stdin. */
+  initialSecrets: variables.optional(),
 });
 const fileSchema = z.strictObject({
   apps: z.record(nameSchema, appSchema, 'must be tables such as [apps.shop]'),

@@ -5,6 +5,7 @@ import type { Digest } from '../../machines/kernel/ids.ts';
 import type { SporeManifest } from '../../machines/workload/manifest.schema.ts';
 import type { Plan } from '../../machines/workload/plan.ts';
 import { isTrustedBy } from '../../machines/workload/spore-rules.ts';
+import { processApp } from '../../machines/workload/ties.ts';
 import type { AppSettings, MeshControl } from '../mesh/control/mesh-control.ts';
 import { homePaths } from '../system/home.ts';
 import type { AppStatus } from '../workload/mesh-status.ts';
@@ -12,7 +13,7 @@ import { createRepo } from '../workload/spore/repo.fs.ts';
 import { createTrustStore } from '../workload/spore/trust.fs.ts';
 import { projectError, type Project, type WrittenApp } from './apps-file.ts';
 import { note, type DeployContext } from './deploy-context.ts';
-import { countsIn, hostsIn, settingsIn, type MeshState } from './steps.ts';
+import { hostsIn, processesIn, settingsIn, type MeshState } from './steps.ts';
 
 /** Reads all plans, and the settings and manifests of the apps in `project` (default: all apps). */
 export async function readState(
@@ -30,6 +31,10 @@ export async function readState(
   const repo = await createRepo(paths.repo, pool);
   for (const app of (project ?? plans).keys()) {
     settings.set(app, await control.settings(app));
+    for (const name of Object.keys(project?.get(app)?.processes ?? {})) {
+      const process = processApp(app, name);
+      if (plans.has(process)) settings.set(process, await control.settings(process));
+    }
     const wanted = project?.get(app)?.source;
     for (const digest of [wanted, plans.get(app)?.digest].filter((one) => one !== undefined))
       try {
@@ -68,8 +73,23 @@ export async function exportProject(
   return run.toSorted((one, other) => rank(one) - rank(other)).map((plan) => exported(plan, mesh));
 }
 
+const instancesOf = ({ min, max }: Plan) => (min === max ? min : { min, max });
+
+/** A count, or a table if the process has settings of its own. */
+function exportedProcess(plan: Plan, mesh: MeshState): unknown {
+  const { env, secrets } = settingsIn(mesh, plan.app);
+  const instances = plan.intent === 'stop' ? 0 : instancesOf(plan);
+  const own = {
+    ...(Object.keys(env).length > 0 && { env }),
+    ...(secrets.length > 0 && { secrets }),
+  };
+  return typeof instances === 'number' && Object.keys(own).length === 0
+    ? instances
+    : { instances, ...own };
+}
+
 function exported(plan: Plan, mesh: MeshState): WrittenApp {
-  const { app, digest, version, min, max, strategy } = plan;
+  const { app, digest, version, strategy } = plan;
   const { type, data, dataName, schedule } = mesh.manifests.get(digest) ?? {};
   const packed = Object.entries({ version, type, data, dataName, schedule })
     .filter(([, value]) => value !== undefined)
@@ -77,8 +97,10 @@ function exported(plan: Plan, mesh: MeshState): WrittenApp {
   const fields = {
     source: digest,
     hosts: hostsIn(plan),
-    ...(schedule === undefined && { instances: min === max ? min : { min, max }, strategy }),
-    processes: countsIn(mesh, plan),
+    ...(schedule === undefined && { instances: instancesOf(plan), strategy }),
+    processes: Object.fromEntries(
+      [...processesIn(mesh, plan)].map(([name, one]) => [name, exportedProcess(one, mesh)]),
+    ),
     ...settingsIn(mesh, app),
   };
   return { app, fields, comments: [`The package has ${packed.join(', ')}.`] };

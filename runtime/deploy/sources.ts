@@ -7,9 +7,17 @@ import { parseManifestSource } from '../../machines/workload/manifest.schema.ts'
 import { typedPath } from '../system/saved-text.ts';
 import { patched, readManifest, versionOf } from '../workload/folder-manifest.ts';
 import { withProcesses } from '../workload/procfile-processes.ts';
+import { procfileIn, readProcfile, type Procfile } from '../workload/procfile.ts';
 import { findStart, findStartOfFile, type FoundStart } from '../workload/start-command.ts';
 import { runtimeOf, withPortVariables } from '../workload/start-line.ts';
-import { MANIFEST_FIELDS, projectError, type Project, type ProjectApp } from './apps-file.ts';
+import {
+  MANIFEST_FIELDS,
+  projectError,
+  readText,
+  type Project,
+  type ProjectApp,
+} from './apps-file.ts';
+import type { secretsIn } from './compose-file.ts';
 import { isSource } from './source-kind.ts';
 
 interface Source {
@@ -29,13 +37,44 @@ export async function publishProject(
   publish: (source: Source) => Promise<string>,
 ): Promise<Project> {
   const sources = [...project].map(([app, said]) => ({ said, ...sourceOf(file, app, project) }));
+  const initial = await initialSecretsOf(project, file);
   const published = new Map<string, ProjectApp>();
   for (const { said, ...one } of sources) {
     const { after, hosts, instances, processes, strategy, env, secrets } = said;
     const source = isDigest(said.source) ? said.source : await publish(one);
-    published.set(one.app, { source, after, hosts, instances, processes, strategy, env, secrets });
+    published.set(one.app, {
+      source,
+      after,
+      hosts,
+      instances,
+      processes,
+      strategy,
+      env,
+      secrets,
+      ...initial.get(one.app),
+    });
   }
   return published;
+}
+
+/** Reads the values of `secretsFrom`. The compose file may be gone once the secrets are set. */
+async function initialSecretsOf(project: Project, file: string) {
+  const found = new Map<string, Pick<ProjectApp, 'initialSecrets'>>();
+  const files = new Map<string, ReturnType<typeof secretsIn>>();
+  for (const [app, { secrets, secretsFrom, initialSecrets }] of project) {
+    if (initialSecrets) found.set(app, { initialSecrets });
+    const [name, service = ''] = secretsFrom?.split('#') ?? [];
+    const path = name && typedPath(name, dirname(file));
+    if (!path || !existsSync(path)) continue;
+    const compose = await import('./compose-file.ts');
+    if (!files.has(path)) files.set(path, compose.secretsIn(await readText(path), path));
+    const values = files.get(path)?.get(service);
+    const known = secrets
+      .map((one) => [one, values?.get(one)])
+      .filter(([, one]) => one !== undefined);
+    found.set(app, { initialSecrets: Object.fromEntries(known) });
+  }
+  return found;
 }
 
 function sourceOf(file: string, app: string, project: Project): Source {
@@ -49,9 +88,8 @@ function sourceOf(file: string, app: string, project: Project): Source {
     throw refusal('a command or a process needs a folder as the source');
   const fields = Object.entries(said).filter(([key]) => MANIFEST_FIELDS.includes(key));
   const ofFile = !isStored && !isFolder && isSource(path) ? findStartOfFile(path, app) : undefined;
-  const ofOthers = [...project.values()]
-    .filter(({ source }) => typedPath(source, dirname(file)) === path)
-    .flatMap(({ process }) => process ?? []);
+  const sharing = [...project].filter(([, one]) => typedPath(one.source, dirname(file)) === path);
+  const ofOthers = sharing.flatMap(([, { process }]) => process ?? []);
   const found = isFolder ? startOfFolder(path, app, said, ofOthers) : ofFile;
   if (found === undefined) {
     if (fields.length === 0) return { app, path, start: undefined };
@@ -66,7 +104,22 @@ function sourceOf(file: string, app: string, project: Project): Source {
     if (!(error instanceof CodedError)) throw error;
     throw refusal(error.message.replaceAll(/^Invalid manifest: |\.$/g, ''));
   }
-  return { app, path, start: { ...found, manifest } };
+  const notes = [...(found.notes ?? []), ...(isFolder ? unrunLines(path, app, sharing) : [])];
+  return { app, path, start: { ...found, manifest, ...(notes.length > 0 && { notes }) } };
+}
+
+/** Names the Procfile lines that no app of a folder runs. Only the folder's first app reports them. */
+function unrunLines(folder: string, app: string, sharing: [string, ProjectApp][]): string[] {
+  const apps = sharing.map(([, said]) => said);
+  const path = procfileIn(folder);
+  if (path === undefined || sharing[0]?.[0] !== app) return [];
+  if (apps.some(({ command, process }) => (command ?? process) === undefined)) return [];
+  const chosen = apps.flatMap(({ process }) => process ?? []);
+  if (chosen.length === 0) return [`No line of ${path} runs, because ${app} has its own command.`];
+  const { processes, release } = readProcfile(folder) as Procfile;
+  const unrun = [...processes.keys()].filter((line) => !chosen.includes(line));
+  if (release !== undefined && !chosen.includes('web')) unrun.push('release');
+  return unrun.length === 0 ? [] : [`No app runs these lines of ${path}: ${unrun.join(', ')}.`];
 }
 
 /** `ofOthers` lists the Procfile processes that other apps in the project run. */
@@ -78,7 +131,8 @@ function startOfFolder(
 ): FoundStart {
   if (command === undefined) {
     const found = findStart(folder, app, process);
-    return (process ?? schedule) === undefined ? withProcesses(folder, found, ofOthers) : found;
+    if (process !== undefined) return found;
+    return withProcesses(folder, found, ofOthers, schedule !== undefined);
   }
   const { processes: _processes, ...own } = readManifest(folder) ?? {};
   const runtime = withPortVariables(runtimeOf(folder, command));

@@ -15,6 +15,7 @@ import {
   type Project,
   type ProjectApp,
 } from './apps-file.ts';
+import { processStepsOf, type ProcessStep } from './process-settings.ts';
 
 export interface MeshState {
   /** The plans of all apps in the mesh. */
@@ -32,6 +33,9 @@ export interface Step {
   /** Human-readable changes, without variable values. If empty, the app is not deployed. */
   readonly changes: readonly string[];
   readonly request: RunRequest;
+  readonly processes?: readonly ProcessStep[];
+  /** The secrets to set before the deployment. */
+  readonly secrets?: Readonly<Record<string, string>>;
 }
 
 export const settingsIn = ({ settings }: MeshState, app: string): AppSettings =>
@@ -90,10 +94,17 @@ function* faultsOf(app: string, said: ProjectApp, mesh: MeshState): Generator<st
   const given = { ...manifest?.runtime.env, ...said.env };
   const needed = (manifest?.needs ?? []).filter((name) => !Object.hasOwn(given, name));
   for (const name of new Set([...said.secrets, ...needed]))
-    if (!secrets.includes(name)) yield `${app} needs ${name} (mesh secret set ${app} ${name})`;
+    if (!secrets.includes(name) && said.initialSecrets?.[name] === undefined)
+      yield `${app} needs ${name} (mesh secret set ${app} ${name})`;
   for (const name of secrets)
     if (Object.hasOwn(said.env, name))
       yield `${name} is a secret of ${app}, but the file sets it in env (mesh env rm ${app} ${name})`;
+  for (const one of processStepsOf(app, said, mesh)) {
+    if (!one.isNew && mesh.plans.get(one.app)?.ties?.partOf !== app)
+      yield `${one.app} is a separate app, not a process of ${app}`;
+    for (const name of one.isNew ? [] : one.missingSecrets)
+      yield `${one.app} needs ${name} (mesh secret set ${one.app} ${name})`;
+  }
   if (manifest === undefined) return;
   for (const name of Object.keys(said.processes ?? {}))
     if (!Object.hasOwn(manifest.processes ?? {}, name)) yield `${app} has no process ${name}`;
@@ -106,7 +117,12 @@ function* faultsOf(app: string, said: ProjectApp, mesh: MeshState): Generator<st
 }
 
 function stepOf(app: string, said: ProjectApp, mesh: MeshState): Step {
-  const { source, instances, processes, strategy, hosts, env } = said;
+  const { source, instances, strategy, hosts, env } = said;
+  const steps = processStepsOf(app, said, mesh);
+  const processes = Object.fromEntries([
+    ...Object.entries(said.processes ?? {}).filter(([, one]) => typeof one === 'number'),
+    ...steps.filter(({ isNew }) => isNew).map(({ name }) => [name, 0]),
+  ]) as Record<string, number>;
   const plan = mesh.plans.get(app);
   const ofPackage = plan ? packageChanges(plan.digest, source, mesh) : ['new'];
   const before = settingsIn(mesh, app).env;
@@ -116,12 +132,20 @@ function stepOf(app: string, said: ProjectApp, mesh: MeshState): Step {
       .filter((name) => Object.hasOwn(before, name) && before[name] !== env[name])
       .map((name) => `change variable ${name}`),
   ];
+  const secrets = Object.entries(said.initialSecrets ?? {}).filter(
+    ([name]) => !settingsIn(mesh, app).secrets.includes(name),
+  );
   const changes = [
     ...ofPackage,
     ...(plan ? planChanges(plan, said) : []),
     ...(plan ? processChanges(plan, said, mesh) : []),
     ...listChanges('host', hostsIn(plan), hosts),
     ...ofEnv,
+    ...secrets.map(([name]) => `set secret ${name}`),
+    ...steps.flatMap(({ name, env, range }) => [
+      ...(env ? [`change variables of ${name}`] : []),
+      ...(range ? [`scale ${name} to ${rangeText(range)}`] : []),
+    ]),
   ];
   const request: RunRequest = {
     app,
@@ -130,10 +154,16 @@ function stepOf(app: string, said: ProjectApp, mesh: MeshState): Step {
     hosts: hosts.map(claimIn),
     variables: env,
     ...instances,
-    ...(processes && { processes }),
+    ...(said.processes && { processes }),
     ...(strategy && { strategy }),
   };
-  return { app, changes, request };
+  return {
+    app,
+    changes,
+    request,
+    ...(steps.length > 0 && { processes: steps }),
+    ...(secrets.length > 0 && { secrets: Object.fromEntries(secrets) }),
+  };
 }
 
 const rangeText = ({ min, max }: Pick<Plan, 'min' | 'max'>): string =>
@@ -147,7 +177,10 @@ function* planChanges(plan: Plan, { instances, strategy }: ProjectApp): Generato
 }
 
 /** Returns the plans of the processes in an app's current version, by process name. */
-const processesIn = ({ plans }: MeshState, { app, digest }: Plan): ReadonlyMap<string, Plan> =>
+export const processesIn = (
+  { plans }: MeshState,
+  { app, digest }: Plan,
+): ReadonlyMap<string, Plan> =>
   new Map(
     [...plans.values()]
       .filter((one) => one.ties !== undefined && one.ties.partOf === app && one.digest === digest)
@@ -166,7 +199,7 @@ function* processChanges(plan: Plan, said: ProjectApp, mesh: MeshState): Generat
       one === undefined ? !mesh.plans.has(processApp(plan.app, name)) : one.intent !== plan.intent
     )
       yield `start ${name}`;
-    if (one && count !== undefined && String(count) !== rangeText(one))
+    if (one && typeof count === 'number' && String(count) !== rangeText(one))
       yield `${name} ${rangeText(one)} → ${count}`;
   }
 }

@@ -1,9 +1,47 @@
+import { execFileSync } from 'node:child_process';
 import { describe, expect, it } from 'vitest';
 import { parseProject, projectText } from '../../../runtime/deploy/apps-file.ts';
-import { draftOf } from '../../../runtime/deploy/compose-file.ts';
+import { draftOf, secretsIn } from '../../../runtime/deploy/compose-file.ts';
+import { put, scratch } from '../../support/scratch.ts';
 import { errorWith } from '../../support/thrown-code.ts';
 
-const COMPOSE = `
+/** Converts a project, and reads the draft as `mesh apply` does. */
+function converted(compose, files = {}, env = {}) {
+  using folder = scratch();
+  put(folder.path, files);
+  const file = folder.file('compose.yaml');
+  const draft = draftOf(compose, file, env);
+  const text = projectText(draft);
+  return {
+    text,
+    apps: Object.fromEntries(
+      draft.map(({ app, fields: { volumes, files, links, after, ...fields } }) => [
+        app,
+        {
+          ...parseProject(projectText([{ app, fields }]), '').get(app),
+          volumes,
+          files,
+          links,
+          after,
+        },
+      ]),
+    ),
+    notes: draft.flatMap(({ comments }) => comments).join('\n'),
+    secrets: secretsIn(compose, file),
+  };
+}
+const one = (service, ...rest) => {
+  const { apps, ...others } = converted(JSON.stringify({ services: { a: service } }), ...rest);
+  return { app: apps.a, ...others };
+};
+const argumentsOf = (line, env = {}) =>
+  execFileSync('/bin/sh', ['-c', `printf '%s\\0' ${line}`], { env, encoding: 'utf8' })
+    .split('\0')
+    .slice(0, -1);
+
+describe('draftOf', () => {
+  it('gives a project without values of secrets, and says what is left to do', () => {
+    const { apps, text, notes, secrets } = converted(`
 x-app: &app
   build: { context: ./shop }
   depends_on: { main_db: { condition: service_healthy } }
@@ -16,17 +54,12 @@ services:
   mails:
     <<: *app
     command: [node, mails.js, two words]
-    cap_add: [NET_ADMIN]
+    environment: { DB_HOST: main_db }
   main_db:
     image: postgres:17
     environment: [POSTGRES_PASSWORD=swordfish, OPTIONS=a=b]
-    volumes: ["db:/var/lib/postgresql/data"]
-`;
-
-describe('draftOf', () => {
-  it('gives a project without values of secrets, and says what is left to do', () => {
-    const text = projectText(draftOf(COMPOSE, 'compose.yaml'));
-    expect(Object.fromEntries(parseProject(text, ''))).toMatchObject({
+    volumes: ["db:/var/lib/postgresql/data"]`);
+    expect(apps).toMatchObject({
       web: {
         source: './shop',
         after: ['main-db'],
@@ -36,29 +69,215 @@ describe('draftOf', () => {
         secrets: ['OUTSIDE', 'DB_URL'],
       },
       mails: { type: 'worker', command: "node mails.js 'two words'" },
-      'main-db': { type: 'tcp', data: true, env: { OPTIONS: 'a=b' } },
+      'main-db': {
+        source: 'docker://postgres:17',
+        type: 'tcp',
+        volumes: ['/var/lib/postgresql/data'],
+        env: { OPTIONS: 'a=b', POSTGRES_INITDB_ARGS: '--auth-host=scram-sha-256' },
+        secretsFrom: 'compose.yaml#main_db',
+      },
     });
     expect(text).not.toContain('swordfish');
-    for (const note of ['cap_add', 'postgres:17', 'DB_URL refers to main_db', 'variable PORT'])
-      expect(text).toContain(note);
+    expect(secrets.get('web').get('DB_URL')).toBe('postgres://a:swordfish@{address:main-db}/a');
+    for (const note of ['MESH_SERVICE_MAIN_DB', 'variable PORT', 'mesh secret set web OUTSIDE'])
+      expect(notes).toContain(note);
   });
 
-  it('lets services that write to one volume share their data', () => {
-    const text = `services:
+  it('names every key that it does not convert, at any depth, without its value', () => {
+    const { notes } = converted(`
+future: swordfish
+volumes: { a: { driver_opts: { type: swordfish } } }
+services:
+  a:
+    image: a
+    cap_add: [NET_ADMIN]
+    restart: on-failure
+    stop_signal: SIGKILL
+    labels: { backup: swordfish }
+    healthcheck: { test: a, timeout: 1s }
+    deploy: { replicas: many, resources: { reservations: { cpus: 1 } } }
+    volumes: [{ source: a, target: /a, volume: { nocopy: true } }]`);
+    expect([...notes.matchAll(/^Not converted.*: (.*)\.$/gm)].map(([, keys]) => keys)).toEqual([
+      'future, volumes.a.driver_opts.type',
+      'cap_add, restart, stop_signal, labels.backup, healthcheck.timeout, deploy.replicas, ' +
+        'deploy.resources.reservations.cpus, volumes.0.volume.nocopy',
+    ]);
+  });
+
+  // The expected values are those of `docker compose config`.
+  it.each([
+    ['${A}-$A-$$A-$-$1', 'a-a-$A-$-$1'],
+    ['${NONE:-x}${EMPTY:-y}${EMPTY-z}', 'xy'],
+    ['${A:+x}${EMPTY:+y}${EMPTY+z}${NONE+w}', 'xz'],
+    ['${NONE:-${NONE:-{${A}}}y}}', '{a}y}'],
+    ['${BOTH}${NONE}', 'shell'],
+  ])('interpolates %s', (V, value) => {
+    const files = { '.env': 'A=a\nEMPTY=\nBOTH=file' };
+    expect(one({ image: 'a', environment: { V } }, files, { BOTH: 'shell' }).app.env.V).toBe(value);
+  });
+
+  it.each([
+    ['a\n  --b "c \\" d"\n  e\\ f \'\' $$G *', ['a', '--b', 'c " d', 'e f', '', '$G', '*']],
+    ['a && b', ['a']],
+    [
+      ['a', "--url=it's:${PASSWORD}", '${MODE:-b c}'],
+      ['a', "--url=it's:p w", 'b c'],
+    ],
+  ])('gives the program the arguments of %j', (command, words) => {
+    const { app, text } = one({ build: '.', command }, { '.env': 'PASSWORD=swordfish' });
+    expect(argumentsOf(app.command, { PASSWORD: 'p w' })).toEqual(words);
+    expect(text).not.toContain('swordfish');
+  });
+
+  it('keeps the secret in the options of an image out of the file', () => {
+    const { app, secrets } = one({ image: 'redis', command: '--requirepass ${PASS:-swordfish}' });
+    expect(argumentsOf(app.command)).toEqual([
+      'sh',
+      '-c',
+      'exec redis-server --requirepass "${PASS}"',
+    ]);
+    expect(secrets.get('a')).toEqual(new Map([['PASS', 'swordfish']]));
+  });
+
+  it('follows include, extends, env_file and profiles, each relative to its own file', () => {
+    const compose = `
+include: [infra/compose.yaml]
+services:
+  web:
+    extends: { file: base/common.yaml, service: app }
+    env_file: [web.env, { path: absent.env, required: false }]
+    environment: [B=own, TAG]
+    command: [own]
+    volumes: ["other:/data"]
+  debug: { image: a, profiles: [debug] }`;
+    const files = {
+      '.env': 'TAG=7',
+      'web.env': 'B=file\nC=file',
+      'infra/.env': 'TAG=6\nNAME=redis',
+      'infra/compose.yaml':
+        'services: { kv: { image: "$NAME:$TAG", volumes: ["./a.conf:/a.conf"] } }',
+      'base/common.yaml': `services:
+        root: { environment: { A: root, B: root }, command: [root] }
+        app: { extends: root, build: ., volumes: ["./code:/data:ro"] }`,
+    };
+    const { apps, notes } = converted(compose, files);
+    expect(Object.keys(apps)).toEqual(['kv', 'web']);
+    expect(apps.kv).toMatchObject({
+      source: 'docker://redis:7',
+      files: { '/a.conf': './infra/a.conf' },
+    });
+    expect(apps.web).toMatchObject({ source: './base', command: 'own', data: true });
+    expect(apps.web.env).toEqual({ A: 'root', B: 'own', C: 'file', TAG: '7' });
+    expect(notes).toContain('COMPOSE_PROFILES=debug');
+    expect(converted(compose, files, { COMPOSE_PROFILES: 'debug' }).apps).toHaveProperty('debug');
+  });
+
+  it('runs a service that others wait for once, before them', () => {
+    const { apps } = converted(`services:
+      migrate: { build: ., command: node migrate.js, restart: "no" }
+      web: { build: ., depends_on: { migrate: { condition: service_completed_successfully } } }`);
+    expect(apps).toMatchObject({
+      migrate: { instances: { max: 0 }, release: ['node', 'migrate.js'] },
+      web: { after: ['migrate'] },
+    });
+  });
+
+  it('links names and aliases, and uses the address where a port is taken', () => {
+    const { apps } = converted(`services:
+      web:
+        image: web
+        ports: ["8000:80"]
+        environment: { DB_HOST: pg, API: "http://api/v1", SEARCH_URL: "http://search:7700" }
+      mails: { image: web }
+      api: { image: api }
+      search: { image: search }
+      db: { image: postgres, container_name: pg }`);
+    expect(apps.web).toMatchObject({ port: 80, after: ['db', 'api', 'search'] });
+    expect([apps.mails.type, apps.api.type]).toEqual(['worker', undefined]);
+    expect(apps.web.env.API).toBe('http://{address:api}/v1');
+    expect(apps.web.links).toEqual({ 'pg:5432': 'db', 'db:5432': 'db', 'search:7700': 'search' });
+  });
+
+  it('converts health checks, limits and mounts of an image', () => {
+    const service = {
+      image: 'a',
+      healthcheck: { test: 'a || b', interval: '5s', retries: '2', start_period: '1m30s' },
+      deploy: { resources: { limits: { cpus: '0.5', memory: '1g' } } },
+      stop_signal: 'INT',
+      volumes: ['./data:/var/lib/a', './init:/docker-entrypoint-initdb.d', '/run/a.sock:/a.sock'],
+    };
+    const { app, notes } = one(service, { 'data/a': '', 'init/a.sql': '' });
+    expect(app).toMatchObject({
+      health: { command: ['sh', '-c', 'a || b'], intervalMs: 5_000, failuresMax: 2 },
+      nutrients: { cpu_milli: 500, memory_mb: 1_024 },
+      stopSignal: 'SIGINT',
+      volumes: ['/var/lib/a'],
+      files: { '/docker-entrypoint-initdb.d': './init' },
+    });
+    for (const source of ['./data', '/run/a.sock']) expect(notes).toContain(source);
+  });
+
+  const ROUTER = 'traefik.http.routers.a';
+  const HOST = { [`${ROUTER}.rule`]: 'Host(`a.com`)' };
+  const using = (kind, value) => ({
+    [`${ROUTER}.middlewares`]: 'm@docker',
+    [`traefik.http.middlewares.m.${kind}`]: value,
+  });
+  const API = { [`${ROUTER}.rule`]: '(Host(`a.com`) || Host(`b.com`)) && PathPrefix(`/api`)' };
+  it.each([
+    [API, ['a.com/api', 'b.com/api'], { keepPath: true }],
+    [{ ...API, ...using('stripprefix.prefixes', '/api') }, ['a.com/api', 'b.com/api']],
+    [{ ...HOST, ...using('compress', 'true') }, ['a.com']],
+    [{ ...HOST, ...using('basicauth.users', 'a:b') }, []],
+    [{ ...HOST, ...using('plugin.new.key', 'a') }, []],
+    [{ ...HOST, [`${ROUTER}.middlewares`]: 'login@file' }, []],
+    [{ ...HOST, [`${ROUTER}.entrypoints`]: 'vpn' }, []],
+    [{ ...HOST, 'traefik.enable': 'false' }, []],
+    [{ [`${ROUTER}.rule`]: 'Host(`a.com`) && ClientIP(`10.0.0.0/8`)' }, []],
+    [{ [`${ROUTER}.rule`]: 'Host(`a.com`) && !PathPrefix(`/admin`)' }, []],
+    [{ caddy: 'a.com', 'caddy.reverse_proxy': '{{upstreams 80}}' }, ['a.com']],
+    [{ caddy: 'a.com', 'caddy.basicauth.bob': 'b' }, []],
+  ])('publishes no more than the labels %j', (labels, hosts, edge) => {
+    const { app } = one({ image: 'a', labels });
+    expect([app.hosts, app.edge]).toEqual([hosts, edge]);
+  });
+
+  it.each([
+    [[], ['a.com']],
+    [['./users:/etc/nginx/htpasswd:ro'], []],
+  ])('leaves out the proxy, but minds its mounts %j', (volumes, hosts) => {
+    const services = {
+      proxy: { image: 'nginxproxy/nginx-proxy', volumes },
+      a: { image: 'a', environment: { VIRTUAL_HOST: 'a.com', VIRTUAL_PORT: '3000' } },
+    };
+    const { apps } = converted(JSON.stringify({ services }));
+    expect(apps).toEqual({ a: expect.objectContaining({ hosts, port: 3_000 }) });
+  });
+
+  it('lets services that write to one volume share their data, but not their sources', () => {
+    const { apps } = converted(`services:
       web: { volumes: ["media:/media", "/etc/localtime:/etc/localtime", "/cache"] }
       backup: { volumes: ["dumps:/dumps"] }
       worker: { volumes: ["dumps:/out", { source: media, target: /in, read_only: true }] }
-      db: { volumes: ["db:/db", "/etc/localtime:/etc/localtime", "/cache"] }`;
-    const [web, backup, worker, db] = draftOf(text, '').map(({ fields }) => fields.dataName);
+      db: { volumes: ["db:/db", "/etc/localtime:/etc/localtime", "/cache"] }
+      site: { build: site, volumes: ["./site:/app", "/app/node_modules"] }`);
+    const [web, backup, worker, db] = Object.values(apps).map(({ dataName }) => dataName);
     expect([typeof web, backup, worker, db]).toEqual(['string', web, web, undefined]);
+    expect(apps.site.data).toBeUndefined();
   });
 
   it.each([
     ['services: [', 'line 1'],
     ['name: shop', 'services: '],
     ['services: { a_b: {}, a-b: {} }', /a_b.*a-b/],
+    ['services: { a: { extends: a } }', 'circular'],
+    ['include: [absent.yaml]', 'absent.yaml'],
+    ['services: { a: { image: "${TAG:?}" } }', 'TAG'],
+    ['services: { a: { image: "${" } }', 'services.a.image'],
+    [`services: { a: { command: "a 'b" } }`, 'services.a.command'],
+    ['services: { a: { ports: a } }', 'services.a.ports'],
   ])('refuses %s', (text, message) => {
-    expect(() => draftOf(text, 'compose.yaml')).toThrow(
+    expect(() => draftOf(text, 'compose.yaml', {})).toThrow(
       errorWith('MESH_ERR_CLI_PROJECT_INVALID', message),
     );
   });

@@ -1,6 +1,7 @@
 /** The lines of a Procfile as one app, and data that apps share, by the command. */
 import { rmSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
+import { parseProject } from '../../../runtime/deploy/apps-file.ts';
 import { appWorld } from '../../support/apps/app-world.ts';
 import { errorWith } from '../../support/thrown-code.ts';
 import { eventually } from '../../support/until.ts';
@@ -64,6 +65,35 @@ describe('the lines of a Procfile', () => {
     expect(await fails('rm desk --data')).toContain('also used by desk-mail-queue');
     await ok('rm desk');
     expect((await plans()).map(({ app }) => app)).toEqual(['desk-mail-queue']);
+  });
+
+  it('keep their own settings through export and apply', async () => {
+    await using world = await commandWorld();
+    const { ok, fails, plans } = world;
+    const { control } = world.mesh();
+    const logged = `require('fs').appendFileSync('media/note', process.env.QUEUES + ';');
+setInterval(() => {}, 1e3);`;
+    world.put('desk', { ...DESK, 'worker.js': logged });
+    const project = (queues, more = '') =>
+      world.put('.', {
+        'apps.toml': `[apps.desk]\nsource = "desk"
+processes.mail-queue = { env = { QUEUES = "${queues}" }, secrets = ["KEY"] }\n${more}`,
+      });
+    project('mail');
+    expect(await ok('apply')).toContain('mesh secret set desk-mail-queue KEY');
+    await control.configure({ app: 'desk-mail-queue', secrets: { KEY: 'swordfish' } });
+    await ok('apply');
+    await eventually(async () => expect(await world.ask('desk')).toBe('mail;'));
+
+    const { stdout } = await world.run('export');
+    expect(parseProject(stdout, '').get('desk').processes).toEqual({
+      console: 0,
+      'mail-queue': { instances: { min: 1, max: 1 }, env: { QUEUES: 'mail' }, secrets: ['KEY'] },
+    });
+    project('fax', '[apps.broken]\nsource = "desk"\ncommand = "false"');
+    await fails('apply');
+    expect((await control.settings('desk-mail-queue')).env).toEqual({ QUEUES: 'mail' });
+    expect((await plans()).map(({ min }) => min)).toEqual([1, 0, 1]);
   });
 
   it('do not run twice where --process gives one another name', async () => {

@@ -1,4 +1,5 @@
 /** `mesh apply`, `mesh export` and `mesh convert`. */
+import { dirname, join } from 'node:path';
 import { applyProject } from '../../../deploy/apply.ts';
 import { APPS_FILE, projectText, readText, type WrittenApp } from '../../../deploy/apps-file.ts';
 import type { OnProgress } from '../../../deploy/deploy-context.ts';
@@ -56,7 +57,9 @@ export const exportApps: Run = async (invocation) => {
 export const convert: Run = async ({ args: { file = '' }, out }) => {
   const { draftOf } = await import('../../../deploy/compose-file.ts');
   print(out, draftOf(await readText(file, readStdin), file));
-  out.note('This is a draft. Follow its comments, then run: mesh apply --plan');
+  out.note(
+    `This is a draft. Save it as ${join(dirname(file), APPS_FILE)}, read its comments, then run: mesh apply --plan`,
+  );
 };
 
 function print(out: Output, apps: readonly WrittenApp[]): void {

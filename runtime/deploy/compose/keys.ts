@@ -1,0 +1,82 @@
+/** Reads the keys of a compose file and remembers them, so that all others can be reported. */
+import { z } from 'zod';
+import { projectError } from '../apps-file.ts';
+
+export type Fields = Readonly<Record<string, unknown>>;
+
+export const isMap = (value: unknown): value is Fields =>
+  typeof value === 'object' && value !== null && !Array.isArray(value);
+
+/** One item, or a list of them. */
+export const listOf = <Item extends z.ZodType>(item: Item) =>
+  z.preprocess((value) => [value].flat(), z.array(item));
+
+export const composeError = (file: string, ...faults: string[]): Error =>
+  projectError(`Reading ${file} as a compose file`, faults);
+
+/** A dotted path, or its parts if they may contain dots. */
+type Path = string | readonly string[];
+const partsOf = (path: Path): readonly string[] =>
+  typeof path === 'string' ? path.split('.') : path;
+
+export class Keys {
+  readonly #fields: Fields;
+  readonly #file: string;
+  readonly #prefix: readonly string[];
+  readonly #taken = new Set<string>();
+
+  constructor(fields: Fields, file: string, service?: string) {
+    this.#fields = fields;
+    this.#file = file;
+    this.#prefix = service === undefined ? [] : ['services', service];
+  }
+
+  #valueAt(path: Path): unknown {
+    return partsOf(path).reduce<unknown>(
+      (one, key) => (one && Object.hasOwn(one, key) ? (one as Fields)[key] : undefined),
+      this.#fields,
+    );
+  }
+
+  /** Returns a value without marking it as converted. Throws MESH_ERR_CLI_PROJECT_INVALID. */
+  peek<Schema extends z.ZodType>(path: Path, schema: Schema): z.output<Schema> | undefined {
+    const value = this.#valueAt(path) ?? undefined;
+    if (value === undefined) return undefined;
+    const { data, error } = schema.safeParse(value);
+    if (error === undefined) return data;
+    const place = [...this.#prefix, ...partsOf(path)];
+    const faults = error.issues.map(
+      (one) => `${[...place, ...one.path].join('.')}: ${one.message}`,
+    );
+    throw composeError(this.#file, ...faults);
+  }
+
+  /** Like `peek`, but marks the value and everything in it as converted. */
+  take<Schema extends z.ZodType>(path: Path, schema: Schema): z.output<Schema> | undefined {
+    this.#taken.add(partsOf(path).join('\0'));
+    return this.peek(path, schema);
+  }
+
+  /** Marks a text value as converted only if `convert` returns a result. */
+  convert<Result>(path: Path, convert: (text: string) => Result | undefined): Result | undefined {
+    const text = this.peek(path, z.string());
+    const result = text === undefined ? undefined : convert(text);
+    if (result !== undefined) this.take(path, z.string());
+    return result;
+  }
+
+  /** The keys of a map, or the indexes of a list. */
+  namesIn(path: Path): string[] {
+    return Object.keys(this.peek(path, z.union([z.array(z.unknown()), z.looseObject({})])) ?? {});
+  }
+
+  /** The paths of all values that were not converted. Values are never included. */
+  rest(value: unknown = this.#fields, path: readonly string[] = []): string[] {
+    if (value === null || this.#taken.has(path.join('\0'))) return [];
+    const isNested = isMap(value) || (Array.isArray(value) && value.some(isMap));
+    if (!isNested) return Array.isArray(value) && value.length === 0 ? [] : [path.join('.')];
+    return Object.entries(value as Fields).flatMap(([key, one]) =>
+      key.startsWith('x-') || one === undefined ? [] : this.rest(one, [...path, key]),
+    );
+  }
+}

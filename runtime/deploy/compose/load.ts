@@ -1,0 +1,334 @@
+/**
+ * Loads a compose file with its `.env`, `include`, `extends`, `env_file` and profiles
+ * (https://github.com/compose-spec/compose-spec).
+ */
+import { existsSync, statSync } from 'node:fs';
+import { dirname, isAbsolute, join, relative, resolve } from 'node:path';
+import type { YAMLError } from 'yaml';
+import { z } from 'zod';
+import { pastedIn } from '../../../machines/kernel/pasted.ts';
+import { readSavedText } from '../../system/saved-text.ts';
+import { parseYaml } from '../../system/yaml-text.ts';
+import { APPS_MAX } from '../../workload/fabric/limits.ts';
+import { checkLimit } from '../apps-file.ts';
+import { parseEnvFile } from '../env-file.ts';
+import { composeError, isMap, Keys, listOf, type Fields } from './keys.ts';
+import { Hidden, interpolated, looksSecret, type Reference, type Scope } from './variables.ts';
+
+/** For all files of a project together, and again for what `extends` and variables add to them. */
+const BYTES_MAX = 1024 * 1024;
+const DEPTH_MAX = 32;
+
+/** Paths are relative to the folder of the first file. */
+export interface Compose {
+  readonly folder: string;
+  readonly services: ReadonlyMap<string, Keys>;
+  /** The top-level `configs` and `secrets` that are files, by `KIND.NAME`. */
+  readonly files: ReadonlyMap<string, string>;
+  readonly hidden: Hidden;
+  /** Messages about the project as a whole. */
+  readonly notes: ReadonlySet<string>;
+}
+
+interface Loading extends Compose {
+  readonly services: Map<string, Keys>;
+  readonly files: Map<string, string>;
+  readonly notes: Set<string>;
+  readonly count: (bytes: number, kind?: 'read' | 'added') => void;
+}
+
+/** The context of one file. `folder` is the base of its relative paths. */
+interface Place {
+  readonly file: string;
+  readonly folder: string;
+  readonly scope: Scope;
+  /** If there is no `.env`, a variable that is not set is probably missing, not optional. */
+  readonly hasEnvFile: boolean;
+  readonly depth: number;
+}
+
+const text = z.string();
+const includeSchema = z.union([
+  text.transform((path) => ({ path: [path], project_directory: undefined, env_file: undefined })),
+  z.strictObject({
+    path: listOf(text),
+    project_directory: text.optional(),
+    env_file: listOf(text).optional(),
+  }),
+]);
+const extendsSchema = z.union([
+  text.transform((service) => ({ service, file: undefined })),
+  z.strictObject({ service: text, file: text.optional() }),
+]);
+const envFileSchema = listOf(
+  z.object({ path: text, required: text.optional(), format: text.optional() }),
+);
+
+/** Throws MESH_ERR_CLI_PROJECT_INVALID. `env` stands for the shell's variables. */
+export function loadCompose(source: string, file: string, env: NodeJS.ProcessEnv): Compose {
+  const bytes = { read: 0, added: 0 };
+  const loading: Loading = {
+    folder: dirname(file),
+    services: new Map(),
+    files: new Map(),
+    hidden: new Hidden(),
+    notes: new Set(),
+    count: (more, kind = 'read') => checkLimit(file, (bytes[kind] += more), BYTES_MAX, 'bytes'),
+  };
+  const shell: Scope = (name) => (Object.hasOwn(env, name) ? env[name] : undefined);
+  const outer = { file, folder: loading.folder, scope: shell, hasEnvFile: false, depth: 0 };
+  const place = withEnvFiles(loading, outer, undefined);
+  loading.count(Buffer.byteLength(source));
+  addProject(loading, [documentOf(loading, source, place)], place);
+  const override = file.replace(/\.(ya?ml)$/, '.override.$1');
+  if (override !== file && existsSync(override))
+    loading.notes.add(
+      `${override} is not merged. To include it: docker compose config > merged.yaml && mesh convert merged.yaml`,
+    );
+  const active = place.scope('COMPOSE_PROFILES')?.split(',') ?? [];
+  for (const [name, keys] of loading.services) {
+    const profiles = keys.take('profiles', z.array(text)) ?? [];
+    if (profiles.length === 0 || ['*', ...profiles].some((one) => active.includes(one))) continue;
+    loading.services.delete(name);
+    loading.notes.add(
+      `The service ${name} is left out, because its profile is not active. To include it, set COMPOSE_PROFILES=${profiles[0]}.`,
+    );
+  }
+  return loading;
+}
+
+function read(loading: Loading, path: string, { file }: Place): string {
+  const stat = statSync(path, { throwIfNoEntry: false });
+  if (stat?.isFile() !== true) throw composeError(file, `${path} is not a file on this computer`);
+  loading.count(stat.size + 1);
+  return readSavedText(path);
+}
+
+function variablesIn(loading: Loading, path: string, place: Place): Record<string, string> {
+  const { variables, notes } = parseEnvFile(read(loading, path, place), path);
+  for (const note of notes) loading.notes.add(note);
+  return variables;
+}
+
+/** Adds the variables of `paths`, or of `.env`. The outer scope takes precedence. */
+function withEnvFiles(loading: Loading, place: Place, paths: readonly string[] | undefined): Place {
+  const own = join(place.folder, '.env');
+  const files = paths ?? (statSync(own, { throwIfNoEntry: false })?.isFile() ? [own] : []);
+  const all = new Map(files.flatMap((path) => Object.entries(variablesIn(loading, path, place))));
+  return {
+    ...place,
+    scope: (name) => place.scope(name) ?? all.get(name),
+    hasEnvFile: place.hasEnvFile || files.length > 0,
+  };
+}
+
+function documentOf(loading: Loading, source: string, { file }: Place): Fields {
+  let document: unknown;
+  try {
+    // Keep values as written, so that 1.10 does not become 1.1.
+    document = parseYaml(source, { schema: 'failsafe', customTags: ['null'], merge: true });
+  } catch (error) {
+    // Use only the first line of the message, because the rest quotes the file.
+    const { message, linePos } = error as YAMLError;
+    throw composeError(
+      file,
+      message.replace(/:?\n[^]*/, '') + pastedIn(source, linePos?.[0].line ?? 0),
+    );
+  }
+  if (/: +!(?:reset|override)\b/.test(source))
+    loading.notes.add(`The tags !reset and !override in ${file} are not applied.`);
+  if (!isMap(document) || !isMap(document['services'] ?? (document['include'] && {})))
+    throw composeError(file, 'services: must be a map of services');
+  return document;
+}
+
+const at = (folder: string, path: string): string => (isAbsolute(path) ? path : join(folder, path));
+
+function enter(place: Place, file: string, folder = dirname(file)): Place {
+  if (place.depth < DEPTH_MAX) return { ...place, file, folder, depth: place.depth + 1 };
+  throw composeError(file, `include or extends is circular, or nested more than ${DEPTH_MAX} deep`);
+}
+
+/** Adds the services of `documents`, which are merged, and of the projects that they include. */
+function addProject(loading: Loading, documents: readonly Fields[], place: Place): void {
+  const services = new Map<string, unknown>();
+  for (const document of documents) {
+    const { services: written, ...rest } = document;
+    const others = Object.entries(rest).filter(([key]) => !/^(?:x-|version$|name$)/.test(key));
+    const top = new Keys(withValues(loading, Object.fromEntries(others), place, []), place.file);
+    for (const one of top.take('include', z.array(includeSchema)) ?? []) {
+      const paths = one.path.map((path) => at(place.folder, path));
+      const folder = one.project_directory && at(place.folder, one.project_directory);
+      const envFiles = one.env_file?.map((path) => at(place.folder, path));
+      const inner = withEnvFiles(loading, enter(place, paths[0] ?? '', folder), envFiles);
+      const parts = paths.map((file) =>
+        documentOf(loading, read(loading, file, place), { ...inner, file }),
+      );
+      addProject(loading, parts, inner);
+    }
+    for (const kind of ['configs', 'secrets'])
+      for (const name of top.namesIn(kind)) {
+        const path = top.take([kind, name, 'file'], text);
+        if (path) loading.files.set(`${kind}.${name}`, rebased(loading, place, path));
+      }
+    const unused = top.rest().filter((key) => !/^(?:volumes|networks)\.[^.]+\.name$/.test(key));
+    if (unused.length > 0)
+      loading.notes.add(`Not converted in ${place.file}: ${unused.join(', ')}.`);
+    for (const name of Object.keys(written ?? {}))
+      services.set(name, merged(services.get(name), serviceIn(loading, document, name, place)));
+  }
+  for (const [name, service] of services) {
+    if (loading.services.has(name))
+      throw composeError(place.file, `the service ${name} is also defined by an included file`);
+    const keys = new Keys(withEnvironment(loading, service as Fields, place), place.file, name);
+    loading.services.set(name, keys);
+    checkLimit(place.file, loading.services.size, APPS_MAX, 'services');
+  }
+}
+
+/** Interpolates all strings. Secrets stay hidden where they would reach the project file. */
+function withValues(
+  loading: Loading,
+  value: Fields,
+  place: Place,
+  path: readonly string[],
+): Fields {
+  const visit = (one: unknown, keys: readonly string[]): unknown => {
+    if (Array.isArray(one)) return one.map((item) => visit(item, keys));
+    if (isMap(one))
+      return Object.fromEntries(Object.entries(one).map(([k, v]) => [k, visit(v, [...keys, k])]));
+    if (typeof one !== 'string') return one;
+    const hides = /^(?:environment|command|entrypoint|healthcheck)$/.test(keys[path.length] ?? '');
+    try {
+      if (one.includes('\0')) throw new SyntaxError('contains a NUL character');
+      return interpolated(one, place.scope, (found) => textOf(loading, found, place, hides));
+    } catch (error) {
+      if (!(error instanceof SyntaxError)) throw error;
+      throw composeError(place.file, `${keys.join('.')}: ${error.message}`);
+    }
+  };
+  return visit(value, path) as Fields;
+}
+
+function textOf(loading: Loading, reference: Reference, place: Place, hides: boolean): string {
+  const { name, value, isRequired } = reference;
+  loading.count(value?.length ?? 0, 'added');
+  if (value !== undefined)
+    return hides && looksSecret(name, value) ? loading.hidden.hide(reference) : value;
+  if (hides && (isRequired || !place.hasEnvFile)) return loading.hidden.hide(reference);
+  if (isRequired) throw new SyntaxError(`requires ${name}; set it in .env`);
+  loading.notes.add(`The variable ${name} is not set, so it is empty. Set it in .env.`);
+  return '';
+}
+
+/** Makes a path relative to the first file. URLs and paths of the host stay as they are. */
+function rebased(loading: Loading, { folder }: Place, path: string): string {
+  if (/^[/~]|:\/\/|^git@/.test(path)) return path;
+  const inner = relative(loading.folder, resolve(folder, path));
+  return inner === '' ? '.' : /^\.\.(?:\/|$)/.test(inner) ? inner : `./${inner}`;
+}
+
+/** Returns a service in its long form, merged with the one that it extends. */
+function serviceIn(loading: Loading, document: Fields, name: string, place: Place): Fields {
+  const services = document['services'] as Fields;
+  const written = Object.hasOwn(services, name) ? services[name] : undefined;
+  if (!isMap(written)) throw composeError(place.file, `services.${name}: must be a service`);
+  loading.count(JSON.stringify(written).length / 4, 'added');
+  const { extends: base, ...own } = withValues(loading, written, place, ['services', name]);
+  const service = longForm(own, place, (path) => rebased(loading, place, path));
+  const from = new Keys({ extends: base }, place.file, name).take('extends', extendsSchema);
+  if (from === undefined) return service;
+  const inner = from.file
+    ? enter(place, at(place.folder, from.file))
+    : enter(place, place.file, place.folder);
+  const other = from.file ? documentOf(loading, read(loading, inner.file, place), inner) : document;
+  return merged(serviceIn(loading, other, from.service, inner), service) as Fields;
+}
+
+/** Converts a list of `NAME=VALUE` or of names to a map. */
+const mapOf = (list: unknown, absent: (name: string) => unknown): unknown =>
+  Array.isArray(list) && list.every((one) => typeof one === 'string')
+    ? Object.fromEntries(
+        list.map((line) => {
+          const [name = '', ...rest] = line.split('=');
+          return [name, rest.length > 0 ? rest.join('=') : absent(name)];
+        }),
+      )
+    : list;
+
+function longForm(service: Fields, place: Place, rebase: (path: string) => string): Fields {
+  const { build, volumes, env_file: files, environment, labels, depends_on, networks } = service;
+  const withPath = (one: unknown, key: string, isPath = (_: string) => true): unknown =>
+    isMap(one) && typeof one[key] === 'string' && isPath(one[key])
+      ? { ...one, [key]: rebase(one[key]) }
+      : one;
+  const mount = (one: unknown): unknown => {
+    if (typeof one !== 'string') return one;
+    const [source = '', target, mode = ''] = one.split(':');
+    if (target === undefined) return { target: source };
+    return { source, target, read_only: String(mode.split(',').includes('ro')) };
+  };
+  const variables = mapOf(environment, () => null);
+  const long = {
+    build: withPath(typeof build === 'string' ? { context: build } : build, 'context'),
+    volumes: Array.isArray(volumes)
+      ? volumes.map(mount).map((one) => {
+          const isBind = isMap(one) && one['type'] === 'bind';
+          return withPath(one, 'source', (path) => isBind || path.startsWith('.'));
+        })
+      : volumes,
+    env_file:
+      files &&
+      [files].flat().map((one) => withPath(typeof one === 'string' ? { path: one } : one, 'path')),
+    // A variable without a value gets it from the shell or `.env`.
+    environment: isMap(variables)
+      ? Object.fromEntries(
+          Object.entries(variables).map(([name, value]) => [
+            name,
+            value ?? place.scope(name) ?? null,
+          ]),
+        )
+      : variables,
+    labels: mapOf(labels, () => ''),
+    depends_on: mapOf(depends_on, () => ({})),
+    networks: mapOf(networks, () => null),
+  };
+  if (isMap(long.build)) long.build = { context: rebase('.'), ...long.build };
+  return { ...service, ...Object.fromEntries(Object.entries(long).filter(([, one]) => one)) };
+}
+
+/** Maps are merged and lists are joined, except commands. A later mount replaces an earlier one. */
+function merged(base: unknown, own: unknown, key = ''): unknown {
+  if (isMap(base) && isMap(own)) {
+    const both = Object.entries(own).map(([name, one]) => [name, merged(base[name], one, name)]);
+    return { ...base, ...Object.fromEntries(both) };
+  }
+  if (!Array.isArray(base) || !Array.isArray(own) || /^(?:command|entrypoint|test)$/.test(key))
+    return own;
+  const idOf = (one: unknown): string =>
+    JSON.stringify(key === 'volumes' && isMap(one) ? one['target'] : one);
+  return [...new Map([...base, ...own].map((one) => [idOf(one), one])).values()];
+}
+
+/** Replaces `env_file` with its variables. Those of `environment` take precedence. */
+function withEnvironment(loading: Loading, service: Fields, place: Place): Fields {
+  const { env_file, environment, ...rest } = service;
+  const files = new Keys({ env_file }, place.file).take('env_file', envFileSchema) ?? [];
+  const variables = files.flatMap(({ path, required, format }) => {
+    const file = at(loading.folder, path);
+    if (!existsSync(file)) {
+      if (required !== 'false')
+        loading.notes.add(`The env_file ${file} does not exist. Create it, and convert again.`);
+      return [];
+    }
+    if (format !== 'raw') return Object.entries(variablesIn(loading, file, place));
+    const lines = read(loading, file, place).matchAll(/^([^#=\s]+)=(.*)/gm);
+    return Array.from(lines, ([, name, value]) => [name, value]);
+  });
+  const all = merged(Object.fromEntries(variables), environment ?? {});
+  if (!isMap(all) || !place.hasEnvFile) return { ...rest, environment: all };
+  const unset = Object.keys(all).filter((name) => all[name] === null);
+  if (unset.length > 0) loading.notes.add(`Not set in .env, so left out: ${unset.join(', ')}.`);
+  const set = Object.entries(all).filter(([, value]) => value !== null);
+  return { ...rest, environment: Object.fromEntries(set) };
+}

@@ -1,0 +1,174 @@
+/**
+ * Reads a service's domains from the settings of Traefik, nginx-proxy and caddy-docker-proxy. If
+ * the proxy may have restricted access, no domain is published.
+ */
+import { z } from 'zod';
+import { hostClaimSchema } from '../../workload/fabric/arguments.schema.ts';
+import { claimIn, hostText } from '../apps-file.ts';
+import type { Keys } from './keys.ts';
+
+export interface Routes {
+  /** As in `apps.toml`. */
+  readonly hosts: readonly string[];
+  /** Whether the app sees the path prefix of its hosts. */
+  readonly keepsPath: boolean;
+  readonly port: number | undefined;
+  /** The settings that may restrict access and that the mesh does not apply. */
+  readonly guards: readonly string[];
+}
+
+type Labels = ReadonlyMap<string, string>;
+
+export const labelsOf = (keys: Keys): Labels =>
+  new Map(
+    keys
+      .namesIn('labels')
+      .map((name) => [name, keys.peek(['labels', name], z.string()) ?? ''] as const),
+  );
+
+export const portIn = (text = ''): number | undefined =>
+  /^\d+$/.test(text) && Number(text) > 0 && Number(text) < 65_536 ? Number(text) : undefined;
+
+const listIn = (text = ''): string[] => text.split(/[,\s]+/).filter(Boolean);
+
+/** A route is one alternative of a rule. */
+type Route = { readonly host?: string; readonly path?: string };
+const ROUTES_MAX = 256;
+const RULE_CHARACTERS_MAX = 4_096;
+
+/** Parses a Traefik rule. Returns undefined if it has anything but `Host` and `PathPrefix`. */
+function routesIn(rule: string): readonly Route[] | undefined {
+  if (rule.length > RULE_CHARACTERS_MAX) return undefined;
+  const tokens = rule.match(/(?:Host|PathPrefix)\([^()]*\)|&&|\|\||\S/g) ?? [];
+  let isKnown = true;
+  const term = (): readonly Route[] => {
+    const token = tokens.shift() ?? '';
+    if (token === '(') {
+      const inner = either();
+      isKnown &&= tokens.shift() === ')';
+      return inner;
+    }
+    const values = token.match(/(?<=[`"])[^`",\s]+(?=[`"])/g) ?? [];
+    isKnown &&= values.length > 0;
+    return values.map((one) => (token.startsWith('Host') ? { host: one } : { path: one }));
+  };
+  const both = (): readonly Route[] => {
+    let routes = term();
+    while (isKnown && tokens[0] === '&&' && tokens.shift()) {
+      const others = term();
+      isKnown &&= routes.length * others.length <= ROUTES_MAX;
+      routes = routes.flatMap((one) =>
+        others.map((other) => {
+          isKnown &&= !Object.keys(other).some((key) => key in one);
+          return { ...one, ...other };
+        }),
+      );
+    }
+    return routes;
+  };
+  const either = (): readonly Route[] => {
+    const routes = [...both()];
+    while (isKnown && tokens[0] === '||' && tokens.shift()) routes.push(...both());
+    return routes;
+  };
+  const routes = either();
+  return isKnown && tokens.length === 0 && routes.every(({ host }) => host) ? routes : undefined;
+}
+
+/** The kinds of Traefik middleware that let every visitor in. */
+const OPEN = /^(?:redirectscheme|compress|stripprefix|headers|retry|buffering|ratelimit)$/i;
+const PUBLIC_ENTRY_POINT = /^(?:web|web-?secured?|https?)$/i;
+
+/** `all` holds the labels of all services, because any of them can define a middleware. */
+function ofTraefik(keys: Keys, all: Labels): Routes {
+  const labels = labelsOf(keys);
+  const take = (name: string) => keys.take(['labels', name], z.string());
+  const [hosts, guards]: [string[], string[]] = [[], []];
+  const keeps = new Set<boolean>();
+  let port: number | undefined;
+  if (take('traefik.enable') === 'false') return { hosts, guards, port, keepsPath: false };
+  take('traefik.docker.network');
+  const definitionOf = (middleware: string) =>
+    [...all].filter(([name]) =>
+      name.startsWith(`traefik.http.middlewares.${middleware.replace(/@docker$/, '')}.`),
+    );
+  for (const [name, value] of labels) {
+    if (/^traefik\.http\.services\.[^.]+\.loadbalancer\.server\.port$/i.test(name))
+      port ??= keys.convert(['labels', name], portIn);
+    const [, router, key = ''] = /^(traefik\.http\.routers\.[^.]+)\.(.*)/i.exec(name) ?? [];
+    // The mesh requests certificates by itself.
+    if (/^tls(?:\.certresolver)?$/i.test(key)) take(name);
+    else if (/^tls\.options$/i.test(key) || value.endsWith('@internal')) guards.push(name);
+    else if (/^entrypoints$/i.test(key)) {
+      if (!listIn(take(name)).every((one) => PUBLIC_ENTRY_POINT.test(one))) guards.push(name);
+    } else if (/^middlewares$/i.test(key))
+      for (const one of listIn(take(name))) {
+        const kinds = definitionOf(one).map(([label]) => label.split('.')[4] ?? '');
+        if (kinds.length === 0 || !kinds.every((kind) => OPEN.test(kind)))
+          guards.push(`the Traefik middleware ${one}`);
+      }
+    else if (/^rule$/i.test(key)) {
+      const routes = keys.convert(['labels', name], routesIn);
+      if (routes === undefined) guards.push(name);
+      const stripped = listIn(labels.get(`${router}.middlewares`))
+        .flatMap(definitionOf)
+        .filter(([label]) => /\.stripprefix\.prefixes$/i.test(label));
+      for (const { host = '', path = '/' } of routes ?? []) {
+        hosts.push(host + path);
+        const [strip] = stripped.find(([, prefixes]) => listIn(prefixes).includes(path)) ?? [];
+        if (strip !== undefined) take(strip);
+        if (path !== '/') keeps.add(strip === undefined);
+      }
+    }
+  }
+  if (keeps.size > 1) guards.push('a stripprefix middleware for only some paths');
+  return { hosts, guards, port, keepsPath: keeps.has(true) };
+}
+
+function ofNginxProxy(env: ReadonlyMap<string, string | null>): Routes {
+  const path = env.get('VIRTUAL_PATH') ?? '/';
+  const hosts = listIn(env.get('VIRTUAL_HOST') ?? '').map((host) => host + path);
+  return {
+    hosts,
+    keepsPath: path !== '/' && env.get('VIRTUAL_DEST') !== '/',
+    port: portIn(env.get('VIRTUAL_PORT') ?? ''),
+    guards: env.get('NETWORK_ACCESS') === 'internal' ? ['NETWORK_ACCESS'] : [],
+  };
+}
+
+function ofCaddy(keys: Keys): Routes {
+  const [hosts, guards]: [string[], string[]] = [[], []];
+  let port: number | undefined;
+  for (const [name, value] of labelsOf(keys)) {
+    const upstream = /^\{\{ *upstreams(?: +(\d+))? *\}\}$/.exec(value);
+    if (/^caddy(?:_\d+)?$/.test(name))
+      hosts.push(...listIn(value).map((host) => host.replace(/^https?:\/\//, '')));
+    else if (/^caddy(?:_\d+)?\.reverse_proxy$/.test(name) && upstream) port ??= portIn(upstream[1]);
+    else if (/^caddy(?:_\d+)?\./.test(name)) guards.push(name);
+    else continue;
+    keys.take(['labels', name], z.string());
+  }
+  return { hosts, guards, port, keepsPath: true };
+}
+
+/** `invalid` lists the hosts that the mesh cannot route. */
+export function routesOf(
+  keys: Keys,
+  env: ReadonlyMap<string, string | null>,
+  allLabels: Labels,
+): Routes & { readonly invalid: readonly string[] } {
+  const all = [ofTraefik(keys, allLabels), ofNginxProxy(env), ofCaddy(keys)];
+  const { valid = [], invalid = [] } = Object.groupBy(
+    all.flatMap(({ hosts }) => hosts),
+    (host) => (hostClaimSchema.safeParse(claimIn(host)).success ? 'valid' : 'invalid'),
+  );
+  return {
+    hosts: [...new Set(valid.map(claimIn).map(hostText))],
+    invalid,
+    keepsPath: all.some(
+      ({ hosts, keepsPath }) => keepsPath && hosts.some((one) => /\/./.test(one)),
+    ),
+    port: all.find(({ port }) => port !== undefined)?.port,
+    guards: all.flatMap(({ guards }) => guards),
+  };
+}
