@@ -8,7 +8,7 @@ import {
   type SupervisorSpec,
 } from './child-spec.ts';
 import { invalidSpec as invalid, supervisorError } from './errors.ts';
-import type { ResumeOptions } from './durable/resume-options.ts';
+import { HISTORY_MAX, type ResumeOptions } from './durable/resume-options.ts';
 import { assertClonable, isThreadLogic, type ThreadPlace } from './placement/thread-logic.ts';
 import { checkRenamed } from './xstate/xstate-renamed.ts';
 import { isMachine } from './xstate/xstate-shape.ts';
@@ -147,7 +147,9 @@ function checkResume(path: string, { resume, placement, logic }: ChildSpec): voi
   const found: unknown = resume;
   const isOptions = typeof found === 'object' && found !== null && resume.from === 'snapshot';
   if (!isOptions) throw invalid(path, 'resume', found, 'fresh, snapshot, or an options object');
-  const { durability, version, migrate, beginAnew, failuresMax, remember } = resume;
+  const { durability, version, migrate, beginAnew, failuresMax, remember, history = 0 } = resume;
+  if (!Number.isInteger(history) || history < 0 || history > HISTORY_MAX)
+    throw invalid(path, 'resume.history', history, `an integer from 0 to ${HISTORY_MAX}`);
   if (remember !== undefined && typeof remember !== 'boolean')
     throw invalid(path, 'resume.remember', remember, 'true or false');
   oneOf(path, 'resume.onMisfit', resume.onMisfit, ['hold', 'fresh']);

@@ -1,8 +1,8 @@
-/** Read-only views of keyed actors across all processes. All of them are plain JSON. */
+/** Views of keyed actors across all processes, and commands for them. All views are plain JSON. */
 import type { AnyActorLogic } from 'xstate';
 
 /** The processes that share a journal. Methods reject with `MESH_ERR_CLUSTER_UNAVAILABLE`. */
-export interface Cluster {
+export interface Cluster extends ClusterOperations {
   /** This process's node number. Undefined while it is rejoining. */
   readonly node: number | undefined;
   overview(): Promise<ClusterOverview>;
@@ -13,6 +13,134 @@ export interface Cluster {
   find(text: string, limit?: number): Promise<readonly KeyedActorView[]>;
   /** The logic of the keyed actor at this path; undefined for any other path. */
   logicOf(path: string): AnyActorLogic | undefined;
+}
+
+/**
+ * Finds and changes stored actors while their processes keep running. Bad input is refused with
+ * `MESH_ERR_CLUSTER_NOT_FOUND` or `MESH_ERR_CLUSTER_ARGUMENT_INVALID`. Commands are refused with
+ * `MESH_ERR_CLUSTER_PROCESS_OLDER` while an earlier release of the library runs the actors.
+ */
+export interface ClusterOperations {
+  /** Counts a keyed supervisor's actors by state, largest group first. */
+  count(supervisor: string, filter?: ActorFilter): Promise<readonly StateCount[]>;
+  /** Lists actors by path. For the next page, pass the last path as `after`. */
+  list(supervisor: string, page?: ActorPage): Promise<readonly ListedActor[]>;
+  /** Reads an actor's last commit, even if it does not fit the machine. */
+  get(path: string): Promise<StoredActor>;
+  /** Returns an actor's latest steps, oldest first. It is empty unless `resume.history` is set. */
+  history(path: string): Promise<readonly HistoryStep[]>;
+  /**
+   * Lists the dead letters of an actor or a keyed supervisor, oldest first. The filter applies to
+   * their recipients. For the next page, pass the last `seq` as `after`.
+   */
+  deadLetters(path: string, page?: ActorPage<number>): Promise<readonly DeadLetterView[]>;
+  /** Suspends actors until `resume`, and aborts their running promises. Messages are queued. */
+  pause(target: string | ActorGroup, options?: CommandOptions): Promise<CommandReport>;
+  /** Lifts any suspension. Promises start again, and overdue timers fire. */
+  resume(target: string | ActorGroup, options?: CommandOptions): Promise<CommandReport>;
+  /**
+   * Restarts actors from their last commit now, including their running promises. It ends a backoff
+   * or a suspension, but skips paused actors.
+   */
+  retry(target: string | ActorGroup, options?: CommandOptions): Promise<CommandReport>;
+  /** Deletes actors permanently. Their queued messages become dead letters. */
+  delete(target: string | ActorGroup, options?: CommandOptions): Promise<CommandReport>;
+  /**
+   * Replaces an actor's snapshot with an edited copy from `get`, and quarantines the old one. A
+   * suspended actor stays suspended. Rejects with `MESH_ERR_CLUSTER_REV_STALE`,
+   * `MESH_ERR_CLUSTER_REPAIR_MISFIT` or `MESH_ERR_CLUSTER_NOT_HOSTED`.
+   */
+  repair(path: string, repair: Repair, options?: CommandOptions): Promise<CommandReport>;
+  /**
+   * Queues dead letters again: one by its `seq`, or all for an actor or a group. It skips an event
+   * that has been sent again with the same id. The report counts dead letters.
+   */
+  replay(target: number | string | ActorGroup, options?: CommandOptions): Promise<CommandReport>;
+}
+
+export interface ActorFilter {
+  /** A state as `count` shows it, or an ancestor: `pastDue` also selects `pastDue > waiting`. */
+  readonly state?: string | undefined;
+  /** Selects the actors that have been in their state for at least this long. */
+  readonly olderThanMs?: number | undefined;
+  /** Selects only suspended actors, or only the others. */
+  readonly isHeld?: boolean | undefined;
+}
+
+export interface ActorPage<Cursor = string> extends ActorFilter {
+  readonly after?: Cursor | undefined;
+  /** Default: 100. Maximum: 1000. */
+  readonly limit?: number | undefined;
+}
+
+/** The actors of a keyed supervisor that match a filter. Except in `replay`, it needs `state` or `isHeld`. */
+export interface ActorGroup extends ActorFilter {
+  readonly supervisor: string;
+}
+
+export interface CommandOptions {
+  /**
+   * How long to wait for each batch of 1000 actors before `MESH_ERR_CLUSTER_COMMAND_PENDING`.
+   * Default: 30,000.
+   */
+  readonly timeoutMs?: number | undefined;
+}
+
+export interface CommandReport {
+  readonly applied: number;
+  /** The command was not needed, or the actor had left the group's state. */
+  readonly skipped: number;
+  /** No process runs the actors. The next one applies the command before it wakes them. */
+  readonly queued: number;
+}
+
+export interface Repair {
+  /** The `rev` from `get`. */
+  readonly rev: number;
+  readonly snapshot: object;
+}
+
+export interface StateCount {
+  /**
+   * The active states, such as `open.paid,open.packed`. ` > ` leads into child machines. Actors
+   * that are not indexed yet are `unknown`.
+   */
+  readonly state: string;
+  readonly actors: number;
+  /** How many of the actors are suspended. */
+  readonly held: number;
+}
+
+export interface ListedActor {
+  readonly path: string;
+  readonly state: string;
+  /** When the actor entered its state. */
+  readonly sinceMs: number | null;
+  /** When the actor's next timer is due, or 0 while it has work in progress. */
+  readonly wakeAtMs: number | null;
+  /** The error code of the suspension, such as `MESH_ERR_CLUSTER_PAUSED`, or null. */
+  readonly heldCode: string | null;
+  readonly heldReason: string | null;
+}
+
+export interface StoredActor extends Omit<ListedActor, 'sinceMs' | 'wakeAtMs'> {
+  /** Increases with each commit. It is 0 for an actor that was suspended before its first. */
+  readonly rev: number;
+  /** The persisted snapshot as stored. A value such as a `Date` is an object with a `$type`. */
+  readonly snapshot: object | null;
+  readonly history: readonly HistoryStep[];
+}
+
+export interface HistoryStep {
+  readonly atMs: number;
+  /** The type of the event. Payloads are not kept. */
+  readonly event: string;
+  /** The state after the step. */
+  readonly state: string;
+}
+
+export interface DeadLetterView extends LetterView {
+  readonly reason: string;
 }
 
 export interface ClusterOverview {

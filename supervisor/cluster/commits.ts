@@ -29,6 +29,12 @@ export const noChanges = (): Changes => ({
   parked: [],
   woken: [],
   surveys: new Map(),
+  states: new Map(),
+  indexed: [],
+  attempts: new Map(),
+  lifted: [],
+  deleted: [],
+  results: [],
 });
 
 export class Commits {

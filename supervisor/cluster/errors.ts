@@ -50,6 +50,61 @@ export const CLUSTER_ERRORS = {
       'while handling the result. The keyed actor is suspended and keeps its state and messages. It ' +
       'is retried whenever a process acquires its slot.',
   },
+  MESH_ERR_CLUSTER_KILLS_PROCESS: {
+    hint: 'Fix the cause or repair the actor, then run `mesh cluster resume PATH`.',
+    explain:
+      'The process died five times in a row while this actor had work in progress, and the last two ' +
+      'times no other suspected actor was running. Typical causes are running out of memory, an endless ' +
+      'loop or a crash in a native module. The actor keeps its state and messages until you resume it.',
+  },
+  MESH_ERR_CLUSTER_PAUSED: {
+    hint: 'Run `mesh cluster resume PATH`.',
+    explain:
+      'An operator paused the actor. It keeps its state, timers and messages, and stays paused ' +
+      'when processes restart.',
+  },
+  MESH_ERR_CLUSTER_NOT_FOUND: {
+    hint: 'List supervisors and dead letters with `mesh cluster ls`, and actors with `mesh cluster ls --find KEY`.',
+    explain: 'The journal has no such keyed supervisor, actor or dead letter. Nothing was changed.',
+  },
+  MESH_ERR_CLUSTER_ARGUMENT_INVALID: {
+    hint: 'Correct the argument that the message names.',
+    explain: 'A filter, group, option or snapshot has an invalid value. Nothing was changed.',
+  },
+  MESH_ERR_CLUSTER_PROCESS_OLDER: {
+    hint: 'Upgrade the library in all processes that run the actors, and try again.',
+    explain:
+      'An earlier release of the library neither applies commands nor respects a pause, so commands ' +
+      'are refused while such a process runs the actors. Nothing was changed.',
+  },
+  MESH_ERR_CLUSTER_INDEX_INCOMPLETE: {
+    retryable: true,
+    hint: 'Keep a process running until `mesh cluster count` shows no `unknown` actors, and try again.',
+    explain:
+      'After an upgrade, an import or a restore, the running processes index the stored actors in the ' +
+      'background. Until they finish, a command for a group would miss actors. Nothing was changed.',
+  },
+  MESH_ERR_CLUSTER_COMMAND_PENDING: {
+    retryable: true,
+    hint: 'Run `mesh cluster ls` to check that all slots have an owner, then repeat the command.',
+    explain:
+      "The actor's owner did not confirm a command in time. The command stays queued and is applied " +
+      'before the actor runs again. For a group, the actors after the current batch got no command.',
+  },
+  MESH_ERR_CLUSTER_NOT_HOSTED: {
+    hint: 'Pause the actor, start the program, and repeat the repair.',
+    explain:
+      'Only a process that runs the actors has the machine that a repaired snapshot must fit. ' +
+      'Nothing was changed.',
+  },
+  MESH_ERR_CLUSTER_REV_STALE: {
+    hint: 'Pause the actor, read it again with `mesh cluster show PATH`, and edit that snapshot.',
+    explain: 'The actor has committed a step since its snapshot was read. Nothing was changed.',
+  },
+  MESH_ERR_CLUSTER_REPAIR_MISFIT: {
+    hint: 'Correct the snapshot, and repeat the repair.',
+    explain: "The repaired snapshot does not fit the owner's machine. Nothing was changed.",
+  },
   MESH_ERR_CLUSTER_LETTER_INVALID: {
     hint: 'Send plain data of at most 1 MiB, and keep bulk data elsewhere.',
     explain:

@@ -50,6 +50,13 @@ export class Snapshots {
     if (this.#observers.has(path)) this.#notify(newest);
   }
 
+  /** Drops the cached row of an actor that no longer exists. */
+  forget(path: string): void {
+    this.#chars -= sizeOf(this.#rows.get(path));
+    this.#rows.delete(path);
+    this.#olderRows.delete(path);
+  }
+
   last(path: string): Snapshot<unknown> | undefined {
     const row = this.#rowOf(path);
     return row && this.#restore(row);

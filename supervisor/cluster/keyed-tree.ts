@@ -34,6 +34,8 @@ import { KeyedActor, Snapshots, unsupported } from './keyed-actor.ts';
 import { kindAt, kindsOf, slotOf, type Kind } from './kind.ts';
 import { Loop, once, type ClusterScope } from './loop.ts';
 import { Member } from './member.ts';
+import { withId } from './operations-store.ts';
+import { createOperations } from './operations.ts';
 import { Outbox, eventText, idText } from './outbox.ts';
 import { eventOf, type OwnerHost } from './owner.ts';
 import { findActors, overviewOf } from './records.ts';
@@ -118,6 +120,8 @@ class KeyedTree extends RootedTree {
   /** True while the reply loop is polling and needs no wake-up. */
   #isAwaiting = false;
   #hasEnded = false;
+  /** Aborted by the next commit, while a command waits for its result. */
+  #nextCommit: AbortController | undefined;
 
   constructor(
     spec: SupervisorSpec,
@@ -154,8 +158,11 @@ class KeyedTree extends RootedTree {
       createLedger: (journal, onOverdue) =>
         this.createLedger(options, journal, scope.host, reports, onOverdue),
       slotAt: (to) => this.#slotAt(to),
-      committed: ({ actors, letters }) => {
+      committed: ({ actors, letters, deleted }) => {
         for (const row of actors.values()) this.#snapshots.saw(row);
+        for (const gone of deleted) this.#snapshots.forget(gone);
+        this.#nextCommit?.abort();
+        this.#nextCommit = undefined;
         this.#posted(letters);
         member.cleanUpIfDue();
       },
@@ -167,6 +174,13 @@ class KeyedTree extends RootedTree {
     this.#snapshots = new Snapshots(cluster);
     this.#answers = new Loop(cluster, () => this.#readAnswers());
     this.cluster = {
+      ...createOperations({
+        store,
+        clock,
+        isHosted: membership.owns || undefined,
+        wake: () => member.owner?.readCommands(),
+        nextCommit: () => (this.#nextCommit ??= new AbortController()).signal,
+      }),
       get node() {
         return member.owner?.node;
       },
@@ -186,6 +200,7 @@ class KeyedTree extends RootedTree {
     store.listen?.(inbox, (hint) => {
       if (hint === 'layout') member.beatNow();
       else if (hint === 'answer') this.#answers.wake();
+      else if (hint === 'command') member.owner?.readCommands();
       else member.owner?.wake();
     });
     for (const kind of kinds)
@@ -302,11 +317,12 @@ class KeyedTree extends RootedTree {
       assertEvent(path, event);
       if (this.#hasEnded) throw eventRefused(path, 'ended');
       const { id, timeoutMs = SEND_TIMEOUT_MS_DEFAULT } = options;
+      const storedId = idText(path, id);
       this.#outbox.add({
         slot: slotOf(kind, path),
         path,
-        event: eventText(path, event, this.#pathOf),
-        id: idText(path, id),
+        event: withId(eventText(path, event, this.#pathOf), storedId),
+        id: storedId,
         capacity: kind.capacity,
         deadlineMs: this.scope.clock.monotonicNow() + timeoutMs,
         resolve,

@@ -4,6 +4,7 @@
  */
 import { clusterError } from './errors.ts';
 import { Loop, type ClusterScope } from './loop.ts';
+import { TAKES_COMMANDS } from './operations-store.ts';
 import { Owner, type OwnerHost } from './owner.ts';
 import { EVERYBODY, type Joining } from './store.ts';
 
@@ -108,6 +109,7 @@ export class Member {
     const owner = this.owner ?? (await this.#joinAgain());
     const running = kinds.filter((kind) => this.#host.supervisorOf(kind));
     const versions = Object.fromEntries(running.map(({ path, tag }) => [path, tag.version ?? '']));
+    if (running.length > 0) versions[TAKES_COMMANDS] = '';
     const { node, awake, commitMs } = owner;
     const processes = await this.#heart.retry('Renewing the lease', () =>
       store.beat({ node, inbox, leaseMs, versions, awake, commitMs }),

@@ -14,14 +14,19 @@ import { sendToChild } from '../delivery/mail.ts';
 import type { Journal, JournalWrite } from '../durable/journal.ts';
 import type { Ledger } from '../durable/ledger.ts';
 import { fromEventJson } from '../durable/plain-json.ts';
+import { storedLabel } from '../durable/state-label.ts';
 import { backoffDelayMs, type Supervisor, type TreeScope } from '../supervisor.ts';
 import { hasRunningPromise } from '../xstate/xstate-durable.ts';
+import { APPLIED, decide, type Command } from './command.ts';
 import { Commits } from './commits.ts';
 import { clusterError } from './errors.ts';
+import { Indexer } from './indexer.ts';
 import { keyOf, kindAt, placement, slotOf, type Kind } from './kind.ts';
 import { Loop, REMIND_MS, type ClusterScope } from './loop.ts';
+import { KILLS_PROCESS, PAUSED, type StoredCommand } from './operations-store.ts';
 import { LETTER_CHARS_MAX, letterTooLarge } from './outbox.ts';
-import { outlookOf, type Outlook } from './records.ts';
+import { ATTEMPTS_MAX, Probation } from './probation.ts';
+import { entryOf, outlookOf, type Outlook } from './records.ts';
 import {
   ANSWER_SLOT,
   BATCH_CHARS_MAX,
@@ -31,9 +36,9 @@ import {
   MAIL_MAX,
   REFUSAL_SUFFIX,
   SLOTS,
-  type ActorRow,
   type Changes,
   type Layout,
+  type LoadedRow,
   type Selection,
   type Slot,
   type StoredLetter,
@@ -54,6 +59,8 @@ const STARTS_MAX = 11;
 const RESULT_FAILURES_MAX = 3;
 /** The delay before rechecking an actor that could not sleep. */
 const BUSY_MS = 1000;
+/** The polling interval for commands, in case a hint is lost. */
+const COMMANDS_MS = 1000;
 const RECORD_CHARS_WARNED = 64 * 1024;
 const REASON_CHARS_MAX = 1000;
 const FINISHED = 'The actor has finished.';
@@ -76,6 +83,7 @@ type StoredMs = (letter: StoredLetter) => number;
 interface Pool {
   readonly kind: Kind;
   readonly survey: Survey;
+  readonly indexer: Indexer;
   supervisor: Supervisor | undefined;
   /** Ordered by last message, least recent first. */
   readonly actors: Set<Loaded>;
@@ -90,6 +98,9 @@ interface Loaded {
   record: string | null | undefined;
   rev: number;
   outlook: Outlook;
+  expiresAtMs: number | null;
+  /** The label of the newest record. Undefined until the first write. */
+  state: string | undefined;
   child: Child | undefined;
   /** `startedMs` and `sleepAtMs` are monotonic times. */
   startedMs: number;
@@ -115,9 +126,13 @@ export class Owner {
   readonly #loop: Loop;
   readonly #commits: Commits;
   readonly #ledger: Ledger;
+  readonly #probation: Probation<Loaded>;
   readonly #pools: ReadonlyMap<Kind | undefined, Pool>;
   readonly #actors = new Map<string, Loaded>();
-  /** Crashed actors, and when their backoff expires. Their messages stay in the store. */
+  /**
+   * Crashed actors, and when their backoff expires. Their messages stay in the store. Suspects wait
+   * here too, until probation admits them.
+   */
   readonly #backingOff = new Map<Loaded, number>();
   /** Actors that were suspended in this turn and are still in memory. */
   readonly #held = new Set<Loaded>();
@@ -142,6 +157,8 @@ export class Owner {
    * it need not poll.
    */
   #dueMs = Infinity;
+  /** When to read commands next, as a monotonic time. */
+  #commandsMs = 0;
   #isCrowded = false;
   #isStopped = false;
 
@@ -157,13 +174,16 @@ export class Owner {
     const onCommitted = (changes: Changes): void => {
       host.committed(changes);
       const isStopping = this.#pools.values().some((pool) => pool.supervisor?.isEnding);
-      if (this.#isCrowded || isStopping || this.#leaving.size > 0) this.wake();
+      const isWatching = this.#leaving.size > 0 || this.#probation.hasSuspects;
+      if (this.#isCrowded || isStopping || isWatching) this.wake();
     };
     this.#commits = new Commits(scope, node, onCommitted, onLost);
+    this.#probation = new Probation(scope.clock, this.#commits);
     this.#pools = new Map(
       scope.kinds.map((kind) => {
         const survey = new Survey(scope, kind, this.#commits);
-        return [kind, { kind, survey, supervisor: undefined, actors: new Set() }];
+        const indexer = new Indexer(scope, kind, this.#commits);
+        return [kind, { kind, survey, indexer, supervisor: undefined, actors: new Set() }];
       }),
     );
     this.#ledger = host.createLedger(this.#journal(), (path) => {
@@ -183,6 +203,12 @@ export class Owner {
 
   /** Signals that there may be new messages. */
   wake(): void {
+    this.#loop.wake();
+  }
+
+  /** Signals that there may be new commands. */
+  readCommands(): void {
+    this.#commandsMs = 0;
     this.#loop.wake();
   }
 
@@ -213,6 +239,12 @@ export class Owner {
     if (!this.#isBalanced) await this.#balance();
     if (this.#owned.size === 0) return earliestOf(this.#leaving) - clock.monotonicNow();
 
+    while (this.#commandsMs <= clock.monotonicNow()) await this.#obey();
+    const indexer = this.#pools.values().find((pool) => !pool.indexer.isDone)?.indexer;
+    if (indexer) {
+      await indexer.step(this.#loop, (path) => this.#actors.get(path));
+      this.wake();
+    }
     const survey = this.#pools.values().find((pool) => !pool.survey.isDone)?.survey;
     if (survey) {
       await survey.step(this.#loop, (path) => this.#actors.has(path));
@@ -220,6 +252,7 @@ export class Owner {
       this.wake();
     }
 
+    if (this.#probation.hasSuspects) await this.#trySuspects();
     const wanted = new Set<string>();
     for (const [actor, untilMs] of this.#backingOff)
       if (untilMs <= clock.monotonicNow() && this.#backingOff.delete(actor)) wanted.add(actor.path);
@@ -244,13 +277,102 @@ export class Owner {
     }
     await this.#sleep([...this.#dueToSleep(), ...this.#held]);
     if (wanted.size > 0) return 0;
+    this.#probation.caughtUp();
 
-    let nextMs = Math.min(earliestOf(this.#backingOff), earliestOf(this.#leaving));
+    let nextMs = Math.min(
+      earliestOf(this.#backingOff),
+      earliestOf(this.#leaving),
+      this.#probation.nextMs,
+    );
     for (const { actors } of this.#pools.values())
       nextMs = Math.min(nextMs, actors.values().next().value?.sleepAtMs ?? Infinity);
     let dueMs = this.#dueMs;
     for (const actor of this.#overdue) dueMs = Math.min(dueMs, overdueSince(actor));
     return Math.min(pollMs, nextMs - clock.monotonicNow(), dueMs - clock.now());
+  }
+
+  async #trySuspects(): Promise<void> {
+    const nowMs = this.#scope.clock.now();
+    this.#probation.review(({ outlook }) => (outlook.wakeAtMs ?? Infinity) > nowMs);
+    const admitted = this.#probation.admit();
+    // A suspect must be counted before it can kill the process.
+    await this.#commits.settled;
+    for (const actor of admitted) this.#backingOff.set(actor, 0);
+  }
+
+  /** Applies a batch of commands, at most one for each actor. */
+  async #obey(): Promise<void> {
+    const { store, clock, kinds, pollMs } = this.#scope;
+    this.#commandsMs = clock.monotonicNow() + Math.max(pollMs, COMMANDS_MS);
+    const all = await this.#loop.retry('Reading commands', () => store.commands(this.#mask));
+    if (all.length === 0) return;
+    const batch = [...new Map(all.toReversed().map((one) => [one.path, one])).values()];
+    // An actor is put to sleep only for a command that applies, so a refusal changes nothing.
+    this.#ledger.flush();
+    const accepted: StoredCommand[] = [];
+    for (const stored of batch) {
+      const actor = this.#actors.get(stored.path);
+      const command = JSON.parse(stored.command) as Command;
+      // The suspension of an actor that is still in memory may not be stored yet.
+      const isRunning = actor && !this.#held.has(actor);
+      const { result } = isRunning
+        ? decide(actor.pool.kind, { ...actor, heldCode: null }, command, clock.now())
+        : { result: APPLIED };
+      if (result === APPLIED) accepted.push(stored);
+      else this.#commits.next(result.length).results.push({ seq: stored.seq, result });
+    }
+    await this.#sleep(accepted.flatMap(({ path }) => this.#actors.get(path) ?? []));
+    const rows = await this.#rowsOf(accepted.map(({ path }) => path));
+    for (const stored of accepted)
+      this.#apply(
+        this.#pools.get(kindAt(kinds, stored.path)) as Pool,
+        stored,
+        rows.get(stored.path),
+      );
+    await this.#commits.settled;
+    this.#dueMs = 0;
+    this.#commandsMs = 0;
+  }
+
+  /** Adds a command for a sleeping actor to the next commit, together with its result. */
+  #apply(
+    pool: Pool,
+    { seq, path, command: text }: StoredCommand,
+    row: LoadedRow | undefined,
+  ): void {
+    const { kind } = pool;
+    const nowMs = this.#scope.clock.now();
+    const command = JSON.parse(text) as Command;
+    const { rev = 0, heldCode = null } = row ?? {};
+    const old = rev > 0 ? row?.record : undefined;
+    const { result, record } = decide(kind, { path, record: old, rev, heldCode }, command, nowMs);
+    const slot = slotOf(kind, path);
+    const changes =
+      record === undefined
+        ? this.#commits.next(0)
+        : this.#write({ path, record, ids: [] }, this.#loaded(pool, path, row));
+    changes.results.push({ seq, result });
+    if (result !== APPLIED) return;
+    if (command.type === 'pause')
+      changes.holds.push({ path, slot, code: PAUSED, reason: `An operator paused ${path}.` });
+    else if (command.type === 'delete') changes.deleted.push(path);
+    else if (command.type === 'repair') {
+      changes.quarantined.push({ path, record: old ?? '', code: 'replaced' });
+      // The timers and invocations of its new state begin when the actor wakes.
+      const written = changes.actors.get(path);
+      if (written && !outlookOf(kind, record).isFinished)
+        changes.actors.set(path, { ...written, wakeAtMs: 0 });
+    } else {
+      changes.lifted.push(path);
+      if (!outlookOf(kind, old).isFinished) changes.woken.push(path);
+    }
+    this.#probation.pardon({ path, slot });
+  }
+
+  async #rowsOf(paths: readonly string[]): Promise<Map<string, LoadedRow>> {
+    const unknown = paths.map((path) => ({ path, rev: -1 }));
+    const rows = await this.#loop.retry('Loading actors', () => this.#scope.store.load(unknown));
+    return new Map(rows.map((row) => [row.path, row]));
   }
 
   /**
@@ -338,6 +460,8 @@ export class Owner {
     const move = { node: this.node, number: ++this.#moves, take, give };
     await this.#loop.retry('Moving slots', () => store.move(move));
     store.notify?.(EVERYBODY, 'layout');
+    if (take.length > 0)
+      this.#probation.inherit(take, await this.#loop.retry('Moving slots', () => store.attempts()));
     this.rebalance();
   }
 
@@ -350,6 +474,7 @@ export class Owner {
       Math.max(0, ...this.#scope.kinds.map((one) => one.firstSlot)) + SLOTS,
     );
     this.#dueMs = 0;
+    this.#commandsMs = 0;
     for (const { kind, supervisor } of this.#pools.values()) {
       const ownerOf = placement(kind, processes);
       const isOffered = supervisor && ownerOf({ slot: 0, owner: null, version: '' }) !== undefined;
@@ -367,7 +492,10 @@ export class Owner {
         } else if (!inboxes.has(owner)) take.push(one);
       }
     }
-    for (const { survey } of this.#pools.values()) survey.adopt(this.#owned.keys());
+    for (const { survey, indexer } of this.#pools.values()) {
+      survey.adopt(this.#owned.keys());
+      indexer.adopt(this.#owned.keys());
+    }
     return { take, give };
   }
 
@@ -423,7 +551,7 @@ export class Owner {
    * the suspended paths.
    */
   async #wakeAll(wanted: ReadonlySet<string>): Promise<Set<string>> {
-    const { store, kinds, clock } = this.#scope;
+    const { kinds, clock } = this.#scope;
     const held = new Set<string>();
     const asleep = [...wanted].filter((path) => !this.#actors.has(path));
     for (const [kind, paths] of Map.groupBy(asleep, (path) => kindAt(kinds, path))) {
@@ -435,9 +563,7 @@ export class Owner {
       this.#ledger.flush();
       await this.#sleep([...idle.take(Math.max(0, paths.length - room()))]);
       if (paths.splice(room()).length > 0) this.#dueMs = 0;
-      const unknown = paths.map((path) => ({ path, rev: 0 }));
-      const rows = await this.#loop.retry('Loading actors', () => store.load(unknown));
-      const byPath = new Map(rows.map((row) => [row.path, row]));
+      const byPath = await this.#rowsOf(paths);
       for (const path of paths) {
         const row = byPath.get(path);
         if (row?.isHeld) held.add(path);
@@ -457,8 +583,22 @@ export class Owner {
     return held;
   }
 
-  #load(pool: Pool, path: string, row: ActorRow | undefined): void {
-    this.#actors.set(path, {
+  #load(pool: Pool, path: string, row: LoadedRow | undefined): void {
+    const actor = this.#loaded(pool, path, row);
+    this.#actors.set(path, actor);
+    const verdict = this.#probation.judge(actor);
+    if (verdict === 'waits') this.#backingOff.set(actor, Infinity);
+    else if (verdict === 'guilty') {
+      const error = killsProcess(path);
+      const hold = { path, slot: actor.slot, code: error.code, reason: error.message };
+      this.#commits.next(0).holds.push(hold);
+      this.#held.add(actor);
+      this.#scope.report(error);
+    }
+  }
+
+  #loaded(pool: Pool, path: string, row: LoadedRow | undefined): Loaded {
+    return {
       path,
       pool,
       slot: slotOf(pool.kind, path),
@@ -466,6 +606,8 @@ export class Owner {
       // Start above the revision of any earlier actor with this key that cleanup has deleted.
       rev: row?.rev ?? Math.floor(this.#scope.clock.now()) * 1000,
       outlook: outlookOf(pool.kind, row?.record),
+      expiresAtMs: row?.expiresAtMs ?? null,
+      state: undefined,
       child: undefined,
       startedMs: 0,
       sleepAtMs: 0,
@@ -474,7 +616,7 @@ export class Owner {
       failure: '',
       endsAtOnce: false,
       suspects: 0,
-    });
+    };
   }
 
   #start(actor: Loaded): void {
@@ -639,6 +781,7 @@ export class Owner {
       this.#backingOff.delete(actor);
       this.#leaving.delete(actor);
       this.#held.delete(actor);
+      this.#probation.release(actor);
       actor.pool.actors.delete(actor);
       this.#dueMs = Math.min(this.#dueMs, actor.outlook.wakeAtMs ?? Infinity);
     }
@@ -690,12 +833,18 @@ export class Owner {
     };
   }
 
-  #write({ path, record, ids, letters = [] }: JournalWrite): void {
-    const actor = this.#actors.get(path) as Loaded;
+  /** Returns the batch that contains the write. */
+  #write(
+    { path, record, ids, letters = [] }: JournalWrite,
+    actor = this.#actors.get(path) as Loaded,
+  ): Changes {
     const { slot } = actor;
     const { kind } = actor.pool;
     const chars = record?.length ?? 0;
     if (chars > RECORD_CHARS_WARNED) this.#reportThrottled(kind, recordLarge, path);
+    const before =
+      actor.state ?? (actor.record === undefined ? undefined : entryOf(actor.record).state);
+    const state = (actor.state = actor.child?.durable?.labelOf(record) ?? entryOf(record).state);
     actor.record = record;
     actor.outlook = outlookOf(kind, record);
     const { wakeAtMs, isFinished } = actor.outlook;
@@ -705,6 +854,11 @@ export class Owner {
     const changes = this.#commits.next(letters.reduce((sum, one) => sum + one.event.length, chars));
     if (!changes.actors.has(path)) actor.rev++;
     changes.actors.set(path, { path, slot, record, rev: actor.rev, wakeAtMs, expiresAtMs });
+    if (state !== before || expiresAtMs !== actor.expiresAtMs) {
+      const sinceMs = this.#scope.clock.now();
+      changes.states.set(path, { path, state: storedLabel(state), sinceMs, expiresAtMs });
+    }
+    actor.expiresAtMs = expiresAtMs;
     for (const id of ids) changes.consumed.push(Number(id));
     // A consumed message is never redelivered.
     for (const id of ids) actor.child?.durable?.ids.delete(id);
@@ -717,9 +871,10 @@ export class Owner {
         this.#scope.report(error);
       }
     const { version = '' } = kind.tag;
-    if (this.#owned.get(slot) === version) return;
+    if (this.#owned.get(slot) === version) return changes;
     changes.versions.push({ slot, version });
     if (this.#owned.has(slot)) this.#owned.set(slot, version);
+    return changes;
   }
 
   /** Reports a problem with a kind, at most once per `REMIND_MS`. */
@@ -784,6 +939,13 @@ const resultCrashes = (path: string, failure: string): CodedError =>
   clusterError(
     'MESH_ERR_CLUSTER_RESULT_CRASHES',
     `${path} is suspended because it keeps crashing while it handles the result of a successful call: ${failure}`,
+    { details: { path } },
+  );
+
+const killsProcess = (path: string): CodedError =>
+  clusterError(
+    KILLS_PROCESS,
+    `${path} is suspended because its process died ${ATTEMPTS_MAX + 1} times in a row while the actor had work in progress.`,
     { details: { path } },
   );
 

@@ -8,9 +8,11 @@ import { stateText } from '../describe.ts';
 import { journalError } from '../durable/errors.ts';
 import { fitRecord } from '../durable/fit-record.ts';
 import { readRecord, type DurableRecord } from '../durable/record.ts';
+import { UNKNOWN_STATE, stateLabel, storedLabel } from '../durable/state-label.ts';
 import type { ClusterOverview, KeyedActorView, LetterView } from './cluster.types.ts';
 import { keyOf, type Kind } from './kind.ts';
 import { once } from './loop.ts';
+import { TAKES_COMMANDS } from './operations-store.ts';
 import { PARKED_OFFSET, type ClusterStore, type ShownLetter } from './store.ts';
 
 export interface Outlook {
@@ -68,6 +70,14 @@ export function parsed(text: string): Partial<DurableRecord & { snapshot: Persis
   }
 }
 
+/** Returns what the state index holds for a record. */
+export function entryOf(text: string | null | undefined): { state: string; savedAtMs?: number } {
+  if (typeof text !== 'string') return { state: text === null ? 'done' : UNKNOWN_STATE };
+  const { snapshot, savedAtMs } = parsed(text);
+  const state = storedLabel(stateLabel(snapshot));
+  return typeof savedAtMs === 'number' ? { state, savedAtMs } : { state };
+}
+
 /** Returns the input for the actor's first start. */
 export const inputOf = ({ template: { input } }: Kind, path: string): unknown =>
   typeof input === 'function'
@@ -112,13 +122,17 @@ export const overviewOf = (store: ClusterStore): Promise<ClusterOverview> =>
     const { waiting, oldest, deadCount, dead, heldCount, held, ...rest } = await store.overview();
     return {
       ...rest,
+      processes: rest.processes.map((one) => {
+        const { [TAKES_COMMANDS]: _, ...versions } = one.versions;
+        return { ...one, versions };
+      }),
       mail: { waiting, oldest: oldest.map(withEvent) },
       held: { count: heldCount, newest: held },
       deadLetters: { count: deadCount, newest: dead.map(withEvent) },
     };
   });
 
-const withEvent = <Shown extends ShownLetter>(
+export const withEvent = <Shown extends ShownLetter>(
   letter: Shown,
 ): Omit<Shown, 'event'> & LetterView => ({
   ...letter,

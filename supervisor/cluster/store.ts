@@ -10,8 +10,9 @@ import type {
   LetterView,
   ProcessView,
 } from './cluster.types.ts';
+import type { Attempt, OperationsStore } from './operations-store.ts';
 
-export interface ClusterStore {
+export interface ClusterStore extends OperationsStore {
   /** Creates any missing slots for these keyed supervisors. Returns the first slot of each. */
   register(supervisors: readonly string[]): Promise<readonly number[]>;
 
@@ -24,14 +25,15 @@ export interface ClusterStore {
   beat(beat: Beat): Promise<readonly Process[]>;
   /** Deletes the processes whose lease has expired, and returns their names. */
   evict(): Promise<readonly string[]>;
+  /** Deletes a process. Unless it was evicted, its slots become RELEASED and their suspects are cleared. */
   leave(node: number): Promise<void>;
 
   /** Returns a consistent snapshot of the processes and slots. */
   layout(): Promise<Layout>;
   /**
    * Acquires slots that are unchanged since they were read, and releases others. Fenced and
-   * numbered like `commit`. In the acquired slots, it lifts suspensions and restores parked
-   * messages.
+   * numbered like `commit`. In the acquired slots, it lifts suspensions other than
+   * LASTING_HOLDS, and restores their parked messages.
    */
   move(move: Move): Promise<void>;
 
@@ -65,7 +67,10 @@ export interface ClusterStore {
    * `nowMs`.
    */
   due(of: Selection, nowMs: number): Promise<{ paths: readonly string[]; nextMs: number | null }>;
-  /** The rows that exist and have a higher `rev` than the given one. */
+  /**
+   * The rows that exist and have a higher `rev` than the given one. An actor that was suspended
+   * before its first commit has `rev` 0.
+   */
   load(known: readonly Omit<ActorRow, 'record'>[]): Promise<readonly LoadedRow[]>;
   /**
    * Returns the next BATCH_MAX paths of a supervisor's actors, in database order. Pass '' for the
@@ -103,7 +108,7 @@ export interface ClusterStore {
  */
 export type CommitResult = 'committed' | 'evicted' | 'stale';
 
-export type Hint = 'mail' | 'answer' | 'layout';
+export type Hint = 'mail' | 'answer' | 'layout' | 'command';
 export const EVERYBODY = 0;
 
 /**
@@ -144,7 +149,7 @@ export const MAIL_MAX = 4000;
 export const BATCH_CHARS_MAX = 16 * 1024 * 1024;
 /** How long a `sendDurably` ID is remembered. Webhooks are retried for days. */
 export const ID_KEPT_MS = 7 * 24 * 3_600_000;
-/** How long a reply is kept for a process that may have died. */
+/** How long a reply, or the result of a command, is kept for a process that may have died. */
 export const ANSWER_KEPT_MS = 3_600_000;
 export const DEAD_LETTERS_MAX = 10_000;
 /** The maximum number of rows that one cleanup deletes from a table, which keeps it short. */
@@ -225,6 +230,9 @@ export interface ActorRow {
 export interface LoadedRow extends ActorRow {
   /** SQLite returns 0 or 1. */
   readonly isHeld: boolean | number;
+  readonly heldCode: string | null;
+  readonly heldReason: string | null;
+  readonly expiresAtMs: number | null;
 }
 
 interface ActorWrite extends ActorRow {
@@ -239,6 +247,7 @@ export interface Changes {
   readonly actors: Map<string, ActorWrite>;
   readonly consumed: number[];
   readonly letters: Letter[];
+  /** The ID of a dead letter is forgotten, so that the event can be sent again. */
   readonly dead: { readonly path: string; readonly event: string; readonly reason: string }[];
   readonly quarantined: { readonly path: string; readonly record: string; readonly code: string }[];
   readonly versions: Omit<Slot, 'owner'>[];
@@ -252,6 +261,23 @@ export interface Changes {
   readonly woken: string[];
   /** The release that surveyed each slot. */
   readonly surveys: Map<number, string>;
+  /** Entries of the state index. An entry keeps its `sinceMs` if its state is unchanged. */
+  readonly states: Map<string, StateEntry>;
+  /** The slots whose state index is now complete. */
+  readonly indexed: number[];
+  /** A count of 0 deletes the row. */
+  readonly attempts: Map<string, Attempt>;
+  /** The paths whose suspension ends and whose parked messages are restored. */
+  readonly lifted: string[];
+  /** The paths of actors to delete. Their messages become dead letters. */
+  readonly deleted: string[];
+  /** The results of commands. A command that already has one makes the commit stale. */
+  readonly results: { readonly seq: number; readonly result: string }[];
+}
+
+interface StateEntry extends Pick<ActorWrite, 'path' | 'expiresAtMs'> {
+  readonly state: string;
+  readonly sinceMs: number;
 }
 
 export interface ShownLetter extends Omit<LetterView, 'event'> {

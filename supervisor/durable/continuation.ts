@@ -95,7 +95,7 @@ function resume(
   const { record, changes } = fitted;
   const { beginAnew } = options;
   if (record !== stored.record && onMisfitOf(options) === 'hold') actor.isOnTrial = true;
-  actor.begin({ text: stored.text, failures: record.failures ?? 0 });
+  actor.begin({ text: stored.text, failures: record.failures ?? 0, history: record.history });
   const cell = child.spawn(spec, {
     ...(beginAnew
       ? { input: () => beginAnew(pastOf(record, input(), clock.now())) }

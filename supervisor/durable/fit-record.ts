@@ -52,6 +52,24 @@ export function fitRecord(
   }
 }
 
+/**
+ * Fits an operator's replacement for a record's snapshot, given in its stored form. As after
+ * `migrate`, the waits of the states that remain carry on, and the others end or begin.
+ */
+export function fitRepair(
+  path: string,
+  record: DurableRecord,
+  replacement: object,
+  { logic, resume, input }: Successor,
+): Fitted {
+  const text = JSON.stringify({ snapshot: replacement });
+  const edited = { ...record, ...(fromPlainJson(text) as object) };
+  const snapshot = migrated(path, edited, text, logic, resume);
+  return isMachine(logic)
+    ? fit(logic, record, snapshot, input)
+    : { record: { ...record, snapshot }, changes: [] };
+}
+
 /** Fits a bare snapshot, without its record's `waits`. Throws the same errors as `fitRecord`. */
 export function fitSnapshot(path: string, logic: AnyActorLogic, snapshot: unknown): unknown {
   const stored = { record: { snapshot } as DurableRecord, text: '' };

@@ -47,7 +47,11 @@ export interface DurableRecord {
   readonly mail?: readonly SavedLetter[];
   /** The number of consecutive crashes right after resuming from this record. */
   readonly failures?: number;
+  /** The latest steps, oldest first, if `resume.history` is set. */
+  readonly history?: readonly SavedStep[];
 }
+
+export type SavedStep = readonly [atMs: number, event: string, state: string];
 
 /** Identifies the machine that a record must belong to. */
 export interface MachineTag {

@@ -68,11 +68,17 @@ export interface ResumeOptions {
    * intensity, and its event IDs are deleted with it. Default: true.
    */
   readonly remember?: boolean;
+  /**
+   * The number of latest steps to keep in a keyed actor's record, for `tree.cluster.history`. Each
+   * has a time, an event type and a state. Default: 0. Maximum: 1000.
+   */
+  readonly history?: number;
 }
 
 export const onMisfitOf = ({ onMisfit, beginAnew, remember }: ResumeOptions): 'hold' | 'fresh' =>
   onMisfit ?? (beginAnew || remember === false ? 'fresh' : 'hold');
 
+export const HISTORY_MAX = 1000;
 /** The default number of consecutive crashes right after resuming before a snapshot is given up. */
 export const RESUME_FAILURES_MAX_DEFAULT = 3;
 /** If an incarnation lives this long, a crash is not blamed on its snapshot. */

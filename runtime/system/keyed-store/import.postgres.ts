@@ -17,6 +17,8 @@ const COPIED = {
   mesh_supervisor: 'id, path',
   mesh_slot: 'slot, version',
   mesh_actor: 'path, slot, rev, wake_at, expires_at, record',
+  mesh_hold: `path, slot, code, reason, ${AT}`,
+  mesh_command: `slot, path, command, result, ${AT}`,
   mesh_mail: `slot, path, event, ${AT}`,
   mesh_id: `path, id, 0 AS sender, 0 AS batch, ${AT}`,
   mesh_dead_letter: `path, event, reason, ${AT}`,
@@ -44,7 +46,9 @@ export async function importActors(
           hint: 'Import into a new schema before any process starts using it.',
         },
       );
-    await query('DELETE FROM @.mesh_slot; DELETE FROM @.mesh_supervisor');
+    await query(
+      'DELETE FROM @.mesh_slot; DELETE FROM @.mesh_indexed; DELETE FROM @.mesh_supervisor',
+    );
     for (const [table, selected] of Object.entries(COPIED))
       await copy(from, query, table, selected);
     return Number(from.statement('SELECT count(*) AS n FROM mesh_actor').get()?.['n']);

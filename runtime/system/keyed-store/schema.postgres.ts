@@ -90,6 +90,27 @@ export const MIGRATIONS: readonly Migration[] = [
       CREATE TABLE @.mesh_survey (slot int PRIMARY KEY, release text NOT NULL);
     `,
   },
+  {
+    oldest: 1,
+    sql: `
+      -- The state index. A row is written only when its actor's state changes.
+      CREATE TABLE @.mesh_state (
+        path text COLLATE "C" PRIMARY KEY, state text COLLATE "C" NOT NULL, since float8 NOT NULL, expires_at float8
+      );
+      CREATE INDEX ON @.mesh_state (state, path);
+      CREATE INDEX ON @.mesh_state (expires_at) WHERE expires_at IS NOT NULL;
+      -- The state index of a slot is complete as long as mesh_slot has the same owner.
+      CREATE TABLE @.mesh_indexed (slot int PRIMARY KEY, owner bigint NOT NULL);
+      -- Operators' commands. The commit that applies a command also writes its result.
+      CREATE TABLE @.mesh_command (
+        seq bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, at timestamptz NOT NULL DEFAULT now(),
+        slot int NOT NULL, path text COLLATE "C" NOT NULL, command text NOT NULL, result text
+      );
+      CREATE INDEX ON @.mesh_command (seq) WHERE result IS NULL;
+      -- How often an actor was started after the death of a process, without finishing its work.
+      CREATE TABLE @.mesh_attempt (path text COLLATE "C" PRIMARY KEY, slot int NOT NULL, attempts int NOT NULL);
+    `,
+  },
 ];
 
 export type Query = <Row>(sql: string, ...values: unknown[]) => Promise<Row[]>;

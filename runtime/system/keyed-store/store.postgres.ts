@@ -6,6 +6,12 @@
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { once } from '../../../supervisor/cluster/loop.ts';
 import {
+  DELETED,
+  ID_PREFIX,
+  LASTING_HOLDS,
+  RELEASED,
+} from '../../../supervisor/cluster/operations-store.ts';
+import {
   ANSWER_KEPT_MS,
   ANSWER_SLOT,
   BATCH_CHARS_MAX,
@@ -18,6 +24,7 @@ import {
   PARKED_OFFSET,
   SHOWN_MAX,
   SLOTS,
+  type Changes,
   type ClusterStore,
   type Hint,
   type Process,
@@ -26,6 +33,7 @@ import {
 } from '../../../supervisor/cluster/store.ts';
 import { QUARANTINED_MAX } from '../../../supervisor/index.ts';
 import { connectTo, type Connections } from './connections.postgres.ts';
+import { postgresOperations } from './operations.postgres.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
 import { MIGRATIONS, migrate } from './schema.postgres.ts';
 
@@ -81,6 +89,72 @@ function tableOf<Row>(
   return `unnest(${columns.join(', ')}) WITH ORDINALITY AS r (${Object.keys(types).join(', ')}, n)`;
 }
 
+/** Every part of a commit depends on its first part, the fence. */
+const isAlive = 'EXISTS (SELECT FROM part0)';
+
+/** Adds the parts of a commit that serve operators. `parts` and `values` belong to its statement. */
+function addOperations(parts: string[], values: unknown[], changes: Changes): void {
+  const { states, indexed, attempts, lifted, deleted, dead } = changes;
+  /** Returns the name of the part. */
+  const add = (part: string): string => `part${parts.push(part) - 1}`;
+  const among = (paths: readonly string[]): string =>
+    `path = ANY ($${values.push(paths)}::text[]) AND ${isAlive}`;
+  const bury = (from: string): void => {
+    const buried = add(
+      `INSERT INTO @.mesh_dead_letter (path, event, reason) ${from} RETURNING path, event`,
+    );
+    add(`DELETE FROM @.mesh_id WHERE (path, id) IN (SELECT path, split_part(substr(event, ${ID_PREFIX.length + 1}), chr(9), 1)
+      FROM ${buried} WHERE starts_with(event, '${ID_PREFIX}'))`);
+  };
+  if (dead.length > 0)
+    bury(`SELECT * FROM json_to_recordset($${values.push(JSON.stringify(dead))})
+      AS r (path text, event text, reason text) WHERE ${isAlive}`);
+  if (states.size > 0) {
+    const columns = {
+      path: 'text',
+      state: 'text',
+      sinceMs: 'float8',
+      expiresAtMs: 'float8',
+    } as const;
+    add(`INSERT INTO @.mesh_state AS s (path, state, since, expires_at)
+      SELECT path, state, sinceMs, expiresAtMs FROM ${tableOf(values, [...states.values()], columns)} WHERE ${isAlive}
+      ON CONFLICT (path) DO UPDATE SET state = excluded.state, expires_at = excluded.expires_at,
+        since = CASE WHEN s.state = excluded.state THEN s.since ELSE excluded.since END`);
+  }
+  if (indexed.length > 0)
+    add(`INSERT INTO @.mesh_indexed (slot, owner) SELECT unnest($${values.push(indexed)}::int[]), node FROM part0
+      ON CONFLICT (slot) DO UPDATE SET owner = excluded.owner`);
+  if (attempts.size > 0) {
+    const table = tableOf(values, [...attempts.values()], {
+      path: 'text',
+      slot: 'int',
+      attempts: 'int',
+    });
+    add(`INSERT INTO @.mesh_attempt (path, slot, attempts) SELECT path, slot, attempts FROM ${table}
+      WHERE attempts > 0 AND ${isAlive} ON CONFLICT (path) DO UPDATE SET attempts = excluded.attempts`);
+    add(
+      `DELETE FROM @.mesh_attempt WHERE path IN (SELECT path FROM ${table} WHERE attempts = 0) AND ${isAlive}`,
+    );
+  }
+  if (lifted.length > 0) {
+    const chosen = among(lifted);
+    add(`DELETE FROM @.mesh_hold WHERE ${chosen}`);
+    add(
+      renumber(
+        add(`DELETE FROM @.mesh_mail WHERE seq < 0 AND ${chosen} RETURNING *`),
+        PARKED_OFFSET,
+      ),
+    );
+  }
+  if (deleted.length > 0) {
+    const chosen = among(deleted);
+    for (const table of ['actor', 'state', 'hold', 'quarantine'])
+      add(`DELETE FROM @.mesh_${table} WHERE ${chosen}`);
+    const mail = add(`DELETE FROM @.mesh_mail WHERE ${chosen} RETURNING *`);
+    bury(`SELECT path, event, '${DELETED}' FROM ${mail} ORDER BY seq`);
+  }
+}
+
 /**
  * Connects, and migrates the tables unless `creates` is false. Rejects with MESH_ERR_CLUSTER_SETUP,
  * MESH_ERR_CLUSTER_UNAVAILABLE or MESH_ERR_JOURNAL_SCHEMA_NEWER.
@@ -116,6 +190,8 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
   };
 
   return {
+    ...postgresOperations(connections, version),
+
     register: (supervisors) =>
       exclusively(async (query) => {
         const slots: number[] = [];
@@ -156,7 +232,11 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
     },
 
     async leave(node) {
-      await query('DELETE FROM @.mesh_node WHERE node = $1', node);
+      const sql = `WITH gone AS (DELETE FROM @.mesh_node WHERE node = $1 RETURNING node),
+        given AS (UPDATE @.mesh_slot SET owner = ${RELEASED} FROM gone WHERE owner = node RETURNING slot),
+        cleared AS (DELETE FROM @.mesh_attempt WHERE slot IN (TABLE given))
+        UPDATE @.mesh_indexed SET owner = ${RELEASED} WHERE owner = $1 AND slot IN (TABLE given)`;
+      await query(sql, node);
     },
 
     async layout() {
@@ -177,12 +257,17 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
     async move({ node, number, take, give }) {
       const sql = `
         WITH fence AS (UPDATE @.mesh_node SET moves = $2 WHERE node = $1 AND moves < $2 RETURNING node),
-        given AS (UPDATE @.mesh_slot SET owner = NULL FROM fence WHERE slot = ANY ($3::int[]) AND owner = node),
+        given AS (UPDATE @.mesh_slot SET owner = ${RELEASED} FROM fence
+          WHERE slot = ANY ($3::int[]) AND owner = node RETURNING slot, node AS previous, owner),
         taken AS (UPDATE @.mesh_slot AS s SET owner = node
           FROM fence, json_to_recordset($4) AS r (slot int, owner bigint, version text)
-          WHERE s.slot = r.slot AND (s.owner, s.version) IS NOT DISTINCT FROM (r.owner, r.version) RETURNING s.slot),
-        retried AS (DELETE FROM @.mesh_hold WHERE slot IN (TABLE taken)),
-        parked AS (DELETE FROM @.mesh_mail WHERE seq < 0 AND slot IN (TABLE taken) RETURNING *)
+          WHERE s.slot = r.slot AND (s.owner, s.version) IS NOT DISTINCT FROM (r.owner, r.version)
+          RETURNING s.slot, r.owner AS previous, s.owner),
+        indexed AS (UPDATE @.mesh_indexed AS i SET owner = m.owner FROM (TABLE given UNION ALL TABLE taken) AS m
+          WHERE i.slot = m.slot AND i.owner = m.previous),
+        retried AS (DELETE FROM @.mesh_hold WHERE slot IN (SELECT slot FROM taken) AND code NOT IN ${LASTING_HOLDS}
+          RETURNING path),
+        parked AS (DELETE FROM @.mesh_mail WHERE seq < 0 AND path IN (TABLE retried) RETURNING *)
         ${renumber('parked', PARKED_OFFSET)}`;
       await query(sql, node, number, give, JSON.stringify(take));
     },
@@ -251,9 +336,11 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       const values: unknown[] = [];
       const table = tableOf(values, known, { path: 'text', rev: 'bigint' });
       // LIMIT keeps the planner from scanning all actors for a hash join.
-      const sql = `SELECT a.* FROM ${table}, LATERAL (
-        SELECT path, record, rev, code IS NOT NULL AS "isHeld" FROM @.mesh_actor LEFT JOIN ${holds} AS h USING (path)
-        WHERE path = r.path AND rev > r.rev LIMIT 1) AS a`;
+      const sql = `SELECT path, record, coalesce(a.rev, 0) AS rev, expires_at AS "expiresAtMs",
+          code IS NOT NULL AS "isHeld", code AS "heldCode", reason AS "heldReason" FROM ${table}
+        LEFT JOIN LATERAL (SELECT record, rev, expires_at FROM @.mesh_actor WHERE path = r.path LIMIT 1) AS a ON true
+        LEFT JOIN LATERAL (SELECT code, reason FROM ${holds} AS h WHERE path = r.path LIMIT 1) AS h ON true
+        WHERE coalesce(a.rev, CASE WHEN code IS NOT NULL THEN 0 END) > r.rev`;
       return read(sql, ...values);
     },
 
@@ -271,13 +358,12 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
      * missing message fails the whole statement.
      */
     async commit(node, number, changes) {
-      const { actors, consumed, letters, dead, quarantined, versions, parked, woken, surveys } =
+      const { actors, consumed, letters, results, quarantined, versions, parked, woken, surveys } =
         changes;
       const values: unknown[] = [node, number];
       const parts = [
         'UPDATE @.mesh_node SET commits = $2 WHERE node = $1 AND commits < $2 RETURNING node',
       ];
-      const isAlive = 'EXISTS (SELECT FROM part0)';
       const json = (rows: readonly object[]) =>
         `json_to_recordset($${values.push(JSON.stringify(rows))})`;
       if (actors.size > 0) {
@@ -294,10 +380,12 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
           ON CONFLICT (path) DO UPDATE SET rev = CASE WHEN a.rev + 1 = excluded.rev THEN excluded.rev END,
             wake_at = excluded.wake_at, expires_at = excluded.expires_at, record = excluded.record`);
       }
-      const check =
-        consumed.length > 0
-          ? `1 / (SELECT count(*) = ${consumed.length} FROM part${parts.length})::int`
-          : '';
+      const checks: string[] = [];
+      const checkNext = ({ length }: readonly unknown[]): void => {
+        if (length > 0)
+          checks.push(`1 / (SELECT count(*) = ${length} FROM part${parts.length})::int`);
+      };
+      checkNext(consumed);
       // Use a subquery, so that the planner picks the index however many messages are queued.
       if (consumed.length > 0)
         parts.push(`DELETE FROM @.mesh_mail
@@ -306,9 +394,11 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         parts.push(`INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event
           FROM ${tableOf(values, letters, { slot: 'int', path: 'text', event: 'text' })}
           WHERE ${isAlive} ORDER BY n`);
-      if (dead.length > 0)
-        parts.push(`INSERT INTO @.mesh_dead_letter (path, event, reason)
-          SELECT * FROM ${json(dead)} AS r (path text, event text, reason text) WHERE ${isAlive}`);
+      checkNext(results);
+      if (results.length > 0)
+        parts.push(`UPDATE @.mesh_command AS c SET result = r.result FROM ${json(results)} AS r (seq bigint, result text)
+          WHERE c.seq = r.seq AND c.result IS NULL AND ${isAlive} RETURNING 1`);
+      addOperations(parts, values, changes);
       if (quarantined.length > 0)
         parts.push(`INSERT INTO @.mesh_quarantine (path, record, code)
           SELECT * FROM ${json(quarantined)} AS r (path text, record text, code text) WHERE ${isAlive}`);
@@ -318,7 +408,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       if (changes.holds.length > 0)
         parts.push(`INSERT INTO @.mesh_hold (path, slot, code, reason)
           SELECT * FROM ${json(changes.holds)} AS r (path text, slot int, code text, reason text)
-          WHERE ${isAlive} ON CONFLICT DO NOTHING`);
+          WHERE ${isAlive} ON CONFLICT (path) DO UPDATE SET code = excluded.code, reason = excluded.reason, at = now()`);
       if (parked.length > 0)
         parts.push(
           `DELETE FROM @.mesh_mail WHERE seq = ANY ((SELECT $${values.push(parked)}::bigint[])::bigint[])
@@ -333,7 +423,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         parts.push(`INSERT INTO @.mesh_survey (slot, release)
           SELECT * FROM ${json(Array.from(surveys, ([slot, release]) => ({ slot, release })))} AS r (slot int, release text)
           WHERE ${isAlive} ON CONFLICT (slot) DO UPDATE SET release = excluded.release`);
-      const sql = `WITH ${parts.map((part, at) => `part${at} AS (${part})`).join(', ')} SELECT ${check} FROM part0`;
+      const sql = `WITH ${parts.map((part, at) => `part${at} AS (${part})`).join(', ')} SELECT ${checks.join()} FROM part0`;
       try {
         const isWritten = (await query(sql, ...values)).length > 0;
         vacuumAfter(consumed.length + parked.length);
@@ -353,6 +443,8 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
     async cleanUp(nowMs) {
       const parts = Object.entries({
         mesh_actor: 'expires_at <= $1',
+        mesh_state: 'expires_at <= $1',
+        mesh_command: `result IS NOT NULL AND at < now() - ${ANSWER_KEPT_MS} * ${MS}`,
         mesh_id: `at < now() - ${ID_KEPT_MS} * ${MS}`,
         mesh_sender: `at < now() - ${ID_KEPT_MS} * ${MS}`,
         mesh_mail: `slot = ${ANSWER_SLOT} AND at < now() - ${ANSWER_KEPT_MS} * ${MS}`,
@@ -424,6 +516,11 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
           path,
           found.seq,
         );
+        if (version > 2)
+          await query(
+            'DELETE FROM @.mesh_indexed WHERE slot = (SELECT slot FROM @.mesh_actor WHERE path = $1)',
+            path,
+          );
         return 'restored';
       }),
 

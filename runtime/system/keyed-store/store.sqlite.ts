@@ -7,6 +7,12 @@ import type { Clock } from '../../../machines/kernel/clock.ts';
 import { clusterError } from '../../../supervisor/cluster/errors.ts';
 import { kindAt, slotOf } from '../../../supervisor/cluster/kind.ts';
 import {
+  DELETED,
+  LASTING_HOLDS,
+  RELEASED,
+  idIn,
+} from '../../../supervisor/cluster/operations-store.ts';
+import {
   ANSWER_KEPT_MS,
   ANSWER_SLOT,
   BATCH_CHARS_MAX,
@@ -18,6 +24,7 @@ import {
   PARKED_OFFSET,
   SHOWN_MAX,
   SLOTS,
+  type Changes,
   type ClusterStore,
   type CommitResult,
   type Letter,
@@ -29,6 +36,7 @@ import {
 } from '../../../supervisor/cluster/store.ts';
 import { QUARANTINED_MAX, type Journal } from '../../../supervisor/index.ts';
 import { databaseOf, openJournal } from '../journal/journal.sqlite.ts';
+import { sqliteOperations } from './operations.sqlite.ts';
 
 /**
  * The same tables as in `schema.postgres.ts`. They are added when a journal first gets keyed
@@ -59,6 +67,15 @@ const SCHEMA = `
   CREATE INDEX IF NOT EXISTS mesh_quarantine_path ON mesh_quarantine (path, seq);
   CREATE TABLE IF NOT EXISTS mesh_hold (path TEXT PRIMARY KEY, slot INTEGER, code TEXT, reason TEXT, at REAL);
   CREATE TABLE IF NOT EXISTS mesh_survey (slot INTEGER PRIMARY KEY, release TEXT);
+  CREATE TABLE IF NOT EXISTS mesh_state (
+    path TEXT PRIMARY KEY, state TEXT, since REAL, expires_at REAL) WITHOUT ROWID;
+  CREATE INDEX IF NOT EXISTS mesh_state_path ON mesh_state (state, path, since);
+  CREATE INDEX IF NOT EXISTS mesh_state_expiry ON mesh_state (expires_at) WHERE expires_at IS NOT NULL;
+  CREATE TABLE IF NOT EXISTS mesh_indexed (slot INTEGER PRIMARY KEY, owner INTEGER);
+  CREATE TABLE IF NOT EXISTS mesh_command (
+    seq INTEGER PRIMARY KEY AUTOINCREMENT, slot INTEGER, path TEXT, command TEXT, result TEXT, at REAL);
+  CREATE INDEX IF NOT EXISTS mesh_command_open ON mesh_command (seq) WHERE result IS NULL;
+  CREATE TABLE IF NOT EXISTS mesh_attempt (path TEXT PRIMARY KEY, slot INTEGER, attempts INTEGER);
 `;
 
 const SELECTED = `(substr(?1, slot + 1, 1) = x'01' AND path NOT IN (SELECT value FROM json_each(?2))
@@ -123,6 +140,56 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     return found;
   };
 
+  const bury = (path: string, event: string, reason: string): void => {
+    run('INSERT INTO mesh_dead_letter VALUES (NULL, ?, ?, ?, ?)', path, event, reason, clock.now());
+    run('DELETE FROM mesh_id WHERE path = ? AND id = ?', path, idIn(event) ?? null);
+  };
+
+  /** Changes the owner of slots, and keeps their state index valid if it is. */
+  const assign = (owner: number, where: string, ...values: SQLInputValue[]): void => {
+    const valid = `(slot, owner) IN (SELECT slot, owner FROM mesh_slot WHERE ${where})`;
+    run(`UPDATE mesh_indexed SET owner = ? WHERE ${valid}`, owner, ...values);
+    run(`UPDATE mesh_slot SET owner = ? WHERE ${where}`, owner, ...values);
+  };
+
+  const lift = (where: string, list: string): void => {
+    const held = `SELECT path FROM mesh_hold WHERE ${where}`;
+    run(
+      `UPDATE mesh_mail SET seq = seq + ${PARKED_OFFSET} WHERE seq < 0 AND path IN (${held})`,
+      list,
+    );
+    run(`DELETE FROM mesh_hold WHERE ${where}`, list);
+  };
+
+  /** Writes the part of a commit that serves operators. */
+  const commitOperations = (node: number, changes: Changes): void => {
+    const index = `INSERT INTO mesh_state VALUES (?1, ?2, ?3, ?4)
+      ON CONFLICT DO UPDATE SET state = ?2, since = iif(state = ?2, since, ?3), expires_at = ?4`;
+    for (const { path, state, sinceMs, expiresAtMs } of changes.states.values())
+      run(index, path, state, sinceMs, expiresAtMs);
+    if (changes.indexed.length > 0)
+      run(
+        'INSERT OR REPLACE INTO mesh_indexed SELECT value, ? FROM json_each(?)',
+        node,
+        JSON.stringify(changes.indexed),
+      );
+    for (const { path, slot, attempts } of changes.attempts.values())
+      if (attempts === 0) run('DELETE FROM mesh_attempt WHERE path = ?', path);
+      else run('INSERT OR REPLACE INTO mesh_attempt VALUES (?, ?, ?)', path, slot, attempts);
+    if (changes.lifted.length > 0) lift(`path IN ${LIST}`, JSON.stringify(changes.lifted));
+    if (changes.deleted.length > 0) {
+      const paths = JSON.stringify(changes.deleted);
+      const mail = `SELECT path, event FROM mesh_mail WHERE path IN ${LIST} ORDER BY seq`;
+      for (const { path, event } of prepared(mail).iterate(paths))
+        bury(path as string, event as string, DELETED);
+      for (const table of ['mail', 'actor', 'state', 'hold', 'quarantine'])
+        run(`DELETE FROM mesh_${table} WHERE path IN ${LIST}`, paths);
+    }
+    for (const { seq, result } of changes.results)
+      if (!run('UPDATE mesh_command SET result = ? WHERE seq = ? AND result IS NULL', result, seq))
+        throw new StaleCommit();
+  };
+
   const register = (path: string): number => {
     const isNew = run('INSERT OR IGNORE INTO mesh_supervisor (path) VALUES (?)', path) > 0;
     const first = SLOTS * value('SELECT id FROM mesh_supervisor WHERE path = ?', path);
@@ -140,6 +207,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     const paths = from.paths?.(`${pool.path}/`).filter((path) => !path.includes('//')) ?? [];
     if (paths.length === 0) return;
     db.transaction(() => {
+      run(`DELETE FROM mesh_indexed WHERE slot / ${SLOTS} = ? / ${SLOTS}`, BigInt(pool.firstSlot));
       for (const path of paths) {
         const { record = null, ids = [], isSound } = from.load(path) ?? {};
         if (!isSound || !kindAt([pool], path)) {
@@ -173,6 +241,8 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
   };
 
   return {
+    ...sqliteOperations(db, clock),
+
     register: async (supervisors) =>
       supervisors.map((path) => {
         const firstSlot = db.transaction(() => register(path));
@@ -199,9 +269,15 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
       return all<{ name: string }>(sql, clock.now()).map(({ name }) => name);
     },
 
-    async leave(node) {
-      run('DELETE FROM mesh_node WHERE node = ?', node);
-    },
+    leave: (node) =>
+      atomic(() => {
+        if (!run('DELETE FROM mesh_node WHERE node = ?', node)) return;
+        run(
+          'DELETE FROM mesh_attempt WHERE slot IN (SELECT slot FROM mesh_slot WHERE owner = ?)',
+          node,
+        );
+        assign(RELEASED, 'owner = ?', node);
+      }),
 
     async layout() {
       const groups = all<Omit<Slot, 'slot'> & { slots: string }>(
@@ -217,18 +293,14 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
       atomic(() => {
         if (!run('UPDATE mesh_node SET moves = ?2 WHERE node = ?1 AND moves < ?2', node, number))
           return;
-        const sql = 'UPDATE mesh_slot SET owner = ? WHERE slot = ? AND owner IS ?';
-        const ifUnchanged = `${sql} AND version = ?`;
+        const unchanged = 'SELECT 1 FROM mesh_slot WHERE slot = ? AND owner IS ? AND version = ?';
         const taken = take.filter(({ slot, owner, version }) =>
-          run(ifUnchanged, node, slot, owner, version),
+          value(unchanged, slot, owner, version),
         );
         const slots = JSON.stringify(taken.map(({ slot }) => slot));
-        run(`DELETE FROM mesh_hold WHERE slot IN ${LIST}`, slots);
-        run(
-          `UPDATE mesh_mail SET seq = seq + ${PARKED_OFFSET} WHERE seq < 0 AND slot IN ${LIST}`,
-          slots,
-        );
-        for (const slot of give) run(sql, null, slot, node);
+        assign(node, `slot IN ${LIST}`, slots);
+        lift(`slot IN ${LIST} AND code NOT IN ${LASTING_HOLDS}`, slots);
+        assign(RELEASED, `slot IN ${LIST} AND owner = ?`, JSON.stringify(give), node);
       }),
 
     post: (sender, batch, posted) =>
@@ -277,8 +349,10 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     },
 
     async load(known) {
-      const sql = `SELECT path, record, rev, path IN (SELECT path FROM mesh_hold) AS isHeld
-        FROM mesh_actor WHERE path = ? AND rev > ?`;
+      const sql = `SELECT path, record, coalesce(rev, 0) AS rev, expires_at AS expiresAtMs,
+          code IS NOT NULL AS isHeld, code AS heldCode, reason AS heldReason
+        FROM (SELECT ? AS path) LEFT JOIN mesh_actor USING (path) LEFT JOIN mesh_hold USING (path)
+        WHERE coalesce(rev, iif(isHeld, 0, NULL)) > ?`;
       return known.flatMap(({ path, rev }) => all<LoadedRow>(sql, path, rev));
     },
 
@@ -305,15 +379,13 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
           if (!run(write, path, slot, rev, wakeAtMs, expiresAtMs, record)) throw new StaleCommit();
         if (remove(changes.consumed) < changes.consumed.length) throw new StaleCommit();
         for (const letter of changes.letters) addLetter(letter);
-        const bury = 'INSERT INTO mesh_dead_letter VALUES (NULL, ?, ?, ?, ?)';
-        for (const { path, event, reason } of changes.dead)
-          run(bury, path, event, reason, clock.now());
+        for (const { path, event, reason } of changes.dead) bury(path, event, reason);
         for (const { path, record, code } of changes.quarantined) setAside(path, record, code);
         for (const { slot, version } of changes.versions)
           run('UPDATE mesh_slot SET version = ? WHERE slot = ?', version, slot);
         for (const { path, slot, code, reason } of changes.holds)
           run(
-            'INSERT OR IGNORE INTO mesh_hold VALUES (?, ?, ?, ?, ?)',
+            'INSERT OR REPLACE INTO mesh_hold VALUES (?, ?, ?, ?, ?)',
             path,
             slot,
             code,
@@ -327,6 +399,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
           run('UPDATE mesh_actor SET wake_at = 0 WHERE path = ?', path);
         for (const survey of changes.surveys)
           run('INSERT OR REPLACE INTO mesh_survey VALUES (?, ?)', ...survey);
+        commitOperations(node, changes);
         return 'committed';
       }).catch((error: unknown) => {
         if (error instanceof StaleCommit) return 'stale';
@@ -338,6 +411,8 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         (
           [
             ['mesh_actor', 'expires_at <= ?', nowMs],
+            ['mesh_state', 'expires_at <= ?', nowMs],
+            ['mesh_command', 'result IS NOT NULL AND at < ?', nowMs - ANSWER_KEPT_MS],
             ['mesh_id', 'at < ?', nowMs - ID_KEPT_MS],
             ['mesh_sender', 'at < ?', nowMs - ID_KEPT_MS],
             ['mesh_mail', `slot = ${ANSWER_SLOT} AND at < ?`, nowMs - ANSWER_KEPT_MS],
@@ -354,8 +429,9 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
           ] as const
         )
           .map(([table, where, bound]) => {
-            const some = `SELECT rowid FROM ${table} AS t WHERE ${where} LIMIT ${CLEANED_MAX}`;
-            return run(`DELETE FROM ${table} WHERE rowid IN (${some})`, bound);
+            const key = table === 'mesh_state' ? 'path' : 'rowid';
+            const some = `SELECT ${key} FROM ${table} AS t WHERE ${where} LIMIT ${CLEANED_MAX}`;
+            return run(`DELETE FROM ${table} WHERE ${key} IN (${some})`, bound);
           })
           .includes(CLEANED_MAX),
       ),
@@ -414,6 +490,10 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         const sql =
           'UPDATE mesh_actor SET record = ?, rev = rev + 1, wake_at = 0, expires_at = NULL';
         run(`${sql} WHERE path = ?`, found.old, path);
+        run(
+          'DELETE FROM mesh_indexed WHERE slot = (SELECT slot FROM mesh_actor WHERE path = ?)',
+          path,
+        );
         return 'restored';
       }),
 

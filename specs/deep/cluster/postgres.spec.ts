@@ -19,6 +19,7 @@ import { postgresJournal, startTree } from '../../../runtime/index.ts';
 import { connectTo } from '../../../runtime/system/keyed-store/connections.postgres.ts';
 import { MIGRATIONS } from '../../../runtime/system/keyed-store/schema.postgres.ts';
 import { openPostgresStore } from '../../../runtime/system/keyed-store/store.postgres.ts';
+import { clusterOperationsSuite } from '../../compliance/cluster-operations.suite.ts';
 import { changesOf, clusterStoreSuite } from '../../compliance/cluster-store.suite.ts';
 import {
   add,
@@ -87,6 +88,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
   });
 
   describe('openPostgresStore', () => clusterStoreSuite(open));
+  describe('tree.cluster', () => clusterOperationsSuite((spec) => start({}, spec)));
 
   it('need only a URL', async () => {
     const tree = await startTree(shopOf(), { journal: server.url });
@@ -187,6 +189,7 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     expect(await sql('TABLE @.mesh_schema')).toEqual([
       { version: 1, oldest: 1 },
       { version: 2, oldest: 1 },
+      { version: 3, oldest: 1 },
     ]);
     await (await open({ migrations: MIGRATIONS.slice(0, 1) })).close();
   });

@@ -1,0 +1,141 @@
+/** Lists, counts and commands for the PostgreSQL store. See `store.postgres.ts`. */
+import { clusterError } from '../../../supervisor/cluster/errors.ts';
+import type { OperationsStore } from '../../../supervisor/cluster/operations-store.ts';
+import { BATCH_MAX, SLOTS } from '../../../supervisor/cluster/store.ts';
+import { UNKNOWN_STATE } from '../../../supervisor/durable/state-label.ts';
+import type { Connections } from './connections.postgres.ts';
+import type { Query } from './schema.postgres.ts';
+
+/** Selects the actors of the supervisor in the first parameter. */
+const BELOW = `path > $1 || '/' AND path < $1 || '0'`;
+const STATE = `coalesce(state, '${UNKNOWN_STATE}')`;
+
+/** `version` is that of the tables, which `mesh cluster` does not migrate. */
+export function postgresOperations({ query, read }: Connections, version: number): OperationsStore {
+  const column = async <Value>(run: Query, sql: string, ...values: unknown[]): Promise<Value[]> =>
+    (await run<object>(sql, ...values)).map((row) => Object.values(row)[0] as Value);
+
+  return {
+    async supervisors() {
+      if (version < 3)
+        throw clusterError(
+          'MESH_ERR_CLUSTER_PROCESS_OLDER',
+          `The tables have version ${version}, because only an earlier release of the library has used them.`,
+        );
+      return read(`SELECT path, id * ${SLOTS} AS "firstSlot" FROM @.mesh_supervisor ORDER BY path`);
+    },
+
+    hosts: () => read('SELECT name, versions FROM @.mesh_node WHERE lease_until >= now()'),
+
+    unindexed: () =>
+      column(
+        query,
+        `SELECT slot FROM @.mesh_slot AS s
+          WHERE NOT EXISTS (SELECT FROM @.mesh_indexed WHERE slot = s.slot AND owner = s.owner)`,
+      ),
+
+    counts: (supervisor, untilMs) =>
+      read(
+        `SELECT state, count(*) AS actors FROM @.mesh_state WHERE ${BELOW} AND since <= $2 GROUP BY 1`,
+        supervisor,
+        untilMs,
+      ),
+
+    heldCounts: (supervisor, untilMs) =>
+      read(
+        `SELECT ${STATE} AS state, count(*) AS held, count(*) - count(rev) AS unsaved FROM @.mesh_hold
+          LEFT JOIN @.mesh_state USING (path) LEFT JOIN @.mesh_actor USING (path)
+          WHERE ${BELOW} AND coalesce(since, 0) <= $2 GROUP BY 1`,
+        supervisor,
+        untilMs,
+      ),
+
+    total: async (supervisor) =>
+      Number(await column(read, `SELECT count(*) FROM @.mesh_actor WHERE ${BELOW}`, supervisor)),
+
+    states: () =>
+      column(
+        read,
+        `WITH RECURSIVE found (label) AS (SELECT min(state) FROM @.mesh_state UNION ALL
+          SELECT (SELECT min(state) FROM @.mesh_state WHERE state > label) FROM found WHERE label IS NOT NULL)
+        SELECT label FROM found WHERE label IS NOT NULL`,
+      ),
+
+    list(supervisor, { states, untilMs, isHeld, after, limit }) {
+      const isFree =
+        isHeld === false ? 'AND NOT EXISTS (SELECT FROM @.mesh_hold WHERE path = t.path)' : '';
+      // LIMIT makes each join a lookup, whatever the statistics say.
+      const lookup = (table: string, columns: string): string => `LEFT JOIN LATERAL (
+        SELECT ${columns} FROM @.${table} WHERE path = t.path LIMIT 1) AS ${table} ON true`;
+      const page = (from: string, where: string): string => `SELECT path, ${STATE} AS state, since
+        FROM ${from} WHERE path > $1 || '/' AND path > $2 AND path < $1 || '0'
+          AND coalesce(since, 0) <= $3 AND ${where} ${isFree} ORDER BY path LIMIT $4`;
+      const found =
+        isHeld || !states || states.includes(UNKNOWN_STATE)
+          ? page(
+              `@.${isHeld ? 'mesh_hold' : 'mesh_actor'} AS t ${lookup('mesh_state', 'state, since')}`,
+              `($5::text[] IS NULL OR ${STATE} = ANY ($5))`,
+            )
+          : // Only the index on (state, path) can produce this order without sorting.
+            `SELECT p.* FROM unnest($5::text[]) AS label, LATERAL (
+              ${page('@.mesh_state AS t', 'state BETWEEN label AND label').replace('BY path', 'BY t.state, path')}
+            ) AS p ORDER BY path LIMIT $4`;
+      const sql = `SELECT path, state, since AS "sinceMs", wake_at AS "wakeAtMs", code AS "heldCode",
+          reason AS "heldReason" FROM (${found}) AS t
+        ${lookup('mesh_actor', 'wake_at')} ${lookup('mesh_hold', 'code, reason')} ORDER BY path`;
+      return read(sql, supervisor, after, untilMs, limit, states ?? null);
+    },
+
+    async exists(path) {
+      const sql = ['actor', 'hold', 'mail'].map((of) => `SELECT FROM @.mesh_${of} WHERE path = $1`);
+      return (await read(`${sql.join(' UNION ALL ')} LIMIT 1`, path)).length > 0;
+    },
+
+    submit: (targets, command) =>
+      column(
+        read,
+        `INSERT INTO @.mesh_command (slot, path, command)
+          SELECT slot, path, $1 FROM json_to_recordset($2) AS r (slot int, path text) RETURNING seq`,
+        command,
+        JSON.stringify(targets),
+      ),
+
+    commands: (slots) =>
+      query(
+        `SELECT seq, path, command FROM @.mesh_command
+          WHERE result IS NULL AND substr($1::bytea, slot + 1, 1) = '\\x01' ORDER BY seq LIMIT ${BATCH_MAX}`,
+        slots,
+      ),
+
+    results: (seqs) =>
+      column(
+        read,
+        'SELECT result FROM @.mesh_command WHERE seq = ANY ($1::bigint[]) AND result IS NOT NULL',
+        seqs,
+      ),
+
+    attempts: () => query('SELECT path, slot, attempts FROM @.mesh_attempt'),
+
+    async deadLetters({ paths, after, limit }) {
+      const sql = `SELECT seq, path, event, d.reason, round(extract(epoch FROM now() - d.at) * 1000) AS "ageMs",
+          ${STATE} AS state, since AS "sinceMs", code IS NOT NULL AS "isHeld"
+        FROM (SELECT * FROM @.mesh_dead_letter WHERE path BETWEEN $1 AND $2 AND seq > $3 ORDER BY seq LIMIT $4) AS d
+        LEFT JOIN @.mesh_state USING (path) LEFT JOIN @.mesh_hold USING (path) ORDER BY seq`;
+      return read(sql, ...paths, after, limit);
+    },
+
+    async replay(letters) {
+      // IDs are inserted in the same order as by `post`, so the two cannot deadlock.
+      const sql = `WITH chosen AS (SELECT r.* FROM json_to_recordset($1) AS r (seq bigint, path text, slot int, id text)
+          JOIN @.mesh_dead_letter AS d USING (seq) ORDER BY seq FOR UPDATE OF d),
+        fresh AS (INSERT INTO @.mesh_id (path, id, sender, batch)
+          SELECT path, id, 0, 0 FROM chosen WHERE id IS NOT NULL ORDER BY path COLLATE "C", id COLLATE "C"
+          ON CONFLICT DO NOTHING RETURNING path, id),
+        moved AS (DELETE FROM @.mesh_dead_letter AS d USING chosen AS c
+          WHERE d.seq = c.seq AND (c.id IS NULL OR (c.path, c.id) IN (TABLE fresh))
+          RETURNING d.seq, c.slot, d.path, d.event)
+        INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event FROM moved ORDER BY seq RETURNING 1`;
+      return (await read(sql, JSON.stringify(letters))).length;
+    },
+  };
+}

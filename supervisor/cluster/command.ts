@@ -1,0 +1,90 @@
+/** An operator's command for one actor, and the owner's decision whether it applies. */
+import { CodedError, errorMessage } from '../../machines/kernel/coded-error.ts';
+import { fitRepair } from '../durable/fit-record.ts';
+import { RECORD_CHARS_MAX } from '../durable/journal.ts';
+import { toPlainJson } from '../durable/plain-json.ts';
+import { readRecord } from '../durable/record.ts';
+import { isInState } from '../durable/state-label.ts';
+import { clusterError } from './errors.ts';
+import type { Kind } from './kind.ts';
+import { PAUSED } from './operations-store.ts';
+import { entryOf, inputOf, snapshotFrom } from './records.ts';
+
+export type Command =
+  | {
+      readonly type: 'pause' | 'resume' | 'retry' | 'delete';
+      /** For a group, the state in which the actor must still be. */
+      readonly state?: string | undefined;
+    }
+  | { readonly type: 'repair'; readonly rev: number; readonly snapshot: object };
+
+/** The result of a command. Any other result is a `CodedError` as JSON. */
+export const APPLIED = 'applied';
+export const SKIPPED = 'skipped';
+
+export interface Subject {
+  readonly path: string;
+  /** Undefined if the actor has never been saved. */
+  readonly record: string | null | undefined;
+  readonly rev: number;
+  readonly heldCode: string | null;
+}
+
+/** Returns the result of the command, and for a repair the new record. Changes nothing. */
+export function decide(
+  kind: Kind,
+  subject: Subject,
+  command: Command,
+  nowMs: number,
+): { readonly result: string; readonly record?: string } {
+  if (command.type === 'repair')
+    try {
+      return { result: APPLIED, record: repaired(kind, subject, command, nowMs) };
+    } catch (error) {
+      const { path } = subject;
+      const found = error instanceof CodedError ? error.details?.['found'] : undefined;
+      const reason = (typeof found === 'string' ? found : errorMessage(error)).replace(/\.$/, '');
+      const code =
+        subject.rev === command.rev
+          ? 'MESH_ERR_CLUSTER_REPAIR_MISFIT'
+          : 'MESH_ERR_CLUSTER_REV_STALE';
+      const refusal = clusterError(code, `Cannot repair ${path}: ${reason}.`, {
+        details: { path },
+      });
+      return { result: JSON.stringify(refusal) };
+    }
+  const { type, state } = command;
+  const { record, heldCode } = subject;
+  const applies = {
+    pause: heldCode !== PAUSED,
+    resume: heldCode !== null,
+    retry: heldCode !== PAUSED,
+    delete: true,
+  }[type];
+  const isMember = state === undefined || isInState(entryOf(record).state, state);
+  return { result: applies && isMember ? APPLIED : SKIPPED };
+}
+
+function repaired(
+  kind: Kind,
+  { path, record: text, rev }: Subject,
+  { rev: expected, snapshot }: Command & { type: 'repair' },
+  nowMs: number,
+): string {
+  if (rev !== expected) throw new Error(`its current revision is ${rev}, not ${expected}`);
+  if (!text) throw new Error('it has no saved snapshot');
+  const stored = readRecord(path, text, kind.tag);
+  if (stored instanceof CodedError) throw new Error(stored.message);
+  const { logic, resume } = kind.template;
+  const input = (): unknown => inputOf(kind, path);
+  const { record, addresses } = fitRepair(path, stored, snapshot, { logic, resume, input });
+  const { failures: _, ...kept } = record;
+  const children = new Set([...(addresses?.values() ?? [])].flat());
+  // With another fingerprint, the actor is fitted when it wakes, which starts and saves its new waits.
+  const fields = { ...kind.tag, savedAtMs: nowMs, release: 'repaired' };
+  const next = toPlainJson(path, { ...kept, ...fields }, children);
+  if (next.length > RECORD_CHARS_MAX)
+    throw new Error(`the snapshot is longer than ${RECORD_CHARS_MAX} characters`);
+  snapshotFrom(kind, path, next);
+  return next;
+}
