@@ -2,9 +2,13 @@
 import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
+import type { SporeManifest } from '../../machines/workload/manifest.schema.ts';
 import type { Origin, Plan } from '../../machines/workload/plan.ts';
 import type { MeshControl } from '../mesh/control/mesh-control.ts';
+import { homePaths } from '../system/home.ts';
+import { recordDependencies } from '../workload/dependencies.fs.ts';
 import { APPS_FILE, parseProject, readText } from './apps-file.ts';
+import { addressTimes, stepsWithDependencies } from './dependencies.ts';
 import { deployCall } from './deploy-call.ts';
 import { note, warn, type DeployTarget, type ProjectChanges } from './deploy-context.ts';
 import {
@@ -13,13 +17,14 @@ import {
   waitForDeployment,
   type WaitOptions,
 } from './deployment.ts';
+import { previewSource } from './dry-run.ts';
 import { asCoded, deployError } from './errors.ts';
 import { readState } from './mesh-state.ts';
 import { originHere, originOf } from './origin.ts';
 import { replaceVariables, type ProcessStep } from './process-settings.ts';
 import { publishFile, publishSource } from './publish.ts';
 import { publishProject } from './sources.ts';
-import { countsIn, hostsIn, settingsIn, stepsOf, type MeshState, type Step } from './steps.ts';
+import { countsIn, hostsIn, settingsIn, type MeshState, type Step } from './steps.ts';
 
 /** `timeoutMs` applies to each app. */
 export interface ApplyProjectOptions extends WaitOptions {
@@ -27,7 +32,7 @@ export interface ApplyProjectOptions extends WaitOptions {
   readonly file?: string | undefined;
   /** The project as TOML. If it is given, `file` is not read and need not exist. */
   readonly text?: string | undefined;
-  /** Packs the sources and reports the changes, but deploys nothing. Default false. */
+  /** Packs the sources and reports the changes, but stores and deploys nothing. Default false. */
   readonly dryRun?: boolean | undefined;
   /** Recorded in the history of each app. Default: the current user and the Git commit of the file's folder. */
   readonly origin?: Origin | undefined;
@@ -48,12 +53,18 @@ export function applyProject(
     const written = parseProject(options.text ?? (await readText(file)), file);
     const mesh = await control.info();
     const origin = dryRun ? {} : originHere(options.origin ?? (await originOf(dirname(file))));
-    const project = await publishProject(written, file, ({ app, path, start }) =>
-      start ? publishSource(context, { app, path, start, mesh }) : publishFile(context, path, app),
-    );
+    const previewed = new Map<string, SporeManifest>();
+    const project = await publishProject(written, file, async ({ app, path, start }) => {
+      const source = { app, path, start, mesh };
+      if (!dryRun) return start ? publishSource(context, source) : publishFile(context, path, app);
+      const { digest, manifest } = await previewSource(context, source);
+      previewed.set(digest, manifest);
+      return digest;
+    });
     const statuses = await control.apps();
-    const before = await readState(control, context, statuses, project);
-    const steps = stepsOf(project, before);
+    const before = await readState(control, context, statuses, project, previewed);
+    const assignedAtMs = addressTimes(homePaths(context.home).services);
+    const { steps, dependencies } = stepsWithDependencies(project, before, statuses, assignedAtMs);
     const apps = steps.map(({ app, changes }) => ({ app, changes }));
     const others = [...before.plans.values()]
       .filter(({ app, ties }) => !project.has(app) && ties?.partOf === undefined)
@@ -77,8 +88,12 @@ export function applyProject(
     }
     signal?.throwIfAborted();
     const changed = steps.filter(({ changes }) => changes.length > 0);
-    if (!dryRun) await rollOut({ control, origin, before, onProgress, timeoutMs }, changed, signal);
-    return { apps, others, applied: !dryRun };
+    if (dryRun) return { apps, others, applied: false };
+    await rollOut({ control, origin, before, onProgress, timeoutMs }, changed, signal);
+    await recordDependencies(context.home, dependencies).catch((error: unknown) =>
+      warn(context, `The shutdown order of the apps was not saved: ${asCoded(error).message}`),
+    );
+    return { apps, others, applied: true };
   });
 }
 

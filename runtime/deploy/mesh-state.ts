@@ -15,12 +15,16 @@ import { projectError, type Project, type WrittenApp } from './apps-file.ts';
 import { note, type DeployContext } from './deploy-context.ts';
 import { hostsIn, processesIn, settingsIn, type MeshState } from './steps.ts';
 
-/** Reads all plans, and the settings and manifests of the apps in `project` (default: all apps). */
+/**
+ * Reads all plans, and the settings and manifests of the apps in `project` (default: all apps).
+ * `previewed` has the manifests of a dry run, by digest.
+ */
 export async function readState(
   control: MeshControl,
   { home, pool }: DeployContext,
   statuses: readonly AppStatus[],
   project?: Project,
+  previewed?: ReadonlyMap<string, SporeManifest>,
 ): Promise<MeshState> {
   const paths = homePaths(home);
   const plans = new Map(statuses.map(({ app, plan }) => [app, plan]));
@@ -38,7 +42,7 @@ export async function readState(
     const wanted = project?.get(app)?.source;
     for (const digest of [wanted, plans.get(app)?.digest].filter((one) => one !== undefined))
       try {
-        const manifest = await repo.manifest(digest as Digest);
+        const manifest = previewed?.get(digest) ?? (await repo.manifest(digest as Digest));
         manifests.set(digest, manifest);
         const key = Buffer.from(manifest.integrity.public_key, 'base64').toString('hex');
         if (!isTrustedBy(trusted, key, manifest.name)) distrusted.add(digest);

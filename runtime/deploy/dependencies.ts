@@ -1,0 +1,88 @@
+/** Makes sure that each app of a project gets the current addresses of the apps that it needs. */
+import { existsSync, readdirSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { portService } from '../mesh/services/services.ts';
+import type { Dependencies } from '../workload/dependencies.fs.ts';
+import type { AppStatus } from '../workload/mesh-status.ts';
+import { SERVICE_REFERENCE, serviceVariable } from '../workload/services.fs.ts';
+import { projectError, type Project } from './apps-file.ts';
+import { stepsOf, type MeshState, type Step } from './steps.ts';
+
+/** Matches the start of every reference, including those that the mesh cannot expand. */
+const ANY_REFERENCE = /\$\{?MESH_SERVICE_/;
+
+/** When each service got its current address on this server. `folder` is `HomePaths.services`. */
+export const addressTimes = (folder: string): ReadonlyMap<string, number> =>
+  new Map(
+    (existsSync(folder) ? readdirSync(folder) : []).flatMap((name) => {
+      const stat = statSync(join(folder, name), { throwIfNoEntry: false });
+      return stat === undefined ? [] : [[name, Math.floor(stat.mtimeMs)] as const];
+    }),
+  );
+
+/** The service names that an app has once the project is applied. */
+function servicesOf(app: string, project: Project, { plans, manifests }: MeshState): string[] {
+  const manifest = manifests.get(project.get(app)?.source ?? '');
+  // The package is on another server, or the app is not in the project.
+  if (manifest === undefined) return plans.get(app)?.ties?.partOf === undefined ? [app] : [];
+  const { type, schedule, ports = {} } = manifest;
+  const further = Object.keys(ports).map((port) => portService(app, port));
+  return type === 'worker' || schedule !== undefined ? further : [app, ...further];
+}
+
+/**
+ * Like `stepsOf`, but a `${MESH_SERVICE_NAME}` in `env` counts as a dependency, and an app is
+ * restarted if one of its instances is older than an address that it needs. Throws
+ * MESH_ERR_CLI_PROJECT_INVALID for a reference that the mesh cannot expand.
+ */
+export function stepsWithDependencies(
+  project: Project,
+  mesh: MeshState,
+  statuses: readonly Pick<AppStatus, 'app' | 'plan' | 'instances'>[],
+  assignedAtMs: ReadonlyMap<string, number>,
+): { readonly steps: readonly Step[]; readonly dependencies: Dependencies } {
+  const known = new Map<string, { readonly name: string; readonly owner: string }>();
+  for (const name of assignedAtMs.keys())
+    if (!project.has(name)) known.set(serviceVariable(name), { name, owner: name });
+  for (const owner of project.keys())
+    for (const name of servicesOf(owner, project, mesh))
+      known.set(serviceVariable(name), { name, owner });
+  const faults: string[] = [];
+  const ordered = new Map(project);
+  const dependencies = new Map<string, readonly string[]>();
+  const needs = new Map<string, readonly string[]>();
+  for (const [app, said] of project) {
+    const tables = Object.values(said.processes ?? {}).filter((one) => typeof one !== 'number');
+    const variables = [said, ...tables].flatMap(({ env }) => Object.entries(env));
+    const used = variables.flatMap(([variable, value]) => {
+      if (ANY_REFERENCE.test(value.replaceAll(SERVICE_REFERENCE, '')))
+        faults.push(`${variable} of ${app} must write an address as \${MESH_SERVICE_NAME}`);
+      return [...value.matchAll(SERVICE_REFERENCE)].flatMap(([, braced, plain = '']) => {
+        const service = known.get(braced ?? plain);
+        if (service === undefined)
+          faults.push(`${variable} of ${app} uses ${braced ?? plain}, but no app has that address`);
+        return service === undefined || service.owner === app ? [] : [service];
+      });
+    });
+    // Only a new address affects the order, so that running apps can refer to each other.
+    const awaited = used.filter(({ name }) => !assignedAtMs.has(name)).map(({ owner }) => owner);
+    ordered.set(app, { ...said, after: [...said.after, ...awaited] });
+    dependencies.set(app, [...new Set([...said.after, ...used.map(({ owner }) => owner)])]);
+    const declared = said.after.flatMap((other) => servicesOf(other, project, mesh));
+    needs.set(app, [...new Set([...declared, ...used.map(({ name }) => name)])]);
+  }
+  if (faults.length > 0) throw projectError('The project cannot be applied', faults);
+  const steps = stepsOf(ordered, mesh).map((step) => {
+    const starts = statuses
+      .filter(({ app, plan }) => (plan.ties?.partOf ?? app) === step.app)
+      .flatMap(({ instances }) => instances.filter(({ role }) => role !== 'retired'))
+      .map(({ since }) => Date.parse(since));
+    const changes = (needs.get(step.app) ?? [])
+      .filter((name) => starts.some((atMs) => atMs < (assignedAtMs.get(name) ?? Infinity)))
+      .map((name) => `restart for the new address of ${name}`);
+    if (changes.length === 0) return step;
+    const request = { ...step.request, restart: true };
+    return { ...step, changes: [...step.changes, ...changes], request };
+  });
+  return { steps, dependencies };
+}
