@@ -217,6 +217,7 @@ export class EtcdClient {
   async #call<Answer>(path: string, body?: object): Promise<Answer> {
     let failure: unknown;
     for (let tries = 0; tries < this.#urls.length; tries++) {
+      const url = this.#url;
       const signal = AbortSignal.timeout(CALL_TIMEOUT_MS);
       try {
         return await this.#ask<Answer>(path, body, signal).catch((error: unknown) => {
@@ -230,10 +231,11 @@ export class EtcdClient {
           throw error;
         }
         failure = signal.aborted
-          ? new EtcdError(`${this.#url} did not respond within ${CALL_TIMEOUT_MS} ms`)
+          ? new EtcdError(`${url} did not respond within ${CALL_TIMEOUT_MS} ms`)
           : error;
       }
-      this.#leave();
+      // A concurrent call may already have moved on to a member that works.
+      if (this.#url === url) this.#leave();
     }
     throw failure instanceof EtcdError ? failure : new EtcdError(errorMessage(failure));
   }
