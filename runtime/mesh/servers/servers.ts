@@ -425,7 +425,11 @@ export class Servers {
 
   /** Call this before other servers have to run a package signed by a new key. */
   async syncTrust(): Promise<void> {
-    await retryEtcd(() => this.#trust.sync(), ELECTION_MS);
+    await Promise.all([
+      retryEtcd(() => this.#trust.sync(), ELECTION_MS),
+      // The user list records whose key it is, so that removing the user revokes the key.
+      this.#people.sync().catch(leaveToChildren),
+    ]);
   }
 
   /** Resolves once a quorum has this server's users and trusted keys. */
