@@ -16,7 +16,7 @@ import { dataHomeOf } from '../../workload/data/names.ts';
 import type { MeshParts } from '../compose.ts';
 import type { ExecStep, JobRun } from '../control/mesh-control.ts';
 import { broadcast } from '../servers/broadcast.ts';
-import { machineError } from '../servers/errors.ts';
+import { machineError, unreachableData } from '../servers/errors.ts';
 import { covers, type JobClaim } from '../servers/job-claims.ts';
 import type { MachineQuestion } from '../servers/machine-server.ts';
 import type { Servers } from '../servers/servers.ts';
@@ -62,10 +62,7 @@ export async function dataElsewhere(
   if (home === undefined || home.machine === machine) return undefined;
   if (home.machine === REMOVED_MACHINE) throw missingData(app, 'its server was removed');
   if (machines?.isSilent(home.machine) !== true) return home.machine;
-  throw machineError(
-    'MESH_ERR_MACHINE_SILENT',
-    `The data of ${app} is on ${home.machine}, which is unreachable.`,
-  );
+  throw unreachableData(app, home.machine);
 }
 
 export class MachineJobs {

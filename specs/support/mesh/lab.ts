@@ -7,6 +7,7 @@ import { once } from 'node:events';
 import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { execa } from 'execa';
 import type { MachineView } from '../../../runtime/mesh/servers/servers.ts';
 import { orGone } from '../../../runtime/workload/process/proc.ts';
 import { scratch } from '../scratch.ts';
@@ -78,7 +79,12 @@ function machineOf(prefix: string, index: number, folder: string, diskMb?: numbe
       execFileSync('ip', node(program, ...args), { env, encoding: 'utf8', stdio: 'pipe' }),
     /** The same, while others do something. */
     start: (...args) => outputOf(start(program, ...args)),
-    /** The same, with `input` on its stdin. */
+    /** Resolves to what a command prints on both streams, even if it fails. */
+    async said(...args) {
+      const { all } = await execa('ip', node(program, ...args), { env, all: true, reject: false });
+      return all;
+    },
+    /** Like `start`, with `input` on its stdin. */
     feed(input, ...args) {
       const child = spawn('ip', node(program, ...args), { env });
       // One that fails before it reads says why.
