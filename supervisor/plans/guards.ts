@@ -1,5 +1,6 @@
 /** Selects the transition for an event. Guards are evaluated every time, in XState's order. */
 import type { EventObject } from 'xstate';
+import { and } from '../xstate/xstate-five.ts';
 import type {
   BuiltinGuard,
   Callable,
@@ -24,26 +25,29 @@ interface Guard {
 }
 
 /**
- * Lists the candidate transitions of a non-parallel configuration in priority order: inner nodes
- * before outer ones, and the exact event before longer and then shorter wildcards. Returns
- * undefined if only XState can evaluate one of the guards.
+ * Lists the candidate transitions of nested nodes in priority order: inner nodes before outer ones,
+ * and the exact event before longer and then shorter wildcards.
  */
-export function candidatesOf(
+export const candidatesOf = (
   machine: Machine,
   chain: readonly StateNode[],
   eventType: string,
-): readonly Candidate[] | undefined {
-  const candidates: Candidate[] = [];
-  for (const source of chain.toReversed())
-    for (const transition of transitionsOf(source, eventType)) {
-      const guard = transition.guard ? guardOf(machine, transition.guard) : undefined;
-      if (transition.guard && !guard) return undefined;
-      candidates.push({ source, transition, guard });
-      // Transitions after an unguarded one are unreachable.
-      if (!guard) return candidates;
-    }
-  return candidates;
-}
+): readonly Candidate[] =>
+  chain
+    .toReversed()
+    .flatMap((source) =>
+      transitionsOf(source, eventType).map((one) => candidateOf(machine, source, one)),
+    );
+
+export const candidateOf = (
+  machine: Machine,
+  source: StateNode,
+  transition: Transition,
+): Candidate => ({
+  source,
+  transition,
+  guard: transition.guard ? guardOf(machine, transition.guard) : undefined,
+});
 
 /** Returns a node's transitions that match the event, in evaluation order. */
 export function transitionsOf({ transitions }: StateNode, eventType: string): Transition[] {
@@ -66,11 +70,13 @@ function matches(descriptor: string, eventType: string): boolean {
   return true;
 }
 
-function guardOf(machine: Machine, reference: ActionReference): Guard | undefined {
+function guardOf(machine: Machine, reference: ActionReference): Guard {
   const isInline = typeof reference === 'function';
   const name = typeof reference === 'string' ? reference : reference.type;
   const implementation = isInline ? reference : machine.implementations.guards[name as string];
-  if (typeof implementation !== 'function') return undefined;
+  // Wrapping leaves an alias or a missing guard to XState's own evaluation.
+  if (typeof implementation !== 'function')
+    return { implementation: and([reference as never]) as never, params: undefined, name };
   const params =
     typeof reference === 'object' && 'params' in reference ? reference.params : undefined;
   return { implementation: implementation as Callable, params, name: isInline ? undefined : name };
@@ -95,7 +101,7 @@ export function isTaken(
   }
 }
 
-function holds(guard: Guard, snapshot: MachineSnapshot, event: EventObject): boolean {
+export function holds(guard: Guard, snapshot: MachineSnapshot, event: EventObject): boolean {
   const { implementation, params: given } = guard;
   const args = { context: snapshot.context, event };
   const params =

@@ -28,8 +28,14 @@ export interface BuiltinAction extends Callable {
     info: ActionInfo,
     params: unknown,
     action: BuiltinAction,
-    extra: { readonly internalQueue: EventObject[]; readonly deferredActorIds: undefined },
-  ): readonly [MachineSnapshot, unknown, readonly unknown[] | undefined];
+    extra: {
+      readonly internalQueue: EventObject[];
+      /** The IDs that the state being entered is about to invoke. */
+      readonly deferredActorIds: readonly string[] | undefined;
+    },
+  ): readonly [MachineSnapshot, unknown, readonly ActionReference[] | undefined];
+  /** Present on `sendTo`. Finds a target that was invoked after the action was resolved. */
+  readonly retryResolve?: (scope: Scope, snapshot: MachineSnapshot, params: unknown) => void;
   readonly execute?: (scope: Scope, params: unknown) => void;
   /** Present on `assign`. */
   readonly assignment?: unknown;
@@ -38,6 +44,14 @@ export interface BuiltinAction extends Callable {
   readonly delay?: unknown;
   /** Present on `sendTo`. */
   readonly to?: unknown;
+  /** Present on `spawnChild`. */
+  readonly id?: unknown;
+  readonly systemId?: unknown;
+  readonly src?: unknown;
+  readonly input?: unknown;
+  readonly syncSnapshot?: unknown;
+  /** Present on `stopChild`. */
+  readonly actorRef?: unknown;
 }
 
 /** The first argument of an action. */
@@ -102,7 +116,13 @@ export interface StateNode {
   readonly history: 'shallow' | 'deep' | false;
   readonly tags: readonly string[];
   readonly transitions: ReadonlyMap<string, Transition[]>;
-  readonly invoke: readonly unknown[];
+  readonly config: { readonly target?: unknown };
+  readonly output: unknown;
+  readonly invoke: readonly {
+    readonly id: string;
+    readonly src: unknown;
+    readonly onSnapshot?: unknown;
+  }[];
   readonly initial: { readonly target: readonly StateNode[]; readonly actions: ActionReference[] };
   readonly always?: readonly Transition[] | undefined;
   readonly entry: readonly ActionReference[];
@@ -118,7 +138,7 @@ export interface Machine {
   readonly implementations: {
     readonly actions: Readonly<Record<string, unknown>>;
     readonly guards: Readonly<Record<string, unknown>>;
-    readonly delays: Readonly<Record<string, unknown>>;
+    readonly actors: Readonly<Record<string, unknown>>;
   };
   resolveState(config: { value: unknown; context: object }): MachineSnapshot;
   getTransitionData: (snapshot: MachineSnapshot, event: EventObject) => readonly Transition[];
@@ -135,6 +155,9 @@ export interface Machine {
   _getPreInitialState(): MachineSnapshot;
 }
 
+/** The remembered states, by the ID of their history node. */
+export type HistoryValue = Readonly<Record<string, readonly StateNode[]>>;
+
 export interface MachineSnapshot {
   readonly status: string;
   readonly output: unknown;
@@ -145,7 +168,7 @@ export interface MachineSnapshot {
   readonly value: unknown;
   readonly tags: ReadonlySet<string>;
   readonly children: Readonly<Record<string, unknown>>;
-  readonly historyValue: Readonly<Record<string, unknown>>;
+  readonly historyValue: HistoryValue;
   readonly matches: unknown;
   readonly hasTag: unknown;
   readonly can: unknown;

@@ -3,6 +3,7 @@
  * previous ones, built-in actions resolve themselves, and all go through the actor's executor.
  */
 import type { EventObject } from 'xstate';
+import { spawned, stopped } from './children.ts';
 import type {
   ActionInfo,
   ActionReference,
@@ -12,105 +13,100 @@ import type {
   Machine,
   MachineSnapshot,
   Scope,
+  StateNode,
 } from './machine-shape.ts';
+import type { Traced } from './skeleton.ts';
 
-/** An action with its implementation. */
+/** An action with its implementation, or the completion of a state or of the machine. */
 export interface Operation {
-  readonly kind: 'custom' | 'assign' | 'send' | 'builtin';
+  readonly kind: 'custom' | 'assign' | 'send' | 'children' | 'builtin' | 'complete' | 'finish';
+  /** The action's type, or the type of the done event. */
   readonly type: string;
+  /** For a completion, the `output` of the final state. */
   readonly implementation: unknown;
   /** A value, or a function that computes it from the context and event. */
   readonly params: unknown;
   /** The keys of a per-property assignment. Undefined if the assignment is a single function. */
   readonly keys: readonly string[] | undefined;
+  /** The IDs that the state being entered invokes. */
+  readonly invoked: readonly string[] | undefined;
 }
 
-/** Built-in actions that neither change the children nor choose further actions at run time. */
-const PLANNED_BUILTINS: ReadonlySet<string> = new Set([
-  'xstate.raise',
-  'xstate.sendTo',
-  'xstate.emit',
-  'xstate.log',
-  'xstate.cancel',
-]);
+export const operationsOf = (machine: Machine, steps: readonly Traced[]): readonly Operation[] =>
+  steps.map((step) => {
+    if ('action' in step) return operationOf(machine, step.action, step.invoked);
+    if ('completed' in step) return completion('complete', step.completed, step.final?.output);
+    return completion('finish', step.finished, step.finished.parent && step.finished.output);
+  });
 
-/** Returns undefined for an action that only XState can execute. */
-export function operationOf(machine: Machine, action: ActionReference): Operation | undefined {
+const completion = (kind: Operation['kind'], { id }: StateNode, output: unknown): Operation => ({
+  kind,
+  type: `xstate.done.state.${id}`,
+  implementation: output,
+  params: undefined,
+  keys: undefined,
+  invoked: undefined,
+});
+
+export function operationOf(
+  machine: Machine,
+  action: ActionReference,
+  invoked: Operation['invoked'],
+): Operation {
   const isInline = typeof action === 'function';
   const name = typeof action === 'string' ? action : action.type;
   const implementation = isInline ? action : machine.implementations.actions[name as string];
   const params = typeof action === 'object' && 'params' in action ? action.params : undefined;
-  if (implementation !== undefined && typeof implementation !== 'function') return undefined;
-  if (implementation === undefined || !('resolve' in implementation)) {
+  if (typeof implementation !== 'function' || !('resolve' in implementation)) {
     const type = isInline ? action.name || '(anonymous)' : (name as string);
-    return { kind: 'custom', type, implementation, params, keys: undefined };
+    return { kind: 'custom', type, implementation, params, keys: undefined, invoked };
   }
   const builtin = implementation as BuiltinAction;
   const { type, assignment } = builtin;
   if (type === 'xstate.assign') {
     const keys = typeof assignment === 'function' ? undefined : Object.keys(assignment as object);
-    return { kind: 'assign', type, implementation, params, keys };
+    return { kind: 'assign', type, implementation, params, keys, invoked };
   }
-  if (!PLANNED_BUILTINS.has(type)) return undefined;
-  const kind = type === 'xstate.sendTo' && sendsAtOnce(builtin) ? 'send' : 'builtin';
-  return { kind, type, implementation, params, keys: undefined };
+  const isChildren = type === 'xstate.spawnChild' || type === 'xstate.stopChild';
+  const isSend = type === 'xstate.sendTo' && sendsAtOnce(builtin);
+  const kind = isSend ? 'send' : isChildren ? 'children' : 'builtin';
+  return { kind, type, implementation, params, keys: undefined, invoked };
 }
 
 /** A string event is left to XState, which throws an error for it. */
 const sendsAtOnce = ({ delay, event }: BuiltinAction): boolean =>
   delay === undefined && typeof event !== 'string';
 
-/**
- * Whether these actions can be planned: they raise at most `raisesMax` events in the same
- * macrostep, and those are known not to be internal XState events.
- */
-export function isPlainSequence(
-  machine: Machine,
-  operations: readonly Operation[],
-  raisesMax: 0 | 1,
-): boolean {
-  const raises = operations.filter(
-    ({ type, implementation }) =>
-      type === 'xstate.raise' && !isDelayed(machine, implementation as BuiltinAction),
-  );
-  return raises.length <= raisesMax && raises.every(raisesPlainly);
-}
-
-/** Whether the delay is a fixed number. A delay function might return no delay. */
-const isDelayed = ({ implementations }: Machine, { delay }: BuiltinAction): boolean =>
-  typeof (typeof delay === 'string' ? implementations.delays[delay] : delay) === 'number';
-
-function raisesPlainly({ implementation }: Operation): boolean {
-  const { event } = implementation as BuiltinAction;
-  const type = (event as Partial<EventObject> | undefined)?.type;
-  return typeof event === 'object' && typeof type === 'string' && !isXstateOwn(type);
-}
-
 /** XState's lifecycle events follow special rules, but delayed transitions do not. */
 export const isXstateOwn = (type: string): boolean =>
   typeof type !== 'string' || (type.startsWith('xstate.') && !type.startsWith('xstate.after.'));
 
-/** The mutable state of one step. */
+/** The mutable state of one microstep. */
 export class Run {
   context: Context;
   children: Readonly<Record<string, unknown>>;
   /** Events raised without a delay, which are processed next. */
-  raised: EventObject[] | undefined = undefined;
-  readonly #before: MachineSnapshot;
+  raised: EventObject[] | undefined;
+  /** Read by built-in actions. */
+  deferredActorIds: readonly string[] | undefined = undefined;
+  /** Completes the sends to actors that the current state has yet to invoke. */
+  #retries: ((snapshot: MachineSnapshot) => void)[] | undefined = undefined;
+  #before: MachineSnapshot;
   readonly #event: EventObject;
   readonly #scope: Scope;
 
-  constructor(before: MachineSnapshot, event: EventObject, scope: Scope) {
+  constructor(
+    before: MachineSnapshot,
+    event: EventObject,
+    scope: Scope,
+    raised: EventObject[] | undefined,
+  ) {
     this.context = before.context;
     this.children = before.children;
+    this.raised = raised;
     this.#before = before;
     this.#event = event;
     this.#scope = scope;
-  }
-
-  /** Required by built-in actions. A planned step defers no actors. */
-  get deferredActorIds(): undefined {
-    return undefined;
   }
 
   /** The queue to which built-in actions add raised events. */
@@ -118,9 +114,26 @@ export class Run {
     return (this.raised ??= []);
   }
 
+  /** Returns the resulting snapshot. It is the original one if nothing has changed. */
+  end(target: Pick<MachineSnapshot, '_nodes' | 'value' | 'tags'> | undefined): MachineSnapshot {
+    if (this.#retries) this.#retry();
+    return target
+      ? snapshotAfter(this.#before, this.context, this.children, target)
+      : this.#between();
+  }
+
+  #retry(): void {
+    for (const retry of this.#retries ?? []) retry(this.#between());
+    this.#retries = undefined;
+  }
+
   perform(operation: Operation): void {
     const { kind, implementation, params: given } = operation;
     const scope = this.#scope;
+    if (operation.invoked !== this.deferredActorIds) {
+      this.#retry();
+      this.deferredActorIds = operation.invoked;
+    }
     const info: ActionInfo = {
       context: this.context,
       event: this.#event,
@@ -136,7 +149,24 @@ export class Run {
       scope.actionExecutor({ type: operation.type, info, params, exec: implementation });
     else if (kind === 'send' && scope.self.isQuiet)
       this.#send(implementation as BuiltinAction, info, params);
+    else if (kind === 'children')
+      this.#changeChildren(implementation as BuiltinAction, info, params);
+    else if (kind === 'complete' || kind === 'finish') this.#complete(operation);
     else this.#resolve(implementation as BuiltinAction, info, params);
+  }
+
+  #complete({ kind, type, implementation }: Operation): void {
+    const outputOf = (output: unknown, event: EventObject): unknown =>
+      typeof output === 'function'
+        ? (output as Callable)({ context: this.context, event, self: this.#scope.self })
+        : output;
+    const doneEvent = () => ({ type, output: outputOf(implementation, this.#event) });
+    const { root } = this.#before.machine;
+    if (kind === 'complete') this.internalQueue.push(doneEvent());
+    else {
+      const output = root.output === undefined ? undefined : outputOf(root.output, doneEvent());
+      this.#before = { ...this.#before, status: 'done', output };
+    }
   }
 
   /** A fast path for `sendTo` with an actor ref. XState resolves all other cases. */
@@ -152,13 +182,38 @@ export class Run {
 
   #resolve(action: BuiltinAction, info: ActionInfo, given: unknown): void {
     const scope = this.#scope;
-    const params = action.resolve(scope, this.#between(), info, given, action, this)[1];
-    if (!action.execute) return;
-    if (scope.self.isQuiet) action.execute(scope, params);
-    else {
-      const exec = action.execute.bind(null, scope, params);
-      scope.actionExecutor({ type: action.type, info, params, exec });
+    const before = this.#between();
+    const [after, params, actions] = action.resolve(scope, before, info, given, action, this);
+    if (after !== before) {
+      this.#before = after;
+      this.children = after.children;
     }
+    const { retryResolve } = action;
+    if (retryResolve && this.deferredActorIds)
+      (this.#retries ??= []).push((snapshot) => retryResolve(scope, snapshot, params));
+    this.#execute(action, info, params);
+    if (actions)
+      for (const one of actions)
+        this.perform(operationOf(before.machine, one, this.deferredActorIds));
+  }
+
+  #changeChildren(action: BuiltinAction, info: ActionInfo, given: unknown): void {
+    const resolved =
+      action.type === 'xstate.stopChild'
+        ? stopped(this.children, action, info, given)
+        : spawned(this.#before.machine, this.children, action, info);
+    if (!resolved) return this.#resolve(action, info, given);
+    // XState makes a new snapshot even if there was no such child.
+    if (resolved[0] === this.children) this.#before = { ...this.#before };
+    this.children = resolved[0];
+    this.#execute(action, info, resolved[1]);
+  }
+
+  #execute({ execute, type }: BuiltinAction, info: ActionInfo, params: unknown): void {
+    const scope = this.#scope;
+    if (!execute) return;
+    if (scope.self.isQuiet) execute(scope, params);
+    else scope.actionExecutor({ type, info, params, exec: execute.bind(null, scope, params) });
   }
 
   /** Returns the snapshot between actions: the old state, with the assignments made so far. */

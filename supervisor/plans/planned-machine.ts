@@ -1,14 +1,11 @@
 /**
- * Speeds up XState machines. XState computes once what an event does in a configuration, and later
- * steps replay that plan. Guards and actions still run every time. XState itself takes any step
- * that is not proved equivalent: final states, invocations, history, eventless transitions, actions
- * that choose further actions, and internal events. `specs/supervisor/plans` verifies that
- * snapshots, actions, emitted events and inspection events are identical.
+ * Speeds up XState machines. XState computes once what a transition does in a configuration, and
+ * later steps replay that plan. Guards and actions still run every time. `specs/supervisor/plans`
+ * verifies that snapshots, actions, emitted events and inspection events are identical.
  */
 import { StateMachine, type AnyActorLogic, type EventObject, type Snapshot } from 'xstate';
-import { isCommand } from '../delivery/commands.ts';
 import { assign } from '../xstate/xstate-five.ts';
-import { candidatesOf, isTaken, transitionsOf, type Candidate } from './guards.ts';
+import { Configurations, type Plan } from './configurations.ts';
 import type {
   Callable,
   Context,
@@ -16,47 +13,10 @@ import type {
   MachineSnapshot,
   Scope,
   StateNode,
-  Transition,
 } from './machine-shape.ts';
-import {
-  Run,
-  isPlainSequence,
-  isXstateOwn,
-  operationOf,
-  snapshotAfter,
-  type Operation,
-} from './operations.ts';
-import { Skeleton, type Trace } from './skeleton.ts';
-
-/**
- * The maximum number of planned configurations per machine. XState takes the steps in any others.
- */
-const CONFIGURATIONS_MAX = 1024;
-/**
- * The maximum number of planned event types per configuration. Wildcards could match any number.
- */
-const EVENT_TYPES_MAX = 128;
-
-/** A set of active states, and the plans for its events. */
-interface Configuration {
-  readonly _nodes: readonly StateNode[];
-  readonly value: unknown;
-  readonly tags: ReadonlySet<string>;
-  /** Undefined means that XState takes the step. */
-  readonly byType: Map<string, Choice | undefined>;
-}
-
-/** The options for an event. At most one is taken. */
-type Choice = readonly Option[];
-
-interface Option {
-  /** Undefined if there is no guard. */
-  readonly candidate: Candidate | undefined;
-  readonly transitions: readonly Transition[];
-  readonly operations: readonly Operation[];
-  /** Undefined if the configuration does not change. */
-  readonly target: Configuration | undefined;
-}
+import { Macrostep } from './macrostep.ts';
+import { Run, operationOf, snapshotAfter, type Operation } from './operations.ts';
+import { Skeleton } from './skeleton.ts';
 
 /** The plan for a machine's initial snapshot. */
 interface StartPlan {
@@ -64,17 +24,13 @@ interface StartPlan {
   readonly base: MachineSnapshot;
   /** Computes the context from the input. */
   readonly compute: Operation | undefined;
-  readonly operations: readonly Operation[];
-  readonly target: Pick<MachineSnapshot, '_nodes' | 'value' | 'tags'>;
-  /** The initial snapshot that all actors share if there is no computed context and no action. */
-  readonly entered: MachineSnapshot;
+  readonly plan: Plan;
+  /** The initial snapshot that all actors share, if starting involves no work. */
+  readonly shared: MachineSnapshot | undefined;
 }
 
 /** Frozen because actors share it. XState copies it before making changes. */
 const NO_CHILDREN = Object.freeze({});
-
-/** XState's event for stopping immediately. */
-const STOP_TYPE = 'xstate.stop';
 
 const plannedMachines = new WeakMap<AnyActorLogic, AnyActorLogic>();
 
@@ -134,8 +90,6 @@ const nodesFrom = (node: StateNode): readonly StateNode[] => [
   ...Object.values(node.states).flatMap(nodesFrom),
 ];
 
-const hasEventless = ({ always }: StateNode): boolean => always !== undefined && always.length > 0;
-
 const isHistory = ({ type }: StateNode): boolean => type === 'history';
 
 function withPlans(logic: AnyActorLogic): AnyActorLogic {
@@ -147,8 +101,7 @@ function withPlans(logic: AnyActorLogic): AnyActorLogic {
 
 class MachinePlans {
   readonly #machine: Machine;
-  #byNodes = new WeakMap<readonly StateNode[], Configuration>();
-  readonly #byKey = new Map<string, Configuration>();
+  #configurations: Configurations;
   readonly #skeleton: Skeleton;
   #start: StartPlan | 'unknown' | undefined = 'unknown';
   /** The implementations that the plans were built from. */
@@ -158,6 +111,7 @@ class MachinePlans {
     this.#machine = machine;
     this.#known = knownTo(machine);
     this.#skeleton = new Skeleton(machine);
+    this.#configurations = new Configurations(machine, this.#skeleton);
   }
 
   readonly transition = (
@@ -165,22 +119,37 @@ class MachinePlans {
     event: EventObject,
     scope: Scope,
   ): MachineSnapshot => {
-    const configuration = this.#configurationOf(snapshot);
-    const choice = configuration && this.#choiceOf(configuration, snapshot, event);
-    if (choice) {
-      for (const option of choice)
-        if (!option.candidate || isTaken(option.candidate, snapshot, event))
-          return this.#take(option, snapshot, event, scope);
-      return this.#seen(snapshot, event, scope, []);
-    }
-    const stopped = event.type === STOP_TYPE ? this.stopped(snapshot) : undefined;
-    if (stopped) return this.#seen(stopped, event, scope, []);
-    return this.#machine.transition(snapshot, event, scope);
+    const { machine, status, context } = snapshot;
+    const { type } = event;
+    const isUsual = machine === this.#machine && status === 'active' && context;
+    return isUsual &&
+      typeof type === 'string' &&
+      type !== 'xstate.init' &&
+      !this.#configurations.isFull
+      ? new Macrostep(this.#configurations, snapshot, scope).handle(event)
+      : this.#machine.transition(snapshot, event, scope);
   };
 
+  /** As in XState, a failure is returned as an error snapshot. */
   readonly getInitialSnapshot = (scope: Scope, input: unknown): MachineSnapshot => {
-    const plan = this.#startPlan;
-    return plan ? startFrom(plan, scope, input) : this.#machine.getInitialSnapshot(scope, input);
+    const start = this.#startPlan;
+    if (!start || this.#configurations.isFull)
+      return this.#machine.getInitialSnapshot(scope, input);
+    if (start.shared) return start.shared;
+    const event = { type: 'xstate.init', input };
+    let { base } = start;
+    try {
+      if (start.compute) {
+        const run = new Run(base, event, scope, undefined);
+        run.perform(start.compute);
+        base = run.end(undefined);
+      }
+      const step = new Macrostep(this.#configurations, base, scope);
+      step.follow(start.plan, event);
+      return step.settle(event);
+    } catch (error) {
+      return { ...base, status: 'error', error };
+    }
   };
 
   /** Read whenever an actor starts. */
@@ -200,38 +169,35 @@ class MachinePlans {
   }
 
   #forget(): void {
-    this.#byKey.clear();
-    this.#byNodes = new WeakMap();
+    this.#configurations = new Configurations(this.#machine, this.#skeleton);
     this.#start = 'unknown';
     this.#known = knownTo(this.#machine);
   }
 
   get sharedStart(): MachineSnapshot | undefined {
-    const plan = this.#startPlan;
-    return plan && !plan.compute && plan.operations.length === 0 ? plan.entered : undefined;
+    return this.#startPlan?.shared;
   }
 
   isEntered(snapshot: MachineSnapshot): boolean {
-    return typeof this.#start === 'object' && this.#start.entered === snapshot;
+    return typeof this.#start === 'object' && this.#start.shared === snapshot;
   }
 
-  #learnStart(): StartPlan | undefined {
+  #learnStart(): StartPlan {
     const { before, ...trace } = this.#skeleton.traceStart();
-    const operations = this.#operationsIn(trace, [], 0);
-    if (!operations) return undefined;
-    const target = this.#configurationAt(trace.nodes ?? [], trace.value);
-    if (!target) return undefined;
+    const plan = this.#configurations.planFrom(trace);
     const { context } = this.#machine.config;
     const isComputed = typeof context === 'function';
     const atFirst = (!isComputed && context ? context : {}) as Context;
     const base = snapshotAfter(before, atFirst, NO_CHILDREN, before);
-    const entered = snapshotAfter(base, base.context, NO_CHILDREN, target);
     // XState handles a context function by assigning its result, so do the same.
     const ofInput = ({ spawn, event, self }: Record<string, unknown>): unknown =>
       (context as Callable)({ spawn, input: (event as { input?: unknown }).input, self });
     const computing = isComputed && (assign(ofInput as never) as unknown as Callable);
-    const compute = computing ? operationOf(this.#machine, computing) : undefined;
-    return { base, compute, operations, target, entered };
+    const compute = computing ? operationOf(this.#machine, computing, undefined) : undefined;
+    const { operations, target } = plan;
+    const isStatic = !compute && operations.length === 0 && target?.eventless.length === 0;
+    const shared = isStatic ? snapshotAfter(base, base.context, NO_CHILDREN, target) : undefined;
+    return { base, compute, plan, shared };
   }
 
   /**
@@ -244,163 +210,6 @@ class MachinePlans {
     if (!isPlain) return undefined;
     return snapshotAfter(snapshot, context, children, snapshot, 'stopped');
   }
-
-  #take(
-    { operations, target, transitions }: Option,
-    before: MachineSnapshot,
-    event: EventObject,
-    scope: Scope,
-  ): MachineSnapshot {
-    let after = before;
-    let raised: EventObject | undefined;
-    if (operations.length > 0) {
-      const run = new Run(before, event, scope);
-      for (const operation of operations) run.perform(operation);
-      raised = run.raised?.[0];
-      if (target || run.context !== before.context || run.children !== before.children)
-        after = snapshotAfter(before, run.context, run.children, target ?? before);
-    } else if (target) after = snapshotAfter(before, before.context, before.children, target);
-    this.#seen(after, event, scope, transitions);
-    return raised ? this.transition(after, raised, scope) : after;
-  }
-
-  #seen(
-    snapshot: MachineSnapshot,
-    event: EventObject,
-    scope: Scope,
-    transitions: readonly Transition[],
-  ): MachineSnapshot {
-    if (scope.system._isInspected === false) return snapshot;
-    scope.system._sendInspectionEvent({
-      type: '@xstate.microstep',
-      actorRef: scope.self,
-      event,
-      snapshot,
-      _transitions: transitions,
-    });
-    return snapshot;
-  }
-
-  #configurationOf(snapshot: MachineSnapshot): Configuration | undefined {
-    const { machine, status, context, _nodes, value } = snapshot;
-    if (machine !== this.#machine || status !== 'active' || !context) return undefined;
-    return this.#byNodes.get(_nodes) ?? this.#configurationAt(_nodes, value);
-  }
-
-  #configurationAt(_nodes: readonly StateNode[], value: unknown): Configuration | undefined {
-    const key = _nodes.map(({ order }) => order).join();
-    let configuration = this.#byKey.get(key);
-    if (configuration || this.#byKey.size >= CONFIGURATIONS_MAX) return configuration;
-    const tags = new Set(_nodes.flatMap((node) => node.tags));
-    configuration = { _nodes, value, tags, byType: new Map() };
-    this.#byKey.set(key, configuration);
-    this.#byNodes.set(_nodes, configuration);
-    return configuration;
-  }
-
-  #choiceOf(
-    configuration: Configuration,
-    snapshot: MachineSnapshot,
-    event: EventObject,
-  ): Choice | undefined {
-    const { byType } = configuration;
-    const { type } = event;
-    const known = byType.get(type);
-    if (known || isXstateOwn(type) || byType.has(type) || byType.size >= EVENT_TYPES_MAX)
-      return known;
-    const choice = unlessItFails(() => this.#learn(configuration, snapshot, event));
-    byType.set(type, choice);
-    return choice;
-  }
-
-  #learn(
-    configuration: Configuration,
-    snapshot: MachineSnapshot,
-    event: EventObject,
-  ): Choice | undefined {
-    const { _nodes } = configuration;
-    if (_nodes.some(hasEventless) || isCommand(event)) return undefined;
-    const alternatives = this.#alternatives(_nodes, snapshot, event);
-    const choice: Option[] = [];
-    for (const [candidate, transitions] of alternatives ?? []) {
-      const option = this.#optionOf(candidate, transitions, snapshot);
-      if (!option) return undefined;
-      choice.push(option);
-    }
-    return alternatives && choice;
-  }
-
-  /**
-   * Returns the possible sets of transitions in priority order, or undefined if they cannot be
-   * determined.
-   */
-  #alternatives(
-    nodes: readonly StateNode[],
-    snapshot: MachineSnapshot,
-    event: EventObject,
-  ): readonly [Candidate | undefined, readonly Transition[]][] | undefined {
-    if (isChain(nodes))
-      return candidatesOf(this.#machine, nodes, event.type)?.map((candidate) => [
-        candidate.guard ? candidate : undefined,
-        [candidate.transition],
-      ]);
-    const isGuarded = nodes.some((node) =>
-      transitionsOf(node, event.type).some(({ guard }) => guard),
-    );
-    if (isGuarded) return undefined;
-    const transitions = this.#machine.getTransitionData(snapshot, event);
-    return transitions.length === 0 ? [] : [[undefined, transitions]];
-  }
-
-  #optionOf(
-    candidate: Candidate | undefined,
-    transitions: readonly Transition[],
-    snapshot: MachineSnapshot,
-  ): Option | undefined {
-    if (transitions.some(({ target }) => target?.some(isHistory))) return undefined;
-    const trace = this.#skeleton.trace(snapshot, transitions);
-    const operations = this.#operationsIn(trace, snapshot._nodes, 1);
-    const target = operations && trace.nodes && this.#configurationAt(trace.nodes, trace.value);
-    if (!operations || (trace.nodes && !target)) return undefined;
-    return { candidate, transitions, operations, target };
-  }
-
-  /** Undefined if XState must take the step. */
-  #operationsIn(
-    { actions, hasInvokes, hasHistory, isActive, nodes }: Trace,
-    nodesBefore: readonly StateNode[],
-    raisesMax: 0 | 1,
-  ): readonly Operation[] | undefined {
-    if (hasInvokes || hasHistory || !isActive) return undefined;
-    if ((nodes ?? nodesBefore).some((node) => hasEventless(node) || node.type === 'final'))
-      return undefined;
-    const operations: Operation[] = [];
-    for (const action of actions) {
-      const operation = operationOf(this.#machine, action);
-      if (!operation) return undefined;
-      operations.push(operation);
-    }
-    return isPlainSequence(this.#machine, operations, raisesMax) ? operations : undefined;
-  }
-}
-
-/** Runs a start plan. As in XState, a failure is returned as an error snapshot. */
-function startFrom(plan: StartPlan, scope: Scope, input: unknown): MachineSnapshot {
-  const { base, compute, operations, target, entered } = plan;
-  if (!compute && operations.length === 0) return entered;
-  const run = new Run(base, { type: 'xstate.init', input } as EventObject, scope);
-  let { context, children } = base;
-  try {
-    if (compute) {
-      run.perform(compute);
-      ({ context, children } = run);
-    }
-    for (const operation of operations) run.perform(operation);
-  } catch (error) {
-    const failed = { ...base, status: 'error', error };
-    return snapshotAfter(failed, context, children, base);
-  }
-  return snapshotAfter(base, run.context, run.children, target);
 }
 
 const knownTo = ({ implementations: { actions, guards } }: Machine) => ({
@@ -408,19 +217,11 @@ const knownTo = ({ implementations: { actions, guards } }: Machine) => ({
   guards: { ...guards },
 });
 
-/** If planning fails for any reason, XState runs the step. */
-function unlessItFails<Plan>(learn: () => Plan): Plan | undefined {
+/** If planning fails for any reason, XState does the work. */
+function unlessItFails<Result>(learn: () => Result): Result | undefined {
   try {
     return learn();
   } catch {
     return undefined;
   }
 }
-
-/**
- * Whether the nodes are one atomic state and its ancestors, so that at most one transition is taken
- * at a time.
- */
-const isChain = (nodes: readonly StateNode[]): boolean =>
-  nodes.every(({ type }, at) => type === (at === nodes.length - 1 ? 'atomic' : 'compound')) &&
-  nodes.every(({ path }, at) => path.length === at);

@@ -11,6 +11,8 @@ import {
   fromCallback,
   raise,
   sendTo,
+  spawnChild,
+  stopChild,
 } from '../xstate/xstate-five.ts';
 import { ParentPort, internals } from '../xstate/xstate-shape.ts';
 import { createLeanActor } from './lean-actor.ts';
@@ -24,7 +26,8 @@ const KNOWN_FIELDS = {
     'config key id type path states history entry exit parent machine meta output order ' +
     'description tags transitions always',
   transition: 'target actions guard source reenter eventType toJSON',
-  action: 'type assignment to event id delay resolve retryResolve execute',
+  action:
+    'type assignment to event id delay resolve retryResolve execute systemId src input syncSnapshot actorRef',
   /** In addition to the fields of a lean actor. */
   actor: '_doneEvent _syncSnapshot systemId',
 };
@@ -65,7 +68,13 @@ export function compare(): string | undefined {
       b: {
         tags: 'busy',
         entry: [emit({ type: 'entered' }), raise({ type: 'more.work' })],
-        on: { 'more.*': { actions: [count, note] }, back: 'a' },
+        invoke: { src: fromCallback(() => () => seen.push('stopped')), input: note },
+        on: { 'more.*': { actions: [count, note] }, back: 'c' },
+      },
+      c: {
+        initial: 'd',
+        states: { d: { always: { guard: note, target: 'e' } }, e: { type: 'final', output: note } },
+        onDone: { target: 'a', actions: count },
       },
     },
   } as never);
@@ -93,7 +102,10 @@ export function compare(): string | undefined {
     ...unknownOf('machine', Object.keys(machine)),
     ...unknownOf('state', Object.keys(machine.root)),
     ...unknownOf('transition', Object.keys(machine.states['a']?.transitions.get('go')?.[0] ?? {})),
-    ...unknownOf('action', [...Object.keys(count), ...Object.keys(back)]),
+    ...unknownOf(
+      'action',
+      [count, back, spawnChild('none'), stopChild('none')].flatMap(Object.keys),
+    ),
     ...unknownOf(
       'actor',
       Object.keys(plain).filter((field) => !(field in lean)),

@@ -24,10 +24,11 @@ export function assertXstateHas(part: object, names: string): void {
 
 assertXstateHas(
   xstate,
-  'assign emit fromCallback fromPromise fromTransition raise sendTo spawnChild',
+  'and assign emit fromCallback fromPromise fromTransition raise sendTo spawnChild stopChild',
 );
 
 export const {
+  and,
   assign,
   emit,
   fromCallback,
@@ -36,4 +37,5 @@ export const {
   raise,
   sendTo,
   spawnChild,
+  stopChild,
 } = xstate;

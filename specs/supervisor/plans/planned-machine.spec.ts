@@ -1,5 +1,13 @@
 import fc from 'fast-check';
-import { assign, createMachine, emit, raise, setup, type AnyStateMachine } from 'xstate';
+import {
+  assign,
+  createActor,
+  createMachine,
+  emit,
+  raise,
+  setup,
+  type AnyStateMachine,
+} from 'xstate';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { planned } from '../../../supervisor/plans/planned-machine.ts';
 import { SupervisedWorld, child } from '../../support/supervised.ts';
@@ -19,11 +27,10 @@ const note =
 const count = assign({ n: ({ context }: { context: { n: number } }) => context.n + 1 });
 const events = (types: string): Step[] => types.split(' ').map((type) => ({ type }));
 
-/** Charts after the themes of the SCXML conformance cases; `planned` says whether plans apply. */
-const CHARTS: readonly (readonly [string, boolean, object, readonly Step[]])[] = [
+/** Charts after the themes of the SCXML conformance cases. */
+const CHARTS: readonly (readonly [string, object, readonly Step[]])[] = [
   [
     'leaves inner before outer states and enters outer before inner ones',
-    true,
     {
       initial: 'a',
       states: {
@@ -48,7 +55,6 @@ const CHARTS: readonly (readonly [string, boolean, object, readonly Step[]])[] =
   ],
   [
     'tells an inner transition from one that reenters',
-    true,
     {
       initial: 'a',
       states: {
@@ -73,7 +79,6 @@ const CHARTS: readonly (readonly [string, boolean, object, readonly Step[]])[] =
   ],
   [
     'lets the inner state, the exact event and the longer wildcard go first',
-    true,
     {
       initial: 'a',
       on: { '*': { actions: note('any') }, 'x.*': { actions: note('outer x') } },
@@ -95,7 +100,6 @@ const CHARTS: readonly (readonly [string, boolean, object, readonly Step[]])[] =
   ],
   [
     'steps in all regions at once, and lets the inner one win a conflict',
-    true,
     {
       type: 'parallel',
       on: { all: { target: ['#p1', '#q1'] } },
@@ -114,7 +118,6 @@ const CHARTS: readonly (readonly [string, boolean, object, readonly Step[]])[] =
   ],
   [
     'takes a raised event within the same macrostep',
-    true,
     {
       initial: 'a',
       states: {
@@ -130,7 +133,6 @@ const CHARTS: readonly (readonly [string, boolean, object, readonly Step[]])[] =
   ],
   [
     'waits, and forgets to wait when it leaves',
-    true,
     {
       initial: 'a',
       states: {
@@ -142,8 +144,7 @@ const CHARTS: readonly (readonly [string, boolean, object, readonly Step[]])[] =
     [5, { type: 'go' }, 20, { type: 'go' }, 5, 5, { type: 'go' }, 9, 1],
   ],
   [
-    'leaves history to XState',
-    false,
+    'returns to a remembered state',
     {
       initial: 'a',
       states: {
@@ -158,8 +159,7 @@ const CHARTS: readonly (readonly [string, boolean, object, readonly Step[]])[] =
     events('go go go go'),
   ],
   [
-    'leaves final states and eventless transitions to XState',
-    false,
+    'takes eventless transitions, and finishes',
     {
       initial: 'a',
       states: {
@@ -176,6 +176,58 @@ const CHARTS: readonly (readonly [string, boolean, object, readonly Step[]])[] =
     },
     events('go go'),
   ],
+  [
+    'resolves conflicts between eventless transitions of regions, and completes them together',
+    {
+      initial: 'both',
+      output: ({ event }) => event,
+      states: {
+        both: {
+          type: 'parallel',
+          onDone: { target: 'end', actions: note('both done') },
+          states: Object.fromEntries(
+            ['p', 'q'].map((key) => [
+              key,
+              {
+                initial: 'a',
+                states: {
+                  a: { on: { go: { guard: ({ context }) => context.n < 9, target: 'b' } } },
+                  b: {
+                    always: [
+                      {
+                        guard: ({ context }) => context.n === 0,
+                        target: '#root.both',
+                        actions: count,
+                      },
+                      { target: 'c' },
+                    ],
+                  },
+                  c: { type: 'final', output: key },
+                },
+              },
+            ]),
+          ),
+        },
+        end: { type: 'final', output: 'end', exit: note('leave end') },
+      },
+    },
+    events('go go'),
+  ],
+  [
+    'tells apart the histories with which it takes one transition',
+    {
+      initial: 'a',
+      states: {
+        a: {
+          initial: 'x',
+          states: { x: { on: { on: 'y' } }, y: { on: { on: 'x' } }, h: { type: 'history' } },
+          on: { go: 'b' },
+        },
+        b: { on: { go: 'a.h' } },
+      },
+    },
+    events('go go on go go on go go'),
+  ],
 ];
 
 const build = (config: object): AnyStateMachine =>
@@ -185,14 +237,14 @@ describe('planned', () => {
   // XState warns in development of events to actors that have ended.
   beforeEach(() => void vi.spyOn(console, 'warn').mockImplementation(() => {}));
 
-  it.each(CHARTS)('%s', (_name, hasPlans, config, steps) => {
+  it.each(CHARTS)('%s', (_name, config, steps) => {
     const twin = build(config);
     expect(runPlanned(twin, steps, 1, false).lines).toEqual(
       runPlainly(build(config), steps, 1, false),
     );
     const found = runPlanned(twin, steps);
     expect(found.lines).toEqual(runPlainly(build(config), steps));
-    expect(found.fallbacks === 0).toBe(hasPlans);
+    expect(found.fallbacks).toBe(0);
     expect(found.hasStartPlan).toBe(true);
   });
 
@@ -216,10 +268,9 @@ describe('planned', () => {
       plannedStarts += Number(found.hasStartPlan);
     });
     fc.assert(isTheSame, { numRuns: 150 });
-    // Else it would prove that XState does what XState does.
-
-    expect(fallbacks / macrosteps).toBeLessThan(0.7);
-    expect(plannedStarts / starts).toBeGreaterThan(0.3);
+    // Otherwise the test would compare XState with itself.
+    expect(fallbacks / macrosteps).toBeLessThan(0.01);
+    expect(plannedStarts / starts).toBeGreaterThan(0.9);
   });
 
   it('plans by the nodes that a machine has, not by those it was made with', () => {
@@ -280,11 +331,25 @@ describe('planned', () => {
     expect(planned(machine)).toBeInstanceOf(machine.constructor);
   });
 
-  it('keeps no more plans than its bounds, however many kinds of events come', () => {
+  it('handles more kinds of events than it caches', () => {
     const machine = build({ on: { '*': { actions: count } } });
     const steps = Array.from({ length: 300 }, (_, at) => ({ type: `kind.${at}` }));
-    expect(runPlanned(machine, steps).lines).toEqual(runPlainly(build(machine.config), steps));
-    expect(runPlanned(machine, steps).fallbacks).toBe(300 - 128);
+    const lines = runPlainly(build(machine.config), steps);
+    expect(runPlanned(machine, steps)).toMatchObject({ lines, fallbacks: 0 });
+  });
+
+  it('leaves a machine to XState once it has too many configurations', { tags: ['slow'] }, () => {
+    const regions = Array.from({ length: 13 }, (_, at) => [
+      at,
+      { initial: 'a', states: { a: { on: { [at]: 'b' } }, b: { on: { [at]: 'a' } } } },
+    ]);
+    const machine = build({ type: 'parallel', states: Object.fromEntries(regions) });
+    const spy = vi.spyOn(machine, 'transition');
+    const actor = createActor(planned(machine)).start();
+    // A Gray code visits a new configuration with every step.
+    for (let step = 1; step <= 4100; step++) actor.send({ type: `${Math.log2(step & -step)}` });
+    expect(spy.mock.calls.length).toBeOneOf([4, 5, 6]);
+    expect(actor.getSnapshot().value).toMatchObject({ 0: 'a', 1: 'b', 2: 'b', 11: 'b', 12: 'b' });
   });
 
   it.each([[true], [false]])('runs supervised machines, with plans: %s', async (plans) => {

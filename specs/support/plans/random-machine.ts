@@ -53,17 +53,16 @@ interface Way {
   readonly reenter: boolean;
 }
 
-/** What all nodes of a machine are built with. */
-interface Frame {
-  /** Of all states. */
-  readonly ids: readonly string[];
-  /** Only what plans are for, so that long walks stay within them. */
-  readonly isPlain: boolean;
-}
-
 const OUTER_EVENTS = ['a', 'b', 'c.d', 'c.e'];
 const RAISED_EVENTS = ['r.1', 'r.2'];
-const DESCRIPTORS = [...OUTER_EVENTS, ...RAISED_EVENTS, 'c.*', '*'];
+const DESCRIPTORS = [
+  ...OUTER_EVENTS,
+  ...RAISED_EVENTS,
+  'c.*',
+  '*',
+  'xstate.done.*',
+  'xstate.error.*',
+];
 
 /** Spoken of by their place in this list; `burn` must be the first. */
 const ACTIONS = [
@@ -101,10 +100,14 @@ const ACTIONS = [
   sendTo('#_internal', ({ context }: Given) =>
     context.count % 7 === 6 ? (undefined as never) : { type: 'r.1' },
   ),
+  enqueueActions(({ enqueue, self }) => {
+    enqueue.raise({ type: 'r.1' });
+    enqueue.spawnChild('worker', { id: 'worker' });
+    enqueue.sendTo('worker', { type: self.id });
+    enqueue(enqueueActions((inner) => inner.enqueue('countNamed')));
+  }),
+  stopChild(({ context }) => context.child),
 ] as const;
-
-/** Those that XState must carry out. */
-const UNPLANNED: ReadonlySet<number> = new Set([12, 19, 21, 22]);
 
 const GUARDS = [
   undefined,
@@ -118,6 +121,7 @@ const GUARDS = [
   or(['isEven', 'throws']),
   stateIn('#root.0'),
   'isCombined',
+  'alias',
   'unknownGuard',
 ];
 
@@ -146,9 +150,19 @@ const implementations = {
       if (context.count > 3) throw new Error('cannot say');
       return false;
     },
+    alias: { type: 'isBelow', params: { limit: 3 } },
     isCombined: and(['isEven', not('throws')]),
   },
   actors: {
+    /** Finishes on its first event, or fails if that is `fail`. */
+    worker: createMachine({
+      initial: 'busy',
+      output: 'result',
+      states: {
+        busy: { on: { '*': 'done', fail: { actions: assign(() => JSON.parse('{')) } } },
+        done: { type: 'final' },
+      },
+    }),
     beeper: fromCallback(({ sendBack, receive }) => {
       receive(() => {});
       sendBack({ type: 'r.2' });
@@ -189,9 +203,9 @@ const nodeOf = (depth: number): fc.Arbitrary<Sketch> =>
     kind: fc.oneof(
       { weight: 6, arbitrary: fc.constant('atomic' as const) },
       { weight: depth > 0 ? 5 : 0, arbitrary: fc.constant('compound' as const) },
-      { weight: depth > 0 ? 1 : 0, arbitrary: fc.constant('parallel' as const) },
-      { weight: 1, arbitrary: fc.constant('final' as const) },
-      { weight: 1, arbitrary: fc.constant('history' as const) },
+      { weight: depth > 0 ? 3 : 0, arbitrary: fc.constant('parallel' as const) },
+      { weight: 2, arbitrary: fc.constant('final' as const) },
+      { weight: 2, arbitrary: fc.constant('history' as const) },
     ),
     states:
       depth > 0 ? fc.array(nodeOf(depth - 1), { minLength: 1, maxLength: 3 }) : fc.constant([]),
@@ -224,7 +238,7 @@ export function machineOf(root: Sketch): AnyStateMachine | undefined {
   const ids: string[] = [];
   collectIds(root, 'root', ids);
   const config = {
-    ...configOf(root, 'root', { ids, isPlain: root.invokes }),
+    ...configOf(root, 'root', ids),
     output: noted('output', ({ fuel }) => ({ fuel })),
     context: root.isDeep ? contextOf(root) : { count: 0, fuel: 12 },
   };
@@ -263,56 +277,71 @@ function statesOf({ kind, states }: Sketch): readonly Sketch[] {
   );
 }
 
-function configOf(sketch: Sketch, id: string, frame: Frame): object {
+function configOf(sketch: Sketch, id: string, ids: readonly string[]): object {
   const states = statesOf(sketch);
   const base = { id, tags: [`tag ${sketch.tag}`], meta: { of: id } };
-  const { isPlain } = frame;
-  if (sketch.kind === 'history' && isPlain) return base;
   if (sketch.kind === 'history')
-    return { id, type: 'history', history: sketch.isDeep ? 'deep' : 'shallow' };
+    return {
+      id,
+      type: 'history',
+      history: sketch.isDeep ? 'deep' : 'shallow',
+      target: sketch.invokes ? '0' : undefined,
+    };
   const actions = {
-    entry: actionsOf(sketch.entry, isPlain),
-    exit: actionsOf(sketch.exit, isPlain),
+    entry: actionsOf(sketch.entry),
+    exit: actionsOf(sketch.exit),
   };
-  if (sketch.kind === 'final' && !isPlain)
+  if (sketch.kind === 'final')
     return { ...base, ...actions, type: 'final', output: noted(`output of ${id}`, () => id) };
   const on: Record<string, object[]> = {};
-  for (const way of sketch.ways) (on[way.event] ??= []).push(wayConfig(way, frame));
+  for (const way of sketch.ways) (on[way.event] ??= []).push(wayConfig(way, ids));
   return {
     ...base,
     ...actions,
     on,
-    always: (isPlain ? [] : sketch.always).map((way) => wayConfig({ ...way, event: 'r.' }, frame)),
+    always: sketch.always.map((way) => wayConfig({ ...way, event: 'r.' }, ids)),
     after: Object.fromEntries(
-      sketch.after.map((way, at) => [way.reenter ? 'wait' : 2 + at, wayConfig(way, frame)]),
+      sketch.after.map((way, at) => [way.reenter ? 'wait' : 2 + at, wayConfig(way, ids)]),
     ),
-    ...(sketch.invokes && sketch.tag === 0 && !isPlain
-      ? { invoke: { src: 'beeper', id: `invoked ${id}`, input: noted(`input of ${id}`, () => 1) } }
-      : {}),
+    ...(sketch.invokes ? invocationOf(sketch, id, actions.entry) : {}),
     ...(states.length === 0
       ? {}
       : {
           ...(sketch.kind === 'parallel' ? { type: 'parallel' } : { initial: '0' }),
           states: Object.fromEntries(
-            states.map((state, at) => [at, configOf(state, `${id}.${at}`, frame)]),
+            states.map((state, at) => [at, configOf(state, `${id}.${at}`, ids)]),
           ),
         }),
   };
 }
 
-const actionsOf = (places: readonly number[], isPlain: boolean): readonly unknown[] =>
-  places.filter((at) => !isPlain || !UNPLANNED.has(at)).map((at) => ACTIONS[at]);
+/** A worker gets its event from an entry action, which runs before the worker exists. */
+function invocationOf(
+  { tag, isDeep, exit }: Sketch,
+  id: string,
+  entry: readonly unknown[],
+): object {
+  const invoke = { id: `invoked ${id}`, input: noted(`input of ${id}`, () => 1) };
+  if (tag === 0)
+    return { invoke: { ...invoke, src: isDeep ? 'beeper' : implementations.actors.beeper } };
+  if (tag === 1 || !isDeep) return {};
+  const start = sendTo(invoke.id, { type: exit.length === 2 ? 'fail' : 'go' });
+  return { invoke: { ...invoke, src: 'worker', onSnapshot: {} }, entry: [start, ...entry] };
+}
+
+const actionsOf = (places: readonly number[]): readonly unknown[] =>
+  places.map((at) => ACTIONS[at]);
 
 /** Raised events and eventless transitions need fuel and burn it, so that no loop is endless. */
-function wayConfig(way: Way, { ids, isPlain }: Frame): object {
+function wayConfig(way: Way, ids: readonly string[]): object {
   const { event, target, actions, reenter } = way;
-  const needsFuel = /^(r\.|c\.\*|\*)/.test(event);
+  const needsFuel = /^(r\.|c\.\*|\*|xstate)/.test(event);
   const to = target === undefined ? undefined : ids[target % ids.length];
   const guard = needsFuel ? 'hasFuel' : GUARDS[way.guard];
   return {
     ...(to === undefined ? {} : { target: `#${to}` }),
     ...(reenter ? { reenter } : {}),
     ...(guard ? { guard } : {}),
-    actions: actionsOf([...(needsFuel ? [0] : []), ...actions], isPlain),
+    actions: actionsOf([...(needsFuel ? [0] : []), ...actions]),
   };
 }

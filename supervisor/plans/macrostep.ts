@@ -1,0 +1,143 @@
+/**
+ * Handles one event as XState does: the event's microstep, and then eventless transitions and raised
+ * events until the machine is stable. Each microstep follows a cached plan.
+ */
+import type { EventObject } from 'xstate';
+import { stopChild } from '../xstate/xstate-five.ts';
+import {
+  readsHistory,
+  type Configuration,
+  type Configurations,
+  type Plan,
+} from './configurations.ts';
+import { holds, isTaken } from './guards.ts';
+import type { MachineSnapshot, Scope, Transition } from './machine-shape.ts';
+import { Run, operationOf, snapshotAfter } from './operations.ts';
+
+const NO_TRANSITIONS: readonly Transition[] = [];
+
+export class Macrostep {
+  snapshot: MachineSnapshot;
+  readonly #configurations: Configurations;
+  readonly #scope: Scope;
+  #configuration: Configuration;
+  #raised: EventObject[] | undefined = undefined;
+
+  constructor(configurations: Configurations, snapshot: MachineSnapshot, scope: Scope) {
+    this.snapshot = snapshot;
+    this.#configurations = configurations;
+    this.#scope = scope;
+    this.#configuration = configurations.at(snapshot._nodes, snapshot.value);
+  }
+
+  handle(event: EventObject): MachineSnapshot {
+    if (event.type === 'xstate.stop') return this.#end(event, 'stopped');
+    const transitions = this.#takeEvent(event);
+    if (transitions.length === 0 && event.type.startsWith('xstate.error.actor'))
+      return this.#end(event, 'error', event as { error?: unknown });
+    this.#report(event, transitions);
+    return this.settle(event);
+  }
+
+  /** Takes eventless transitions and raised events until none is left. */
+  settle(cause: EventObject): MachineSnapshot {
+    let event = cause;
+    let hasChanged = true;
+    while (this.snapshot.status === 'active') {
+      const before = this.snapshot;
+      let transitions: readonly Transition[] | undefined = hasChanged
+        ? this.#takeEventless(event)
+        : undefined;
+      hasChanged = transitions === undefined || this.snapshot !== before;
+      if (!transitions) {
+        if (!this.#raised?.length) return before;
+        event = this.#raised.shift() as EventObject;
+        transitions = this.#takeEvent(event);
+      }
+      this.#report(event, transitions);
+    }
+    this.#stopChildren(event);
+    return this.snapshot;
+  }
+
+  follow({ operations, target, history }: Plan, event: EventObject): void {
+    const before = this.snapshot;
+    let after = before;
+    if (operations.length > 0) {
+      const run = new Run(before, event, this.#scope, this.#raised);
+      for (const operation of operations) run.perform(operation);
+      after = run.end(target);
+      this.#raised = run.raised;
+    } else if (target) after = snapshotAfter(before, before.context, before.children, target);
+    this.snapshot = history
+      ? { ...after, historyValue: { ...before.historyValue, ...history } }
+      : after;
+    if (target) this.#configuration = target;
+  }
+
+  #takeEvent(event: EventObject): readonly Transition[] {
+    const { snapshot } = this;
+    const options = this.#configurations.optionsOf(this.#configuration, event.type);
+    if (options === null) {
+      const transitions = snapshot.machine.getTransitionData(snapshot, event);
+      if (transitions.length > 0) this.follow(this.#planOf(transitions), event);
+      return transitions;
+    }
+    for (const option of options) {
+      if (option.candidate && !isTaken(option.candidate, snapshot, event)) continue;
+      const { transitions } = option;
+      const plan = option.plan ?? this.#planOf(transitions);
+      if (!option.plan && !readsHistory(transitions)) option.plan = plan;
+      this.follow(plan, event);
+      return transitions;
+    }
+    return NO_TRANSITIONS;
+  }
+
+  /** Returns undefined if no eventless transition is enabled. */
+  #takeEventless(event: EventObject): readonly Transition[] | undefined {
+    let enabled: Transition[] | undefined;
+    for (const candidates of this.#configuration.eventless)
+      for (const { guard, transition } of candidates) {
+        if (guard && !holds(guard, this.snapshot, event)) continue;
+        if (!enabled?.includes(transition)) (enabled ??= []).push(transition);
+        break;
+      }
+    if (!enabled) return undefined;
+    const plan = this.#planOf(enabled);
+    this.follow(plan, event);
+    return plan.transitions;
+  }
+
+  #planOf(transitions: readonly Transition[]): Plan {
+    return this.#configurations.planOf(this.#configuration, this.snapshot, transitions);
+  }
+
+  #end(event: EventObject, status: string, failure?: { error?: unknown }): MachineSnapshot {
+    const last = this.#stopChildren(event);
+    this.snapshot = { ...last, status, error: failure ? failure.error : last.error };
+    this.#report(event, NO_TRANSITIONS);
+    return this.snapshot;
+  }
+
+  /** Returns the snapshot without its children. */
+  #stopChildren(event: EventObject): MachineSnapshot {
+    const { machine, children } = this.snapshot;
+    const run = new Run(this.snapshot, event, this.#scope, undefined);
+    for (const child of Object.values(children))
+      run.perform(operationOf(machine, stopChild(child as never) as never, undefined));
+    return run.end(undefined);
+  }
+
+  #report(event: EventObject, transitions: readonly Transition[]): void {
+    const { system, self } = this.#scope;
+    if (system._isInspected === false) return;
+    system._sendInspectionEvent({
+      type: '@xstate.microstep',
+      actorRef: self,
+      event,
+      snapshot: this.snapshot,
+      _transitions: transitions,
+    });
+  }
+}
