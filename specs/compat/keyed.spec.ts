@@ -35,6 +35,9 @@ it('continues keyed actors from a file of format 1, with ids, mail and timers', 
   await using tree = await startTestTree(shopOf(), { journal });
   await tree.sendDurably('shop/order/42', add(1), { id: 'a' });
   expect(await itemsOf(tree, 'shop/order/42')).toEqual([1, new Date(2)]);
+  expect(await tree.cluster.list('shop/order', { state: 'waiting' })).toMatchObject([
+    { path: 'shop/order/7' },
+  ]);
   // The clock of a test starts a year before the file was written.
   await tree.advance(400 * 24 * 3_600_000);
   expect((await tree.read('shop/order/7')).value).toBe('reminded');

@@ -1,4 +1,4 @@
-/** Keyed actors under deaths, pauses, delays, switchovers, and releases that run side by side and hold each other's actors, all chosen by a seed. */
+/** Keyed actors under operators' commands, deaths, pauses, delays, switchovers, and releases that run side by side and hold each other's actors, all chosen by a seed. */
 import { pause } from '../../machines/kernel/clock.ts';
 import { audit, auditedOf, numbering } from '../support/cluster/audit.ts';
 import { faultyShopOf, ordersOf, shopOf } from '../support/cluster/shop.ts';
@@ -95,6 +95,12 @@ export async function runKeyedSeed(seed, plant) {
       else victim.kill();
       processes[at] = await start(pick(victim.name, undefined));
     } else if (fault === 8) await victim.lag(ms);
+    else if (fault < 15) {
+      const command = pick('pause', 'pause', 'resume', 'retry', 'replay');
+      const group = { supervisor: 'shop/order', state: pick('idle', 'working') };
+      // A command may fail or come late. The audit must hold either way.
+      victim.tree.cluster[command](pick(group, `shop/order/${below(ACTORS)}`)).catch(() => {});
+    }
   }
 
   world.faults = 0;
@@ -118,7 +124,13 @@ export async function runKeyedSeed(seed, plant) {
     !questions.values().some(({ process }) => processes.includes(process)) &&
     (await store.find('', ACTORS)).every(({ wakeAtMs }) => wakeAtMs === null) &&
     (await store.overview()).waiting === 0;
-  for (let lease = 0; lease < LEASES_MAX && !(await isDone()); lease++) await world.run(LEASE_MS);
+  for (let lease = 0; lease < LEASES_MAX && !(await isDone()); lease++) {
+    processes
+      .at(-1)
+      .tree.cluster.resume({ supervisor: 'shop/order', isHeld: true })
+      .catch(() => {});
+    await world.run(LEASE_MS);
+  }
   if (!(await isDone())) violations.push('mail, timers or questions still wait');
 
   const snapshots = [];
@@ -126,6 +138,10 @@ export async function runKeyedSeed(seed, plant) {
     const [row] = await store.load([{ path, rev: 0 }]);
     snapshots.push(row && JSON.parse(row.record).snapshot);
   }
+  const indexed = await store.list('shop/order', { untilMs: Infinity, after: '', limit: ACTORS });
+  if ((await store.unindexed()).length === 0)
+    for (const { path, state } of indexed)
+      if (state !== 'idle') violations.push(`${path} is indexed as ${state}`);
   violations.push(...audit({ snapshots, acknowledged, effects }));
   for (const { type, cause } of processes.flatMap(({ reports }) => reports))
     if (type === 'stray_error' || type === 'quarantine') violations.push(cause.message);

@@ -1,15 +1,18 @@
 /** Chooses the store for a tree with keyed actors. Other trees never load this module. */
 import { hostname } from 'node:os';
+import { errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { createKeyedTree } from '../../../supervisor/cluster/keyed-tree.ts';
 import type { SupervisorSpec, Tree, TreeOptions } from '../../../supervisor/index.ts';
+import { databaseOf } from '../journal/journal.sqlite.ts';
 import { systemRandom } from '../random.system.ts';
+import { serveRequests } from './file-requests.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
 
 /**
  * Stores keyed actors in PostgreSQL if it is configured, otherwise in the journal file, otherwise
  * in memory.
  */
-export function openKeyedTree(
+export async function openKeyedTree(
   spec: SupervisorSpec,
   options: TreeOptions,
   postgres?: PostgresJournal,
@@ -25,11 +28,21 @@ export function openKeyedTree(
     });
   }
   const { journal, clock } = options;
-  return createKeyedTree(spec, options, {
+  const tree = await createKeyedTree(spec, options, {
     name: 'local',
     leaseMs: Infinity,
     owns: true,
     replaces: true,
     open: async () => (await import('./store.sqlite.ts')).openSqliteStore(clock, journal),
   });
+  const db = journal && databaseOf(journal);
+  const file = db?.use(() => db.statement('PRAGMA database_list').get()?.['file']);
+  if (file && tree.cluster) {
+    const stop = serveRequests(String(file), tree.cluster, (error) => {
+      const message = `Answering a request from \`mesh cluster\` failed: ${errorMessage(error)}`;
+      options.logger?.({ level: 'warn', message });
+    });
+    void tree.ended.then(stop, stop);
+  }
+  return tree;
 }

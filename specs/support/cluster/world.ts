@@ -1,5 +1,6 @@
 /** Processes that share a store in memory, on one virtual clock. Each can be killed, paused, cut off, and left reading from a former primary. */
 import { isDeepStrictEqual } from 'node:util';
+import { databaseOf, openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
 import { openSqliteStore } from '../../../runtime/system/keyed-store/store.sqlite.ts';
 import { createKeyedTree } from '../../../supervisor/cluster/keyed-tree.ts';
 import { seeded } from '../seeded.ts';
@@ -11,9 +12,12 @@ export const LEASE_MS = 1000;
 export function clusterWorld({ seed = 1, faults = 0, delayMs = 0, plant = (store) => store } = {}) {
   const clock = new VirtualClock();
   const random = seeded(seed);
-  const store = plant(openSqliteStore(clock));
+  const journal = openJournal({ path: ':memory:', clock });
+  const store = plant(openSqliteStore(clock, journal));
+  const sql = (text) => databaseOf(journal).exec(text);
+  const close = async () => journal.close();
   const listeners = new Map();
-  const world = { clock, random, store, faults, start, run, [Symbol.asyncDispose]: store.close };
+  const world = { clock, random, store, faults, start, run, sql, [Symbol.asyncDispose]: close };
 
   /** Lets time pass. */
   async function run(ms) {

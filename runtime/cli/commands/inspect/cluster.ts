@@ -1,38 +1,35 @@
-import { createReadStream, existsSync } from 'node:fs';
-import { text } from 'node:stream/consumers';
+/** The `mesh cluster` commands for a whole journal. */
 import { once } from '../../../../supervisor/cluster/loop.ts';
-import { findActors, overviewOf } from '../../../../supervisor/cluster/records.ts';
-import type { ClusterStore } from '../../../../supervisor/cluster/store.ts';
-import type { ClusterOverview, Journal, KeyedActorView } from '../../../../supervisor/index.ts';
-import { systemClock } from '../../../system/clock.system.ts';
+import type { ClusterOverview, KeyedActorView } from '../../../../supervisor/index.ts';
 import { importActors } from '../../../system/keyed-store/import.postgres.ts';
-import {
-  postgresJournal,
-  type PostgresJournal,
-} from '../../../system/keyed-store/postgres-journal.ts';
-import { openPostgresStore } from '../../../system/keyed-store/store.postgres.ts';
-import { openSqliteStore } from '../../../system/keyed-store/store.sqlite.ts';
-import { databaseOf, openJournal } from '../../../system/journal/journal.sqlite.ts';
+import { databaseOf } from '../../../system/journal/journal.sqlite.ts';
 import type { Database } from '../../../system/sqlite/database.ts';
-import type { Invocation, Run } from '../../command.ts';
+import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
 import { age, duration } from '../../output/format.ts';
 import { table } from '../../output/table.ts';
+import { filterOf, listActors } from './cluster-actors.ts';
+import { postgresOf, withCluster, withFile, withStore } from './cluster-journal.ts';
 
-export const ls: Run = (invocation) =>
-  withStore(invocation, async (store) => {
-    const { options, out } = invocation;
-    const overview = await overviewOf(store);
-    const key = options['find'];
+export const ls: Run = (invocation) => {
+  const { options, out } = invocation;
+  const key = options['find'];
+  if (filterOf(invocation) ?? options['supervisor'] ?? options['after'] ?? options['limit']) {
+    if (key === undefined) return listActors(invocation);
+    throw cliError('MESH_ERR_CLI_USAGE', '--find cannot be combined with filters or paging.');
+  }
+  return withCluster(invocation, async (cluster) => {
     if (typeof key === 'string') {
-      const found = await findActors(store, overview.supervisors, key);
+      const found = await cluster.find(key);
       if (found.length === 0) out.note(`No key starts with ${key}.`);
       if (found.length > 0 || out.json) out.data(found, actorsText);
     } else {
+      const overview = await cluster.overview();
       if (overview.processes.length === 0) out.note('No process is running.');
       out.data(overview, overviewText);
     }
   });
+};
 
 export const restore: Run = (invocation) =>
   withStore(invocation, async (store) => {
@@ -70,59 +67,6 @@ export const importFile: Run = async (invocation) => {
     out.data({ actors }, () => `Actors imported: ${actors}.`);
   });
 };
-
-function placeOf({ args }: Invocation): string {
-  const place = args['journal'] ?? process.env['DATABASE_URL'];
-  if (!place) throw cliError('MESH_ERR_CLI_USAGE', 'Specify the journal, or set DATABASE_URL.');
-  return place;
-}
-
-function postgresOf(invocation: Invocation): PostgresJournal {
-  const { schema } = invocation.options;
-  return postgresJournal({
-    url: placeOf(invocation),
-    ...(typeof schema === 'string' && { schema }),
-  });
-}
-
-async function withStore(
-  invocation: Invocation,
-  use: (store: ClusterStore) => Promise<void>,
-): Promise<void> {
-  const place = placeOf(invocation);
-  if (!place.includes('://')) return withFile(place, use);
-  const store = await openPostgresStore(postgresOf(invocation), { creates: false });
-  return use(store).finally(() => store.close());
-}
-
-async function withFile(
-  path: string,
-  use: (store: ClusterStore, journal: Journal) => Promise<void>,
-): Promise<void> {
-  if (!existsSync(path))
-    throw cliError(
-      'MESH_ERR_CLI_INPUT',
-      `Cannot open the journal ${path}: the file does not exist.`,
-    );
-  // `openJournal` would treat a file that is not a database as corrupt, and rename it.
-  if (!(await text(createReadStream(path, { end: 5 })).catch(() => '')).startsWith('SQLite'))
-    throw cliError(
-      'MESH_ERR_CLI_INPUT',
-      `Cannot open the journal ${path}: it is not a SQLite database.`,
-    );
-  const journal = openJournal({
-    path,
-    clock: systemClock,
-    onCorrupt(error) {
-      throw error;
-    },
-  });
-  try {
-    await use(openSqliteStore(systemClock, journal), journal);
-  } finally {
-    journal.close();
-  }
-}
 
 function overviewText(overview: ClusterOverview): string {
   const { processes, supervisors, mail, deadLetters, held, quarantined } = overview;

@@ -1,14 +1,6 @@
 /** The commands that inspect actors and their saved states. */
 import type { CommandSpec, OptionSpec } from '../../command.ts';
-
-const CLUSTER_JOURNAL = {
-  name: '[journal]',
-  summary: 'postgres://… URL, or the SQLite file of a stopped tree (default: DATABASE_URL)',
-};
-const SCHEMA: OptionSpec = {
-  flags: '--schema <name>',
-  summary: 'PostgreSQL schema (default mesh)',
-};
+import { CLUSTER_COMMANDS } from './cluster-table.ts';
 
 const OF: OptionSpec = {
   flags: '--of <service>',
@@ -90,40 +82,5 @@ export const INSPECT_COMMANDS: readonly CommandSpec[] = [
     examples: ['mesh journal restore shop.sqlite shop/order-17'],
     load: async () => (await import('./journal.ts')).restore,
   },
-  {
-    name: 'cluster ls',
-    summary: 'list processes, slots, queued messages and dead letters',
-    args: [CLUSTER_JOURNAL],
-    options: [
-      {
-        flags: '--find <key>',
-        summary: 'list the actors whose key or path starts with this prefix',
-      },
-      SCHEMA,
-    ],
-    examples: ['mesh cluster ls', 'mesh cluster ls postgres://shop@db/shop --find 42'],
-    load: async () => (await import('./cluster.ts')).ls,
-  },
-  {
-    name: 'cluster import',
-    summary: 'copy keyed actors from a SQLite file into PostgreSQL',
-    args: [
-      { name: '<file>', summary: 'journal file of a stopped tree' },
-      { name: '[journal]', summary: 'postgres://… (default: DATABASE_URL)' },
-    ],
-    options: [SCHEMA],
-    examples: ['mesh cluster import shop.sqlite'],
-    load: async () => (await import('./cluster.ts')).importFile,
-  },
-  {
-    name: 'cluster restore',
-    summary: "restore a keyed actor's quarantined snapshot",
-    args: [
-      { name: '<path>', summary: 'path of the actor, as in `mesh cluster ls`' },
-      CLUSTER_JOURNAL,
-    ],
-    options: [SCHEMA],
-    examples: ['mesh cluster restore shop/order/42'],
-    load: async () => (await import('./cluster.ts')).restore,
-  },
+  ...CLUSTER_COMMANDS,
 ];

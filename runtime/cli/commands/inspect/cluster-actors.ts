@@ -1,0 +1,204 @@
+/** The `mesh cluster` commands that find, show and change keyed actors. */
+import { readFile } from 'node:fs/promises';
+import { errorMessage } from '../../../../machines/kernel/coded-error.ts';
+import { BATCH_MAX } from '../../../../supervisor/cluster/store.ts';
+import type { ActorFilter, CommandReport, Repair } from '../../../../supervisor/index.ts';
+import type { ClusterClient } from '../../../system/keyed-store/file-requests.ts';
+import type { Invocation, Run } from '../../command.ts';
+import { cliError } from '../../errors.ts';
+import { count as countOption, milliseconds, text } from '../../option-values.ts';
+import { age, counted, duration } from '../../output/format.ts';
+import { table } from '../../output/table.ts';
+import { withCluster } from './cluster-journal.ts';
+
+const AGE_MS_MAX = 100 * 365 * 24 * 3_600_000;
+const LIMIT_DEFAULT = 100;
+
+/** Returns undefined if no filter option is given. */
+export function filterOf(invocation: Invocation): ActorFilter | undefined {
+  const { state, suspended } = invocation.options;
+  const filter = {
+    state: text(state),
+    isHeld: suspended === true || undefined,
+    olderThanMs: milliseconds(invocation, 'olderThan', AGE_MS_MAX),
+  };
+  return Object.values(filter).some((one) => one !== undefined) ? filter : undefined;
+}
+
+async function supervisorsOf(cluster: ClusterClient, { options }: Invocation): Promise<string[]> {
+  const given = text(options['supervisor']);
+  if (given !== undefined) return [given];
+  // Their actors are listed in this order, which must be the order of the actors' paths.
+  const { supervisors } = await cluster.overview();
+  return supervisors.map(({ path }) => path).sort((a, b) => (`${a}/` < `${b}/` ? -1 : 1));
+}
+
+const limitOf = (invocation: Invocation): number =>
+  countOption(invocation, 'limit', { min: 1, max: BATCH_MAX }) ?? LIMIT_DEFAULT;
+
+function print<Row>(
+  { out }: Invocation,
+  rows: readonly Row[],
+  none: string,
+  head: readonly string[],
+  cellsOf: (row: Row) => (string | number)[],
+): void {
+  if (rows.length === 0) out.note(none);
+  if (rows.length > 0 || out.json) out.data(rows, () => table(head, rows.map(cellsOf)));
+}
+
+export const count: Run = (invocation) => {
+  const filter = filterOf(invocation) ?? {};
+  return withCluster(invocation, async (cluster) => {
+    const rows = [];
+    for (const supervisor of await supervisorsOf(cluster, invocation))
+      for (const one of await cluster.count(supervisor, filter)) rows.push({ supervisor, ...one });
+    const head = ['supervisor', 'state', 'actors', 'suspended'];
+    print(invocation, rows, 'No actor matches.', head, (one) => [
+      one.supervisor,
+      one.state,
+      one.actors,
+      one.held,
+    ]);
+  });
+};
+
+/** `mesh cluster ls` with a filter. */
+export function listActors(invocation: Invocation): Promise<void> {
+  const limit = limitOf(invocation);
+  const page = { ...filterOf(invocation), after: text(invocation.options['after']) };
+  return withCluster(invocation, async (cluster) => {
+    const rows = [];
+    for (const supervisor of await supervisorsOf(cluster, invocation))
+      if (rows.length < limit)
+        rows.push(...(await cluster.list(supervisor, { ...page, limit: limit - rows.length })));
+    print(invocation, rows, 'No actor matches.', ['actor', 'state', 'for', 'suspended'], (one) => [
+      one.path,
+      one.state,
+      one.sinceMs === null ? '-' : age(one.sinceMs, Date.now()),
+      one.heldReason ?? '-',
+    ]);
+    if (rows.length === limit)
+      invocation.out.note(`For the next page, add --after ${rows.at(-1)?.path}`);
+  });
+}
+
+export const deadLetters: Run = (invocation) => {
+  const limit = limitOf(invocation);
+  const after = countOption(invocation, 'after', { min: 0, max: 999_999_999 });
+  const page = { ...filterOf(invocation), after, limit };
+  return withCluster(invocation, async (cluster) => {
+    const rows = await cluster.deadLetters(invocation.args['path'] ?? '', page);
+    const head = ['number', 'actor', 'event', 'age', 'reason'];
+    print(invocation, rows, 'No dead letter matches.', head, (one) => [
+      one.seq,
+      one.path,
+      one.event.type,
+      duration(one.ageMs),
+      one.reason,
+    ]);
+    if (rows.length === limit)
+      invocation.out.note(`For the next page, add --after ${rows.at(-1)?.seq}`);
+  });
+};
+
+export const show: Run = (invocation) =>
+  withCluster(invocation, async (cluster) => {
+    const actor = await cluster.get(invocation.args['path'] ?? '');
+    invocation.out.data(actor, () => JSON.stringify(actor, null, 2));
+  });
+
+export const history: Run = (invocation) =>
+  withCluster(invocation, async (cluster) => {
+    const steps = await cluster.history(invocation.args['path'] ?? '');
+    const none = 'The actor has no history. Set `resume.history` in its child spec to record it.';
+    print(invocation, steps, none, ['time', 'event', 'state'], (one) => [
+      new Date(one.atMs).toISOString(),
+      one.event,
+      one.state,
+    ]);
+  });
+
+function report({ out }: Invocation, result: CommandReport, done: string, noun: string): void {
+  const { applied, skipped, queued } = result;
+  out.data(result, () =>
+    queued > 0
+      ? `Queued the command for ${counted(queued, noun)}. It is applied when a process starts.`
+      : `${done} ${counted(applied, noun)}${skipped > 0 ? `, and skipped ${skipped}` : ''}.`,
+  );
+}
+
+function assertConfirmed({ options }: Invocation, verb: string, total: number, noun: string): void {
+  if (options['yes'] === true) return;
+  throw cliError(
+    'MESH_ERR_CLI_USAGE',
+    `This would ${verb} ${counted(total, noun)}. Nothing was changed.`,
+    {
+      hint: 'Add --yes to confirm.',
+    },
+  );
+}
+
+const commandOf =
+  (verb: 'pause' | 'resume' | 'retry' | 'delete', done: string): Run =>
+  (invocation) => {
+    const { path = '' } = invocation.args;
+    const filter = filterOf(invocation);
+    if (filter && filter.state === undefined && !filter.isHeld)
+      throw cliError('MESH_ERR_CLI_USAGE', '--older-than also needs --state or --suspended.');
+    if (filter && verb === 'resume') Object.assign(filter, { isHeld: true });
+    return withCluster(invocation, async (cluster) => {
+      if (filter) {
+        const total = (await cluster.count(path, filter)).reduce((sum, one) => sum + one.actors, 0);
+        assertConfirmed(invocation, verb, total, 'actor');
+      }
+      const result = await cluster[verb](filter ? { ...filter, supervisor: path } : path);
+      report(invocation, result, done, 'actor');
+    });
+  };
+
+export const pause = commandOf('pause', 'Paused');
+export const resume = commandOf('resume', 'Resumed');
+export const retry = commandOf('retry', 'Retried');
+export const remove = commandOf('delete', 'Deleted');
+
+export const replay: Run = (invocation) => {
+  const { target = '' } = invocation.args;
+  const filter = filterOf(invocation) ?? (invocation.options['all'] === true ? {} : undefined);
+  return withCluster(invocation, async (cluster) => {
+    if (filter && invocation.options['yes'] !== true) {
+      let [total, after] = [0, 0];
+      for (let isFull = true; isFull;) {
+        const page = await cluster.deadLetters(target, { ...filter, after, limit: BATCH_MAX });
+        total += page.length;
+        after = page.at(-1)?.seq ?? 0;
+        isFull = page.length === BATCH_MAX;
+      }
+      assertConfirmed(invocation, 'replay', total, 'dead letter');
+    }
+    const one = /^\d+$/.test(target) ? Number(target) : target;
+    const result = await cluster.replay(filter ? { ...filter, supervisor: target } : one);
+    report(invocation, result, 'Replayed', 'dead letter');
+  });
+};
+
+export const repair: Run = async (invocation) => {
+  const { path = '', file = '' } = invocation.args;
+  let edited: Repair & { readonly path?: string };
+  try {
+    edited = { ...JSON.parse(await readFile(file, 'utf8')) };
+    if ((edited.path ?? path) !== path) throw new Error(`it is the snapshot of ${edited.path}`);
+  } catch (cause) {
+    throw cliError(
+      'MESH_ERR_CLI_INPUT',
+      `Cannot repair ${path} from ${file}: ${errorMessage(cause)}.`,
+      {
+        hint: `Create the file with \`mesh cluster show ${path}\`, and edit its \`snapshot\`.`,
+      },
+    );
+  }
+  const { rev, snapshot } = edited;
+  await withCluster(invocation, async (cluster) =>
+    report(invocation, await cluster.repair(path, { rev, snapshot }), 'Repaired', 'actor'),
+  );
+};

@@ -1,0 +1,137 @@
+/**
+ * Lets `mesh cluster` reach a running program whose SQLite journal is locked. The command puts a
+ * request file next to the journal, and the program replaces it with a response file. The program
+ * opens no port, and answers only files that belong to its own user.
+ */
+import { randomUUID } from 'node:crypto';
+import { constants, unwatchFile, watchFile, type Stats } from 'node:fs';
+import * as fs from 'node:fs/promises';
+import { pause } from '../../../machines/kernel/clock.ts';
+import { CodedError, codeOf } from '../../../machines/kernel/coded-error.ts';
+import { clusterError } from '../../../supervisor/cluster/errors.ts';
+import { once } from '../../../supervisor/cluster/loop.ts';
+import type { Cluster } from '../../../supervisor/index.ts';
+import { systemClock } from '../clock.system.ts';
+
+export type ClusterClient = Omit<Cluster, 'node' | 'logicOf'>;
+
+const METHODS = [
+  ...(['overview', 'find', 'count', 'list', 'get', 'history', 'deadLetters'] as const),
+  ...(['pause', 'resume', 'retry', 'delete', 'repair', 'replay'] as const),
+];
+/** How often the program looks for a request, and shows that it is still working on one. */
+const WATCH_MS = 500;
+const POLL_MS = 25;
+/** How long a command waits for a sign of life. An older request is discarded. */
+const SILENCE_MS = 10_000;
+const PRIVATE = { flag: 'wx', mode: 0o600 };
+
+interface Request {
+  readonly id: string;
+  readonly method: (typeof METHODS)[number];
+  readonly args: readonly unknown[];
+}
+
+const requestFile = (journal: string): string => `${journal}-request`;
+const responseFile = (journal: string, id: string): string => `${journal}-response-${id}`;
+
+/** Returns undefined if the file is missing or belongs to another user. */
+async function readOwned(path: string, uid: number): Promise<string | undefined> {
+  try {
+    const { O_RDONLY, O_NOFOLLOW, O_NONBLOCK } = constants;
+    await using file = await fs.open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
+    const stats = await file.stat();
+    return stats.isFile() && stats.uid === uid ? await file.readFile('utf8') : undefined;
+  } catch (error) {
+    if (codeOf(error) === 'ENOENT') return undefined;
+    throw error;
+  }
+}
+
+/** Answers requests until the returned function is called. `journal` is the file's real path. */
+export function serveRequests(
+  journal: string,
+  cluster: ClusterClient,
+  onError: (error: unknown) => void,
+): () => void {
+  const path = requestFile(journal);
+  async function answer({ mtimeMs }: Stats): Promise<void> {
+    const text = await readOwned(path, process.getuid?.() ?? 0);
+    if (text === undefined) return;
+    // This fails if the command has given up and withdrawn the request.
+    await fs.unlink(path);
+    const { id, method, args } = JSON.parse(text) as Request;
+    const isValid = /^[\da-f-]{36}$/.test(id) && METHODS.includes(method);
+    if (!isValid || Date.now() - mtimeMs > 2 * SILENCE_MS) return;
+    const partial = `${responseFile(journal, id)}.tmp`;
+    await using file = await fs.open(partial, PRIVATE.flag, PRIVATE.mode);
+    const touch = () => void file.utimes(new Date(), new Date()).catch(onError);
+    const timer = setInterval(touch, WATCH_MS).unref();
+    const call = cluster[method] as (...all: readonly unknown[]) => Promise<unknown>;
+    const response = await once('Answering `mesh cluster`', () => call(...args)).then(
+      (result) => ({ result }),
+      (error: unknown) => ({ error }),
+    );
+    clearInterval(timer);
+    await file.writeFile(JSON.stringify(response));
+    await fs.rename(partial, responseFile(journal, id));
+  }
+  const onChange = (stats: Stats): void => {
+    if (stats.isFile()) answer(stats).catch(onError);
+  };
+  watchFile(path, { interval: WATCH_MS, persistent: false }, onChange);
+  return () => unwatchFile(path, onChange);
+}
+
+/** Returns a client for the program that has locked this journal. */
+export function requestClient(journal: string): ClusterClient {
+  const calls = METHODS.map((method) => [
+    method,
+    (...args: unknown[]) =>
+      once(`Sending a request to the program that uses ${journal}`, async () =>
+        send(await fs.realpath(journal), { id: randomUUID(), method, args }),
+      ),
+  ]);
+  return Object.fromEntries(calls) as ClusterClient;
+}
+
+async function send(journal: string, request: Request): Promise<unknown> {
+  const { uid, gid } = await fs.stat(journal);
+  const path = requestFile(journal);
+  const draft = `${path}-${request.id}`;
+  const response = responseFile(journal, request.id);
+  const statOf = (file: string) => fs.stat(file).catch(() => undefined);
+  try {
+    await fs.writeFile(draft, JSON.stringify(request), PRIVATE);
+    if (process.getuid?.() === 0) await fs.chown(draft, uid, gid);
+    let isPlaced = false;
+    for (let aliveMs = Date.now(); Date.now() - aliveMs < SILENCE_MS;) {
+      // A link appears with its whole content, and never replaces the request of another command.
+      isPlaced ||= await fs.link(draft, path).then(
+        () => true,
+        (error: unknown) => (codeOf(error) === 'EEXIST' ? false : Promise.reject(error as Error)),
+      );
+      await pause(systemClock, POLL_MS);
+      aliveMs = Math.max(aliveMs, (await statOf(`${response}.tmp`))?.mtimeMs ?? 0);
+      const text = await readOwned(response, uid);
+      if (text === undefined) continue;
+      const { result, error } = JSON.parse(text) as { result?: unknown; error?: unknown };
+      if (error) throw CodedError.fromJSON(error);
+      return result;
+    }
+    const isUnread = await fs.unlink(path).then(
+      () => true,
+      () => !isPlaced,
+    );
+    throw clusterError(
+      'MESH_ERR_CLUSTER_UNAVAILABLE',
+      `The program that has locked ${journal} did not answer for ${SILENCE_MS} ms. ` +
+        (isUnread ? 'Nothing was changed.' : 'It may have applied the command.'),
+      {
+        hint: 'Check that the program is responsive, runs keyed actors, and uses this release of the library.',
+      },
+    );
+  } finally {
+    for (const file of [draft, response, `${response}.tmp`]) await fs.rm(file, { force: true });
+  }
+}
