@@ -9,6 +9,12 @@ export const SPORE_ERRORS = {
       'a folder, a device or a symbolic link, or its permissions forbid it. Spores are never ' +
       'opened through symbolic links.',
   },
+  MESH_ERR_SPORE_FOREIGN_PLATFORM: {
+    hint: "Install the app's packages for the server's platform, or build the app on the server.",
+    explain:
+      'A production dependency contains native code for another operating system or CPU, such as ' +
+      'a package that was installed on a Mac. The app would fail when it first loads the package.',
+  },
   MESH_ERR_SPORE_CONTAINER: {
     hint: 'Use a file created by `mesh build`. Other zip tools cannot create spores.',
     explain:

@@ -27,6 +27,7 @@ import {
   unpackedIn,
   unpackedName,
 } from '../workload/spore/unpacked.fs.ts';
+import { checkNativePackages } from '../workload/start/native-packages.ts';
 import { findStart, findStartOfFile, type FoundStart } from '../workload/start-command.ts';
 import { startedIn, workspaceRoot } from '../workload/workspace.ts';
 import { note, warn, type DeployContext, type ProgressOptions } from './deploy-context.ts';
@@ -54,6 +55,8 @@ export interface SourceOptions {
   readonly findPrograms?: typeof withPrograms;
   /** The PATH for finding the app's programs on another server. Default: the manifest's PATH. */
   readonly programs?: string | undefined;
+  /** The CPU architecture of the server that will run the app, if it is known. */
+  readonly arch?: string | undefined;
   /** Called with the PATH set in the app's own manifest. */
   readonly onOwnPath?: (PATH: string | undefined) => void;
   /** The target mesh, used to report limits that it does not enforce. */
@@ -102,6 +105,8 @@ export async function packSource(
     ? lookAtFolder(folder, { ...wanted, committed: options.committed })
     : undefined;
   const files = listing?.files ?? [fileAt(folder, basename(place))];
+  const paths = files.map(({ path }) => path);
+  checkNativePackages({ app: options.app, root: folder, own, paths, arch: options.arch });
   const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
   if (isFolder) noteDotEnv(context, options);
   const around = shared === undefined ? '' : ` of all workspaces in ${shared}`;
@@ -211,7 +216,14 @@ export async function publishSource(
     // The key is awaited later, and any error surfaces then. Files are listed in the meantime.
     key.catch(() => undefined);
     return storePacked(paths.repo, (outPath) =>
-      packSource(context, { ...options, findPrograms, key, outPath, unpackTo }),
+      packSource(context, {
+        ...options,
+        findPrograms,
+        arch: isForHere ? process.arch : undefined,
+        key,
+        outPath,
+        unpackTo,
+      }),
     );
   });
 }

@@ -11,6 +11,7 @@ import {
 } from '../../machines/workload/manifest.schema.ts';
 import { PATH_DEFAULT } from './process/program.ts';
 import { has, matches, type Found, type Runtime } from './start/found.ts';
+import { loopbackOptions, onLoopback } from './start/loopback.ts';
 import { GEMS, languagesOf, plugAndPlayOf, sitePackagesOf } from './start/packages.ts';
 import { isBinary, runnable, type Note } from './start/script.ts';
 import { packageIn, scriptOf, type Package } from './workspace.ts';
@@ -18,12 +19,25 @@ import { packageIn, scriptOf, type Package } from './workspace.ts';
 /** Matches a command with no shell syntax. */
 const PLAIN = /^[\w@%+=:,./-]+(?: +[\w@%+=:,./-]+)*$/;
 
-/** Port variables for frameworks that ignore PORT, matched by the program that starts them. */
+const LOOPBACK = '127.0.0.1';
+
+/** The variables that make a framework listen on loopback at PORT, matched by its start command. */
 const PORT_VARIABLES: readonly (readonly [RegExp, Readonly<Record<string, string>>])[] = [
   [
     /\bjava\b/,
     // Spring Boot, Quarkus, Micronaut.
     { SERVER_PORT: PORT, QUARKUS_HTTP_PORT: PORT, MICRONAUT_SERVER_PORT: PORT },
+  ],
+  [
+    /\bjava\b/,
+    { SERVER_ADDRESS: LOOPBACK, QUARKUS_HTTP_HOST: LOOPBACK, MICRONAUT_SERVER_HOST: LOOPBACK },
+  ],
+  // The standalone server of Next.js.
+  [/\.next\/standalone\//, { HOSTNAME: LOOPBACK }],
+  // Nuxt, Astro, Remix and React Router.
+  [
+    /\bnux[it] (?:start|preview)\b|\.output\/server\/index|dist\/server\/entry\.mjs|\b(?:remix|react-router)-serve\b/,
+    { HOST: LOOPBACK },
   ],
   [
     /\b(?:python[\d.]*|flask|uvicorn|gradio)\b/,
@@ -112,7 +126,8 @@ export function runtimeOf(folder: string, written: string, note: Note = () => un
   const wanted = withoutLocalSetup(inlined, packages);
   const line = wanted.replaceAll(/[^;&|\s][^;&|]*/g, (one) => {
     const [before = ''] = BEFORE_PROGRAM.exec(one) ?? [];
-    const own = withOwnProgram(folder, withOwnBin(folder, about, one.slice(before.length)), note);
+    const bound = boundToLoopback(folder, about, one.slice(before.length));
+    const own = withOwnProgram(folder, withOwnBin(folder, about, bound), note);
     const served = own.replace(
       /^php(?= +-S )(?!.*session\.save_path)/,
       ['php', ...PHP_SESSIONS].join(' '),
@@ -125,6 +140,19 @@ export function runtimeOf(folder: string, written: string, note: Note = () => un
   if (PLAIN.test(single) && !program.includes('/') && !program.includes('='))
     return { command: program, args, env };
   return { command: 'sh', args: ['-c', isList ? line : execOf(single)], env };
+}
+
+/** Also handles a server behind `npm start`, which passes extra options on to its script. */
+function boundToLoopback(folder: string, about: Package, command: string): string {
+  const [, name] = /^npm (?:run )?([\w:-]+) *$/.exec(command) ?? [];
+  const last = scriptOf(about, name ?? '')
+    ?.split(/&&|;/)
+    .at(-1)
+    ?.trim();
+  const options =
+    last === undefined || /[|<>#]/.test(last) ? undefined : loopbackOptions(folder, last);
+  if (options === undefined) return onLoopback(folder, command);
+  return command.replace(/^npm (?:run )?\S+/, (call) => `${call} -- ${options}`);
 }
 
 /**

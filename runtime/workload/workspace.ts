@@ -75,6 +75,7 @@ export interface Package {
   readonly engines?: { readonly node?: unknown };
   readonly dependencies?: object;
   readonly devDependencies?: object;
+  readonly optionalDependencies?: object;
   readonly packageManager?: unknown;
   readonly workspaces?: unknown;
 }

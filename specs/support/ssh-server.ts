@@ -23,7 +23,8 @@ export const needsSshd = existsSync(SSHD)
 
 export type SshServer = Awaited<ReturnType<typeof startSshServer>>;
 
-export async function startSshServer() {
+/** `settings` are additional lines for sshd_config. */
+export async function startSshServer(settings = '') {
   const folder = scratch();
   const [laptop, server, bin] = ['laptop', 'server', 'bin'].map((name) => folder.file(name));
   for (const path of [join(laptop, '.ssh'), server, bin])
@@ -55,6 +56,7 @@ UsePAM no
 PasswordAuthentication no
 KbdInteractiveAuthentication no
 SetEnv PATH=${path} MESH_HOME=${home} MESH_APPS_DIR=${apps} NODE_COMPILE_CACHE=${minimalEnv()['NODE_COMPILE_CACHE']}
+${settings}
 `,
   );
   // It asks for this folder, and Debian makes it when the service starts.

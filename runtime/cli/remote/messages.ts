@@ -12,6 +12,8 @@ export const helloSchema = z.object({
   version: z.string(),
   /** See `MeshInfo`. Null if no mesh is running. */
   limits: z.array(z.string()).nullable(),
+  /** The server's `process.arch`. Absent if it has an earlier release or is one of several. */
+  arch: z.string().exactOptional(),
   /** The PATH that the app's latest package uses on this server. */
   programs: z.string().exactOptional(),
 });

@@ -78,7 +78,7 @@ async function packThere(
         const onOwnPath = (PATH = ''): void => void (ownPath = PATH || null);
         const what = { app, path: source, process, key, outPath, programs, onOwnPath, ...mesh };
         using onProgress = eventPrinter(to);
-        await packSource({ pool, onProgress }, { ...what, start });
+        await packSource({ pool, onProgress }, { ...what, start, arch: files.hello.arch });
         return await files.publish(outPath, { name: app, signer: key.name, ownPath });
       };
       // The package records the PATH to its programs, which only the server knows. Try the previous

@@ -61,7 +61,9 @@ export const run: Run = async (invocation) => {
         if (codeOf(error) === 'MESH_ERR_CONTROL_UNREACHABLE') return null;
         throw error;
       });
-    await channel.send({ version: VERSION, limits, ...files.lastPrograms() });
+    // On multiple servers, the app may run on another CPU.
+    const arch = existsSync(ensureHome(home.value).machine) ? {} : { arch: process.arch };
+    await channel.send({ version: VERSION, limits, ...arch, ...files.lastPrograms() });
     while (await files.answerNext());
     return EXIT.ok;
   } catch (error) {

@@ -47,15 +47,18 @@ export function toolsIn(value: string): readonly Tool[] {
 /** A new server often runs unattended upgrades, which hold the lock of dpkg for minutes. */
 const APT = 'DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300';
 
-/** Returns the shell code that installs packages of the distribution. */
+/**
+ * Returns the shell code that installs packages of the distribution. It never fails, because a
+ * package that the distribution lacks must not keep setup from installing the rest.
+ */
 export function packagesScript(manager: PackageManager, tools: readonly Tool[]): string {
   const names = tools.map(({ name }) => name).join(' ');
   const install =
-    manager === 'dnf'
-      ? `dnf install -q -y ${names}`
-      : // One broken source must not prevent the installation from the others.
-        `${APT} update || true\n${APT} install -y --no-install-recommends ${names}`;
-  return `{\n${install}\n} < /dev/null > /dev/null 9>&-`;
+    manager === 'dnf' ? 'dnf install -q -y' : `${APT} install -y --no-install-recommends`;
+  return `{
+${manager === 'dnf' ? '' : `${APT} update || true`}
+${install} ${names} 2> /dev/null || for one in ${names}; do ${install} "$one" || true; done
+} < /dev/null > /dev/null 9>&-`;
 }
 
 /** Returns the shell code that unpacks npm into "$at/npm" and links its commands. */

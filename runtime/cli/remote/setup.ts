@@ -69,6 +69,7 @@ export const run: Run = async (invocation) => {
     return;
   }
   await apply(host, plan, facts, out);
+  await checkTools(host, plan.tools);
   out.data(result, () => `${host} has mesh ${VERSION} now.`);
   await sayNext(host, plan, wish, out);
 };
@@ -83,6 +84,21 @@ async function accepts(host: string, tools: readonly Tool[]): Promise<boolean> {
   const { value = 'no' } = (await lines[Symbol.asyncIterator]().next()) as { value?: string };
   lines.close();
   return /^\s*(?:y|yes)?\s*$/i.test(value);
+}
+
+/** Throws MESH_ERR_CLI_SETUP if one of the tools is still missing. */
+async function checkTools(host: string, tools: readonly Tool[]): Promise<void> {
+  if (tools.length === 0) return;
+  const { missingTools } = await look(host);
+  const names = tools.filter((tool) => missingTools.includes(tool)).map(({ name }) => name);
+  if (names.length === 0) return;
+  throw cliError(
+    'MESH_ERR_CLI_SETUP',
+    `The mesh is set up on ${host}, but these optional tools could not be installed: ${names.join(', ')}.`,
+    {
+      hint: 'See the output above. If you need them, install them on the server yourself, or fix its package sources and run setup again.',
+    },
+  );
 }
 
 function wishOf({ options }: Invocation, host: string): SetupOptions {

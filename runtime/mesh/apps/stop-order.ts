@@ -40,7 +40,10 @@ export function stopWaves<App extends StoppingApp>(apps: readonly App[]): App[][
  * Returns ports for the agents, and `withdraw`, which hides the assignments of apps from these
  * agents. The agents then stop those apps, while the stored plans stay unchanged.
  */
-export function withdrawable(ports: WorkloadPorts) {
+export function withdrawable(ports: WorkloadPorts): {
+  readonly ports: WorkloadPorts;
+  readonly withdraw: (apps: readonly string[]) => void;
+} {
   const withdrawn = new Set<string>();
   const watches = new Set<() => void>();
   const watchAssignments: WorkloadPorts['fabric']['watchAssignments'] = (node, listener) => {

@@ -12,6 +12,18 @@ const hintAfter = (outcome: Outcome, logTail: readonly string[] = []): string | 
   return deploymentError(plan, last as unknown as DeploymentProgress).hint;
 };
 
+describe('hintFor an app that serves TLS', () => {
+  it.each([
+    ['no valid response (ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION)', /TLSv1\.3/],
+    ['connection reset during the TLS handshake', /TLSv1\.3/],
+    ['no valid response (ERR_SSL_WRONG_VERSION_NUMBER)', /does not speak TLS/],
+    ['no valid response (DEPTH_ZERO_SELF_SIGNED_CERT)', /MESH_CERT_FILE/],
+  ])('knows %s', (lastProbe, hint) => {
+    const reason = { code: 'MESH_ERR_INSTANCE_NOT_HEALTHY', message: '', lastProbe } as const;
+    expect(hintFor(reason).hint).toMatch(hint);
+  });
+});
+
 describe('deploymentError', () => {
   it.each([
     ['django.db.utils.OperationalError: unable to open database file', /MESH_DATA_DIR/],
@@ -30,6 +42,9 @@ describe('deploymentError', () => {
     [`[Errno 30] Read-only file system: '/var/log/shop'`, /^\/var\/log\/shop is outside the app/],
     [`EROFS: read-only file system, open '/a/shop-0123abcd/files/a.db'`, /"read_only_fs"/],
     ['sh: 1: ./tool: Permission denied', /chmod \+x/],
+    ['bin/start: 3: exec: ./serve.sh: Permission denied', /chmod \+x/],
+    ['Error: spawn ./worker EACCES', /chmod \+x/],
+    ['start.sh: 2: cannot create /etc/shop: Permission denied', /outside the app/],
     [String.raw`lib.sh: line 2: $'\r': command not found`, /line endings/],
     ['error: permission denied for table orders', /Fix the error above/],
     ['NODE_MODULE_VERSION 127. This version of Node.js requires', /"engines"/],

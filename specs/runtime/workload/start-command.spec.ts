@@ -19,6 +19,9 @@ const JAVA = {
   SERVER_PORT: '{port}',
   QUARKUS_HTTP_PORT: '{port}',
   MICRONAUT_SERVER_PORT: '{port}',
+  SERVER_ADDRESS: '127.0.0.1',
+  QUARKUS_HTTP_HOST: '127.0.0.1',
+  MICRONAUT_SERVER_HOST: '127.0.0.1',
 };
 const RUBY = {
   RACK_ENV: 'production',
@@ -74,13 +77,13 @@ describe('findStart', () => {
     [
       'a program of a virtual environment',
       {
-        Procfile: 'web: gunicorn app:app',
-        '.venv/bin/gunicorn': '#!/srv/shop/.venv/bin/python',
+        Procfile: 'web: uvicorn app:app',
+        '.venv/bin/uvicorn': '#!/srv/shop/.venv/bin/python',
         [`${packages}/a.py`]: '',
       },
       {
         command: 'python3.11',
-        args: ['.venv/bin/gunicorn', 'app:app'],
+        args: ['.venv/bin/uvicorn', 'app:app'],
         env: { ...PYTHON, PYTHONPATH: `{dir}/${packages}`, PATH },
       },
     ],
@@ -98,13 +101,13 @@ describe('findStart', () => {
     [
       'programs of a virtual environment, one after the other',
       {
-        Procfile: 'web: python manage.py migrate && gunicorn app:app',
-        '.venv/bin/gunicorn': '#!/srv/shop/.venv/bin/python',
+        Procfile: 'web: python manage.py migrate && uvicorn app:app',
+        '.venv/bin/uvicorn': '#!/srv/shop/.venv/bin/python',
         [`${packages}/a.py`]: '',
       },
       {
         command: 'sh',
-        args: ['-c', 'python3.11 manage.py migrate && python3.11 .venv/bin/gunicorn app:app'],
+        args: ['-c', 'python3.11 manage.py migrate && python3.11 .venv/bin/uvicorn app:app'],
         env: { ...PYTHON, PYTHONPATH: `{dir}/${packages}`, PATH },
       },
     ],
