@@ -2,7 +2,6 @@
 import { expect } from 'vitest';
 import { JobRuns } from '../../runtime/mesh/jobs/job-runs.ts';
 import { Jobs } from '../../runtime/mesh/jobs/jobs.ts';
-import { SharedRuns } from '../../runtime/mesh/jobs/shared-runs.ts';
 import { JobClaims } from '../../runtime/mesh/servers/job-claims.ts';
 import { createTree } from '../../supervisor/index.ts';
 import { etcdKey } from './etcd-key.ts';
@@ -62,7 +61,7 @@ export async function jobsWorld({
       route: (name, handler) => routes.set(`${machine} ${name}`, handler),
       others: () => names.filter((other) => other !== machine && !silent.has(other)),
       isSilent: (other) => silent.has(other),
-      runs: new SharedRuns(etcd, '/runs/', machine),
+      store: { etcd, prefix: '/mesh' },
       agreement: { isAway: false },
       view: () => names.map((name) => ({ name })),
       hasFullDisk: () => false,

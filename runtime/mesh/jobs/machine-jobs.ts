@@ -20,6 +20,7 @@ import { machineError, unreachableData } from '../servers/errors.ts';
 import { covers, type JobClaim } from '../servers/job-claims.ts';
 import type { MachineQuestion } from '../servers/machine-server.ts';
 import type { Servers } from '../servers/servers.ts';
+import { SharedRuns } from './shared-runs.ts';
 
 const CLAIM_PAUSE_MS = 1_000;
 /** How long a run waits until etcd has its record. After that, the record follows later. */
@@ -69,11 +70,18 @@ export class MachineJobs {
   readonly #mesh: MeshParts;
   readonly #machines: Servers;
   readonly #runHere: RunHere;
+  readonly #runs: SharedRuns;
 
   constructor(mesh: MeshParts, machines: Servers, runHere: RunHere) {
     this.#mesh = mesh;
     this.#machines = machines;
     this.#runHere = runHere;
+    // The histories are large, so they are stored beside the prefix that every server watches.
+    this.#runs = new SharedRuns(
+      machines.store.etcd,
+      `${machines.store.prefix}.runs/`,
+      mesh.machine,
+    );
     machines.route('runs', async ({ url }): Promise<OwnRuns> => {
       const app = appIn(url);
       return { runs: mesh.jobRuns.history(app), running: mesh.jobRuns.rows(app).length };
@@ -85,8 +93,8 @@ export class MachineJobs {
   /** Copies this server's history of the job to etcd, or deletes the copies. Never rejects. */
   async share(app: string, isForgotten = false): Promise<void> {
     const { clock, jobRuns, ports } = this.#mesh;
-    const { runs, agreement } = this.#machines;
-    if (agreement.isAway) return;
+    if (this.#machines.agreement.isAway) return;
+    const runs = this.#runs;
     const work = isForgotten ? runs.forget(app) : runs.store(app, () => jobRuns.history(app));
     const warn = (error: unknown): void => ports.warn(`storing the runs of ${app} in etcd`, error);
     await withTimeout(clock, SHARE_MS, work.catch(warn));
@@ -101,7 +109,7 @@ export class MachineJobs {
       broadcast<OwnRuns>(this.#mesh, `/runs/${app}`),
       machines.agreement.isAway
         ? undefined
-        : withTimeout(clock, SHARE_MS, machines.runs.read(app).catch(warn)),
+        : withTimeout(clock, SHARE_MS, this.#runs.read(app).catch(warn)),
     ]);
     const live = [...answers].flatMap(([machine, { runs }]) =>
       runs.map((run) => ({ ...run, machine })),

@@ -26,7 +26,6 @@ import { createSecrets } from '../../workload/secrets.fs.ts';
 import { changeTrust, trustEntriesIn } from '../../workload/spore/trust.fs.ts';
 import { changePeople, peopleIn, readPeople, type PersonRecord } from '../access/people.ts';
 import { LEAVING, edgeWith } from '../ingress/last-edge.ts';
-import { SharedRuns } from '../jobs/shared-runs.ts';
 import { MACHINE_CERTIFICATE_MS, certifyMachine, machineIn } from './ca.ts';
 import { machineError } from './errors.ts';
 import { EtcdProcess, peerUrlOf } from './etcd-process.ts';
@@ -125,7 +124,6 @@ export class Servers {
   readonly agreement: EtcdControlPlane;
   readonly links: MachineLinks;
   readonly claims: JobClaims;
-  readonly runs: SharedRuns;
   /** For features that keep their own keys under `prefix`, which every server watches. */
   readonly store: { readonly etcd: EtcdClient; readonly prefix: string };
   /** Cached, because in a source checkout each lookup runs Git. */
@@ -177,7 +175,6 @@ export class Servers {
     this.claims = new JobClaims(this.#etcd, prefix, this.agreement.neighbours);
     this.store = { etcd: this.#etcd, prefix };
     // Large values are stored beside the watched prefix, and are read only when they are needed.
-    this.runs = new SharedRuns(this.#etcd, `${prefix}.runs/`, name);
     const copyOf = (list: string): ListCopy =>
       new ListCopy(this.#etcd, `${prefix}.lists/${list}/`, createSecrets(options.secretsFile));
     this.#process = new EtcdProcess(options);
