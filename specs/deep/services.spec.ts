@@ -1,9 +1,10 @@
+import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { get } from 'node:http';
 import { connect, createServer } from 'node:net';
 import { text } from 'node:stream/consumers';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
 import { describe, expect, it } from 'vitest';
 import { systemClock } from '../../runtime/system/clock.system.ts';
 import { homeIdOf } from '../../runtime/system/home.ts';
@@ -182,9 +183,12 @@ describe('a mesh that finds a leftover job', { tags: ['slow'] }, () => {
     });
     expect(await http(world.edge(), 'shop.localhost')).toBe('shop 1.0.0');
     await world.mesh().restart('shop');
-    await sleep(500);
-    const waiting = (await world.mesh().ps()).filter(({ role }) => role === 'candidate');
-    expect(waiting).toMatchObject([{ state: 'preparing', pid: null }]);
+    const candidates = async () =>
+      (await world.mesh().ps()).filter(({ role }) => role === 'candidate');
+    await eventually(async () => expect(await candidates()).toHaveLength(1));
+    // Running another Node program takes as long as the candidate would need to start.
+    await promisify(execFile)(process.execPath, ['-e', 'setTimeout(() => {}, 300)']);
+    expect(await candidates()).toMatchObject([{ state: 'preparing', pid: null }]);
     expect(await processes.isAlive(job)).toBe(true);
     const stopped = world.mesh().stop();
     writeFileSync(done, '');
