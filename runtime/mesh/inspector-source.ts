@@ -10,6 +10,7 @@ import { AppLog } from '../workload/logs/app-log.ts';
 import { limitedControl } from './access/limited-control.ts';
 import { readPeople } from './access/people.ts';
 import { activeUser } from './access/revocation.ts';
+import { watchApps } from './apps/app-changes.ts';
 import type { MeshParts } from './compose.ts';
 import type { JobRun, MeshControl } from './control/mesh-control.ts';
 import { machineNotes } from './servers/machine-notes.ts';
@@ -41,6 +42,7 @@ export function inspectorSource(
   return {
     info: () => mesh().info(),
     apps: () => mesh().apps(),
+    watchApps: () => watchApps(parts),
     status: (app) => mesh().status(app),
     rollback: async (app, generation, by, since) =>
       (await controlFor(by, since)).rollback(app, generation, false, originOf(by)),

@@ -44,10 +44,19 @@ export interface MeshUsage {
   readonly instances: ReadonlyMap<string, UsageLine>;
 }
 
+/** Tells which apps have changed. */
+export interface AppChanges {
+  /** Returns all apps, and those that have changed or were added since the last call. */
+  take(): Promise<{ readonly apps: readonly string[]; readonly changed: ReadonlySet<string> }>;
+  close(): void;
+}
+
 /** The mesh operations that the inspector uses. A tree that is not a mesh has no source. */
 export interface MeshSource {
   info(): Promise<MeshInfo>;
   apps(): Promise<readonly AppStatus[]>;
+  /** Without this method, an open dashboard reads all apps at every poll. */
+  watchApps?(): AppChanges;
   /** Rejects with MESH_ERR_FABRIC_UNKNOWN_APP. */
   status(app: string): Promise<AppStatus>;
   /**

@@ -5,14 +5,8 @@ import { systemClock } from '../../system/clock.system.ts';
 import type { AppLogLine } from '../../workload/logs/app-log.ts';
 import type { Chart } from '../../charts/chart.ts';
 import { chartHash, countsOf, coverageIn, coverageOf } from '../../charts/coverage.ts';
-import type {
-  Offer,
-  ViewName,
-  Views,
-  CoverageView,
-  WorkloadLine,
-  WorkloadsView,
-} from '../ui/views.types.ts';
+import type { Offer, ViewName, Views, CoverageView } from '../ui/views.types.ts';
+import { AppList } from './app-list.ts';
 import { appView } from './app-view.ts';
 import { meshPage, messagesView } from './mesh-page.ts';
 import type { MeshSource } from './mesh-source.types.ts';
@@ -49,41 +43,6 @@ export async function viewOf(
   return await appView(source, app, () => once.lines(app));
 }
 
-/**
- * In a long list, every poll changes some metric and makes the browser render again. So metrics are
- * reused for one extra poll per this many apps.
- */
-const APPS_PER_EXTRA_POLL = 50;
-const EXTRA_POLLS_MAX = 5;
-
-/**
- * Throttles the metrics in a long app list. Other fields are always current, as are the metrics of
- * an app whose state or instance count changed.
- */
-class ThrottledMetrics {
-  #lines = new Map<string, WorkloadLine>();
-  #pollsLeft = 0;
-
-  of(view: WorkloadsView): WorkloadsView {
-    if (!view.available) return view;
-    const isDue = this.#pollsLeft-- === 0;
-    if (isDue)
-      this.#pollsLeft = Math.min(
-        EXTRA_POLLS_MAX,
-        Math.floor(view.apps.length / APPS_PER_EXTRA_POLL),
-      );
-    const apps = isDue ? view.apps : view.apps.map((line) => this.#withOldMetrics(line));
-    this.#lines = new Map(apps.map((line) => [line.app, line]));
-    return { ...view, apps };
-  }
-
-  #withOldMetrics(line: WorkloadLine): WorkloadLine {
-    const old = this.#lines.get(line.app);
-    if (old?.state !== line.state || old.instances.length !== line.instances.length) return line;
-    return { ...line, usage: old.usage, trend: old.trend, diskBytes: old.diskBytes };
-  }
-}
-
 /** Polls the followed views, one poll at a time, and reports those that changed. */
 export class FollowedViews {
   readonly #source: MeshSource | undefined;
@@ -91,7 +50,7 @@ export class FollowedViews {
   readonly #notify: (view: ViewName, body: Views[ViewName]) => void;
   /** The JSON last sent for each view. */
   readonly #lastSent = new Map<ViewName, string>();
-  #figures = new ThrottledMetrics();
+  #appList: AppList | undefined;
   #followed: readonly ViewName[] = [];
   #timer: NodeJS.Timeout | undefined;
   #isPolling = false;
@@ -114,7 +73,10 @@ export class FollowedViews {
     this.#followed = views;
     this.#logs?.keep(views.flatMap((view) => appOf(view) ?? []));
     this.#lastSent.clear();
-    this.#figures = new ThrottledMetrics();
+    this.#appList?.close();
+    this.#appList = views.includes('workloads')
+      ? this.#source && new AppList(this.#source)
+      : undefined;
     clearInterval(this.#timer);
     this.#timer = undefined;
     if (views.length === 0) return;
@@ -141,8 +103,8 @@ export class FollowedViews {
 
   async #bodyOf(view: ViewName): Promise<Views[ViewName]> {
     try {
-      const body = await viewOf(view, this.#source, this.#logs);
-      return view === 'workloads' ? this.#figures.of(body as WorkloadsView) : body;
+      const list = view === 'workloads' ? this.#appList : undefined;
+      return await (list?.view() ?? viewOf(view, this.#source, this.#logs));
     } catch (error) {
       const why = errorMessage(error);
       return { available: false, why, hint: 'Retrying every second.' };

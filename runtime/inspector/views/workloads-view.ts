@@ -21,28 +21,40 @@ const DEPLOYMENTS_MAX = 10;
 /** The number of log lines shown for an app's last failure. */
 const LOG_LINES = 10;
 /** The most apps to list. */
-const APPS_MAX = 500;
+export const APPS_MAX = 500;
 /** Older exits no longer count as a current failure. */
 const FAILURE_AGE_MS = 600_000;
 
-/** Builds the app list, sorted by name, with instances, usage and recent deployments. */
-export async function workloadsView(source: MeshSource): Promise<WorkloadsView> {
-  const [apps, info, usage, troubles = []] = await Promise.all([
-    source.apps(),
+/**
+ * Builds the app list, sorted by name, with instances, usage and recent deployments. A caller that
+ * polls passes caching versions of `statusesOf` and `lineOf`.
+ */
+export async function workloadsView(
+  source: MeshSource,
+  statusesOf: (conditions: string) => Promise<readonly AppStatus[]> = () => source.apps(),
+  lineOf = (
+    status: AppStatus,
+    info: MeshInfo,
+    usage: MeshUsage | undefined,
+  ): Promise<WorkloadLine> => workloadLine(source, status, info, usage),
+): Promise<WorkloadsView> {
+  const [info, usage, troubles = []] = await Promise.all([
     source.info(),
     source.usage?.(),
     source.troubles?.(),
   ]);
+  const unreachable = (usage?.machines ?? []).flatMap(({ name, load }) => (load ? [] : [name]));
+  const apps = await statusesOf(JSON.stringify([troubles, unreachable]));
   const shown = apps.toSorted((a, b) => (a.app < b.app ? -1 : 1)).slice(0, APPS_MAX);
   return {
     available: true,
     troubles,
-    apps: await Promise.all(shown.map((app) => workloadLine(source, app, info, usage))),
+    apps: await Promise.all(shown.map((app) => lineOf(app, info, usage))),
     nodes: usage?.machines.flatMap(({ nodes }) => nodes).toSorted() ?? info.nodes,
     servers: (usage?.machines ?? [])
       .map(({ name, nodes }) => ({ name, nodes }))
       .toSorted((a, b) => (a.name < b.name ? -1 : 1)),
-    unreachable: (usage?.machines ?? []).flatMap(({ name, load }) => (load ? [] : [name])),
+    unreachable,
   };
 }
 

@@ -5,15 +5,21 @@ import { sampleMesh } from '../../../support/inspector/sample-mesh.ts';
 afterEach(() => void vi.useRealTimers());
 
 /** Follows the list of so many apps, whose disk is another at each look. */
-async function followed(count: number) {
+async function followed(count: number, more = {}) {
   vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
   const mesh = sampleMesh();
   const [hello] = await mesh.apps();
-  const apps = Array.from({ length: count }, (_, at) => ({ ...hello, app: `app-${at}` }));
+  const apps = Array.from({ length: count }, (_, at) => ({
+    ...hello,
+    app: `app-${at}`,
+    state: 'running',
+    instances: [],
+  }));
   let totalBytes = 0;
   const told = [];
-  const source = { ...mesh, apps: async () => apps, disk: () => ({ totalBytes }) };
-  new FollowedViews(source, (_, body) => void told.push(body)).follow(['workloads']);
+  const source = { ...mesh, apps: async () => apps, disk: () => ({ totalBytes }), ...more };
+  const views = new FollowedViews(source, (_, body) => void told.push(body));
+  views.follow(['workloads']);
   await new Promise(setImmediate);
   const look = async (times: number): Promise<void> => {
     for (let left = times; left > 0; left--) {
@@ -22,7 +28,7 @@ async function followed(count: number) {
       await new Promise(setImmediate);
     }
   };
-  return { apps, told, look };
+  return { apps, told, look, views };
 }
 
 describe('FollowedViews', () => {
@@ -38,11 +44,34 @@ describe('FollowedViews', () => {
 
   it('tells at the next look that one of many apps fails', async () => {
     const { apps, told, look } = await followed(300);
-    apps[0].state = 'crash_looping';
+    apps[0] = { ...apps[0], state: 'crash_looping' };
     await look(1);
     expect(told.at(-1).apps.slice(0, 2)).toMatchObject([
       { state: 'crash_looping', diskBytes: 1 },
       { diskBytes: 0 },
     ]);
+  });
+
+  it('reads only the changed apps of a long list, and three others in turn', async () => {
+    const names = Array.from({ length: 100 }, (_, at) => `app-${at}`);
+    const changed = new Set();
+    const read = [];
+    const close = vi.fn();
+    const { apps, told, look, views } = await followed(100, {
+      watchApps: () => ({ take: async () => ({ apps: names, changed }), close }),
+      status: async (app) => (read.push(app), { ...apps.find((one) => one.app === app) }),
+    });
+    await look(34);
+    expect([read.length, new Set(read).size]).toEqual([3 * 34, 100]);
+    apps[77] = { ...apps[77], state: 'crash_looping' };
+    changed.add('app-77');
+    names.pop();
+    await look(1);
+    expect(told.at(-1).apps.filter(({ state }) => state === 'crash_looping')).toMatchObject([
+      { app: 'app-77' },
+    ]);
+    expect(told.at(-1).apps).toHaveLength(99);
+    views.follow([]);
+    expect(close).toHaveBeenCalledOnce();
   });
 });
