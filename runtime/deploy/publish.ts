@@ -13,6 +13,7 @@ import { ensureHome, homePaths, type HomePaths } from '../system/home.ts';
 import { readSavedText } from '../system/saved-text.ts';
 import { withLikelyPrograms, withPrograms } from '../workload/find-programs.ts';
 import { mapProcesses, withProcesses } from '../workload/procfile-processes.ts';
+import type { TrustEntry } from '../../machines/workload/spore-rules.ts';
 import { ensureKey } from '../workload/spore/keys.fs.ts';
 import { fileAt, lookAtFolder, type Listing } from '../workload/spore/list-folder.ts';
 import { packFolder, startThreads, type PackedSpore } from '../workload/spore/pack.ts';
@@ -305,6 +306,12 @@ export async function publishReceived(
   return { programs: wanted === PATH ? undefined : (wanted ?? null) };
 }
 
+/** `name`, or `name` with a suffix if it belongs to another key than `id`. */
+const freeName = (entries: readonly TrustEntry[], name: string, id: string): string =>
+  entries.some((entry) => entry.name === name && entry.id !== id)
+    ? `${name.slice(0, 54)}-${id.slice(0, 8)}`
+    : name;
+
 /**
  * Trusts a key for one app. Key names must be unique, so a user who deploys from several computers
  * gets a suffix.
@@ -317,9 +324,8 @@ export async function trustFor(
   const trust = createTrustStore(homePaths(home).trust);
   const id = keyId(publicKey);
   const entries = await trust.list();
-  const isTaken = entries.some((entry) => entry.name === signer && entry.id !== id);
   const known = entries.find((entry) => entry.id === id)?.name;
-  const name = known ?? (isTaken ? `${signer.slice(0, 54)}-${id.slice(0, 8)}` : signer);
+  const name = known ?? freeName(entries, signer, id);
   await trust.add(publicKey, { name, app });
 }
 
@@ -361,6 +367,8 @@ async function ownKey({ home, machine, keys, trust }: HomePaths): Promise<KeyFil
   const key = await ensureKey(KEY_NAME, keys);
   // Each server has its own key, which all servers trust.
   const name = existsSync(machine) ? await machineName(home) : KEY_NAME;
-  await createTrustStore(trust).add(key.publicKey, { name });
+  const store = createTrustStore(trust);
+  // A server that this one replaces keeps its entry, because its packages must still start.
+  await store.add(key.publicKey, { name: freeName(await store.list(), name, key.id) });
   return key;
 }
