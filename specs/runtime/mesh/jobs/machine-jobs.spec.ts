@@ -43,6 +43,13 @@ describe('a job on several servers', () => {
     expect(await runs()).toEqual([]);
   });
 
+  it('has a scheduled run in etcd by the time its process starts', async () => {
+    await using world = await threeServers();
+    await world.nextMinute();
+    world.silent.add('a');
+    expect((await world.servers[1].jobs.view('hello')).runs).toMatchObject([{ machine: 'a' }]);
+  });
+
   it('overlaps if its manifest allows it', async () => {
     await using world = await threeServers({ overlap: true });
     await world.runByHand(world.servers[1]);
