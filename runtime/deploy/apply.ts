@@ -23,6 +23,7 @@ import { readState } from './mesh-state.ts';
 import { originHere, originOf } from './origin.ts';
 import { replaceVariables, type ProcessStep } from './process-settings.ts';
 import { publishFile, publishSource } from './publish.ts';
+import { runningImage } from './running-image.ts';
 import { publishProject } from './sources.ts';
 import { countsIn, hostsIn, settingsIn, type MeshState, type Step } from './steps.ts';
 
@@ -34,6 +35,8 @@ export interface ApplyProjectOptions extends WaitOptions {
   readonly text?: string | undefined;
   /** Packs the sources and reports the changes, but stores and deploys nothing. Default false. */
   readonly dryRun?: boolean | undefined;
+  /** Fetches the images that the tags refer to now. By default, an app keeps its digest until `source` changes. */
+  readonly pull?: boolean | undefined;
   /** Recorded in the history of each app. Default: the current user and the Git commit of the file's folder. */
   readonly origin?: Origin | undefined;
 }
@@ -54,13 +57,19 @@ export function applyProject(
     const mesh = await control.info();
     const origin = dryRun ? {} : originHere(options.origin ?? (await originOf(dirname(file))));
     const previewed = new Map<string, SporeManifest>();
-    const project = await publishProject(written, file, async ({ app, path, start }) => {
-      const source = { app, path, start, mesh };
-      if (!dryRun) return start ? publishSource(context, source) : publishFile(context, path, app);
-      const { digest, manifest } = await previewSource(context, source);
-      previewed.set(digest, manifest);
-      return digest;
-    });
+    const project = await publishProject(
+      written,
+      file,
+      async ({ app, path, start, image }) => {
+        const source = { app, path, start, image, mesh };
+        if (!dryRun)
+          return start || image ? publishSource(context, source) : publishFile(context, path, app);
+        const { digest, manifest } = await previewSource(context, source);
+        previewed.set(digest, manifest);
+        return digest;
+      },
+      options.pull ? undefined : (app) => runningImage(control, context.home, app),
+    );
     const statuses = await control.apps();
     const before = await readState(control, context, statuses, project, previewed);
     const assignedAtMs = addressTimes(homePaths(context.home).services);

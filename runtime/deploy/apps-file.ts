@@ -65,10 +65,23 @@ const secrets = z
 const PROCESSES_FORM =
   'must be counts such as { worker = 2 }, or tables with instances, env and secrets';
 
+const line = z.union([z.string(), z.array(z.string())], 'must be a string or a list of strings');
+
 const appSchema = z.looseObject({
-  source: z.string('must be the path of a folder, a program or a package').min(1),
+  source: z.string('must be the path of a folder, a program or a package, or an image').min(1),
   process: z.string().min(1).optional(),
-  command: z.string().trim().min(1).optional(),
+  command: z
+    .union([z.string().trim().min(1), z.array(z.string())], 'must be a command line')
+    .optional(),
+  entrypoint: line.optional(),
+  user: z.union([z.string(), z.int()], 'must be USER or USER:GROUP').transform(String).optional(),
+  volumes: z.array(z.string(), 'must be a list of paths in the image').optional(),
+  files: z
+    .record(z.string(), z.string(), 'must be a table such as { "/etc/app.conf" = "./app.conf" }')
+    .optional(),
+  links: z
+    .record(z.string(), z.string(), 'must be a table such as { "db:5432" = "shop-db" }')
+    .optional(),
   after: z.array(z.string()).default([]),
   hosts: z.array(host).default([]),
   instances,

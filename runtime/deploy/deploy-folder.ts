@@ -11,6 +11,7 @@ import {
   type WaitOptions,
 } from './deployment.ts';
 import { deployError } from './errors.ts';
+import { imageOf, type ImageSettings } from './image-source.ts';
 import { originOf } from './origin.ts';
 import { publishSource } from './publish.ts';
 
@@ -18,6 +19,8 @@ import { publishSource } from './publish.ts';
 export interface DeployFolderOptions extends Omit<RunRequest, 'digest' | 'newerOnly'>, WaitOptions {
   /** The folder to pack, or a single script or program. A relative path starts at the working directory. */
   readonly folder: string;
+  /** Settings for a `folder` that is a container image: `docker://NAME:TAG`, an OCI layout or a `docker save` archive. */
+  readonly image?: ImageSettings | undefined;
   /** Runs only this line of the folder's Procfile. Default: all lines. */
   readonly process?: string | undefined;
   /** The time in the signed manifest, such as `2026-01-02T03:04:05Z`. Default: when the newest file was changed. */
@@ -42,6 +45,7 @@ export async function deployFolder(
 export function startFolder(mesh: DeployTarget, options: DeployFolderOptions): Promise<Plan> {
   const {
     folder,
+    image: settings,
     process,
     createdAt,
     committed,
@@ -53,13 +57,22 @@ export function startFolder(mesh: DeployTarget, options: DeployFolderOptions): P
   return deployCall(mesh, options, async (context) => {
     const { app } = request;
     assertAppName(app);
-    if (!existsSync(folder))
+    const image = imageOf(folder, settings, process);
+    if (!image && !existsSync(folder))
       throw deployError('MESH_ERR_CLI_INPUT', `The folder "${folder}" does not exist.`);
     // Contact the mesh first, so that nothing is packed or stored if it is not running.
     const info = await mesh.info();
     const [origin, digest] = await Promise.all([
       request.origin ?? originOf(folder),
-      publishSource(context, { app, path: folder, process, createdAt, committed, mesh: info }),
+      publishSource(context, {
+        app,
+        path: folder,
+        image,
+        process,
+        createdAt,
+        committed,
+        mesh: info,
+      }),
     ]);
     signal?.throwIfAborted();
     return startDeployment(mesh, info, { ...request, digest, origin }, context);

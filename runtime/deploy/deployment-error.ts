@@ -1,5 +1,6 @@
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import { plainText } from '../../machines/kernel/terminal-text.ts';
+import { IMAGE_ERRORS } from '../../machines/workload/image-errors.ts';
 import type { Outcome, Plan, Reason } from '../../machines/workload/plan.ts';
 import type { DeploymentProgress } from '../mesh/control/mesh-control.ts';
 import { missingDataHint } from '../workload/data/errors.ts';
@@ -201,6 +202,8 @@ export function hintFor(reason: Reason | null): { readonly hint?: string } {
   if (/cannot have (?:its own network|a network of its own)/.test(reason?.message ?? ''))
     return { hint: NO_NETWORK };
   if (reason?.message.endsWith('this mesh has no Coordinator.')) return { hint: NO_COORDINATOR };
+  const ofImage = Object.entries(IMAGE_ERRORS).find(([code]) => code === reason?.code);
+  if (ofImage !== undefined) return { hint: ofImage[1].hint };
   if (reason?.code === 'MESH_ERR_INSTANCE_PORT_HIJACKED') return { hint: PORT_TAKEN };
   if (reason?.code === 'MESH_ERR_INSTANCE_NOT_HEALTHY') {
     const { lastProbe } = reason;

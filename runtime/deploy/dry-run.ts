@@ -22,7 +22,8 @@ export async function previewSource(
   try {
     // Packing is different in a multi-server mesh.
     if (existsSync(real.machine)) await symlink(real.machine, machine);
-    const packed = source.start && (await publishSource({ ...context, home }, source));
+    const packed =
+      (source.start ?? source.image) && (await publishSource({ ...context, home }, source));
     const repo = await createRepo(folder, pool, { trust: createTrustStore(real.trust) });
     const digest = packed ?? (await repo.put(source.path, signal && { signal }));
     return { digest, manifest: await repo.manifest(digest) };

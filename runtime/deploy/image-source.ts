@@ -145,7 +145,7 @@ function servingOf({ ExposedPorts }: ImageConfig, given: Readonly<Record<string,
   const exposed = ExposedPorts.filter((one) => /^(?!22\b)\d+(?:\/tcp)?$/.test(one)).map((one) =>
     Number.parseInt(one),
   );
-  const preferred = exposed.includes(80) ? 80 : exposed[0];
+  const preferred = exposed.includes(80) ? 80 : exposed.toSorted((a, b) => a - b)[0];
   const port = given['port'] ?? preferred;
   if (port === undefined) return given['type'] === undefined ? { type: 'worker' } : {};
   return { port, ...(TCP_PORTS.includes(Number(port)) && { type: 'tcp' }) };

@@ -34,6 +34,7 @@ import { startedIn, workspaceRoot } from '../workload/workspace.ts';
 import { note, warn, type DeployContext, type ProgressOptions } from './deploy-context.ts';
 import { noteLimit } from './deployment.ts';
 import { deployError } from './errors.ts';
+import { packImage, type ImageOptions } from './image-source.ts';
 import { leftOutText, namesText } from './left-out.ts';
 
 /** The name of the key that signs packages built by this mesh. */
@@ -46,6 +47,8 @@ export interface SourceOptions {
   readonly app: string;
   /** A folder or a program. */
   readonly path: string;
+  /** If present, `path` is a container image: a `docker://` reference, a layout or an archive. */
+  readonly image?: ImageOptions | undefined;
   /** The Procfile process to run. */
   readonly process?: string | undefined;
   /** The manifest to use. Default: detected from the source. */
@@ -81,6 +84,15 @@ export async function packSource(
     readonly unpackTo?: string | undefined;
   },
 ): Promise<PackedSpore> {
+  if (options.image) {
+    const { app, path: source, outPath = `${app}.spore`, unpackTo, createdAt } = options;
+    const packing = { app, source, createdAt, outPath, key: await options.key };
+    return packImage(
+      context,
+      { ...packing, ...(unpackTo !== undefined && { unpackTo }) },
+      options.image,
+    );
+  }
   const { pool, signal } = context;
   const place = resolve(options.path);
   const isFolder = statSync(place).isDirectory();
@@ -298,7 +310,7 @@ export async function publishReceived(
   }
   const folder = folderOf(app);
   // A prebuilt package specifies the location of its own programs.
-  if (!trustSigner || !existsSync(folder)) return { programs: undefined };
+  if (!trustSigner || manifest.image || !existsSync(folder)) return { programs: undefined };
   const { PATH, ...env } = manifest.runtime.env;
   const own = { ...manifest, runtime: { ...manifest.runtime, env } };
   const found = withPath({ from: '', manifest: own }, ownPath ?? undefined);

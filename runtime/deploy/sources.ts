@@ -18,30 +18,37 @@ import {
   type ProjectApp,
 } from './apps-file.ts';
 import type { secretsIn } from './compose-file.ts';
-import { isSource } from './source-kind.ts';
+import { unchangedPackage, type ImageOptions } from './image-source.ts';
+import type { RunningImage } from './running-image.ts';
+import { isImageSource, isSource } from './source-kind.ts';
 
 interface Source {
   readonly app: string;
   readonly path: string;
   /** Undefined if the source is a prebuilt package. */
   readonly start: FoundStart | undefined;
+  /** Present if the source is a container image. */
+  readonly image?: ImageOptions;
 }
 
 /**
  * Returns the project with each source replaced by its digest. All sources are validated before any
- * is packed.
+ * is packed. `runningOf` finds the image that an app runs, whose digest is then kept.
  */
 export async function publishProject(
   project: Project,
   file: string,
   publish: (source: Source) => Promise<string>,
+  runningOf?: (app: string) => Promise<RunningImage | undefined>,
 ): Promise<Project> {
   const sources = [...project].map(([app, said]) => ({ said, ...sourceOf(file, app, project) }));
   const initial = await initialSecretsOf(project, file);
   const published = new Map<string, ProjectApp>();
   for (const { said, ...one } of sources) {
     const { after, hosts, instances, processes, strategy, env, secrets } = said;
-    const source = isDigest(said.source) ? said.source : await publish(one);
+    const image = one.image && { ...one.image, running: await runningOf?.(one.app) };
+    const known = isDigest(said.source) ? said.source : image && unchangedPackage(one.path, image);
+    const source = known ?? (await publish({ ...one, ...(image && { image }) }));
     published.set(one.app, {
       source,
       after,
@@ -80,13 +87,44 @@ async function initialSecretsOf(project: Project, file: string) {
 function sourceOf(file: string, app: string, project: Project): Source {
   const said = project.get(app) as ProjectApp;
   const refusal = (fault: string): Error => projectError(`Reading ${app} in ${file}`, [fault]);
-  const path = typedPath(said.source, dirname(file));
+  const path = said.source.startsWith('docker://')
+    ? said.source
+    : typedPath(said.source, dirname(file));
+  const fields = Object.entries(said).filter(([key]) => MANIFEST_FIELDS.includes(key));
+  const { command, entrypoint, user, volumes, files, links } = said;
+  if (isImageSource(path)) {
+    if (said.process !== undefined) throw refusal('an image has no Procfile processes');
+    const local = Object.entries(files ?? {}).map(([to, from]) => [
+      to,
+      typedPath(from, dirname(file)),
+    ]);
+    const settings = {
+      command,
+      entrypoint,
+      user,
+      volumes,
+      links,
+      files: Object.fromEntries(local),
+    };
+    return {
+      app,
+      path,
+      start: undefined,
+      image: { ...settings, manifest: Object.fromEntries(fields) },
+    };
+  }
+  const [ofImages] =
+    Object.entries({ entrypoint, user, volumes, files, links }).find(
+      ([, one]) => one !== undefined,
+    ) ?? [];
+  if (ofImages !== undefined) throw refusal(`${ofImages} needs an image as the source`);
+  if (Array.isArray(command))
+    throw refusal('a command must be a string, unless the source is an image');
   const isStored = isDigest(said.source);
   if (!isStored && !existsSync(path)) throw refusal(`its source ${path} does not exist`);
   const isFolder = !isStored && statSync(path).isDirectory();
   if (!isFolder && (said.command ?? said.process) !== undefined)
     throw refusal('a command or a process needs a folder as the source');
-  const fields = Object.entries(said).filter(([key]) => MANIFEST_FIELDS.includes(key));
   const ofFile = !isStored && !isFolder && isSource(path) ? findStartOfFile(path, app) : undefined;
   const sharing = [...project].filter(([, one]) => typedPath(one.source, dirname(file)) === path);
   const ofOthers = sharing.flatMap(([, { process }]) => process ?? []);
@@ -129,7 +167,7 @@ function startOfFolder(
   { command, process, schedule }: ProjectApp,
   ofOthers: readonly string[],
 ): FoundStart {
-  if (command === undefined) {
+  if (typeof command !== 'string') {
     const found = findStart(folder, app, process);
     if (process !== undefined) return found;
     return withProcesses(folder, found, ofOthers, schedule !== undefined);

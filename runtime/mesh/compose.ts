@@ -256,7 +256,11 @@ async function createPorts(
   const homeId = homeIdOf(paths.home);
   const secretFiles = createSecretFiles(paths, homeId);
   const ofFiles = { paths, homeId, secretFiles, repo, trust, pool, rootApps, visibleDirs };
-  const onDisk = createSporeFiles({ ...ofFiles, tiesOf: (...of) => fabric.ties(...of) });
+  const onDisk = createSporeFiles({
+    ...ofFiles,
+    portOf: (app) => services.portOf(app),
+    tiesOf: (...of) => fabric.ties(...of),
+  });
   const files = stack.use(holdable(onDisk));
   const ports: WorkloadPorts = {
     tree,

@@ -16,6 +16,12 @@ export const helloSchema = z.object({
   arch: z.string().exactOptional(),
   /** The PATH that the app's latest package uses on this server. */
   programs: z.string().exactOptional(),
+  /** Like `arch`, but also sent by one of several servers, because an image needs a processor. */
+  imageArch: z.string().exactOptional(),
+  /** The image that the app runs. */
+  image: z
+    .object({ package: z.string(), source: z.string(), digest: z.string(), inputs: z.string() })
+    .exactOptional(),
 });
 
 /** A file name without a directory. */

@@ -9,6 +9,7 @@ import { pipeline } from 'node:stream/promises';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { cliError } from '../errors.ts';
 import { EXIT, type ExitCode } from '../exit-code.ts';
+import { imageOptions } from '../option-values.ts';
 import { onSignals } from '../signals.ts';
 import { readStdin } from '../stdin.ts';
 import { type CommandLine, parseCommandLine } from './command-line.ts';
@@ -43,8 +44,9 @@ export async function runOverSsh(target: Target): Promise<ExitCode | readonly st
   if (line?.name === ABOUT_HOST) return line.with(line.operands, { host });
   if (line !== undefined) await reportEnds(host, line.out);
   if (line?.name === 'inspect') return (await import('./tunnel.ts')).inspectThere(host, line);
-  if (line !== undefined && /^(run|up)$/.test(line.name) && existsSync(line.operands[1] ?? ''))
-    return deploy(host, line);
+  const source = line?.operands[1] ?? '';
+  const isLocal = existsSync(source) || source.startsWith('docker://');
+  if (line !== undefined && /^(run|up)$/.test(line.name) && isLocal) return deploy(host, line);
   if (line?.name === 'apply') return apply(host, line);
   // The printed Git URL must work with the local SSH configuration.
   if (line?.name === 'git create' && line.options['machine'] === undefined)
@@ -61,8 +63,10 @@ export async function runOverSsh(target: Target): Promise<ExitCode | readonly st
 async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
   const { publishThere } = await import('./publish.ts');
   const [app = '', source = ''] = line.operands;
+  const { imageOf } = await import('../../deploy/image-source.ts');
+  const image = imageOf(source, imageOptions(line), line.options['process']);
   const signals = onSignals();
-  const publishing = publishThere(host, line, { app, source });
+  const publishing = publishThere(host, line, { app, source, image });
   const published = await Promise.race([publishing, signals.first]).finally(signals.release);
   if (typeof published === 'string') {
     // The upload either fails when the connection closes or stops when this process exits.
@@ -75,6 +79,8 @@ async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
   noteUnderWay({ host, app, digest, sinceMs: atMs });
   const options = {
     process: undefined,
+    volume: undefined,
+    imagePort: undefined,
     origin,
     // A freshly built package is what the user wants, even if its version is older; see `mesh run`.
     ...(isNew && { older: true }),
@@ -111,13 +117,20 @@ async function apply(host: string, line: CommandLine): Promise<ExitCode> {
   const { originOf } = await import('../../deploy/origin.ts');
   const [file = APPS_FILE] = line.operands;
   const written = parseProject(await readText(file, readStdin), file);
-  const project = await publishProject(written, file, async ({ app, path, start }) => {
-    const { digest } = await publishThere(host, line, { app, source: path, start });
-    return digest;
-  });
+  const runningOf = async (app: string) => {
+    const { RemoteFiles } = await import('./files.ts');
+    await using files = await RemoteFiles.connect(line.out, host, app);
+    return files.hello.image;
+  };
+  const project = await publishProject(
+    written,
+    file,
+    async ({ path, ...one }) => (await publishThere(host, line, { ...one, source: path })).digest,
+    line.options['pull'] === true ? undefined : runningOf,
+  );
   const origin = JSON.stringify(await originOf(dirname(file)));
   const input = projectText([...project].map(([app, fields]) => ({ app, fields })));
-  const exitCode = await runThere(host, line.with(['-'], { origin }), { input });
+  const exitCode = await runThere(host, line.with(['-'], { origin, pull: undefined }), { input });
   if (GOES_ON.has(exitCode))
     line.out.note(
       `Detached: the deployment continues on the server. See the result with \`mesh --host ${host} status\`.`,

@@ -21,7 +21,7 @@ import type { Answer } from './messages.ts';
 import { noteBoth } from './named-files.ts';
 import { userFolder } from './ssh.ts';
 
-type Source = Pick<SourceOptions, 'app' | 'start'> & { readonly source: string };
+type Source = Pick<SourceOptions, 'app' | 'start' | 'image'> & { readonly source: string };
 
 interface Published {
   readonly digest: string;
@@ -42,10 +42,12 @@ interface Published {
 export async function publishThere(
   host: string,
   line: CommandLine,
-  { app, source, start }: Source,
+  { app, source, start, image }: Source,
 ): Promise<Published> {
   const isNew =
-    statSync(source).isDirectory() || whatIs(source, readStart(source, KIND_BYTES)) !== 'a spore';
+    image !== undefined ||
+    statSync(source).isDirectory() ||
+    whatIs(source, readStart(source, KIND_BYTES)) !== 'a spore';
   const key = isNew ? await signingKey() : undefined;
   await using files = await RemoteFiles.connect(line.out, host, app);
   await noteBoth(line, files, host, source);
@@ -54,7 +56,7 @@ export async function publishThere(
     path = '',
     atMs = 0,
   } = key
-    ? await packThere(files, line, { app, source, start, key })
+    ? await packThere(files, line, { app, source, start, image, key })
     : await files.publish(source, { name: basename(source), signer: null, ownPath: null });
   return { digest, path, atMs, isNew, origin: JSON.stringify(await originOf(source)) };
 }
@@ -62,7 +64,7 @@ export async function publishThere(
 async function packThere(
   files: RemoteFiles,
   { out, options }: CommandLine,
-  { app, source, start, key }: Source & { readonly key: KeyFile },
+  { app, source, start, image, key }: Source & { readonly key: KeyFile },
 ): Promise<Answer> {
   const folder = join(userFolder(), 'sending');
   mkdirSync(folder, { recursive: true, mode: 0o700 });
@@ -78,7 +80,9 @@ async function packThere(
         const onOwnPath = (PATH = ''): void => void (ownPath = PATH || null);
         const what = { app, path: source, process, key, outPath, programs, onOwnPath, ...mesh };
         using onProgress = eventPrinter(to);
-        await packSource({ pool, onProgress }, { ...what, start, arch: files.hello.arch });
+        const { arch, imageArch } = files.hello;
+        const forServer = { arch, image: image && { ...image, arch: imageArch } };
+        await packSource({ pool, onProgress }, { ...what, start, ...forServer });
         return await files.publish(outPath, { name: app, signer: key.name, ownPath });
       };
       // The package records the PATH to its programs, which only the server knows. Try the previous

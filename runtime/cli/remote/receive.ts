@@ -30,6 +30,7 @@ import { asCoded } from '../../deploy/errors.ts';
 import { withDeployContext } from '../worker-pool.ts';
 import { publishReceived, trustFor } from '../../deploy/publish.ts';
 import { assertRoom, pushTooLarge, sizeOnDisk } from '../../deploy/push-limits.ts';
+import { runningImage } from '../../deploy/running-image.ts';
 import { Channel } from './channel.ts';
 import { requestSchema, type Answer, type PackageRequest } from './messages.ts';
 import { receiveFile, sendFile, type Offer } from './transfer.ts';
@@ -63,7 +64,10 @@ export const run: Run = async (invocation) => {
       });
     // On multiple servers, the app may run on another CPU.
     const arch = existsSync(ensureHome(home.value).machine) ? {} : { arch: process.arch };
-    await channel.send({ version: VERSION, limits, ...arch, ...files.lastPrograms() });
+    const image =
+      limits && app ? await runningImage(connectControl(home.value), home.value, app) : undefined;
+    const ofImages = { image, imageArch: process.arch };
+    await channel.send({ version: VERSION, limits, ...arch, ...ofImages, ...files.lastPrograms() });
     while (await files.answerNext());
     return EXIT.ok;
   } catch (error) {

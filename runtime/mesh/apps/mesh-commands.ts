@@ -23,6 +23,7 @@ import type {
 import { manifestFor } from '../../../machines/workload/ties.ts';
 import { dataNameIn, usersOf } from '../../workload/data/names.ts';
 import { removeData } from '../../workload/data/records.ts';
+import { assertImageRuns } from '../../workload/image/support.ts';
 import { faultOf } from '../../workload/schedule.ts';
 import { accessError } from '../access/errors.ts';
 import { watchAccess, type UserOrigin } from '../access/revocation.ts';
@@ -246,6 +247,9 @@ async function runApp(mesh: MeshParts, request: RunRequest): Promise<Plan> {
   if (name !== app && request.anyName !== true && ofApp === undefined)
     throw nameMismatch(app, digest, name);
   refuseOthersData(request, manifest);
+  // With several servers, each one checks this when it starts an instance.
+  if (manifest.image && mesh.machines === undefined)
+    await assertImageRuns(manifest.image.architecture, mesh.paths.instances);
   if (request.newerOnly === true) await refuseOlder(mesh, app, digest);
   const { app: _, ...before } = (await mesh.fabric.budget(app)) ?? { app, ...NO_LIMITS };
   const budget = { ...before, ...request.budget };

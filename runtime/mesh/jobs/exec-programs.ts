@@ -38,7 +38,7 @@ function scriptsIn(bin: string, readable: readonly string[]): readonly string[] 
 
 export function withAppPrograms(spec: ProcessSpec): ProcessSpec {
   const { cwd, env, confinement } = spec;
-  if (confinement === undefined) return spec;
+  if (confinement === undefined || confinement.image) return spec;
   const [, venv, python = 'python3'] =
     /(?:^|:)([^:]*\/\.?venv)\/lib\/(python3[^/]*)\/site-packages/.exec(env['PYTHONPATH'] ?? '') ??
     [];

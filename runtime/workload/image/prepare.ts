@@ -29,13 +29,6 @@ const IMAGE_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 
 type Paths = Pick<HomePaths, 'home' | 'instances' | 'data' | 'secretFiles'>;
 
-/**
- * Names an unpacked image after the verified hash of its package's files, so that a package cannot
- * claim an image that it does not contain.
- */
-export const imageName = ({ integrity }: SporeManifest, app: string): string =>
-  unpackedName(integrity.binary_sha256, app);
-
 /** The mesh removes a directory of this name at its next start. */
 const stagingIn = ({ data }: Paths): string =>
   join(data, `.copy-${randomBytes(8).toString('hex')}`);
@@ -57,7 +50,8 @@ async function createVolume(paths: Paths, to: string, seed: string | null, signa
     if (root !== null) await chown(staging, root, root);
     if (seed !== null && lstatSync(seed).isDirectory())
       await imageTool(staging, ['sh', '-c', 'cp -a "$0/." . && sync -f .', seed], signal);
-    await rename(staging, to);
+    // Moving a directory needs permission to write to it, which only root has without a namespace.
+    await (root === null ? imageTool('/', ['mv', '-T', staging, to], signal) : rename(staging, to));
   } finally {
     await removeAppFiles(staging);
   }
@@ -97,6 +91,7 @@ function filesIn(files: string, image: ImageManifest): InstanceImage['files'] {
 interface ImageInstance {
   readonly app: string;
   readonly instance: string;
+  readonly digest: string;
   readonly manifest: SporeManifest;
   readonly image: ImageManifest;
   /** The package's verified files. */
@@ -108,12 +103,13 @@ interface ImageInstance {
 /** The instance's directory must exist. See image-errors.ts for the errors. */
 export async function prepareImage(
   paths: Paths,
-  { app, instance, manifest, image, files, portOf }: ImageInstance,
+  { app, instance, digest, manifest, image, files, portOf }: ImageInstance,
   signal: AbortSignal,
 ): Promise<Omit<PreparedFiles, 'settings'>> {
   await assertImageRuns(image.architecture, paths.instances);
   const folder = await realpath(join(paths.instances, instance));
-  const unpacked = join(imagesIn(paths.instances), imageName(manifest, app));
+  // Versions share nothing, so that a package cannot claim an image that it does not contain.
+  const unpacked = join(imagesIn(paths.instances), unpackedName(digest, app));
   const rootfs = join(unpacked, 'rootfs');
   // Create the link first, so that the image is not pruned as unused.
   await symlink(rootfs, join(folder, LOWER));

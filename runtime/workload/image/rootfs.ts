@@ -80,7 +80,10 @@ export function readLayout(files: string) {
   const [manifest] = read('index.json', indexSchema).manifests;
   const { config, layers } = read(manifest, manifestSchema);
   const { Env, WorkingDir } = read(config, configSchema).config ?? {};
-  const pairs = (Env ?? []).map((line) => line.split(/=(.*)/s));
+  // Variables of the mesh decide which ports are forwarded, so an image must not set them.
+  const pairs = (Env ?? [])
+    .filter((line) => !line.startsWith('MESH_'))
+    .map((line) => line.split(/=(.*)/s));
   const env = Object.fromEntries(pairs.map(([name = '', value = '']) => [name, value]));
   return { blobs: [manifest, config, ...layers], env, cwd: resolve('/', WorkingDir ?? '') };
 }
@@ -157,18 +160,18 @@ export const unpackImage = (
   });
 
 /**
- * Removes the unpacked images of one app or all apps that no instance uses and that are not
- * kept, and those that a dead process left half unpacked.
+ * Removes the unpacked images of one app or all apps that no instance uses and that are not in
+ * `named`, and those that a dead process left half unpacked.
  */
 export async function removeUnusedImages(
   instances: string,
-  isKept: (name: string) => Promise<boolean>,
+  named: ReadonlySet<string>,
   app?: string,
 ): Promise<void> {
   const images = imagesIn(instances);
   await attemptAll(existsSync(images) ? await readdir(images) : [], async (name) => {
     const isOurs = app === undefined || name.slice(name.indexOf('-') + 1) === app;
-    if (!(isLeftover(name) ?? (isOurs && !(await isKept(name))))) return;
+    if (!(isLeftover(name) ?? (isOurs && !named.has(name)))) return;
     const doomed = partialIn(images);
     await inTurn(join(images, name), async () => {
       for (const instance of await readdir(instances)) {

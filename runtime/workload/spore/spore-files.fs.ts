@@ -1,5 +1,5 @@
 /** Verifies a spore and prepares its files in an instance's private folder. */
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import {
   chmod,
   chown,
@@ -37,8 +37,8 @@ import { hiddenFromApps } from '../data/app-rights.ts';
 import { ensureData } from '../data/mount.ts';
 import { hostsFor } from '../hosts-file.fs.ts';
 import { pathWithNode } from '../find-programs.ts';
-import { imageName, prepareImage } from '../image/prepare.ts';
-import { removeUnusedImages } from '../image/rootfs.ts';
+import { prepareImage } from '../image/prepare.ts';
+import { imagesIn, removeUnusedImages } from '../image/rootfs.ts';
 import { imageRoot } from '../image/users.ts';
 import { createInstanceSockets } from '../instance-sockets.fs.ts';
 import { createLaunchSettings } from '../launch-settings.fs.ts';
@@ -89,6 +89,8 @@ export interface SporeFilesOnDisk extends SporeFiles {
 }
 
 const ROOT = 0;
+/** Images are large, so only an app's newest versions stay unpacked. */
+const IMAGES_UNPACKED = 2;
 
 const own = (name: string): string =>
   readFileSync(fileURLToPath(new URL(name, import.meta.url)), 'utf8');
@@ -302,7 +304,7 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
       const manifest = manifestFor(app, placed.manifest, ties);
       if (image) {
         const { portOf = () => Promise.resolve(0) } = options;
-        const wanted = { app, instance, manifest, image, files, portOf };
+        const wanted = { app, instance, digest, manifest, image, files, portOf };
         const prepared = await prepareImage(paths, wanted, signal);
         return { ...prepared, settings: await launchSettings.keep(instance, digest, manifest) };
       }
@@ -352,20 +354,14 @@ export function createSporeFiles(options: SporeFilesOptions): SporeFilesOnDisk {
     settings: (digest, instance = '') => launchSettings.of(digest, instance),
     discard: remove,
     async prune(keep, app) {
-      await removeUnused(
-        instances,
-        new Set(keep.map((one) => unpackedName(one.digest, one.app))),
-        app,
-      );
-      // A version whose package cannot be read cannot start, so it needs no image.
-      const isKept = async (name: string): Promise<boolean> => {
-        for (const one of keep.filter((kept) => name.endsWith(`-${kept.app}`))) {
-          const manifest = await repo.manifest(one.digest).catch(() => undefined);
-          if (manifest && imageName(manifest, one.app) === name) return true;
-        }
-        return false;
-      };
-      await removeUnusedImages(instances, isKept, app);
+      const named = new Set<string>();
+      for (const versions of Map.groupBy(keep, (one) => one.app).values()) {
+        const names = [...new Set(versions.map((one) => unpackedName(one.digest, one.app)))];
+        for (const [at, name] of names.entries())
+          if (at < IMAGES_UNPACKED || !existsSync(join(imagesIn(instances), name))) named.add(name);
+      }
+      await removeUnused(instances, named, app);
+      await removeUnusedImages(instances, named, app);
     },
     async sweep(keep, onError) {
       secretFiles.sweep(keep);

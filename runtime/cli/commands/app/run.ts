@@ -3,13 +3,13 @@ import { domainToASCII } from 'node:url';
 import { isDigest } from '../../../../machines/kernel/ids.ts';
 import type { HostClaim, Plan, Strategy } from '../../../../machines/workload/plan.ts';
 import { assertAppName, startDeployment } from '../../../deploy/deployment.ts';
-import { isSource } from '../../../deploy/source-kind.ts';
+import { isImageSource, isSource } from '../../../deploy/source-kind.ts';
 import { connectControl, type ControlClient } from '../../../mesh/control/client.ts';
 import type { RunRequest } from '../../../mesh/control/mesh-control.ts';
 import { AMOUNT_MAX, APP_INSTANCES_MAX } from '../../../mesh/control/operations.ts';
 import type { Invocation, Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
-import { count, originOption, text, variablesIn } from '../../option-values.ts';
+import { count, imageOptions, originOption, text, variablesIn } from '../../option-values.ts';
 import { eventPrinter } from '../../output/deploy-events.ts';
 import { followDeployment } from '../../output/follow-deployment.ts';
 
@@ -29,7 +29,8 @@ export const run: Run = async (invocation) => {
   };
   const control = connectControl(home);
   const source = args['source'] ?? '';
-  const start = existsSync(source) && isSource(source) ? startSource : startPackage;
+  const isImage = imageOptions(invocation) !== undefined || isImageSource(source);
+  const start = isImage || (existsSync(source) && isSource(source)) ? startSource : startPackage;
   return followDeployment(invocation, control, await start(invocation, control, source, wanted));
 };
 
@@ -47,7 +48,10 @@ const startSource: Start = async (invocation, control, folder, wanted) => {
   ]);
   const process = text(invocation.options['process']);
   return withDeployContext(invocation, ({ pool, onProgress }) =>
-    startFolder({ ...control, pool }, { ...wanted, folder, process, onProgress }),
+    startFolder(
+      { ...control, pool },
+      { ...wanted, folder, image: imageOptions(invocation), process, onProgress },
+    ),
   );
 };
 

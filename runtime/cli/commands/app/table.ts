@@ -23,12 +23,13 @@ const TARGET = {
 export const APP_COMMANDS: readonly CommandSpec[] = [
   {
     name: 'run',
-    summary: 'deploy a folder or program and wait until it is healthy',
+    summary: 'deploy a folder, program or image and wait until it is healthy',
     args: [
       APP,
       {
         name: '<source>',
-        summary: 'folder, script, executable, jar, package file, or digest of a published package',
+        summary:
+          'folder, script, executable, jar, package file, digest of a published package, or image (docker://NAME:TAG, OCI layout, `docker save` archive)',
       },
     ],
     options: [
@@ -58,6 +59,15 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
         summary: 'run only this Procfile process (default: all)',
       },
       {
+        flags: '--volume <path>',
+        summary: 'for an image: a directory to keep, in addition to those of VOLUME',
+        isRepeated: true,
+      },
+      {
+        flags: '--image-port <port>',
+        summary: 'for an image: the port it listens on (default: from EXPOSE)',
+      },
+      {
         flags: '--take-host',
         summary: 'take the hosts over from other apps once this app is healthy',
       },
@@ -83,6 +93,7 @@ export const APP_COMMANDS: readonly CommandSpec[] = [
     examples: [
       'mesh run shop ./shop --host shop.example.com',
       'mesh run files ./minio --host s3.example.com --host console=files.example.com',
+      'mesh run notes docker://neosmemo/memos:stable --volume /var/opt/memos',
       'mesh run hello 3f2a… --min 1 --max 3',
       'mesh run hello hello.spore --detach',
     ],

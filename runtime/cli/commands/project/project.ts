@@ -23,6 +23,7 @@ export const apply: Run = async (invocation) => {
     file,
     text: await readText(file, readStdin),
     dryRun,
+    pull: options['pull'] === true,
     origin: originOption(invocation),
     timeoutMs: timeoutMsOf(invocation),
     signal: interrupted.signal,

@@ -10,6 +10,7 @@ export const PROJECT_COMMANDS: readonly CommandSpec[] = [
     args: [{ name: '[file]', summary: 'project file, or - for stdin (default apps.toml)' }],
     options: [
       { flags: '--plan', summary: 'only print what would change' },
+      { flags: '--pull', summary: 'update images to what their tags refer to now' },
       { flags: '--timeout <seconds>', summary: 'maximum time to wait per app (default 600)' },
       { flags: '--origin <json>', summary: 'as for `mesh run`', isHidden: true },
     ],

@@ -1,0 +1,466 @@
+/** Container images as apps, with the real runc, skopeo, umoci, pasta and a registry on loopback. */
+import { execFileSync, spawnSync } from 'node:child_process';
+import * as fs from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { applyProject } from '../../../runtime/deploy/apply.ts';
+import { deployFolder } from '../../../runtime/deploy/deploy-folder.ts';
+import type { ImageSettings } from '../../../runtime/deploy/image-source.ts';
+import { connectControl } from '../../../runtime/mesh/control/client.ts';
+import { homePaths } from '../../../runtime/system/home.ts';
+import { createWorkerPool } from '../../../runtime/system/pool/worker-pool.piscina.ts';
+import { imagesIn, unpackImage } from '../../../runtime/workload/image/rootfs.ts';
+import { architectureOf, assertImageRuns } from '../../../runtime/workload/image/support.ts';
+import { parentOf } from '../../../runtime/workload/process/proc.ts';
+import { appWorld, type AppWorld } from '../../support/apps/app-world.ts';
+import { LOGIN, NEEDS_IMAGES, buildImage, perl, startRegistry } from '../../support/images.ts';
+import { MESH_MAIN, end, mesh as command, meshUp } from '../../support/mesh/command.ts';
+import { openLab } from '../../support/mesh/lab.ts';
+import { steadyLoad } from '../../support/mesh/steady-load.ts';
+import { needs } from '../../support/needs.ts';
+import { put } from '../../support/scratch.ts';
+import { needsSshd, startSshServer } from '../../support/ssh-server.ts';
+import { until } from '../../support/until.ts';
+
+const NIGHTLY = { tags: ['nightly'] };
+const QUICK = { stableMs: 0, warmupMs: 0 };
+const VOLUME = { Volumes: { '/data': {} } };
+
+describe('an image', NEEDS_IMAGES, () => {
+  let world: AppWorld;
+  let pool: ReturnType<typeof createWorkerPool>;
+  beforeAll(async () => {
+    world = await appWorld();
+    pool = createWorkerPool();
+    fs.chmodSync(world.file(''), 0o711);
+  });
+  afterAll(async () => {
+    await pool?.close();
+    await world?.[Symbol.asyncDispose]();
+  });
+
+  let count = 0;
+  const build = (options?: Parameters<typeof buildImage>[1]) =>
+    buildImage(world.file(`image-${count++}`), options);
+  const paths = () => homePaths(world.file('.mesh'));
+  const target = () => ({ ...world.mesh().control, home: paths().home, pool });
+  const deploy = (app: string, folder: string, image: ImageSettings = {}) =>
+    deployFolder(target(), {
+      app,
+      folder,
+      image: { ...image, manifest: { health: QUICK, ...image.manifest } },
+    });
+  const apply = (text: string, pull = false) =>
+    applyProject(target(), { text, file: world.file('apps.toml'), pull });
+  const inside = (app: string, code: string) => world.ask(app, perl(code));
+  const ok = async (...args: string[]): Promise<string> => {
+    const { exitCode, stdout, stderr } = await world.run(...args);
+    expect(exitCode, stderr).toBe(0);
+    return stdout;
+  };
+  /** The code of the error, or for a failed deployment the codes of its cause too. */
+  const failure = (work: Promise<unknown>) =>
+    work.then(
+      () => 'no error',
+      (error: unknown) => `${codeOf(error)} ${JSON.stringify(error)}`,
+    );
+  const unpacked = (app: string): string[] =>
+    fs
+      .readdirSync(imagesIn(paths().instances))
+      .filter((name) => name.endsWith(`-${app}`) || name.startsWith('.'));
+  const launchers = (): string[] =>
+    spawnSync('pgrep', ['-af', paths().instances], { encoding: 'utf8' })
+      .stdout.split('\n')
+      .filter(Boolean);
+
+  it('runs as its settings and the project say, and reaches only its links', async () => {
+    const edge = new URL(world.mesh().edgeUrl).port;
+    const Env = ['A=image', 'B=image', `MESH_SERVICE_EDGE=127.0.0.1:${edge}`];
+    const config = { User: 'app', WorkingDir: '/srv', Env, ...VOLUME };
+    const seed = {
+      data: { type: 'directory', uid: 1000 },
+      'data/seed': 'sown',
+      'srv/old': '',
+    } as const;
+    const web = await build({ config, layers: [seed, { 'srv/.wh.old': '' }] });
+    put(world.file('conf'), { 'app.conf': 'configured' });
+    await ok(
+      'secret',
+      'set',
+      'web',
+      'KEY',
+      '--as-file',
+      '--from-file',
+      world.file('conf/app.conf'),
+    );
+    await apply(`
+      [apps.web]
+      source = "${web}"
+      command = "'two words'"
+      files = { "/etc/app.conf" = "conf/app.conf", "/etc/app" = "conf" }
+      links = { "db:5432" = "db" }
+      release = ["perl", "-e", "open F, '>/data/released'; print F $>"]
+      env = { B = "project" }
+      health = { stableMs = 0, command = ["perl", "-e", "exit(readlink('/proc/1/exe') !~ /perl/ || $$ == 1)"] }
+      [apps.db]
+      source = "${await build({ config: { Cmd: ['rows'], ExposedPorts: { '22/tcp': {}, '5432/tcp': {} } } })}"
+      env = { WEB = "http://{address:web}/{address:nobody}" }
+      health = { stableMs = 0 }`);
+    expect(await world.ask('web')).toBe('two words');
+    expect(
+      await inside('web', '$>, $), $ENV{HOME}, $ENV{A}, $ENV{B}, readlink "/proc/1/cwd", -e "old"'),
+    ).toBe('1000 1000 1500 /home/app image project /srv ');
+    expect(
+      await inside(
+        'web',
+        'map slurp($_), qw(/data/seed /data/released /etc/app/app.conf), $ENV{KEY}',
+      ),
+    ).toBe('sown 1000 configured configured');
+    expect(
+      await inside(
+        'web',
+        'spit("/etc/app.conf", ""), slurp("/proc/1/status") =~ /Seccomp:\\s(\\d)/',
+      ),
+    ).toBe('Read-only file system 2');
+    expect(await inside('web', `fetch("db", 5432), fetch("localhost", ${edge})`)).toBe(
+      'rows Connection refused',
+    );
+    expect(await ok('exec', 'db', '--', 'perl', '-e', 'print $ENV{WEB}, " ", $$ > 1')).toMatch(
+      /^http:\/\/127\.0\.0\.1:\d+\/\{address:nobody\} 1$/,
+    );
+  });
+
+  it('keeps the owners in its volume through an export and an import', async () => {
+    await deploy('notes', await build({ config: VOLUME }));
+    await inside(
+      'notes',
+      'mkdir "/data/own", 0700; spit("/data/own/a", "kept"); chown 999, 998, qw(/data/own /data/own/a); chmod 03770, "/data/own"',
+    );
+    await ok('data', 'export', 'notes', '-o', 'notes.tar.gz');
+    await inside('notes', 'spit("/data/own/a", "changed")');
+    await ok('data', 'import', 'notes', 'notes.tar.gz');
+    expect(
+      await inside(
+        'notes',
+        'slurp("/data/own/a"), map { sprintf "%o %d:%d", (stat)[2, 4, 5] } "/data/own"',
+      ),
+    ).toBe('kept 43770 999:998');
+    expect(await failure(deploy('notes', await build(), { volumes: ['/other'] }))).toMatch(
+      /^MESH_ERR_DATA_MISSING/,
+    );
+  });
+
+  it('is fetched with the login of the auth file, and keeps its digest until it is pulled', async () => {
+    await using registry = await startRegistry(world.file('registry'), true);
+    const source = registry.push(await build({ config: { Cmd: ['one'] } }), 'shop:1');
+    const project = (more = '') =>
+      `[apps.shop]\nsource = "${source}"\nhealth = { stableMs = 0 }\n${more}`;
+    expect(await failure(apply(project()))).toMatch(/^MESH_ERR_IMAGE_LOGIN/);
+    const withPassword = await failure(deploy('shop', source.replace('//', `//${LOGIN}@`)));
+    expect(withPassword).toMatch(/^MESH_ERR_IMAGE_NOT_FOUND/);
+    expect(withPassword).not.toContain(LOGIN);
+    using _ = { [Symbol.dispose]: () => void vi.unstubAllEnvs() };
+    vi.stubEnv('REGISTRY_AUTH_FILE', registry.authFile);
+    expect(await failure(deploy('shop', `${source}0`))).toMatch(/^MESH_ERR_IMAGE_NOT_FOUND/);
+    await apply(project());
+    registry.push(await build({ config: { Cmd: ['two'] } }), 'shop:1');
+    await apply(project('user = 1000'));
+    expect(await inside('shop', '@ARGV, $>')).toBe('one 1000');
+    await apply(project(), true);
+    expect(await world.ask('shop')).toBe('two');
+    await registry[Symbol.asyncDispose]();
+    expect((await apply(project())).apps).toEqual([{ app: 'shop', changes: [] }]);
+    expect(await failure(apply(project(), true))).toMatch(/^MESH_ERR_IMAGE_FETCH/);
+    const grep = ['-rlF', '-e', btoa(LOGIN), '-e', LOGIN, paths().home];
+    expect(spawnSync('grep', grep, { encoding: 'utf8' }).stdout).toBe('');
+  });
+
+  it.each<[string, string, Parameters<typeof buildImage>[1], ImageSettings?]>([
+    ['another processor', 'MESH_ERR_IMAGE_PLATFORM', { architecture: 's390x' }],
+    ['an unknown user', 'MESH_ERR_IMAGE_USER', { config: { User: 'nobody' } }],
+    [
+      'a program that only the server has',
+      'MESH_ERR_IMAGE_PROGRAM',
+      { layers: [{ sh: { type: 'symlink', linkname: '/bin/sh' } }] },
+      { entrypoint: '/sh' },
+    ],
+    ['no command', 'MESH_ERR_IMAGE_PROGRAM', {}, { entrypoint: [] }],
+    [
+      'two links with one port',
+      'MESH_ERR_SPORE_MANIFEST',
+      {},
+      { links: { 'a:81': 'a', 'b:81': 'b' } },
+    ],
+    ['a link with its own port', 'MESH_ERR_SPORE_MANIFEST', {}, { links: { 'a:80': 'a' } }],
+    ['a relative volume', 'MESH_ERR_SPORE_MANIFEST', {}, { volumes: ['/a/../..'] }],
+    [
+      "another app's volume",
+      'MESH_ERR_SPORE_MANIFEST',
+      { config: VOLUME },
+      { manifest: { dataName: 'notes' } },
+    ],
+  ])('is refused for %s', async (_, code, options, settings) => {
+    expect(await failure(deploy('bad', await build(options), settings))).toContain(code);
+  });
+
+  /** Deploys a package that was put together by hand, as any deployer can. */
+  async function craft(app: string, change: (blobs: string[]) => void, image = {}) {
+    const folder = world.file(`crafted-${count++}`);
+    const blobs = join(await buildImage(join(folder, 'oci')), 'blobs/sha256');
+    change(
+      fs
+        .readdirSync(blobs)
+        .map((name) => join(blobs, name))
+        .toSorted((a, b) => fs.statSync(b).size - fs.statSync(a).size),
+    );
+    const fields = {
+      architecture: architectureOf(),
+      entrypoint: ['perl'],
+      user: '',
+      volumes: [],
+      files: [],
+      links: {},
+      ...image,
+    };
+    put(folder, { 'mesh.json': JSON.stringify({ runtime: { command: 'runc' }, image: fields }) });
+    return failure(deployFolder(target(), { app, folder }));
+  }
+
+  it('cannot claim the layers of an image that another app has unpacked', async () => {
+    await deploy('owner', await build());
+    expect(await craft('thief', ([layer]) => fs.writeFileSync(layer, 'not the layer'))).toContain(
+      'MESH_ERR_IMAGE_INVALID',
+    );
+    expect(unpacked('thief')).toEqual([]);
+    expect(await craft('thief', () => undefined, { files: ['/etc/shadow'] })).toContain(
+      'MESH_ERR_IMAGE_INVALID',
+    );
+  });
+
+  it('gets no path and no device of the server through its layers or its data', async () => {
+    put(world.file('private'), { secret: 'of the server' });
+    const link = { type: 'symlink', linkname: world.file('private') } as const;
+    const zero = { type: 'character-device', devmajor: 1, devminor: 5, mode: 0o666 } as const;
+    const layers = [{ data: link, conf: link, 'conf/planted': 'x', zero, 'more/zero': zero }];
+    const files = { '/conf/file': join(await build(), 'oci-layout') };
+    await deploy('sly', await build({ config: VOLUME, layers }), { volumes: ['/more'], files });
+    expect(
+      await inside(
+        'sly',
+        'map({ slurp("/$_/secret") } qw(data conf)), grep { -c } qw(/zero /more/zero)',
+      ),
+    ).toBe('No such file or directory No such file or directory');
+    expect(fs.readdirSync(world.file('private'))).toEqual(['secret']);
+    const volume = join(paths().data, 'sly/@%2Fmore');
+    fs.rmSync(volume, { recursive: true });
+    fs.symlinkSync(world.file('private'), volume);
+    const { stderr } = await world.run('exec', 'sly', '--', 'perl', '-e', '1');
+    expect(stderr).toContain('MESH_ERR_IMAGE_VOLUME');
+  });
+
+  it('is not unpacked beyond the size limit, or without the tools', async () => {
+    await buildImage(world.file('large/oci'));
+    const unpacking = unpackImage(
+      world.file('large'),
+      world.file('unpacked/large'),
+      new AbortController().signal,
+      1e6,
+    );
+    expect(await failure(unpacking)).toMatch(/^MESH_ERR_IMAGE_TOO_LARGE/);
+    expect(fs.readdirSync(world.file('unpacked'))).toEqual([]);
+    using _ = { [Symbol.dispose]: () => void vi.unstubAllEnvs() };
+    vi.stubEnv('PATH', world.file('large'));
+    expect(await failure(assertImageRuns(architectureOf(), '/'))).toMatch(
+      /^MESH_ERR_IMAGE_UNSUPPORTED.*runc umoci passt/,
+    );
+    expect(await failure(deploy('bad', world.file('large/oci')))).toMatch(
+      /^MESH_ERR_IMAGE_UNSUPPORTED/,
+    );
+  });
+
+  it(
+    'is replaced and rolled back without a failed request, and keeps five packages',
+    NIGHTLY,
+    async () => {
+      const image = await build();
+      const archive = world.file('saved:1.tar');
+      execFileSync('skopeo', [
+        '--insecure-policy',
+        'copy',
+        '-q',
+        `oci:${image}`,
+        `docker-archive:${world.file('saved')}`,
+      ]);
+      fs.renameSync(world.file('saved'), archive);
+      const digests = [(await deploy('blue', archive)).deployment.digest];
+      const load = steadyLoad(`${world.mesh().edgeUrl}/blue/`, 50);
+      for (const word of 'abcdef')
+        digests.push((await deploy('blue', image, { command: word })).deployment.digest);
+      await ok('rollback', 'blue');
+      expect([await world.ask('blue'), (await load.stop()).failures]).toEqual(['e', []]);
+      const isStored = (digest: string) => fs.existsSync(join(paths().repo, `${digest}.spore`));
+      await until(() => !digests.slice(0, 2).some(isStored), 'the oldest packages to be removed');
+      expect(digests.filter(isStored)).toEqual(digests.slice(2));
+      await until(
+        () => !unpacked('blue').includes(`${digests[0]}-blue`),
+        'the first image to be removed',
+      );
+    },
+  );
+
+  it(
+    'is adopted after kill -9, replaced if runc is killed, and leaves nothing',
+    NIGHTLY,
+    async () => {
+      const onSignal = '$SIG{INT} = sub { print "last words\\n"; exit }; do "/serve.pl"';
+      await deploy(
+        'tough',
+        await build({ config: { StopSignal: '2', Entrypoint: ['perl', '-e', onSignal] } }),
+      );
+      const first = await world.pidOf('tough');
+      await world.restart('SIGKILL');
+      expect([await world.ask('tough'), await world.pidOf('tough')]).toEqual(['hello', first]);
+      await ok('restart', 'tough');
+      await until(
+        async () => (await ok('logs', 'tough')).includes('last words'),
+        'the stop signal',
+      );
+      await until(() => world.pidOf('tough').then(Boolean, () => false), 'one instance');
+      const second = await world.pidOf('tough');
+      process.kill(parentOf(second), 'SIGKILL');
+      await until(
+        async () => (await world.pidOf('tough').catch(() => second)) !== second,
+        'a new instance',
+      );
+      expect([await world.ask('tough'), fs.existsSync(`/proc/${second}`)]).toEqual([
+        'hello',
+        false,
+      ]);
+      await ok('stop', 'tough');
+      await until(() => !launchers().some((line) => line.includes('/tough-')), 'runc to exit');
+      await ok('rm', 'tough');
+      await until(() => unpacked('tough').length === 0, 'the image to be removed');
+      expect(fs.readFileSync('/proc/self/mountinfo', 'utf8')).not.toContain(paths().instances);
+    },
+  );
+
+  it(
+    'has a terminal for exec, jobs and a memory limit',
+    { ...NIGHTLY, ...needs('script') },
+    async () => {
+      const image = await build({ config: { User: 'app' } });
+      await deploy('tools', image, { manifest: { nutrients: { memory_mb: 48 } } });
+      const code = 'print open(T, q(/dev/tty)) + (-t STDIN); exit 7';
+      const line = `${process.execPath} ${MESH_MAIN} exec tools -- perl -e '${code}'`;
+      const env = { ...process.env, MESH_HOME: paths().home, TERM: 'xterm' };
+      const { stdout, status } = spawnSync('script', ['-qec', line, '/dev/null'], {
+        env,
+        encoding: 'utf8',
+      });
+      expect([stdout.at(-1), status]).toEqual(['2', 7]);
+      await deploy('cron', image, {
+        entrypoint: ['perl', '-e', 'print "ran as $$\\n"'],
+        manifest: { schedule: '0 0 1 1 *' },
+      });
+      await ok('job', 'run', 'cron');
+      await until(async () => (await ok('logs', 'cron')).includes('ran as 1'), 'the job');
+      expect(await ok('exec', 'cron', '--', 'perl', '-e', 'print $$')).toBe('1');
+      const pid = await world.pidOf('tools');
+      await inside('tools', '$hog = "x" x $ENV{PORT} x 1e6; 1');
+      await until(() => !fs.existsSync(`/proc/${pid}`), 'the memory limit');
+    },
+  );
+
+  it('can read its certificate as the user of the image', NIGHTLY, async () => {
+    const image = await build({ config: { User: 'app' } });
+    const cwd = world.file('certified');
+    put(cwd, { 'apps.toml': `[apps.tls]\nsource = "${image}"\nidentity = "required"` });
+    const options = { cwd, env: { MESH_HOME: join(cwd, 'home') } };
+    const { child } = await meshUp(options, '--port', '0', '--nodes', '1');
+    await using _ = { [Symbol.asyncDispose]: async () => void (await end(child, 'SIGTERM')) };
+    await command(['apply'], options);
+    const code =
+      'for (qw(MESH_KEY_FILE MESH_CERT_FILE)) { open F, $ENV{$_}; print <F> =~ /BEGIN ([A-Z ]+)/; close F }';
+    const { stdout } = await command(['exec', 'tls', '--', 'perl', '-e', code], options);
+    expect(stdout).toBe('PRIVATE KEYCERTIFICATE');
+  });
+
+  it('stops a first process that has no handler for the signal', NIGHTLY, async () => {
+    const settings = {
+      entrypoint: 'perl -e sleep',
+      manifest: { type: 'worker', stopTimeoutMs: 3_600_000 },
+    };
+    await deploy('deaf', await build(), settings);
+    const pid = await world.pidOf('deaf');
+    await ok('stop', 'deaf');
+    await until(() => !fs.existsSync(`/proc/${pid}`), 'the process to be killed');
+  });
+
+  it(
+    'is restored from a backup on an empty server',
+    { ...NIGHTLY, ...needs('restic') },
+    async () => {
+      await using first = await appWorld();
+      await using second = await appWorld();
+      const run = async (one: AppWorld, ...args: string[]) => {
+        const { exitCode, stderr } = await command(args, {
+          cwd: one.file(''),
+          input: 'a long passphrase\n',
+        });
+        expect(exitCode, stderr).toBe(0);
+      };
+      await run(first, 'run', 'db', await build(), '--volume', '/data', '--image-port', '8000');
+      await first.ask(
+        'db',
+        perl('mkdir "/data/a", 0700; spit("/data/a/b", "row"); chown 70, 70, "/data/a"'),
+      );
+      await run(first, 'backup', world.file('backups'));
+      await second.mesh().stop();
+      await run(second, 'restore', world.file('backups'));
+      await second.restart('SIGTERM');
+      const state = perl('$ENV{PORT}, slurp("/data/a/b"), (stat "/data/a")[4]');
+      await until(
+        async () => (await second.ask('db', state)) === '8000 row 70',
+        'the restored app',
+      );
+    },
+  );
+
+  it(
+    'moves to another server with its owners',
+    { ...NIGHTLY, ...needs('ip', 'etcd', 'curl') },
+    async () => {
+      await using lab = openLab(2);
+      const [alpha, beta] = lab.machines;
+      await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
+      const { invitation } = await connectControl(alpha.home).invite();
+      await beta.up('up', '--join', invitation, '--name', 'beta');
+      alpha.mesh('run', 'db', await build({ config: VOLUME }));
+      const run = (code: string) => alpha.feed('', 'exec', 'db', '--', 'perl', '-e', code);
+      await run('mkdir "/data/a", 0700; chown 70, 70, "/data/a"');
+      alpha.mesh('data', 'move', 'db', 'beta');
+      expect(await run('print $ENV{MESH_NODE}, " ", (stat "/data/a")[4]')).toBe('beta 70');
+      await until(() => alpha.get('/db/').includes('hello'), 'the app on the other server');
+    },
+  );
+
+  it('is fetched on the laptop and sent with --host', { ...NIGHTLY, ...needsSshd }, async () => {
+    await using server = await startSshServer();
+    await using registry = await startRegistry(world.file('open-registry'));
+    fs.chmodSync(join(server.laptop, '../server'), 0o711);
+    const type = async (...args: string[]) => {
+      const { exitCode, stderr } = await server.type('--host', 'server', ...args);
+      expect(exitCode, stderr).toBe(0);
+      return (await fetch(`${server.edgeUrl}/far/${perl('@ARGV, -d "/kept"').slice(1)}`)).text();
+    };
+    const source = registry.push(await build(), 'far');
+    expect(await type('run', 'far', source, '--volume', '/kept')).toBe('hello 1');
+    registry.push(await build({ config: { Cmd: ['newer'] } }), 'far');
+    put(server.laptop, {
+      'apps.toml': `[apps.far]\nsource = "${source}"\nvolumes = ["/kept"]\nuser = "app"`,
+    });
+    expect(await type('apply')).toBe('hello 1');
+    expect(await type('apply', '--pull')).toBe('newer 1');
+  });
+});
