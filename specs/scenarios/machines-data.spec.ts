@@ -73,6 +73,8 @@ it(
     await eventually(async () =>
       expect(await connectControl(beta.home).backup({})).toMatchObject({ machine: 'alpha' }),
     );
+    expect((await control.describeData('shop')).replaced).toHaveLength(1);
+    alpha.mesh('data', 'prune', 'shop');
     expect(readdirSync(join(beta.home, 'data'))).toEqual(['shop']);
 
     beta.kill('');
