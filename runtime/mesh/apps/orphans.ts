@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { endProcesses } from '../../../actors/workload/app-process.ts';
 import { homeIdOf } from '../../system/home.ts';
 import { formerPlace, takePlace } from '../../system/home-place.ts';
-import type { SporeFilesOnDisk, Version } from '../../workload/spore/spore-files.fs.ts';
+import type { Version } from '../../workload/spore/spore-files.fs.ts';
 import type { MeshParts } from '../compose.ts';
 
 /** Gracefully stops this state directory's processes, except those whose tokens are in `known`. */
@@ -12,26 +12,6 @@ export async function endStrays(
   known: ReadonlySet<string>,
 ): Promise<void> {
   await endProcesses(ports, await ports.processes.strays(ports.homeId, known));
-}
-
-export interface HoldableFiles extends SporeFilesOnDisk, AsyncDisposable {
-  /** No process is prepared, and the mesh does not close, until `cleared` resolves. */
-  holdUntil(cleared: Promise<void>): void;
-}
-
-export function holdable(files: SporeFilesOnDisk): HoldableFiles {
-  let held: Promise<void> | undefined;
-  return {
-    ...files,
-    holdUntil: (cleared) => void (held = cleared),
-    async prepare(record, signal) {
-      await held;
-      signal.throwIfAborted();
-      return files.prepare(record, signal);
-    },
-    // A clean-up that outlived this runtime would remove the next runtime's directories.
-    [Symbol.asyncDispose]: async () => held,
-  };
 }
 
 /** How many versions of an app stay unpacked, so that a rollback is fast. */

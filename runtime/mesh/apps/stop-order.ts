@@ -1,6 +1,5 @@
 /** Stops apps before the services that they depend on, when the mesh shuts down. */
 import { AGENT_ID, nodePath, pairPath } from '../../../actors/workload/paths.ts';
-import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
 import { pause } from '../../../machines/kernel/clock.ts';
 import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import { DEFAULT_SETTINGS } from '../../../machines/workload/instance-rules.ts';
@@ -34,38 +33,6 @@ export function stopWaves<App extends StoppingApp>(apps: readonly App[]): App[][
     left = left.filter((one) => !wave.has(one));
   }
   return waves;
-}
-
-/**
- * Returns ports for the agents, and `withdraw`, which hides the assignments of apps from these
- * agents. The agents then stop those apps, while the stored plans stay unchanged.
- */
-export function withdrawable(ports: WorkloadPorts): {
-  readonly ports: WorkloadPorts;
-  readonly withdraw: (apps: readonly string[]) => void;
-} {
-  const withdrawn = new Set<string>();
-  const watches = new Set<() => void>();
-  const watchAssignments: WorkloadPorts['fabric']['watchAssignments'] = (node, listener) => {
-    let last: Parameters<typeof listener>[0] | undefined;
-    const notify = (): void => last && listener(last.filter(({ app }) => !withdrawn.has(app)));
-    watches.add(notify);
-    const unwatch = ports.fabric.watchAssignments(node, (assignments) => {
-      last = assignments;
-      notify();
-    });
-    return () => {
-      watches.delete(notify);
-      unwatch();
-    };
-  };
-  return {
-    ports: { ...ports, fabric: { ...ports.fabric, watchAssignments } },
-    withdraw: (apps: readonly string[]): void => {
-      for (const app of apps) withdrawn.add(app);
-      for (const notify of watches) notify();
-    },
-  };
 }
 
 async function appsOf({ fabric, repo, paths }: MeshParts) {
