@@ -34,6 +34,9 @@ async function ours(journal, more) {
   return {
     tree,
     ask,
+    async askInTurn(count) {
+      for (let at = 0; at < count; at++) await ask(0);
+    },
     askAll: (keys) => times(keys, ask),
     send: (events, keys) =>
       times(events, (at) => tree.sendDurably(`shop/order/${at % keys}`, { type: 'add' }, PATIENT)),

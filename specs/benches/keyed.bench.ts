@@ -4,6 +4,7 @@
  */
 import { readFileSync, readdirSync } from 'node:fs';
 import { execaNode } from 'execa';
+import pg from 'pg';
 import { orGone } from '../../runtime/workload/process/proc.ts';
 import { startPostgres } from '../support/postgres.ts';
 import { scratch } from '../support/scratch.ts';
@@ -103,6 +104,25 @@ export const bench: Bench = async () => {
     return await secondsOf(() => survivor.call('askAll', 200));
   }
 
+  /** One caller that waits for each reply, so no two events share a commit. */
+  async function singleCaller() {
+    await using contender = await start({ schema: `run${runs++}` });
+    await contender.call('askInTurn', 500);
+    return 1_000 / (await secondsOf(() => contender.call('askInTurn', 1_000)));
+  }
+  /** The same for a transaction that logs an event and updates a row. */
+  async function bareTransactions() {
+    const client = await new pg.Client(server.url).connect();
+    await client.query(`CREATE TABLE IF NOT EXISTS events (event text);
+      CREATE TABLE IF NOT EXISTS actor AS SELECT 0 AS count`);
+    const sql = `WITH one AS (INSERT INTO events VALUES ($1)) UPDATE actor SET count = count + 1`;
+    const seconds = await secondsOf(async () => {
+      for (let at = 0; at < 1_000; at++) await client.query(sql, ['add']);
+    });
+    await client.end();
+    return 1_000 / seconds;
+  }
+
   const filled = new Set();
   /** Measures a new process of a journal that has so many actors. */
   const among = (keys, measure) => async () => {
@@ -133,6 +153,13 @@ export const bench: Bench = async () => {
     rows: [
       less('CPU for an event, one process and PostgreSQL', 'µs', compared('cpu')),
       { metric: 'events to 1,000 actors', unit: 'events/s', better: 'more', ...compared('rate') },
+      {
+        metric: 'requests of a single caller',
+        unit: 'requests/s',
+        better: 'more',
+        ours: singleCaller,
+        peers: { 'a bare transaction': bareTransactions },
+      },
       less('kill -9 of one of two processes, until 200 actors answer', 's', {
         ours: () => takeover(false),
         peers: lease,

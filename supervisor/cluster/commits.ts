@@ -21,6 +21,7 @@ interface Group {
 export const noChanges = (): Changes => ({
   actors: new Map(),
   consumed: [],
+  answered: [],
   letters: [],
   dead: [],
   quarantined: [],
@@ -48,6 +49,7 @@ export class Commits {
   readonly #waiting: Group[] = [];
   readonly #onLost: () => void;
   #uncommitted = 0;
+  #answered: string[] = [];
 
   constructor(
     scope: ClusterScope,
@@ -63,6 +65,8 @@ export class Commits {
       if (!group) return Infinity;
       const startedMs = clock.monotonicNow();
       number++;
+      group.changes.answered = this.#answered;
+      this.#answered = [];
       const result = await this.#loop.retry('Committing', () =>
         store.commit(node, number, group.changes),
       );
@@ -89,6 +93,11 @@ export class Commits {
     group.steps++;
     if (++this.#uncommitted === UNCOMMITTED_MAX) this.#onLost();
     return group.changes;
+  }
+
+  /** Deletes the replies at these addresses with the next commit, without causing one. */
+  discard(addresses: readonly string[]): void {
+    this.#answered = this.#answered.concat(addresses);
   }
 
   stop(): void {

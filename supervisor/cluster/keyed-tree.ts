@@ -39,15 +39,8 @@ import { createOperations } from './operations.ts';
 import { Outbox, eventText, idText } from './outbox.ts';
 import { eventOf, type OwnerHost } from './owner.ts';
 import { findActors, overviewOf } from './records.ts';
-import {
-  ANSWER_SLOT,
-  LOCAL_SLOT,
-  REFUSAL_SUFFIX,
-  type ClusterStore,
-  type Joining,
-  type Letter,
-  type StoredLetter,
-} from './store.ts';
+import { Replies } from './replies.ts';
+import { ANSWER_SLOT, LOCAL_SLOT, type ClusterStore, type Joining, type Letter } from './store.ts';
 import type { Cell } from '../delivery/cell.ts';
 
 /**
@@ -115,10 +108,8 @@ class KeyedTree extends RootedTree {
   readonly #member: Member;
   readonly #outbox: Outbox;
   readonly #snapshots: Snapshots;
-  readonly #answers: Loop;
+  readonly #answers: Replies;
   #forwarder: Loop | undefined;
-  /** True while the reply loop is polling and needs no wake-up. */
-  #isAwaiting = false;
   #hasEnded = false;
   /** Aborted by the next commit, while a command waits for its result. */
   #nextCommit: AbortController | undefined;
@@ -158,13 +149,15 @@ class KeyedTree extends RootedTree {
       createLedger: (journal, onOverdue) =>
         this.createLedger(options, journal, scope.host, reports, onOverdue),
       slotAt: (to) => this.#slotAt(to),
-      committed: ({ actors, letters, deleted }) => {
+      committed: (changes) => {
+        const { actors, letters, deleted } = changes;
         for (const row of actors.values()) this.#snapshots.saw(row);
         for (const gone of deleted) this.#snapshots.forget(gone);
         this.#nextCommit?.abort();
         this.#nextCommit = undefined;
         this.#posted(letters);
         member.cleanUpIfDue();
+        return this.#answers.committed(changes);
       },
     };
     const member = new Member(cluster, host, membership);
@@ -172,7 +165,7 @@ class KeyedTree extends RootedTree {
     this.#member = member;
     this.#outbox = new Outbox(cluster);
     this.#snapshots = new Snapshots(cluster);
-    this.#answers = new Loop(cluster, () => this.#readAnswers());
+    this.#answers = new Replies(cluster, scope, `${path}//@${inbox}//`);
     this.cluster = {
       ...createOperations({
         store,
@@ -332,7 +325,7 @@ class KeyedTree extends RootedTree {
   }
 
   override ask(path: string, event: EventObject, options?: AskOptions) {
-    if (!this.#isAwaiting) this.#answers.wake();
+    this.#answers.expect();
     return super.ask(path, event, options);
   }
 
@@ -347,32 +340,9 @@ class KeyedTree extends RootedTree {
       else if (slot === LOCAL_SLOT) this.#forwarder?.wake();
       else owners.add(owner?.inboxes[slot] ?? inbox);
     if (owners.delete(inbox)) owner?.wake();
-    if (askers.delete(inbox)) this.#answers.wake();
+    askers.delete(inbox);
     for (const other of owners) store.notify?.(other as number, 'mail');
     for (const other of askers) store.notify?.(other as number, 'answer');
-  }
-
-  async #readAnswers(): Promise<number> {
-    const { store, inbox, pollMs } = this.#cluster;
-    const prefix = `${this.path}//@${inbox}//`;
-    this.#isAwaiting = true;
-    const letters = await this.#answers.retry('Reading replies', () => store.answers(prefix));
-    for (const letter of letters) {
-      const event = eventOf(letter, this.scope) ?? { type: '?' };
-      if (!letter.path.endsWith(REFUSAL_SUFFIX)) super.mail(letter.path, event, undefined);
-      else {
-        const { isFinished } = event as { isFinished?: boolean };
-        this.scope.asks.fail(
-          letter.path.slice(0, -REFUSAL_SUFFIX.length),
-          isFinished ? 'UNREACHABLE' : 'UNANSWERED',
-          isFinished ? 'the actor has finished' : 'it became a dead letter',
-        );
-      }
-    }
-    if (letters.length > 0) await this.#remove(this.#answers, letters);
-    this.#isAwaiting = this.scope.asks.pending > 0;
-    if (!this.#isAwaiting) return Infinity;
-    return letters.length > 0 ? 0 : pollMs;
   }
 
   /**
@@ -398,13 +368,9 @@ class KeyedTree extends RootedTree {
       // The message crashed its recipient, which was reported, or it became a dead letter.
       return isRunning && !/_(TIMED_OUT|UNAVAILABLE)$/.test(codeOf(result.reason) ?? '');
     });
-    await this.#remove(loop, through);
+    const seqs = through.map(({ seq }) => seq);
+    await loop.retry('Deleting messages', () => this.#cluster.store.remove(seqs));
     return through.length === letters.length ? 0 : POLL_MS;
-  }
-
-  #remove(loop: Loop, letters: readonly StoredLetter[]): Promise<void> {
-    const seqs = letters.map(({ seq }) => seq);
-    return loop.retry('Deleting messages', () => this.#cluster.store.remove(seqs));
   }
 
   override read(path: string): Promise<Snapshot<unknown> | undefined> {

@@ -73,7 +73,8 @@ export interface OwnerHost {
   createLedger(journal: Journal, onOverdue: (path: string) => void): Ledger;
   /** Returns undefined for a path whose messages are not stored. */
   slotAt(path: string): number | undefined;
-  committed(changes: Changes): void;
+  /** Returns the addresses of the replies that it has delivered, which the next commit deletes. */
+  committed(changes: Changes): readonly string[];
 }
 
 /** Returns the time at which a message was stored, on this process's wall clock. */
@@ -172,7 +173,7 @@ export class Owner {
     this.#scope = scope;
     this.#host = host;
     const onCommitted = (changes: Changes): void => {
-      host.committed(changes);
+      this.#commits.discard(host.committed(changes));
       const isStopping = this.#pools.values().some((pool) => pool.supervisor?.isEnding);
       const isWatching = this.#leaving.size > 0 || this.#probation.hasSuspects;
       if (this.#isCrowded || isStopping || isWatching) this.wake();
@@ -265,6 +266,7 @@ export class Owner {
       return store.mail(selection);
     });
     for (const { path } of letters) wanted.add(path);
+    let applied = 0;
     if (wanted.size > 0 || this.#overdue.size > 0) {
       const held = await this.#wakeAll(wanted);
       if (held.size > 0)
@@ -273,10 +275,17 @@ export class Owner {
       for (const path of due) this.#correctWakeTime(path);
       const storedMs = await this.#storedTimes(letters);
       this.#fireTimers(letters, storedMs, readMs);
-      await this.#deliver(letters, storedMs);
+      applied = await this.#deliver(letters, storedMs);
     }
     await this.#sleep([...this.#dueToSleep(), ...this.#held]);
-    if (wanted.size > 0) return 0;
+    // After a lone message, reading again would most likely find nothing. A new one wakes the loop.
+    const isLone =
+      applied === 1 &&
+      letters.length === 1 &&
+      wanted.size === 1 &&
+      due.length === 0 &&
+      !fillsBatch(letters);
+    if (wanted.size > 0 && !isLone) return 0;
     this.#probation.caughtUp();
 
     let nextMs = Math.min(
@@ -399,10 +408,7 @@ export class Owner {
    */
   #fireTimers(letters: readonly StoredLetter[], storedMs: StoredMs, readMs: number): void {
     if (this.#overdue.size === 0) return;
-    const chars = letters.reduce((sum, { event }) => sum + event.length, 0);
-    // A store may count bytes, and one character takes up to three.
-    const hasMore = letters.length === MAIL_MAX || 3 * chars >= BATCH_CHARS_MAX;
-    const unreadMs = hasMore ? storedMs(letters.at(-1) as StoredLetter) : readMs;
+    const unreadMs = fillsBatch(letters) ? storedMs(letters.at(-1) as StoredLetter) : readMs;
     const firstMs = new Map(letters.toReversed().map((letter) => [letter.path, storedMs(letter)]));
     for (const actor of this.#overdue) {
       const isRunning = actor.child?.status === 'running' && !this.#leaving.has(actor);
@@ -677,15 +683,23 @@ export class Owner {
     this.#loop.wake();
   }
 
-  /** Resolves when each message is committed, dead-lettered or left for the next turn. */
-  async #deliver(letters: readonly StoredLetter[], storedMs: StoredMs): Promise<void> {
+  /**
+   * Resolves when each message is committed, dead-lettered or left for the next turn. Returns how
+   * many were applied.
+   */
+  async #deliver(letters: readonly StoredLetter[], storedMs: StoredMs): Promise<number> {
     const failed = new Map<Loaded, [StoredLetter, unknown][]>();
     /** Actors whose remaining messages are left for the next turn. */
     const postponed = new Set<Loaded>();
     const all = Promise.withResolvers<void>();
     let open = 1;
-    const resolve = (): void => {
+    let applied = 0;
+    const close = (): void => {
       if (--open === 0) all.resolve();
+    };
+    const resolve = (): void => {
+      applied++;
+      close();
     };
     for (const letter of letters) {
       const { path, seq } = letter;
@@ -705,7 +719,7 @@ export class Owner {
       const reject = (error: unknown): void => {
         if (codeOf(error) !== 'MESH_ERR_JOURNAL_EVENT_REFUSED')
           failed.set(actor, [...(failed.get(actor) ?? []), [letter, error]]);
-        resolve();
+        close();
       };
       const event = eventOf(letter, this.#host.tree);
       if (!event) {
@@ -717,7 +731,7 @@ export class Owner {
       this.#ledger.acknowledgements.add(event, { path, id, deadlineMs: Infinity, resolve, reject });
       sendToChild(child, event, undefined);
     }
-    resolve();
+    close();
     await all.promise;
     await this.#supervisorsIdle();
     for (const [actor, [first, ...others]] of failed) {
@@ -728,6 +742,7 @@ export class Owner {
       if (this.#backingOff.has(actor)) this.#backingOff.set(actor, 0);
     }
     await this.settled();
+    return applied;
   }
 
   #deadLetter(letter: StoredLetter, why: string): void {
@@ -891,6 +906,11 @@ export class Owner {
   }
 }
 
+/** Whether more messages may be waiting. A store may count bytes, and one character takes up to three. */
+const fillsBatch = (letters: readonly StoredLetter[]): boolean =>
+  letters.length === MAIL_MAX ||
+  3 * letters.reduce((sum, { event }) => sum + event.length, 0) >= BATCH_CHARS_MAX;
+
 const storedReason = (text: string): string =>
   text.slice(0, REASON_CHARS_MAX).replaceAll(/[\p{Cc}\p{Cs}]/gu, ' ');
 
@@ -916,7 +936,10 @@ function endOf({
 }
 
 /** Returns undefined for a corrupt row. */
-export function eventOf({ event }: StoredLetter, { host }: TreeScope): EventObject | undefined {
+export function eventOf(
+  { event }: Pick<StoredLetter, 'event'>,
+  { host }: TreeScope,
+): EventObject | undefined {
   try {
     const system = host.system as AnyActor['system'];
     const found = fromEventJson(event, (path) => system.get(path)) as EventObject;

@@ -246,6 +246,8 @@ interface ActorWrite extends ActorRow {
 export interface Changes {
   readonly actors: Map<string, ActorWrite>;
   readonly consumed: number[];
+  /** The addresses of delivered replies, which are deleted if they are still stored. */
+  answered: readonly string[];
   readonly letters: Letter[];
   /** The ID of a dead letter is forgotten, so that the event can be sent again. */
   readonly dead: { readonly path: string; readonly event: string; readonly reason: string }[];

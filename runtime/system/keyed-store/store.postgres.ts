@@ -394,6 +394,10 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         parts.push(`INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event
           FROM ${tableOf(values, letters, { slot: 'int', path: 'text', event: 'text' })}
           WHERE ${isAlive} ORDER BY n`);
+      // A reader may be deleting the same replies, and waiting for it could deadlock.
+      if (changes.answered.length > 0)
+        parts.push(`DELETE FROM @.mesh_mail WHERE ctid = ANY (ARRAY(SELECT ctid FROM @.mesh_mail WHERE slot = ${ANSWER_SLOT}
+          AND path = ANY ($${values.push(changes.answered)}::text[]) AND ${isAlive} FOR UPDATE SKIP LOCKED))`);
       checkNext(results);
       if (results.length > 0)
         parts.push(`UPDATE @.mesh_command AS c SET result = r.result FROM ${json(results)} AS r (seq bigint, result text)
@@ -426,7 +430,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       const sql = `WITH ${parts.map((part, at) => `part${at} AS (${part})`).join(', ')} SELECT ${checks.join()} FROM part0`;
       try {
         const isWritten = (await query(sql, ...values)).length > 0;
-        vacuumAfter(consumed.length + parked.length);
+        vacuumAfter(consumed.length + parked.length + changes.answered.length);
         if (isWritten) return 'committed';
       } catch (error) {
         if (!STALE.has(codeOf(error))) throw error;

@@ -378,6 +378,11 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
         for (const { path, slot, rev, wakeAtMs, expiresAtMs, record } of changes.actors.values())
           if (!run(write, path, slot, rev, wakeAtMs, expiresAtMs, record)) throw new StaleCommit();
         if (remove(changes.consumed) < changes.consumed.length) throw new StaleCommit();
+        if (changes.answered.length > 0)
+          run(
+            `DELETE FROM mesh_mail WHERE slot = ${ANSWER_SLOT} AND path IN ${LIST}`,
+            JSON.stringify(changes.answered),
+          );
         for (const letter of changes.letters) addLetter(letter);
         for (const { path, event, reason } of changes.dead) bury(path, event, reason);
         for (const { path, record, code } of changes.quarantined) setAside(path, record, code);

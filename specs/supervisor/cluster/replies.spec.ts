@@ -1,0 +1,43 @@
+import { expect, it } from 'vitest';
+import { itemsOf, shopOf } from '../../support/cluster/shop.ts';
+import { LEASE_MS, clusterWorld } from '../../support/cluster/world.ts';
+
+const ORDER = 'shop/order/42';
+
+it('answers a request to an own actor with three statements, and deletes the reply later', async () => {
+  const calls = [];
+  const logged = ([name, call]) => [name, (...args) => (calls.push(name), call(...args))];
+  const plant = (store) => Object.fromEntries(Object.entries(store).map(logged));
+  await using world = clusterWorld({ plant });
+  const { tree } = await world.start('a', () => shopOf());
+  await world.run(110);
+  for (let round = 0; round < 3; round++) {
+    calls.length = 0;
+    await Promise.all([itemsOf(tree, ORDER), world.run(5)]);
+  }
+  expect(calls).toEqual(['post', 'mail', 'commit']);
+  expect(await world.store.answers('shop//')).toHaveLength(1);
+
+  // A request that another process must answer makes this one read the stored replies.
+  await world.start('b', () => shopOf());
+  await world.run(500);
+  const others = ['1', '2', '3', '4', '5'].map((key) => itemsOf(tree, `shop/order/${key}`));
+  await Promise.all([...others, world.run(500)]);
+  expect(tree.deadLetters.count).toBe(0);
+});
+
+it('gets the reply from a commit whose outcome the process never learns', async () => {
+  const plant = (store) => ({
+    ...store,
+    async commit(node, number, changes) {
+      const result = await store.commit(node, number, changes);
+      if (changes.letters.length === 0) return result;
+      await store.leave(node);
+      return 'evicted';
+    },
+  });
+  await using world = clusterWorld({ plant });
+  const { tree } = await world.start('a', () => shopOf());
+  const [items] = await Promise.all([itemsOf(tree, ORDER), world.run(LEASE_MS)]);
+  expect(items).toEqual([]);
+});

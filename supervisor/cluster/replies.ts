@@ -1,0 +1,111 @@
+/**
+ * Receives the replies to this process's requests. Every reply is stored with the step that sent it,
+ * so it survives a commit whose outcome the process never learns. A reply from this process's own
+ * commit is delivered without reading it back, and a later commit deletes it.
+ */
+import type { EventObject } from 'xstate';
+import type { TreeScope } from '../supervisor.ts';
+import { Loop, type ClusterScope } from './loop.ts';
+import { eventOf } from './owner.ts';
+import { MAIL_MAX, REFUSAL_SUFFIX, type Changes, type Letter } from './store.ts';
+
+export class Replies {
+  readonly #scope: ClusterScope;
+  readonly #tree: TreeScope;
+  readonly #prefix: string;
+  readonly #loop: Loop;
+  /** The addresses of replies that were delivered and may still be stored. */
+  readonly #delivered = new Set<string>();
+  /** While the store is being read, the deleted replies that the result may still contain. */
+  #deletedMeanwhile: string[] | undefined;
+  /** The monotonic time of the next poll. Infinity while no request is pending. */
+  #pollAtMs = Infinity;
+  #hasHint = false;
+
+  /** `prefix` starts each of this process's reply addresses. */
+  constructor(scope: ClusterScope, tree: TreeScope, prefix: string) {
+    this.#scope = scope;
+    this.#tree = tree;
+    this.#prefix = prefix;
+    this.#loop = new Loop(scope, () => this.#turn());
+  }
+
+  /** Called for each request, so that its reply is found even if the hint is lost. */
+  expect(): void {
+    const { clock, pollMs } = this.#scope;
+    if (this.#pollAtMs < Infinity || pollMs === Infinity) return;
+    this.#pollAtMs = clock.monotonicNow() + pollMs;
+    this.#loop.wake();
+  }
+
+  /** Signals that a reply has been stored. */
+  wake(): void {
+    this.#hasHint = true;
+    this.#loop.wake();
+  }
+
+  stop(): void {
+    this.#loop.stop();
+  }
+
+  /** Delivers the replies in one of this process's commits, and returns their addresses. */
+  committed({ letters, answered }: Changes): string[] {
+    for (const path of answered)
+      if (this.#deletedMeanwhile) this.#deletedMeanwhile.push(path);
+      else this.#delivered.delete(path);
+    const paths: string[] = [];
+    for (const letter of letters) {
+      if (!letter.path.startsWith(this.#prefix)) continue;
+      // Refusals and late replies are rare, and are read from the store.
+      if (this.#tree.asks.answer(letter.path, this.#eventOf(letter))) {
+        this.#delivered.add(letter.path);
+        paths.push(letter.path);
+      } else this.wake();
+    }
+    return paths;
+  }
+
+  async #turn(): Promise<number> {
+    const { clock, pollMs } = this.#scope;
+    const { asks } = this.#tree;
+    const leftMs = this.#pollAtMs - clock.monotonicNow();
+    if (!this.#hasHint && leftMs > 0) return leftMs;
+    const hasFound = (this.#hasHint || asks.pending > 0) && (await this.#read());
+    const delayMs = asks.pending === 0 ? Infinity : hasFound ? 0 : pollMs;
+    this.#pollAtMs = clock.monotonicNow() + delayMs;
+    return delayMs;
+  }
+
+  /** Returns whether more replies are likely to be waiting. */
+  async #read(): Promise<boolean> {
+    const { store } = this.#scope;
+    this.#hasHint = false;
+    const deleted: string[] = (this.#deletedMeanwhile = []);
+    const letters = await this.#loop.retry('Reading replies', () => store.answers(this.#prefix));
+    const fresh = letters.filter(({ path }) => !this.#delivered.delete(path));
+    this.#deletedMeanwhile = undefined;
+    for (const path of deleted) this.#delivered.delete(path);
+    for (const letter of fresh) this.#deliver(letter);
+    const seqs = letters.map(({ seq }) => seq);
+    if (seqs.length > 0) await this.#loop.retry('Deleting messages', () => store.remove(seqs));
+    return fresh.length > 0 || letters.length === MAIL_MAX;
+  }
+
+  #deliver(letter: Omit<Letter, 'slot'>): void {
+    const { asks } = this.#tree;
+    const { path } = letter;
+    const event = this.#eventOf(letter);
+    const { isFinished } = event as { isFinished?: boolean };
+    if (path.endsWith(REFUSAL_SUFFIX))
+      asks.fail(
+        path.slice(0, -REFUSAL_SUFFIX.length),
+        isFinished ? 'UNREACHABLE' : 'UNANSWERED',
+        isFinished ? 'the actor has finished' : 'it became a dead letter',
+      );
+    else if (!asks.answer(path, event)) this.#tree.letter(path, event, 'late_answer');
+  }
+
+  #eventOf(letter: Pick<Letter, 'event'>): EventObject {
+    return eventOf(letter, this.#tree) ?? { type: '?' };
+  }
+}
