@@ -1,6 +1,7 @@
 /**
  * Keyed actors of `shopOf()` as an earlier commit stored them. Order 42 has the item 1, the id `a`, and a letter that
  * waits; order 7 has a timer. In `keyed-2`, order 42 has the item 1 and is held, with the items 2 and 3 parked.
+ * In `keyed-3`, it is paused instead, and also has a history and a dead letter with an id.
  * `specs/deep/cluster/postgres.spec.ts` opens the dumps of the same.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -22,6 +23,20 @@ function openCopy(folder, fixture) {
   onTestFinished(() => journal.close());
   return journal;
 }
+
+it('keeps an actor from a file of format 3 paused, with its history, dead letter and mail', async () => {
+  using folder = scratch();
+  await using tree = await startTestTree(shopOf(), { journal: openCopy(folder, 'keyed-3') });
+  const { cluster } = tree;
+  expect(await cluster.count('shop/order')).toEqual([{ state: 'open', actors: 2, held: 1 }]);
+  expect(await cluster.history('shop/order/42')).toMatchObject([
+    { event: 'add' },
+    { event: 'get' },
+  ]);
+  expect((await cluster.deadLetters('shop/order'))[0].event).toEqual({ type: 'crash' });
+  expect(await cluster.resume('shop/order/42')).toMatchObject({ applied: 1 });
+  expect(await itemsOf(tree, 'shop/order/42')).toEqual([1, 2, 3]);
+});
 
 it('frees a held actor from a file of format 2, with its parked mail in order', async () => {
   using folder = scratch();

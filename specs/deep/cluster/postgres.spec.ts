@@ -350,6 +350,14 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     expect(await itemsOf(await start(), ORDER)).toEqual([1, 2, 3]);
   });
 
+  it('keep an actor from a dump of format 3 paused, with its parked mail in order', async () => {
+    await restoreDump('keyed-3');
+    const tree = await start();
+    const group = { supervisor: 'shop/order', state: 'open', isHeld: true };
+    expect(await tree.cluster.resume(group, { timeoutMs: HOUR })).toMatchObject({ applied: 1 });
+    expect(await itemsOf(tree, ORDER)).toEqual([1, 2, 3]);
+  });
+
   it('are read by the release check, which needs no right to write and creates no tables', async () => {
     await sql('CREATE ROLE reader LOGIN');
     const url = Object.assign(new URL(server.url), { username: 'reader' }).href;

@@ -9,7 +9,9 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import pg from 'pg';
 import { describe, expect, it } from 'vitest';
+import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { openPostgresStore } from '../../../runtime/system/keyed-store/store.postgres.ts';
+import { createOperations } from '../../../supervisor/cluster/operations.ts';
 import { audit } from '../../support/cluster/audit.ts';
 import { ordersOf } from '../../support/cluster/shop.ts';
 import { needs } from '../../support/needs.ts';
@@ -88,6 +90,16 @@ async function torture(pauseOrder) {
 
   const [a, b, c] = [start('a', 'old'), start('b', 'old'), start('c', 'renamed', cable)];
   await sharedBy('abc');
+
+  // An operator pauses and resumes actors while they get messages.
+  const store = await openPostgresStore({ url: server.url, schema: 'mesh' });
+  const cluster = createOperations({ store, clock: systemClock });
+  const supervisor = 'shop/order';
+  const patient = { timeoutMs: 600_000 };
+  await cluster.pause({ supervisor, state: 'idle' }, patient);
+  await until(async () => (await sql('SELECT FROM mesh.mesh_mail WHERE seq < 0')).length > 0);
+  await cluster.resume({ supervisor, isHeld: true }, patient);
+  await store.close();
 
   a.send(pauseOrder);
   await until(() => lines('paused').length > 0);

@@ -76,3 +76,11 @@ it('refuses commands beside an earlier release, and indexes what that release wr
     { state: 'reminded', actors: 1, held: 0 },
   ]);
 });
+
+it.each([-1, 1.5, 1001, '20'])('refuses a history of %j', async (history) => {
+  await using world = clusterWorld();
+  const started = world.start('a', () =>
+    shopOf({ child: { resume: { from: 'snapshot', history } } }),
+  );
+  await expect(started).rejects.toMatchObject({ code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID' });
+});
