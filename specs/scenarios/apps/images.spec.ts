@@ -433,6 +433,7 @@ describe('an image', NEEDS_IMAGES, () => {
     async () => {
       await using lab = openLab(2);
       const [alpha, beta] = lab.machines;
+      fs.chmodSync(lab.folder, 0o711);
       await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
       const { invitation } = await connectControl(alpha.home).invite();
       await beta.up('up', '--join', invitation, '--name', 'beta');
