@@ -255,10 +255,10 @@ async function confinementOfOnce(
   { confinement }: PreparedFiles,
 ): Promise<Pick<PreparedFiles, 'confinement'>> {
   if (!confinement?.image || kind === 'release' || kind === 'job') return {};
-  for (const { instance, role, process } of await fabric.instances({ app })) {
+  for (const { instance, role, process: identity } of await fabric.instances({ app })) {
     const isWanted = related === undefined ? role === 'active' : instance === related;
-    if (!isWanted || process === null || !(await processes.isAlive(process))) continue;
-    const joins = { instance, pid: process.pid };
+    if (!isWanted || identity === null || !(await processes.isAlive(identity))) continue;
+    const joins = { instance, pid: identity.pid };
     return { confinement: { ...confinement, image: { ...confinement.image, joins } } };
   }
   if (related === undefined) return {};

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { portService } from '../mesh/services/services.ts';
 import type { Dependencies } from '../workload/dependencies.fs.ts';
 import type { AppStatus } from '../workload/mesh-status.ts';
-import { SERVICE_REFERENCE, serviceVariable } from '../workload/services.fs.ts';
+import { SERVICE_REFERENCE, withAppAddresses, serviceVariable } from '../workload/services.fs.ts';
 import { projectError, type Project } from './apps-file.ts';
 import { stepsOf, type MeshState, type Step } from './steps.ts';
 
@@ -51,10 +51,12 @@ export function stepsWithDependencies(
   const ordered = new Map(project);
   const dependencies = new Map<string, readonly string[]>();
   const needs = new Map<string, readonly string[]>();
+  const references = Object.fromEntries([...known.keys()].map((name) => [name, `\${${name}}`]));
   for (const [app, said] of project) {
     const tables = Object.values(said.processes ?? {}).filter((one) => typeof one !== 'number');
     const variables = [said, ...tables].flatMap(({ env }) => Object.entries(env));
-    const used = variables.flatMap(([variable, value]) => {
+    const used = variables.flatMap(([variable, written]) => {
+      const value = withAppAddresses(written, references);
       if (ANY_REFERENCE.test(value.replaceAll(SERVICE_REFERENCE, '')))
         faults.push(`${variable} of ${app} must write an address as \${MESH_SERVICE_NAME}`);
       return [...value.matchAll(SERVICE_REFERENCE)].flatMap(([, braced, plain = '']) => {

@@ -91,7 +91,10 @@ async function skopeo(request: ImageRequest, args: readonly string[], signal?: A
   const { architecture, folder: cwd } = request;
   const all = [
     ...(POLICIES.some((path) => existsSync(path)) ? [] : ['--insecure-policy']),
-    ...['--override-os=linux', `--override-arch=${architecture}`, `--tmpdir=${cwd}`, ...args],
+    '--override-os=linux',
+    `--override-arch=${architecture}`,
+    `--tmpdir=${cwd}`,
+    ...args,
   ];
   const timeout = args[0] === 'copy' ? COPY_TIMEOUT_MS : INSPECT_TIMEOUT_MS;
   const options = { timeout, signal, maxBuffer: OUTPUT_BYTES_MAX };

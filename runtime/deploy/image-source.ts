@@ -172,7 +172,7 @@ function manifestOf(
   const tag = /:v?(\d+)(?:\.(\d+))?(?:\.(\d+))?[\w.-]*(?:@|$)/.exec(origin.source ?? '')?.slice(1);
   const manifest = {
     name: app,
-    version: tag?.map((number = '0') => BigInt(number)).join('.') ?? NO_VERSION,
+    version: tag?.map((number) => BigInt(number || 0)).join('.') ?? NO_VERSION,
     runtime: { command: 'runc', args },
     image: { ...origin, entrypoint, user, volumes, files: Object.keys(files), links },
     health: healthOf(config),

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import { pack, type Headers } from 'tar-stream';
+import { pack, type Header } from 'tar-stream';
 import { buffer } from 'node:stream/consumers';
 import { architectureOf } from '../../runtime/workload/image/support.ts';
 import { freePort } from './mesh/free-port.ts';
@@ -15,7 +15,7 @@ import { until } from './until.ts';
 export const NEEDS_IMAGES = needs('root', 'runc', 'skopeo', 'umoci', 'pasta', 'docker-registry');
 
 /** Maps a path to the file's content, or to the fields of its tar header. */
-export type Layer = Readonly<Record<string, string | Buffer | Partial<Headers>>>;
+export type Layer = Readonly<Record<string, string | Buffer | Partial<Header>>>;
 
 /** Answers `GET /?CODE` with the value of that perl code, and other requests with its argument. */
 const SERVE = String.raw`$SIG{TERM} = sub { exit }; $SIG{PIPE} = 'IGNORE'; $| = 1;

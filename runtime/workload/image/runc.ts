@@ -25,16 +25,18 @@ const RUNC = 'rm config*; ln -s /proc/self/fd/3 config.json; exec runc --root "$
 
 /**
  * The arguments are the volumes. Each is entered before it is checked and mounted, so that it cannot
- * be replaced with a symlink in between. runc finds the cgroups read-only and leaves them alone.
+ * be replaced with a symlink in between. runc requires a cgroup mount, but finds it read-only and
+ * leaves it alone.
  */
 const RUN = `set -e; cat /etc/resolv.conf >resolv.conf; chmod 644 resolv.conf; here=$PWD
 mount -t overlay -o "lowerdir=../${LOWER},upperdir=upper,workdir=work,nodev,volatile$1" overlay rootfs; shift
 for at; do cd -P "$at"; [ "$PWD" = "$at" ]; mount -c --bind . "$here/\${at##*/}"; cd "$here"; done
 while read -r _ at type _; do
-  case $type in cgroup|cgroup2) mount -o remount,bind,ro "$at";; esac
+  case $type in cgroup|cgroup2) mount -o remount,bind,ro "$at"; found=1;; esac
 done <<END
 $(cat /proc/self/mounts)
 END
+[ "$found" ] || unshare --cgroup mount -t cgroup2 -o ro none /sys/fs/cgroup
 exec 3<config; ${RUNC} run app`;
 
 const EXEC = `set -e; if [ -t 0 ] && [ -t 1 ]; then exec 3<config-terminal; else exec 3<config; fi

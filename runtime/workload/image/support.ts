@@ -55,7 +55,7 @@ let hasNamespaces = false;
 export async function whyNoImages(): Promise<Obstacle | null> {
   const missing = missingPart();
   if (missing !== null || hasNamespaces) return missing;
-  const [file = '', ...args] = [...asImageRoot(), 'unshare', '--mount', '--pid', '--fork', 'true'];
+  const [file, ...args] = [...asImageRoot(), 'unshare', '--mount', '--pid', '--fork', 'true'];
   try {
     await promisify(execFile)(file, args, { cwd: '/', timeout: TRIAL_TIMEOUT_MS });
     hasNamespaces = true;
