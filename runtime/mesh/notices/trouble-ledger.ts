@@ -130,9 +130,9 @@ const CALM_MS: Readonly<Record<TroubleKind, number>> = {
 };
 
 /** The first words of incident keys, worst first. Any other incident comes after these. */
-const WORST = ['machine', 'majority', 'down', 'crash', 'disk', 'backup'];
+const WORST = ['machine', 'majority', 'down', 'crash', 'link', 'disk', 'backup'];
 /** The rank of the last incident that means an outage. */
-const OUTAGE = WORST.indexOf('crash');
+const OUTAGE = WORST.indexOf('link');
 
 /** Lower is worse. */
 export function rankOf({ key, kind }: Pick<Problem, 'key' | 'kind'>): number {

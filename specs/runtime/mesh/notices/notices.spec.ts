@@ -97,7 +97,13 @@ function twoServers() {
     records,
     identity: { certificate: { validTo: '2999-01-01' } },
     agreement: { isAway: false, neighbours: { records, alive: [] } },
-    view: () => [...states].map(([name, state]) => ({ name, state, isHere: name === 'local' })),
+    view: () =>
+      [...states].map(([name, state]) => ({
+        name,
+        state,
+        isHere: name === 'local',
+        brokenLinks: [],
+      })),
     machineOf: () => 'beta',
     isSilent: (name: string) => states.get(name) !== 'alive',
   };

@@ -213,7 +213,7 @@ describe('Observer', () => {
     at.parts.machines = {
       identity,
       machineOf: () => undefined,
-      view: () => ['alpha', 'beta', 'gamma'].map((name) => ({ name })),
+      view: () => ['alpha', 'beta', 'gamma'].map((name) => ({ name, brokenLinks: [] })),
     };
     const contact = { hasMajority: false, silent: ['beta', 'gamma'], there: [], teller: 'alpha' };
     expect((await at.look([], contact)).troubles.map(({ key }) => key)).toEqual([
