@@ -22,6 +22,8 @@ const PROXY_GUARD =
 /** SSH, SMTP, LDAP, SQL Server and Kafka. */
 const OTHER_PROTOCOLS = [22, 25, 465, 587, 1025, 389, 1433, 9092];
 
+const WORKER_COMMAND = /worker|celery|sidekiq|queue|cron|schedule|consume|sleep|tail -f/;
+
 /** `file` locates `.env` and the other files. Throws MESH_ERR_CLI_PROJECT_INVALID. */
 function convert(text: string, file: string, env: NodeJS.ProcessEnv) {
   const compose = loadCompose(text, file, env);
@@ -37,6 +39,8 @@ function convert(text: string, file: string, env: NodeJS.ProcessEnv) {
     ...compose.notes,
     ...proxies.map(({ name }) => `The service ${name} is left out: the mesh has its own proxy.`),
   ];
+  if (services.some(({ keys }) => keys.namesIn('networks').length > 0))
+    notes.push('networks are not converted: every app can connect to every other app.');
   if (services.length === 0 && notes.length > 0)
     throw composeError(file, `no service can be converted. ${notes.join(' ').slice(0, -1)}`);
   const guards = proxies.flatMap(({ name, words, env, mounts }) => {
@@ -95,17 +99,23 @@ export function secretsIn(text: string, file: string) {
 }
 
 function serving(service: Service, all: readonly Service[]): object {
-  const { image, port, routes, keys, words, notes } = service;
+  const { name, app, image, port, routes, keys, words, secrets, fields, notes } = service;
   const isWorker = port === undefined && routes.hosts.length === 0;
   if (isWorker && keys.peek('restart', z.string())?.startsWith('no'))
     notes.push(
       'The mesh restarts an app that exits. If this service runs once, make its command a release, or add a schedule.',
     );
+  if (fields['type'] === 'tcp' && secrets.size === 0)
+    notes.push('Every program on the server can connect to this service. Give it a password.');
   // An image declares its own port, but may not listen on it when it is used in another way.
-  const isAsBuilt =
-    words.length === 0 && !all.some((one) => one !== service && one.image === image);
-  if (image !== undefined && (!isWorker || isAsBuilt))
+  const isShared = all.some((one) => one !== service && one.image === image);
+  if (image !== undefined && !(isWorker && (isShared || WORKER_COMMAND.test(words.join(' '))))) {
+    if (isWorker && all.length > 1)
+      notes.push(
+        `The port is unknown. An app that calls ${name} needs the link "${name}:PORT" = "${app}".`,
+      );
     return OTHER_PROTOCOLS.includes(port ?? 0) ? { type: 'tcp' } : {};
+  }
   notes.push(
     isWorker
       ? 'This service had no port. If it serves HTTP, remove its type.'
@@ -115,7 +125,11 @@ function serving(service: Service, all: readonly Service[]): object {
 }
 
 /** An app without instances runs only its release command, before the apps that come after it. */
-function runningOnce({ keys, words, notes }: Service): object {
+function runningOnce({ image, fields, keys, words, notes }: Service): object {
+  if (image !== undefined && fields['entrypoint'] === undefined && words.length > 0)
+    notes.push(
+      "release does not use the image's ENTRYPOINT. If the command needs it, put it first.",
+    );
   keys.take('restart', z.string());
   notes.push(
     words.length > 0

@@ -30,10 +30,14 @@ const START = /^(?:export\s+)?([\w.-]+)\s*(?:=|:(?=\s|$))/;
 const AS_WRITTEN = 'It is kept as written; put the value in single quotes if this is intended';
 
 /**
- * Parses `text`, as decoded by `savedText`. `source` is the name used in messages. Throws
- * MESH_ERR_CLI_INPUT if the end of a value is ambiguous.
+ * Parses `text`, as decoded by `savedText`. `source` is the name used in messages. `outer` looks
+ * up a reference before the earlier lines do. Throws MESH_ERR_CLI_INPUT if the end of a value is ambiguous.
  */
-export function parseEnvFile(text: string, source: string): EnvFile {
+export function parseEnvFile(
+  text: string,
+  source: string,
+  outer?: (name: string) => string | undefined,
+): EnvFile {
   const variables = new Map<string, string>();
   const notes = new Set<string>();
   const lines = text.split('\n');
@@ -49,7 +53,7 @@ export function parseEnvFile(text: string, source: string): EnvFile {
       continue;
     }
     const context: Context = {
-      variables,
+      variables: { get: (one) => outer?.(one) ?? variables.get(one) },
       rest: (end) => text.slice((ends[index] ?? 0) - end.length),
       note: (found) => notes.add(`${place}: ${name} ${found}.`),
       fault: (found, hint) =>
@@ -95,7 +99,7 @@ function whyLeftOut(line: string): string {
 
 interface Context {
   /** The variables set by earlier lines. */
-  readonly variables: ReadonlyMap<string, string>;
+  readonly variables: Pick<ReadonlyMap<string, string>, 'get'>;
   /** Returns the file's text from `end`, which ends the current line. */
   readonly rest: (end: string) => string;
   readonly note: (found: string) => void;

@@ -105,7 +105,7 @@ function read(loading: Loading, path: string, { file }: Place): string {
 }
 
 function variablesIn(loading: Loading, path: string, place: Place): Record<string, string> {
-  const { variables, notes } = parseEnvFile(read(loading, path, place), path);
+  const { variables, notes } = parseEnvFile(read(loading, path, place), path, place.scope);
   for (const note of notes) loading.notes.add(note);
   return variables;
 }
@@ -258,8 +258,8 @@ const mapOf = (list: unknown, absent: (name: string) => unknown): unknown =>
 
 function longForm(service: Fields, place: Place, rebase: (path: string) => string): Fields {
   const { build, volumes, env_file: files, environment, labels, depends_on, networks } = service;
-  const withPath = (one: unknown, key: string, isPath = (_: string) => true): unknown =>
-    isMap(one) && typeof one[key] === 'string' && isPath(one[key])
+  const withPath = (one: unknown, key: string, isPath?: (path: string) => boolean): unknown =>
+    isMap(one) && typeof one[key] === 'string' && (isPath?.(one[key]) ?? true)
       ? { ...one, [key]: rebase(one[key]) }
       : one;
   const mount = (one: unknown): unknown => {

@@ -14,18 +14,7 @@ function converted(compose, files = {}, env = {}) {
   const text = projectText(draft);
   return {
     text,
-    apps: Object.fromEntries(
-      draft.map(({ app, fields: { volumes, files, links, after, ...fields } }) => [
-        app,
-        {
-          ...parseProject(projectText([{ app, fields }]), '').get(app),
-          volumes,
-          files,
-          links,
-          after,
-        },
-      ]),
-    ),
+    apps: Object.fromEntries(parseProject(text, '')),
     notes: draft.flatMap(({ comments }) => comments).join('\n'),
     secrets: secretsIn(compose, file),
   };
@@ -91,6 +80,7 @@ services:
   a:
     image: a
     cap_add: [NET_ADMIN]
+    networks: [back]
     restart: on-failure
     stop_signal: SIGKILL
     labels: { backup: swordfish }
@@ -102,6 +92,7 @@ services:
       'cap_add, restart, stop_signal, labels.backup, healthcheck.timeout, deploy.replicas, ' +
         'deploy.resources.reservations.cpus, volumes.0.volume.nocopy',
     ]);
+    expect(notes).toContain('networks');
   });
 
   // The expected values are those of `docker compose config`.
@@ -152,7 +143,7 @@ services:
   debug: { image: a, profiles: [debug] }`;
     const files = {
       '.env': 'TAG=7',
-      'web.env': 'B=file\nC=file',
+      'web.env': 'B=file\nC=file$TAG',
       'infra/.env': 'TAG=6\nNAME=redis',
       'infra/compose.yaml':
         'services: { kv: { image: "$NAME:$TAG", volumes: ["./a.conf:/a.conf"] } }',
@@ -167,7 +158,7 @@ services:
       files: { '/a.conf': './infra/a.conf' },
     });
     expect(apps.web).toMatchObject({ source: './base', command: 'own', data: true });
-    expect(apps.web.env).toEqual({ A: 'root', B: 'own', C: 'file', TAG: '7' });
+    expect(apps.web.env).toEqual({ A: 'root', B: 'own', C: 'file7', TAG: '7' });
     expect(notes).toContain('COMPOSE_PROFILES=debug');
     expect(converted(compose, files, { COMPOSE_PROFILES: 'debug' }).apps).toHaveProperty('debug');
   });

@@ -1,10 +1,21 @@
 import { describe, expect, it } from 'vitest';
 import { parseProject } from '../../../runtime/deploy/apps-file.ts';
 import { publishProject } from '../../../runtime/deploy/sources.ts';
-import { scratch } from '../../support/scratch.ts';
+import { stepsOf } from '../../../runtime/deploy/steps.ts';
+import { put, scratch } from '../../support/scratch.ts';
 import { errorWith } from '../../support/thrown-code.ts';
 
 describe('publishProject', () => {
+  it('takes from a compose file only the secrets that are not set yet', async () => {
+    using dir = scratch();
+    put(dir.path, { 'c.yaml': 'services: { b: { environment: { KEY: new, TOKEN: new } } }' });
+    const text = `[apps.a]\nsource = "${'a'.repeat(64)}"\nsecrets = ["KEY", "TOKEN"]\nsecretsFrom = "c.yaml#b"`;
+    const project = await publishProject(parseProject(text, ''), dir.file('apps.toml'));
+    const settings = new Map([['a', { env: {}, secrets: ['KEY'] }]]);
+    const [step] = stepsOf(project, { plans: new Map(), manifests: new Map(), settings });
+    expect(step.secrets).toEqual({ TOKEN: 'new' });
+  });
+
   it.each([
     ['/absent', 'source = "absent"'],
     ['apps.toml: data: ', 'source = ".", command = "true", data = "yes"'],
