@@ -5,6 +5,7 @@ import type { CommandSpec, OptionSpec } from './command.ts';
 import { ACCESS_COMMANDS } from './commands/access/table.ts';
 import { APP_COMMANDS } from './commands/app/table.ts';
 import { COORDINATOR_COMMANDS } from './commands/coordinator/table.ts';
+import { DB_COMMANDS } from './commands/db/table.ts';
 import { GIT_COMMANDS } from './commands/git/table.ts';
 import { GOSSIP_COMMANDS, GOSSIP_GROUPS } from './commands/gossip/table.ts';
 import { HELP_COMMANDS } from './commands/help/table.ts';
@@ -38,6 +39,7 @@ export const GROUPS: Readonly<Record<string, string>> = {
   cluster: 'inspect keyed actors and the processes that host them',
   coordinator: 'manage the Coordinator, which issues certificates',
   data: 'export, import and move the volumes of apps',
+  db: 'add databases for apps',
   env: 'manage environment variables',
   job: 'run cron jobs and show their schedules',
   journal: 'list and restore quarantined actor snapshots',
@@ -54,7 +56,7 @@ export const GROUPS: Readonly<Record<string, string>> = {
 /** Top-level commands by topic. The help shows the topics in this order. */
 export const TOPICS: Readonly<Record<string, readonly string[]>> = {
   Apps: ['run', 'status', 'ps', 'logs', 'history', 'rollback', 'restart', 'scale', 'stop', 'rm'],
-  'Manage apps': ['exec', 'env', 'secret', 'data', 'backup', 'restore', 'job', 'init', 'git'],
+  'Manage apps': ['exec', 'env', 'secret', 'db', 'data', 'backup', 'restore', 'job', 'init', 'git'],
   Projects: ['apply', 'export', 'convert'],
   Servers: ['up', 'dev', 'upgrade', 'service', 'setup', 'invite', 'node', 'leave'],
   Monitoring: ['inspect', 'top', 'traffic', 'notify'],
@@ -95,6 +97,7 @@ export const COMMANDS: readonly CommandSpec[] = [
   ...NODE_COMMANDS,
   ...PACKAGE_COMMANDS,
   ...APP_COMMANDS,
+  ...DB_COMMANDS,
   ...PROJECT_COMMANDS,
   ...COORDINATOR_COMMANDS,
   ...INSPECT_COMMANDS,

@@ -65,6 +65,11 @@ export const DEPLOY_ERRORS = {
     hint: 'Report this bug with the command line and the stack trace, which MESH_DEBUG=1 prints.',
     explain: 'The command failed with an unexpected error, which is a bug in `mesh`.',
   },
+  MESH_ERR_DEPLOY_DATABASE: {
+    hint: 'Choose other names with --name and --variable.',
+    explain:
+      '`mesh db add` never replaces an app, a volume, a variable or a secret that already exists, and never changes the version of a database. It also refuses an image without a volume.',
+  },
   MESH_ERR_DEPLOY_CANCELLED: {
     hint: 'Repeat the call to deploy.',
     explain:

@@ -64,6 +64,8 @@ const ROWS: readonly Row[] = [
   ['trust rm nobody', 'MESH_ERR_TRUST_UNKNOWN', EXIT.notFound],
   ['apply absent.toml', 'MESH_ERR_CLI_INPUT', EXIT.failed],
   ['apply good.json', 'MESH_ERR_CLI_PROJECT_INVALID', EXIT.usage],
+  ['db add oracle --for shop', USAGE, EXIT.usage],
+  ['db add postgres', USAGE, EXIT.usage],
   ['export extra', USAGE, EXIT.usage],
   ['convert good.json', 'MESH_ERR_CLI_PROJECT_INVALID', EXIT.usage],
   ['init absent', USAGE, EXIT.usage],

@@ -95,6 +95,7 @@ const NEEDS = {
     isHere: canMark,
     missing: 'a resource limit cannot be raised (run as root)',
   },
+  'redis-server': program('redis-server'),
   restic: program('restic'),
   runc: program('runc'),
   skopeo: program('skopeo'),

@@ -1,0 +1,204 @@
+/**
+ * `mesh db add`: deploys a database, and then gives an app its URL. A failure removes a database
+ * that is new, and a repeated call finishes what a killed one began.
+ */
+import { execFile } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { statSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import type { CommandLine } from '../../actors/workload/ports/process.ts';
+import { homePaths } from '../system/home.ts';
+import { tryLock } from '../system/sqlite/file-lock.sqlite.ts';
+import { variables } from '../workload/fabric/arguments.schema.ts';
+import { createRepo } from '../workload/spore/repo.fs.ts';
+import { PRESETS, type Preset } from './database-presets.ts';
+import { deployCall } from './deploy-call.ts';
+import { note, warn, type DeployContext, type DeployTarget } from './deploy-context.ts';
+import {
+  assertAppName,
+  startDeployment,
+  waitForDeployment,
+  type WaitOptions,
+} from './deployment.ts';
+import { asCoded, deployError } from './errors.ts';
+import { originHere } from './origin.ts';
+import { publishSource } from './publish.ts';
+import { isImageSource } from './source-kind.ts';
+
+const PASSWORD_BYTES = 24;
+const EXEC_TIMEOUT_MS = 60_000;
+
+export interface DatabaseOptions extends WaitOptions {
+  /** Such as `postgres` or `postgres:16`. */
+  readonly kind: string;
+  /** The app that gets the URL. It need not be deployed yet. */
+  readonly app: string;
+  /** The name of the database's app. */
+  readonly name?: string | undefined;
+  /** The secret that gets the URL. */
+  readonly variable?: string | undefined;
+  /** An image that starts like the official one. */
+  readonly image?: string | undefined;
+}
+
+interface Wanted extends WaitOptions {
+  readonly preset: Preset;
+  readonly app: string;
+  readonly name: string;
+  readonly variable: string;
+  readonly image: string;
+}
+
+function wantedBy({ kind: written, ...options }: DatabaseOptions): Wanted {
+  const usage = (message: string): Error => deployError('MESH_ERR_CLI_USAGE', message);
+  const [, kind = '', version] = /^(\w+)(?::(\w[\w.-]*))?$/.exec(written) ?? [];
+  const preset = PRESETS.get(kind);
+  if (preset === undefined)
+    throw usage(
+      `"${written}" is not one of ${[...PRESETS.keys()].join(', ')}, with an optional :VERSION.`,
+    );
+  if (version !== undefined && options.image !== undefined)
+    throw usage('Specify either a version or --image.');
+  const official = version ? preset.image.replace(/[^:]+$/, version) : preset.image;
+  const { app, name = `${app}-${preset.suffix}`, variable = preset.variable } = options;
+  const { image = `docker://${official}` } = options;
+  [app, name].forEach(assertAppName);
+  if (name === app) throw usage(`The database needs a different name than ${app}.`);
+  if (!variables.safeParse({ [variable]: '' }).success)
+    throw usage(`"${variable}" cannot be the name of a secret.`);
+  if (!isImageSource(image)) throw usage(`${image} is not an image, such as docker://NAME:TAG.`);
+  return { ...options, preset, name, variable, image };
+}
+
+const conflict = (found: string, hint: string): Error =>
+  deployError('MESH_ERR_DEPLOY_DATABASE', `Cannot add the database: ${found}.`, { hint });
+
+/** Rejects with MESH_ERR_CLI_USAGE, MESH_ERR_DEPLOY_DATABASE, or the errors of a deployment. */
+export async function addDatabase(mesh: DeployTarget, options: DatabaseOptions) {
+  const wanted = wantedBy(options);
+  const { app, name, variable } = wanted;
+  return deployCall(mesh, options, async (context) => {
+    await mesh.info();
+    // Two commands at once would generate different passwords.
+    const lock = tryLock(join(mesh.home, 'db-add.lock'));
+    if (lock === undefined)
+      throw conflict('another one is being added', 'Try again when that command has finished.');
+    try {
+      const isAsked = options.image !== undefined || options.kind.includes(':');
+      return { app, database: name, variable, changed: await add(mesh, context, wanted, isAsked) };
+    } finally {
+      lock.release();
+    }
+  });
+}
+
+/** `isAsked` is true if the user chose the image. Resolves to whether anything was changed. */
+async function add(mesh: DeployTarget, context: DeployContext, wanted: Wanted, isAsked: boolean) {
+  const { preset, app, name, variable, image } = wanted;
+  const namesOf = async (one: string): Promise<string[]> => {
+    const { env, secrets } = await mesh.settings(one);
+    return [...Object.keys(env), ...secrets];
+  };
+  const repo = await createRepo(homePaths(mesh.home).repo, context.pool);
+  const apps = await mesh.apps();
+  const status = apps.find((one) => one.app === name);
+  const own = await mesh.settings(name);
+  const isOurs =
+    own.secrets.includes(preset.passwords[0]) &&
+    Object.entries(preset.env ?? {}).every(([key, value]) => own.env[key] === value);
+  const hasUrl = (await namesOf(app)).includes(variable);
+  const hasData = status !== undefined || (await mesh.describeData(name)).entries.length > 0;
+  if (status !== undefined && !isOurs)
+    throw conflict(`${name} is a different app`, 'Choose another name with --name.');
+  if (hasData && !isOurs)
+    throw conflict(
+      `the volume ${name} still has the data of a removed app`,
+      `Choose another name with --name, or delete that data: mesh rm ${name} --data`,
+    );
+  if (hasUrl && !hasData)
+    throw conflict(
+      `${app} already has ${variable}`,
+      `Choose another secret with --variable, or remove it: mesh env rm ${app} ${variable}`,
+    );
+  // Another server may have the package.
+  const running = status && (await repo.manifest(status.plan.digest).catch(() => undefined));
+  const source = running?.image?.source;
+  if (isAsked && source !== undefined && source !== image)
+    throw conflict(
+      `${name} already runs ${source}`,
+      'Add the other version with --name and --variable, and move the data with a dump.',
+    );
+  const digest =
+    status?.plan.digest ??
+    (await publishSource(context, { app: name, path: image, image: preset.settings }));
+  if (status === undefined && (await repo.manifest(digest)).data !== true)
+    throw conflict(
+      `${image} declares no volume`,
+      'Use an image that is based on the official one.',
+    );
+  const origin = originHere();
+  const secrets = Object.fromEntries(
+    (hasData ? [] : preset.passwords).map((one) => [
+      one,
+      randomBytes(PASSWORD_BYTES).toString('hex'),
+    ]),
+  );
+  try {
+    context.signal?.throwIfAborted();
+    if (!hasData) await mesh.configure({ app: name, env: { ...preset.env }, secrets, origin });
+    if (status?.plan.intent !== 'run') {
+      const plan = await startDeployment(mesh, await mesh.info(), { app: name, digest }, context);
+      await waitForDeployment(mesh, plan, wanted);
+    } else if (status.state === 'deploying') await waitForDeployment(mesh, status.plan, wanted);
+    if (hasUrl) return status?.plan.intent !== 'run';
+    const password = secrets[preset.passwords[0]] ?? (await passwordOf(mesh, wanted));
+    const url = preset.urlOf(encodeURIComponent(password), `{address:${name}}`);
+    const restart = await mesh.configure({ app, secrets: { [variable]: url }, origin });
+    if (restart) await waitForDeployment(mesh, restart, wanted);
+    else note(context, `${app} is not running. It gets ${variable} at its next start.`);
+    return true;
+  } catch (error) {
+    try {
+      // While the app has the URL, it may already have written to the database.
+      if (!hasData && !(await namesOf(app)).includes(variable)) await remove(mesh, wanted);
+    } catch (cause) {
+      warn(context, `${name} was not removed again: ${asCoded(cause).message}`);
+    }
+    throw error;
+  }
+}
+
+async function remove(mesh: DeployTarget, { name, preset, ...options }: Wanted): Promise<void> {
+  if ((await mesh.apps()).some(({ app }) => app === name)) await mesh.remove(name, true);
+  else
+    await mesh.configure({
+      app: name,
+      remove: [...preset.passwords, ...Object.keys(preset.env ?? {})],
+    });
+  note(options, `The new database ${name} was removed again.`);
+}
+
+/** The mesh never returns a secret, so the password is read inside the running database. */
+async function passwordOf(mesh: DeployTarget, { name, preset }: Wanted): Promise<string> {
+  const command = ['sh', '-c', `printf %s "$${preset.passwords[0]}"`];
+  const { uid, gid } = statSync(homePaths(mesh.home).socket);
+  // Never run a command line from another user's runtime as root.
+  const user = process.getuid?.() === 0 && uid !== 0 && { uid, gid };
+  const outputOf = ({ file, args, env, cwd }: CommandLine) =>
+    promisify(execFile)(file, args, { env, cwd, timeout: EXEC_TIMEOUT_MS, ...user }).then(
+      ({ stdout }) => stdout,
+      // The error would quote the output.
+      () => '',
+    );
+  let password = '';
+  for await (const line of mesh.exec({ app: name, command })) {
+    password = await outputOf(line);
+    break;
+  }
+  if (password !== '') return password;
+  throw conflict(
+    `the password of ${name} cannot be read`,
+    `Check the database: mesh status ${name}`,
+  );
+}

@@ -1,0 +1,109 @@
+/**
+ * The CPU time from asking for an instance of an image until it answers, in all processes that take
+ * part. Ours is a whole mesh, with its records, certificate and health checks. The peer is `runc run`
+ * with the same settings, in a network that pasta connects. It needs root.
+ */
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { chmodSync, globSync, mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { waitForDeployment } from '../../runtime/deploy/deployment.ts';
+import { homePaths } from '../../runtime/system/home.ts';
+import { containerConfig } from '../../runtime/workload/image/runc-config.ts';
+import { forwardsOf, openNetwork } from '../../runtime/workload/process/own-network.ts';
+import { appWorld, type AppWorld } from '../support/apps/app-world.ts';
+import { buildImage } from '../support/images.ts';
+import { freePort } from '../support/mesh/free-port.ts';
+import { scratch } from '../support/scratch.ts';
+import { until } from '../support/until.ts';
+import { cpuSecondsOf, type BenchPlan } from './harness.ts';
+
+/** The starts of one round. /proc counts in steps of 10 ms. */
+const STARTS = 8;
+
+const childrenOf = (pid: number): number[] =>
+  globSync(`/proc/${pid}/task/*/children`).flatMap((path) =>
+    readFileSync(path, 'utf8').split(' ').filter(Boolean).map(Number),
+  );
+const treeOf = (pid: number): number[] => [pid, ...childrenOf(pid).flatMap(treeOf)];
+
+/** pasta leaves its parent, so it is found by the port that it forwards. */
+const pastasOf = (ports: readonly number[]): number[] =>
+  readdirSync('/proc')
+    .map(Number)
+    .filter((pid) => pid > 0 && forwardsOf(pid)?.some(({ port }) => ports.includes(port)));
+
+const msOf = (pids: readonly number[]): number =>
+  pids.reduce((sum, pid) => sum + cpuSecondsOf(pid, true) * 1_000, 0);
+
+async function startByMesh(world: AppWorld): Promise<number> {
+  const { control, pid } = world.mesh();
+  const scale = async (count: number) =>
+    waitForDeployment(control, await control.scale({ app: 'hello', min: count, max: count }), {});
+  await scale(0);
+  await until(async () => (await control.ps()).length === 0);
+  const before = msOf(treeOf(pid));
+  await scale(STARTS);
+  const after = msOf(treeOf(pid));
+  const ports = (await control.endpoints('hello')).map(({ url }) => Number(new URL(url).port));
+  const ms = after - before + msOf(pastasOf(ports));
+  await scale(0);
+  return ms / STARTS;
+}
+
+async function startBare(bundle: string): Promise<number> {
+  const ports = await Promise.all(Array.from({ length: STARTS }, () => freePort()));
+  const children = [];
+  // The benchmark's own time is not counted, but that of the tools which it has waited for.
+  const ofTools = () => (cpuSecondsOf(process.pid, true) - cpuSecondsOf(process.pid)) * 1_000;
+  const runc = ['runc', '--root', join(bundle, 'state'), '--rootless=true'];
+  const before = ofTools();
+  try {
+    for (const port of ports) {
+      const inward = [{ host: '127.0.0.1', port, to: 80 } as const];
+      using network = await openNetwork(String(port), { inward, outward: [] }, null);
+      const [file, ...args] = [...network.enter(bundle).flat(), ...runc, 'run', `bench-${port}`];
+      const child = spawn(file, args, { cwd: bundle, stdio: ['ignore', 'pipe', 'inherit'] });
+      children.push(child);
+      await once(child.stdout, 'data', { signal: AbortSignal.timeout(30_000) });
+      await (await fetch(`http://127.0.0.1:${port}/`)).text();
+    }
+    const running = [...children.flatMap(({ pid }) => treeOf(pid)), ...pastasOf(ports)];
+    return (ofTools() - before + msOf(running)) / STARTS;
+  } finally {
+    for (const pid of pastasOf(ports)) process.kill(pid);
+    await Promise.all(children.filter((child) => child.kill()).map((child) => once(child, 'exit')));
+  }
+}
+
+export async function bench(): Promise<BenchPlan> {
+  const stack = new AsyncDisposableStack();
+  const world = stack.use(await appWorld());
+  await buildImage(world.file('image'));
+  const { exitCode, stderr } = await world.run('run', 'hello', 'image');
+  if (exitCode !== 0) await stack.disposeAsync().then(() => Promise.reject(new Error(stderr)));
+  const { path: bundle } = stack.use(scratch());
+  chmodSync(bundle, 0o755);
+  const [rootfs] = globSync(join(homePaths(world.file('.mesh')).instances, '@images/*/rootfs'));
+  execFileSync('cp', ['-a', rootfs, bundle]);
+  mkdirSync(join(bundle, 'state'));
+  const env = { PATH: '/usr/bin', PORT: '80', MESH_APP: 'hello' };
+  const config = containerConfig(
+    { command: 'perl', args: ['/serve.pl', 'hello'], env, token: '' },
+    { user: { uid: 0, gid: 0 }, cwd: '/' },
+    { writable: [], readable: [] },
+  );
+  writeFileSync(join(bundle, 'config.json'), JSON.stringify(config));
+  return {
+    rows: [
+      {
+        metric: 'CPU time to start an instance of an image',
+        unit: 'ms',
+        better: 'less',
+        ours: () => startByMesh(world),
+        peers: { 'runc run and pasta': () => startBare(bundle) },
+      },
+    ],
+    dispose: () => stack.disposeAsync(),
+  };
+}
