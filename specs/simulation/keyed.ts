@@ -128,6 +128,7 @@ export async function runKeyedSeed(seed, plant) {
     processes
       .at(-1)
       .tree.cluster.resume({ supervisor: 'shop/order', isHeld: true })
+      // A failed command is repeated in the next round.
       .catch(() => {});
     await world.run(LEASE_MS);
   }

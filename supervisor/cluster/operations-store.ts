@@ -46,7 +46,7 @@ interface HeldCount extends Omit<StateCount, 'actors'> {
   readonly unsaved: number;
 }
 
-export interface Page {
+interface Page {
   /** Exact labels. Undefined selects all states. */
   readonly states: readonly string[] | undefined;
   /** Selects the actors that entered their state by this time. */

@@ -100,6 +100,7 @@ async function send(journal: string, request: Request): Promise<unknown> {
   const path = requestFile(journal);
   const draft = `${path}-${request.id}`;
   const response = responseFile(journal, request.id);
+  // The file is missing until the program takes the request, and again once it has answered.
   const statOf = (file: string) => fs.stat(file).catch(() => undefined);
   try {
     await fs.writeFile(draft, JSON.stringify(request), PRIVATE);
