@@ -64,7 +64,7 @@ describe('a Mac and a server', needsSshd, () => {
     };
   });
 
-  it('applies a project, sends a secret and downloads data', async () => {
+  it('applies a project, sends a secret and downloads data', { tags: ['nightly'] }, async () => {
     put(ssh.laptop, {
       'site/index.html': 'site',
       'apps.toml': '[apps.site]\nsource = "site"\n',
@@ -102,6 +102,7 @@ describe('a Mac and a server', needsSshd, () => {
 
   it.for(['sh', 'zsh', 'fish', 'tcsh'])(
     'passes arguments and output unchanged through %s',
+    { tags: ['nightly'] },
     async (name, { skip }) => {
       const shell = programOnPath(name);
       skip(shell === null, `${name} is missing (apt-get install ${name})`);
@@ -118,14 +119,7 @@ describe('a Mac and a server', needsSshd, () => {
 
   it.each([127, 255])("exits with the code %i of an app's program", async (code) => {
     loginWith('/bin/sh');
-    const { exitCode, stderr } = await type(
-      'exec',
-      'shop',
-      '--',
-      'sh',
-      '-c',
-      `sleep 0.1; exit ${code}`,
-    );
+    const { exitCode, stderr } = await type('exec', 'shop', '--', 'sh', '-c', `exit ${code}`);
     expect([exitCode, stderr]).toEqual([code, '']);
   });
 
