@@ -3,13 +3,13 @@
  * @module-tag slow
  */
 import { execFileSync } from 'node:child_process';
-import { chmodSync, mkdirSync, mkdtempDisposableSync, symlinkSync } from 'node:fs';
+import { chmodSync, mkdirSync, symlinkSync } from 'node:fs';
 import { beforeAll, describe, expect, it } from 'vitest';
 import type { Finding } from '../../runtime/cli/health-checks.ts';
 import { programOnPath } from '../../runtime/workload/process/program.ts';
 import { end, mesh, meshUp } from '../support/mesh/command.ts';
 import { needs } from '../support/needs.ts';
-import { put } from '../support/scratch.ts';
+import { put, scratch } from '../support/scratch.ts';
 import { until } from '../support/until.ts';
 
 const here = needs('root', 'mount', 'bwrap', 'python3');
@@ -29,7 +29,6 @@ const TOOLS = [
 const SERVE = `import http.server as s, os; s.HTTPServer(('127.0.0.1', int(os.environ['PORT'])), s.SimpleHTTPRequestHandler).serve_forever()`;
 
 describe('a server without bubblewrap', here, () => {
-  // The run's own temporary directory may be closed to other users.
   let folder: string;
   const options = () => ({
     cwd: folder,
@@ -45,7 +44,7 @@ describe('a server without bubblewrap', here, () => {
 
   beforeAll(async () => {
     if (here.skip === true) return undefined;
-    const made = mkdtempDisposableSync('/tmp/mesh-bare-');
+    const made = scratch();
     folder = made.path;
     chmodSync(folder, 0o755);
     mkdirSync(`${folder}/bin`);
@@ -72,7 +71,7 @@ describe('a server without bubblewrap', here, () => {
     expect(await type('run', 'blog', 'blog')).toMatchObject({ exitCode: 0 });
     return async () => {
       await end(child, 'SIGTERM');
-      made.remove();
+      made[Symbol.dispose]();
     };
   });
 

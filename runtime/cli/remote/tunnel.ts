@@ -4,6 +4,7 @@
  */
 import { spawn } from 'node:child_process';
 import { existsSync, mkdtempDisposableSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { setTimeout as pause } from 'node:timers/promises';
 import { CodedError } from '../../../machines/kernel/coded-error.ts';
 import { programOnPath } from '../../workload/process/program.ts';
@@ -59,8 +60,8 @@ export async function inspectThere(host: string, line: CommandLine): Promise<Exi
     '-L',
     `127.0.0.1:${port}:127.0.0.1:${there}`,
   ]);
-  // The temporary directory of macOS is too long for a socket path.
-  using folder = mkdtempDisposableSync('/tmp/mesh-tunnel-');
+  // Keep the names short, because a socket path has a length limit.
+  using folder = mkdtempDisposableSync(`${tmpdir()}/mesh-`);
   const socket = `${folder.path}/ssh`;
   const signals = onSignals();
   const tunnel = await startSsh(host, null, {
