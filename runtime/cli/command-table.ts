@@ -36,7 +36,7 @@ export const GLOBAL_OPTIONS: readonly OptionSpec[] = [
 export const GROUPS: Readonly<Record<string, string>> = {
   access: 'manage users and their access to apps',
   cert: 'list, revoke and print app certificates',
-  cluster: 'inspect keyed actors and the processes that host them',
+  cluster: 'inspect, pause and repair keyed actors',
   coordinator: 'manage the Coordinator, which issues certificates',
   data: 'export, import and move the volumes of apps',
   db: 'add databases for apps',
