@@ -13,6 +13,7 @@ import { ensureDataFolder } from '../../workload/data-folder.fs.ts';
 import { adoptData } from '../../workload/data/incoming.ts';
 import { usersOf } from '../../workload/data/names.ts';
 import { checkData, recordData, removeData } from '../../workload/data/records.ts';
+import { withOwners } from '../../workload/image/owners.ts';
 import type { InstanceView } from '../../workload/mesh-status.ts';
 import { removeAppFiles } from '../../workload/remove-app-files.ts';
 import type { MeshParts } from '../compose.ts';
@@ -108,7 +109,7 @@ export class DataMoves {
     if ((await Promise.all(users.map((user) => jobRuns.end(user)))).includes(false))
       throw machineError('MESH_ERR_MACHINE_DATA', `A job still uses the data of ${app}.`);
     checkData(paths, app);
-    await sendFolder(paths, join(paths.data, app), response);
+    await withOwners(paths, app, () => sendFolder(paths, join(paths.data, app), response));
     return undefined;
   }
 

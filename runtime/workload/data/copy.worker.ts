@@ -67,6 +67,11 @@ const changes = (before: Listing, after: Listing): string[] =>
     (path) => stampOf(before.get(path)) !== stampOf(after.get(path)),
   );
 
+const ownersText = (listing: Listing): string =>
+  JSON.stringify(
+    [...listing].map(([path, { uid, gid, mode }]) => [path, ...[uid, gid, mode].map(Number)]),
+  );
+
 const codeOf = (error: unknown): string | undefined => (error as NodeJS.ErrnoException).code;
 
 export class Copy {
@@ -136,17 +141,20 @@ export class Copy {
         this.#stale.add(path);
     }
     // An existing list has not been applied yet, and is copied like any other file.
-    if (this.#places.isImage && !now.has(OWNERS)) {
-      const rows = [...now].map(([path, { uid, gid, mode }]) => [
-        path,
-        ...[uid, gid, mode].map(Number),
-      ]);
-      await fs.writeFile(join(this.#to, OWNERS), JSON.stringify(rows));
-    }
+    if (this.#places.isImage && !now.has(OWNERS))
+      await fs.writeFile(join(this.#to, OWNERS), ownersText(now));
     const changed = changes(now, list(this.#from));
     return phase === 'paused'
       ? changed
       : [...changed, ...this.#stale].filter((path) => !isOfDatabase(path));
+  }
+
+  /** Writes OWNERS into the original, for a move, which makes no copy. */
+  async saveOwners(): Promise<void> {
+    const [file, text] = [join(this.#from, OWNERS), ownersText(list(this.#from))];
+    await fs.rm(`${file}.new`, { force: true });
+    await fs.writeFile(`${file}.new`, text, { flag: 'wx', flush: true });
+    await fs.rename(`${file}.new`, file);
   }
 
   /** Applies and removes OWNERS. Only listed files are changed, so no path in it can lead outside. */

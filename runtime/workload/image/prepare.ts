@@ -1,5 +1,4 @@
 /** Prepares an instance of an image: its root file system, user, volumes and links. */
-import { randomBytes } from 'node:crypto';
 import { lstatSync } from 'node:fs';
 import { chmod, chown, mkdir, realpath, rename, symlink } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -13,13 +12,11 @@ import {
 import type { PreparedFiles } from '../../../machines/workload/instance-rules.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import type { HomePaths } from '../../system/home.ts';
-import { rightsOn } from '../data/app-rights.ts';
-import { openCopier } from '../data/copier.ts';
-import { OWNERS } from '../data/copy.worker.ts';
 import { ensureData } from '../data/mount.ts';
 import { orGone } from '../process/proc.ts';
 import { removeAppFiles } from '../remove-app-files.ts';
 import { inTurn, unpackedName } from '../spore/unpacked.fs.ts';
+import { restoreOwners, stagingIn } from './owners.ts';
 import { LOWER, findIn, imageTool, imagesIn, readLayout, unpackImage, userIn } from './rootfs.ts';
 import { assertImageRuns } from './support.ts';
 import { imageRoot } from './users.ts';
@@ -28,18 +25,6 @@ import { imageRoot } from './users.ts';
 const IMAGE_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 
 type Paths = Pick<HomePaths, 'home' | 'instances' | 'data' | 'secretFiles'>;
-
-/** The mesh removes a directory of this name at its next start. */
-const stagingIn = ({ data }: Paths): string =>
-  join(data, `.copy-${randomBytes(8).toString('hex')}`);
-
-/** Data that was imported, restored or moved belongs to one user, and lists its real owners. */
-async function restoreOwners(paths: Paths, from: string, signal: AbortSignal): Promise<void> {
-  if (lstatSync(join(from, OWNERS), { throwIfNoEntry: false }) === undefined) return;
-  const rights = { ...rightsOn(paths, from), isImage: true };
-  await using copier = await openCopier({ from, rights, staging: stagingIn(paths) }, signal);
-  await copier.call('restoreOwners');
-}
 
 /** Creates a volume with the files that the image has at its path. */
 async function createVolume(paths: Paths, to: string, seed: string | null, signal: AbortSignal) {
