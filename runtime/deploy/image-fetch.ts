@@ -57,7 +57,7 @@ const configSchema = platform.extend({
 
 export type ImageConfig = z.output<typeof configSchema>['config'];
 
-export interface ImageRequest {
+interface ImageRequest {
   /** A `docker://` reference, or the path of a layout or an archive. */
   readonly source: string;
   /** The digest to fetch instead of the one that the tag has now. */

@@ -15,7 +15,7 @@ import { until } from './until.ts';
 export const NEEDS_IMAGES = needs('root', 'runc', 'skopeo', 'umoci', 'pasta', 'docker-registry');
 
 /** Maps a path to the file's content, or to the fields of its tar header. */
-export type Layer = Readonly<Record<string, string | Buffer | Partial<Header>>>;
+type Layer = Readonly<Record<string, string | Buffer | Partial<Header>>>;
 
 /** Answers `GET /?CODE` with the value of that perl code, and other requests with its argument. */
 const SERVE = String.raw`$SIG{TERM} = sub { exit }; $SIG{PIPE} = 'IGNORE'; $| = 1;
