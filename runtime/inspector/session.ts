@@ -14,7 +14,8 @@ import type { AppChange, Question, ToMain, ToServer } from './server/link.types.
 import { feedStately } from './stately.ts';
 import type { ActorDetails, Json, MachineRow, ServerMessage } from './ui/wire.types.ts';
 import { coverageView, FollowedViews, viewOf } from './views/views.ts';
-import { clusterView, savedDetails } from './views/cluster-view.ts';
+import { previewOf, runCommand, storedActorView } from './views/cluster-commands.ts';
+import { clusterView, savedDetails, withStoredActors } from './views/cluster-view.ts';
 import { declaredMachines } from './views/declared-machines.ts';
 import { answerFlows } from './views/flows-view.ts';
 import type { MeshSource } from './views/mesh-source.types.ts';
@@ -217,7 +218,15 @@ export class Session {
           savedDetails(this.#tree, question.path, this.#recorder.charts)
         );
       case 'cluster':
-        return clusterView(this.#tree, question.find);
+        return clusterView(this.#tree, question.find, question.page);
+      case 'stored':
+        return storedActorView(this.#tree, question.path);
+      case 'preview':
+        return previewOf(this.#tree, question.order);
+      case 'command':
+        return runCommand(this.#tree, question.order, (path, text) =>
+          this.#auditAction(path, text),
+        );
       case 'machine':
         return this.#chart(question.key).then((chart) => drawnChart(chart));
       case 'coverage':
@@ -254,7 +263,7 @@ export class Session {
   /** The machines that have run, followed by those that are only declared. */
   async #machines(): Promise<MachineRow[]> {
     const declared = await this.#declaredMachines();
-    const rows = this.#recorder.machines();
+    const rows = await withStoredActors(this.#tree, this.#recorder);
     for (const { key } of rows) declared.delete(key);
     return [
       ...rows,

@@ -40,7 +40,7 @@ describe('the page of a cluster', needs('chromium', 'postgres'), () => {
 
     // It is the last one by its path.
     await page.getByLabel('Find by key').fill('9');
-    await part('Keyed actors').getByRole('link', { name: 'shop/order/9' }).click();
+    await part('Keyed actors').getByRole('link', { name: 'shop/order/9', exact: true }).click();
     await page.locator('.state.lit[data-state=open]').waitFor();
     expect(await page.locator('.facts').innerText()).toMatch(/process\s+worker[^]*tea/);
     web.send('shop/order/9', { type: 'wait' });

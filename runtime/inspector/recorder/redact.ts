@@ -136,6 +136,11 @@ function showEntries(
   return Object.fromEntries(rows);
 }
 
+/** Whether any part of a field is hidden because of its name. */
+export const isHiddenField = (key: string, item: unknown): boolean =>
+  (!isHarmless(key, item) && SECRET_NAME.test(key)) ||
+  (typeof item === 'object' && item !== null && PROCESS_FIELDS.test(key));
+
 function showField(key: string, item: unknown, depth: number, budget: Budget): Json {
   if (!isHarmless(key, item) && SECRET_NAME.test(key)) return SECRET;
   const isProcessField = typeof item === 'object' && item !== null && PROCESS_FIELDS.test(key);

@@ -11,6 +11,7 @@ import { RECORDING_BYTES_MAX } from '../recording/bounds.ts';
 import type { ViewName } from '../ui/views.types.ts';
 import type { Json } from '../ui/wire.types.ts';
 import { answered, refuse, refused, type Env, type Answer } from './answers.ts';
+import { addClusterRoutes } from './cluster-routes.ts';
 import type { Door } from './door.ts';
 import type { Elsewhere } from './elsewhere.ts';
 import type { Question } from './link.types.ts';
@@ -212,9 +213,7 @@ function look(app: Hono<Env>, options: AppOptions): void {
   app.get('/api/flows/charts/:name', (context) =>
     answered(context, ask(context, { what: 'flowChart', machine: context.req.param('name') })),
   );
-  app.get('/api/cluster', (context) =>
-    answered(context, ask(context, { what: 'cluster', find: context.req.query('find') ?? '' })),
-  );
+  addClusterRoutes(app, ask);
   const answerView = (context: Context<Env>, view: ViewName): Promise<Response> =>
     answered(
       context,

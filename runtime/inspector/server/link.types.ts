@@ -1,6 +1,6 @@
 /** The messages between the main thread and the web server's thread. */
 import type { ErrorJson } from '../../../machines/kernel/coded-error.ts';
-import type { ViewName } from '../ui/views.types.ts';
+import type { ClusterPage, KeyedCommand, ViewName } from '../ui/views.types.ts';
 import type { Json, ServerMessage } from '../ui/wire.types.ts';
 import type { Delta } from '../recorder/recorder.ts';
 
@@ -44,7 +44,9 @@ export type Question =
   | { readonly what: 'traffic'; readonly app: string; readonly startsMs: readonly number[] }
   | { readonly what: 'machine' | 'coverage'; readonly key: string }
   | { readonly what: 'view'; readonly view: ViewName }
-  | { readonly what: 'cluster'; readonly find: string }
+  | { readonly what: 'cluster'; readonly find: string; readonly page?: ClusterPage | undefined }
+  | { readonly what: 'stored'; readonly path: string }
+  | { readonly what: 'preview' | 'command'; readonly order: KeyedCommand }
   | AppChange
   | { readonly what: 'run'; readonly app: string; readonly by?: string }
   | { readonly what: 'actor'; readonly path: string };

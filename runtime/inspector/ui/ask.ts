@@ -3,6 +3,7 @@ import { request } from './session.ts';
 import {
   charts,
   cluster,
+  clusterPage,
   coverages,
   lastChange,
   machines,
@@ -97,8 +98,12 @@ export async function loadCluster(): Promise<void> {
   if (isAskingCluster) return;
   isAskingCluster = true;
   const { filter } = route.peek();
+  const page = clusterPage.peek();
+  const { isHeld, ...rest } = page ?? {};
+  const query = new URLSearchParams({ find: filter.trim(), ...rest } as Record<string, string>);
+  if (isHeld) query.set('suspended', 'true');
   try {
-    const response = await request(`/api/cluster?find=${encodeURIComponent(filter.trim())}`);
+    const response = await request(`/api/cluster?${query}`);
     cluster.value = response.ok
       ? ((await response.json()) as ClusterView)
       : { available: false, why: await refusalOf(response), hint: 'Retrying automatically.' };
@@ -106,7 +111,21 @@ export async function loadCluster(): Promise<void> {
     // There is no connection. The header shows that, and the page keeps its data.
   }
   isAskingCluster = false;
-  if (route.peek().filter !== filter) await loadCluster();
+  if (route.peek().filter !== filter || clusterPage.peek() !== page) await loadCluster();
+}
+
+/** Reads a route under `/api/cluster`, or posts `body` to it. Returns the reply or an error message. */
+export async function askCluster<Reply>(path: string, body?: object): Promise<Reply | string> {
+  const unsure = path === 'command' ? ' The command may still take effect.' : '';
+  try {
+    const init = body ? { method: 'POST', body: JSON.stringify(body) } : {};
+    const response = await request(`/api/cluster/${path}`, init);
+    if (response.ok) return (await response.json()) as Reply;
+    return `${await refusalOf(response)}${response.status === 503 ? unsure : ''}`;
+  } catch {
+    // `fetch` rejects if there is no connection.
+    return `The inspector is not responding.${unsure}`;
+  }
 }
 
 async function fetchJson<Body>(path: string): Promise<Body | undefined> {

@@ -13,7 +13,14 @@ import {
   routeOf,
   type Route,
 } from './route.ts';
-import type { ClusterView, CoverageView, Members, RecordingInfo, Views } from './views.types.ts';
+import type {
+  ClusterPage,
+  ClusterView,
+  CoverageView,
+  Members,
+  RecordingInfo,
+  Views,
+} from './views.types.ts';
 import type { ActorDetails, ActorRow, LogRow, MachineRow } from './wire.types.ts';
 
 export interface DrawnChart {
@@ -49,6 +56,8 @@ export const hasCluster = signal(false);
 /** Whether the tree records flows. */
 export const hasFlows = signal(false);
 export const cluster = signal<ClusterView | undefined>(undefined);
+/** The state that is selected on the Cluster page. */
+export const clusterPage = signal<ClusterPage | undefined>(undefined);
 /** The reason why the selected actor could not be read. */
 export const whyAbsent = signal<string | undefined>(undefined);
 export const notice = signal<Notice | null>(null);

@@ -26,7 +26,11 @@
  * inspector.
  */
 import type {
+  ActorGroup,
   ClusterOverview,
+  ListedActor,
+  StateCount,
+  StoredActor,
   KeyedActorView,
   LetterView,
 } from '../../../supervisor/cluster/cluster.types.ts';
@@ -452,8 +456,48 @@ export type ClusterView = Offer<
     readonly deadLetters: { readonly count: number; readonly rows: readonly LetterLine[] };
     readonly found: readonly KeyedActorView[];
     readonly hasMore: boolean;
+    readonly states: readonly (StateCount & { readonly supervisor: string })[];
+    /** Present if the request selected a page. */
+    readonly listed?: {
+      readonly page: ClusterPage;
+      readonly rows: readonly ListedActor[];
+      readonly hasMore: boolean;
+    };
   }
 >;
+
+/** The actors of a group whose paths come after `after`. */
+export interface ClusterPage extends Omit<ActorGroup, 'olderThanMs'> {
+  readonly after?: string | undefined;
+}
+
+export interface StoredActorView extends Omit<StoredActor, 'snapshot'> {
+  readonly deadLetters: readonly LetterLine[];
+}
+
+/** An operator's command for an actor's path, a group, or the number of a dead letter. */
+export type KeyedCommand =
+  | {
+      readonly command: 'pause' | 'resume' | 'retry' | 'delete';
+      readonly target: string | ActorGroup;
+    }
+  | { readonly command: 'replay'; readonly target: string | ActorGroup | number }
+  | {
+      readonly command: 'repair';
+      readonly target: string;
+      readonly rev?: number | undefined;
+      readonly snapshot?: object | undefined;
+    };
+
+export interface CommandPreview {
+  /** The number of selected actors, or of dead letters for `replay`. */
+  readonly count: number;
+  /** Whether counting stopped at a limit. */
+  readonly hasMore?: boolean;
+  /** For `repair`, the current revision and its snapshot as JSON, with secrets masked. */
+  readonly rev?: number;
+  readonly snapshot?: string;
+}
 
 /** A recording's metadata. */
 export interface RecordingInfo {

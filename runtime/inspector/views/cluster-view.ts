@@ -1,31 +1,47 @@
 /** Reads keyed actors from their journal, including those that are asleep or in another process. */
-import type { KeyedActorView, LetterView, Tree } from '../../../supervisor/index.ts';
+import type { AnyStateMachine } from 'xstate';
+import { stateCounts } from '../../../supervisor/cluster/state-counts.ts';
+import type { Cluster, LetterView, Tree } from '../../../supervisor/index.ts';
 import { machineOfSnapshot, type ChartRegistry } from '../recorder/chart-registry.ts';
-import { factsOf } from '../recorder/recorder.ts';
+import { factsOf, type Recorder } from '../recorder/recorder.ts';
 import { payloadOf, shown } from '../recorder/redact.ts';
-import type { ClusterView, LetterLine } from '../ui/views.types.ts';
-import type { ActorDetails } from '../ui/wire.types.ts';
+import type { ClusterPage, ClusterView, LetterLine } from '../ui/views.types.ts';
+import type { ActorDetails, MachineRow } from '../ui/wire.types.ts';
 
 /** The most actors per response. A longer search prefix finds the rest. */
 const FOUND_MAX = 50;
 
-const lineOf = ({ event, reason, ...letter }: LetterView & { reason?: string }): LetterLine => ({
+export const lineOf = ({
+  event,
+  reason,
+  ...letter
+}: LetterView & { reason?: string }): LetterLine => ({
   ...letter,
   event: event.type,
   detail: payloadOf(event),
   ...(reason && { reason: shown(reason) as string }),
 });
 
-const redacted = (actor: KeyedActorView): KeyedActorView => ({
+const redacted = <Actor extends { heldReason: string | null }>(actor: Actor): Actor => ({
   ...actor,
   heldReason: actor.heldReason && (shown(actor.heldReason) as string),
 });
 
+async function listed(cluster: Cluster, page: ClusterPage) {
+  const { supervisor, ...filter } = page;
+  const rows = await cluster.list(supervisor, { ...filter, limit: FOUND_MAX + 1 });
+  return { page, rows: rows.slice(0, FOUND_MAX).map(redacted), hasMore: rows.length > FOUND_MAX };
+}
+
 /**
- * Builds the Cluster page with the actors whose key or path starts with `text`. Throws
- * MESH_ERR_CLUSTER_UNAVAILABLE.
+ * Builds the Cluster page with the actors whose key or path starts with `text`, and those in
+ * `page`. Throws MESH_ERR_CLUSTER_UNAVAILABLE.
  */
-export async function clusterView({ cluster }: Tree, text: string): Promise<ClusterView> {
+export async function clusterView(
+  { cluster }: Tree,
+  text: string,
+  page?: ClusterPage,
+): Promise<ClusterView> {
   if (cluster === undefined)
     return {
       available: false,
@@ -40,6 +56,8 @@ export async function clusterView({ cluster }: Tree, text: string): Promise<Clus
     available: true,
     ...rest,
     node: cluster.node ?? null,
+    states: await stateCounts(cluster, rest.supervisors, performance.now()),
+    ...(page && { listed: await listed(cluster, page) }),
     mail: { count: mail.waiting, rows: mail.oldest.map(lineOf) },
     deadLetters: { count: deadLetters.count, rows: deadLetters.newest.map(lineOf) },
     held: {
@@ -50,6 +68,42 @@ export async function clusterView({ cluster }: Tree, text: string): Promise<Clus
     hasMore: found.length > FOUND_MAX,
   };
 }
+
+/** Returns the machines that have run. Those of keyed actors are counted from the journal. */
+export async function withStoredActors(
+  { cluster }: Tree,
+  recorder: Recorder,
+): Promise<MachineRow[]> {
+  const stored = new Map<string, { actors: number; standing: Map<string, number> }>();
+  const counts = await (cluster &&
+    cluster
+      .overview()
+      .then(({ supervisors }) => stateCounts(cluster, supervisors, performance.now()))
+      // The Cluster page reports the outage. The actors in memory can still be shown.
+      .catch(() => undefined));
+  for (const { supervisor, state, actors } of counts ?? []) {
+    const logic = cluster?.logicOf(`${supervisor}/key`);
+    const key =
+      logic && 'idMap' in logic && recorder.charts.of(logic as unknown as AnyStateMachine)?.key;
+    if (!key) continue;
+    const sum = stored.get(key) ?? { actors: 0, standing: new Map<string, number>() };
+    stored.set(key, sum);
+    sum.actors += actors;
+    for (const one of activeIn(state)) sum.standing.set(one, (sum.standing.get(one) ?? 0) + actors);
+  }
+  return recorder.machines().map((row) => {
+    const sum = stored.get(row.key);
+    return sum ? { ...row, actors: sum.actors, standing: Object.fromEntries(sum.standing) } : row;
+  });
+}
+
+/** Returns the top machine's states in a state label, with their ancestors. */
+const activeIn = (label: string): Set<string> =>
+  new Set(
+    (label.split(' > ')[0] ?? '')
+      .split(',')
+      .flatMap((leaf) => leaf.split('.').map((_, at, parts) => parts.slice(0, at + 1).join('.'))),
+  );
 
 /** Reads a keyed actor's last commit without waking it. Throws MESH_ERR_CLUSTER_UNAVAILABLE. */
 export async function savedDetails(

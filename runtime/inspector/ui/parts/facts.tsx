@@ -106,6 +106,10 @@ function Numbers({ shown, row }: { readonly shown: ActorDetails; readonly row?: 
           <dd>{ago(shown.saved.savedAtMs, shownAtMs.value)}</dd>
           <dt>mailbox</dt>
           <dd>{counted(shown.saved.waiting, 'message')}</dd>
+          <dt>history</dt>
+          <dd>
+            <a href={linkTo('cluster', shown.path)}>Manage this actor</a>
+          </dd>
           {shown.saved.heldReason && (
             <>
               <dt>suspended</dt>

@@ -1,18 +1,31 @@
 import { useEffect } from 'preact/hooks';
 import { loadCluster } from '../../ask.ts';
 import { ago, counted, due, duration, figure } from '../../names.ts';
-import { cluster, go, linkTo, now, route } from '../../store.ts';
+import { cluster, clusterPage, go, linkTo, now, route } from '../../store.ts';
 import type { ClusterView } from '../../views.types.ts';
 import { Icon } from '../icon.tsx';
 import { Empty, Hint, Panel, Table } from '../panel.tsx';
 import { Verdict } from '../status.tsx';
+import { ActorDialog, CommandDialog, proposed } from './cluster-commands.tsx';
+import { Choose, Listed, Manage, States } from './cluster-states.tsx';
 
 type Known = Extract<ClusterView, { available: true }>;
 
 /** The processes that share a journal, their keyed actors, queued messages and dead letters. */
 export function ClusterPage() {
+  const { subject } = route.value;
+  return (
+    <>
+      <Sections />
+      {subject !== null && <ActorDialog key={subject} path={subject} />}
+      {proposed.value && <CommandDialog order={proposed.value} />}
+    </>
+  );
+}
+
+function Sections() {
   const view = cluster.value;
-  useEffect(() => void loadCluster(), [route.value.filter]);
+  useEffect(() => void loadCluster(), [route.value.filter, clusterPage.value]);
   if (!view?.available)
     return (
       <section class="panel" aria-label="Cluster">
@@ -23,9 +36,11 @@ export function ClusterPage() {
     );
   return (
     <div class="stack">
-      <Processes {...view} />
-      {view.held.count > 0 && <Held {...view.held} />}
+      <States {...view} />
+      {view.listed && <Listed {...view.listed} />}
+      {view.held.count > 0 && <Held {...view} />}
       <Actors {...view} />
+      <Processes {...view} />
       <MessageTable name="Oldest queued messages" {...view.mail} />
       <MessageTable name="Dead letters" {...view.deadLetters} />
       {view.quarantined.length > 0 && (
@@ -92,23 +107,35 @@ const Processes = ({ processes, supervisors, node }: Known) => (
   </Panel>
 );
 
-const Held = ({ count, newest }: Known['held']) => (
+const Held = ({ held: { count, newest }, states }: Known) => (
   <Panel
     name="Suspended actors"
     class="wide"
     aside={<span class="soft tally">{counted(count, 'actor')}</span>}
   >
     <div class="scrolled">
-      <Table columns={['actor', 'reason', 'suspended for']}>
+      <Table columns={['actor', 'reason', 'suspended for', 'details']}>
         {newest.map(({ path, reason, ageMs }) => (
           <tr key={path}>
             <Path path={path} />
             <td class="hot breaks">{reason}</td>
             <td>{duration(ageMs)}</td>
+            <Manage path={path} />
           </tr>
         ))}
       </Table>
     </div>
+    <p class="fine commands">
+      {[...new Set(states.filter(({ held }) => held > 0).map((one) => one.supervisor))].map(
+        (supervisor) => (
+          <Choose
+            key={supervisor}
+            page={{ supervisor, isHeld: true }}
+            text={`Select all in ${supervisor}`}
+          />
+        ),
+      )}
+    </p>
   </Panel>
 );
 
@@ -128,7 +155,7 @@ function Actors({ found, hasMore }: Known) {
   return (
     <Panel name="Keyed actors" class="wide" aside={search}>
       <div class="scrolled">
-        <Table columns={['actor', 'state', 'process', '#queued', 'saved', 'next timer']}>
+        <Table columns={['actor', 'state', 'process', '#queued', 'saved', 'next timer', 'details']}>
           {found.map(
             ({ path, state, isFinished, process, waiting, savedAtMs, wakeAtMs, heldReason }) => (
               <tr key={path}>
@@ -140,7 +167,14 @@ function Actors({ found, hasMore }: Known) {
                 <td>{process ?? 'none'}</td>
                 <td class="count">{waiting}</td>
                 <td>{ago(savedAtMs, now.value)}</td>
-                <td>{wakeAtMs === 0 ? 'busy' : wakeAtMs ? due(wakeAtMs, now.value) : '–'}</td>
+                <td>
+                  {wakeAtMs === 0 && !heldReason
+                    ? 'busy'
+                    : wakeAtMs
+                      ? due(wakeAtMs, now.value)
+                      : '–'}
+                </td>
+                <Manage path={path} />
               </tr>
             ),
           )}
@@ -160,7 +194,7 @@ const MessageTable = ({ name, count, rows }: Known['mail'] & { readonly name: st
   <Panel name={name} aside={<span class="soft tally">{counted(count, 'message')}</span>}>
     {rows.length > 0 && (
       <div class="scrolled">
-        <Table columns={['to', 'event', 'age']}>
+        <Table columns={['to', 'event', 'age', 'details']}>
           {rows.map(({ path, event, detail, reason, ageMs }, place) => (
             <tr key={place}>
               <Path path={path} />
@@ -169,6 +203,7 @@ const MessageTable = ({ name, count, rows }: Known['mail'] & { readonly name: st
                 {reason && <div class="hot">{reason}</div>}
               </td>
               <td>{duration(ageMs)}</td>
+              <Manage path={path} />
             </tr>
           ))}
         </Table>

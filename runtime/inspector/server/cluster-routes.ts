@@ -1,0 +1,61 @@
+/** The routes of the Cluster page. Commands need the same permission as sending an event. */
+import type { Context, Hono } from 'hono';
+import { z } from 'zod';
+import { jsonIn } from '../../../machines/kernel/json.ts';
+import { answered, refuse, type Answer, type Env } from './answers.ts';
+import type { Question } from './link.types.ts';
+
+/** A repair carries a whole snapshot. */
+const BODY_BYTES_MAX = 8 * 1024 * 1024;
+
+const TARGET = z.union([
+  z.string(),
+  z.strictObject({
+    supervisor: z.string(),
+    state: z.string().optional(),
+    isHeld: z.boolean().optional(),
+  }),
+]);
+
+const COMMAND = z.discriminatedUnion('command', [
+  z.strictObject({ command: z.enum(['pause', 'resume', 'retry', 'delete']), target: TARGET }),
+  z.strictObject({ command: z.literal('replay'), target: z.union([TARGET, z.int()]) }),
+  z.strictObject({
+    command: z.literal('repair'),
+    target: z.string(),
+    rev: z.int().optional(),
+    snapshot: z.record(z.string(), z.unknown()).optional(),
+  }),
+]);
+
+export function addClusterRoutes(
+  app: Hono<Env>,
+  ask: (context: Context<Env>, question: Question) => Promise<Answer>,
+): void {
+  app.get('/api/cluster', (context) => {
+    const { find = '', supervisor, state, suspended, after } = context.req.query();
+    const isHeld = suspended === 'true' || undefined;
+    const page = supervisor === undefined ? undefined : { supervisor, state, isHeld, after };
+    return answered(context, ask(context, { what: 'cluster', find, page }));
+  });
+  app.get('/api/cluster/actor', (context) =>
+    answered(context, ask(context, { what: 'stored', path: context.req.query('path') ?? '' })),
+  );
+  for (const what of ['preview', 'command'] as const)
+    app.post(`/api/cluster/${what}`, async (context) => {
+      if (!context.get('visitor').canSend)
+        return refuse(
+          context,
+          'MESH_ERR_INSPECT_READ_ONLY',
+          'The inspector is read-only. Start it with `allowSend: true` to change actors.',
+        );
+      const fits = Number(context.req.header('content-length') ?? Number.NaN) <= BODY_BYTES_MAX;
+      const body = COMMAND.safeParse(fits ? jsonIn(await context.req.text()) : undefined);
+      if (body.success) return answered(context, ask(context, { what, order: body.data }));
+      return refuse(
+        context,
+        'MESH_ERR_INSPECT_REQUEST',
+        `The body must be a command of at most ${BODY_BYTES_MAX} bytes: ${z.prettifyError(body.error)}`,
+      );
+    });
+}

@@ -1,0 +1,98 @@
+/** The stored actors counted by state, and a page of the actors in the selected state. */
+import { ago, counted, due, figure } from '../../names.ts';
+import { clusterPage, linkTo, now } from '../../store.ts';
+import type { ClusterPage, ClusterView } from '../../views.types.ts';
+import { Panel, Table } from '../panel.tsx';
+import { Commands } from './cluster-commands.tsx';
+
+type Known = Extract<ClusterView, { available: true }>;
+
+export const Choose = ({ page, text }: { readonly page: ClusterPage; readonly text: string }) => (
+  <button type="button" class="link" onClick={() => (clusterPage.value = page)}>
+    {text}
+  </button>
+);
+
+export const Manage = ({ path }: { readonly path: string }) => (
+  <td>
+    <a href={linkTo('cluster', path)} aria-label={`Manage ${path}`}>
+      Manage
+    </a>
+  </td>
+);
+
+export function States({ states }: Known) {
+  const total = states.reduce((sum, { actors }) => sum + actors, 0);
+  const aside = <span class="soft tally">{counted(total, 'actor')}</span>;
+  return (
+    <Panel name="Actors by state" class="wide" aside={aside}>
+      <div class="scrolled">
+        <Table columns={['supervisor', 'state', '#actors', '#suspended']}>
+          {states.map(({ supervisor, state, actors, held }) => (
+            <tr key={`${supervisor} ${state}`}>
+              <th scope="row">{supervisor}</th>
+              <td class="mono">
+                <Choose page={{ supervisor, state }} text={state} />
+              </td>
+              <td class="count">{figure(actors)}</td>
+              <td class="count">
+                {held > 0 ? (
+                  <Choose page={{ supervisor, state, isHeld: true }} text={figure(held)} />
+                ) : (
+                  0
+                )}
+              </td>
+            </tr>
+          ))}
+        </Table>
+      </div>
+    </Panel>
+  );
+}
+
+export function Listed({ page, rows, hasMore }: NonNullable<Known['listed']>) {
+  const { after, ...group } = page;
+  const { supervisor, state, isHeld } = group;
+  const close = (
+    <button type="button" class="push" onClick={() => (clusterPage.value = undefined)}>
+      Clear selection
+    </button>
+  );
+  return (
+    <Panel name="Selected actors" class="wide" aside={close}>
+      <div class="commands selection">
+        <span>
+          {isHeld ? 'Suspended actors' : 'All actors'} of <code>{supervisor}</code>
+          {state !== undefined && ' in '}
+          {state !== undefined && <code>{state}</code>}
+        </span>
+        <Commands target={group} />
+      </div>
+      <div class="scrolled" key={after}>
+        <Table columns={['actor', 'state', 'entered', 'next timer', 'details']}>
+          {rows.map(({ path, state: label, sinceMs, wakeAtMs, heldReason }) => (
+            <tr key={path}>
+              <th scope="row">
+                <a href={linkTo('actors', path)}>{path}</a>
+              </th>
+              <td class="mono">
+                {label}
+                {heldReason && <div class="hot breaks">Suspended: {heldReason}</div>}
+              </td>
+              <td>{sinceMs === null ? '–' : ago(sinceMs, now.value)}</td>
+              <td>
+                {wakeAtMs === 0 && !heldReason ? 'busy' : wakeAtMs ? due(wakeAtMs, now.value) : '–'}
+              </td>
+              <Manage path={path} />
+            </tr>
+          ))}
+        </Table>
+      </div>
+      <p class="fine commands">
+        {rows.length === 0 ? 'No actors found.' : `Showing ${counted(rows.length, 'actor')}.`}
+        {after !== undefined && <Choose page={group} text="First page" />}
+        {hasMore && <Choose page={{ ...group, after: rows.at(-1)?.path }} text="Next page" />}
+      </p>
+    </Panel>
+  );
+}
