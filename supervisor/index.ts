@@ -81,6 +81,7 @@ export type {
   ThreadOrder,
   Threads,
   ThreadSnapshot,
+  Tracer,
   TreeOptions,
 } from './ports.ts';
 export { lineOf } from './reports.ts';

@@ -50,6 +50,21 @@ export interface AsyncAttribution {
   onError(listener: (owner: object, error: unknown) => boolean): () => void;
 }
 
+/** Carries trace contexts through stored messages, and records the steps of durable actors. */
+export interface Tracer {
+  /** Serializes the active trace context, if there is one, as URL-encoded text. */
+  current(): string | undefined;
+  /** Calls `run` in a context from `current`, or outside any trace. */
+  within<Result>(stored: string | undefined, run: () => Result): Result;
+  /** Binds `run` to the active trace context. */
+  bind(run: () => void): () => void;
+  /** Calls `run` in a new span. With `isRoot`, the span starts a new trace. */
+  step(
+    step: { path: string; machine: string; event: string; isRoot: boolean },
+    run: () => { readonly state: string } | { readonly error: unknown },
+  ): void;
+}
+
 /** Options for `createTree`. */
 export interface TreeOptions {
   readonly clock: Clock;
@@ -103,6 +118,8 @@ export interface TreeOptions {
    * `MESH_ERR_SUPERVISOR_THREADS_MISSING`.
    */
   readonly threads?: Threads;
+  /** Traces durable actors. It needs `attribute`. `startTree` sets it for `tracing: true`. */
+  readonly tracer?: Tracer;
 }
 
 /** Starts worker threads for actors, one per incarnation. */

@@ -17,6 +17,7 @@ import { Watchers, type DownEvent, type WatchEvent } from './watchers.ts';
 import { actorsOf } from './inspection/actors-of.ts';
 import { Inspection } from './inspection/inspection.ts';
 import type { InspectOptions, TreeInspection } from './inspection/inspection.types.ts';
+import { metricText } from './metric-text.ts';
 import type { TreeOptions } from './ports.ts';
 import { Reports, type SupervisorReport } from './reports.ts';
 import { RunQueue, microtask } from './delivery/run-queue.ts';
@@ -160,7 +161,7 @@ export class RootedTree implements Tree {
   }
 
   protected createLedger(
-    { clock, defer }: TreeOptions,
+    { clock, defer, tracer }: TreeOptions,
     journal: Journal,
     host: ActorHost,
     reports: Reports,
@@ -174,6 +175,7 @@ export class RootedTree implements Tree {
     return new Ledger({
       journal,
       clock,
+      tracer,
       defer: defer ?? microtask,
       host: {
         fail: (cell, error) => host.fail(cell, error),
@@ -339,6 +341,11 @@ export class RootedTree implements Tree {
 
   inspect(observer: (seen: TreeInspection) => void, options: InspectOptions = {}): () => void {
     return this.#scope.inspection.observe(observer, options);
+  }
+
+  async metrics(): Promise<string> {
+    const help = 'Events that this process could not deliver.';
+    return metricText('mesh_tree_dead_letters_total', 'counter', help, [[this.deadLetters.count]]);
   }
 
   describe(): TreeNode {

@@ -107,6 +107,11 @@ export interface Tree {
    * with `MESH_ERR_CLUSTER_UNAVAILABLE`. For any other path it behaves like `snapshotOf`.
    */
   read(path: string): Promise<Snapshot<unknown> | undefined>;
+  /**
+   * Returns metrics in the Prometheus text format. With keyed actors it reads the journal, and can
+   * reject with `MESH_ERR_CLUSTER_UNAVAILABLE`.
+   */
+  metrics(): Promise<string>;
   /** Present only if the tree has keyed actors. */
   readonly cluster?: Cluster;
   supervisor(path: string): SupervisorHandle | undefined;

@@ -22,9 +22,10 @@ import {
   SEND_TIMEOUT_MS_DEFAULT,
   type SendDurably,
 } from '../durable/acknowledgements.ts';
+import { traceIn, withTrace } from '../durable/stored-trace.ts';
 import { invalidSpec } from '../errors.ts';
 import type { ChangedChild, ChangedFlags } from '../operations.ts';
-import type { TreeOptions } from '../ports.ts';
+import type { Tracer, TreeOptions } from '../ports.ts';
 import { RootedTree } from '../tree.ts';
 import type { Tree } from '../tree.types.ts';
 import { pathOfRef } from '../xstate/xstate-durable.ts';
@@ -34,6 +35,7 @@ import { KeyedActor, Snapshots, unsupported } from './keyed-actor.ts';
 import { kindAt, kindsOf, slotOf, type Kind } from './kind.ts';
 import { Loop, once, type ClusterScope } from './loop.ts';
 import { Member } from './member.ts';
+import { ClusterMetrics } from './metrics.ts';
 import { withId } from './operations-store.ts';
 import { createOperations } from './operations.ts';
 import { Outbox, eventText, idText } from './outbox.ts';
@@ -109,6 +111,8 @@ class KeyedTree extends RootedTree {
   readonly #outbox: Outbox;
   readonly #snapshots: Snapshots;
   readonly #answers: Replies;
+  readonly #metrics: ClusterMetrics;
+  readonly #tracer: Tracer | undefined;
   #forwarder: Loop | undefined;
   #hasEnded = false;
   /** Aborted by the next commit, while a command waits for its result. */
@@ -153,6 +157,7 @@ class KeyedTree extends RootedTree {
         const { actors, letters, deleted } = changes;
         for (const row of actors.values()) this.#snapshots.saw(row);
         for (const gone of deleted) this.#snapshots.forget(gone);
+        this.#metrics.committed(member.owner?.commitMs ?? 0);
         this.#nextCommit?.abort();
         this.#nextCommit = undefined;
         this.#posted(letters);
@@ -163,6 +168,8 @@ class KeyedTree extends RootedTree {
     const member = new Member(cluster, host, membership);
     this.#cluster = cluster;
     this.#member = member;
+    this.#metrics = new ClusterMetrics(cluster);
+    this.#tracer = options.tracer;
     this.#outbox = new Outbox(cluster);
     this.#snapshots = new Snapshots(cluster);
     this.#answers = new Replies(cluster, scope, `${path}//@${inbox}//`);
@@ -254,6 +261,10 @@ class KeyedTree extends RootedTree {
     return path && (this.#kindAt(path) || this.#cluster.pollMs === Infinity) ? path : undefined;
   };
 
+  #textOf(path: string, event: EventObject): string {
+    return withTrace(eventText(path, event, this.#pathOf), this.#tracer?.current());
+  }
+
   /** The inbox of the process that is waiting for a reply at this path. */
   #inboxAt(path: string): number | undefined {
     const found = path.startsWith(this.path) && ANSWER_ADDRESS.exec(path.slice(this.path.length));
@@ -290,7 +301,7 @@ class KeyedTree extends RootedTree {
     return this.#outbox.add({
       slot: kind ? slotOf(kind, path) : ANSWER_SLOT,
       path,
-      event: eventText(path, event, this.#pathOf),
+      event: this.#textOf(path, event),
       id: undefined,
       capacity: kind?.capacity ?? Infinity,
       deadlineMs: Infinity,
@@ -314,7 +325,7 @@ class KeyedTree extends RootedTree {
       this.#outbox.add({
         slot: slotOf(kind, path),
         path,
-        event: withId(eventText(path, event, this.#pathOf), storedId),
+        event: withId(this.#textOf(path, event), storedId),
         id: storedId,
         capacity: kind.capacity,
         deadlineMs: this.scope.clock.monotonicNow() + timeoutMs,
@@ -355,11 +366,11 @@ class KeyedTree extends RootedTree {
     const letters = await loop.retry('Reading messages', read);
     if (letters.length === 0) return Infinity;
     const results = await Promise.allSettled(
-      letters.map((letter) =>
-        super.sendDurably(letter.path, eventOf(letter, this.scope) ?? { type: '?' }, {
-          id: `keyed#${letter.seq}`,
-        }),
-      ),
+      letters.map((letter) => {
+        const event = eventOf(letter, this.scope) ?? { type: '?' };
+        const send = () => super.sendDurably(letter.path, event, { id: `keyed#${letter.seq}` });
+        return this.#tracer ? this.#tracer.within(traceIn(letter.event), send) : send();
+      }),
     );
     const isRunning = this.supervisorAt(this.path)?.isEnding === false;
     const through = letters.filter((_, at) => {
@@ -371,6 +382,10 @@ class KeyedTree extends RootedTree {
     const seqs = through.map(({ seq }) => seq);
     await loop.retry('Deleting messages', () => this.#cluster.store.remove(seqs));
     return through.length === letters.length ? 0 : POLL_MS;
+  }
+
+  override async metrics(): Promise<string> {
+    return (await super.metrics()) + (await this.#metrics.text(this.cluster));
   }
 
   override read(path: string): Promise<Snapshot<unknown> | undefined> {

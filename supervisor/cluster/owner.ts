@@ -15,6 +15,7 @@ import type { Journal, JournalWrite } from '../durable/journal.ts';
 import type { Ledger } from '../durable/ledger.ts';
 import { fromEventJson } from '../durable/plain-json.ts';
 import { storedLabel } from '../durable/state-label.ts';
+import { traceIn } from '../durable/stored-trace.ts';
 import { backoffDelayMs, type Supervisor, type TreeScope } from '../supervisor.ts';
 import { hasRunningPromise } from '../xstate/xstate-durable.ts';
 import { APPLIED, decide, type Command } from './command.ts';
@@ -729,7 +730,9 @@ export class Owner {
       open++;
       const id = String(seq);
       this.#ledger.acknowledgements.add(event, { path, id, deadlineMs: Infinity, resolve, reject });
-      sendToChild(child, event, undefined);
+      const { tracer } = this.#ledger;
+      if (tracer) tracer.within(traceIn(letter.event), () => sendToChild(child, event, undefined));
+      else sendToChild(child, event, undefined);
     }
     close();
     await all.promise;

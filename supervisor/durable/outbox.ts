@@ -41,6 +41,8 @@ interface MailNote {
   readonly event: EventObject;
   /** The wall-clock send time. Older releases did not write it. */
   readonly atMs?: number;
+  /** The sender's trace context. */
+  readonly trace?: string;
   /**
    * The event fields that hold a ref to a child of the tree, such as `sender: self`, and that
    * child's path.
@@ -53,6 +55,7 @@ interface Letter {
   readonly to: string;
   readonly event: EventObject;
   readonly atMs: number;
+  readonly trace: string | undefined;
   readonly source?: AnyActorRef | undefined;
   /** Whether the message is in a mailbox, or handled but not yet committed. */
   isSent: boolean;
@@ -85,10 +88,10 @@ export class Outbox {
       this.#number = Math.max(this.#number, Number.parseInt(id) || 0);
       const note = ledger.readNote('mail', id) as MailNote | undefined;
       if (!note) continue;
-      const { to, event, atMs = 0, refs = {} } = note;
+      const { to, event, atMs = 0, refs = {}, trace } = note;
       for (const [field, path] of Object.entries(refs))
         Object.assign(event, { [field]: system.get(path) });
-      this.#waitingFor(to).add({ id, to, event, atMs, isSent: false });
+      this.#waitingFor(to).add({ id, to, event, atMs, trace, isSent: false });
     }
   }
 
@@ -96,12 +99,13 @@ export class Outbox {
    * Returns the write for the sender's commit and the effect to run afterwards. Returns undefined
    * if the event must be sent as a plain effect.
    */
-  letter(cell: Cell, to: string, event: EventObject): HeldEffect | undefined {
+  letter(cell: Cell, to: string, event: EventObject, trace?: string): HeldEffect | undefined {
     if (!this.#receiverAt(to)) return undefined;
     const atMs = this.#ledger.clock.now();
+    const stamp = trace === undefined ? { atMs } : { atMs, trace };
     const record =
-      plainJsonOf({ to, event, atMs }) ??
-      plainJsonOf({ ...withRefsAsPaths(cell, to, event), atMs });
+      plainJsonOf({ to, event, ...stamp }) ??
+      plainJsonOf({ ...withRefsAsPaths(cell, to, event), ...stamp });
     if (record === undefined || record.length > RECORD_CHARS_MAX) {
       this.#warn(cell, to, event);
       return undefined;
@@ -112,7 +116,7 @@ export class Outbox {
     return {
       cell,
       write: { path: this.#ledger.notePath('mail', id), record, ids: [] },
-      run: () => this.#committed({ id, to, event, atMs, source, isSent: false }),
+      run: () => this.#committed({ id, to, event, atMs, trace, source, isSent: false }),
     };
   }
 
@@ -152,6 +156,12 @@ export class Outbox {
   }
 
   #send(letter: Letter, receiver: Receiver): void {
+    const { tracer } = this.#ledger;
+    if (tracer) tracer.within(letter.trace, () => this.#route(letter, receiver));
+    else this.#route(letter, receiver);
+  }
+
+  #route(letter: Letter, receiver: Receiver): void {
     if (receiver === 'later') return;
     if (receiver === 'keyed') void this.#sendToKeyed(letter);
     else if (receiver === 'nobody' || !receiver) this.#giveUp(letter, 'not_found');
