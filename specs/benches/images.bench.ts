@@ -1,7 +1,8 @@
 /**
  * The CPU time from asking for an instance of an image until it answers, in all processes that take
- * part. Ours is a whole mesh, with its records, certificate and health checks. The peer is `runc run`
- * with the same settings, in a network that pasta connects. It needs root.
+ * part. The peer is `runc run` with the same settings, in a network that pasta connects. Ours is
+ * shown with and without the mesh's own process, which keeps the records, issues the certificate
+ * and checks the health. It needs root.
  */
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -36,19 +37,19 @@ const pastasOf = (ports: readonly number[]): number[] =>
 const msOf = (pids: readonly number[]): number =>
   pids.reduce((sum, pid) => sum + cpuSecondsOf(pid, true) * 1_000, 0);
 
-async function startByMesh(world: AppWorld): Promise<number> {
+async function startByMesh(world: AppWorld): Promise<{ all: number; own: number }> {
   const { control, pid } = world.mesh();
   const scale = async (count: number) =>
     waitForDeployment(control, await control.scale({ app: 'hello', min: count, max: count }), {});
   await scale(0);
   await until(async () => (await control.ps()).length === 0);
-  const before = msOf(treeOf(pid));
+  const [before, ownBefore] = [msOf(treeOf(pid)), cpuSecondsOf(pid)];
   await scale(STARTS);
-  const after = msOf(treeOf(pid));
+  const [after, ownAfter] = [msOf(treeOf(pid)), cpuSecondsOf(pid)];
   const ports = (await control.endpoints('hello')).map(({ url }) => Number(new URL(url).port));
   const ms = after - before + msOf(pastasOf(ports));
   await scale(0);
-  return ms / STARTS;
+  return { all: ms / STARTS, own: ((ownAfter - ownBefore) * 1_000) / STARTS };
 }
 
 async function startBare(bundle: string): Promise<number> {
@@ -94,14 +95,32 @@ export async function bench(): Promise<BenchPlan> {
     { writable: [], readable: [] },
   );
   writeFileSync(join(bundle, 'config.json'), JSON.stringify(config));
+  // The second row shows another part of the first row's rounds.
+  const [withoutOwn, bare]: number[][] = [[], []];
+  const ours = async (): Promise<number> => {
+    const { all, own } = await startByMesh(world);
+    withoutOwn.push(all - own);
+    return all;
+  };
+  const peer = async (): Promise<number> => {
+    bare.push(await startBare(bundle));
+    return bare.at(-1);
+  };
   return {
     rows: [
       {
         metric: 'CPU time to start an instance of an image',
         unit: 'ms',
         better: 'less',
-        ours: () => startByMesh(world),
-        peers: { 'runc run and pasta': () => startBare(bundle) },
+        ours,
+        peers: { 'runc run and pasta': peer },
+      },
+      {
+        metric: "the same, without the mesh's own process",
+        unit: 'ms',
+        better: 'less',
+        ours: () => withoutOwn.shift(),
+        peers: { 'runc run and pasta': () => bare.shift() },
       },
     ],
     dispose: () => stack.disposeAsync(),
