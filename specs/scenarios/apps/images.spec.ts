@@ -443,6 +443,12 @@ describe('an image', NEEDS_IMAGES, () => {
       alpha.mesh('data', 'move', 'db', 'beta');
       expect(await run('print $ENV{MESH_NODE}, " ", (stat "/data/a")[4]')).toBe('beta 70');
       await until(() => alpha.get('/db/').includes('hello'), 'the app on the other server');
+      // The lab kills only the processes in its own network namespaces.
+      alpha.mesh('stop', 'db');
+      await until(
+        () => spawnSync('pgrep', ['-f', `^runc --root ${lab.folder}/`]).status === 1,
+        'runc to exit',
+      );
     },
   );
 
