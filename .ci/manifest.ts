@@ -10,7 +10,9 @@ export interface Manifest {
   readonly gitHead?: string;
   readonly dependencies: Readonly<Record<string, string>>;
   readonly peerDependencies: Readonly<Record<string, string>>;
-  readonly exports: Readonly<Record<string, string | { readonly 'mycelium-source': string }>>;
+  readonly exports: Readonly<
+    Record<string, string | { readonly 'mycelium-source': string; readonly default: string }>
+  >;
   readonly [field: string]: unknown;
 }
 

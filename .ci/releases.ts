@@ -10,11 +10,13 @@ import { createHash } from 'node:crypto';
 import {
   createReadStream,
   mkdirSync,
+  mkdtempDisposableSync,
   readFileSync,
   readdirSync,
   rmSync,
   writeFileSync,
 } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { Readable, pipeline } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
@@ -24,6 +26,7 @@ import { codeOf } from '../machines/kernel/coded-error.ts';
 import { nodeFor, releaseFiles, tarOf, writeRelease } from '../runtime/cli/release/archive.ts';
 import type { ReleaseFile } from '../runtime/cli/release/archive.ts';
 import { serviceUnit, socketUnit } from '../runtime/cli/service/units.ts';
+import { LICENCES, PACKAGE_LIST, bundleRelease } from './bundle.ts';
 import { ROOT, readManifest } from './manifest.ts';
 
 const [, , out = join(ROOT, 'dist-releases'), dist = join(ROOT, 'dist'), only] = process.argv;
@@ -38,6 +41,13 @@ const FOLDER = 'usr/lib/mycelium-mesh';
 const PROGRAM = [`/${FOLDER}/bin/node`, `/${FOLDER}/lib/runtime/cli/main.js`];
 const SETTINGS = '/etc/mycelium-mesh/mesh.toml';
 const HOME = '/var/lib/mesh';
+
+const DEBIAN_VERSION = version.replace('-', '~');
+/** Debian requires an address. Whoever publishes the package sets their own in `DEBEMAIL`. */
+const MAINTAINER = `Mycelium Mesh <${process.env['DEBEMAIL'] ?? 'maintainer@mycelium-mesh.invalid'}>`;
+const committed = spawnSync('git', ['log', '-1', '--format=%cI'], { cwd: ROOT, encoding: 'utf8' });
+/** The date of the commit, which makes the Debian package reproducible. */
+const DATE = committed.status === 0 ? new Date(committed.stdout.trim()) : new Date();
 
 const say = (text: string) => process.stderr.write(`releases: ${text}\n`);
 
@@ -60,6 +70,23 @@ const SETTINGS_TEXT = `# Server configuration. \`mesh service install --config $
 # To serve your apps' domains over HTTPS with Let's Encrypt certificates:
 # listen = [":80", ":443"]
 # acme_email = "me@example.com"
+`;
+
+const DOCS = 'usr/share/doc/mycelium-mesh';
+const CHANGELOG = `mycelium-mesh (${DEBIAN_VERSION}) stable; urgency=medium
+
+  * See NEWS.gz for the changes in each version.
+
+ -- ${MAINTAINER}  ${DATE.toUTCString().replace('GMT', '+0000')}
+`;
+const COPYRIGHT = `${readFileSync(join(ROOT, 'LICENSE'), 'utf8')}
+This package includes other software. Its licences are below /${FOLDER}:
+bin/node.LICENSE, lib/${LICENCES} and lib/node_modules.
+`;
+const LINTIAN_OVERRIDES = `# This is the official Node binary, unchanged so that its checksum can be verified.
+mycelium-mesh: embedded-library * [${FOLDER}/bin/node]
+mycelium-mesh: unstripped-binary-or-object [${FOLDER}/bin/node]
+mycelium-mesh: hardening-no-pie [${FOLDER}/bin/node]
 `;
 
 const COMPLETIONS = {
@@ -132,7 +159,7 @@ function debianFiles(files: readonly ReleaseFile[]): ReleaseFile[] {
   const docs = pages
     .filter((page) => page.isFile())
     .map(({ parentPath, name }) => join(parentPath, name))
-    .map((from) => ({ path: `usr/share/doc/mycelium-mesh/${relative(ROOT, from)}`, from }));
+    .map((from) => ({ path: `${DOCS}/${relative(ROOT, from)}`, from }));
   return [
     ...files.map((file) => ({ ...file, path: `${FOLDER}/${file.path}` })),
     text('usr/bin/mesh', `#!/bin/sh\nexec ${PROGRAM.join(' -- ')} "$@"\n`, true),
@@ -140,7 +167,10 @@ function debianFiles(files: readonly ReleaseFile[]): ReleaseFile[] {
     text('usr/lib/systemd/system/mesh.service', serviceUnit(SERVICE)),
     text(SETTINGS.slice(1), SETTINGS_TEXT),
     ...docs,
-    text('usr/share/doc/mycelium-mesh/copyright', readFileSync(join(ROOT, 'LICENSE'))),
+    text(`${DOCS}/copyright`, COPYRIGHT),
+    text(`${DOCS}/changelog.gz`, gzipSync(CHANGELOG, { level: 9 })),
+    text(`${DOCS}/NEWS.gz`, gzipSync(readFileSync(join(ROOT, 'CHANGELOG.md')), { level: 9 })),
+    text('usr/share/lintian/overrides/mycelium-mesh', LINTIAN_OVERRIDES),
     ...Object.entries(COMPLETIONS).map(([shell, path]) => text(path, completionFor(shell))),
   ].map((file) => ({ ...file, path: `./${file.path}` }));
 }
@@ -174,6 +204,8 @@ async function writeContents(
   )) {
     const [{ name: path, type }, data] = [entry.header, await buffer(entry)];
     if (type === 'file') sums.push(`${sha256(data)}  ${path}\n`);
+    if (path.endsWith(`/${PACKAGE_LIST}`))
+      for (const line of data.toString().trim().split('\n')) packages.add(`# ${line}\n`);
     if (!PACKAGE.test(path)) continue;
     const about = JSON.parse(data.toString()) as {
       name: string;
@@ -192,9 +224,9 @@ async function writeDebian(architecture: string, files: readonly ReleaseFile[]):
   );
   const bytes = contents.reduce((sum, [, data]) => sum + data.length, 0);
   const control = `Package: mycelium-mesh
-Version: ${version.replace('-', '~')}
+Version: ${DEBIAN_VERSION}
 Architecture: ${architecture}
-Maintainer: Mycelium Mesh
+Maintainer: ${MAINTAINER}
 Installed-Size: ${Math.ceil(bytes / 1024)}
 Depends: libc6 (>= 2.28), libstdc++6 (>= 7)
 Suggests: bubblewrap, passt, restic
@@ -208,7 +240,7 @@ Description: runs services on your own servers
     ([path, data]) => `${createHash('md5').update(data).digest('hex')}  ${path}\n`,
   );
   const packed = async (all: readonly ReleaseFile[]) =>
-    gzipSync(await buffer(tarOf(all)), { level: 6 });
+    gzipSync(await buffer(tarOf(all, DATE)), { level: 6 });
   const scripts = Object.entries(SCRIPTS).map(([name, lines]) =>
     text(`./${name}`, `#!/bin/sh\nset -e\n${lines}`, true),
   );
@@ -218,7 +250,7 @@ Description: runs services on your own servers
     text('./md5sums', sums.join('')),
     ...scripts,
   ];
-  const name = `mycelium-mesh_${version.replace('-', '~')}_${architecture}.deb`;
+  const name = `mycelium-mesh_${DEBIAN_VERSION}_${architecture}.deb`;
   const data = await packed(files);
   writeFileSync(
     join(out, name),
@@ -239,14 +271,16 @@ const pack = ['pack', dist, '--pack-destination', out, '--silent', '--offline'];
 const { status } = spawnSync('npm', pack, { stdio: ['ignore', 'ignore', 2] });
 if (status !== 0) throw new Error('`npm pack` failed; see above.');
 await writeContents(`mycelium-mesh-${version}.tgz`);
+using staging = mkdtempDisposableSync(join(tmpdir(), 'mesh-release-'));
+const bundled = await bundleRelease(dist, staging.path);
 for (const [platform, architecture] of PLATFORMS) {
   if (only !== undefined && only !== platform) continue;
   try {
     const archive = `mycelium-mesh-${version}-${platform}.tar.gz`;
-    await writeRelease({ platform, to: join(out, archive), root: dist });
+    await writeRelease({ platform, to: join(out, archive), root: bundled });
     await writeContents(archive);
     await using node = await nodeFor(platform);
-    const files = [...(await releaseFiles(platform, dist)), ...node.files];
+    const files = [...(await releaseFiles(platform, bundled)), ...node.files];
     await writeDebian(architecture, debianFiles(files));
   } catch (error) {
     if (codeOf(error) !== 'MESH_ERR_CLI_HOST') throw error;

@@ -1,11 +1,12 @@
-// Runs a test suite: `node .ci/test.ts check|test|proof [scenarios|month|nightly]`. The steps of a suite run at the same
-// time, because specs wait for processes and disks while the compiler works.
-import { spawn, type ChildProcess } from 'node:child_process';
-import { availableParallelism } from 'node:os';
+// Runs a test suite: `node .ci/test.ts check|test|proof [scenarios|month|nightly|bundle]`. The steps of a suite run at the
+// same time, because specs wait for processes and disks while the compiler works.
+import { execFileSync, spawn, type ChildProcess } from 'node:child_process';
+import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
+import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import { ROOT } from './manifest.ts';
+import { ROOT, readManifest } from './manifest.ts';
 import { summarize, type StepResult } from './summary.ts';
 
 const suite = process.argv.slice(2).join(' ');
@@ -19,6 +20,19 @@ const CHECKS = {
   'ui types': 'tsc -p runtime/inspector/ui --checkers 1',
   format: 'oxfmt --check',
 };
+/** Between them, these specs use every worker, helper program and lazily loaded package. */
+const ON_BUNDLE = [
+  'package-debian',
+  'laptop',
+  'acme-order',
+  'team-page',
+  'machines',
+  'apps/backup',
+  'notices',
+  'serving',
+]
+  .map((name) => `specs/scenarios/${name}.spec.ts`)
+  .join(' ');
 const SUITES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   check: { ...CHECKS, lint: 'oxlint', specs: 'vitest run --project core --tagsFilter=!slow' },
   test: {
@@ -32,6 +46,7 @@ const SUITES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   'proof scenarios': { specs: `${PROOF} --project proof --tagsFilter=!nightly` },
   'proof month': { specs: `${PROOF} --project month` },
   'proof nightly': { specs: `${PROOF} --project proof --project month` },
+  'proof bundle': { specs: `${PROOF} --project proof ${ON_BUNDLE}` },
 };
 const PROGRESS_MS = 30_000;
 
@@ -70,6 +85,23 @@ async function run(name: string, line: string): Promise<StepResult> {
     : { ...result, failed: 1, failures: [`\`${line}\` failed`] };
 }
 
+/** Builds the release archive, and unpacks it into a temporary folder that it returns. */
+function unpackRelease(): string {
+  const folder = mkdtempSync(join(tmpdir(), 'mesh-bundle-'));
+  process.once('exit', () => rmSync(folder, { recursive: true }));
+  // Apps run as other users, and start programs of the release.
+  chmodSync(folder, 0o755);
+  const platform = `linux-${process.arch}`;
+  const node = (...args: string[]) => execFileSync(process.execPath, args, { cwd: ROOT });
+  node('.ci/build.ts', '--package-only', '--if-stale');
+  node('.ci/releases.ts', folder, join(ROOT, 'dist'), platform);
+  const name = `mycelium-mesh-${readManifest(ROOT).version}`;
+  execFileSync('tar', ['-xzf', `${name}-${platform}.tar.gz`], { cwd: folder });
+  return join(folder, name);
+}
+
+// `specs/support/bundled.ts` reads this variable.
+if (suite === 'proof bundle') process.env['MESH_SPEC_RELEASE'] = unpackRelease();
 // `specs/support/repetitions.ts` reads this variable.
 if (suite === 'proof nightly') process.env['MESH_SOAK'] = '1';
 // Vitest would otherwise store its API token in the home directory.

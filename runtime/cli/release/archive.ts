@@ -120,10 +120,10 @@ export async function writeRelease({ platform, to, root }: ReleaseOptions): Prom
   return { name, version, bytes: (await stat(to)).size, digest: hash.digest('hex') };
 }
 
-/** Streams the files as a tar archive, owned by root and without timestamps. */
-export function tarOf(files: readonly ReleaseFile[]): AsyncIterable<Buffer> {
+/** Streams the files as a tar archive, owned by root and all with the same timestamp. */
+export function tarOf(files: readonly ReleaseFile[], mtime = new Date(0)): AsyncIterable<Buffer> {
   const tar = pack();
-  const common = { mtime: new Date(0), uid: 0, gid: 0, uname: 'root', gname: 'root' };
+  const common = { mtime, uid: 0, gid: 0, uname: 'root', gname: 'root' };
   const folders = new Set<string>();
   const add = async (): Promise<void> => {
     for (const { path, from, isProgram } of files.toSorted(byPath)) {

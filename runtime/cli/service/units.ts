@@ -124,7 +124,8 @@ ExecReload=${reload.map(word).join(' ')}
 WorkingDirectory=${folder.replaceAll('%', '%%')}
 ${variables.join('\n')}
 ${runAs === undefined ? '' : ownSlice(runAs)}Restart=always
-RestartSec=1
+# Every site is down until the runtime is back.
+RestartSec=100ms
 TimeoutStartSec=300
 # Apps keep running while the runtime restarts, and an app that runs out of memory stops alone.
 KillMode=process

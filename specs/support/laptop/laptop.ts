@@ -21,6 +21,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
 import { orGone } from '../../../runtime/workload/process/proc.ts';
+import { RELEASE } from '../bundled.ts';
 import { until } from '../until.ts';
 
 /** Addresses for documentation: RFC 5737. */
@@ -202,7 +203,7 @@ function systemdBelow(pid: number | undefined): string | undefined {
 /** Ending it is a power cut. */
 export async function boot(name: string, address: string, options: SystemOptions) {
   const group = ownGroup(`${GROUPS}${process.pid}-${name}`);
-  const checkout = options.hasMesh === true ? CHECKOUT : '';
+  const checkout = options.hasMesh === true ? (RELEASE ?? CHECKOUT) : '';
   // Whatever becomes of this process, all of them end with it: the first one of a PID namespace takes the others along.
   const unshare = 'unshare --mount --pid --fork --kill-child=KILL --mount-proc'.split(' ');
   const { disk = '4g', packages = [], keptIn = '', network } = options;
@@ -300,8 +301,11 @@ export interface WorldOptions {
 
 /** Gives it the command `mesh`, as a program that `npm install -g` would have put there. */
 function linkMesh(root: string): void {
-  const command =
-    '#!/bin/sh\nexec /opt/mesh/node_modules/.bin/node /opt/mesh/runtime/cli/main.ts "$@"\n';
+  const program =
+    RELEASE === undefined
+      ? '/opt/mesh/node_modules/.bin/node /opt/mesh/runtime/cli/main.ts'
+      : '/opt/mesh/bin/mesh';
+  const command = `#!/bin/sh\nexec ${program} "$@"\n`;
   writeFileSync(join(root, 'usr/local/bin/mesh'), command, { mode: 0o755 });
 }
 

@@ -2,11 +2,11 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
-import { fileURLToPath } from 'node:url';
+import { MESH_MAIN } from '../bundled.ts';
 import { minimalEnv } from '../run-folder.ts';
 import { until } from '../until.ts';
 
-export const MESH_MAIN = fileURLToPath(new URL('../../../runtime/cli/main.ts', import.meta.url));
+export { MESH_MAIN };
 
 export type MeshRun = Awaited<ReturnType<typeof mesh>>;
 

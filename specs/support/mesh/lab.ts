@@ -8,13 +8,13 @@ import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
+import { MESH_MAIN } from '../bundled.ts';
 import type { MachineView } from '../../../runtime/mesh/servers/servers.ts';
 import { orGone } from '../../../runtime/workload/process/proc.ts';
 import { scratch } from '../scratch.ts';
 import { shiftedClock } from '../shifted-clock.ts';
 import { until } from '../until.ts';
 
-const MESH = fileURLToPath(new URL('../../../runtime/cli/main.ts', import.meta.url));
 const LOAD = fileURLToPath(new URL('request-load.ts', import.meta.url));
 
 interface Load {
@@ -58,7 +58,7 @@ function machineOf(prefix: string, index: number, folder: string, diskMb?: numbe
   const run = (program: string, ...args: string[]): string =>
     execFileSync('ip', inside(program, ...args), { encoding: 'utf8' });
   let clock: readonly string[] = [];
-  let program = MESH;
+  let program = MESH_MAIN;
   let log = '';
   const node = (...args: string[]): string[] => {
     const [program = '', ...all] = [...clock, process.execPath, ...args];

@@ -8,6 +8,7 @@ import { connectControl } from '../../../runtime/mesh/control/client.ts';
 import type { MeshControl } from '../../../runtime/mesh/control/mesh-control.ts';
 import { serveControl } from '../../../runtime/mesh/control/server.ts';
 import { startMesh } from '../../../runtime/mesh/mesh.ts';
+import { startBundledMesh } from '../bundled.ts';
 
 const PROGRAM = fileURLToPath(import.meta.url);
 const FAST_IMPORTS = new URL('../fast-imports.ts', import.meta.url).href;
@@ -66,7 +67,7 @@ export const isSettled = async (control: MeshControl, digest: string): Promise<b
 async function main(home: string, nodes: number, link: string | undefined): Promise<void> {
   const coordinator =
     link === undefined ? {} : { coordinator: JSON.parse(link) as CoordinatorLink };
-  const mesh = await startMesh({ home, port: 0, nodes, ...coordinator });
+  const mesh = await (startBundledMesh ?? startMesh)({ home, port: 0, nodes, ...coordinator });
   const server = await serveControl(mesh, { home });
   process.once('SIGTERM', () => {
     server

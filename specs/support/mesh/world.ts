@@ -12,6 +12,7 @@ import { generateKey, readKey } from '../../../runtime/workload/spore/keys.fs.ts
 import { packSpore } from '../../../runtime/workload/spore/pack.ts';
 import { createRepo } from '../../../runtime/workload/spore/repo.fs.ts';
 import { createTrustStore } from '../../../runtime/workload/spore/trust.fs.ts';
+import { startBundledMesh } from '../bundled.ts';
 import { scratch } from '../scratch.ts';
 
 export const SERVICE = fileURLToPath(
@@ -79,7 +80,7 @@ export async function meshWorld() {
     },
     /** Starts a mesh; stopped with the world unless it was stopped before. */
     async start(options = {}) {
-      running = await startMesh({ home, port: 0, nodes: 3, ...options });
+      running = await (startBundledMesh ?? startMesh)({ home, port: 0, nodes: 3, ...options });
       return running;
     },
     async [Symbol.asyncDispose]() {

@@ -1,0 +1,50 @@
+// Decides which modules share a file in the bundle.
+import { basename, join } from 'node:path';
+import type { CodeSplittingGroup } from 'rolldown';
+
+/**
+ * Each of these modules, like each entry point, loads only the code that it needs. A command that is
+ * not listed may also load the neighbours of a module that it shares with one of them.
+ */
+const FREQUENT = [
+  'runtime/cli/program.js',
+  'runtime/cli/commands/up/up.js',
+  'runtime/cli/commands/app/ps.js',
+  'runtime/cli/commands/app/status.js',
+  'runtime/cli/commands/app/logs.js',
+  'runtime/cli/commands/app/run.js',
+];
+
+/**
+ * Puts the modules that the same frequent modules import into one chunk. Rolldown on its own considers
+ * every `import()`, which gives hundreds of tiny chunks. Such chunks cannot import each other in a
+ * cycle, because whatever reaches a module also reaches its imports.
+ */
+export function chunkGroup(lib: string, entries: readonly string[]): CodeSplittingGroup {
+  const roots = [...FREQUENT, ...entries].map((path) => join(lib, path));
+  let closures: readonly Set<string>[] | undefined;
+  const names = new Map<string, string>();
+  return {
+    includeDependenciesRecursively: false,
+    name(id, graph) {
+      closures ??= roots.map((path) => {
+        const reached = new Set([path]);
+        for (const one of reached) {
+          const module = graph.getModuleInfo(one);
+          if (module === null && one.startsWith(lib))
+            throw new Error(`${path} does not exist. Update FREQUENT in .ci/bundle-chunks.ts.`);
+          for (const next of module?.importedIds ?? []) reached.add(next);
+        }
+        return reached;
+      });
+      const users = closures.map((reached) => Number(reached.has(id))).join('');
+      const first = roots[users.indexOf('1')];
+      // An entry may use top-level await, which would block every chunk that imports from its file.
+      const isEntry =
+        roots.includes(id, FREQUENT.length) && graph.getModuleInfo(id)?.importers.length === 0;
+      if (first === undefined || isEntry) return null;
+      if (!names.has(users)) names.set(users, `${basename(first, '.js')}-${names.size}`);
+      return names.get(users);
+    },
+  };
+}
