@@ -118,7 +118,7 @@ function notices(chunks: readonly OutputChunk[]): ReleaseFile[] {
     .flatMap((id) => /^.*\/lib\/(.*\/)?node_modules\/(@[^/]+\/)?[^/]+/.exec(id)?.[0] ?? []);
   const texts = new Map(
     [...new Set(folders)].map((folder) => {
-      const { name, version, license = 'see its licence text' } = readManifest(folder);
+      const { name, version, license } = readManifest(folder);
       const files = readdirSync(folder).filter((one) => /^(licen[cs]e|notice|copying)/i.test(one));
       const text = files.map((one) => readFileSync(join(folder, one), 'utf8').trim()).join('\n\n');
       return [

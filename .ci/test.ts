@@ -22,6 +22,7 @@ const CHECKS = {
 };
 /** Between them, these specs use every worker, helper program and lazily loaded package. */
 const ON_BUNDLE = [
+  'package-bundle',
   'package-debian',
   'laptop',
   'acme-order',

@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { MACHINE_CERTIFICATE_MS, certifyMachine } from '../../runtime/mesh/servers/ca.ts';
 import type { MachineSettings } from '../../runtime/mesh/servers/machine-identity.ts';
 import type { InstanceView } from '../../runtime/workload/mesh-status.ts';
+import { MESH_MAIN } from '../support/bundled.ts';
 import { openLab, type Lab, type LabMachine } from '../support/mesh/lab.ts';
 import { instancesOn, machinesOn, writeApp } from '../support/mesh/machines.ts';
 import { needs } from '../support/needs.ts';
@@ -49,7 +50,7 @@ describe('a mesh on three machines', need, () => {
     alpha.mesh('run', 'hello', write(lab, 'one'));
     const [before] = instancesOn(alpha);
     expect(() => alpha.mesh('invite')).toThrow('MESH_ERR_MACHINE_ALONE');
-    alpha.kill('main.ts');
+    alpha.kill(MESH_MAIN);
     await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
     expect(instancesOn(alpha)).toMatchObject([{ node: 'alpha', pid: before?.pid }]);
     const join = async (machine: LabMachine, name: string): Promise<readonly string[]> => {
@@ -126,9 +127,9 @@ describe('a mesh on three machines', need, () => {
     const expected = { app: 'shop', machine: 'gamma', state: 'running' };
     const moved = alpha.start('data', 'move', 'shop', 'gamma', '--json');
     await until(() => existsSync(join(gamma.home, 'data/.move-shop')), 'gamma receives the data');
-    gamma.kill('main.ts');
+    gamma.kill(MESH_MAIN);
     await gamma.up('up');
-    beta.kill('main.ts');
+    beta.kill(MESH_MAIN);
     expect(existsSync(join(beta.home, 'data/shop/file'))).toBe(true);
     await beta.up('up');
     expect(JSON.parse(await moved)).toEqual(expected);
@@ -143,7 +144,7 @@ describe('a mesh on three machines', need, () => {
     expect(() => alpha.mesh('node', 'demote', 'beta')).toThrow('MESH_ERR_MACHINE_VOTERS');
     const end = alpha.load('/hello/');
     beta.mesh('leave');
-    await until(() => !beta.has('main.ts'), 'the mesh of beta has ended');
+    await until(() => !beta.has(MESH_MAIN), 'the mesh of beta has ended');
     expect(machinesOn(alpha).map(({ name }) => name)).toEqual(['alpha', 'gamma']);
     const joinAgain = async (): Promise<void> => {
       const [, ...command] = alpha.mesh('invite').trim().split(' ');
@@ -153,7 +154,7 @@ describe('a mesh on three machines', need, () => {
     // While it becomes a member of etcd: one that is gone would count for the majority for ever.
     await until(() => beta.has('--initial-cluster'), 'beta starts etcd');
     beta.mesh('leave');
-    await until(() => !beta.has('main.ts'), 'the mesh of beta has ended');
+    await until(() => !beta.has(MESH_MAIN), 'the mesh of beta has ended');
     await joinAgain();
     await eventually(() =>
       expect(machinesOn(beta).map(({ isVoter }) => isVoter)).toEqual([true, true, true]),

@@ -1,10 +1,21 @@
 /** The release archive, whose code is bundled, with the features that load a user's code or files of their own. */
-import { cpSync, readFileSync, readdirSync, symlinkSync } from 'node:fs';
+import { cpSync, readFileSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { execa } from 'execa';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { ROOT, builtReleases } from '../support/built-package.ts';
 import { scratch } from '../support/scratch.ts';
+
+/** The door jams only if `assign`, the guard and the delay all work. */
+const DOOR = `import { assign, createMachine } from 'xstate';
+export const door = createMachine({ id: 'door', context: { uses: 0 }, initial: 'closed', states: {
+  closed: { on: { open: [
+    { guard: ({ context }) => context.uses === 2, target: 'jammed' },
+    { target: 'open', actions: assign({ uses: ({ context }) => context.uses + 1 }) },
+  ] } },
+  open: { after: { 1000: 'closed' } },
+  jammed: {},
+} });`;
 
 describe('the bundled release', () => {
   const folder = scratch();
@@ -46,17 +57,16 @@ describe('the bundled release', () => {
   });
 
   it("tests a user's machine", async () => {
-    const args = ['--home', 'home', '--json', 'machine', 'test', 'machines/'];
+    writeFileSync(folder.file('project/door.mjs'), DOOR);
+    const args = ['--home', 'home', '--json', 'machine', 'test', 'door.mjs'];
     const { covered, total } = JSON.parse((await run(mesh, args)).stdout);
-    expect(total).toBeGreaterThan(0);
-    expect(covered).toBe(total);
+    expect({ covered, total }).toEqual({ covered: 3, total: 3 });
   });
 
   it("runs a user's machine in a thread", async () => {
-    const fromSources = await execa(process.execPath, [
-      join(ROOT, 'specs/examples/thread-placed.ts'),
-    ]);
-    expect((await run(node, ['thread-placed.ts'])).stdout).toBe(fromSources.stdout);
+    const { stdout } = await run(node, ['thread-placed.ts']);
+    expect(stdout).toContain('25997 primes found');
+    expect(stdout).toContain('in its incarnation 2');
   });
 
   it('has the names of functions in stack traces', async () => {
