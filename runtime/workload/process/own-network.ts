@@ -116,13 +116,14 @@ async function connect(
   ].flat();
   using opened = new DisposableStack();
   const namespace = opened.adopt(openSync(`/proc/${pid}/ns/net`, 'r'), closeSync);
-  let first: string | undefined;
+  // Any of the attempts may be the one that shows the real cause.
+  const faults = new Set<string>();
   for (const way of ways) {
     const fault = await faultOf(startTool([...line, ...way], namespace));
     if (fault === null) return;
-    first ??= fault;
+    faults.add(fault);
   }
-  throw failure(`pasta reported: ${first}`);
+  throw failure(`pasta reported: ${[...faults].join('; ')}`);
 }
 
 /** pasta expects an interface with a default route, which a server may not have. */

@@ -125,3 +125,14 @@ describe('a program with a port of its own', () => {
     },
   );
 });
+
+it('reports why pasta failed on a server without a default route', needs('root', 'pasta'), () => {
+  const module = import.meta.resolve('../../../runtime/workload/process/own-network.ts');
+  const code = `const { openNetwork } = await import('${module}');
+    await openNetwork('1000', { inward: [], outward: [] }, null).catch(({ code, message }) => console.log(code, message));`;
+  // Without this capability, as in many containers, pasta cannot create its tun device.
+  const limited = ['--net', 'setpriv', '--bounding-set=-net_admin', process.execPath, '-e', code];
+  expect(spawnSync('unshare', limited, { encoding: 'utf8' }).stdout).toMatch(
+    /^MESH_ERR_PROCESS_SPAWN_FAILED .*\b(tun|TUNSETIFF)\b/,
+  );
+});
