@@ -92,7 +92,7 @@ export async function bench(): Promise<BenchPlan> {
   const config = containerConfig(
     { command: 'perl', args: ['/serve.pl', 'hello'], env, token: '' },
     { user: { uid: 0, gid: 0 }, cwd: '/' },
-    { writable: [], readable: [] },
+    { writable: [], readable: [], credentials: [] },
   );
   writeFileSync(join(bundle, 'config.json'), JSON.stringify(config));
   // The second row shows another part of the first row's rounds.

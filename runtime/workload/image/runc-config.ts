@@ -75,18 +75,22 @@ const fresh = (type: string, destination: string, options: string) => ({
   options: words(options),
 });
 
-const bind = (mode: 'ro' | 'rw') => (mount: Mount) => ({
+/**
+ * A user namespace may not drop the noexec flag of a mount. systemd sets it for /sys, and many servers
+ * set it for /dev/shm, which holds the secret files.
+ */
+const bind = (mode: 'ro' | 'rw' | 'ro noexec') => (mount: Mount) => ({
   type: 'bind',
   source: mount.from,
   destination: mount.to,
-  options: ['rbind', 'nosuid', 'nodev', mode],
+  options: words(`rbind nosuid nodev ${mode}`),
 });
 
 /** The instance stays in the network namespace and the cgroup that the mesh has given it. */
 export function containerConfig(
   spec: ProcessSpec,
   image: InstanceImage,
-  { writable, readable }: Readonly<Record<'writable' | 'readable', readonly Mount[]>>,
+  mounts: Readonly<Record<'writable' | 'readable' | 'credentials', readonly Mount[]>>,
 ) {
   const root = imageRoot();
   const mappings = [{ containerID: 0, hostID: root, size: IMAGE_USERS }];
@@ -105,7 +109,7 @@ export function containerConfig(
       fresh('tmpfs', '/dev/shm', 'nosuid noexec nodev mode=1777 size=65536k'),
       fresh('mqueue', '/dev/mqueue', 'nosuid noexec nodev'),
       // Only the owner of a network namespace may mount a new sysfs.
-      bind('ro')({ from: '/sys', to: '/sys' }),
+      bind('ro noexec')({ from: '/sys', to: '/sys' }),
       ...(isUnified ? ['tmpfs', 'cgroup'] : []).map((type) =>
         fresh(type, '/sys/fs/cgroup', 'ro nosuid noexec nodev'),
       ),
@@ -113,9 +117,11 @@ export function containerConfig(
         fresh('tmpfs', path, 'nosuid nodev tmpcopyup mode=1777'),
       ),
       // A parent must be mounted before the paths inside it.
-      ...[...writable.map(bind('rw')), ...readable.map(bind('ro'))].toSorted(
-        (one, other) => one.destination.length - other.destination.length,
-      ),
+      ...[
+        ...mounts.writable.map(bind('rw')),
+        ...mounts.readable.map(bind('ro')),
+        ...mounts.credentials.map(bind('ro noexec')),
+      ].toSorted((one, other) => one.destination.length - other.destination.length),
     ],
     linux: {
       namespaces: namespaces.filter(Boolean).map((type) => ({ type })),

@@ -87,9 +87,13 @@ function runSteps(spec: ProcessSpec, image: InstanceImage, bundle: string): stri
   const readable = [
     ...['hosts', 'resolv.conf'].map((name) => ({ from: join(bundle, name), to: `/etc/${name}` })),
     ...image.files,
-    ...credentialsOf(dirname(bundle), image),
   ];
-  save(join(bundle, 'config'), containerConfig(spec, image, { writable: volumes, readable }));
+  const mounts = {
+    writable: volumes,
+    readable,
+    credentials: credentialsOf(dirname(bundle), image),
+  };
+  save(join(bundle, 'config'), containerConfig(spec, image, mounts));
   return [
     spec.onRuntimeDeath === 'kill' && !spec.isAttached ? ['setpriv', '--pdeathsig', 'KILL'] : [],
     ['unshare', '--pid', '--kill-child', '--mount-proc', 'sh', '-c', RUN, join(bundle, 'state')],
