@@ -25,7 +25,13 @@ const BUNDLED: Readonly<Record<string, string>> = {
 };
 /** Packages that are installed as ordinary dependencies. */
 const DEPENDENCIES = ['@xstate/graph'];
-const OUTSIDE = new Set(['xstate', 'xstate/package.json', 'pg', ...DEPENDENCIES]);
+const OUTSIDE = new Set([
+  'xstate',
+  'xstate/package.json',
+  'pg',
+  '@opentelemetry/api',
+  ...DEPENDENCIES,
+]);
 
 const IMPORT =
   /^(?!\s*(?:\*|\/\/))(.*?(?:\bfrom\s*|\bimport\s*\(?\s*|new URL\(\s*(?=['"]\.)))(['"])([^'"\s]+)\2/gm;
@@ -163,8 +169,12 @@ export async function buildActors(from: string, out: string): Promise<void> {
     engines,
     dependencies: Object.fromEntries(needed),
     // The layout engine is bundled.
-    peerDependencies: { xstate: peerDependencies['xstate'], pg: '^8.11.0' },
-    peerDependenciesMeta: { pg: { optional: true } },
+    peerDependencies: {
+      xstate: peerDependencies['xstate'],
+      pg: '^8.11.0',
+      '@opentelemetry/api': peerDependencies['@opentelemetry/api'],
+    },
+    peerDependenciesMeta: { pg: { optional: true }, '@opentelemetry/api': { optional: true } },
     exports: {
       ...Object.fromEntries(
         Object.entries(ENTRIES).map(([name, path]) => [name, exportOf(`./${path}`)]),

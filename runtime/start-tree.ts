@@ -19,6 +19,7 @@ import { postgresJournal, type PostgresJournal } from './system/keyed-store/post
 import { stayAliveUntil, stopAtSignals } from './system/process-lifetime.ts';
 import { startSystemTree } from './system/system-tree.ts';
 import { BUNDLE_HINT } from './system/threads/threads.node.ts';
+import { openTelemetryTracer } from './system/open-telemetry.ts';
 
 /** Options for `startTree`. Every option has a default. */
 export interface StartTreeOptions extends Omit<Partial<TreeOptions>, 'journal' | 'inspect'> {
@@ -49,6 +50,12 @@ export interface StartTreeOptions extends Omit<Partial<TreeOptions>, 'journal' |
    * listener for the signal is never terminated. Default: `false`.
    */
   readonly stopOnSignals?: boolean;
+  /**
+   * Records an OpenTelemetry span for each step of a durable actor, and stores the trace context
+   * with messages, so that a trace continues across processes and restarts. It needs the
+   * `@opentelemetry/api` package and a registered SDK. Default: `false`.
+   */
+  readonly tracing?: boolean;
 }
 
 /** The inspector of a tree that was started with `inspect`. */
@@ -97,6 +104,7 @@ export async function startTree<const Spec extends SupervisorSpec>(
     inspect = false,
     logger = consoleLogger,
     stopOnSignals = false,
+    tracing = false,
     ...options
   }: StartTreeOptions = {},
 ): Promise<TreeOf<Spec>> {
@@ -111,7 +119,14 @@ export async function startTree<const Spec extends SupervisorSpec>(
     );
   // Load the inspector before the tree starts, so that no transition is missed during the import.
   if (page) await import('./inspector/inspector.ts');
-  const starting = startWithJournal(spec, { warnsOfDeadLetters: true, ...options, ...own, logger });
+  const traced = tracing ? { tracer: await openTelemetryTracer() } : {};
+  const starting = startWithJournal(spec, {
+    warnsOfDeadLetters: true,
+    ...traced,
+    ...options,
+    ...own,
+    logger,
+  });
   const tree = await (stopOnSignals ? stopAtSignals(starting) : starting);
   if (page) await show(tree, page, logger);
   // `TreeOf` only narrows the types. At run time the tree accepts any path.

@@ -108,6 +108,12 @@ export const SUPERVISOR_ERRORS = {
       'The result of `threadLogic` is only a reference to logic that a thread loads. It was passed to ' +
       "XState's `createActor`, `invoke` or `spawn`, which cannot run it.",
   },
+  MESH_ERR_SUPERVISOR_TRACING_MISSING: {
+    hint: 'Run `npm install @opentelemetry/api`.',
+    explain:
+      'The tree was started with `tracing: true`, but the optional peer dependency ' +
+      '`@opentelemetry/api` is not installed. Nothing was started.',
+  },
   MESH_ERR_SUPERVISOR_THREADS_MISSING: {
     hint: 'Use startTree, or pass the `threads` option to createTree.',
     explain:

@@ -6,11 +6,11 @@ import { journalInMemory, ordersOf } from '../support/cluster/shop.ts';
 import { releaseOf } from '../support/cluster/stuck-orders.ts';
 import { faultsOf } from '../support/inspector/page-world.ts';
 import { needs } from '../support/needs.ts';
+import { eventually, until } from '../support/until.ts';
 
 const ORDERS = Number(process.env.STORY_ORDERS ?? 300);
 const STUCK = 100;
 const VOUCHER = '<img src=x onerror=alert(1)>';
-const PATIENT = { timeout: 120_000 };
 
 describe('operating keyed actors in the inspector', needs('chromium'), () => {
   it('gets stuck orders going again, and loses or repeats nothing', async () => {
@@ -29,12 +29,12 @@ describe('operating keyed actors in the inspector', needs('chromium'), () => {
         paths.map((path, at) => buggy.sendDurably(path, eventOf(at), { timeoutMs: 600_000 })),
       );
     await sendAll((at) => ({ type: 'pay', voucher: at < STUCK ? VOUCHER : null }));
-    await expect
-      .poll(() => buggy.cluster.count('shop/order'), PATIENT)
-      .toEqual([
+    await eventually(async () =>
+      expect(await buggy.cluster.count('shop/order')).toEqual([
         { state: 'paid', actors: ORDERS - STUCK, held: 0 },
         { state: 'charging', actors: STUCK, held: STUCK },
-      ]);
+      ]),
+    );
     for (const text of ['first', 'second']) await sendAll(() => ({ type: 'note', text }));
 
     await using opened = await openPage(buggy.inspector.url);
@@ -94,7 +94,7 @@ describe('operating keyed actors in the inspector', needs('chromium'), () => {
     await part('Actors by state')
       .getByRole('row', { name: `paid ${ORDERS} 0` })
       .waitFor();
-    await expect.poll(async () => (await fixed.cluster.overview()).mail.waiting, PATIENT).toBe(0);
+    await until(async () => (await fixed.cluster.overview()).mail.waiting === 0);
 
     expect((await fixed.cluster.overview()).deadLetters.count).toBe(0);
     expect(charged.map((key) => `shop/order/${key}`).toSorted()).toEqual(paths.toSorted());
