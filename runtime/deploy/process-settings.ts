@@ -4,7 +4,6 @@ import type { Origin, Plan } from '../../machines/workload/plan.ts';
 import { processApp } from '../../machines/workload/ties.ts';
 import type { AppSettings, MeshControl } from '../mesh/control/mesh-control.ts';
 import type { ProjectApp } from './apps-file.ts';
-import type { MeshState } from './steps.ts';
 
 type Range = Pick<Plan, 'min' | 'max'>;
 
@@ -25,7 +24,10 @@ export interface ProcessStep {
 export function processStepsOf(
   parent: string,
   { processes = {} }: ProjectApp,
-  { plans, settings }: MeshState,
+  {
+    plans,
+    settings,
+  }: { plans: ReadonlyMap<string, Plan>; settings: ReadonlyMap<string, AppSettings> },
 ): readonly ProcessStep[] {
   return Object.entries(processes).flatMap(([name, said]) => {
     if (typeof said === 'number') return [];

@@ -62,8 +62,8 @@ export function postgresImage(folder: string): Promise<string> {
       '/usr/share/zoneinfo/{UTC,Etc/UTC}',
     ],
     script: `if [ ! -s "$PGDATA/PG_VERSION" ]; then
-  user=\${POSTGRES_USER:-postgres}; echo "\${POSTGRES_PASSWORD:?}" > /tmp/password
-  initdb --no-sync -U "$user" --pwfile=/tmp/password $POSTGRES_INITDB_ARGS
+  user=\${POSTGRES_USER:-postgres}; echo "\${POSTGRES_PASSWORD:?}" > /var/run/postgresql/password
+  initdb --no-sync -U "$user" --pwfile=/var/run/postgresql/password $POSTGRES_INITDB_ARGS
   echo "CREATE DATABASE \${POSTGRES_DB:-$user}" | postgres --single postgres
   echo "host all all all scram-sha-256" >> "$PGDATA/pg_hba.conf"
   echo "listen_addresses = '*'" >> "$PGDATA/postgresql.conf"

@@ -1,7 +1,6 @@
 /** `mesh db add`, and a compose file of images, with real PostgreSQL and Redis. */
 import { chmodSync, globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import { execa } from 'execa';
 import { Client } from 'pg';
 import { describe, expect, it } from 'vitest';
@@ -188,14 +187,13 @@ volumes: { rows: }`;
       const versions = new Set();
       const ending = new AbortController();
       let count = 0;
-      const load = Array.from({ length: 4 }, async () => {
+      const load = Array.from({ length: 3 }, async () => {
         while (!ending.signal.aborted) {
           const number = count++;
           const answer = await world.ask('web', `/?${number}`, '').catch(String);
           if (/^v\d$/.test(answer)) stored.push(number);
           else failed.push(answer);
           versions.add(answer);
-          await pause(20);
         }
       });
       try {
