@@ -39,10 +39,8 @@ export function chunkGroup(lib: string, entries: readonly string[]): CodeSplitti
       });
       const users = closures.map((reached) => Number(reached.has(id))).join('');
       const first = roots[users.indexOf('1')];
-      // An entry may use top-level await, which would block every chunk that imports from its file.
-      const isEntry =
-        roots.includes(id, FREQUENT.length) && graph.getModuleInfo(id)?.importers.length === 0;
-      if (first === undefined || isEntry) return null;
+      // Loading an entry starts a worker or a program, so it must not have neighbours.
+      if (first === undefined || roots.includes(id, FREQUENT.length)) return null;
       if (!names.has(users)) names.set(users, `${basename(first, '.js')}-${names.size}`);
       return names.get(users);
     },

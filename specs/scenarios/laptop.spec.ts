@@ -2,13 +2,14 @@
  * From a fresh laptop to a fresh server in four commands: install, set up, deploy, look.
  * @module-tag slow
  */
-import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs';
+import { copyFileSync, cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { execa } from 'execa';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { builtPackage } from '../support/built-package.ts';
+import { RELEASE } from '../support/bundled.ts';
 import { startAcme } from '../support/laptop/acme.ts';
 import { SERVER, addUser, openWorld, type System } from '../support/laptop/laptop.ts';
 import { needs } from '../support/needs.ts';
@@ -22,6 +23,7 @@ const here = needs('root', 'ip', 'curl', 'openssl', 'pebble', 'debootstrap', 'sy
 const installed = folder.file('local');
 
 async function install(): Promise<void> {
+  if (RELEASE !== undefined) return cpSync(RELEASE, installed, { recursive: true });
   // The laptop has no way to the registry.
   const args = ['install', '--global', '--prefix', installed, '--prefer-offline'];
   await execa('npm', [...args, (await builtPackage()).tarball]);

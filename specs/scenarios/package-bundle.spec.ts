@@ -1,5 +1,5 @@
 /** The release archive, whose code is bundled, with the features that load a user's code or files of their own. */
-import { cpSync, readFileSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, globSync, readFileSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { execa } from 'execa';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -54,6 +54,14 @@ describe('the bundled release', () => {
       expect(contents).toMatch(new RegExp(`^# ${name} \\d\\S+ (MIT|ISC)$`, 'm'));
       expect(licences).toMatch(new RegExp(`^==== ${name} .*\\n[^=]*Permission`, 'm'));
     }
+  });
+
+  it('has only shared files that load without starting anything', async () => {
+    const chunks = globSync(join(lib, 'runtime/bundle/*.{js,cjs}'));
+    expect(chunks).not.toEqual([]);
+    const code = 'for (const path of process.argv.slice(1)) await import(path)';
+    const loaded = await run(node, ['--input-type=module', '-e', code, ...chunks]);
+    expect(loaded).toMatchObject({ stdout: '', stderr: '' });
   });
 
   it("tests a user's machine", async () => {
