@@ -1,5 +1,5 @@
 // Decides which modules share a file in the bundle.
-import { basename, join } from 'node:path';
+import { join } from 'node:path';
 import type { CodeSplittingGroup } from 'rolldown';
 
 /**
@@ -38,10 +38,9 @@ export function chunkGroup(lib: string, entries: readonly string[]): CodeSplitti
         return reached;
       });
       const users = closures.map((reached) => Number(reached.has(id))).join('');
-      const first = roots[users.indexOf('1')];
       // Loading an entry starts a worker or a program, so it must not have neighbours.
-      if (first === undefined || roots.includes(id, FREQUENT.length)) return null;
-      if (!names.has(users)) names.set(users, `${basename(first, '.js')}-${names.size}`);
+      if (!users.includes('1') || roots.includes(id, FREQUENT.length)) return null;
+      if (!names.has(users)) names.set(users, `shared-${names.size}`);
       return names.get(users);
     },
   };

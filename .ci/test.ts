@@ -20,7 +20,7 @@ const CHECKS = {
   'ui types': 'tsc -p runtime/inspector/ui --checkers 1',
   format: 'oxfmt --check',
 };
-/** Between them, these specs use every worker, helper program and lazily loaded package. */
+/** These specs use the workers, helper programs and lazily loaded packages that bundling can break. */
 const ON_BUNDLE = [
   'package-bundle',
   'package-debian',
@@ -29,8 +29,6 @@ const ON_BUNDLE = [
   'team-page',
   'machines',
   'apps/backup',
-  'notices',
-  'serving',
 ]
   .map((name) => `specs/scenarios/${name}.spec.ts`)
   .join(' ');

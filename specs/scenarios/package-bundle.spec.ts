@@ -57,7 +57,7 @@ describe('the bundled release', () => {
   });
 
   it('has only shared files that load without starting anything', async () => {
-    const chunks = globSync(join(lib, 'runtime/bundle/*.{js,cjs}'));
+    const chunks = globSync(join(lib, 'runtime/bundle/{shared-*.js,*.cjs}'));
     expect(chunks).not.toEqual([]);
     const code = 'for (const path of process.argv.slice(1)) await import(path)';
     const loaded = await run(node, ['--input-type=module', '-e', code, ...chunks]);
