@@ -20,7 +20,7 @@ const COMMANDS = {
   delete: ['Delete', 'The state is deleted permanently. Queued messages become dead letters.'],
 } as const;
 
-export const CommandButton = (order: KeyedCommand) => (
+const CommandButton = (order: KeyedCommand) => (
   <button
     type="button"
     disabled={!canSend.value}
