@@ -13,9 +13,14 @@ export const volumeFolder = (path: string): string => `@${encodeURIComponent(pat
 
 /** Returns the volumes whose directories are among `names`. */
 export const volumesAmong = (names: readonly string[]): string[] =>
-  names
-    .filter((name) => name.startsWith('@%2F'))
-    .map((name) => name.slice(1).replaceAll('%2F', '/'));
+  names.flatMap((name) => {
+    try {
+      return name.startsWith('@%2F') ? decodeURIComponent(name.slice(1)) : [];
+    } catch {
+      // An app or an archive can create any name.
+      return [];
+    }
+  });
 
 const place = z
   .string()
