@@ -247,15 +247,17 @@ async function certifyOnce(
 
 /**
  * For an image, health commands and `mesh exec` run inside an instance. Release commands and cron
- * jobs get their own container, and so does `mesh exec` if no instance runs on this server.
+ * jobs get their own container, and so does `mesh exec` if no instance of its version runs on this
+ * server. Another version may not be an image, and root must never enter an app's sandbox.
  */
 async function confinementOfOnce(
   { fabric, processes }: WorkloadPorts,
-  { app, kind, instance: related }: OneOff,
+  { app, digest, kind, instance: related }: OneOff,
   { confinement }: PreparedFiles,
 ): Promise<Pick<PreparedFiles, 'confinement'>> {
   if (!confinement?.image || kind === 'release' || kind === 'job') return {};
-  for (const { instance, role, process: identity } of await fabric.instances({ app })) {
+  const instances = (await fabric.instances({ app })).filter((one) => one.digest === digest);
+  for (const { instance, role, process: identity } of instances) {
     const isWanted = related === undefined ? role === 'active' : instance === related;
     if (!isWanted || identity === null || !(await processes.isAlive(identity))) continue;
     const joins = { instance, pid: identity.pid };

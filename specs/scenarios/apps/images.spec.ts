@@ -259,6 +259,24 @@ describe('an image', NEEDS_IMAGES, () => {
     expect(stderr).toContain('MESH_ERR_IMAGE_VOLUME');
   });
 
+  it('runs no command in the sandbox of a version that is not an image', async () => {
+    await world.deploy('mixed', {
+      'mesh.json': JSON.stringify({ health: QUICK }),
+      'server.js':
+        "require('http').createServer((q, r) => r.end()).listen(process.env.PORT, '127.0.0.1');",
+    });
+    const { control } = world.mesh();
+    const digestOf = async () =>
+      (await control.apps()).find(({ app }) => app === 'mixed')?.plan.digest;
+    const before = await digestOf();
+    const neverReady = failure(deploy('mixed', await build(), { entrypoint: 'perl -e sleep' }));
+    await until(async () => (await digestOf()) !== before, 'the new plan');
+    const { stdout, stderr } = await world.run('exec', 'mixed', '--', 'perl', '-e', 'print $$');
+    await ok('stop', 'mixed');
+    await neverReady;
+    expect(stdout, stderr).toBe('1');
+  });
+
   it('is not unpacked beyond the size limit, or without the tools', async () => {
     await buildImage(world.file('large/oci'));
     const unpacking = unpackImage(
