@@ -6,7 +6,7 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, readdirSync, renameSync } from 'node:fs';
-import { mkdir, readdir, rename } from 'node:fs/promises';
+import { mkdir, readdir } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import { nameOneOff, runOnce, type OneOff } from '../../../actors/workload/app-process.ts';
@@ -25,7 +25,13 @@ import { adoptData } from '../../workload/data/incoming.ts';
 import { recordEarlierData } from '../../workload/data/mount.ts';
 import { dataNameIn, usersOf } from '../../workload/data/names.ts';
 import { isDataMissing, checkData, recordData } from '../../workload/data/records.ts';
-import { listReplaced, recordReplaced, removeReplaced } from '../../workload/data/replaced.ts';
+import {
+  listReplaced,
+  recordReplaced,
+  removeReplaced,
+  settleSwaps,
+  swapData,
+} from '../../workload/data/replaced.ts';
 import { snapshot } from '../../workload/data/snapshot.ts';
 import { readEnvironment } from '../../workload/process/proc.ts';
 import { membersOf } from '../../workload/process/process-group.ts';
@@ -54,6 +60,8 @@ export class AppData {
    * middle of another.
    */
   readonly #copying = new Set<string>();
+  /** The imports that replaced no data. Only these can be swapped without a directory. */
+  readonly #replacedNothing = new Set<string>();
 
   constructor(mesh: MeshParts) {
     this.#mesh = mesh;
@@ -102,6 +110,7 @@ export class AppData {
   /** Must be called before any app starts. Also removes copies left behind by a killed mesh. */
   async open(): Promise<void> {
     const { fabric, paths, machine } = this.#mesh;
+    settleSwaps(paths.data);
     const expected = [];
     for (const { app } of (await fabric.dataHomes()).filter((home) => home.machine === machine))
       for (const user of await usersOf(fabric, app))
@@ -355,14 +364,24 @@ export class AppData {
         'MESH_ERR_FABRIC_APP_RUNNING',
         `Cannot replace the data of ${app} while ${running.app === app ? 'it' : running.app} is running.`,
       );
-    const last = `${other}-last`;
     await recordReplaced(paths.data, id, app, clock.now());
     // Data that was missing must be reported as missing again if the swap is undone.
     if (isDataMissing(paths, app)) await removeAppFiles(data);
-    if (existsSync(data)) renameSync(data, last);
-    if (existsSync(other)) renameSync(other, data);
-    if (existsSync(last)) await rename(last, other);
-    else await removeReplaced(paths.data, id);
+    if (!existsSync(other) && !this.#replacedNothing.delete(id)) {
+      await removeReplaced(paths.data, id);
+      throw dataError(
+        'MESH_ERR_DATA_COPY',
+        `Cannot replace the data of ${app}, because ${other} no longer exists.`,
+        {
+          hint: `The current data is unchanged. To start the app, run: mesh restart ${app}`,
+        },
+      );
+    }
+    swapData(paths.data, app, id);
+    if (!existsSync(other)) {
+      this.#replacedNothing.add(id);
+      await removeReplaced(paths.data, id);
+    }
     await syncFolder(paths.data);
     await this.#settleHere(app);
   }

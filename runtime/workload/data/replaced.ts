@@ -2,8 +2,7 @@
  * Tracks the data that an import or a restore has replaced. That data stays in `.import-ID` next to
  * the volumes, and the record `.replaced-ID` holds its volume's name and its expiry.
  */
-import { existsSync, readFileSync, readdirSync } from 'node:fs';
-import { rm } from 'node:fs/promises';
+import { existsSync, readFileSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { removeAppFiles } from '../remove-app-files.ts';
@@ -39,7 +38,31 @@ export function listReplaced(data: string): readonly ReplacedData[] {
 }
 
 export async function removeReplaced(data: string, id: string): Promise<void> {
-  // Remove the record first, so that half-deleted data can never be swapped back in.
-  await rm(join(data, `.replaced-${id}`), { force: true });
-  await removeAppFiles(join(data, `.import-${id}`));
+  // Under this name, half-deleted data cannot be swapped back in, and the next start removes it.
+  const [folder, doomed] = [join(data, `.import-${id}`), join(data, `.copy-${id}`)];
+  if (existsSync(folder)) renameSync(folder, doomed);
+  rmSync(join(data, `.replaced-${id}`), { force: true });
+  await removeAppFiles(doomed);
+}
+
+/**
+ * Exchanges a volume with `.import-ID`, either of which may be missing. It is synchronous, so that
+ * no removal can start in between.
+ */
+export function swapData(data: string, app: string, id: string): void {
+  const [volume, other] = [join(data, app), join(data, `.import-${id}`)];
+  if (existsSync(volume)) renameSync(volume, `${other}-last`);
+  if (existsSync(other)) renameSync(other, volume);
+  if (existsSync(`${other}-last`)) renameSync(`${other}-last`, other);
+}
+
+/** Undoes a swap that was killed after its first rename, and finishes one that got further. */
+export function settleSwaps(data: string): void {
+  for (const name of existsSync(data) ? readdirSync(data) : []) {
+    const id = /^\.import-([0-9a-f]{16})-last$/.exec(name)?.[1];
+    if (id === undefined) continue;
+    const app = listReplaced(data).find((one) => one.id === id)?.app;
+    const place = join(data, app ?? `.import-${id}`);
+    if (!existsSync(place)) renameSync(join(data, name), place);
+  }
 }

@@ -3,9 +3,13 @@ import { mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { EXIT } from '../../../../runtime/cli/exit-code.ts';
 import { AppData } from '../../../../runtime/mesh/data/app-data.ts';
-import { listReplaced, recordReplaced } from '../../../../runtime/workload/data/replaced.ts';
+import {
+  listReplaced,
+  recordReplaced,
+  removeReplaced,
+} from '../../../../runtime/workload/data/replaced.ts';
 import { appWorld } from '../../../support/apps/app-world.ts';
-import { scratch } from '../../../support/scratch.ts';
+import { put, scratch } from '../../../support/scratch.ts';
 
 describe('replaced data', () => {
   it('can be brought back until it is deleted', { tags: ['slow'] }, async () => {
@@ -38,6 +42,36 @@ describe('replaced data', () => {
     expect(await replaced()).toHaveLength(2);
     expect(await run('prune', 'hello')).toBe(0);
     expect(readdirSync(world.file('.mesh/data'))).toEqual(['hello']);
+    // The data can be deleted while an undo waits for the app to stop.
+    await expect(
+      mesh.importData({ app: 'hello', id: oldest.id, step: 'swap' }),
+    ).rejects.toMatchObject({ code: 'MESH_ERR_DATA_COPY' });
+    expect(readdirSync(world.file('.mesh/data'))).toEqual(['hello']);
+  });
+
+  const id = 'a'.repeat(16);
+
+  it('cannot be swapped in once its removal has begun', async () => {
+    using dir = scratch();
+    put(dir.path, { [`.import-${id}/orders`]: 'old' });
+    const removal = removeReplaced(dir.path, id);
+    expect(readdirSync(dir.path)).not.toContain(`.import-${id}`);
+    await removal;
+    expect(readdirSync(dir.path)).toEqual([]);
+  });
+
+  it.each([
+    ['first', `.import-${id}`, ['old', 'new']],
+    ['second', 'shop', ['new', 'old']],
+  ])('is put in place if the mesh was killed after the %s rename', async (_, place, expected) => {
+    using dir = scratch();
+    const data = dir.file('data');
+    put(data, { [`.import-${id}-last/orders`]: 'old', [`${place}/orders`]: 'new' });
+    await recordReplaced(data, id, 'shop', 0);
+    const paths = { home: dir.path, data, instances: dir.file('instances') };
+    await new AppData({ paths, fabric: { dataHomes: async () => [] } }).open();
+    const read = (name) => readFileSync(`${data}/${name}/orders`, 'utf8');
+    expect(['shop', `.import-${id}`].map(read)).toEqual(expected);
   });
 
   it('expires after seven days', async () => {
