@@ -80,6 +80,8 @@ export function serveRequests(
     if (stats.isFile()) answer(stats).catch(onError);
   };
   watchFile(path, { interval: WATCH_MS, persistent: false }, onChange);
+  // A request may have been placed while the program was starting.
+  fs.stat(path).then(onChange, () => undefined);
   return () => unwatchFile(path, onChange);
 }
 
@@ -103,8 +105,10 @@ async function send(journal: string, request: Request): Promise<unknown> {
   // The file is missing until the program takes the request, and again once it has answered.
   const statOf = (file: string) => fs.stat(file).catch(() => undefined);
   try {
-    await fs.writeFile(draft, JSON.stringify(request), PRIVATE);
-    if (process.getuid?.() === 0) await fs.chown(draft, uid, gid);
+    await using file = await fs.open(draft, PRIVATE.flag, PRIVATE.mode);
+    await file.writeFile(JSON.stringify(request));
+    // The program's user can replace the path with a symlink, so root must use the descriptor.
+    if (process.getuid?.() === 0) await file.chown(uid, gid);
     let isPlaced = false;
     for (let aliveMs = Date.now(); Date.now() - aliveMs < SILENCE_MS;) {
       // A link appears with its whole content, and never replaces the request of another command.
@@ -120,10 +124,14 @@ async function send(journal: string, request: Request): Promise<unknown> {
       if (error) throw CodedError.fromJSON(error);
       return result;
     }
-    const isUnread = await fs.unlink(path).then(
-      () => true,
-      () => !isPlaced,
-    );
+    const isWaiting = (await statOf(path))?.ino === (await file.stat()).ino;
+    const isUnread =
+      !isPlaced ||
+      (isWaiting &&
+        (await fs.unlink(path).then(
+          () => true,
+          () => false,
+        )));
     throw clusterError(
       'MESH_ERR_CLUSTER_UNAVAILABLE',
       `The program that has locked ${journal} did not answer for ${SILENCE_MS} ms. ` +
