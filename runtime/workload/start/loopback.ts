@@ -32,7 +32,7 @@ const SERVERS: readonly Server[] = [
   { program: 'uvicorn|hypercorn|daphne|granian|flask|manage\\.py runserver|php -S|vite preview' },
 ];
 
-const LAUNCHERS = String.raw`(?:(?:npx|cross-env|bundle exec|\S*python[\d.]*(?: -m)?|\w+=\S*) +)*`;
+const LAUNCHERS = String.raw`(?:(?:npx|cross-env|bundle exec|[^\s=]*python[\d.]*(?: -m)?|\w+=\S*) +)*`;
 const USES_PORT = /\$\{?PORT\b/;
 /** Matches an address that stands for all interfaces, including an empty one before a port. */
 const ALL_ADDRESSES = /(?<=[ ='"/])(?:0\.0\.0\.0(?![\d.])|\[::\]|::(?=[ '"]|$)|(?=:\$\{?PORT\b))/g;

@@ -10,6 +10,7 @@ import { pathWithNode } from '../../../../runtime/workload/find-programs.ts';
 import { readProcfile } from '../../../../runtime/workload/procfile.ts';
 import { IgnoreRules } from '../../../../runtime/workload/spore/ignore-rules.ts';
 import { startedBy, withScriptsOf } from '../../../../runtime/workload/start-line.ts';
+import { onLoopback } from '../../../../runtime/workload/start/loopback.ts';
 import {
   IN_WORKSPACE,
   workspaceRoot,
@@ -55,6 +56,11 @@ describe('patterns', () => {
     put(folder.path, { [NAME]: '', [`${NAME}b`]: '' });
     const { needed } = finished(() => startedBy(folder.path, 'Procfile', `cat a${STARS}`));
     expect(needed).toEqual([`${NAME}b`]);
+  });
+
+  it('looks for a known server in a start command without backtracking', () => {
+    const command = `${'A=python '.repeat(60)}serve`;
+    expect(finished(() => onLoopback('/none', command))).toBe(command);
   });
 
   it('evaluates no workspace pattern when the server starts an instance', () => {
