@@ -8,7 +8,7 @@ import { connectControl } from '../../../runtime/mesh/control/client.ts';
 import type { MeshControl } from '../../../runtime/mesh/control/mesh-control.ts';
 import { serveControl } from '../../../runtime/mesh/control/server.ts';
 import { startMesh } from '../../../runtime/mesh/mesh.ts';
-import { startBundledMesh } from '../bundled.ts';
+import { MESH_MAIN, RELEASE } from '../bundled.ts';
 
 const PROGRAM = fileURLToPath(import.meta.url);
 const FAST_IMPORTS = new URL('../fast-imports.ts', import.meta.url).href;
@@ -16,7 +16,11 @@ const FAST_IMPORTS = new URL('../fast-imports.ts', import.meta.url).href;
 /** Resolves when the mesh of `home` runs and answers. */
 export async function startMeshProcess(home: string, nodes = 3, coordinator?: CoordinatorLink) {
   const link = coordinator === undefined ? [] : [JSON.stringify(coordinator)];
-  const args = ['--import', FAST_IMPORTS, PROGRAM, home, String(nodes), ...link];
+  // A release does not export the control server, so its own command runs the mesh.
+  const isRelease = RELEASE !== undefined && coordinator === undefined;
+  const args = isRelease
+    ? [MESH_MAIN, 'up', '--json', '--home', home, '--port', '0', '--nodes', String(nodes)]
+    : ['--import', FAST_IMPORTS, PROGRAM, home, String(nodes), ...link];
   const child = spawn(process.execPath, args, {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
@@ -31,7 +35,7 @@ export async function startMeshProcess(home: string, nodes = 3, coordinator?: Co
   };
   return {
     pid: child.pid ?? 0,
-    edgeUrl: line,
+    edgeUrl: isRelease ? (JSON.parse(line) as { edgeUrl: string }).edgeUrl : line,
     control: connectControl(home),
     /** SIGKILL; resolves when it is gone. */
     kill: () => end('SIGKILL'),
@@ -67,7 +71,7 @@ export const isSettled = async (control: MeshControl, digest: string): Promise<b
 async function main(home: string, nodes: number, link: string | undefined): Promise<void> {
   const coordinator =
     link === undefined ? {} : { coordinator: JSON.parse(link) as CoordinatorLink };
-  const mesh = await (startBundledMesh ?? startMesh)({ home, port: 0, nodes, ...coordinator });
+  const mesh = await startMesh({ home, port: 0, nodes, ...coordinator });
   const server = await serveControl(mesh, { home });
   process.once('SIGTERM', () => {
     server
