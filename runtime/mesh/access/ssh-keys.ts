@@ -28,37 +28,56 @@ const ED25519_BYTES = 32;
 const RSA_BITS_MIN = 2_048;
 /** Enough for one key on each of a user's computers. */
 const KEYS_MAX = 50;
+/** The most pieces that a key may be broken into. An RSA key of 16,384 bits fills 44 lines. */
+const WORDS_MAX = 100;
 
 /**
- * Parses one key per line. `source` names the input in error messages. Throws MESH_ERR_ACCESS_KEY.
+ * Parses keys that each start on a new line. A key may contain the spaces and line breaks that mail
+ * and chat programs insert. `source` names the input in error messages. Throws MESH_ERR_ACCESS_KEY.
  */
 export function sshKeysIn(text: string, source: string): readonly SshKey[] {
   const lines = trimmedLines(text).filter((line) => line !== '' && !line.startsWith('#'));
   if (text.includes('PRIVATE KEY-----'))
     throw refusal(`${source} is a private key, which must never be shared.`);
   if (lines.length === 0) throw refusal(`${source} is empty.`);
-  if (lines.length > KEYS_MAX) throw refusal(`${source} has more than ${KEYS_MAX} lines.`);
-  const keys = lines.map((line, index) =>
-    keyIn(line, lines.length === 1 ? source : `Line ${index + 1} of ${source}`),
-  );
+  const keys: SshKey[] = [];
+  for (let at = 0; at < lines.length;) {
+    if (keys.length === KEYS_MAX) throw refusal(`${source} has more than ${KEYS_MAX} keys.`);
+    const where = lines.length === 1 ? source : `Line ${at + 1} of ${source}`;
+    const { lineCount, ...key } = firstKeyIn(lines.slice(at, at + WORDS_MAX), where);
+    keys.push(key);
+    at += lineCount;
+  }
   return [...new Map(keys.map((one) => [one.key, one])).values()];
 }
 
 const refusal = (message: string): Error => accessError('MESH_ERR_ACCESS_KEY', message);
 
-function keyIn(line: string, where: string): SshKey {
-  const [type = '', base64 = '', ...comment] = line.split(/\s+/);
+function firstKeyIn(lines: readonly string[], where: string): SshKey & { lineCount: number } {
+  const words = lines.flatMap((line, row) =>
+    (line.replaceAll(/\p{Cf}/gu, '').match(/\S+/g) ?? []).map((word) => ({ word, row })),
+  );
+  const type = words.shift()?.word ?? '';
   const fields = Object.hasOwn(FIELDS, type) ? FIELDS[type] : undefined;
   if (type.includes('-cert-')) throw refusal(`${where} is a certificate, not a key.`);
   if (type === 'ssh-dss') throw refusal(`${where} is a DSA key, which OpenSSH no longer accepts.`);
   if (fields === undefined) throw refusal(`${where} is not a public SSH key.`);
-  const blob = Buffer.from(base64, 'base64');
-  const parts = partsOf(blob);
-  const isWhole =
-    blob.toString('base64') === base64 &&
-    parts?.length === fields + 1 &&
-    parts[0]?.toString('latin1') === type;
-  if (!isWhole) throw refusal(`${where} is damaged: part of the key is missing or was changed.`);
+  // A key encodes its own length, which tells its last piece from the comment.
+  let [base64, row] = ['', 0];
+  let parts: readonly Buffer[] | undefined;
+  for (
+    let count = 0;
+    parts?.length !== fields + 1 || parts[0]?.toString('latin1') !== type;
+    count++
+  ) {
+    const next = words.shift();
+    if (next === undefined || count === WORDS_MAX)
+      throw refusal(`${where} is damaged: part of the key is missing or was changed.`);
+    base64 += next.word;
+    row = next.row;
+    const blob = Buffer.from(base64, 'base64');
+    parts = blob.toString('base64') === base64 ? partsOf(blob) : undefined;
+  }
   const last = parts.at(type.startsWith('sk-') ? -2 : -1) ?? Buffer.alloc(0);
   if (type.includes('ed25519') && last.length !== ED25519_BYTES)
     throw refusal(`${where} is damaged: an Ed25519 key must be ${ED25519_BYTES} bytes long.`);
@@ -66,7 +85,11 @@ function keyIn(line: string, where: string): SshKey {
     throw refusal(
       `${where} is an RSA key of ${bitsOf(last)} bits; at least ${RSA_BITS_MIN} are required.`,
     );
-  return { key: `${type} ${base64}`, comment: comment.join(' ') };
+  // A wrapped line often leaves USER@HOST on a line of its own.
+  const isWrapped = words[0]?.row === row + 1 && /^[^\s@]+@[^\s@]+$/.test(lines[row + 1] ?? '');
+  if (isWrapped && !Object.hasOwn(FIELDS, lines[row + 1] ?? '')) row++;
+  const comment = words.filter((one) => one.row === row).map(({ word }) => word);
+  return { key: `${type} ${base64}`, comment: comment.join(' '), lineCount: row + 1 };
 }
 
 /**

@@ -161,9 +161,10 @@ function pem(label: string, prefix: Uint8Array, key: Uint8Array): string {
  * 7468, sections 2 and 3).
  */
 function onlyBlock(text: string, label: string): string | undefined {
-  if (text.split('-----BEGIN ').length !== 2) return undefined;
-  const block = new RegExp(`-----BEGIN ${label}-----([A-Za-z0-9+/=\\s]+)-----END ${label}-----`);
-  return block.exec(text)?.[1]?.replaceAll(/\s/g, '');
+  if (text.split(/-----BEGIN\s/).length !== 2) return undefined;
+  const name = label.replaceAll(' ', '');
+  const block = new RegExp(`-----BEGIN${name}-----([A-Za-z0-9+/=]+)-----END${name}-----`);
+  return block.exec(text.replaceAll(/[\s\p{Cf}]/gu, ''))?.[1];
 }
 
 function decode(path: string, label: string, prefix: Buffer, text: string): Uint8Array {

@@ -57,7 +57,7 @@ async function keysOf(file: string): Promise<GivenKeys> {
   const source = isStdin ? 'Standard input' : file;
   // Decode leniently: the key itself is ASCII, even if its comment is not.
   const content = savedText(bytes, source, { isLenient: true });
-  if (!isStdin && content.includes('BEGIN PUBLIC KEY')) {
+  if (!isStdin && /BEGIN\s+PUBLIC\s+KEY/.test(content)) {
     const { name, publicKey } = readPublicKey(file);
     return { keys: [], signing: publicKey, names: [name] };
   }

@@ -51,7 +51,21 @@ describe('sshKeysIn', () => {
   });
 
   it.each([
+    ['wrapped at 30 columns', (key) => `${key.replaceAll(/.{30}/g, '$&\r\n')} me@home`],
+    ['wrapped at its spaces', (key) => `${key} me@home`.replaceAll(' ', '\n')],
+    ['with stray spaces', (key) => `  ${key.replaceAll(/(?<=.{20})\S{9}/g, '$& ')}\u00A0me@home `],
+    ['with zero-width spaces', (key) => `${key.replaceAll(/.{25}/g, '$&\u200B')} me@home`],
+  ])('reads keys that were pasted %s', (_, pasted) => {
+    const keys = [GOOD, keyOf('ssh-rsa', [1, 0, 1], Buffer.alloc(385, 0x7f))];
+    expect(sshKeysIn(keys.map(pasted).join('\n'), 'it')).toEqual(
+      keys.map((key) => ({ key, comment: 'me@home' })),
+    );
+  });
+
+  it.each([
     ['', 'empty'],
+    [`${GOOD.slice(0, -8)}\n${GOOD}`, /Line 1 .*damaged/],
+    [`${GOOD.slice(0, -8)} me@home1`, 'damaged'],
     ['hello', 'public SSH key'],
     ['constructor AAAA', 'public SSH key'],
     [`command="id" ${GOOD}`, 'public SSH key'],

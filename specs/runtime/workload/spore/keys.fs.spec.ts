@@ -28,6 +28,19 @@ describe('generateKey', () => {
     expect(verifyEd25519(made.publicKey, MESSAGE, signature)).toBe(true);
   });
 
+  it.each([
+    ['on one line', (pem) => pem.replaceAll('\n', ' ')],
+    ['wrapped at every space', (pem) => pem.replaceAll(' ', '\n')],
+    [
+      'with stray spaces',
+      (pem) => pem.replaceAll(' ', '\u00A0 ').replaceAll(/\w{9}/g, '$& \u200B'),
+    ],
+  ])('reads a public key that was pasted %s', async (_, pasted) => {
+    const { id, publicKeyPath } = await generateKey('ci', folder.path);
+    writeFileSync(publicKeyPath, pasted(readFileSync(publicKeyPath, 'utf8')));
+    expect(readPublicKey(publicKeyPath).id).toBe(id);
+  });
+
   it('keeps the private key to its owner', async () => {
     const { keyPath } = await generateKey('ci', folder.path);
     expect(statSync(keyPath).mode & 0o7777).toBe(0o600);
