@@ -12,6 +12,11 @@ import { writeFileAtomic } from '../../system/durable.ts';
 import type { JobRun } from '../control/mesh-control.ts';
 
 export const RUNS_KEPT = 100;
+/** Recorded for a run that was active when the runtime crashed or the server lost power. */
+export const LOST = {
+  failure: 'The mesh could not record how this run ended.',
+  isInterrupted: true,
+};
 
 const startOf = ({ startedAt, due }: JobRun): string => startedAt ?? due ?? '';
 

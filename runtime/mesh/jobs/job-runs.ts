@@ -13,12 +13,11 @@ import { fabricError } from '../../../machines/workload/fabric-errors.ts';
 import type { InstanceView } from '../../workload/mesh-status.ts';
 import type { JobRun } from '../control/mesh-control.ts';
 import { AHEAD_MS_MAX } from '../servers/job-claims.ts';
-import { RUNS_KEPT, historyPath, readHistory, writeHistory } from './job-history.ts';
+import { LOST, RUNS_KEPT, historyPath, readHistory, writeHistory } from './job-history.ts';
 
 /** Enough for the default `stopTimeoutMs` and a SIGKILL. */
 const END_TIMEOUT_MS = 15_000;
 const NOT_RUN = { startedAt: null, endedAt: null, exitCode: null, signal: null, failure: null };
-const LOST = { failure: 'The mesh could not record how this run ended.', isInterrupted: true };
 
 export interface RunRequest extends Pick<JobRun, 'instance' | 'due' | 'missed'> {
   readonly command: OneOff;

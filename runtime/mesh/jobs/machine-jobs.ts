@@ -20,7 +20,7 @@ import { machineError, unreachableData } from '../servers/errors.ts';
 import { covers, type JobClaim } from '../servers/job-claims.ts';
 import type { MachineQuestion } from '../servers/machine-server.ts';
 import type { Servers } from '../servers/servers.ts';
-import { SharedRuns } from './shared-runs.ts';
+import { sharedRunsOf, type SharedRuns } from './shared-runs.ts';
 
 const CLAIM_PAUSE_MS = 1_000;
 /** How long a run waits until etcd has its record. After that, the record follows later. */
@@ -76,12 +76,7 @@ export class MachineJobs {
     this.#mesh = mesh;
     this.#machines = machines;
     this.#runHere = runHere;
-    // The histories are large, so they are stored beside the prefix that every server watches.
-    this.#runs = new SharedRuns(
-      machines.store.etcd,
-      `${machines.store.prefix}.runs/`,
-      mesh.machine,
-    );
+    this.#runs = sharedRunsOf(machines, mesh.machine);
     machines.route('runs', async ({ url }): Promise<OwnRuns> => {
       const app = appIn(url);
       return { runs: mesh.jobRuns.history(app), running: mesh.jobRuns.rows(app).length };

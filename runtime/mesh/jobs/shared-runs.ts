@@ -2,6 +2,7 @@
 import { serialize } from '../../../machines/kernel/serialize.ts';
 import type { EtcdClient } from '../../system/etcd/etcd-client.ts';
 import type { JobRun } from '../control/mesh-control.ts';
+import type { Servers } from '../servers/servers.ts';
 import { RUNS_KEPT, newestFirst } from './job-history.ts';
 
 /** etcd allows 128 operations in a transaction. */
@@ -58,3 +59,7 @@ export class SharedRuns {
       await this.#etcd.transact({ unchanged: {}, write: write.slice(at, at + BATCH) });
   }
 }
+
+/** The histories are large, so they are stored beside the prefix that every server watches. */
+export const sharedRunsOf = ({ store }: Pick<Servers, 'store'>, machine: string): SharedRuns =>
+  new SharedRuns(store.etcd, `${store.prefix}.runs/`, machine);

@@ -26,9 +26,10 @@ import { certificateRows, certificateWarnings } from '../certificates/certificat
 import type { MeshParts } from '../compose.ts';
 import type { JobRun } from '../control/mesh-control.ts';
 import { lastGoodText, readBackupSettings, readSharedBackups } from '../data/backup-settings.ts';
-import { failureOf, readHistory, wasInterrupted } from '../jobs/job-history.ts';
+import { LOST, failureOf, readHistory, wasInterrupted } from '../jobs/job-history.ts';
 import { MACHINE_CERTIFICATE_MS } from '../servers/ca.ts';
 import { linkIncidents } from './link-incidents.ts';
+import { checkLostRun, lostRunKey, type LostRun } from './lost-runs.ts';
 import { oneLine, span } from './message.ts';
 import type { Contact } from './shared-receivers.ts';
 import type { Observation, Problem } from './trouble-ledger.ts';
@@ -114,7 +115,7 @@ export class Observer {
     const found: Found = { troubles: [], unsure: new Set(), ends: new Map() };
     const sources = {
       crash: () => this.#checkApps(found, open),
-      job: () => this.#checkJobs(found),
+      job: () => this.#checkJobs(found).then(() => this.#checkLostRuns(found, open)),
       certificate: () => this.#checkCertificates(found, contact),
       disk: () => this.#checkDisks(found, open),
       backup: async () => this.#checkBackup(found),
@@ -354,10 +355,31 @@ export class Observer {
     }
   }
 
+  async #checkLostRuns(
+    { troubles, unsure, ends }: Found,
+    open: ReadonlySet<string>,
+  ): Promise<void> {
+    let isUnknown = false;
+    for (const { app, intent, max } of this.#plans) {
+      const key = lostRunKey(app);
+      if (intent !== 'run' || max > 0) continue;
+      // If etcd did not respond for one job, the others do not wait for it again.
+      const found: LostRun = isUnknown
+        ? undefined
+        : await checkLostRun(this.#parts, app, open.has(key));
+      if (found === undefined) {
+        isUnknown = true;
+        unsure.add(key);
+      } else if ('problem' in found) troubles.push(found.problem);
+      else if (open.has(key)) ends.set(key, found.end);
+    }
+  }
+
   async #checkJob({ troubles, unsure, ends }: Found, app: string): Promise<void> {
     const { paths, ports } = this.#parts;
     const { runs } = this.#jobs;
-    const isTelling = (run: JobRun): boolean => run.startedAt !== null && !wasInterrupted(run);
+    const isTelling = (run: JobRun): boolean =>
+      run.startedAt !== null && (run.failure === LOST.failure || !wasInterrupted(run));
     if (!runs.has(app)) runs.set(app, readHistory(paths.jobs, app).find(isTelling));
     const run = runs.get(app);
     if (run === undefined) return;

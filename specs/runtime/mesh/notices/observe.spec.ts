@@ -2,10 +2,13 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join as pathOf } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import type { MeshParts } from '../../../../runtime/mesh/compose.ts';
+import { LOST } from '../../../../runtime/mesh/jobs/job-history.ts';
+import { sharedRunsOf } from '../../../../runtime/mesh/jobs/shared-runs.ts';
 import { Observer, reasonText, telltaleLine } from '../../../../runtime/mesh/notices/observe.ts';
 import { homePaths } from '../../../../runtime/system/home.ts';
 import { InstanceEvents } from '../../../../runtime/workload/instance-events.ts';
 import { createSecrets } from '../../../../runtime/workload/secrets.fs.ts';
+import { etcdKey } from '../../../support/etcd-key.ts';
 import { inMemory, join, planRequest, slotReport } from '../../../support/fabric-world.ts';
 import { needs } from '../../../support/needs.ts';
 import { scratch } from '../../../support/scratch.ts';
@@ -111,6 +114,42 @@ describe('Observer', () => {
     expect((await at.look()).ends.get('deployment hello')).toBe('hello 2.0.1 was deployed');
   });
 
+  it('reports a job run whose server was lost, until a later run succeeds', async () => {
+    await using at = await world();
+    await at.fabric.publishPlan(planRequest({ app: 'nightly', min: 0, max: 0 }));
+    const silent = new Set<string>();
+    const machines = {
+      store: { etcd: etcdKey(), prefix: '/mesh' },
+      agreement: { isAway: false },
+      identity: { certificate: {} },
+      isSilent: (name) => silent.has(name),
+      view: () => [...silent].map((name) => ({ name, state: 'silent' })),
+    };
+    // The other checks need more of a server than this.
+    Object.assign(at.parts, { machines }).ports.warn = () => undefined;
+    const record = (machine, startedAt, end = {}) =>
+      sharedRunsOf(machines, machine).store('nightly', () => [
+        { instance: machine, startedAt, endedAt: null, failure: null, exitCode: null, ...end },
+      ]);
+    const key = 'lost-run nightly';
+    const lost = async (...open) => (await at.look(open)).troubles.filter((one) => one.key === key);
+    await record('beta', '2026-01-01T03:00:00Z');
+    expect(await lost()).toEqual([]);
+    silent.add('beta');
+    const alert = [
+      { kind: 'job', app: 'nightly', isShared: true, text: expect.stringContaining('beta') },
+    ];
+    expect(await lost()).toMatchObject(alert);
+    await record('gamma', '2026-01-02T03:00:00Z');
+    expect(await lost(key)).toMatchObject(alert);
+    machines.agreement.isAway = true;
+    expect((await at.look([key])).unsure).toContain(key);
+    machines.agreement.isAway = false;
+    await record('gamma', '2026-01-02T03:00:00Z', { endedAt: '2026-01-02T03:01:00Z', exitCode: 0 });
+    expect(await lost(key)).toEqual([]);
+    expect((await at.look([key])).ends.get(key)).toBe('nightly ran successfully');
+  });
+
   it.each([
     [{ exitCode: 3 }, 'The job hello failed: its process exited with code 3 (Error: no disk)'],
     [
@@ -123,6 +162,7 @@ describe('Observer', () => {
     [{ signal: 'SIGTERM' }, undefined],
     [{ exitCode: 143 }, undefined],
     [{ signal: 'SIGKILL', isInterrupted: true }, undefined],
+    [LOST, 'The job hello failed: the mesh could not record how this run ended (Error: no disk)'],
     [{ exitCode: 0, failure: 'It is late.' }, 'The job hello failed: it is late (Error: no disk)'],
   ])('reads from the last run of a job %j how it is', async (end, text) => {
     await using at = await world();
