@@ -2,7 +2,6 @@
 import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
-import type { SporeManifest } from '../../machines/workload/manifest.schema.ts';
 import type { Origin, Plan } from '../../machines/workload/plan.ts';
 import type { MeshControl } from '../mesh/control/mesh-control.ts';
 import { homePaths } from '../system/home.ts';
@@ -17,7 +16,7 @@ import {
   waitForDeployment,
   type WaitOptions,
 } from './deployment.ts';
-import { previewSource } from './dry-run.ts';
+import { manifestsOf, previewSource, type Preview } from './dry-run.ts';
 import { asCoded, deployError } from './errors.ts';
 import { readState } from './mesh-state.ts';
 import { originHere, originOf } from './origin.ts';
@@ -50,13 +49,14 @@ export interface ApplyProjectResult extends ProjectChanges {
 export function applyProject(
   control: DeployTarget,
   options: ApplyProjectOptions = {},
+  previews: readonly Preview[] = [],
 ): Promise<ApplyProjectResult> {
   const { file = APPS_FILE, dryRun = false, onProgress, signal, timeoutMs } = options;
   return deployCall(control, options, async (context) => {
     const written = parseProject(options.text ?? (await readText(file)), file);
     const mesh = await control.info();
     const origin = dryRun ? {} : originHere(options.origin ?? (await originOf(dirname(file))));
-    const previewed = new Map<string, SporeManifest>();
+    const previewed = await manifestsOf(context.home, previews);
     const project = await publishProject(
       written,
       file,

@@ -1,8 +1,10 @@
 /** One file and one command, from a laptop over a real sshd and on the server itself. */
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { connectControl } from '../../runtime/mesh/control/client.ts';
+import { homePaths } from '../../runtime/system/home.ts';
+import { createTrustStore } from '../../runtime/workload/spore/trust.fs.ts';
 import { needsSshd, startSshServer } from '../support/ssh-server.ts';
 
 const SERVER = `const { TEXT, KEY, MESH_SERVICE_DB, PORT } = process.env;
@@ -20,6 +22,33 @@ const office = (text) =>
   ) + app('db', 'type = "tcp"', 'data = true');
 
 describe('mesh apply', needsSshd, () => {
+  it('stores no package and trusts no key with --plan over SSH', async () => {
+    await using server = await startSshServer();
+    const write = (name, text) => writeFileSync(join(server.laptop, name), text);
+    const plan = () => server.type('--host', 'server', 'apply', '--plan');
+    const stored = async () => [
+      readdirSync(server.home, { recursive: true }).filter((path) => /\.spore$/.test(path)),
+      await createTrustStore(homePaths(server.home).trust).list(),
+    ];
+    mkdirSync(join(server.laptop, 'app'));
+    write('app/server.js', SERVER);
+    write('apps.toml', app('shop'));
+    const before = await stored();
+    expect(await plan()).toMatchObject({ exitCode: 0, stdout: 'shop: new\n1 app would change.\n' });
+    expect(await stored()).toEqual(before);
+
+    await server.type('--host', 'server', 'apply');
+    const deployed = await stored();
+    expect((await plan()).stdout).toMatch(/^shop: unchanged/);
+    write('app/server.js', `${SERVER}\n`);
+    expect((await plan()).stdout).toMatch(/^shop: change files/);
+    await server.type('keygen', 'other');
+    await server.type('build', 'app', '--key', 'other.key', '-o', 'app.spore');
+    write('apps.toml', '[apps.app]\nsource = "app.spore"');
+    expect((await plan()).stderr).toContain('MESH_ERR_SPORE_UNTRUSTED');
+    expect(await stored()).toEqual(deployed);
+  });
+
   it('deploys in order, takes all back where one app fails, and changes nothing twice', async () => {
     await using server = await startSshServer();
     const control = connectControl(server.home);

@@ -18,6 +18,8 @@ export const helloSchema = z.object({
   programs: z.string().exactOptional(),
   /** Like `arch`, but also sent by one of several servers, because an image needs a processor. */
   imageArch: z.string().exactOptional(),
+  /** Whether `mesh apply` has the option `--previews`. */
+  takesPreviews: z.boolean().exactOptional(),
   /** The image that the app runs. */
   image: z
     .object({ package: z.string(), source: z.string(), digest: z.string(), inputs: z.string() })

@@ -7,6 +7,7 @@ import { dirname } from 'node:path';
 import type { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import type { Preview } from '../../deploy/dry-run.ts';
 import { cliError } from '../errors.ts';
 import { EXIT, type ExitCode } from '../exit-code.ts';
 import { imageOptions } from '../option-values.ts';
@@ -108,7 +109,10 @@ async function deploy(host: string, line: CommandLine): Promise<ExitCode> {
   return exitCode;
 }
 
-/** Uploads a project's packages, and then applies the project with their digests. */
+/**
+ * Uploads a project's packages, and then applies the project with their digests. With `--plan`, it
+ * sends only their manifests.
+ */
 async function apply(host: string, line: CommandLine): Promise<ExitCode> {
   const { APPS_FILE, parseProject, projectText, readText } =
     await import('../../deploy/apps-file.ts');
@@ -122,15 +126,25 @@ async function apply(host: string, line: CommandLine): Promise<ExitCode> {
     await using files = await RemoteFiles.connect(line.out, host, app);
     return files.hello.image;
   };
+  const previews: Preview[] = [];
   const project = await publishProject(
     written,
     file,
-    async ({ path, ...one }) => (await publishThere(host, line, { ...one, source: path })).digest,
+    async ({ path, ...one }) => {
+      const source = { ...one, source: path };
+      if (line.options['plan'] !== true) return (await publishThere(host, line, source)).digest;
+      const preview = await (await import('./preview.ts')).previewHere(host, line, source);
+      previews.push(preview);
+      return preview.digest;
+    },
     line.options['pull'] === true ? undefined : runningOf,
   );
   const origin = JSON.stringify(await originOf(dirname(file)));
-  const input = projectText([...project].map(([app, fields]) => ({ app, fields })));
-  const exitCode = await runThere(host, line.with(['-'], { origin, pull: undefined }), { input });
+  const text = projectText([...project].map(([app, fields]) => ({ app, fields })));
+  const hasPreviews = previews.length > 0;
+  const input = hasPreviews ? JSON.stringify({ text, previews }) : text;
+  const options = { origin, pull: undefined, ...(hasPreviews && { previews: true }) };
+  const exitCode = await runThere(host, line.with(['-'], options), { input });
   if (GOES_ON.has(exitCode))
     line.out.note(
       `Detached: the deployment continues on the server. See the result with \`mesh --host ${host} status\`.`,

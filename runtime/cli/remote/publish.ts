@@ -21,7 +21,7 @@ import type { Answer } from './messages.ts';
 import { noteBoth } from './named-files.ts';
 import { userFolder } from './ssh.ts';
 
-type Source = Pick<SourceOptions, 'app' | 'start' | 'image'> & { readonly source: string };
+export type Source = Pick<SourceOptions, 'app' | 'start' | 'image'> & { readonly source: string };
 
 interface Published {
   readonly digest: string;
@@ -35,6 +35,21 @@ interface Published {
   readonly origin: string;
 }
 
+export const needsPacking = ({ source, image }: Source): boolean =>
+  image !== undefined ||
+  statSync(source).isDirectory() ||
+  whatIs(source, readStart(source, KIND_BYTES)) !== 'a spore';
+
+/** The packing options that depend on the server. */
+export const forServer = (
+  { arch, imageArch, limits }: RemoteFiles['hello'],
+  image: Source['image'],
+): Pick<SourceOptions, 'arch' | 'image' | 'mesh'> => ({
+  arch,
+  image: image && { ...image, arch: imageArch },
+  ...(limits !== null && { mesh: { limits } }),
+});
+
 /**
  * A directory or program is packaged first. A prebuilt package must be signed by a key that the
  * server trusts.
@@ -44,10 +59,7 @@ export async function publishThere(
   line: CommandLine,
   { app, source, start, image }: Source,
 ): Promise<Published> {
-  const isNew =
-    image !== undefined ||
-    statSync(source).isDirectory() ||
-    whatIs(source, readStart(source, KIND_BYTES)) !== 'a spore';
+  const isNew = needsPacking({ app, source, image });
   const key = isNew ? await signingKey() : undefined;
   await using files = await RemoteFiles.connect(line.out, host, app);
   await noteBoth(line, files, host, source);
@@ -70,19 +82,15 @@ async function packThere(
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   removeLeftovers(folder);
   const outPath = join(folder, tempName());
-  const { limits } = files.hello;
-  const mesh = limits === null ? {} : { mesh: { limits } };
   try {
     return await withPool(async (pool) => {
       const pack = async (to: Output, programs?: string): Promise<Answer> => {
         const process = text(options['process']);
         let ownPath: string | null = null;
         const onOwnPath = (PATH = ''): void => void (ownPath = PATH || null);
-        const what = { app, path: source, process, key, outPath, programs, onOwnPath, ...mesh };
+        const what = { app, path: source, process, key, outPath, programs, onOwnPath, start };
         using onProgress = eventPrinter(to);
-        const { arch, imageArch } = files.hello;
-        const forServer = { arch, image: image && { ...image, arch: imageArch } };
-        await packSource({ pool, onProgress }, { ...what, start, ...forServer });
+        await packSource({ pool, onProgress }, { ...what, ...forServer(files.hello, image) });
         return await files.publish(outPath, { name: app, signer: key.name, ownPath });
       };
       // The package records the PATH to its programs, which only the server knows. Try the previous
@@ -137,7 +145,7 @@ function keyOfPipeline(): KeyFile | undefined {
  * `ssh-keygen`, or the key itself (as in a CI secret). Without it, a per-user key is generated on
  * first use.
  */
-async function signingKey(): Promise<KeyFile> {
+export async function signingKey(): Promise<KeyFile> {
   const given = process.env['MESH_KEY'] ?? '';
   if (given.includes('PRIVATE KEY')) return keyInText(given, ownName());
   if (given !== '') return readKey(given);

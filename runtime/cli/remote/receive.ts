@@ -67,7 +67,14 @@ export const run: Run = async (invocation) => {
     const image =
       limits && app ? await runningImage(connectControl(home.value), home.value, app) : undefined;
     const ofImages = { image, imageArch: process.arch };
-    await channel.send({ version: VERSION, limits, ...arch, ...ofImages, ...files.lastPrograms() });
+    await channel.send({
+      version: VERSION,
+      takesPreviews: true,
+      limits,
+      ...arch,
+      ...ofImages,
+      ...files.lastPrograms(),
+    });
     while (await files.answerNext());
     return EXIT.ok;
   } catch (error) {

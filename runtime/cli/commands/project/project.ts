@@ -3,6 +3,7 @@ import { dirname, join } from 'node:path';
 import { applyProject } from '../../../deploy/apply.ts';
 import { APPS_FILE, projectText, readText, type WrittenApp } from '../../../deploy/apps-file.ts';
 import type { OnProgress } from '../../../deploy/deploy-context.ts';
+import { parsePreviews } from '../../../deploy/dry-run.ts';
 import { exportProject } from '../../../deploy/mesh-state.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
 import type { Run } from '../../command.ts';
@@ -17,11 +18,13 @@ import { withDeployContext } from '../../worker-pool.ts';
 export const apply: Run = async (invocation) => {
   const { args, options, home, out } = invocation;
   const file = args['file'] ?? APPS_FILE;
-  const dryRun = options['plan'] === true;
+  const input = await readText(file, readStdin);
+  const remote = options['previews'] === true ? parsePreviews(input) : undefined;
+  const dryRun = options['plan'] === true || remote !== undefined;
   const interrupted = new AbortController();
   const wanted = {
     file,
-    text: await readText(file, readStdin),
+    text: remote?.text ?? input,
     dryRun,
     pull: options['pull'] === true,
     origin: originOption(invocation),
@@ -40,7 +43,11 @@ export const apply: Run = async (invocation) => {
       const { second, exitCode } = (signals = onSignals(interrupted));
       void second.then(() => process.exit(exitCode()));
     };
-    return applyProject({ ...connectControl(home), pool }, { ...wanted, onProgress });
+    return applyProject(
+      { ...connectControl(home), pool },
+      { ...wanted, onProgress },
+      remote?.previews,
+    );
   }).finally(() => signals?.release());
   const changed = result.apps.filter(({ changes }) => changes.length > 0).length;
   const summary = `${counted(changed, 'app')} ${dryRun ? 'would change' : 'changed'}.`;

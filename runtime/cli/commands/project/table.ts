@@ -13,6 +13,11 @@ export const PROJECT_COMMANDS: readonly CommandSpec[] = [
       { flags: '--pull', summary: 'update images to what their tags refer to now' },
       { flags: '--timeout <seconds>', summary: 'maximum time to wait per app (default 600)' },
       { flags: '--origin <json>', summary: 'as for `mesh run`', isHidden: true },
+      {
+        flags: '--previews',
+        summary: 'plan with the manifests that a remote `mesh` sends',
+        isHidden: true,
+      },
     ],
     examples: ['mesh apply --plan', 'mesh apply office/apps.toml'],
     load: async () => (await import('./project.ts')).apply,
