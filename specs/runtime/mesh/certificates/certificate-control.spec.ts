@@ -1,4 +1,6 @@
 import { expect, it } from 'vitest';
+import { serveControl } from '../../../../runtime/mesh/control/server.ts';
+import { mesh as command } from '../../../support/mesh/command.ts';
 import { deploy, meshWorld } from '../../../support/mesh/world.ts';
 
 it('names the apps that will not reload their certificate', { tags: ['slow'] }, async () => {
@@ -15,4 +17,13 @@ it('names the apps that will not reload their certificate', { tags: ['slow'] }, 
     await deploy(mesh, digest, { app, min: 1, max: 1 });
   }
   expect((await mesh.issuedCertificates()).notReloading).toEqual(['never', 'plain']);
+  // The revoked app is restarted, so the warning leaves it out.
+  const socket = await serveControl(mesh, { home: world.home });
+  const revoked = await command(['cert', 'revoke', 'never', '--home', world.home], {
+    cwd: world.file('.'),
+  }).finally(() => socket.close());
+  expect(revoked).toMatchObject({
+    exitCode: 0,
+    stderr: expect.stringMatching(/^warning: .*: plain\. /m),
+  });
 });

@@ -1,0 +1,75 @@
+/** The commands show what an app printed when it ran its release command or failed to start. */
+import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { text } from 'node:stream/consumers';
+import { expect, it } from 'vitest';
+import { serveControl } from '../../../runtime/mesh/control/server.ts';
+import { readDependencies, recordDependencies } from '../../../runtime/workload/dependencies.fs.ts';
+import { end, mesh, meshUp, startMeshCommand, watchStderr } from '../../support/mesh/command.ts';
+import { deploy, meshWorld } from '../../support/mesh/world.ts';
+import { needs } from '../../support/needs.ts';
+
+it.each([[[]], [['--detach']]])('`mesh run` %j prints the release output', async (flags) => {
+  await using world = await meshWorld();
+  const socket = await serveControl(await world.start({ nodes: 1 }), { home: world.home });
+  const release = ['sh', '-c', 'echo tables: $((40 + 2)); echo slow: $((3 + 4)) >&2'];
+  const digest = await world.spore({ version: '1.0.0', manifest: { release } });
+  const args = ['run', 'hello', digest, '--home', world.home, ...flags];
+  const { exitCode, stdout, stderr } = await mesh(args, { cwd: world.file('.') }).finally(() =>
+    socket.close(),
+  );
+  expect([exitCode, stdout.includes('tables')]).toEqual([0, false]);
+  expect(stderr).toMatch(/^ +tables: 42\n +slow: 7$/m);
+});
+
+/** Restores an app that cannot start into a running mesh, and passes the command to `check`. */
+async function withRestore(check) {
+  await using world = await meshWorld();
+  const original = await world.start({ nodes: 1 });
+  const binary = world.file('picky.mjs');
+  writeFileSync(
+    binary,
+    `import { existsSync } from 'node:fs';
+    import { createServer } from 'node:http';
+    if (existsSync(process.env.MESH_DATA_DIR + '/broken')) {
+      console.error('cannot open table 42');
+      process.exit(3);
+    }
+    createServer((_, response) => response.end()).listen(process.env.PORT, '127.0.0.1');`,
+  );
+  const digest = await world.spore({ version: '1.0.0', binary, manifest: { data: true } });
+  await deploy(original, digest, { min: 1, max: 1 });
+  writeFileSync(`${world.home}/data/hello/broken`, '');
+  const dependencies = new Map([['hello', ['db']]]);
+  await recordDependencies(world.home, dependencies);
+  await original.backup({ target: world.file('vault'), variables: { RESTIC_PASSWORD: 'words' } });
+  await original.stop();
+
+  const options = { cwd: world.file('.'), env: { MESH_HOME: world.file('new') } };
+  const up = await meshUp(options, '--port', '0', '--nodes', '1');
+  const restore = startMeshCommand(['restore', './vault'], { ...options, stdin: 'pipe' });
+  try {
+    restore.stdin.end('words');
+    await check(restore);
+    expect(readDependencies(world.file('new'))).toEqual(dependencies);
+  } finally {
+    if (restore.exitCode === null) await end(restore, 'SIGKILL');
+    await end(up.child, 'SIGTERM');
+  }
+}
+
+const REASON = /hello: .*code 3.*cannot open table 42/;
+
+it('`mesh restore` says why it is waiting for an app', needs('restic'), () =>
+  withRestore(async (restore) => expect(await watchStderr(restore)('table 42')).toMatch(REASON)),
+);
+
+it('`mesh restore` ends with the reason', { ...needs('restic'), tags: ['nightly'] }, () =>
+  withRestore(async (restore) => {
+    const [stderr] = await Promise.all([text(restore.stderr), once(restore, 'exit')]);
+    expect([restore.exitCode, stderr.trimEnd().split('\n').at(-1)]).toEqual([
+      1,
+      expect.stringMatching(REASON),
+    ]);
+  }),
+);
