@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import { z } from 'zod';
 import { writeFileAtomic } from '../system/durable.ts';
 
 /** For each app, the apps that it depends on. */
@@ -25,4 +26,20 @@ export async function recordDependencies(home: string, given: Dependencies): Pro
   const all = new Map([...new Map([...before, ...given])].filter(([, after]) => after.length > 0));
   if (!isDeepStrictEqual(all, before))
     await writeFileAtomic(fileIn(home), JSON.stringify(Object.fromEntries(all)));
+}
+
+const entriesSchema = z.array(z.tuple([z.string(), z.array(z.string()).readonly()]));
+export type DependencyEntry = z.output<typeof entriesSchema>[number];
+
+/** The file as a list that all servers share. It is sorted, so that their hashes agree. */
+export function sharedDependencies(home: string) {
+  const read = async (): Promise<DependencyEntry[]> =>
+    [...readDependencies(home)].toSorted(([a], [b]) => (a < b ? -1 : 1));
+  return {
+    read,
+    change: async (to: (now: readonly DependencyEntry[]) => readonly DependencyEntry[]) =>
+      writeFileAtomic(fileIn(home), JSON.stringify(Object.fromEntries(to(await read())))),
+    parse: (value: unknown) => entriesSchema.parse(value),
+    identify: { keyOf: ([app]: DependencyEntry) => app },
+  };
 }

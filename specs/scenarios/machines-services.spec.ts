@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { connectControl } from '../../runtime/mesh/control/client.ts';
+import { readDependencies } from '../../runtime/workload/dependencies.fs.ts';
 import { openLab } from '../support/mesh/lab.ts';
 import { needs } from '../support/needs.ts';
 import { put } from '../support/scratch.ts';
@@ -53,6 +54,9 @@ it(
     );
     put(lab.folder, PROJECT);
     expect(beta.mesh('apply', join(lab.folder, 'apps.toml'))).toContain('2 apps changed.');
+    await eventually(() =>
+      expect(readDependencies(alpha.home)).toEqual(new Map([['shop', ['kv']]])),
+    );
     expect(alpha.mesh('apply', join(lab.folder, 'apps.toml'))).toContain('Nothing to change.');
 
     const bothRead = (at, starts) =>

@@ -23,6 +23,7 @@ import { EtcdClient, EtcdError } from '../../system/etcd/etcd-client.ts';
 import { VERSION, commit } from '../../system/version.ts';
 import { EtcdControlPlane, unavailable } from '../../workload/fabric/agreement.etcd.ts';
 import { createSecrets } from '../../workload/secrets.fs.ts';
+import { sharedDependencies, type DependencyEntry } from '../../workload/dependencies.fs.ts';
 import { changeTrust, trustEntriesIn } from '../../workload/spore/trust.fs.ts';
 import { changePeople, peopleIn, readPeople, type PersonRecord } from '../access/people.ts';
 import { LEAVING, edgeWith } from '../ingress/last-edge.ts';
@@ -139,6 +140,7 @@ export class Servers {
   #services: MachineServices | undefined;
   #fence: Fence | undefined;
   readonly #roots: SharedList<KeptRoots>;
+  readonly #dependencies: SharedList<DependencyEntry>;
   #server: MachineServer | undefined;
   /**
    * True while the edge outlives this runtime during a handover, and still needs its connections to
@@ -219,6 +221,14 @@ export class Servers {
       name: 'roots',
       copy: copyOf('roots'),
       ...sharedRoots(home),
+    });
+    this.#dependencies = new SharedList({
+      ...shared,
+      // Earlier releases watch the prefix, and do not know this key.
+      prefix: `${prefix}.order`,
+      name: 'dependencies',
+      copy: copyOf('dependencies'),
+      ...sharedDependencies(home),
     });
     this.#people = new SharedList({
       ...shared,
@@ -393,6 +403,7 @@ export class Servers {
         trust: async () => this.#options.trust.list(),
         people: () => readPeople(dirname(this.#options.trustFile)),
         roots: () => sharedRoots(dirname(this.#options.trustFile)).read(),
+        dependencies: () => sharedDependencies(dirname(this.#options.trustFile)).read(),
         spores: async ({ url, response }) => {
           const digest = url.pathname.split('/')[2] ?? '';
           if (!isDigest(digest) || this.#repo === undefined)
@@ -565,6 +576,7 @@ export class Servers {
       trust: inContact(() => this.#trust.sync()),
       people: inContact(() => this.#people.sync()),
       roots: inContact(() => this.#roots.sync()),
+      dependencies: inContact(() => this.#dependencies.sync()),
       'disk-check': inContact(() =>
         Promise.all([
           this.#services?.look(),
