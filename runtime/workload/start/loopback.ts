@@ -32,7 +32,13 @@ const SERVERS: readonly Server[] = [
   { program: 'uvicorn|hypercorn|daphne|granian|flask|manage\\.py runserver|php -S|vite preview' },
 ];
 
-const LAUNCHERS = String.raw`(?:(?:npx|cross-env|bundle exec|[^\s=]*python[\d.]*(?: -m)?|\w+=\S*) +)*`;
+/** The words that may precede a server's name. Each passes the rest of the line on unchanged. */
+const LAUNCHER = [
+  'npx(?: -y| --yes)?|bunx|yarn|pnpm(?: exec)?|cross-env|bundle exec',
+  '(?:uv|poetry|pipenv|pdm) run|ddtrace-run|newrelic-admin run-program|opentelemetry-instrument',
+  String.raw`[^\s=]*python[\d.]*(?: -[uBO]+)*(?: -m)?|\w+=\S*`,
+].join('|');
+const LAUNCHERS = `(?:(?:${LAUNCHER}) +)*`;
 const USES_PORT = /\$\{?PORT\b/;
 /** Matches an address that stands for all interfaces, including an empty one before a port. */
 const ALL_ADDRESSES = /(?<=[ ='"/])(?:0\.0\.0\.0(?![\d.])|\[::\]|::(?=[ '"]|$)|(?=:\$\{?PORT\b))/g;
