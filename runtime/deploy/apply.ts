@@ -1,4 +1,5 @@
 /** `mesh apply` as a function: deploys the apps of a project one after the other, and rolls all of them back if one fails. */
+import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { codeOf } from '../../machines/kernel/coded-error.ts';
@@ -7,7 +8,7 @@ import type { MeshControl } from '../mesh/control/mesh-control.ts';
 import { homePaths } from '../system/home.ts';
 import { recordDependencies } from '../workload/dependencies.fs.ts';
 import { APPS_FILE, parseProject, readText } from './apps-file.ts';
-import { addressTimes, stepsWithDependencies } from './dependencies.ts';
+import { addressTimes, addressTimesOfMesh, stepsWithDependencies } from './dependencies.ts';
 import { deployCall } from './deploy-call.ts';
 import { note, warn, type DeployTarget, type ProjectChanges } from './deploy-context.ts';
 import {
@@ -72,7 +73,9 @@ export function applyProject(
     );
     const statuses = await control.apps();
     const before = await readState(control, context, statuses, project, previewed);
-    const assignedAtMs = addressTimes(homePaths(context.home).services);
+    const { services, machine } = homePaths(context.home);
+    const own = addressTimes(services);
+    const assignedAtMs = existsSync(machine) ? addressTimesOfMesh(own, statuses, before) : own;
     const { steps, dependencies } = stepsWithDependencies(project, before, statuses, assignedAtMs);
     const apps = steps.map(({ app, changes }) => ({ app, changes }));
     const others = [...before.plans.values()]

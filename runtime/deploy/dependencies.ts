@@ -20,6 +20,30 @@ export const addressTimes = (folder: string): ReadonlyMap<string, number> =>
     }),
   );
 
+/**
+ * Each of several servers assigns its own ports, and one that is slow or joined later does so after
+ * instances elsewhere already have the address. So an address dates from its deployment at the latest.
+ */
+export function addressTimesOfMesh(
+  assignedAtMs: ReadonlyMap<string, number>,
+  statuses: readonly Pick<AppStatus, 'app' | 'plan' | 'deployments'>[],
+  { manifests }: Pick<MeshState, 'manifests'>,
+): ReadonlyMap<string, number> {
+  const times = new Map(assignedAtMs);
+  const lower = (name: string, since: AppStatus['deployments']): void => {
+    const atMs = times.get(name);
+    if (atMs !== undefined) times.set(name, Math.min(atMs, ...since.map((one) => one.startedAtMs)));
+  };
+  for (const { app, plan, deployments } of statuses) {
+    lower(app, deployments);
+    // Earlier versions may not have had these ports.
+    const current = deployments.filter(({ digest }) => digest === plan.digest);
+    for (const port of Object.keys(manifests.get(plan.digest)?.ports ?? {}))
+      lower(portService(app, port), current);
+  }
+  return times;
+}
+
 /** The service names that an app has once the project is applied. */
 function servicesOf(app: string, project: Project, { plans, manifests }: MeshState): string[] {
   const manifest = manifests.get(project.get(app)?.source ?? '');

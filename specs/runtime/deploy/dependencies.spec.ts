@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { parseProject } from '../../../runtime/deploy/apps-file.ts';
-import { stepsWithDependencies } from '../../../runtime/deploy/dependencies.ts';
+import { addressTimesOfMesh, stepsWithDependencies } from '../../../runtime/deploy/dependencies.ts';
 import { errorWith } from '../../support/thrown-code.ts';
 
 const STARTED_MS = 5_000;
@@ -24,6 +24,17 @@ function apply(shop: string, assignedAtMs = {}, running = { app: 'shop', plan, i
 }
 const restarted = ({ steps }) => steps.filter((one) => one.request.restart).map(({ app }) => app);
 const OLD = { db: STARTED_MS - 1, 'db-admin': STARTED_MS - 1 };
+
+it('dates an address that one server assigned late from its deployment', () => {
+  const deployments = [
+    { digest: 'db', startedAtMs: 20 },
+    { digest: 'earlier', startedAtMs: 10 },
+  ];
+  const statuses = ['db', 'mail'].map((app) => ({ app, plan: { digest: app }, deployments }));
+  const late = new Map(Object.entries({ db: 99, 'db-admin': 99, other: 99 }));
+  const times = Object.fromEntries(addressTimesOfMesh(late, statuses, MESH));
+  expect(times).toEqual({ db: 10, 'db-admin': 20, other: 99 });
+});
 
 describe('stepsWithDependencies', () => {
   it.each([
