@@ -27,7 +27,7 @@ describe('mesh apply', needsSshd, () => {
     const write = (name, text) => writeFileSync(join(server.laptop, name), text);
     const plan = () => server.type('--host', 'server', 'apply', '--plan');
     const stored = async () => [
-      readdirSync(server.home, { recursive: true }).filter((path) => /\.spore$/.test(path)),
+      readdirSync(server.home, { recursive: true }).filter((path) => path.endsWith('.spore')),
       await createTrustStore(homePaths(server.home).trust).list(),
     ];
     mkdirSync(join(server.laptop, 'app'));

@@ -27,10 +27,9 @@ export async function checkLostRun(
   )
     return { end: null };
   if (machines.agreement.isAway) return undefined;
+  const runsInEtcd = sharedRunsOf(machines, machine);
   // A lost quorum has its own alert.
-  const reading = sharedRunsOf(machines, machine)
-    .read(app)
-    .catch(() => undefined);
+  const reading = runsInEtcd.read(app).catch(() => undefined);
   const stored = await withTimeout(clock, READ_MS, reading);
   if (stored === undefined) return undefined;
   const runs = newestFirst(stored).filter((run) => run.startedAt !== null && !wasInterrupted(run));
