@@ -91,6 +91,8 @@ it('keeps backups, job runs and revocations of a server that dies', nightly, asy
       { machine: 'alpha', endedAt: expect.any(String), failure: expect.any(String) },
     ]),
   );
+  const alert = expect.objectContaining({ kind: 'job', app: 'report', machine: null });
+  await eventually(async () => expect((await second.notices()).troubles).toContainEqual(alert));
   const before = await second.backupStatus();
   expect(before).toMatchObject({ machine: 'alpha', target, schedule: '* * * * *' });
   await eventually(async () =>
@@ -101,4 +103,5 @@ it('keeps backups, job runs and revocations of a server that dies', nightly, asy
   expect(copy).not.toContain(variables.RESTIC_PASSWORD);
   await beta.start('node', 'rm', 'alpha');
   expect(await second.backupStatus()).toMatchObject({ machine: null, schedule: '* * * * *' });
+  expect((await second.notices()).troubles).toContainEqual(alert);
 });
