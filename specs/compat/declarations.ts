@@ -94,6 +94,8 @@ function linesOf({ text, name, node }) {
 
 /** Of what an exported type names, and what that names: the rest is how the parts talk to each other. */
 const DEPTH_MAX = 2;
+/** The names in this table are public. The states, events and contexts of its machines may change between releases. */
+const BUILT_IN_MACHINES = 'MachineTypes';
 
 /** `entries`: names of modules, each with its declarations below `folder`. */
 export function typeLines(folder, entries) {
@@ -114,6 +116,7 @@ export function typeLines(folder, entries) {
     if (found === undefined || seen.has(`${found.file} ${found.name}`)) continue;
     seen.add(`${found.file} ${found.name}`);
     const { text } = declarations.at(found.file);
+    const isFollowed = depth < DEPTH_MAX && found.name !== BUILT_IN_MACHINES;
     for (const node of found.nodes) {
       for (const line of linesOf({ text, name: found.name, node })) lines.add(line);
       walk(node, (inner) => {
@@ -126,7 +129,7 @@ export function typeLines(folder, entries) {
         const named =
           nodeIn(inner, 'typeName') ?? nodeIn(inner, 'exprName') ?? nodeIn(inner, 'expression');
         const name = nameOf(named);
-        if (name !== undefined && depth < DEPTH_MAX)
+        if (name !== undefined && isFollowed)
           waiting.push({ file: found.file, name, depth: depth + 1 });
       });
     }

@@ -3,105 +3,30 @@
  * is never changed. `make-state.sh` makes that of the next release.
  * @module-tag slow
  */
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import {
-  existsSync,
-  statSync,
-  readFileSync,
-  readdirSync,
-  symlinkSync,
-  mkdirSync,
-  writeFileSync,
-} from 'node:fs';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { execa } from 'execa';
+import { existsSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { freePort } from '../support/mesh/free-port.ts';
 import { needs } from '../support/needs.ts';
-import { scratch } from '../support/scratch.ts';
-import { shiftedClock } from '../support/shifted-clock.ts';
-import { until } from '../support/until.ts';
+import { eventually, until } from '../support/until.ts';
+import { opened } from './opened.ts';
 
-const root = fileURLToPath(new URL('../..', import.meta.url));
-const main = join(root, 'runtime/cli/main.ts');
 const releases = readdirSync(import.meta.dirname).filter((name) =>
   existsSync(join(import.meta.dirname, name, 'state.tar.gz')),
 );
-/** Each state is opened so long after it was made: messages end after a week. */
-const AFTER_MS = 60_000;
+/** These states have no site, job, image, unused package, pool or suspended actor. */
+const EARLY = new Set(['69e8fdd', '2dbe2e91', '9e14a90f', '0.2.0']);
 
-/** The same distance for all programs, as they compare their clocks. */
-function clockOf(madeMs) {
-  const seconds = Math.round((madeMs + AFTER_MS - Date.now()) / 1_000);
-  return shiftedClock(`${seconds < 0 ? '' : '+'}${seconds}s`);
-}
-
-/** A copy of that state, and `mesh` as its user types it. */
-async function opened(release) {
-  const folder = scratch();
-  await execa('tar', [
-    'xzf',
-    join(import.meta.dirname, release, 'state.tar.gz'),
-    '-C',
-    folder.path,
-  ]);
-  const place = (name) => folder.file(`state/${name}`);
-  const env = {
-    MESH_HOME: place('home'),
-    MESH_APPS_DIR: place('apps'),
-    ...clockOf(statSync(place('work/ps.json')).mtimeMs),
-  };
-  const options = { cwd: place('work'), env };
-  const started = [];
-  return {
-    place,
-    kept: (name) => JSON.parse(readFileSync(join(place('work'), name), 'utf8')),
-    async ask(...args) {
-      const { stdout } = await execa(process.execPath, [main, '--json', ...args], options);
-      return JSON.parse(stdout);
-    },
-    run: (...args) => execa(process.execPath, [main, ...args], options),
-    program: (path, ...args) =>
-      execa(process.execPath, ['--no-warnings', path, ...args], { ...options, cwd: dirname(path) }),
-    /** A command that goes on, once it has said that. */
-    async start(says, ...args) {
-      const child = spawn(process.execPath, [main, ...args], {
-        cwd: options.cwd,
-        env: { ...process.env, ...env },
-        stdio: ['ignore', 'pipe', 'pipe'],
-      });
-      started.push(child);
-      let said = '';
-      for (const stream of [child.stdout, child.stderr])
-        stream.setEncoding('utf8').on('data', (text) => (said += text));
-      await until(
-        () => says.test(said) || child.exitCode !== null,
-        () => said,
-      );
-      expect(said).toMatch(says);
-      return says.exec(said)?.[1];
-    },
-    async [Symbol.asyncDispose]() {
-      for (const child of started.toReversed()) {
-        const ended = once(child, 'exit');
-        child.kill('SIGTERM');
-        await ended;
-      }
-      folder[Symbol.dispose]();
-    },
-  };
-}
-
-const isServing = ({ state, app }) => state === 'healthy' && app !== 'bank';
+const isServing = ({ state, app }) => state === 'healthy' && !['bank', 'image'].includes(app);
 
 describe.each(releases)('the state of %s', (release) => {
+  const open = () => opened(`${release}/state.tar.gz`);
+
   it(
     'has its apps, their history, the keys that are trusted, and packages',
     needs('faketime'),
     async () => {
-      await using state = await opened(release);
+      await using state = await open();
       await state.start(/serves at/, 'up', '--port', '0', '--nodes', '2');
       await until(
         async () =>
@@ -124,7 +49,7 @@ describe.each(releases)('the state of %s', (release) => {
   );
 
   it('has its Coordinator, with its manifest, by a seed share', needs('faketime'), async () => {
-    await using state = await opened(release);
+    await using state = await open();
     const file = state.place('home/coordinator/coordinator.json');
     writeFileSync(
       file,
@@ -143,7 +68,7 @@ describe.each(releases)('the state of %s', (release) => {
   });
 
   it('has the messages of peers, and mail that waits at a relay', needs('faketime'), async () => {
-    await using state = await opened(release);
+    await using state = await open();
     for (const name of ['alice', 'bob']) {
       const texts = (rows) => rows.map(({ kind, text }) => `${kind} ${text}`).toSorted();
       const found = texts(await state.ask('--home', state.place(name), 'msg', 'ls'));
@@ -185,12 +110,48 @@ describe.each(releases)('the state of %s', (release) => {
   });
 
   it('has durable actors, with ids of events that were applied', needs('faketime'), async () => {
-    await using state = await opened(release);
-    mkdirSync(state.place('durable/node_modules'));
-    symlinkSync(root, state.place('durable/node_modules/mycelium-mesh'));
-    symlinkSync(join(root, 'node_modules/xstate'), state.place('durable/node_modules/xstate'));
-    const { stdout } = await state.program(state.place('durable/program.mjs'), 'look', '1');
+    await using state = await open();
+    const stdout = await state.program('durable/program.mjs', 'look', '1');
     expect(stdout).toContain('bonus duplicate true');
     expect(stdout).toContain('"count":8');
+  });
+
+  if (EARLY.has(release)) return;
+
+  /** Starts the mesh, and returns a function that requests a path from it. */
+  async function up(state) {
+    const port = await freePort();
+    await state.start(/serves at/, 'up', '--port', String(port), '--nodes', '2');
+    return async (path) => (await fetch(`http://127.0.0.1:${port}${path}`)).text();
+  }
+
+  it('has a site, a job with its runs, and an unused package', needs('faketime'), async () => {
+    await using state = await open();
+    const get = await up(state);
+    await eventually(async () => expect(await get('/site/about')).toBe('about us\n'));
+    expect(await state.ask('job', 'ls', 'report')).toMatchObject(state.kept('job.json'));
+    expect((await state.run('job', 'run', 'report')).stdout).toContain('run 2');
+    await state.run('run', 'spare', state.kept('unused.json').digest);
+    expect(await get('/spare/')).toBe('hello from spare 1.0.0\n');
+  });
+
+  it(
+    'has an image app with its volume',
+    needs('faketime', 'root', 'x64', 'runc', 'skopeo', 'umoci', 'pasta'),
+    async () => {
+      await using state = await open();
+      const get = await up(state);
+      const before = readFileSync(state.place('work/image.txt'), 'utf8');
+      await eventually(async () => expect(await get('/image/')).toBe(`${before}started\n`));
+    },
+  );
+
+  it('has a pool, and suspended actors that resume when they fit', needs('faketime'), async () => {
+    await using state = await open();
+    expect(JSON.parse(await state.program('durable/suspended.mjs', 'look'))).toEqual({
+      pool: [['pool/a'], ['pool/b']],
+      single: ['MESH_ERR_JOURNAL_SNAPSHOT_HELD', ['single']],
+      keyed: ['keyed/k', 'queued'],
+    });
   });
 });

@@ -36,11 +36,14 @@ export async function startPostgres({
   host = '127.0.0.1',
   inside = [],
   standbyOf = '',
+  env = {},
 } = {}) {
   const folder = scratch();
   const data = folder.file('data');
   const port = await freePort();
-  const before = [...inside, ...unprivileged(folder.path)];
+  // The variables are set after the user has changed, which libfaketime requires.
+  const variables = Object.entries(env).map((pair) => pair.join('='));
+  const before = [...inside, ...unprivileged(folder.path), 'env', ...variables];
   const run = async (name: string, ...args: string[]) => {
     const [program, ...all] = [
       ...before,
