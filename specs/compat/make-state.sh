@@ -106,6 +106,7 @@ cp "$here/durable.mjs" ../durable/program.mjs; (cd ../durable && node --no-warni
 cp "$here/suspended.mjs" ../durable; (cd ../durable && node --no-warnings suspended.mjs make) || [ $? = 137 ] # Both programs kill themselves.
 rm -r ../durable/node_modules
 find .. -type s -delete
-tar czf "$to/state.tar.gz" --exclude=reserve -C "$(dirname "$state")" state
+# Unpacked apps and images are read-only, and the mesh makes them again from their packages.
+tar czf "$to/state.tar.gz" --exclude=reserve --exclude='@apps/*' --exclude='@images/*' -C "$(dirname "$state")" state
 (cd "$root" && node specs/compat/public.ts .) >"$to/public.txt"
 ls -l "$to"
