@@ -155,7 +155,7 @@ export interface SshRun {
 }
 
 /** Splits `USER@SERVER:PORT`, which ssh itself does not accept. Throws MESH_ERR_CLI_USAGE. */
-export function destinationOf(host: string): { readonly to: string; readonly port?: string } {
+function destinationOf(host: string): { readonly to: string; readonly port?: string } {
   const found = /^(?<user>[^:]*@)?(?:\[(?<v6>.+)\]|(?<name>[^:@]+))(?::(?<port>[^:/]*))?$/.exec(
     host,
   );
