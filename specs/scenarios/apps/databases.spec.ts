@@ -142,6 +142,11 @@ describe('mesh db add', () => {
     await client.end();
     const stranger = new Client(url.replace(/(?<=app:)\w+/, 'wrong'));
     await expect(stranger.connect()).rejects.toMatchObject({ code: '28P01' });
+
+    await world.ok('run plain postgres --env POSTGRES_PASSWORD=swordfish');
+    const [{ url: address }] = await world.mesh().control.endpoints('plain');
+    const guesser = new Client(`postgres://postgres:wrong@${new URL(address).host}/postgres`);
+    await expect(guesser.connect()).rejects.toMatchObject({ code: '28P01' });
   });
 });
 
