@@ -1,9 +1,11 @@
 /**
- * Three servers with the Debian package, ten apps, a laptop and a pipeline, under traffic. Every mistake and every outage
- * happens once, between ordinary deployments, in an order that a seed decides. With a seed of your own, it also checks
- * the rules that hold only on an idle computer:
+ * Three servers with the Debian package, twelve apps, a laptop and a pipeline, under traffic. Every mistake and every outage
+ * happens once, in an order that a seed decides. With a seed of your own, it adds ordinary deployments and the death of a
+ * second server, and checks the rules that hold only on an idle computer:
  *
  *     MESH_MONTH_SEED=7 node_modules/.bin/vitest run specs/scenarios/month.spec.ts
+ *
+ * `MESH_MONTH_DAYS='link|drained'` keeps only the days that match this pattern.
  */
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
@@ -13,14 +15,14 @@ import { openOffice } from '../support/month/office.ts';
 import { needs } from '../support/needs.ts';
 import { repetitions } from '../support/repetitions.ts';
 
-const { MESH_MONTH_SEED } = process.env;
+const { MESH_MONTH_SEED, MESH_MONTH_DAYS = '' } = process.env;
 const SEED = Number(MESH_MONTH_SEED ?? 1);
-const DEPLOYMENTS = MESH_MONTH_SEED === undefined ? repetitions(16, 40) : 40;
-const DAYS = [
-  ...Array(DEPLOYMENTS - MISTAKES.length).fill('a deployment'),
-  ...MISTAKES,
-  ...MISHAPS,
-];
+/** The short month has no repeats. Most of its mishaps include a deployment. */
+const IS_LONG = MESH_MONTH_SEED !== undefined || repetitions(0, 1) === 1;
+const REPEATS = [...Array(24).fill('a deployment'), 'a server dies and is removed'];
+const DAYS = [...(IS_LONG ? REPEATS : ['a deployment']), ...MISTAKES, ...MISHAPS].filter((day) =>
+  new RegExp(MESH_MONTH_DAYS).test(day),
+);
 const TRUTH_MS = 10_000;
 
 const here = needs(
@@ -63,7 +65,7 @@ describe('a month in an office', here, () => {
     await office.unpack();
   });
   step('opens the state of 2dbe2e91, and joins two more machines', () => office.upgradeAndJoin());
-  step('deploys ten apps from one file', () => office.apply());
+  step('deploys twelve apps from one file', () => office.apply());
   step('lets people in, and makes backups', async () => {
     month = stack.use(monthOf(office, SEED));
     await office.addPeople();

@@ -42,6 +42,8 @@ export interface SystemOptions {
   readonly keptIn?: string;
   /** The name of a network namespace that it has, in place of one of its own. */
   readonly network?: string;
+  /** More options for systemd-nspawn. */
+  readonly flags?: readonly string[];
 }
 
 export type System = Awaited<ReturnType<typeof boot>>;
@@ -206,7 +208,7 @@ export async function boot(name: string, address: string, options: SystemOptions
   const checkout = options.hasMesh === true ? (RELEASE ?? CHECKOUT) : '';
   // Whatever becomes of this process, all of them end with it: the first one of a PID namespace takes the others along.
   const unshare = 'unshare --mount --pid --fork --kill-child=KILL --mount-proc'.split(' ');
-  const { disk = '4g', packages = [], keptIn = '', network } = options;
+  const { disk = '4g', packages = [], keptIn = '', network, flags = [] } = options;
   const inNetwork =
     network === undefined
       ? [...unshare, '--net']
@@ -214,7 +216,7 @@ export async function boot(name: string, address: string, options: SystemOptions
   const args = [group, debianWith(packages), disk, checkout, keptIn, `--hostname=${name}`];
   const nspawn = spawn(
     'setpriv',
-    ['--pdeathsig=KILL', ...inNetwork, 'sh', '-c', BOOT, 'boot', ...args],
+    ['--pdeathsig=KILL', ...inNetwork, 'sh', '-c', BOOT, 'boot', ...args, ...flags],
     {
       env: { ...process.env, SYSTEMD_NSPAWN_UNIFIED_HIERARCHY: '1' },
       stdio: ['ignore', 'pipe', 'pipe'],

@@ -1,10 +1,12 @@
 /**
- * The ten apps of an office, as files. PostgreSQL, Redis and the ticket shop are real. Nothing in the others hides what
+ * The twelve apps of an office, as files. PostgreSQL, Redis and the ticket shop are real. Nothing in the others hides what
  * is done twice: no table has a key, and no file is replaced. `/all` lists what an app has stored.
  */
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { LIBRARY } from '../apps/office.ts';
 import { copyTicketShop, install } from '../cluster/shop-folder.ts';
+import { buildImage } from '../images.ts';
 import { put } from '../scratch.ts';
 
 /** Lets a program see the clock of `/etc/faketimerc`. Its timers stay as they are. */
@@ -13,6 +15,9 @@ export const MOVED_CLOCK = {
   FAKETIME_CACHE_DURATION: '1',
   FAKETIME_DONT_FAKE_MONOTONIC: '1',
 };
+
+/** The states of an order that a release of the ticket shop renames. */
+export const RENAMED = { __proto__: null, unpaid: 'awaitingPayment', confirmed: 'ticketed' };
 
 const POSTGRES = '/usr/lib/postgresql/15/bin';
 
@@ -77,7 +82,17 @@ serve({
   'billing/index.js': `post('/job/' + Date.parse(process.env.MESH_JOB_DUE) / 60000);`,
 };
 
+/** The program of the container image. Its argument is its version. */
+const GALLERY = String.raw`$SIG{TERM} = sub { $isOver = 1 }; $SIG{PIPE} = 'IGNORE';
+socket(S, 2, 1, 0); bind(S, pack('Sn x12', 2, $ENV{PORT})) or die "bind: $!"; listen(S, 64); $SIG{CHLD} = 'IGNORE';
+until ($isOver) { accept(C, S) or next; if (fork) { close C; next }
+  sysread(C, $asked, 9999) or exit; $text = $ARGV[0];
+  if ($asked =~ m{^POST /put/(\w+)}) { open(F, '>>', '/data/ids') && syswrite(F, "$1\n") or die $! }
+  if ($asked =~ m{^GET /all}) { open(F, '<', '/data/ids'); $text = join('', <F>) }
+  syswrite(C, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: " . length($text) . "\r\n\r\n$text"); exit }`;
+
 const SCRIPTS = {
+  'audit/start.sh': 'exec sleep infinity',
   'db/start.sh': `[ -d "$MESH_DATA_DIR/db" ] || ${POSTGRES}/initdb -U app --auth=trust --no-sync --wal-segsize=1 "$MESH_DATA_DIR/db"
 exec ${POSTGRES}/postgres -D "$MESH_DATA_DIR/db" -h 127.0.0.1 -p "$PORT" -k "" -c shared_buffers=4MB -c min_wal_size=2MB -c max_wal_size=8MB`,
   'cache/start.sh': `exec redis-server --port "$PORT" --bind 127.0.0.1 --save ''`,
@@ -102,13 +117,15 @@ const MANIFESTS = {
   site: {},
   tickets: { runtime: SH },
   billing: { schedule: '* * * * *', runtime: { command: 'node', args: ['index.js'] } },
+  audit: { schedule: '0 0 29 2 *', runtime: SH },
 };
 
-const APPS = Object.keys(MANIFESTS);
+const APPS = [...Object.keys(MANIFESTS), 'gallery'];
 /** Those with a host, which is `APP.example.com`. */
-export const PUBLIC = ['web', 'uploads', 'wiki', 'chat', 'site', 'tickets'];
+export const PUBLIC = ['web', 'uploads', 'wiki', 'chat', 'site', 'tickets', 'gallery'];
 
 const PROJECT = {
+  gallery: ['health.stableMs = 500'],
   prices: ['instances = 2'],
   web: ['instances = 2', 'after = ["db", "cache", "prices"]', 'secrets = ["MAIL_PASSWORD"]'],
   chat: ['instances = 2', 'after = ["web"]'],
@@ -118,8 +135,23 @@ const PROJECT = {
 /** They look at certificates, or at the time. */
 const WITH_CLOCK = ['prices', 'web', 'billing'];
 
+/** An image with a volume, whose program does not run as root. */
+async function writeGallery(folder: string, version: number): Promise<void> {
+  rmSync(folder, { recursive: true, force: true });
+  await buildImage(folder, {
+    config: {
+      User: 'app',
+      Cmd: [`v${version}`],
+      ExposedPorts: { '8080/tcp': {} },
+      Volumes: { '/data': {} },
+    },
+    layers: [{ 'serve.pl': GALLERY, data: { type: 'directory', uid: 1000 } }],
+  });
+}
+
 /** Writes that version of an app into the project `folder`. `health` is added to that of its manifest. */
-export function writeApp(folder: string, app: string, version: number, health = {}): void {
+export async function writeApp(folder: string, app: string, version: number, health = {}) {
+  if (app === 'gallery') return writeGallery(join(folder, app), version);
   const manifest = MANIFESTS[app];
   const times = { path: '/', stableMs: 500, startTimeoutMs: 120_000 };
   const type = app === 'tickets' ? 'module' : 'commonjs';
@@ -149,9 +181,9 @@ export function writeApp(folder: string, app: string, version: number, health = 
 }
 
 /** The first version of all, and `apps.toml`. `outside`: where mails go. `actors`: the built package of that name. */
-export function writeProject(folder: string, outside: string, actors: string): void {
+export async function writeProject(folder: string, outside: string, actors: string) {
   copyTicketShop(join(folder, 'tickets'), actors);
-  for (const app of APPS) writeApp(folder, app, 1);
+  for (const app of APPS) await writeApp(folder, app, 1);
   for (const app of ['web', 'chat']) install(join(folder, app), 'pg');
   install(join(folder, 'chat'), 'ws');
   const env = Object.entries({ OUTSIDE: outside, ...MOVED_CLOCK });

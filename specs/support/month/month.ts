@@ -3,11 +3,14 @@ import { execFileSync } from 'node:child_process';
 import { appendFileSync, rmSync, statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
+import { MESSAGES_AN_HOUR } from '../../../runtime/mesh/notices/delivery-pace.ts';
 import { SEAT_CENTS, SEATS } from '../../examples/ticket-shop/machines.ts';
 import { seeded } from '../seeded.ts';
 import { eventually } from '../until.ts';
 import { writeApp } from './apps.ts';
 import { calmly } from './calmly.ts';
+import { serverDies } from './death.ts';
+import { disruptionsOf } from './disruptions.ts';
 import { INSTALL, PASSPHRASE, PROJECT, type Office } from './office.ts';
 import type { Computer } from './systems.ts';
 import { controlOf, watchStatus } from './truth.ts';
@@ -15,13 +18,14 @@ import { controlOf, watchStatus } from './truth.ts';
 /** Who deploys an app, if not the owner. */
 const DEPLOYERS = { web: 'ci', chat: 'ci', site: 'ada', wiki: 'ada' };
 /** They answer with their version. */
-const VERSIONED = ['web', 'chat', 'site', 'wiki', 'uploads'];
-const STORES = ['web', 'uploads', 'wiki', 'chat'];
+const VERSIONED = ['web', 'chat', 'site', 'wiki', 'uploads', 'gallery'];
+const STORES = ['web', 'uploads', 'wiki', 'chat', 'gallery'];
 /** What a visit cannot do without, and what therefore is in one place only. An order is an actor in one instance. */
 const NEEDS = {
   'web/visits': ['cache'],
   uploads: ['uploads'],
   wiki: ['wiki'],
+  gallery: ['gallery'],
   tickets: ['db', 'tickets'],
 };
 
@@ -43,7 +47,12 @@ const BROKEN = {
 export const MISTAKES = Object.keys(BROKEN);
 export const MISHAPS = [
   'a secret leaks',
-  'a machine is replaced',
+  'a server dies and is replaced',
+  'a link breaks',
+  'a server is drained',
+  'actors crash',
+  'a release renames states',
+  'an image is deployed',
   'a disk fills',
   'one machine loses power',
   'all machines lose power',
@@ -60,15 +69,19 @@ export function shuffled(days: readonly string[], seed: number): string[] {
     .toSorted((a, b) => a.place - b.place)
     .map(({ day }) => day);
   // The clock of etcd cannot be moved: it would refuse the certificate of a machine that joins afterwards.
-  const pair = ['a machine is replaced', 'certificates run out'].filter((day) => all.includes(day));
-  const places = pair.map((day) => all.indexOf(day)).toSorted((a, b) => a - b);
-  for (const [at, place] of places.entries()) all[place] = pair[at];
+  const bound = all.filter((day) => day.startsWith('a server dies'));
+  if (all.includes('certificates run out')) bound.push('certificates run out');
+  const places = bound.map((day) => all.indexOf(day)).toSorted((a, b) => a - b);
+  for (const [at, place] of places.entries()) all[place] = bound[at];
   return all;
 }
 
 const twice = (all: readonly unknown[]) => all.filter((one, at) => all.indexOf(one) !== at);
 
-export function monthOf(office: Office, seed: number) {
+export type Tools = ReturnType<typeof toolsOf>;
+
+/** The books of the month, and the steps that its days share. */
+function toolsOf(office: Office, seed: number) {
   const { members, laptop, starting, away } = office;
   const fraction = seeded(seed);
   const pick = <One>(all: readonly One[]): One => all[Math.floor(fraction() * all.length)];
@@ -81,6 +94,8 @@ export function monthOf(office: Office, seed: number) {
     deployers: { ...DEPLOYERS },
     /** When visitors of these addresses and apps could not be served. */
     outages: [],
+    /** What these apps stored between these times was on a server that died, and in no backup. */
+    losses: [],
     /** The machine that makes the backups. */
     keeper: undefined,
     endWatch: undefined,
@@ -94,20 +109,26 @@ export function monthOf(office: Office, seed: number) {
     return instances.filter(({ node }) => nodes.includes(node)).map(({ app }) => app);
   }
 
-  /** Failures at these machines and of these apps are excused from now until all is well after `work`. */
-  async function outage(machines: Computer[], apps: string[], work: () => Promise<unknown>) {
+  /** Failures at these machines and of these apps are excused from now until orders are taken after `work`. */
+  async function excused(machines: Computer[], apps: string[], work: () => Promise<unknown>) {
     const addresses = machines.map(({ address }) => address);
     const one = { addresses, apps, fromMs: Date.now(), toMs: Number.MAX_SAFE_INTEGER };
     books.outages.push(one);
     await work();
-    await office.allWell([...members.values()]);
-    for (const machine of machines) away.delete(machine);
     const ordersOf = async () => (await office.balance()).orders.placed;
     // The ticket shop has found its database and its other instances again.
     const placed = await ordersOf();
     await calmly(async () => (await ordersOf()) > placed + 1, 'orders are taken again');
     one.toMs = Date.now();
   }
+
+  /** The same, until all is well again. */
+  const outage = (machines: Computer[], apps: string[], work: () => Promise<unknown>) =>
+    excused(machines, apps, async () => {
+      await work();
+      await office.allWell([...members.values()]);
+      for (const machine of machines) away.delete(machine);
+    });
 
   async function powerOff(machine: Computer): Promise<void> {
     away.add(machine);
@@ -136,40 +157,67 @@ export function monthOf(office: Office, seed: number) {
       `a notice of the kind ${kind} with ${text}`,
     );
 
+  /** By whom it belongs to. */
+  const deploy = (app: string, machine = any()) =>
+    office.try(machine, `run ${app} ./${app}`, { user: books.deployers[app] });
+
+  async function release(app: string, machine: Computer, health = {}): Promise<void> {
+    books.versions[app] = ++books.version;
+    await writeApp(project, app, books.version, health);
+    const { exitCode, stdout, stderr } = await deploy(app, machine);
+    expect(exitCode, stdout + stderr).toBe(0);
+  }
+
+  /** Resolves to the time at which the backup began. It is refused while that of a night is under way. */
+  async function backUp(): Promise<number> {
+    let beganMs;
+    await calmly(async () => {
+      beganMs = Date.now();
+      await office.mesh(books.keeper, 'backup');
+      return true;
+    }, 'a backup');
+    return beganMs;
+  }
+
+  const steps = { excused, outage, powerOff, powerOn, isTold, deploy, release, backUp };
+  return { office, project, books, pick, any, nameOf, appsOn, ...steps };
+}
+
+export function monthOf(office: Office, seed: number) {
+  const { members, starting } = office;
+  const tools = toolsOf(office, seed);
+  const { project, books, pick, any, nameOf, appsOn } = tools;
+  const { outage, powerOff, powerOn, isTold, deploy, release } = tools;
+
   async function expectVersions(machine: Computer): Promise<void> {
     for (const app of VERSIONED)
       expect(await office.visit(machine, app), app).toBe(`v${books.versions[app] ?? 1}`);
     expect(await office.visit(machine, 'web', '/price')).toMatch(`v${books.versions.prices ?? 1} `);
   }
 
-  /** By whom it belongs to. */
-  const deploy = (app: string) =>
-    office.try(any(), `run ${app} ./${app}`, { user: books.deployers[app] });
-
   async function breakOne(mistake: string): Promise<void> {
     const [app, file, code] = BROKEN[mistake];
     const apps = mistake === 'the second of two apps' ? ['prices', app] : [app];
     // It is watched until it has ended, however slowly it starts.
     const health = code.includes('wait') ? { startTimeoutMs: 3_000 } : { stableMs: 120_000 };
-    for (const one of apps) writeApp(project, one, 0, one === app ? health : {});
+    for (const one of apps) await writeApp(project, one, 0, one === app ? health : {});
     appendFileSync(join(project, app, file), `\n${code}`);
     const { exitCode, stdout, stderr } = await (apps.length > 1
       ? office.try(any(), 'apply')
       : deploy(app));
     expect(exitCode, stdout + stderr).not.toBe(0);
     expect(stderr).toMatch(/reverted|failed/);
-    for (const one of apps) writeApp(project, one, books.versions[one] ?? 1);
+    for (const one of apps) await writeApp(project, one, books.versions[one] ?? 1);
     await office.allWell();
   }
 
   const days = {
-    async 'a deployment'() {
-      const app = pick([...VERSIONED, 'web', 'site', 'prices', 'tickets', 'billing', 'cache']);
-      books.versions[app] = ++books.version;
-      writeApp(project, app, books.version);
-      const { exitCode, stdout, stderr } = await deploy(app);
-      expect(exitCode, stdout + stderr).toBe(0);
-    },
+    'a deployment': () =>
+      release(pick([...VERSIONED, 'web', 'site', 'prices', 'tickets', 'billing', 'cache']), any()),
+    'an image is deployed': () => release('gallery', any()),
+    'a server dies and is replaced': () => serverDies(tools, true),
+    'a server dies and is removed': () => serverDies(tools, false),
+    ...disruptionsOf(tools),
     ...Object.fromEntries(MISTAKES.map((mistake) => [mistake, () => breakOne(mistake)])),
 
     async 'a secret leaks'() {
@@ -186,40 +234,6 @@ export function monthOf(office: Office, seed: number) {
       await calmly(async () => (await office.tell()).mails.length > mails.length, 'mails go on');
     },
 
-    /** It shows signs of age, so its data is moved in time. */
-    async 'a machine is replaced'() {
-      const [old, successor] = [any(), office.spare];
-      const name = nameOf(old);
-      const other = pick(office.serving().filter((one) => one !== old));
-      const { data } = (await controlOf(old).machines()).find(({ isHere }) => isHere);
-      const moved = data.map(({ app }) => app);
-      const prepared = office.prepare(successor);
-      await outage(
-        [],
-        moved.filter((app) => app === 'db'),
-        async () => {
-          for (const app of moved) await office.mesh(other, `data move ${app} ${nameOf(other)}`);
-        },
-      );
-      await prepared;
-      await outage([old], await appsOn(old), async () => {
-        await powerOff(old);
-        await eventually(async () => expect(await other.ok('mesh node ls')).toMatch(/silent/));
-        const printed = await office.mesh(other, `node replace ${name} 2>&1`);
-        if (books.keeper === old) expect(printed).toContain('No reachable server makes backups.');
-        for (const set of [starting, away]) set.add(successor);
-        members.set(name, successor);
-        office.spare = old;
-        await office.join(successor, printed);
-        starting.delete(successor);
-      });
-      away.delete(successor);
-      await office.allHaveCertificates();
-      await office.balance();
-      await office.letIn(successor);
-      if (books.keeper === old) await office.backUpEachNight((books.keeper = successor));
-    },
-
     async 'a disk fills'() {
       const machine = any();
       const { notices } = await office.tell();
@@ -232,7 +246,14 @@ export function monthOf(office: Office, seed: number) {
           // Others write meanwhile, and take the rest.
           execFileSync('fallocate', ['-l', String(bavail * bsize - 2 ** 24), file]);
           execFileSync('sh', ['-c', 'cat /dev/zero >> "$0" 2> /dev/null; true', file]);
-          await isTold('disk', /./, notices.length);
+          await calmly(async () => {
+            const seen = await office.tell();
+            // A server that has reached its hourly limit keeps this alert for the next summary.
+            const sent = seen.senders.filter((one) => one === nameOf(machine)).length;
+            const { troubles } = await controlOf(machine).notices();
+            const told = sent < MESSAGES_AN_HOUR ? seen.notices.slice(notices.length) : troubles;
+            return told.some(({ kind }) => kind === 'disk');
+          }, 'an alert about the disk');
           expect(await office.mesh(machine, 'node ls 2>&1')).toContain(
             `disk of ${nameOf(machine)} is full`,
           );
@@ -316,8 +337,14 @@ export function monthOf(office: Office, seed: number) {
     const faults = { lost: [], twice: [] };
     for (const app of STORES) {
       const ids = (await office.visit(machine, app, '/all')).split('\n');
+      const diedWithServer = (atMs: number) =>
+        books.losses.some(
+          ({ apps, fromMs, toMs }) => apps.includes(app) && atMs >= fromMs && atMs <= toMs,
+        );
       faults.lost.push(
-        ...stored[app].filter(({ id }) => !ids.includes(id)).map(({ id }) => `${app} ${id}`),
+        ...stored[app]
+          .filter(({ id, atMs }) => !ids.includes(id) && !diedWithServer(atMs))
+          .map(({ id }) => `${app} ${id}`),
       );
       faults.twice.push(...twice(ids).map((id) => `${app} ${id}`));
     }
@@ -362,6 +389,12 @@ export function monthOf(office: Office, seed: number) {
         const sent = new Set(seen.mails.map(({ id }) => id));
         return letters.every((id) => sent.has(id)) && seen.jobs.length > 0;
       }, 'each mail has arrived, and a job has run');
+      await calmly(async () => {
+        const { troubles } = await controlOf(machine).notices();
+        const open = troubles.filter(({ kind }) => kind === 'machine' || kind === 'crash');
+        if (open.length > 0) throw new Error(JSON.stringify(open));
+        return true;
+      }, 'the incidents of servers and apps are closed');
       const { stored, orders, mails, jobs, ticks, failures, notices } = seen;
       const sold = orders.confirmed.length;
       await eventually(async () =>
@@ -418,8 +451,7 @@ export function monthOf(office: Office, seed: number) {
     /** After the last backup all servers are gone, and an empty one takes their place. */
     async restore() {
       const { stored, orders } = await office.tell();
-      // That of a night may be under way.
-      await calmly(() => office.mesh(books.keeper, 'backup').then(() => true), 'a last backup');
+      await tools.backUp();
       const empty = office.spare;
       await Promise.all([office.prepare(empty), ...office.serving().map((one) => one.powerOff())]);
       await office.on(empty, INSTALL);

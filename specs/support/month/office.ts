@@ -34,6 +34,9 @@ const PEOPLE = {
   ci: '--app web --app chat',
 };
 
+/** Images need what systemd-nspawn withholds: access to the tun device, and a /proc with nothing mounted over it. */
+const FOR_IMAGES = `ExecStartPre=/bin/sh -c 'chmod 666 /dev/net/tun; mountpoint -q /run/proc || mount --mkdir -t proc proc /run/proc'\n`;
+
 export type Office = ReturnType<typeof openOffice>;
 
 /** `debian`, `actors`: the built packages. `note` hears all that is typed. */
@@ -109,9 +112,9 @@ export function openOffice(debian: string, actors: string, note: (line: string) 
       await office.tell({ roots });
     },
     /** What a visitor who trusts the last authority alone gets from that machine. Throws where that fails. */
-    visit: ({ address }: Computer, app: string, path = '/') =>
+    visit: ({ address }: Computer, app: string, path = '/', method = 'GET') =>
       laptop.ok(
-        `curl -sSf -m 120 --cacert ${pebble.root} --connect-to ::${address}: https://${app}.example.com${path}`,
+        `curl -sSf -m 120 -X ${method} --cacert ${pebble.root} --connect-to ::${address}: 'https://${app}.example.com${path}'`,
       ),
     async allHaveCertificates() {
       for (const machine of office.serving())
@@ -137,8 +140,8 @@ export function openOffice(debian: string, actors: string, note: (line: string) 
         (pair) => `Environment=${pair.join('=')}\n`,
       );
       writeFileSync(
-        join(root, 'etc/systemd/system/mesh.service.d/clock.conf'),
-        `[Service]\n${variables.join('')}`,
+        join(root, 'etc/systemd/system/mesh.service.d/month.conf'),
+        `[Service]\n${variables.join('')}${FOR_IMAGES}`,
       );
       appendFileSync(
         join(root, SETTINGS),
@@ -181,6 +184,8 @@ export function openOffice(debian: string, actors: string, note: (line: string) 
               : [`${name} is ${state}`],
           ),
           ...apps
+            // The only run of the audit is the one that dies with its server.
+            .filter(({ app, state }) => app !== 'audit' || state !== 'failed')
             .filter(({ state }) => state !== 'running' && state !== 'scheduled')
             .map(({ app, state, why }) => `${app} is ${state}: ${why}`),
         ];
@@ -200,7 +205,7 @@ export function openOffice(debian: string, actors: string, note: (line: string) 
         });
       }
       mkdirSync(join(laptop.root, PROJECT));
-      writeProject(join(laptop.root, PROJECT), outsideAt, actors);
+      await writeProject(join(laptop.root, PROJECT), outsideAt, actors);
       const [ip, ...args] = [...laptop.inside, process.execPath, OUTSIDE, outsideAt];
       outside = execa(ip, args, { ipc: true, stderr: 'inherit', reject: false });
       await office.newAuthority(VALID_SECONDS);

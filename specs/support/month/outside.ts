@@ -11,6 +11,7 @@ import { setTimeout as wait } from 'node:timers/promises';
 import { getEachMessage, sendMessage } from 'execa';
 import { WebSocket } from 'ws';
 import { SEAT_CENTS, SEATS } from '../../examples/ticket-shop/machines.ts';
+import { RENAMED } from './apps.ts';
 
 const PAUSE_MS = 2_000;
 /** Longer than an edge holds a request. */
@@ -22,6 +23,7 @@ const LOOKS = [
   'uploads/',
   'wiki/',
   'chat/',
+  'gallery/',
   'tickets/shows/tosca',
 ];
 
@@ -39,7 +41,7 @@ const seen = {
   answers: 0,
   failures: [],
   /** By app: what it has acknowledged, and when. */
-  stored: { web: [], uploads: [], wiki: [], chat: [] },
+  stored: { web: [], uploads: [], wiki: [], chat: [], gallery: [] },
   orders: { placed: 0, confirmed: [], cancelled: [] },
   mails: [],
   refusedMails: 0,
@@ -47,6 +49,8 @@ const seen = {
   /** By clock: its first and last tick. */
   ticks: {},
   notices: [],
+  /** The server that sent each message with notices. */
+  senders: [],
 };
 
 const agent = new Agent({ keepAlive: true });
@@ -121,7 +125,8 @@ async function order(): Promise<void> {
     for (let turn = id; ; await wait(PAUSE_MS)) {
       const address = told.addresses[turn++ % told.addresses.length];
       const body = address && (await ask(address, method, `tickets/orders/${id}${path}`));
-      if (body && (state === undefined || JSON.parse(body).state === state)) return;
+      if (body && (state === undefined || [state, RENAMED[state]].includes(JSON.parse(body).state)))
+        return;
     }
   };
   const pays = id % 3 === 0 && orders.confirmed.length < SEATS - 1;
@@ -151,8 +156,11 @@ async function receive(incoming, response): Promise<void> {
   // A sender that dies meanwhile has sent nothing.
   const body = await text(incoming).catch(() => undefined);
   if (body === undefined) return;
-  if (kind === 'hook') seen.notices.push(...JSON.parse(body).notices);
-  else response.statusCode = RECEIVERS[kind](...words) ?? 200;
+  if (kind === 'hook') {
+    const { machine, notices } = JSON.parse(body);
+    seen.senders.push(machine);
+    seen.notices.push(...notices);
+  } else response.statusCode = RECEIVERS[kind](...words) ?? 200;
   response.end();
 }
 
@@ -161,7 +169,7 @@ createServer((incoming, response) => void receive(incoming, response)).listen(+p
 
 const visitors = Promise.all([
   ...LOOKS.map((place) => visitor((address) => ask(address, 'GET', place))),
-  ...['web', 'uploads', 'wiki'].map((app) => visitor((address) => store(address, app))),
+  ...['web', 'uploads', 'wiki', 'gallery'].map((app) => visitor((address) => store(address, app))),
   visitor(chat),
   visitor(order),
 ]);

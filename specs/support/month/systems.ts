@@ -1,5 +1,5 @@
 /** The computers of an office: Debian with systemd and sshd, each with a disk that outlives a power cut, in one network. */
-import { appendFileSync, copyFileSync, readdirSync, rmSync } from 'node:fs';
+import { appendFileSync, copyFileSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { boot, type System } from '../laptop/laptop.ts';
 import { openLab, type LabMachine } from '../mesh/lab.ts';
@@ -14,8 +14,19 @@ const PACKAGES = [
   'git',
   'curl',
   'libfaketime',
+  'runc',
+  'skopeo',
+  'umoci',
+  'passt',
+  'uidmap',
 ];
 const DISK_MB = 1_400;
+/** What container images need from a real server. Their writable layer cannot be on an overlay, which the root folder is. */
+const FOR_IMAGES = [
+  '--capability=CAP_NET_ADMIN',
+  '--system-call-filter=@keyring',
+  '--bind=/mnt/apps:/var/lib/mycelium-mesh',
+];
 
 export type Computer = ReturnType<typeof computerOf>;
 
@@ -42,7 +53,12 @@ function computerOf(name: string, { address, disk, inside, plug }: LabMachine, d
     spawn: (program, ...args) => running().spawn(program, ...args),
     async powerOn() {
       plug(true);
-      const options = { packages: PACKAGES, keptIn: disk, network: inside.at(-1) };
+      const options = {
+        packages: PACKAGES,
+        keptIn: disk,
+        network: inside.at(-1),
+        flags: FOR_IMAGES,
+      };
       system = await boot(name, address, options);
     },
     /** Nobody hears its connections end. */
@@ -55,6 +71,7 @@ function computerOf(name: string, { address, disk, inside, plug }: LabMachine, d
     /** With an empty disk and the Debian package. */
     async unbox() {
       for (const one of readdirSync(disk)) rmSync(join(disk, one), { recursive: true });
+      mkdirSync(join(disk, 'apps'));
       await computer.powerOn();
       appendFileSync(join(computer.root, 'etc/hosts'), `\n127.0.1.1 ${name}\n`);
       await computer.install();

@@ -42,21 +42,21 @@ async function untruthsOf(
 export function watchStatus(members: Map<string, Computer>, starting: Set<Computer>) {
   let longest = { said: 'nothing untrue', ms: 0 };
   let isOver = false;
-  async function watch(name: string): Promise<void> {
+  async function watch(place: number): Promise<void> {
     for (let since = new Map<string, number>(); !isOver; await wait(POLL_MS)) {
-      const witness = members.get(name);
+      const [name, witness] = [...members][place] ?? [];
       const nowMs = Date.now();
       const found =
         witness?.isOn && !starting.has(witness)
           ? await untruthsOf(witness, members, starting).catch(() => ['nothing'])
           : [];
-      since = new Map(found.map((one) => [one, since.get(one) ?? nowMs]));
+      const said = found.map((one) => `${name} says: ${one}`);
+      since = new Map(said.map((one) => [one, since.get(one) ?? nowMs]));
       for (const [one, sinceMs] of since)
-        if (nowMs - sinceMs > longest.ms)
-          longest = { said: `${name} says: ${one}`, ms: nowMs - sinceMs };
+        if (nowMs - sinceMs > longest.ms) longest = { said: one, ms: nowMs - sinceMs };
     }
   }
-  const all = Promise.all([...members.keys()].map(watch));
+  const all = Promise.all([...members].map((_, place) => watch(place)));
   return async () => {
     isOver = true;
     await all;
