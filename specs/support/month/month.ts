@@ -243,9 +243,11 @@ export function monthOf(office: Office, seed: number) {
         (await appsOn(machine)).filter((app) => app === 'db'),
         async () => {
           const { bavail, bsize } = statfsSync(machine.disk);
-          // Others write meanwhile, and take the rest.
-          execFileSync('fallocate', ['-l', String(bavail * bsize - 2 ** 24), file]);
-          execFileSync('sh', ['-c', 'cat /dev/zero >> "$0" 2> /dev/null; true', file]);
+          // Other processes write meanwhile, so `fallocate` may fail. `cat` takes whatever is left.
+          const fill = 'fallocate -l "$1" "$0"; cat /dev/zero >> "$0"; true';
+          execFileSync('sh', ['-c', fill, file, `${bavail * bsize - 2 ** 24}`], {
+            stdio: 'ignore',
+          });
           await calmly(async () => {
             const seen = await office.tell();
             // A server that has reached its hourly limit keeps this alert for the next summary.
