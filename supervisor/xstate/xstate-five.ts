@@ -24,7 +24,7 @@ export function assertXstateHas(part: object, names: string): void {
 
 assertXstateHas(
   xstate,
-  'and assign emit fromCallback fromPromise fromTransition raise sendTo spawnChild stopChild',
+  'assign and emit fromCallback fromPromise fromTransition raise sendTo spawnChild stopChild',
 );
 
 export const {
