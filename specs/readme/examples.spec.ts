@@ -98,7 +98,11 @@ const EXAMPLES: Readonly<Record<string, Example>> = {
   },
   'websocket-sessions.ts': { says: '1: hello' },
   'cron.ts': { says: 'report written' },
-  'explore-a-tree.ts': { says: 'Violation: a cancelled order is not charged' },
+  'explore-a-tree.ts': {
+    says:
+      'a cancelled order is not charged\nsequenceDiagram\n…\n' +
+      '  p1->>p0: charge succeeds\n  p1->>p1: after 60000\n  Note over p1: cancelled\n…',
+  },
   'test-a-tree.ts': { says: 'an hour passed, and a crash' },
   'thread-placed.ts': {
     says:

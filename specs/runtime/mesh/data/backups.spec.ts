@@ -79,7 +79,7 @@ describe('a partial backup', { ...needs('restic'), tags: ['slow'] }, () => {
 });
 
 describe('a backup', { ...needs('restic'), tags: ['slow'] }, () => {
-  it('restores a sparse file with its holes, and reports progress', async () => {
+  it('restores a sparse file with its holes', async () => {
     await using world = await meshWorld();
     const mesh = await world.start({ nodes: 1 });
     const digest = await world.spore({ version: '1.0.0', manifest: { data: true } });
@@ -89,16 +89,15 @@ describe('a backup', { ...needs('restic'), tags: ['slow'] }, () => {
     truncateSync(`${world.home}/data/hello/${name}`, 2 ** 42);
     const access = { target: world.file('vault'), variables };
     await mesh.backup(access);
-    const [home, backup, written] = [world.file('new'), await findBackup(access), []];
+    const [home, backup] = [world.file('new'), await findBackup(access)];
     expect(backup.format).toBe(2);
     mkdirSync(home, { mode: 0o700 });
-    await restoreMesh({ home, access, backup, onWritten: (bytes) => written.push(bytes) }, {});
+    await restoreMesh({ home, access, backup }, {});
     const { size, blocks } = statSync(`${home}/data/hello/${name}`);
     expect([size, blocks > 0 && blocks < 1_000]).toEqual([2 ** 42, true]);
-    expect(written).not.toEqual([]);
   });
 
-  it('gives up on a target that stops responding', async () => {
+  it('reports progress while it waits, and gives up on a target that stops responding', async () => {
     using dir = scratch();
     await using silent = createServer((socket) => socket.on('error', () => undefined).resume());
     await once(silent.listen(0, '127.0.0.1'), 'listening');
@@ -106,9 +105,15 @@ describe('a backup', { ...needs('restic'), tags: ['slow'] }, () => {
       new Restic(`rest:http://127.0.0.1:${silent.address().port}/`, variables),
       { stallMs: 1_500 },
     );
-    await expect(restic.save(dir.path, {})).rejects.toThrow(
-      errorWith('MESH_ERR_BACKUP_TARGET', 'stopped responding'),
-    );
+    const stalled = errorWith('MESH_ERR_BACKUP_TARGET', 'stopped responding');
+    const written = [];
+    await Promise.all([
+      expect(restic.save(dir.path, {})).rejects.toThrow(stalled),
+      expect(
+        restic.restore('latest', dir.file('back'), [], (bytes) => written.push(bytes)),
+      ).rejects.toThrow(stalled),
+    ]);
+    expect(written).toContainEqual(expect.any(Number));
   });
 });
 
