@@ -1,5 +1,5 @@
 /**
- * Removes directories that an app can change. The owner of a directory deletes its contents, and
+ * Removes directories that an app can change. The owner of a directory deletes the tree below it, and
  * root deletes only what is left of the mesh's own files. Node's recursive `rm` is not used, because
  * it follows a symlink that replaces a directory during the removal, and find(1) does not.
  */
@@ -15,8 +15,10 @@ import { PATH_DEFAULT } from './process/program.ts';
 /** Allows for millions of files on a slow disk. */
 const TIMEOUT_MS = 3_600_000;
 const ATTEMPTS = 3;
-/** Up to this many of the mesh's own entries are removed without starting a process. */
+/** Up to this many entries of a directory are removed without starting a process. */
 const INLINE_MAX = 32;
+/** Unlinking a larger file could block the event loop. */
+const INLINE_BYTES_MAX = 2 ** 20;
 const LENIENT = { throwIfNoEntry: false } as const;
 /** Opens a directory without needing permission to read it (open(2)). */
 const O_PATH = 0o10_000_000;
@@ -43,6 +45,25 @@ function removeEntry(path: string): boolean {
     if (codeOf(error) !== 'ENOENT') throw error;
   }
   return true;
+}
+
+/**
+ * Tries to empty a directory that has only a few small files. That takes no rights beyond those of
+ * the directory's owner, because it follows no link and enters no subdirectory.
+ */
+function emptyInline(folder: string): boolean {
+  try {
+    using entries = fs.opendirSync(folder);
+    for (let count = 0; count <= INLINE_MAX; count++) {
+      const entry = entries.readSync();
+      if (entry === null) return true;
+      const path = join(folder, entry.name);
+      if (fs.lstatSync(path).size > INLINE_BYTES_MAX || !removeEntry(path)) break;
+    }
+  } catch {
+    // find(1) handles read-only directories and names that are not UTF-8, and reports other errors.
+  }
+  return false;
 }
 
 /** A find(1) expression for the files of root, of `owner` and of the users that the mesh assigns. */
@@ -76,6 +97,7 @@ function* empty(path: string, isTop: boolean): Steps<string> {
       if (entries.length <= INLINE_MAX) entries.forEach(removeEntry);
       if (fs.readdirSync(folder).length === 0) return '';
     }
+    if (emptyInline(folder)) return '';
     const user = process.getuid?.() === 0 ? uid : (process.getuid?.() ?? uid);
     const find = (as: number, ...tests: string[]) =>
       command(folder, as, 'find', '.', '-mindepth', '1', ...tests, '-delete');
@@ -111,7 +133,7 @@ function* removal(path: string): Steps<void> {
   }
 }
 
-/** Idempotent. Starts no process for an empty directory. Rejects with MESH_ERR_DATA_REMOVE. */
+/** Idempotent. Starts no process for a few small files. Rejects with MESH_ERR_DATA_REMOVE. */
 export async function removeAppFiles(path: string): Promise<void> {
   const steps = removal(path);
   try {

@@ -50,7 +50,7 @@ import { findSandbox, sandboxArgs, sandboxedPid } from './sandbox.ts';
 import { createStartQueue } from './start-queue.ts';
 import { dropOwned, loopbackListeners, portsOf } from './tcp-listeners.ts';
 import { usageOf } from './usage.ts';
-import { howToShow, visibleName, visiblePrograms } from './visible-programs.ts';
+import { howToShow, visiblePrograms } from './visible-programs.ts';
 
 /** How long `reap` tries before it rejects. */
 const REAP_TIMEOUT_MS = 5_000;
@@ -585,8 +585,9 @@ export async function commandLineOf(
   const path = spec.env['PATH'] ?? PATH_DEFAULT;
   const isSandboxed = bwrap !== null && confinement !== undefined;
   const found = resolveProgram({ instance, command: spec.command, path, cwd });
-  const file = isSandboxed ? visibleName(found, path, confinement) : reachable(found, spec);
-  const refused = isSandboxed ? visiblePrograms(file, path, confinement).refused : undefined;
+  const programs = isSandboxed ? visiblePrograms(found, path, confinement) : undefined;
+  const file = programs?.file ?? reachable(found, spec);
+  const refused = programs?.refused;
   if (refused?.program !== undefined)
     throw processError(
       'MESH_ERR_PROCESS_NOT_EXECUTABLE',
@@ -609,12 +610,12 @@ export async function commandLineOf(
     ...(diesWithParent && !isSandboxed ? ['--pdeathsig', 'KILL'] : []),
   ];
   if (privileges.length > 0) steps.unshift([inside(resolveSetpriv(instance)), ...privileges, '--']);
-  if (isSandboxed) {
+  if (isSandboxed && programs) {
     // Start a new session, as for an unsandboxed process.
     if (!spec.isAttached) steps.unshift([inside(programOnPath('setsid') ?? 'setsid')]);
     steps.unshift([
       bwrap,
-      ...sandboxArgs(confinement, { cwd, file, path, diesWithParent, hasPerms }),
+      ...sandboxArgs(confinement, { cwd, programs, diesWithParent, hasPerms }),
     ]);
   }
   steps.unshift(...preparing(spec, { isSandboxed, canMount }, groupOf(spec, tools)));

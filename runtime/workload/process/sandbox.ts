@@ -18,7 +18,7 @@ import { isLauncher } from '../image/first-process.ts';
 import { TEMPORARY } from './app-user.ts';
 import { orGone } from './proc.ts';
 import { isIn, programOnPath } from './program.ts';
-import { visiblePrograms } from './visible-programs.ts';
+import { visiblePrograms, type VisiblePrograms } from './visible-programs.ts';
 
 const execute = promisify(execFile);
 const TRIAL_TIMEOUT_MS = 10_000;
@@ -138,7 +138,8 @@ async function faultOf(bwrap: string, hasPerms: boolean): Promise<string | null>
   if (childrenOf(process.pid) === null) return 'the kernel does not list child processes in /proc';
   try {
     const file = programOnPath('true') ?? '/bin/true';
-    const args = sandboxArgs(TRIAL, { cwd: '/', file, path: '', diesWithParent: true, hasPerms });
+    const programs = visiblePrograms(file, '', TRIAL);
+    const args = sandboxArgs(TRIAL, { cwd: '/', programs, diesWithParent: true, hasPerms });
     await execute(bwrap, [...args, file], { timeout: TRIAL_TIMEOUT_MS });
     return null;
   } catch (error) {
@@ -169,14 +170,12 @@ export function sandboxArgs(
   confinement: Confinement,
   {
     cwd,
-    file,
-    path,
+    programs: { file, closed, needed, isAlone },
     diesWithParent,
     hasPerms,
-  }: { cwd: string; file: string; path: string; diesWithParent: boolean; hasPerms: boolean },
+  }: { cwd: string; programs: VisiblePrograms; diesWithParent: boolean; hasPerms: boolean },
 ): string[] {
   const { hidden, writable, temp, passwd, hosts, data } = confinement;
-  const { closed, needed, isAlone } = visiblePrograms(file, path, confinement);
   const readable = [...confinement.readable, ...needed];
   const user = `/run/user/${process.getuid?.() ?? 0}`;
   const covered = [...closed, ...hidden, user].filter(

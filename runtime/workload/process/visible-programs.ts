@@ -10,6 +10,8 @@ import { orGone } from './proc.ts';
 import { PATH_DEFAULT, isIn } from './program.ts';
 
 export interface VisiblePrograms {
+  /** The path by which the sandbox starts the program. */
+  readonly file: string;
   /** The directories to mount read-only. */
   readonly needed: readonly string[];
   /** Their ancestors that the app's user cannot enter. */
@@ -27,11 +29,19 @@ const withRealPaths = (paths: readonly string[]): string[] => [
   ...new Set(paths.flatMap((path) => [path, orGone(() => realpathSync(path)) ?? path])),
 ];
 
+/** If `file` is a symlink in a directory that the sandbox does not show, its target is used. */
 export function visiblePrograms(
   file: string,
   path: string,
   confinement: Confinement,
 ): VisiblePrograms {
+  const programs = programsFor(file, path, confinement);
+  return programs.refused.program === undefined
+    ? programs
+    : programsFor(realpathSync(file), path, confinement);
+}
+
+function programsFor(file: string, path: string, confinement: Confinement): VisiblePrograms {
   const { user, hidden, readable, writable, data, visible = [] } = confinement;
   const hasMore = (folder: string) => [...TEMPORARY, ...hidden].some((one) => isIn(folder, one));
   const closedOf = (folder: string) => (user === null ? null : closedFolder(folder));
@@ -64,6 +74,7 @@ export function visiblePrograms(
   const isRefused = (folder: string): boolean => !isInAny(needed, folder);
   const program = isInAny(own, real) ? undefined : ofProgram.find(isRefused);
   return {
+    file,
     needed,
     closed: [...new Set(needed.flatMap((folder) => closedOf(folder) ?? []))],
     isAlone: program !== undefined && isInstalled,
@@ -73,12 +84,6 @@ export function visiblePrograms(
     },
   };
 }
-
-/** Returns the target of `file` if it is a symlink in a directory that the sandbox does not show. */
-export const visibleName = (file: string, path: string, confinement: Confinement): string =>
-  visiblePrograms(file, path, confinement).refused.program === undefined
-    ? file
-    : realpathSync(file);
 
 /** Tells an app's deployer how to get access to a refused directory. */
 export const howToShow = (folder: string): string =>

@@ -187,6 +187,29 @@ describe('removeAppFiles', () => {
     expect([fs.existsSync(dir.file('empty')), users()]).toEqual([false, []]);
   });
 
+  it('starts no process for a few small files, and follows no link among them', async () => {
+    using dir = scratch();
+    put(dir.path, { 'app/server.js': '', 'other/file': '' });
+    fs.symlinkSync(dir.file('other'), dir.file('app/link'));
+    const users = recordUsers(dir);
+    await removeAppFiles(dir.file('app'));
+    expect([fs.existsSync(dir.file('app')), users()]).toEqual([false, []]);
+    expect(fs.readdirSync(dir.file('other'))).toEqual(['file']);
+  });
+
+  it.each([
+    ['a large file', 'large', 2 ** 21],
+    ['a name that is not UTF-8', Buffer.from([0xff]), 0],
+  ])('leaves %s to another process', async (_, name, size) => {
+    using dir = scratch();
+    fs.mkdirSync(dir.file('app'), { mode: 0o700 });
+    const path = Buffer.concat([`${dir.file('app')}/`, name].map((part) => Buffer.from(part)));
+    fs.writeFileSync(path, Buffer.alloc(size));
+    const users = recordUsers(dir);
+    await removeAppFiles(dir.file('app'));
+    expect([fs.existsSync(dir.file('app')), users()]).toEqual([false, [process.getuid()]]);
+  });
+
   it("deletes root's files in a volume, but not another user's", needs('root'), async () => {
     using dir = scratch();
     put(dir.file('app'), { 'old/inner/file': '', 'foreign/file': '' });

@@ -7,6 +7,7 @@ import {
   findSandbox,
   sandboxArgs,
 } from '../../../../runtime/workload/process/sandbox.ts';
+import { visiblePrograms } from '../../../../runtime/workload/process/visible-programs.ts';
 import { needs } from '../../../support/needs.ts';
 import { scratch } from '../../../support/scratch.ts';
 
@@ -41,8 +42,7 @@ describe('findSandbox', needs('bwrap'), () => {
     };
     const args = sandboxArgs(confinement, {
       cwd: '/',
-      file: '/bin/sh',
-      path: '',
+      programs: visiblePrograms('/bin/sh', '', confinement),
       diesWithParent: true,
       hasPerms,
     });
