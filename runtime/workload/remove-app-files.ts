@@ -94,7 +94,10 @@ function* empty(path: string, isTop: boolean): Steps<string> {
           const fault = yield* empty(entry, false);
           if (!removeEntry(entry)) return fault;
         }
-      if (entries.length <= INLINE_MAX) entries.forEach(removeEntry);
+      // Only root can replace an entry here, so its path is safe to follow.
+      if (entries.length <= INLINE_MAX)
+        for (const entry of entries)
+          if (!removeEntry(entry) && emptyInline(entry)) removeEntry(entry);
       if (fs.readdirSync(folder).length === 0) return '';
     }
     if (emptyInline(folder)) return '';

@@ -90,7 +90,9 @@ function candidatesOf({ command, path, cwd }: ProgramRequest): string[] {
  */
 function refusalOf(file: string): string | null {
   try {
-    const facts = statSync(file);
+    // Most candidates on a PATH are missing, and throwing is slow.
+    const facts = statSync(file, { throwIfNoEntry: false });
+    if (facts === undefined) return 'missing';
     if (!facts.isFile()) return 'is not a regular file';
     accessSync(file, constants.X_OK);
     return formatRefusalOf(file);

@@ -197,6 +197,15 @@ describe('removeAppFiles', () => {
     expect(fs.readdirSync(dir.file('other'))).toEqual(['file']);
   });
 
+  it("starts no process for an instance's identity files", needs('root'), async () => {
+    using dir = scratch();
+    put(dir.file('app'), { passwd: '', 'identity/key.pem': '' });
+    fs.chmodSync(dir.file('app'), 0o711);
+    const users = recordUsers(dir);
+    await removeAppFiles(dir.file('app'));
+    expect([fs.existsSync(dir.file('app')), users()]).toEqual([false, []]);
+  });
+
   it.each([
     ['a large file', 'large', 2 ** 21],
     ['a name that is not UTF-8', Buffer.from([0xff]), 0],
