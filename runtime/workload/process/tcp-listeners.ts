@@ -56,10 +56,10 @@ function socketsOf(table: Table, net: string): number {
  * Returns the listening sockets in one table. The kernel lists them first, so reading stops at the
  * first socket that is not listening, regardless of the number of connections. Each read requests
  * no more bytes than the remaining lines need, because the kernel would scan for more sockets to
- * fill the buffer.
+ * fill the buffer. A socket that opens after the count was taken can therefore hide the last one.
  */
-function readListeners(table: Table, net: string): Listener[] {
-  const lineCount = socketsOf(table, net) + 1;
+function readListeners(table: Table, net: string, count = socketsOf(table, net)): Listener[] {
+  const lineCount = count + 1;
   if (lineCount === 1) return [];
   const fd = orGone(() => openSync(`${net}/${table.name}`, 'r'));
   if (fd === null) return [];
@@ -96,6 +96,10 @@ function listenerIn(line: string): Listener | null {
 /** `net` selects the network namespace. Pass /proc/PID/net for the namespace of another process. */
 const allListeners = (net = '/proc/net'): Listener[] =>
   TABLES.flatMap((table) => readListeners(table, net));
+
+/** Does not rely on the socket count. It is slower, and meant for callers that look only once. */
+const exactListeners = (): Listener[] =>
+  TABLES.flatMap((table) => readListeners(table, '/proc/net', Infinity));
 
 /**
  * Returns the inodes of the sockets that would accept a connection to the loopback port. Empty if
@@ -148,7 +152,7 @@ function hostOf(address: string): string {
 
 /** Whether the port has a listener on a non-loopback address. */
 export const isOpenToOthers = (port: number): boolean =>
-  allListeners().some((one) => one.port === port && !/^(127\.|::1$)/.test(hostOf(one.address)));
+  exactListeners().some((one) => one.port === port && !/^(127\.|::1$)/.test(hostOf(one.address)));
 
 /** Returns this process's listening TCP descriptors and their addresses. */
 export function ownListeners(): readonly {
@@ -156,7 +160,7 @@ export function ownListeners(): readonly {
   readonly host: string;
   readonly port: number;
 }[] {
-  const byLink = new Map(allListeners().map((one) => [`socket:[${one.inode}]`, one]));
+  const byLink = new Map(exactListeners().map((one) => [`socket:[${one.inode}]`, one]));
   return readdirSync('/proc/self/fd').flatMap((fd) => {
     const found = byLink.get(orGone(() => readlinkSync(`/proc/self/fd/${fd}`)) ?? '');
     return found === undefined
@@ -194,7 +198,7 @@ export function portHolder(
   host: string,
   port: number,
 ): { readonly pid: number; readonly program: string } | null {
-  const inodes = allListeners()
+  const inodes = exactListeners()
     .filter((listener) => listener.port === port && conflicts(listener.address, host))
     .map(({ inode }) => inode);
   if (inodes.length === 0) return null;

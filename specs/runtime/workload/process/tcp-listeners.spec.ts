@@ -1,13 +1,31 @@
 import { connect, createServer, type Socket } from 'node:net';
 import { once } from 'node:events';
+import fs from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import { describe, expect, it } from 'vitest';
 import {
   dropOwned,
   isOpenToOthers,
   listeningPorts,
   loopbackListeners,
+  ownListeners,
+  portHolder,
 } from '../../../../runtime/workload/process/tcp-listeners.ts';
 import { needs } from '../../../support/needs.ts';
+
+/** Makes the kernel's socket count look as it did before any socket was opened. */
+function staleCount() {
+  const { readFileSync } = fs;
+  fs.readFileSync = (path, options) =>
+    path === '/proc/net/sockstat' ? 'TCP: inuse 0' : readFileSync(path, options);
+  syncBuiltinESMExports();
+  return {
+    [Symbol.dispose]() {
+      fs.readFileSync = readFileSync;
+      syncBuiltinESMExports();
+    },
+  };
+}
 
 async function listening(host: string, port = 0) {
   const sockets = new Set<Socket>();
@@ -25,6 +43,15 @@ async function listening(host: string, port = 0) {
     },
   };
 }
+
+it('finds a listener although sockets were opened after the kernel counted them', async () => {
+  await using server = await listening('0.0.0.0');
+  const { port } = server;
+  using _stale = staleCount();
+  expect(ownListeners()).toContainEqual(expect.objectContaining({ port }));
+  expect(portHolder('127.0.0.1', port)).toMatchObject({ pid: process.pid });
+  expect(isOpenToOthers(port)).toBe(true);
+});
 
 it.each([
   ['127.0.0.1', false],
