@@ -19,6 +19,16 @@ const tree = await startTree(
   { journal: process.env['DATABASE_URL'] ?? 'shop.sqlite', stopOnSignals: true },
 );
 
+async function exists(path: `shop/order/${string}`): Promise<boolean> {
+  try {
+    return (await tree.read(path))?.status === 'active';
+  } catch (error) {
+    // During a release, a newer process may have stored a state that this machine does not have.
+    if ((error as { code?: string }).code === 'MESH_ERR_JOURNAL_SNAPSHOT_REFUSED') return true;
+    throw error;
+  }
+}
+
 /** The client chooses the order and payment ids, so it can safely retry any request. */
 async function handle({ method, url = '' }: IncomingMessage): Promise<[number, object]> {
   const { pathname, searchParams } = new URL(url, 'http://localhost');
@@ -34,7 +44,7 @@ async function handle({ method, url = '' }: IncomingMessage): Promise<[number, o
     if (!SHOWS.includes(show) || !Number.isInteger(seats) || seats < 1 || !email.includes('@'))
       return [400, { error: `Give show (${SHOWS.join(' or ')}), seats and email.` }];
     await tree.sendDurably(path, { type: 'place', show, seats, email });
-  } else if ((await tree.read(path))?.status !== 'active') return [404, { error: 'Not found.' }];
+  } else if (!(await exists(path))) return [404, { error: 'Not found.' }];
   else if (route === 'POST orders/pay') {
     if (!payment || !Number.isInteger(cents)) return [400, { error: 'Give payment and cents.' }];
     await tree.sendDurably(path, { type: 'pay', cents }, { id: payment });
