@@ -64,3 +64,6 @@ export function readInvitation(token: string): Invitation {
     throw refuse('part of it is missing or was changed; copy the whole line');
   }
 }
+
+/** The refusal of a server that has no CA key. The joining server then tries the next address. */
+export const NO_JOINS = 'This server does not accept joins.';

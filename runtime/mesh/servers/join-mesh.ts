@@ -14,7 +14,7 @@ import { isName } from '../../../machines/kernel/ids.ts';
 import { writeFileAtomic } from '../../system/durable.ts';
 import { certifyMachine, createMachineAuthority, keyHashOf } from './ca.ts';
 import { machineError } from './errors.ts';
-import { readInvitation, type Invitation } from './invitation.ts';
+import { NO_JOINS, readInvitation, type Invitation } from './invitation.ts';
 import {
   MACHINE_PORT,
   MachineIdentity,
@@ -149,7 +149,25 @@ export async function joinMesh(
   const invitation = readInvitation(token);
   const name = nameOf(machine.name);
   if (givenAddress !== undefined) await checkAddress(givenAddress);
-  const { socket, ca } = await connectToMesh(invitation);
+  for (let { addresses } = invitation; ;) {
+    const connection = await connectToMesh({ ...invitation, addresses });
+    addresses = addresses.slice(addresses.indexOf(connection.host) + 1);
+    try {
+      return await joinThrough(connection, invitation, { ...machine, name }, givenAddress);
+    } catch (error) {
+      // A server may have left the quorum since the invitation was created.
+      if (errorMessage(error) !== NO_JOINS || addresses.length === 0) throw error;
+    }
+  }
+}
+
+async function joinThrough(
+  { socket, ca }: Connection,
+  invitation: Invitation,
+  machine: NewMachine & { readonly name: string },
+  givenAddress: string | undefined,
+): Promise<MachineIdentity> {
+  const { name } = machine;
   const own = givenAddress ?? socket.localAddress?.replace(/^::ffff:/, '') ?? '';
   const key = createMachineKey();
   const publicKey = createPublicKey(createPrivateKey(key))
@@ -182,17 +200,21 @@ export async function joinMesh(
 const refusal = (found: string, cause?: unknown): Error =>
   machineError('MESH_ERR_MACHINE_JOIN', `Joining the mesh failed: ${found}.`, { cause });
 
+interface Connection {
+  readonly host: string;
+  readonly socket: TLSSocket;
+  readonly ca: string;
+}
+
 /** Connects to the first server that presents a certificate from the CA named in the invitation. */
-async function connectToMesh(
-  invitation: Invitation,
-): Promise<{ readonly socket: TLSSocket; readonly ca: string }> {
+async function connectToMesh(invitation: Invitation): Promise<Connection> {
   const tried: string[] = [];
   for (const host of invitation.addresses)
     try {
       const socket = await connectTo(host);
       const ca = authorityOf(socket);
       if (ca !== undefined && keyHashOf(ca) === invitation.authorityHash)
-        return { socket, ca: ca.toString() };
+        return { host, socket, ca: ca.toString() };
       socket.destroy();
       tried.push(`${host}:${MACHINE_PORT} belongs to another mesh`);
     } catch (error) {

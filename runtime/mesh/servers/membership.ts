@@ -21,7 +21,7 @@ import {
 import { machineError, startOrRemove } from './errors.ts';
 import { EtcdMembers } from './etcd-members.ts';
 import type { EtcdProcess } from './etcd-process.ts';
-import { INVITATION_SECONDS, createInvitation, secretHash } from './invitation.ts';
+import { INVITATION_SECONDS, NO_JOINS, createInvitation, secretHash } from './invitation.ts';
 import { isReachable, type JoinAnswer, type JoinRequest } from './join-mesh.ts';
 import type { MachineIdentity, MachineRecord } from './machine-identity.ts';
 import type { MachineLinks } from './machine-links.ts';
@@ -193,7 +193,7 @@ export class Membership {
     const refuse = (found: string, hint?: string): Error =>
       machineError('MESH_ERR_MACHINE_JOIN', found, hint === undefined ? {} : { hint });
     const { authority } = identity;
-    if (authority === undefined) throw refuse('This server does not accept joins.');
+    if (authority === undefined) throw refuse(NO_JOINS);
     if (!isName(name) || isIP(address) === 0)
       throw refuse('The name or address of the joining server is malformed.');
     const key = createPublicKey(publicKey);

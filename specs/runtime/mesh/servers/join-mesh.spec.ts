@@ -1,14 +1,22 @@
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
+import { createServer as createTlsServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { keyHashOf, machineIn } from '../../../../runtime/mesh/servers/ca.ts';
 import { findEtcd } from '../../../../runtime/mesh/servers/etcd-process.ts';
 import { openGivenStore } from '../../../../runtime/mesh/servers/given-store.ts';
-import { createInvitation, readInvitation } from '../../../../runtime/mesh/servers/invitation.ts';
+import {
+  NO_JOINS,
+  createInvitation,
+  readInvitation,
+} from '../../../../runtime/mesh/servers/invitation.ts';
 import { foundMesh, joinMesh } from '../../../../runtime/mesh/servers/join-mesh.ts';
-import { MachineIdentity } from '../../../../runtime/mesh/servers/machine-identity.ts';
+import {
+  MACHINE_PORT,
+  MachineIdentity,
+} from '../../../../runtime/mesh/servers/machine-identity.ts';
 import { MachineLinks } from '../../../../runtime/mesh/servers/machine-links.ts';
 import { MachineServer } from '../../../../runtime/mesh/servers/machine-server.ts';
 import { errorWith, expectRefusal } from '../../../support/thrown-code.ts';
@@ -67,6 +75,29 @@ describe('an invitation', () => {
     const { certificate } = await foundMesh(machineAt(folder.path), '127.0.0.1');
     const { token, ...invitation } = createInvitation(['10.0.0.1'], keyHashOf(certificate));
     expect(readInvitation(token)).toEqual(invitation);
+  });
+
+  it('is presented to the next server only if one has left the quorum', async () => {
+    const { tls } = await foundMesh(machineAt(folder.path), '127.0.0.1');
+    const [own, ...hosts] = [110, 120, 130, 140].map((first) =>
+      [first + ((process.pid >> 16) % 10), (process.pid >> 8) & 255, process.pid & 255].reduce(
+        (all, part) => `${all}.${part}`,
+        '127',
+      ),
+    );
+    await using servers = new AsyncDisposableStack();
+    for (const [at, message] of [NO_JOINS, 'The second refuses.', 'The third refuses.'].entries()) {
+      const server = createTlsServer(tls, (_, response) =>
+        response.writeHead(400).end(JSON.stringify({ message })),
+      );
+      await once(servers.use(server).listen(MACHINE_PORT, hosts[at]), 'listening');
+    }
+    const join = (addresses) => {
+      const { token } = createInvitation(addresses, keyHashOf(new X509Certificate(tls.ca)));
+      return joinMesh(machineAt(`${folder.path}/beta`, 'beta'), token, own);
+    };
+    await expect(join(hosts)).rejects.toThrow('The second refuses.');
+    await expect(join([hosts[0]])).rejects.toThrow(NO_JOINS);
   });
 
   it.each(['', 'mesh1.', 'mesh2.e30', 'mesh1.e30', 'mesh1.eyJhIjpbXX0'])(
