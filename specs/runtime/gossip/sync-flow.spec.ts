@@ -9,11 +9,12 @@ it('marks the arrows of a peer in another process as inferred, and ignores an un
     session_id: session,
     message_ids: [],
   });
-  const before = listFlows().length;
+  // Other specs share the log, which drops its oldest flows when it is full.
+  const before = new Set(listFlows().map(({ id }) => id));
   report({ type: 'sending', peer: 'bob', message: message('message_request') });
   report({ type: 'received', peer: 'bob', message: message('mesh_available', 'unsolicited') });
   report({ type: 'received', peer: 'bob', message: message('mesh_available') });
-  const flows = listFlows().slice(before);
+  const flows = listFlows().filter(({ id }) => !before.has(id));
   expect(
     flows.map(({ steps }) =>
       steps.map(({ from, to, name, isInferred = false }) => [from, to, name, isInferred]),
