@@ -191,6 +191,7 @@ describe('removeAppFiles', () => {
     using dir = scratch();
     put(dir.path, { 'app/server.js': '', 'other/file': '' });
     fs.symlinkSync(dir.file('other'), dir.file('app/link'));
+    fs.chmodSync(dir.file('app'), 0o700);
     const users = recordUsers(dir);
     await removeAppFiles(dir.file('app'));
     expect([fs.existsSync(dir.file('app')), users()]).toEqual([false, []]);
