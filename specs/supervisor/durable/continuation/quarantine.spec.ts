@@ -252,3 +252,48 @@ describe('a snapshot that crashes whoever continues from it', () => {
     expect([contextOf(it.world), journal.quarantined()]).toEqual([{ count: 7 }, []]);
   });
 });
+
+describe('a crash right after resuming', () => {
+  /** Resumes a machine in `waiting`, whose timer leads to `rung`. */
+  async function resumed(rung: object) {
+    const logic = createMachine({
+      initial: 'waiting',
+      on: { throw: { actions: assign(() => JSON.parse('')) } },
+      states: { waiting: { after: { 100: 'rung' } }, rung },
+    });
+    const children = [durable(logic)];
+    const journal = new MemoryJournal();
+    await using _ = await program(journal, children);
+    const disk = afterCrash(journal);
+    const stored = () => JSON.parse(disk.load('root/a').record);
+    return Object.assign(await program(disk, children), { disk, stored });
+  }
+
+  it('keeps the steps that were committed since, and does not repeat their actions', async () => {
+    let rings = 0;
+    await using world = await resumed({ entry: () => rings++ });
+    await world.clock.advance(100);
+    await world.notify('a', 'throw');
+    await world.clock.advance(1000);
+    expect(rings).toBe(1);
+    expect(world.stored()).toMatchObject({ snapshot: { value: 'rung' }, failures: 1 });
+  });
+
+  it('does not repeat the action that caused it', async () => {
+    let rings = 0;
+    await using world = await resumed({ entry: () => (rings++, JSON.parse('')) });
+    await world.clock.advance(1000);
+    expect([rings, world.stored().snapshot.value]).toEqual([1, 'rung']);
+  });
+
+  it('does not store a step whose commit failed, so that its action still runs', async () => {
+    let rings = 0;
+    await using world = await resumed({ entry: () => rings++ });
+    world.disk.onCommit = () => {
+      world.disk.onCommit = undefined;
+      throw new Error('a fault in the journal');
+    };
+    await world.clock.advance(1000);
+    expect([rings, world.told('crash')]).toEqual([1, ['crash a']]);
+  });
+});
