@@ -107,8 +107,8 @@ export function createResponderKeeper({ tree, root, counters, report }: GossipPo
     const path = responderPath(root, peer, session);
     const isThere = tree.snapshotOf(path)?.status === 'active' || (await start(peer, session));
     if (!isThere) return;
-    tree.send(path, { type: 'question.received', question });
     report?.({ type: 'received', peer, message: question });
+    tree.send(path, { type: 'question.received', question });
   };
 }
 

@@ -162,7 +162,8 @@ export class SyncFlows {
           step({ ...posted, from: 'relay', to: other, isReply: true, isInferred: true });
         step({ ...arrow, from: other, to: 'relay', isInferred: true });
       }
-      step({ ...arrow, from: 'relay', to: role, isReply: true, actors: [actor], isInAction: true });
+      // This records the state in which the message arrives. A busy tree may handle it much later.
+      step({ ...arrow, from: 'relay', to: role, isReply: true, actors: [actor] });
     }
   }
 

@@ -217,7 +217,12 @@ describe('sync flows', () => {
       'Peer alice → Peer alice: Store messages',
     ]);
     expect(flow.steps.some(({ isInferred }) => isInferred)).toBe(false);
-    expect(stateAt(flow, 'MeshDelivery', 'requester')).toBe('verifying');
+    // The delivery may overtake the relay's confirmation of the request.
+    expect(stateAt(flow, 'MeshDelivery', 'requester')).toBeOneOf([
+      'requesting',
+      'awaitingDelivery',
+    ]);
+    expect(stateAt(flow, 'Verify signatures', 'requester')).toBe('verifying');
     expect(JSON.stringify(listFlows())).not.toMatch(/canary|[0-9a-f]{64}"(?!,"machine")/);
 
     await sync(world.alice);
