@@ -1,7 +1,7 @@
 /** What happens to an office in a month, in an order that a seed chooses, and the books at its end. */
 import { execFileSync } from 'node:child_process';
-import { appendFileSync, rmSync, statfsSync } from 'node:fs';
-import { join } from 'node:path';
+import { appendFileSync, rmSync, statSync, statfsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { expect } from 'vitest';
 import { MESSAGES_AN_HOUR } from '../../../runtime/mesh/notices/delivery-pace.ts';
 import { SEAT_CENTS, SEATS } from '../../examples/ticket-shop/machines.ts';
@@ -77,6 +77,15 @@ export function shuffled(days: readonly string[], seed: number): string[] {
 }
 
 const twice = (all: readonly unknown[]) => all.filter((one, at) => all.indexOf(one) !== at);
+
+/** Grows `file` until its disk is full. Call it before each check, because the mesh and its apps also delete files. */
+function fill(file: string): void {
+  const { bavail, bsize } = statfsSync(dirname(file));
+  const bytes = (statSync(file, { throwIfNoEntry: false })?.size ?? 0) + bavail * bsize - 2 ** 24;
+  // Other processes write meanwhile, so `fallocate` may fail. `cat` takes whatever is left.
+  const script = 'fallocate -l "$1" "$0"; cat /dev/zero >> "$0"; true';
+  execFileSync('sh', ['-c', script, file, `${bytes}`], { stdio: 'ignore' });
+}
 
 export type Tools = ReturnType<typeof toolsOf>;
 
@@ -242,13 +251,8 @@ export function monthOf(office: Office, seed: number) {
         [],
         (await appsOn(machine)).filter((app) => app === 'db'),
         async () => {
-          const { bavail, bsize } = statfsSync(machine.disk);
-          // Other processes write meanwhile, so `fallocate` may fail. `cat` takes whatever is left.
-          const fill = 'fallocate -l "$1" "$0"; cat /dev/zero >> "$0"; true';
-          execFileSync('sh', ['-c', fill, file, `${bavail * bsize - 2 ** 24}`], {
-            stdio: 'ignore',
-          });
           await calmly(async () => {
+            fill(file);
             const seen = await office.tell();
             // A server that has reached its hourly limit keeps this alert for the next summary.
             const sent = seen.senders.filter((one) => one === nameOf(machine)).length;
@@ -256,9 +260,12 @@ export function monthOf(office: Office, seed: number) {
             const told = sent < MESSAGES_AN_HOUR ? seen.notices.slice(notices.length) : troubles;
             return told.some(({ kind }) => kind === 'disk');
           }, 'an alert about the disk');
-          expect(await office.mesh(machine, 'node ls 2>&1')).toContain(
-            `disk of ${nameOf(machine)} is full`,
-          );
+          await eventually(async () => {
+            fill(file);
+            expect(await office.mesh(machine, 'node ls 2>&1')).toContain(
+              `disk of ${nameOf(machine)} is full`,
+            );
+          });
           rmSync(file);
         },
       );
