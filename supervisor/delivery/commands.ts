@@ -40,4 +40,5 @@ export const isCommand = (event: EventObject): boolean =>
  * send.
  */
 export const isInternal = (type: string): boolean =>
-  type.startsWith('xstate.') && type !== 'xstate.route';
+  // This runs for every event, and comparing one character is much cheaper than `startsWith`.
+  type[0] === 'x' && type.startsWith('xstate.') && type !== 'xstate.route';
