@@ -131,6 +131,28 @@ describe('a release that does not fit', () => {
     expect((await world.store.overview()).heldCount).toBe(0);
   });
 
+  it('lets an old process read the states that it knows, and refuses the others', async () => {
+    await using world = clusterWorld();
+    const shopWith = (version, state) =>
+      shopOf({
+        logic: createMachine({
+          id: 'order',
+          version,
+          initial: 'open',
+          states: { open: { on: { pay: state } }, [state]: {} },
+        }),
+      });
+    await prepare(world, shopWith('2', 'settled'), ['shop/order/known'], { type: 'view' });
+    await prepare(world, shopWith('2', 'settled'), [ORDER], { type: 'pay' });
+    const { tree } = await world.start('web', () => shopWith('1', 'paid'), { owns: false });
+    const reads = Promise.allSettled([tree.read('shop/order/known'), tree.read(ORDER)]);
+    await world.run(1);
+    expect(await reads).toMatchObject([
+      { value: { value: 'open' } },
+      { reason: { code: 'MESH_ERR_JOURNAL_SNAPSHOT_REFUSED', details: { path: ORDER } } },
+    ]);
+  });
+
   it('loses and repeats nothing in a rolling release and a rollback over three processes', async () => {
     await using world = clusterWorld({ delayMs: 10 });
     const paths = ordersOf(12);

@@ -115,6 +115,18 @@ describe('a backup', { ...needs('restic'), tags: ['slow'] }, () => {
     ]);
     expect(written).toContainEqual(expect.any(Number));
   });
+
+  it('reports the progress of restoring a mesh, and can be interrupted', async () => {
+    using dir = scratch();
+    await using silent = createServer((socket) => socket.on('error', () => undefined).resume());
+    await once(silent.listen(0, '127.0.0.1'), 'listening');
+    const access = { target: `rest:http://127.0.0.1:${silent.address().port}/`, variables };
+    const progress = new AbortController();
+    const source = { home: dir.path, access, backup: { id: 'latest' }, signal: progress.signal };
+    await expect(restoreMesh({ ...source, onWritten: () => progress.abort() }, {})).rejects.toThrow(
+      errorWith('MESH_ERR_BACKUP_TARGET', 'interrupted'),
+    );
+  });
 });
 
 describe('Backups', { ...needs('restic', 'mount'), tags: ['slow'] }, () => {
