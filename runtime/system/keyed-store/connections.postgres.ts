@@ -21,6 +21,9 @@ const READERS_MAX = 3;
 const CONNECT_MS = 10_000;
 /** A statement fails if the server has not answered it within this time. */
 const STATEMENT_MS = 30_000;
+/** For how long, and at which interval, a read is repeated after its connection has failed. */
+const REREAD_MS = 2000;
+const REREAD_PAUSE_MS = 100;
 /** How often the listening connection is checked, and reopened if it was lost. */
 const LISTEN_CHECK_MS = 2000;
 /** The timeout for closing connections gracefully. */
@@ -30,8 +33,13 @@ const SERVER_CHANGED = /^(25006|57P|08)/;
 
 export interface Connections {
   readonly query: Query;
-  /** Runs queries for the application, which may issue any number concurrently. */
+  /**
+   * Runs queries for the application, which may issue any number concurrently. A query is repeated
+   * if its connection fails, as it does when a proxy in front of the server restarts.
+   */
   readonly read: Query;
+  /** Runs a statement that may be slow on the readers' connections. It is never repeated. */
+  readonly writeSlowly: Query;
   /** Runs a transaction that excludes all other `exclusively` transactions. */
   exclusively<Result>(work: (query: Query) => Promise<Result>): Promise<Result>;
   listen(channels: readonly string[], onPayload: (payload: string) => void): void;
@@ -147,6 +155,9 @@ export async function connectTo(
     throw new Error(failures.join('; '));
   }
 
+  const isConnectionError = (error: unknown): boolean =>
+    !(error instanceof pg.DatabaseError) || SERVER_CHANGED.test(error.code ?? '');
+
   /** Runs statements on one connection, which is closed if any of them fails. */
   async function withConnection<Result>(
     pool: Pool,
@@ -164,8 +175,7 @@ export async function connectTo(
       client.release();
       return result;
     } catch (error) {
-      if (!(error instanceof pg.DatabaseError) || SERVER_CHANGED.test(error.code ?? ''))
-        generation++;
+      if (isConnectionError(error)) generation++;
       if (unanswered && pool !== probes) void releaseWhenIdle(client, unanswered);
       else client.release(true);
       throw error;
@@ -193,6 +203,20 @@ export async function connectTo(
     (sql, ...values) =>
       withConnection(pool, (query) => query(sql, ...values));
   const query = queryOn(own);
+
+  const read: Query = async (sql, ...values) => {
+    // This ends before a statement times out, so a server that stalls gets no additional work.
+    const untilMs = systemClock.monotonicNow() + Math.min(REREAD_MS, statementMs / 2);
+    for (;;) {
+      try {
+        return await queryOn(readers)(sql, ...values);
+      } catch (error) {
+        if (!isConnectionError(error) || systemClock.monotonicNow() > untilMs) throw error;
+        await pause(systemClock, REREAD_PAUSE_MS, closing.signal);
+        if (closing.signal.aborted) throw error;
+      }
+    }
+  };
 
   async function listen(channels: readonly string[], onPayload: (payload: string) => void) {
     const { signal } = closing;
@@ -234,7 +258,8 @@ export async function connectTo(
 
   return {
     query,
-    read: queryOn(readers),
+    read,
+    writeSlowly: queryOn(readers),
 
     exclusively: (work) =>
       withConnection(own, async (query) => {

@@ -11,7 +11,8 @@ const BELOW = `path > $1 || '/' AND path < $1 || '0'`;
 const STATE = `coalesce(state, '${UNKNOWN_STATE}')`;
 
 /** `version` is that of the tables, which `mesh cluster` does not migrate. */
-export function postgresOperations({ query, read }: Connections, version: number): OperationsStore {
+export function postgresOperations(connections: Connections, version: number): OperationsStore {
+  const { query, read, writeSlowly } = connections;
   const column = async <Value>(run: Query, sql: string, ...values: unknown[]): Promise<Value[]> =>
     (await run<object>(sql, ...values)).map((row) => Object.values(row)[0] as Value);
 
@@ -93,7 +94,7 @@ export function postgresOperations({ query, read }: Connections, version: number
 
     submit: (targets, command) =>
       column(
-        read,
+        writeSlowly,
         `INSERT INTO @.mesh_command (slot, path, command)
           SELECT slot, path, $1 FROM json_to_recordset($2) AS r (slot int, path text) RETURNING seq`,
         command,
@@ -135,7 +136,7 @@ export function postgresOperations({ query, read }: Connections, version: number
           WHERE d.seq = c.seq AND (c.id IS NULL OR (c.path, c.id) IN (TABLE fresh))
           RETURNING d.seq, c.slot, d.path, d.event)
         INSERT INTO @.mesh_mail (slot, path, event) SELECT slot, path, event FROM moved ORDER BY seq RETURNING 1`;
-      return (await read(sql, JSON.stringify(letters))).length;
+      return (await writeSlowly(sql, JSON.stringify(letters))).length;
     },
   };
 }

@@ -178,7 +178,7 @@ export async function openPostgresStore(
 function storeOn(connections: Connections, schema: string, version: number): ClusterStore {
   // Commands read the tables without migrating them.
   const holds = version > 1 ? '@.mesh_hold' : NO_HOLDS;
-  const { query, read, exclusively } = connections;
+  const { query, read, writeSlowly, exclusively } = connections;
   const one = async <Row>(sql: string, ...values: unknown[]) =>
     (await query<Row>(sql, ...values))[0] as Row;
   let deleted = 0;
@@ -186,7 +186,7 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
     if ((deleted += letters) < VACUUM_LETTERS) return;
     deleted = 0;
     // If this fails, or the role does not own the table, autovacuum cleans up later.
-    void read('VACUUM (SKIP_LOCKED) @.mesh_mail').catch(() => {});
+    void writeSlowly('VACUUM (SKIP_LOCKED) @.mesh_mail').catch(() => {});
   };
 
   return {

@@ -1,5 +1,7 @@
 /** Keyed actors on a real server. Each spec has a schema of its own. */
+import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { connect, createServer } from 'node:net';
 import { gunzipSync } from 'node:zlib';
 import { execa } from 'execa';
 import pg from 'pg';
@@ -165,6 +167,55 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     await until(async () => (await sql(`SELECT pg_terminate_backend(pid) ${ours}`)).length === 0);
     await hears('answer');
     await store.close();
+  });
+
+  /** A proxy for the server. It resets the connection instead of forwarding the next `resets` statements that contain `text`. */
+  async function resettingProxy(text) {
+    const url = new URL(server.url);
+    const { port, hostname } = url;
+    const proxy = createServer((client) => {
+      const upstream = connect(Number(port), hostname).on('error', () => client.destroy());
+      upstream.pipe(client);
+      client.on('error', () => {}).on('close', () => upstream.destroy());
+      client.on('data', (data) => {
+        if (!data.includes(text) || state.resets === 0) return void upstream.write(data);
+        state.resets--;
+        client.resetAndDestroy();
+      });
+    });
+    await once(proxy.listen(0, '127.0.0.1'), 'listening');
+    onTestFinished(() => void proxy.close());
+    url.port = proxy.address().port;
+    const state = { url: url.href, resets: 0 };
+    return state;
+  }
+
+  it('repeat a read whose connection was reset, and fail if that goes on', async () => {
+    const owner = await start();
+    await owner.sendDurably(ORDER, add(1));
+    await itemsOf(owner, ORDER);
+    const proxy = await resettingProxy('mesh_actor');
+    const tree = await start({ url: proxy.url, owns: false });
+    proxy.resets = 1;
+    expect([(await tree.read(ORDER)).context.items, proxy.resets]).toEqual([[1], 0]);
+    proxy.resets = 1;
+    expect([(await tree.cluster.get(ORDER)).path, proxy.resets]).toEqual([ORDER, 0]);
+    proxy.resets = Infinity;
+    await expect(tree.read(ORDER)).rejects.toMatchObject({
+      code: 'MESH_ERR_CLUSTER_UNAVAILABLE',
+      cause: { code: 'ECONNRESET' },
+    });
+    proxy.resets = 0;
+  });
+
+  it('do not repeat a command or a replay after a reset, because it may have been committed', async () => {
+    const proxy = await resettingProxy('json_to_recordset');
+    const store = await openPostgresStore({ url: proxy.url, schema });
+    onTestFinished(() => store.close());
+    for (const write of [() => store.submit([], '{}'), () => store.replay([])]) {
+      proxy.resets = 1;
+      await expect(write()).rejects.toMatchObject({ code: 'ECONNRESET' });
+    }
   });
 
   it('run beside a newer schema, and refuse one that has left them behind', async () => {
