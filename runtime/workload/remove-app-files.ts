@@ -15,8 +15,8 @@ import { PATH_DEFAULT } from './process/program.ts';
 /** Allows for millions of files on a slow disk. */
 const TIMEOUT_MS = 3_600_000;
 const ATTEMPTS = 3;
-/** Up to this many entries of a directory are removed without starting a process. */
-const INLINE_MAX = 32;
+/** Up to this many entries are removed without starting a process, which blocks for about 10 ms. */
+const INLINE_MAX = 64;
 /** Unlinking a larger file could block the event loop. */
 const INLINE_BYTES_MAX = 2 ** 20;
 const LENIENT = { throwIfNoEntry: false } as const;
@@ -48,22 +48,38 @@ function removeEntry(path: string): boolean {
 }
 
 /**
- * Tries to empty a directory that has only a few small files. That takes no rights beyond those of
- * the directory's owner, because it follows no link and enters no subdirectory.
+ * Tries to empty a directory that has only a few small files. It follows no link, because it enters
+ * a subdirectory through a file descriptor. Below the top, it touches only the files of root and of
+ * `owner`, which find(1) would delete too.
  */
-function emptyInline(folder: string): boolean {
-  try {
-    using entries = fs.opendirSync(folder);
-    for (let count = 0; count <= INLINE_MAX; count++) {
-      const entry = entries.readSync();
-      if (entry === null) return true;
-      const path = join(folder, entry.name);
-      if (fs.lstatSync(path).size > INLINE_BYTES_MAX || !removeEntry(path)) break;
+function emptyInline(top: string, owner: number): boolean {
+  let left = INLINE_MAX;
+  const isOurs = ({ uid }: fs.Stats): boolean => uid === 0 || uid === owner;
+  function emptySubdirectory(path: string): boolean {
+    const fd = fs.openSync(path, DIRECTORY);
+    try {
+      return isOurs(fs.fstatSync(fd)) && emptyDirectory(`/proc/self/fd/${fd}`);
+    } finally {
+      fs.closeSync(fd);
     }
+  }
+  function emptyDirectory(folder: string): boolean {
+    using entries = fs.opendirSync(folder);
+    for (let entry; (entry = entries.readSync()) !== null;) {
+      const path = join(folder, entry.name);
+      const stat = fs.lstatSync(path);
+      if (left-- === 0 || stat.size > INLINE_BYTES_MAX || (folder !== top && !isOurs(stat)))
+        return false;
+      if (!removeEntry(path) && !(emptySubdirectory(path) && removeEntry(path))) return false;
+    }
+    return true;
+  }
+  try {
+    return emptyDirectory(top);
   } catch {
     // find(1) handles read-only directories and names that are not UTF-8, and reports other errors.
+    return false;
   }
-  return false;
 }
 
 /** A find(1) expression for the files of root, of `owner` and of the users that the mesh assigns. */
@@ -97,10 +113,10 @@ function* empty(path: string, isTop: boolean): Steps<string> {
       // Only root can replace an entry here, so its path is safe to follow.
       if (entries.length <= INLINE_MAX)
         for (const entry of entries)
-          if (!removeEntry(entry) && emptyInline(entry)) removeEntry(entry);
+          if (!removeEntry(entry) && emptyInline(entry, uid)) removeEntry(entry);
       if (fs.readdirSync(folder).length === 0) return '';
     }
-    if (emptyInline(folder)) return '';
+    if (emptyInline(folder, uid)) return '';
     const user = process.getuid?.() === 0 ? uid : (process.getuid?.() ?? uid);
     const find = (as: number, ...tests: string[]) =>
       command(folder, as, 'find', '.', '-mindepth', '1', ...tests, '-delete');

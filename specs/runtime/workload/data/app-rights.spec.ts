@@ -168,7 +168,7 @@ describe('removeAppFiles', () => {
 
   it.for(['app', 'app/home'])("deletes %s as the app's user, even if read-only", async (own) => {
     using dir = scratch();
-    put(dir.file('app'), { passwd: '', 'home/cache/module/file': '' });
+    put(dir.file('app'), { passwd: '', 'home/cache/module/file': 'large'.repeat(2 ** 18) });
     const user = appUser('spec', 'shop');
     if (user !== null) await giveTree(dir.file(own), user);
     fs.chmodSync(dir.file('app/home/cache/module'), 0o500);
@@ -205,6 +205,36 @@ describe('removeAppFiles', () => {
     const users = recordUsers(dir);
     await removeAppFiles(dir.file('app'));
     expect([fs.existsSync(dir.file('app')), users()]).toEqual([false, []]);
+  });
+
+  it(
+    "starts no process for the sandbox's mount points in an app's directory",
+    needs('root'),
+    async () => {
+      using dir = scratch();
+      put(dir.file('app'), { 'tmp/apps/home/package.json': '', 'tmp/cache/file': '' });
+      put(dir.path, { 'other/file': '' });
+      fs.symlinkSync(dir.file('other'), dir.file('app/tmp/cache/link'));
+      const user = appUser('spec', 'shop');
+      for (const name of ['tmp', 'tmp/cache']) fs.chownSync(dir.file(`app/${name}`), user, user);
+      fs.chmodSync(dir.file('app'), 0o711);
+      const users = recordUsers(dir);
+      await removeAppFiles(dir.file('app'));
+      expect([fs.existsSync(dir.file('app')), users()]).toEqual([false, []]);
+      expect(fs.readdirSync(dir.file('other'))).toEqual(['file']);
+    },
+  );
+
+  it("keeps another user's file in a directory of root", needs('root'), async () => {
+    using dir = scratch();
+    put(dir.file('app'), { 'old/foreign': '' });
+    const user = appUser('spec', 'shop');
+    fs.chownSync(dir.file('app'), user, user);
+    fs.chownSync(dir.file('app/old/foreign'), 12_345, 12_345);
+    await expect(removeAppFiles(dir.file('app'))).rejects.toThrow(
+      errorWith('MESH_ERR_DATA_REMOVE', 'old'),
+    );
+    expect(fs.readdirSync(dir.file('app/old'))).toEqual(['foreign']);
   });
 
   it.each([
