@@ -228,6 +228,8 @@ const FLAGS: Readonly<Partial<Record<Key, string>>> = {
 };
 /** Environment variables that are not named after their key. */
 const VARIABLES: Readonly<Partial<Record<Key, string>>> = { mesh_id: 'MESH_ID' };
+export const variableOf = (key: string): string =>
+  VARIABLES[key as Key] ?? `MESH_${key.toUpperCase()}`;
 
 type SettingSource = 'flag' | 'environment' | 'project file' | 'default';
 
@@ -337,7 +339,7 @@ export function mergeSettings(inputs: SettingInputs): Settings {
   const sources: Record<string, SettingSource> = {};
   const pick = <Value>(key: Key, fallback: Value): Value => {
     const flag = inputs.flags[camel(FLAGS[key] ?? key)];
-    const variable = VARIABLES[key] ?? `MESH_${key.toUpperCase()}`;
+    const variable = variableOf(key);
     const said = inputs.environment[variable];
     if (flag === true) {
       sources[key] = 'flag';

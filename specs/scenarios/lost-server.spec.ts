@@ -103,6 +103,46 @@ it('leads back to running apps with its hints', needs('root', 'ip', 'etcd', 'cur
 });
 
 it(
+  'prints how to start a successor like the lost server',
+  needs('root', 'ip', 'etcd', 'curl'),
+  async () => {
+    await using lab = openLab(3);
+    const [alpha, beta, successor] = lab.machines;
+    await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
+    const control = connectControl(alpha.home);
+    put(lab.folder, { 'beta.toml': '# a private remark\nfields_max = 200\n' });
+    const options = ['--listen', ':8081', '--config', join(lab.folder, 'beta.toml')];
+    await beta.up(
+      'up',
+      '--join',
+      (await control.invite()).invitation,
+      '--name',
+      'beta',
+      ...options,
+    );
+    await until(async () => (await control.machineConfiguration('beta')) !== undefined);
+    beta.kill('');
+    await until(async () => (await control.machines())[1].state === 'silent');
+
+    const printed = await alpha.said('node', 'replace', 'beta');
+    expect(printed).toContain('\n  fields_max = 200\n');
+    expect(printed).not.toContain('private');
+    await successor.up(.../^mesh (up .*)/m.exec(printed)[1].split(' '));
+    const health = `${successor.address}:8081/.well-known/mesh-health`;
+    await eventually(() =>
+      expect(alpha.run('curl', '-so/dev/null', '-w%{http_code}', health)).toBe('200'),
+    );
+    await eventually(async () =>
+      expect(await control.machineConfiguration('beta')).toEqual({
+        options: { listen: ':8081' },
+        variables: {},
+        file: null,
+      }),
+    );
+  },
+);
+
+it(
   'grows with its options, drains, and shrinks without losing quorum',
   { ...needs('root', 'ip', 'etcd', 'curl'), tags: ['nightly'] },
   async () => {

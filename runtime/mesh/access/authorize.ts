@@ -59,6 +59,7 @@ export const RULES = {
   setBudget: 'administrator',
   invite: 'administrator',
   shareAccess: 'administrator',
+  machineConfiguration: 'administrator',
   removeMachine: 'administrator',
   drainMachine: 'administrator',
   setVoter: 'administrator',

@@ -28,6 +28,7 @@ import type { LogLine } from '../../workload/logs/log-follow.ts';
 import type { CertificateControl } from '../certificates/certificate-operations.ts';
 import type { DataControl } from '../data/data-control.ts';
 import type { MachineView } from '../servers/servers.ts';
+import type { ServerConfiguration } from '../servers/shared-configuration.ts';
 import type { NoticeControl } from '../notices/notice-control.ts';
 import type { PageControl } from '../team-page/page-control.ts';
 import type { UsageControl } from '../usage/usage-control.ts';
@@ -334,6 +335,11 @@ export interface MeshControl
    * server. Rejects with MESH_ERR_FABRIC_UNAVAILABLE.
    */
   shareAccess(): Promise<void>;
+  /**
+   * Reads how a server was last started, even if it is unreachable. Resolves to undefined if it has
+   * stored nothing, as in older releases. Rejects with MESH_ERR_MACHINE_UNKNOWN.
+   */
+  machineConfiguration(name: string): Promise<ServerConfiguration | undefined>;
   /** Removes a server that is permanently gone. Rejects with MESH_ERR_MACHINE_UNKNOWN. */
   removeMachine(name: string): Promise<void>;
   /**

@@ -127,6 +127,11 @@ export const MESH_API: SocketApi<MeshControl> = {
     silentMachines: question('/v1/machines/silent'),
     invite: { method: 'POST', path: '/v1/invitations', takes: [], timeoutMs: TIMEOUT_MS },
     shareAccess: { method: 'POST', path: '/v1/access/sync', takes: [], timeoutMs: TIMEOUT_MS },
+    machineConfiguration: {
+      ...question('/v1/machines/:name/configuration'),
+      takes: ['name'],
+      input: (z) => z.strictObject({ name: machine(z) }),
+    },
     removeMachine: {
       method: 'DELETE',
       path: '/v1/machines/:name',

@@ -133,6 +133,7 @@ type MachineControl = Pick<
   | 'moveData'
   | 'invite'
   | 'shareAccess'
+  | 'machineConfiguration'
   | 'removeMachine'
   | 'drainMachine'
   | 'setVoter'
@@ -184,6 +185,7 @@ export const machineControl = (parts: MeshParts): MachineControl => ({
   },
   shareAccess: async () => parts.machines?.shareAccess(),
   invite: async () => ({ invitation: await machinesOf(parts).invite() }),
+  machineConfiguration: (name) => machinesOf(parts).configurationOf(name),
   removeMachine: async (name) => {
     await machinesOf(parts).remove(name);
     await parts.fabric.removeMachine(name);

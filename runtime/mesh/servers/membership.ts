@@ -25,6 +25,7 @@ import { INVITATION_SECONDS, NO_JOINS, createInvitation, secretHash } from './in
 import { isReachable, type JoinAnswer, type JoinRequest } from './join-mesh.ts';
 import type { MachineIdentity, MachineRecord } from './machine-identity.ts';
 import type { MachineLinks } from './machine-links.ts';
+import { configurationKey } from './shared-configuration.ts';
 
 const HANDOVER_TIMEOUT_MS = 60_000;
 const HANDOVER_LOOK_MS = 100;
@@ -506,14 +507,16 @@ export class Membership {
   }
 
   async #forget(name: string): Promise<void> {
-    const { etcd } = this.#parts;
-    const removal = removalOf(name, this.machines.get(name)?.keyHash ?? '');
+    const { etcd, prefix } = this.#parts;
+    const keyHash = this.machines.get(name)?.keyHash ?? '';
+    const removal = removalOf(name, keyHash);
     const lease = await etcd.grant(removal.seconds);
     await etcd.transact({
       unchanged: {},
       write: [
         { key: this.#key(removal.key), value: removal.value, lease },
         { key: this.#key(`machines/${name}`), value: null },
+        { key: configurationKey(prefix, keyHash), value: null },
         { key: this.#key(`voters/${name}`), value: null },
       ],
     });

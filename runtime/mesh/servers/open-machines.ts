@@ -16,6 +16,7 @@ import { MachineLinks } from './machine-links.ts';
 import { Servers, etcdOf } from './servers.ts';
 import type { VotersAnswer } from './membership.ts';
 import { nodesNamed, renameMachine } from './rename-machine.ts';
+import type { ServerConfiguration } from './shared-configuration.ts';
 
 /** How a server becomes part of a multi-server mesh. An existing membership takes precedence. */
 export interface MachineOptions {
@@ -43,6 +44,8 @@ export interface MachineOptions {
    * own.
    */
   readonly etcd?: StoreSettings;
+  /** The configuration that `mesh node replace` prints if this server is lost. Default: none. */
+  readonly configuration?: ServerConfiguration;
 }
 
 export interface OpenMachines {
@@ -73,6 +76,7 @@ export async function openMachines(given: OpenMachines): Promise<Servers | undef
     trust: createTrustStore(paths.trust),
     trustFile: paths.trust,
     secretsFile: paths.secrets,
+    configuration: given.wanted.configuration,
   });
   await machines.start(given.wanted.isLast);
   return machines;

@@ -27,7 +27,7 @@ import { sharedDependencies, type DependencyEntry } from '../../workload/depende
 import { changeTrust, trustEntriesIn } from '../../workload/spore/trust.fs.ts';
 import { changePeople, peopleIn, readPeople, type PersonRecord } from '../access/people.ts';
 import { LEAVING, edgeWith } from '../ingress/last-edge.ts';
-import { MACHINE_CERTIFICATE_MS, certifyMachine, machineIn } from './ca.ts';
+import { MACHINE_CERTIFICATE_MS, certifyMachine, keyHashOf, machineIn } from './ca.ts';
 import { machineError } from './errors.ts';
 import { EtcdProcess, peerUrlOf } from './etcd-process.ts';
 import { fenceWorkers, type Fence } from './fenced-workers.ts';
@@ -46,6 +46,7 @@ import {
 } from './machine-server.ts';
 import { Membership, unknownMachine, votersOf } from './membership.ts';
 import { nodesNamed } from './rename-machine.ts';
+import { SharedConfiguration, type ServerConfiguration } from './shared-configuration.ts';
 import { SharedList, type Identify } from './shared-list.ts';
 import { shareRepo } from './shared-repo.ts';
 
@@ -110,6 +111,7 @@ export interface MachinesOptions {
   readonly trust: TrustStore;
   /** The path of the key that encrypts app secrets. */
   readonly secretsFile: string;
+  readonly configuration?: ServerConfiguration | undefined;
 }
 
 /** Creates the etcd client that signs and verifies this mesh's records. */
@@ -137,6 +139,7 @@ export class Servers {
   readonly #trust: SharedList<TrustEntry>;
   readonly #people: SharedList<PersonRecord>;
   readonly #heartbeats: Heartbeats;
+  readonly #configuration: SharedConfiguration;
   #services: MachineServices | undefined;
   #fence: Fence | undefined;
   readonly #roots: SharedList<KeptRoots>;
@@ -176,9 +179,11 @@ export class Servers {
     });
     this.claims = new JobClaims(this.#etcd, prefix, this.agreement.neighbours);
     this.store = { etcd: this.#etcd, prefix };
+    const secrets = createSecrets(options.secretsFile);
+    this.#configuration = new SharedConfiguration(this.#etcd, prefix, secrets);
     // Large values are stored beside the watched prefix, and are read only when they are needed.
     const copyOf = (list: string): ListCopy =>
-      new ListCopy(this.#etcd, `${prefix}.lists/${list}/`, createSecrets(options.secretsFile));
+      new ListCopy(this.#etcd, `${prefix}.lists/${list}/`, secrets);
     this.#process = new EtcdProcess(options);
     this.links = new MachineLinks(
       identity,
@@ -459,6 +464,13 @@ export class Servers {
     return retryEtcd(() => this.#membership.invite());
   }
 
+  /** Resolves to undefined for a server of an older release. Rejects with MESH_ERR_MACHINE_UNKNOWN. */
+  async configurationOf(name: string): Promise<ServerConfiguration | undefined> {
+    const record = this.members.get(name);
+    if (record === undefined) throw unknownMachine(name);
+    return withQuorum(() => this.#configuration.read(record.keyHash));
+  }
+
   async remove(name: string): Promise<void> {
     // A server is reported as unreachable before its lease expires, so wait for the expiry.
     const { records } = this.agreement.neighbours;
@@ -577,6 +589,12 @@ export class Servers {
       people: inContact(() => this.#people.sync()),
       roots: inContact(() => this.#roots.sync()),
       dependencies: inContact(() => this.#dependencies.sync()),
+      configuration: inContact(() =>
+        this.#configuration.publish(
+          keyHashOf(this.identity.certificate),
+          this.#options.configuration,
+        ),
+      ),
       'disk-check': inContact(() =>
         Promise.all([
           this.#services?.look(),

@@ -10,6 +10,7 @@ import { MACHINE_FILE } from '../../config.ts';
 import { cliError } from '../../errors.ts';
 import type { Output } from '../../output/output.ts';
 import { createProgress } from '../../output/progress.ts';
+import { successorOf } from './successor.ts';
 
 const AS_SERVICE = `To run the mesh as a service there, replace \`mesh up\` with: sudo mesh service install --config ${MACHINE_FILE}`;
 
@@ -87,12 +88,14 @@ const NO_BACKUPS =
 const needsTarget = ({ target }: { readonly target: string }): string =>
   `That requires restic and access to ${target}. To test that, run: mesh backup`;
 
-const backupsOf = (control: MeshControl) =>
-  control.backupStatus().catch((error: unknown) => {
-    // An older runtime has no backups.
+/** Resolves to undefined if the runtime is too old for the request. */
+const ifSupported = <Answer>(answer: Promise<Answer>) =>
+  answer.catch((error: unknown) => {
     if (codeOf(error) !== 'MESH_ERR_CONTROL_UNKNOWN_ROUTE') throw error;
     return undefined;
   });
+
+const backupsOf = (control: MeshControl) => ifSupported(control.backupStatus());
 
 /** Moves this server's instances to other servers, then leaves the mesh. */
 export const leave: Run = async ({ home, out }) => {
@@ -138,13 +141,16 @@ async function removeMachine(control: MeshControl, name: string, out: Output): P
 export const replace: Run = async ({ args, home, out }) => {
   const name = args['name'] ?? '';
   const control = connectControl(home);
+  // Removing the server deletes its configuration.
+  const configuration = await ifSupported(control.machineConfiguration(name));
+  const { words, steps } = successorOf(name, configuration);
   await removeMachine(control, name, out);
   const { invitation } = await control.invite();
-  const command = `mesh up --join ${invitation} --name ${name}`;
-  out.data({ invitation, command }, () => command);
+  const command = ['mesh up --join', invitation, '--name', name, ...words].join(' ');
+  out.data({ invitation, command, configuration: configuration ?? null }, () => command);
   out.note(`Removed ${name} from the mesh.`);
   out.note('Run this command on the replacement server. It works once, within an hour.');
-  out.note(`Add the options that ${name} was started with, such as --listen.`);
+  for (const step of steps) out.note(step);
   out.note(AS_SERVICE);
 };
 

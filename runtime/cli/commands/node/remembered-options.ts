@@ -66,17 +66,23 @@ export function withRemembered(invocation: Invocation, home = invocation.home): 
   };
 }
 
+/** The options that were given, by flag name. */
+export const optionsOf = ({ options }: Invocation): Options =>
+  Object.fromEntries(
+    FLAGS.flatMap((flag) => {
+      const value = options[keyOf(flag)];
+      if (value === undefined || value === false) return [];
+      return [[flag, value === true ? value : withFullPaths(flag, value)] as const];
+    }),
+  );
+
 /** Saves the options for the next start. A service that is a member has them in its unit instead. */
-export async function remember({ home, options }: Invocation, isService = false): Promise<void> {
+export async function remember(invocation: Invocation, isService = false): Promise<void> {
+  const { home } = invocation;
   const isMember = existsSync(homePaths(home).machine);
-  const typed = FLAGS.flatMap((flag) => {
-    const value = options[keyOf(flag)];
-    if (value === undefined || value === false) return [];
-    return [[flag, value === true ? value : withFullPaths(flag, value)] as const];
-  });
   const file = isMember ? fileOf(home) : singleFileOf(home);
-  const text = JSON.stringify(Object.fromEntries(typed));
-  const isWanted = isMember ? !isService : typed.length > 0;
+  const text = JSON.stringify(optionsOf(invocation));
+  const isWanted = isMember ? !isService : text !== '{}';
   if (isWanted && !(existsSync(file) && readFileSync(file, 'utf8') === text))
     await writeFileAtomic(file, text, { mode: 0o600 });
   if (isMember || !isWanted) await rm(singleFileOf(home), { force: true });

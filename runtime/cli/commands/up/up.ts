@@ -16,9 +16,13 @@ import { findPredecessor, type Predecessor } from '../../service/successor.ts';
 import { areSocketsHeld, isManaged } from '../../service/systemd.ts';
 import { invitationOf } from '../node/invitation.ts';
 import { remember, withRemembered } from '../node/remembered-options.ts';
+import { configurationOf } from './configuration.ts';
 
 /** Returns the number of agents and the multi-server options. */
-async function machineOf(options: Invocation['options'], { nodes, sources, etcd }: Settings) {
+async function machineOf(given: Invocation, settings: Settings, isUpgrade: boolean) {
+  const { nodes, sources, etcd } = settings;
+  // During an upgrade, the server keeps its identity, and stdin has already been consumed.
+  const options = isUpgrade ? {} : given.options;
   const keys = ['address', 'advertise', 'name'];
   const [address, advertise, name] = keys.map((key) => text(options[key]));
   const invitation = await invitationOf(options);
@@ -32,6 +36,7 @@ async function machineOf(options: Invocation['options'], { nodes, sources, etcd 
       ...(name !== undefined && { name }),
       ...(options['lastStore'] === true && { isLast: true }),
       ...(etcd && { etcd }),
+      configuration: configurationOf(given, settings),
     },
   };
 }
@@ -109,8 +114,7 @@ async function up(invocation: Invocation, predecessor: Predecessor | null): Prom
     mesh: {
       home,
       port,
-      // During an upgrade, the server keeps its identity, and stdin has already been consumed.
-      ...(await machineOf(predecessor === null ? options : {}, settings)),
+      ...(await machineOf(invocation, settings, predecessor !== null)),
       onRuntimeDeath,
       rootApps,
       visibleDirs: settings.visibleDirs,

@@ -1,0 +1,61 @@
+import { execFileSync } from 'node:child_process';
+import { afterEach, expect, it, vi } from 'vitest';
+import { successorOf } from '../../../../../runtime/cli/commands/node/successor.ts';
+import { configurationOf } from '../../../../../runtime/cli/commands/up/configuration.ts';
+import { loadSettings } from '../../../../../runtime/cli/config.ts';
+import { put, scratch } from '../../../../support/scratch.ts';
+
+afterEach(() => void vi.unstubAllEnvs());
+
+const withOptions = (options) => successorOf('beta', { options, variables: {}, file: null });
+
+it('records options, variables and the file, but no invitation or comment', async () => {
+  using folder = scratch();
+  put(folder.path, { 'mesh.toml': '# token: abc\nlisten = [":80"] # abc\n' });
+  vi.stubEnv('MESH_ID', 'office');
+  vi.stubEnv('MESH_HOME', folder.path);
+  const path = folder.file('mesh.toml');
+  const options = { config: path, join: 'mesh1.abc', name: 'beta', port: '81', announce: true };
+  const configuration = configurationOf({ options }, await loadSettings(options, 'up'));
+  expect(configuration).toEqual({
+    options: { port: '81', announce: true },
+    variables: { MESH_ID: 'office' },
+    file: { path, text: 'listen = [ ":80" ]' },
+  });
+  expect(successorOf('beta', configuration)).toEqual({
+    words: ['--port', '81', '--announce'],
+    steps: [expect.stringContaining('export MESH_ID=office'), expect.stringContaining(path)],
+  });
+});
+
+it('does not wait for a named pipe that has already delivered the configuration', () => {
+  using folder = scratch();
+  const projectFile = folder.file('pipe');
+  execFileSync('mkfifo', [projectFile]);
+  expect(configurationOf({ options: {} }, { sources: {}, projectFile }).file).toBeNull();
+});
+
+it('quotes options for the shell', () => {
+  expect(withOptions({ listen: '[::]:80, 127.0.0.2:81', email: "o'x@example.com" })).toEqual({
+    words: ['--listen', "'[::]:80, 127.0.0.2:81'", '--email', `'o'\\''x@example.com'`],
+    steps: [],
+  });
+});
+
+it.each([
+  ['listen', ':80,10.0.0.2:443'],
+  ['certificate', '/etc/site.crt:/etc/site.key'],
+  ['acme-eab-key-file', '/etc/eab'],
+])('leaves all options to the operator if one is --%s %s', (flag, value) => {
+  expect(withOptions({ port: '81', [flag]: value })).toEqual({
+    words: [],
+    steps: [expect.stringContaining(`--port 81 --${flag} ${value}`)],
+  });
+});
+
+it('reminds the operator of the options if an older release stored none', () => {
+  expect(successorOf('beta', undefined)).toEqual({
+    words: [],
+    steps: [expect.stringContaining('--listen')],
+  });
+});
