@@ -5,6 +5,7 @@
 import { statfsSync } from 'node:fs';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { MachineLinks } from './machine-links.ts';
+import { PADDING } from './stalled-links.ts';
 
 const ANSWER_MS = 3_000;
 /** Two consecutive heartbeats. */
@@ -39,6 +40,7 @@ interface Answer extends Condition {
   /** Older releases omit this. */
   readonly brokenLinks?: readonly BrokenLink[];
   readonly nowMs: number;
+  readonly padding?: string;
   /** How long ago each other server was last seen, and by which server. */
   readonly heard: Readonly<Record<string, { readonly agoMs: number; readonly by: string }>>;
 }
@@ -86,7 +88,12 @@ export class Heartbeats {
     const heard = [...this.#known].flatMap(([name, { heardMs, heardBy = '' }]) =>
       heardMs === undefined ? [] : [[name, { agoMs: nowMs - heardMs, by: heardBy }] as const],
     );
-    return { ...this.#own(), nowMs: Date.now(), heard: Object.fromEntries(heard) };
+    return {
+      ...this.#own(),
+      nowMs: Date.now(),
+      heard: Object.fromEntries(heard),
+      padding: PADDING,
+    };
   }
 
   #own() {
@@ -156,7 +163,7 @@ export class Heartbeats {
     Object.assign(known, { askedMs, isAsked: true });
     const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(ANSWER_MS)]);
     try {
-      const path = `/condition?${new URLSearchParams({ address }).toString()}`;
+      const path = `/condition?${new URLSearchParams({ address, padding: PADDING }).toString()}`;
       const answer = await links.json<Answer>(machine, path, {
         timeoutMs: ANSWER_MS,
         signal,

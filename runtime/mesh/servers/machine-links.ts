@@ -13,11 +13,13 @@ import {
 } from 'node:tls';
 import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { Target } from '../../edge/routing-table.ts';
+import { systemClock } from '../../system/clock.system.ts';
 import { machineIn } from './ca.ts';
 import { machineError } from './errors.ts';
 import { RELAY_TO, emulateOnRead, isRelaying, relay, relayed } from './link-relay.ts';
 import { MACHINE_PORT, type MachineIdentity } from './machine-identity.ts';
 import { KEEPALIVE_MS, probe } from './reachability.ts';
+import { StalledLinks, isAnswering } from './stalled-links.ts';
 
 /** The ALPN protocol of a tunnel to one instance. */
 export const TUNNEL_PROTOCOL = 'mesh-tunnel/1';
@@ -55,6 +57,11 @@ export class MachineLinks {
   readonly #checks = new Map<string, { timer?: NodeJS.Timeout }>();
   /** The relay for each server that cannot be reached directly. */
   readonly #relays = new Map<string, string>();
+  readonly #stalled = new StalledLinks({
+    clock: systemClock,
+    ask: (machine, via, signal) => isAnswering(this.#connectTls(machine, via), signal),
+    findRelay: (machine) => this.#findRelay(machine),
+  });
   #isClosed = false;
   /** The servers that accepted no connection at the last probe, directly or through a relay. */
   readonly #silent = new Set<string>();
@@ -111,8 +118,9 @@ export class MachineLinks {
    */
   #connectionOptions(machine: string, isKept: boolean) {
     const { host, port, ...tls } = this.#options(machine);
-    if (this.#relays.has(machine))
-      return { host, port, createConnection: () => this.#connectTls(machine, {}) };
+    const via = this.#relays.get(machine);
+    if (via !== undefined)
+      return { host, port, createConnection: () => this.#connectTls(machine, via) };
     if (!isKept) return { host, port, ...tls, agent: false };
     // Disable session resumption, because a resumed session presents no certificate.
     const agent =
@@ -161,7 +169,10 @@ export class MachineLinks {
     } catch (cause) {
       if (wasClosed) return this.call(machine, path, { ...call, isRepeated: false });
       // Look for a relay, so that the next call can succeed.
-      if (isIP(machine) === 0 && this.#others().length > 0) this.#startChecking(machine);
+      if (isIP(machine) === 0 && this.#others().length > 0) {
+        this.#stalled.suspect(machine);
+        this.#startChecking(machine);
+      }
       const found = errorMessage(cause);
       throw machineError(
         'MESH_ERR_MACHINE_SILENT',
@@ -201,17 +212,21 @@ export class MachineLinks {
       ALPNProtocols: onread ? [TOLD_TUNNEL_PROTOCOL, TUNNEL_PROTOCOL] : [TUNNEL_PROTOCOL],
       ...(onread ? { onread } : { allowHalfOpen: true }),
     };
-    const socket = this.#connectTls(machine, options);
-    const isRelayed = this.#relays.has(machine);
+    const via = this.#relays.get(machine);
+    const socket = this.#connectTls(machine, via, options);
+    const isRelayed = via !== undefined;
     if (isRelayed && onread) emulateOnRead(socket, onread);
     socket.setNoDelay(true).setKeepAlive(true, KEEPALIVE_MS);
     socket.once('secureConnect', () => socket.write(`${instance}\n`));
     return this.#track(machine, socket, isRelayed);
   }
 
-  #connectTls(machine: string, options: ConnectionOptions & { allowHalfOpen?: boolean }): Socket {
+  #connectTls(
+    machine: string,
+    via: string | undefined,
+    options: ConnectionOptions & { allowHalfOpen?: boolean } = {},
+  ): Socket {
     const all = { ...this.#options(machine), ...options };
-    const via = this.#relays.get(machine);
     if (via === undefined) return connectTls(all);
     const socket = connectTls({ ...all, socket: relayed(this.open(via, RELAY_TO + machine)) });
     // Node would take this option from the wrapped stream.
@@ -277,15 +292,20 @@ export class MachineLinks {
       this.#setSilent(machine, !this.#relays.has(machine));
       this.#disconnect(machine, false);
     }
-    const via = reach === 'open' ? undefined : await this.#findRelay(machine);
+    // The test takes several seconds, and must not delay the next probe.
+    if (reach === 'open') void this.#stalled.test(machine);
+    else this.#stalled.forget(machine);
+    const isStalled = this.#stalled.isStalled(machine);
+    const via = reach === 'open' && !isStalled ? undefined : await this.#findRelay(machine);
     if (this.#isClosed) return;
     if (via === undefined) this.#relays.delete(machine);
     else this.#relays.set(machine, via);
     const isSilent = reach === 'silent' && via === undefined;
     this.#setSilent(machine, isSilent);
     // Tunnels that were opened during the search for a relay would hang.
-    if (reach === 'silent') this.#disconnect(machine, isSilent);
-    const isNeeded = isSilent || via !== undefined || (this.#tunnels.get(machine)?.size ?? 0) > 0;
+    if (reach === 'silent' || (isStalled && via !== undefined)) this.#disconnect(machine, isSilent);
+    const isBroken = isSilent || via !== undefined || this.#stalled.isSuspect(machine);
+    const isNeeded = isBroken || (this.#tunnels.get(machine)?.size ?? 0) > 0;
     if (isNeeded) check.timer = setTimeout(() => void this.#check(machine), REACH_INTERVAL_MS);
     else this.#stopChecking(machine);
   }
@@ -310,6 +330,7 @@ export class MachineLinks {
   #stopChecking(machine: string): void {
     clearTimeout(this.#checks.get(machine)?.timer);
     this.#checks.delete(machine);
+    this.#stalled.forget(machine);
     this.#relays.delete(machine);
     this.#setSilent(machine, false);
   }

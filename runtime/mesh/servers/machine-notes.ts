@@ -133,7 +133,7 @@ export const brokenLinkText = (from: string, { to, via }: BrokenLink): string =>
     via === null
       ? `No other server can relay the traffic, so requests from ${from} to ${to} fail`
       : `The traffic is relayed through ${via}`
-  }. Check the network and the firewall between them (TCP ports 7400 to 7402).`;
+  }. Check the network, its MTU and the firewall between them (TCP ports 7400 to 7402).`;
 
 function isolationOf({ name, hasMajority, hasStore }: Seen, all: readonly Seen[]): string[] {
   if (hasMajority !== false) return [];

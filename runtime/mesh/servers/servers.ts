@@ -49,6 +49,7 @@ import { nodesNamed } from './rename-machine.ts';
 import { SharedConfiguration, type ServerConfiguration } from './shared-configuration.ts';
 import { SharedList, type Identify } from './shared-list.ts';
 import { shareRepo } from './shared-repo.ts';
+import { PADDING } from './stalled-links.ts';
 
 const ROUND_MS = 2_000;
 const ETCD_FILES_MS = 60_000;
@@ -392,6 +393,7 @@ export class Servers {
           membership.hear(machine, url.searchParams.get('address') ?? '');
           return this.#heartbeats.answer(machine);
         },
+        padding: async () => PADDING,
         rename: async ({ body }) => {
           await this.rename(this.identity.settings.name, String(body));
           return {};

@@ -7,10 +7,12 @@ it('knows who has heard a machine that it cannot reach, and that an earlier rele
   const own = () => ({ hasMajority: true, freeBytes: 7, storeTrouble: null });
   const others = () => ['b', 'c', 'gone', 'old'];
   const b = new Heartbeats({ name: 'b', address: '', own, others, links: {} });
-  const json = async (machine: string) => {
+  const sizes = [];
+  const json = async (machine: string, path: string) => {
     if (machine === 'old') throw machineError('MESH_ERR_MACHINE_REFUSED', 'There is no condition.');
     if (machine !== 'b') throw machineError('MESH_ERR_MACHINE_SILENT', 'No answer.');
     b.answer('c');
+    sizes.push(path.length, JSON.stringify(b.answer('a')).length);
     return b.answer('a');
   };
   const a = new Heartbeats({
@@ -23,6 +25,8 @@ it('knows who has heard a machine that it cannot reach, and that an earlier rele
   a.round();
   await until(() => a.isUnreachable('gone') && a.isHeard('c'));
   a.close();
+  // A link that loses only full packets must fail heartbeats too, in both directions.
+  expect(sizes.map((size) => size > 1_500)).toEqual([true, true]);
   expect(others().map((name) => a.of(name))).toMatchObject([
     { heardBy: 'a', freeBytes: 7 },
     { heardBy: 'b', freeBytes: null },

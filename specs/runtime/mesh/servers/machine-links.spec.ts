@@ -7,6 +7,7 @@ import { certifyMachine, machineIn } from '../../../../runtime/mesh/servers/ca.t
 import { DeadConnections } from '../../../../runtime/mesh/servers/dead-connections.ts';
 import { foundMesh } from '../../../../runtime/mesh/servers/join-mesh.ts';
 import {
+  MACHINE_PORT,
   MachineIdentity,
   createMachineKey,
 } from '../../../../runtime/mesh/servers/machine-identity.ts';
@@ -31,7 +32,7 @@ async function echoServer(stack) {
   return { sockets, port: server.address().port };
 }
 
-/** Three servers. While `link.isBroken`, connections from a to b are refused. */
+/** Three servers. While `link.isBroken`, connections from a to b go to address 9, which refuses them by default. */
 async function threeServers(stack, { canRelay = true } = {}) {
   const folder = stack.use(scratch());
   const first = { home: folder.file('first'), name: 'first', secrets: '', nodesOf: () => [] };
@@ -81,6 +82,19 @@ describe('a broken link', () => {
     // The relayed tunnel stays open, and delivers everything after a half-close.
     const upload = randomBytes(4 * 1024 * 1024);
     expect((await buffer(tunnel.end(upload))).equals(upload)).toBe(true);
+  });
+
+  it('is bypassed if it accepts connections and loses their data', { tags: ['slow'] }, async () => {
+    await using stack = new AsyncDisposableStack();
+    const hole = createServer((socket) => socket.on('error', () => {}).resume());
+    await once(hole.listen(MACHINE_PORT, addressAt(9)), 'listening');
+    stack.defer(() => void hole.close());
+    const { links } = await threeServers(stack);
+    const hanging = links.open('b', 'echo');
+    const [error] = await once(hanging, 'error');
+    expect(error.code).toBe('MESH_ERR_MACHINE_SILENT');
+    expect(links.relayOf('b')).toBe('c');
+    expect(await links.json('b', '/caller', { timeoutMs: 60_000 })).toBe('a to b');
   });
 
   it('closes both ends of a relayed tunnel if the relay stops', async () => {
