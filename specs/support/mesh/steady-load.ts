@@ -4,6 +4,7 @@ import { Agent, get } from 'node:http';
 import { connect, constants, type ClientHttp2Session } from 'node:http2';
 import { text } from 'node:stream/consumers';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
+import { KEEP_ALIVE } from '../keep-alive.ts';
 
 const FAILURES_KEPT = 1_000;
 
@@ -45,7 +46,7 @@ function atRate(perSecond, maxSeconds, ask, close) {
  */
 export function steadyLoad(url: string, perSecond: number, options = {}) {
   const { maxSeconds = 120, mayReconnect = false, timeoutMs = 30_000 } = options;
-  const agent = new Agent({ keepAlive: true, maxSockets: 64 });
+  const agent = new Agent({ ...KEEP_ALIVE, maxSockets: 64 });
   const ask = async (fail) => {
     const request = get(url, { agent, timeout: timeoutMs });
     request.on('timeout', () => request.destroy(new Error('It timed out.')));

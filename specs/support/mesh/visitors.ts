@@ -4,12 +4,13 @@
  */
 import { Agent, request } from 'node:http';
 import { setTimeout as wait } from 'node:timers/promises';
+import { KEEP_ALIVE } from '../keep-alive.ts';
 
 const PAUSE_MS = 100;
 /** Longer than an edge holds a request. */
 const GIVE_UP_MS = 90_000;
 
-const agent = new Agent({ keepAlive: true });
+const agent = new Agent(KEEP_ALIVE);
 const seen = { answers: 0, failures: [], orders: [] };
 let isOver = false;
 let orders = 0;

@@ -29,6 +29,8 @@ const NEEDS = {
   tickets: ['db', 'tickets'],
 };
 
+/** A replaced runtime closes a connection that stays idle for five seconds. A busy client notices its start late. */
+const UPGRADE_IDLE_MS = 4_500;
 const LATE = /no reply within|not stored in time|timeout/;
 
 /** By what is wrong: the app, the file, and what is added to it. */
@@ -103,6 +105,8 @@ function toolsOf(office: Office, seed: number) {
     deployers: { ...DEPLOYERS },
     /** When visitors of these addresses and apps could not be served. */
     outages: [],
+    /** When replaced runtimes were closing their idle connections. */
+    upgrade: { fromMs: 0, toMs: 0 },
     /** What these apps stored between these times was on a server that died, and in no backup. */
     losses: [],
     /** The machine that makes the backups. */
@@ -314,6 +318,7 @@ export function monthOf(office: Office, seed: number) {
     },
 
     async 'the package is upgraded'() {
+      const fromMs = Date.now();
       for (const machine of office.serving()) {
         const { pid } = await controlOf(machine).info();
         starting.add(machine);
@@ -324,6 +329,7 @@ export function monthOf(office: Office, seed: number) {
         expect(await machine.ok('systemctl show -P MainPID mesh')).toBe(String(next));
         await office.allWell();
       }
+      books.upgrade = { fromMs, toMs: Date.now() + 2 * UPGRADE_IDLE_MS };
     },
 
     async 'somebody leaves'() {
@@ -363,7 +369,10 @@ export function monthOf(office: Office, seed: number) {
   const during = (fromMs: number, toMs: number) =>
     books.outages.filter((one) => toMs >= one.fromMs && fromMs <= one.toMs);
 
-  function isExcused({ address, place, fromMs, toMs }): boolean {
+  function isExcused({ address, place, why, idleMs, fromMs, toMs }): boolean {
+    // The request was sent just as its idle connection was closed. A browser would repeat it (RFC 9112 §9.3.1).
+    const isUpgrade = fromMs >= books.upgrade.fromMs && fromMs <= books.upgrade.toMs;
+    if (isUpgrade && idleMs >= UPGRADE_IDLE_MS && /hang up|ECONNRESET/.test(why)) return true;
     const [, needed = []] = Object.entries(NEEDS).find(([start]) => place.startsWith(start)) ?? [];
     return during(fromMs, toMs).some(
       ({ addresses, apps }) =>
@@ -380,6 +389,7 @@ export function monthOf(office: Office, seed: number) {
     },
 
     async day(name: string) {
+      await office.tell({ day: name });
       await days[name]();
       await office.allWell();
       const machine = any();

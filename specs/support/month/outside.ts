@@ -28,6 +28,8 @@ const LOOKS = [
 ];
 
 const told = {
+  /** The current event of the month, which is recorded with each failure. */
+  day: 'the set-up',
   /** Of the machines that a balancer would choose. */
   addresses: [],
   /** PEM, of the authorities that visitors trust. */
@@ -53,7 +55,10 @@ const seen = {
   senders: [],
 };
 
-const agent = new Agent({ keepAlive: true });
+// Like a load balancer, visitors keep a connection between visits, but not until the proxy's idle timeout of 65 seconds.
+const agent = new Agent({ keepAlive: true, timeout: 30_000 });
+const idleSinceMs = new WeakMap();
+agent.on('free', (socket) => idleSinceMs.set(socket, Date.now()));
 /** By address: ends what is under way at a machine that the balancer has taken out. */
 const cables = new Map<string, AbortController>();
 let count = 0;
@@ -69,9 +74,11 @@ const optionsFor = (address: string, app: string) => ({
 async function ask(address: string, method: string, place: string): Promise<string | undefined> {
   const [app, ...path] = place.split('/');
   const fromMs = Date.now();
+  let idleMs = 0;
   try {
     const options = { ...optionsFor(address, app), method, agent };
     const asking = request(`https://${address}/${path.join('/')}`, options);
+    asking.on('socket', (socket) => (idleMs = fromMs - (idleSinceMs.get(socket) ?? fromMs)));
     const [response] = await once(asking.on('error', () => undefined).end(), 'response');
     const body = await text(response);
     if (response.statusCode !== 200) throw new Error(`${response.statusCode} ${body}`);
@@ -79,7 +86,8 @@ async function ask(address: string, method: string, place: string): Promise<stri
     return body;
   } catch (error) {
     const why = error.message.slice(0, 300);
-    if (method === 'GET') seen.failures.push({ address, place, why, fromMs, toMs: Date.now() });
+    const when = { day: told.day, idleMs, fromMs, toMs: Date.now() };
+    if (method === 'GET') seen.failures.push({ address, place, why, ...when });
     return undefined;
   }
 }
