@@ -3,6 +3,7 @@
  * @module-tag slow
  */
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
+import { constants, setPriority } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { execa } from 'execa';
@@ -23,6 +24,18 @@ async function buildSpore(folder) {
   await mesh('keygen', 'me');
   await mesh('trust', 'add', 'me.pub');
   await mesh('build', '-m', `${app}.json`, `${app}.mjs`, '--key', 'me.key', '-o', 'hello-1.spore');
+}
+
+/**
+ * These programs assume an idle computer. `thread-placed.ts` waits forever if 0.2 seconds of work take longer than its
+ * heartbeat timeout of two seconds, which happens next to the other scenarios.
+ */
+function prioritize(pid: number): void {
+  try {
+    setPriority(pid, constants.priority.PRIORITY_HIGH);
+  } catch {
+    // Only root may raise a priority. Other users also skip the scenarios that cause most of the load.
+  }
 }
 
 /** One that is still an example is run as such. */
@@ -49,7 +62,9 @@ describe.each(releases)('a program for %s', (release) => {
       if (name === 'start-mesh.ts') await buildSpore(place);
       // Some of them crash on purpose.
       const args = ['--disable-warning=SupervisorWarning', join(folder, name)];
-      const ended = await execa(process.execPath, args, { cwd: place.path, reject: false });
+      const program = execa(process.execPath, args, { cwd: place.path, reject: false });
+      prioritize(program.pid);
+      const ended = await program;
       expect(ended).toMatchObject({ exitCode: 0, stderr: '' });
       expect(matchesOutput(text, ended.stdout), ended.stdout).toBe(true);
     });

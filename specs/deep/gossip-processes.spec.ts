@@ -69,7 +69,7 @@ describe('peers as processes', () => {
     if (!alice || !bob || !carol) throw new Error('Three were asked for.');
     const knowsAlice = (one: PeerProcess) =>
       one.control.addPeer({ publicKey: alice.key, name: 'alice' });
-    await alice.control.post({ text: 'short', ttlSeconds: 4 * CALM });
+    await alice.control.post({ text: 'short', ttlSeconds: 15 * CALM });
     await alice.control.post({ text: 'long' });
     await knowsAlice(bob);
     await until(hasAll(bob, 2), 'bob has both');

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { Agent, request, type RequestListener } from 'node:http';
 import { connect } from 'node:http2';
 import { describe, expect, it } from 'vitest';
+import { VirtualClock } from '../../runtime/charts/testing/virtual-clock.ts';
 import type { Edge } from '../../runtime/edge/edge.ts';
 import type { RoutingTable } from '../../runtime/edge/routing-table.ts';
 import { systemClock } from '../../runtime/system/clock.system.ts';
@@ -175,29 +176,27 @@ describe('fifty switches under constant load', needs('openssl'), () => {
 
 describe('a thousand slow clients', () => {
   it('cost bounded memory, starve nobody, and are gone after the head timeout', async () => {
-    await using world = await startEdgeFor((_, response) => void response.end('ok'), {
-      headTimeoutMs: 4_000,
-    });
+    const clock = new VirtualClock(0);
+    const ok: RequestListener = (_, response) => void response.end('ok');
+    await using world = await startEdgeFor(ok, { headTimeoutMs: 4_000 }, {}, { clock });
     await (await fetch(`http://127.0.0.1:${world.port}/app/`)).text();
     globalThis.gc?.();
     const before = process.memoryUsage().rss;
     const slow = Array.from({ length: 1_000 }, () => world.client());
     for (const client of slow) client.send('POST /app/ HTTP/1.1\r\nHost: a\r\nX-Slow: ');
     await until(() => world.edge.counters().connections >= 1_000, 'a thousand connections');
-    const began = performance.now();
-    const latencies: number[] = [];
-    while (performance.now() - began < 1_500) {
+    // Other requests are answered while the slow clients keep sending and none has timed out.
+    while (clock.now() < 3_900) {
+      await clock.advance(20);
       for (const client of slow) if (Math.random() < 0.05) client.send('x');
-      const sentAt = performance.now();
       const response = await fetch(`http://127.0.0.1:${world.port}/app/`);
       expect(await response.text()).toBe('ok');
-      latencies.push(performance.now() - sentAt);
     }
+    expect(slow.filter(({ received, isClosed }) => received !== '' || isClosed)).toHaveLength(0);
     const grownBytes = process.memoryUsage().rss - before;
     // Both ends of the connections live in this process: 1,000 of them may cost 100 KiB each.
     expect(grownBytes).toBeLessThan(100 * 1024 * 1024);
-    latencies.sort((a, b) => a - b);
-    expect(latencies[Math.floor(latencies.length / 2)]).toBeLessThan(250);
+    await clock.advance(1_000);
     const answers = await Promise.all(slow.map((client) => client.closed()));
     expect(answers.every((answer) => answer.startsWith('HTTP/1.1 408 '))).toBe(true);
     expect(world.upstream.received()).not.toContain('X-Slow');

@@ -286,12 +286,15 @@ describe('supervision at scale', () => {
   });
 
   it('lets a flooded actor hold the event loop no longer than a slice', async () => {
+    const eventMs = 0.5;
+    let handled = 0;
     const slow = setup({
       types: typesOf<{ events: { type: 'work' } }>(),
       actions: {
         work: () => {
-          const end = performance.now() + 0.5;
+          const end = performance.now() + eventMs;
           while (performance.now() < end);
+          handled++;
         },
       },
     }).createMachine({ on: { work: { actions: 'work' } } });
@@ -304,25 +307,18 @@ describe('supervision at scale', () => {
     for (let at = 0; at < flood; at++) tree.send('root/a', { type: 'work' });
     const served = () =>
       (tree.snapshotOf('root/b') as unknown as { context: { count: number } }).context.count;
-    let [turns, longestMs, lastMs] = [0, 0, performance.now()];
-    const watchedMs = (flood * 0.5) / 2;
-    const endMs = lastMs + watchedMs;
-    while (performance.now() < endMs) {
+    let [turns, mostPerTurn] = [0, 0];
+    for (let before = handled; before < flood / 2; before = handled) {
       tree.send('root/b', { type: 'count' });
       await new Promise((resolve) => {
         setImmediate(resolve);
       });
-      const nowMs = performance.now();
-      longestMs = Math.max(longestMs, nowMs - lastMs);
-      lastMs = nowMs;
+      mostPerTurn = Math.max(mostPerTurn, handled - before);
       turns++;
     }
-    console.log(
-      `${turns} turns of the event loop while ${flood} letters of 0.5 ms waited, ` +
-        `the longest after ${longestMs.toFixed(1)} ms; ${served()} letters of another served`,
-    );
-    expect(turns).toBeGreaterThan(watchedMs / (SLICE_MS * 10));
-    expect(served()).toBeGreaterThanOrEqual(turns - 2);
+    // A busy machine handles fewer events per slice. The first turn can include two slices.
+    expect(mostPerTurn).toBeLessThanOrEqual((3 * SLICE_MS) / eventMs);
+    expect(served()).toBeGreaterThan(turns / 2);
     await tree.stop();
   });
 });

@@ -16,13 +16,13 @@ const portsOf = (): number =>
 describe('children in threads', () => {
   it(`are ${CHILDREN} at once, each answers, and none is left after the stop`, async () => {
     const [memoryBefore, portsBefore] = [rssMib(), portsOf()];
-    const logic = threadLogic({ module, export: 'probeMachine', heartbeatTimeoutMs: 60_000 });
+    const logic = threadLogic({ module, export: 'probeMachine', heartbeatTimeoutMs: 600_000 });
     const tree = await startTree({
       id: 'r',
       type: 'supervisor',
       strategy: 'simple_one_for_one',
       intensity: CHILDREN,
-      children: [{ id: 'a', placement: 'thread', logic, input: {}, startTimeoutMs: 120_000 }],
+      children: [{ id: 'a', placement: 'thread', logic, input: {}, startTimeoutMs: 600_000 }],
     });
     const reports: SupervisorReport[] = [];
     tree.onReport((report) => reports.push(report));

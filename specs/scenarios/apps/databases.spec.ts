@@ -204,6 +204,7 @@ volumes: { rows: }`;
       try {
         const changed = (await apply(2)).filter(({ changes }) => changes.length > 0);
         expect(changed.map(({ app }) => app)).toEqual(['web']);
+        await until(() => stored.length > 10 && versions.has('v2'), 'writes to the new version');
         saved = [...stored];
         await world.ok('backup ./backups');
       } finally {
@@ -222,7 +223,6 @@ volumes: { rows: }`;
     await until(async () => (await empty.ask('web', '/rows')).includes('\n'));
     const lists = (await empty.ask('web', '/rows')).split('\n').map((line) => line.split(' '));
     expect(lists).toHaveLength(2);
-    expect(saved.length).toBeGreaterThan(10);
     for (const rows of lists)
       expect(saved.filter((number) => !rows.includes(String(number)))).toEqual([]);
     expect(await empty.ask('web', '/?0', '')).toBe('v2');

@@ -144,6 +144,7 @@ describe('three Coordinators', () => {
       await victim.start();
       await serving(all, share, tally);
     }
+    await until(() => tally.sets > 0, 'a manifest to be acknowledged');
     isOver.value = true;
     await setting;
     await serving(all, share, tally);
@@ -156,7 +157,6 @@ describe('three Coordinators', () => {
       `${tally.kills} kills: ${tally.sets} manifests set, ${tally.refused} refused, ` +
         `${tally.owners} recoveries by the owner, ${chain.length} in the history`,
     );
-    expect(tally.sets).toBeGreaterThan(0);
   });
 });
 

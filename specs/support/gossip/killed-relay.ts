@@ -17,8 +17,10 @@ import { letter } from './relay-world.ts';
 
 const PROGRAM = fileURLToPath(new URL('relay-program.ts', import.meta.url));
 const BATCH_MAX = 8;
-/** Milliseconds of work before the kill, at most. */
-const WORK_MS = 200;
+/** A relay is killed after a number of posts in this range, so a slow machine tests as much as a fast one. */
+const [POSTS_MIN, POSTS_MAX] = [2, 32];
+/** The kill is delayed by up to this many milliseconds, so that it can hit any part of a request. */
+const KILL_DELAY_MS = 10;
 /** Each fifth relay is killed while it starts. */
 const EARLY = 0.2;
 /** Part of what was read that is acknowledged; the rest has to come again. */
@@ -85,10 +87,8 @@ export class KilledRelay {
     const kill = (): boolean => child.kill('SIGKILL');
     const ended = once(child, 'close');
     const timer = isEarly ? setTimeout(kill, this.#random.fraction() * 150) : undefined;
-    if (await this.#ready(child, ended)) {
-      setTimeout(kill, this.#random.fraction() * WORK_MS);
-      await this.#work(ended);
-    } else this.tally.early++;
+    if (await this.#ready(child, ended)) await this.#work(ended, kill);
+    else this.tally.early++;
     await ended;
     clearTimeout(timer);
     this.tally.kills++;
@@ -135,7 +135,7 @@ export class KilledRelay {
   }
 
   /** Two who post and two who read, side by side, until the relay is dead. */
-  async #work(ended: Promise<unknown>): Promise<void> {
+  async #work(ended: Promise<unknown>, kill: () => void): Promise<void> {
     const clients = this.#clients();
     const ending = new AbortController();
     void ended.then(() => ending.abort());
@@ -144,7 +144,11 @@ export class KilledRelay {
       while (!signal.aborted) await this.#tolerating(act);
     };
     const read = () => this.#readSome(clients.bob, ACKNOWLEDGED, signal);
-    const post = () => this.#post(clients.ann, signal);
+    let postsLeft = POSTS_MIN + Math.floor(this.#random.fraction() * (POSTS_MAX - POSTS_MIN));
+    const post = () =>
+      this.#post(clients.ann, signal).finally(() => {
+        if (--postsLeft === 0) setTimeout(kill, this.#random.fraction() * KILL_DELAY_MS);
+      });
     await Promise.all([post, post, read, read].map(until));
     for (const client of Object.values(clients)) client.close();
   }

@@ -55,7 +55,9 @@ describe('a request', () => {
   });
 
   it('that is a replay uses up nothing of what its victim may ask', async () => {
-    await using world = await relayWorld({ limits: { requestsBurst: 2, requestsPerSecond: 0.1 } });
+    await using world = await relayWorld({
+      limits: { requestsBurst: 2, requestsPerSecond: 0.001 },
+    });
     const [nonce, timeMs] = ['ef'.repeat(16), Date.now()];
     await world.ask(bob, inbox, { nonce, timeMs });
     for (let round = 0; round < 3; round++)
@@ -66,10 +68,12 @@ describe('a request', () => {
   it('of a moment that is not now is refused, with the time of the relay', async () => {
     await using world = await relayWorld();
     for (const timeMs of [0, Date.now() - 61_000, Date.now() + 60_000]) {
+      const askedMs = Date.now();
       const said = await world.ask(bob, inbox, { timeMs });
       expect([said.status, said.code]).toEqual([401, 'MESH_ERR_RELAY_CLOCK']);
       const { details } = JSON.parse(said.text) as { details: { nowMs: number } };
-      expect(Math.abs(details.nowMs - Date.now())).toBeLessThan(5000);
+      expect(details.nowMs).toBeGreaterThanOrEqual(askedMs);
+      expect(details.nowMs).toBeLessThanOrEqual(Date.now());
     }
   });
 
@@ -82,7 +86,9 @@ describe('a request', () => {
   });
 
   it('more often than a peer may ask is refused, with the time to wait', async () => {
-    await using world = await relayWorld({ limits: { requestsBurst: 2, requestsPerSecond: 0.5 } });
+    await using world = await relayWorld({
+      limits: { requestsBurst: 2, requestsPerSecond: 0.001 },
+    });
     for (let round = 0; round < 2; round++) await world.ask(bob, inbox);
     const said = await world.ask(bob, inbox);
     expect([said.status, said.code]).toEqual([429, 'MESH_ERR_RELAY_RATE']);
