@@ -141,6 +141,8 @@ export const certificateChildSpec = (
     logic,
     input,
     restart: 'permanent',
+    // The edge's listener starts next, and needs the stored certificate for its first request.
+    ...(input.subject.kind === 'edge' && { ready: (snapshot) => !snapshot.matches('reading') }),
     shutdown: 1_000,
     backoff: { minMs: 100, maxMs: 10_000, factor: 2, jitter: 0.2, resetAfterMs: 30_000 },
   });

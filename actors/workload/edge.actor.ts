@@ -1,5 +1,6 @@
 /** Binds the edge machine to its listener, and the routing table to the fabric's endpoints. */
 import { fromCallback, fromPromise } from 'xstate';
+import { withTimeout, type Clock, type TimerId } from '../../machines/kernel/clock.ts';
 import { causeOf, codeOf } from '../../machines/kernel/coded-error.ts';
 import { crash } from '../../machines/kernel/unbound.ts';
 import { edgeMachine, type EdgeEvent } from '../../machines/workload/edge.machine.ts';
@@ -15,20 +16,26 @@ type Bindings = Required<NonNullable<Provided['actors']>>;
 export interface EdgeActorPorts {
   readonly fabric: Fabric;
   readonly routes: Routes;
+  readonly clock: Clock;
   /** Creates a listener for each start, because a closed listener cannot be reopened. */
   readonly openListener: () => EdgeListener;
-  /** Reads the proxy settings from a spore's manifest. Never rejects. */
+  /** Reads the proxy settings from a spore's manifest. */
   readonly settingsOf: (digest: string) => Promise<EdgeAppSettings>;
-  /** Reports an app that is not routed because it exceeds a routing table limit. */
+  /** Reports an app whose manifest is unreadable, or that exceeds a routing table limit. */
   readonly warn?: Warn;
   /** Returns a node's server, or undefined for this server. Default: all nodes are local. */
   readonly machineOf?: (node: string) => string | undefined;
 }
 
 /**
- * Used until an app's manifest has been read. Requests may already be waiting on an inherited
- * socket.
+ * How long the edge delays listening for packages that must come from another server. It is half of
+ * the machine's timeout for opening.
  */
+const SETTINGS_WAIT_MS = 5_000;
+/** The retry interval for a package that no server could provide. */
+const SETTINGS_RETRY_MS = 10_000;
+
+/** Used until an app's manifest has been read. */
 const UNREAD: EdgeAppSettings = { waitMs: 10_000 };
 
 /**
@@ -53,13 +60,13 @@ export function targetsOf(
 
 /**
  * Publishes routes synchronously with the fabric's commit, bypassing mailboxes, so that the next
- * request cannot pick a removed endpoint.
+ * request cannot pick a removed endpoint. `read` resolves once each manifest has been tried.
  */
 function followRoutes(
-  { fabric, routes, settingsOf, warn, machineOf = () => undefined }: EdgeActorPorts,
+  { fabric, routes, clock, settingsOf, warn, machineOf = () => undefined }: EdgeActorPorts,
   settings: Map<string, EdgeAppSettings>,
   notify: (event: EdgeEvent) => void,
-): () => void {
+): { readonly read: Promise<unknown>; readonly stop: () => void } {
   let plans: readonly Plan[] = [];
   let targets: readonly EdgeTarget[] = [];
   /** Apps with an instance that serves. */
@@ -71,6 +78,10 @@ function followRoutes(
   const published = new Map<string, string>();
   /** Apps that the routing table rejected. They are retried on every change. */
   const refused = new Set<string>();
+  /** Apps whose manifests are retried. Meanwhile they keep the previous version's settings. */
+  const unreadable = new Set<string>();
+  let retry: TimerId;
+  let read: Promise<unknown> = Promise.resolve();
   let isOver = false;
   const publish = (only?: string): void => {
     if (isOver) return;
@@ -103,10 +114,21 @@ function followRoutes(
   };
   /** This normally finishes long before the spore's first instance is up. */
   const readSettings = async ({ app, digest }: Plan): Promise<void> => {
-    const found = await settingsOf(digest);
-    if (!plans.some((plan) => plan.app === app && plan.digest === digest)) return;
-    settings.set(app, found);
+    const found = await settingsOf(digest).catch((error: unknown) => {
+      if (!unreadable.has(app)) warn?.(`reading the manifest of ${digest} for the edge`, error);
+      return undefined;
+    });
+    if (isOver || !plans.some((plan) => plan.app === app && plan.digest === digest)) return;
+    if (found === undefined) {
+      unreadable.add(app);
+      retry ??= clock.setTimeout(readAgain, SETTINGS_RETRY_MS);
+    } else unreadable.delete(app);
+    settings.set(app, found ?? settings.get(app) ?? {});
     publish(app);
+  };
+  const readAgain = (): void => {
+    retry = undefined;
+    for (const plan of plans) if (unreadable.has(plan.app)) void readSettings(plan);
   };
   const stopPlans = fabric.watchPlans((next) => {
     const before = new Map(plans.map((plan) => [plan.app, plan.digest]));
@@ -121,21 +143,25 @@ function followRoutes(
       settings.delete(app);
       published.delete(app);
       refused.delete(app);
+      unreadable.delete(app);
       routes.publish(app, null);
     }
     publish();
-    for (const plan of next) if (before.get(plan.app) !== plan.digest) void readSettings(plan);
+    const changed = next.filter((plan) => before.get(plan.app) !== plan.digest);
+    read = Promise.all(changed.map(readSettings));
   });
   const stopEndpoints = fabric.watchEndpoints((endpoints) => {
     targets = endpoints.flatMap((one) => targetsOf(one, machineOf(one.node)));
     served = new Set(endpoints.map(({ app }) => app));
     publish();
   });
-  return () => {
+  const stop = (): void => {
     isOver = true;
+    clock.clearTimeout(retry);
     stopPlans();
     stopEndpoints();
   };
+  return { read, stop };
 }
 
 export function createEdgeLogic(ports: EdgeActorPorts) {
@@ -144,21 +170,24 @@ export function createEdgeLogic(ports: EdgeActorPorts) {
   const settings = new Map<string, EdgeAppSettings>();
   const actors: Bindings = {
     crash,
-    openEdge: fromPromise(async () => {
+    openEdge: fromPromise(async ({ signal }) => {
       // A crashed incarnation may have left its listener open.
       await listener?.close(0);
       listener = ports.openListener();
       // Publish routes first, because requests may be waiting on an inherited socket. Failures are
       // reported once `listening` publishes again.
-      const stop = followRoutes(ports, settings, () => undefined);
+      const { read, stop } = followRoutes(ports, settings, () => undefined);
       try {
+        // Without its settings, an app would get the wrong paths and no limits.
+        await withTimeout(ports.clock, SETTINGS_WAIT_MS, read);
+        signal.throwIfAborted();
         return await listener.listen();
       } finally {
         stop();
       }
     }),
-    publishRoutes: fromCallback<EdgeEvent, Record<string, never>>(({ sendBack }) =>
-      followRoutes(ports, settings, sendBack),
+    publishRoutes: fromCallback<EdgeEvent, Record<string, never>>(
+      ({ sendBack }) => followRoutes(ports, settings, sendBack).stop,
     ),
     closeEdge: fromPromise(async ({ input }) => {
       await listener?.close(input.deadlineMs);

@@ -66,6 +66,7 @@ import {
 } from '../workload/secrets.fs.ts';
 import { DeploymentFlows } from '../workload/deployment-flow.ts';
 import { createRepo } from '../workload/spore/repo.fs.ts';
+import { storedManifests } from '../workload/spore/stored-manifests.fs.ts';
 import { createSporeFiles } from '../workload/spore/spore-files.fs.ts';
 import { createTrustStore } from '../workload/spore/trust.fs.ts';
 import { composeEdge, httpsOf, type EdgeSettings } from './ingress/compose-edge.ts';
@@ -215,6 +216,7 @@ async function createPorts(
   const trust = createTrustStore(paths.trust);
   const ownRepo = await createRepo(paths.repo, pool, { trust });
   const repo = machines?.share(ownRepo) ?? ownRepo;
+  const manifests = storedManifests(paths.repo, repo);
   const isSilent = machines?.links.isSilent ?? (() => false);
   const routes = new RoutingTable({ allowedHosts: options.allowedHosts ?? [], clock, isSilent });
   const fabric = createFabric({
@@ -244,6 +246,7 @@ async function createPorts(
   const tls = identities?.addressTls(fabric);
   const services = new Services({
     ...basics,
+    repo: manifests,
     tls,
     fabric,
     routes,
@@ -307,7 +310,7 @@ async function createPorts(
     onRuntimeDeath: options.onRuntimeDeath ?? 'keep',
   };
   const kept = { files, secrets, services, instanceEvents, pool, trust, repo, routes };
-  return { ports, kept, threads, identities };
+  return { ports, kept, threads, identities, manifests };
 }
 
 /**
@@ -409,7 +412,7 @@ export async function composeMesh(
   });
   const coordinator = await ownCoordinatorOf(options, supervision);
   stack.defer(() => coordinator?.close());
-  const { ports, kept, threads, identities } = await createPorts(
+  const { ports, kept, threads, identities, manifests } = await createPorts(
     options,
     paths,
     supervision,
@@ -417,7 +420,7 @@ export async function composeMesh(
     machines,
     stack,
   );
-  const { repo, routes, services } = kept;
+  const { routes, services } = kept;
   // Publish before the edge listens, so that no request is told that the host is unknown.
   if (options.edge?.pageHost !== undefined) publishPage(routes, options.edge.pageHost);
   const { fabric, clock, random } = ports;
@@ -427,8 +430,10 @@ export async function composeMesh(
   const nodes = nodesOf(machines, options);
   const capacity = options.nodeCapacity ?? { cpuMilli: 0, memoryMb: 0 };
   const instanceLogic = createInstanceLogic(recorded);
-  const { ports: ofAgents, withdraw } = withdrawable(machines?.fence(recorded, repo) ?? recorded);
-  const edgeParts = { ports, routes, services, identities, repo, paths, machines, https };
+  const { ports: ofAgents, withdraw } = withdrawable(
+    machines?.fence(recorded, manifests) ?? recorded,
+  );
+  const edgeParts = { ports, routes, services, identities, manifests, paths, machines, https };
   const { edgeLogic, ...edgeOfMesh } = composeEdge(
     { ...edgeParts, settings: options.edge ?? {}, onRoutes: flows.onRoutes },
     options.port ?? EDGE_PORT_DEFAULT,

@@ -63,7 +63,7 @@ export interface EdgeParts {
   readonly services?: Services;
   readonly identities: MeshIdentities | undefined;
   readonly machines: Servers | undefined;
-  readonly repo: Repo;
+  readonly manifests: Pick<Repo, 'manifest'>;
   readonly paths: HomePaths;
   readonly settings: EdgeSettings;
   readonly https: Https | undefined;
@@ -77,31 +77,32 @@ export interface EdgeParts {
  */
 const AROUND_START_MS = 30_000;
 
-/** Reads an app's edge settings from its manifest. Returns none if the manifest is unreadable. */
+/** Reads an app's edge settings from its manifest. */
 const settingsOf =
-  ({ repo, ports }: Pick<EdgeParts, 'repo' | 'ports'>) =>
+  ({ manifests }: EdgeParts) =>
   async (digest: string): Promise<EdgeAppSettings> => {
-    try {
-      const { edge, serve, type = 'web', schedule, health } = await repo.manifest(digest as Digest);
-      const { requests, requestsPerSecond, sessions, compress, waitMs, ...rest } = edge ?? {};
-      const { keepPath, redirectToFirstHost, ...limits } = rest;
-      const isWeb = type === 'web' && schedule === undefined;
-      const isHttp2 = serve?.protocol === 'h2c';
-      return {
-        limits: unlimited(limits),
-        waitMs: isWeb ? (waitMs ?? health.startTimeoutMs + AROUND_START_MS) : 0,
-        // A gRPC call may be a bidirectional stream.
-        streamsRequests: requests === 'stream' || (requests === undefined && isHttp2),
-        ...(requestsPerSecond !== undefined && { requestsPerSecond }),
-        ...(sessions && { sessions }),
-        ...(keepPath && { keepPath }),
-        ...(redirectToFirstHost && { redirectToFirstHost }),
-        ...(compress !== undefined && { compress }),
-      };
-    } catch (error) {
-      ports.warn(`reading the manifest of ${digest} for the edge`, error);
-      return {};
-    }
+    const {
+      edge,
+      serve,
+      type = 'web',
+      schedule,
+      health,
+    } = await manifests.manifest(digest as Digest);
+    const { requests, requestsPerSecond, sessions, compress, waitMs, ...rest } = edge ?? {};
+    const { keepPath, redirectToFirstHost, ...limits } = rest;
+    const isWeb = type === 'web' && schedule === undefined;
+    const isHttp2 = serve?.protocol === 'h2c';
+    return {
+      limits: unlimited(limits),
+      waitMs: isWeb ? (waitMs ?? health.startTimeoutMs + AROUND_START_MS) : 0,
+      // A gRPC call may be a bidirectional stream.
+      streamsRequests: requests === 'stream' || (requests === undefined && isHttp2),
+      ...(requestsPerSecond !== undefined && { requestsPerSecond }),
+      ...(sessions && { sessions }),
+      ...(keepPath && { keepPath }),
+      ...(redirectToFirstHost && { redirectToFirstHost }),
+      ...(compress !== undefined && { compress }),
+    };
   };
 
 const unlimited = <Limits extends { readonly bodyBytesMax?: number }>(limits: Limits): Limits =>
@@ -220,6 +221,7 @@ export function composeEdge(parts: EdgeParts, port: number, stack: AsyncDisposab
   let edge: Edge | undefined;
   const edgeLogic = createEdgeLogic({
     fabric,
+    clock: ports.clock,
     routes: {
       publish: (app, targets, settings) => {
         (parts.services ?? routes).publish(app, targets, settings);

@@ -322,7 +322,7 @@ export class Servers {
   }
 
   /** Wraps the agents' ports so that workers are stopped when quorum is lost. */
-  fence(ports: WorkloadPorts, repo: Repo): WorkloadPorts {
+  fence(ports: WorkloadPorts, repo: Pick<Repo, 'manifest'>): WorkloadPorts {
     const pipe = join(this.identity.folder, 'watchdog');
     this.#fence = fenceWorkers(ports, repo, this.agreement.standing, pipe);
     return this.#fence.ports;

@@ -37,10 +37,8 @@ const RETRY_MS = 250;
 const PACKAGE_RETRY_MS = 10_000;
 /** How long a starting instance waits for the packages of other apps. */
 const PACKAGES_WAIT_MS = 10_000;
-/** How long the mesh's own start waits for those packages. */
+/** How long the mesh's own start waits for those packages, after the edge has waited for them. */
 const OPEN_WAIT_MS = 2_000;
-/** The same wait during a handover. It must be shorter than the edge's own start timeout of 10 s. */
-const HANDOVER_WAIT_MS = 8_000;
 const CONNECTIONS_MAX = 4_096;
 /**
  * The drain limit for connections to a remote instance, whose server closes them at the app's own
@@ -155,8 +153,7 @@ export class Services implements PortPicker, Routes {
         settle();
       }),
     );
-    // The previous runtime releases the addresses once this one has started, so wait longer for it.
-    await this.#reconcileAll(this.#hasPredecessor ? HANDOVER_WAIT_MS : OPEN_WAIT_MS);
+    await this.#reconcileAll(OPEN_WAIT_MS);
     dropServiceSockets((port) =>
       this.#ports.names().some((name) => this.#ports.get(name) === port),
     );

@@ -23,8 +23,10 @@ export function refusePageHost(
 
 /** Cannot collide with an app name. */
 const PAGE = '@page';
+/** The dashboard starts after the edge, in a thread that must first load its code. */
+const START_WAIT_MS = 30_000;
 
-/** Routes the host to the dashboard. Without a socket, visitors are told to try again shortly. */
+/** Routes the host to the dashboard. Without a socket, requests wait for the dashboard to start. */
 export function publishPage(
   routes: Pick<RoutingTable, 'publish'>,
   host: string,
@@ -34,6 +36,7 @@ export function publishPage(
   routes.publish(PAGE, socket === undefined ? [] : [{ ...target, socket }], {
     hosts: [{ host, path: '/' }],
     isOwnPage: true,
+    waitMs: START_WAIT_MS,
     limits: { bodyBytesMax: RECORDING_BYTES_MAX },
   });
 }

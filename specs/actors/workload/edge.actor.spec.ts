@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { createActor, waitFor } from 'xstate';
 import { createEdgeLogic } from '../../../actors/workload/edge.actor.ts';
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
@@ -8,6 +8,7 @@ import { RoutingTable } from '../../../runtime/edge/routing-table.ts';
 import { modelWalk } from '../../support/model/model-walk.suite.ts';
 import { edgeModel } from '../../../runtime/charts/models/workload-models.ts';
 import { until } from '../../support/until.ts';
+import { VirtualClock } from '../../support/virtual-clock.ts';
 import { SLOT } from '../../../runtime/charts/models/workload-samples.ts';
 
 const endpoint: Endpoint = {
@@ -46,6 +47,7 @@ modelWalk(edgeMachine, {
             if (isFull) throw new Error('The table is full.');
           },
         },
+        clock: new VirtualClock(),
         settingsOf: () => Promise.resolve({}),
         openListener: () => ({
           listen: () => gates.wait('openEdge'),
@@ -82,6 +84,7 @@ it('knows its routes before it listens, as requests may wait on a socket that wa
       },
     } as Partial<Fabric> as Fabric,
     routes: { publish: (app, targets) => targets?.length === 1 && published.add(app) },
+    clock: new VirtualClock(),
     settingsOf: () => Promise.resolve({}),
     openListener: () => ({
       listen: async () => ({ port: published.has(SLOT.app) ? 80 : 0 }),
@@ -114,6 +117,7 @@ it('lets requests wait for an app that is to run, and for no other', async () =>
       watchEndpoints: watch<readonly Endpoint[]>([{ ...endpoint, url: 'tcp://127.0.0.1:9' }]),
     } as Partial<Fabric> as Fabric,
     routes: { publish: (app, _, settings) => waits.set(app, settings?.waitMs) },
+    clock: new VirtualClock(),
     settingsOf: () => Promise.resolve({ waitMs: 7 }),
     openListener: () => ({ listen: async () => ({ port: 80 }), close: () => Promise.resolve() }),
   });
@@ -138,6 +142,7 @@ it('keeps routing the other apps if one exceeds a limit of the table', async () 
     },
     routes,
     warn: (about, { code }) => warnings.push([about, code]),
+    clock: new VirtualClock(),
     settingsOf: () => Promise.resolve({}),
     openListener: () => ({ listen: async () => ({ port: 80 }), close: () => Promise.resolve() }),
   });
@@ -146,4 +151,73 @@ it('keeps routing the other apps if one exceeds a limit of the table', async () 
   expect(routes.targetOf('small-2')).toMatchObject({ port: 9 });
   expect(warnings).toContainEqual(['routing big', 'MESH_ERR_EDGE_APPS_LIMIT']);
   edge.stop();
+});
+
+describe('a package that must come from another server', () => {
+  function openEdge() {
+    const [clock, routes, reads, warnings, listened] = [
+      new VirtualClock(),
+      new RoutingTable(),
+      [],
+      [],
+      [],
+    ];
+    const keepsPath = () => routes.routeOf('shop').settings.keepPath === true;
+    let publishPlans;
+    const deploy = (digest) => publishPlans([{ app: 'shop', digest }]);
+    const logic = createEdgeLogic({
+      fabric: {
+        watchPlans: (listener) => ((publishPlans = listener), deploy('one'), () => {}),
+        watchEndpoints: () => () => {},
+      },
+      routes,
+      clock,
+      warn: (_, error) => warnings.push(error),
+      settingsOf: () => new Promise((resolve, reject) => void reads.push({ resolve, reject })),
+      openListener: () => ({
+        listen: async () => (listened.push(keepsPath()), { port: 80 }),
+        close: async () => {},
+      }),
+    });
+    const edge = createActor(logic, { clock }).start();
+    return { edge, clock, reads, warnings, listened, keepsPath, deploy };
+  }
+
+  it('delays listening until its settings apply', async () => {
+    const { clock, reads, listened } = openEdge();
+    await clock.advance(4_999);
+    reads[0].resolve({ keepPath: true });
+    await clock.advance(0);
+    expect(listened).toEqual([true]);
+  });
+
+  it('delays the other apps by at most five seconds', async () => {
+    const { clock, listened } = openEdge();
+    await clock.advance(5_000);
+    expect(listened).toEqual([false]);
+  });
+
+  it('opens no port if the edge is stopped meanwhile', async () => {
+    const { edge, clock, listened } = openEdge();
+    await clock.advance(1_000);
+    edge.stop();
+    await clock.advance(5_000);
+    expect(listened).toEqual([]);
+  });
+
+  it('is retried with one warning, while the previous settings apply', async () => {
+    const { clock, reads, warnings, keepsPath, deploy } = openEdge();
+    await clock.advance(5_000);
+    reads.at(-1).resolve({ keepPath: true });
+    await clock.advance(0);
+    deploy('two');
+    for (const error of ['first', 'second']) {
+      reads.at(-1).reject(error);
+      await clock.advance(10_000);
+    }
+    expect([keepsPath(), warnings]).toEqual([true, ['first']]);
+    reads.at(-1).resolve({});
+    await clock.advance(0);
+    expect([keepsPath(), clock.pending]).toEqual([false, 0]);
+  });
 });

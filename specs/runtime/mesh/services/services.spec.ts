@@ -38,7 +38,7 @@ describe('Services during a handover', () => {
     await using world = await takeOver();
     let isOpen = false;
     void world.opened.then(() => (isOpen = true));
-    await world.clock.advance(5_000);
+    await world.clock.advance(1_500);
     await new Promise((resolve) => void setTimeout(resolve, 100));
     expect(isOpen).toBe(false);
     world.manifest.resolve({});
@@ -50,7 +50,7 @@ describe('Services during a handover', () => {
     await using world = await takeOver();
     let isOpen = false;
     void world.opened.then(() => (isOpen = true));
-    await world.clock.advance(9_000);
+    await world.clock.advance(4_000);
     await until(() => isOpen, 'the addresses');
   });
 });

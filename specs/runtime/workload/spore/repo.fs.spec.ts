@@ -13,6 +13,7 @@ import { afterAll, describe, expect, it, beforeEach } from 'vitest';
 import type { WorkerPool } from '../../../../actors/pool/ports.ts';
 import type { Digest } from '../../../../machines/kernel/ids.ts';
 import { createRepo } from '../../../../runtime/workload/spore/repo.fs.ts';
+import { storedManifests } from '../../../../runtime/workload/spore/stored-manifests.fs.ts';
 import { createTrustStore } from '../../../../runtime/workload/spore/trust.fs.ts';
 import { createWorkerPool } from '../../../../runtime/system/pool/worker-pool.piscina.ts';
 import { packSpore } from '../../../../runtime/workload/spore/pack.ts';
@@ -235,3 +236,23 @@ describe('createRepo', () => {
 
 const address = (path: string): string =>
   JSON.stringify(new URL(`../../../../${path}`, import.meta.url).href);
+
+describe('storedManifests', () => {
+  it('reads a stored manifest without the repository', async () => {
+    await repo.put(packed.path);
+    const manifests = storedManifests(folder.file('repo'), {});
+    expect(await manifests.manifest(packed.digest)).toEqual(packed.manifest);
+  });
+
+  it('leaves a missing or damaged package to the repository', async () => {
+    const manifests = storedManifests(folder.file('repo'), repo);
+    for (const digest of [UNKNOWN, '../1.0.0'])
+      await expectRefusal(manifests.manifest(digest), 'MESH_ERR_REPO_UNKNOWN');
+    const path = await repo.path(await repo.put(packed.path));
+    for (const damaged of [readFileSync(path, 'latin1').replace('1.0.0', '2.0.0'), 'PK']) {
+      rmSync(path);
+      writeFileSync(path, damaged, 'latin1');
+      await expectRefusal(manifests.manifest(packed.digest), 'MESH_ERR_REPO_CORRUPT');
+    }
+  });
+});
