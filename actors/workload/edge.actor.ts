@@ -6,7 +6,13 @@ import { crash } from '../../machines/kernel/unbound.ts';
 import { edgeMachine, type EdgeEvent } from '../../machines/workload/edge.machine.ts';
 import type { Endpoint, Plan } from '../../machines/workload/plan.ts';
 import { childSpec } from '../../supervisor/index.ts';
-import type { EdgeAppSettings, EdgeListener, EdgeTarget, Routes } from './ports/edge.ts';
+import type {
+  EdgeAppSettings,
+  EdgeListener,
+  EdgeTarget,
+  Routes,
+  SettingsFor,
+} from './ports/edge.ts';
 import type { Fabric } from './ports/fabric.ts';
 import type { Warn } from './ports/instance.ts';
 
@@ -19,8 +25,8 @@ export interface EdgeActorPorts {
   readonly clock: Clock;
   /** Creates a listener for each start, because a closed listener cannot be reopened. */
   readonly openListener: () => EdgeListener;
-  /** Reads the proxy settings from a spore's manifest. */
-  readonly settingsOf: (digest: string) => Promise<EdgeAppSettings>;
+  /** Reads the proxy settings from an app's manifests. */
+  readonly settingsOf: (plan: Plan) => Promise<SettingsFor>;
   /** Reports an app whose manifest is unreadable, or that exceeds a routing table limit. */
   readonly warn?: Warn;
   /** Returns a node's server, or undefined for this server. Default: all nodes are local. */
@@ -64,13 +70,13 @@ export function targetsOf(
  */
 function followRoutes(
   { fabric, routes, clock, settingsOf, warn, machineOf = () => undefined }: EdgeActorPorts,
-  settings: Map<string, EdgeAppSettings>,
+  settings: Map<string, SettingsFor>,
   notify: (event: EdgeEvent) => void,
 ): { readonly read: Promise<unknown>; readonly stop: () => void } {
   let plans: readonly Plan[] = [];
   let targets: readonly EdgeTarget[] = [];
-  /** Apps with an instance that serves. */
-  let served = new Set<string>();
+  /** The serving instances by app. */
+  let served = new Map<string, Endpoint[]>();
   /**
    * The last published routes by app. Every update contains all apps, so unchanged ones are
    * skipped.
@@ -93,7 +99,11 @@ function followRoutes(
         // Requests should not wait for an app that is stopped, scaled to 0, or unreachable from
         // this proxy.
         const isExpected = intent === 'run' && max > 0 && (own.length > 0 || !served.has(app));
-        const all = { ...(settings.get(app) ?? UNREAD), hosts, generation };
+        const all = {
+          ...(settings.get(app)?.(served.get(app) ?? []) ?? UNREAD),
+          hosts,
+          generation,
+        };
         const told = isExpected ? all : { ...all, waitMs: 0 };
         const text = JSON.stringify([own, told]);
         if (published.get(app) === text) continue;
@@ -113,8 +123,9 @@ function followRoutes(
     }
   };
   /** This normally finishes long before the spore's first instance is up. */
-  const readSettings = async ({ app, digest }: Plan): Promise<void> => {
-    const found = await settingsOf(digest).catch((error: unknown) => {
+  const readSettings = async (wanted: Plan): Promise<void> => {
+    const { app, digest } = wanted;
+    const found = await settingsOf(wanted).catch((error: unknown) => {
       if (!unreadable.has(app)) warn?.(`reading the manifest of ${digest} for the edge`, error);
       return undefined;
     });
@@ -123,7 +134,7 @@ function followRoutes(
       unreadable.add(app);
       retry ??= clock.setTimeout(readAgain, SETTINGS_RETRY_MS);
     } else unreadable.delete(app);
-    settings.set(app, found ?? settings.get(app) ?? {});
+    settings.set(app, found ?? settings.get(app) ?? (() => ({})));
     publish(app);
   };
   const readAgain = (): void => {
@@ -152,7 +163,7 @@ function followRoutes(
   });
   const stopEndpoints = fabric.watchEndpoints((endpoints) => {
     targets = endpoints.flatMap((one) => targetsOf(one, machineOf(one.node)));
-    served = new Set(endpoints.map(({ app }) => app));
+    served = Map.groupBy(endpoints, ({ app }) => app);
     publish();
   });
   const stop = (): void => {
@@ -167,7 +178,7 @@ function followRoutes(
 export function createEdgeLogic(ports: EdgeActorPorts) {
   let listener: EdgeListener | undefined;
   /** Keyed by app. Like in-flight requests, the settings survive a restart of the actor. */
-  const settings = new Map<string, EdgeAppSettings>();
+  const settings = new Map<string, SettingsFor>();
   const actors: Bindings = {
     crash,
     openEdge: fromPromise(async ({ signal }) => {

@@ -1,4 +1,4 @@
-import type { HostClaim } from '../../../machines/workload/plan.ts';
+import type { Endpoint, HostClaim } from '../../../machines/workload/plan.ts';
 
 /** An instance, as seen by the proxy's data plane. */
 export interface EdgeTarget {
@@ -39,6 +39,9 @@ export interface EdgeAppSettings {
   /** The generation of the app's plan. */
   readonly generation?: number;
 }
+
+/** Selects an app's settings by the instances that are serving it. */
+export type SettingsFor = (endpoints: readonly Endpoint[]) => EdgeAppSettings;
 
 /** Write access to the routing table. */
 export interface Routes {

@@ -2,8 +2,7 @@
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { Random } from '../../../machines/kernel/random.ts';
 import { createEdgeLogic } from '../../../actors/workload/edge.actor.ts';
-import type { EdgeTarget, EdgeAppSettings } from '../../../actors/workload/ports/edge.ts';
-import type { Digest } from '../../../machines/kernel/ids.ts';
+import type { EdgeTarget } from '../../../actors/workload/ports/edge.ts';
 import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
 import type { Repo } from '../../../actors/workload/ports/spore.ts';
 import type { Logger } from '../../../supervisor/index.ts';
@@ -25,6 +24,7 @@ import { shareCertificates } from './edge-certificates.ts';
 import { createEdgeGroup } from './edge-group.ts';
 import type { EdgeRuntime } from './edge-process.ts';
 import { openRelay } from './edge-relay.ts';
+import { readAppSettings, unlimited } from './app-settings.ts';
 import { LEAVING, LastEdge, renewTunnels } from './last-edge.ts';
 import type { Servers } from '../servers/servers.ts';
 import { instanceIn, type Services } from '../services/services.ts';
@@ -70,43 +70,6 @@ export interface EdgeParts {
   /** Called after the routes of an app were published. */
   readonly onRoutes?: (app: string, targets: readonly EdgeTarget[]) => void;
 }
-
-/**
- * Extra time that requests wait on top of one start: for the old instance to exit, or to restart
- * after a failed deployment.
- */
-const AROUND_START_MS = 30_000;
-
-/** Reads an app's edge settings from its manifest. */
-const settingsOf =
-  ({ manifests }: EdgeParts) =>
-  async (digest: string): Promise<EdgeAppSettings> => {
-    const {
-      edge,
-      serve,
-      type = 'web',
-      schedule,
-      health,
-    } = await manifests.manifest(digest as Digest);
-    const { requests, requestsPerSecond, sessions, compress, waitMs, ...rest } = edge ?? {};
-    const { keepPath, redirectToFirstHost, ...limits } = rest;
-    const isWeb = type === 'web' && schedule === undefined;
-    const isHttp2 = serve?.protocol === 'h2c';
-    return {
-      limits: unlimited(limits),
-      waitMs: isWeb ? (waitMs ?? health.startTimeoutMs + AROUND_START_MS) : 0,
-      // A gRPC call may be a bidirectional stream.
-      streamsRequests: requests === 'stream' || (requests === undefined && isHttp2),
-      ...(requestsPerSecond !== undefined && { requestsPerSecond }),
-      ...(sessions && { sessions }),
-      ...(keepPath && { keepPath }),
-      ...(redirectToFirstHost && { redirectToFirstHost }),
-      ...(compress !== undefined && { compress }),
-    };
-  };
-
-const unlimited = <Limits extends { readonly bodyBytesMax?: number }>(limits: Limits): Limits =>
-  limits.bodyBytesMax === 0 ? { ...limits, bodyBytesMax: Infinity } : limits;
 
 function accessLogOf({ settings, paths, ports }: EdgeParts): AccessFiles | undefined {
   if (settings.accessLog === false) return undefined;
@@ -229,7 +192,7 @@ export function composeEdge(parts: EdgeParts, port: number, stack: AsyncDisposab
       },
     },
     machineOf: (node) => machines?.machineOf(node),
-    settingsOf: settingsOf(parts),
+    settingsOf: (plan) => readAppSettings(fabric, parts.manifests, plan),
     warn: ports.warn,
     openListener: () => {
       const opened = (edge ??= openEdge(parts, { port, accessLog, processOf }));

@@ -48,7 +48,7 @@ modelWalk(edgeMachine, {
           },
         },
         clock: new VirtualClock(),
-        settingsOf: () => Promise.resolve({}),
+        settingsOf: () => Promise.resolve(() => ({})),
         openListener: () => ({
           listen: () => gates.wait('openEdge'),
           // Without a deadline, as what a crashed incarnation has left is closed, it is at once.
@@ -85,7 +85,7 @@ it('knows its routes before it listens, as requests may wait on a socket that wa
     } as Partial<Fabric> as Fabric,
     routes: { publish: (app, targets) => targets?.length === 1 && published.add(app) },
     clock: new VirtualClock(),
-    settingsOf: () => Promise.resolve({}),
+    settingsOf: () => Promise.resolve(() => ({})),
     openListener: () => ({
       listen: async () => ({ port: published.has(SLOT.app) ? 80 : 0 }),
       close: () => Promise.resolve(),
@@ -118,7 +118,7 @@ it('lets requests wait for an app that is to run, and for no other', async () =>
     } as Partial<Fabric> as Fabric,
     routes: { publish: (app, _, settings) => waits.set(app, settings?.waitMs) },
     clock: new VirtualClock(),
-    settingsOf: () => Promise.resolve({ waitMs: 7 }),
+    settingsOf: () => Promise.resolve(() => ({ waitMs: 7 })),
     openListener: () => ({ listen: async () => ({ port: 80 }), close: () => Promise.resolve() }),
   });
   const edge = createActor(logic).start();
@@ -143,7 +143,7 @@ it('keeps routing the other apps if one exceeds a limit of the table', async () 
     routes,
     warn: (about, { code }) => warnings.push([about, code]),
     clock: new VirtualClock(),
-    settingsOf: () => Promise.resolve({}),
+    settingsOf: () => Promise.resolve(() => ({})),
     openListener: () => ({ listen: async () => ({ port: 80 }), close: () => Promise.resolve() }),
   });
   const edge = createActor(logic).start();
@@ -186,7 +186,7 @@ describe('a package that must come from another server', () => {
   it('delays listening until its settings apply', async () => {
     const { clock, reads, listened } = openEdge();
     await clock.advance(4_999);
-    reads[0].resolve({ keepPath: true });
+    reads[0].resolve(() => ({ keepPath: true }));
     await clock.advance(0);
     expect(listened).toEqual([true]);
   });
@@ -208,7 +208,7 @@ describe('a package that must come from another server', () => {
   it('is retried with one warning, while the previous settings apply', async () => {
     const { clock, reads, warnings, keepsPath, deploy } = openEdge();
     await clock.advance(5_000);
-    reads.at(-1).resolve({ keepPath: true });
+    reads.at(-1).resolve(() => ({ keepPath: true }));
     await clock.advance(0);
     deploy('two');
     for (const error of ['first', 'second']) {
@@ -216,7 +216,7 @@ describe('a package that must come from another server', () => {
       await clock.advance(10_000);
     }
     expect([keepsPath(), warnings]).toEqual([true, ['first']]);
-    reads.at(-1).resolve({});
+    reads.at(-1).resolve(() => ({}));
     await clock.advance(0);
     expect([keepsPath(), clock.pending]).toEqual([false, 0]);
   });

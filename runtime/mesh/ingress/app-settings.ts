@@ -1,0 +1,64 @@
+/** Derives an app's proxy settings from the manifest of the version that is serving. */
+import type { EdgeAppSettings, SettingsFor } from '../../../actors/workload/ports/edge.ts';
+import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
+import type { Repo } from '../../../actors/workload/ports/spore.ts';
+import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
+import type { Endpoint, Plan } from '../../../machines/workload/plan.ts';
+
+/**
+ * Extra time that requests wait on top of one start: for the old instance to exit, or to restart
+ * after a failed deployment.
+ */
+const AROUND_START_MS = 30_000;
+
+export const unlimited = <Limits extends { readonly bodyBytesMax?: number }>(
+  limits: Limits,
+): Limits => (limits.bodyBytesMax === 0 ? { ...limits, bodyBytesMax: Infinity } : limits);
+
+function settingsIn({
+  edge,
+  serve,
+  type = 'web',
+  schedule,
+  health,
+}: SporeManifest): EdgeAppSettings {
+  const { requests, requestsPerSecond, sessions, compress, waitMs, ...rest } = edge ?? {};
+  const { keepPath, redirectToFirstHost, ...limits } = rest;
+  const isWeb = type === 'web' && schedule === undefined;
+  const isHttp2 = serve?.protocol === 'h2c';
+  return {
+    limits: unlimited(limits),
+    waitMs: isWeb ? (waitMs ?? health.startTimeoutMs + AROUND_START_MS) : 0,
+    // A gRPC call may be a bidirectional stream.
+    streamsRequests: requests === 'stream' || (requests === undefined && isHttp2),
+    ...(requestsPerSecond !== undefined && { requestsPerSecond }),
+    ...(sessions && { sessions }),
+    ...(keepPath && { keepPath }),
+    ...(redirectToFirstHost && { redirectToFirstHost }),
+    ...(compress !== undefined && { compress }),
+  };
+}
+
+/**
+ * The previous version's settings apply while only its instances serve, so a version that never
+ * becomes healthy affects no request. Rejects if the plan's manifest cannot be read.
+ */
+export async function readAppSettings(
+  fabric: Pick<Fabric, 'history'>,
+  repo: Pick<Repo, 'manifest'>,
+  plan: Plan,
+): Promise<SettingsFor> {
+  const history = await fabric.history(plan.app);
+  const planned = settingsIn(await repo.manifest(plan.digest));
+  const last = history.find(({ outcome }) => outcome === 'succeeded');
+  if (last === undefined || last.digest === plan.digest) return () => planned;
+  // A deployment must be able to replace a version whose package is lost.
+  const previous = await repo.manifest(last.digest).then(settingsIn, () => planned);
+  // Instances of the planned package may come from an earlier, superseded deployment.
+  const earlier = history
+    .filter(({ digest }) => digest === plan.digest)
+    .map((one) => one.generation);
+  const isOld = ({ generation }: Endpoint): boolean =>
+    generation < plan.generation && !earlier.includes(generation);
+  return (endpoints) => (endpoints.length > 0 && endpoints.every(isOld) ? previous : planned);
+}

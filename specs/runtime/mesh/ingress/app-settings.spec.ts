@@ -1,0 +1,85 @@
+import { expect, it, onTestFinished } from 'vitest';
+import { createActor } from 'xstate';
+import { createEdgeLogic } from '../../../../actors/workload/edge.actor.ts';
+import { RoutingTable } from '../../../../runtime/edge/routing-table.ts';
+import { readAppSettings } from '../../../../runtime/mesh/ingress/app-settings.ts';
+import { inMemory, join, planRequest } from '../../../support/fabric-world.ts';
+import { VirtualClock } from '../../../support/virtual-clock.ts';
+
+/** Version 1 has succeeded, and version 2 is pending. The rate limit of a version is its number. */
+async function rollout({ lost = '' } = {}) {
+  const world = inMemory();
+  const [{ fabric }, clock, routes] = [world, new VirtualClock(), new RoutingTable()];
+  const manifest = async ([version]) => {
+    if (version === lost) throw new Error('The package is lost.');
+    return { health: { startTimeoutMs: 0 }, edge: { requestsPerSecond: Number(version) } };
+  };
+  let publishEndpoints, edge;
+  const restart = () => {
+    edge?.stop();
+    const logic = createEdgeLogic({
+      fabric: { ...fabric, watchEndpoints: (one) => ((publishEndpoints = one), () => {}) },
+      routes,
+      clock,
+      settingsOf: (plan) => readAppSettings(fabric, { manifest }, plan),
+      openListener: () => ({ listen: async () => ({ port: 80 }), close: async () => {} }),
+    });
+    edge = createActor(logic).start();
+  };
+  onTestFinished(() => (edge.stop(), world[Symbol.asyncDispose]()));
+  const deploy = (version, max = 1) =>
+    fabric.publishPlan(planRequest({ digest: String(version).repeat(64), min: 1, max }));
+  /** The version whose settings apply while instances of these generations serve. */
+  async function versionFor(...generations) {
+    await clock.advance(0);
+    const url = 'http://127.0.0.1:9';
+    publishEndpoints(
+      generations.map((generation) => ({
+        app: 'hello',
+        instance: `hello-${generation}`,
+        url,
+        generation,
+      })),
+    );
+    return routes.routeOf('hello').settings.requestsPerSecond;
+  }
+  restart();
+  await join(world, 'a');
+  await deploy(1);
+  await fabric.endDeployment('hello', 1, 'succeeded', null);
+  await deploy(2);
+  return { fabric, deploy, restart, versionFor };
+}
+
+it('switches the settings together with the traffic, in both directions', async () => {
+  const { versionFor } = await rollout();
+  expect([await versionFor(1), await versionFor(1, 2), await versionFor(1)]).toEqual([1, 2, 1]);
+});
+
+it('gives queued requests the settings of the version that they wait for', async () => {
+  const { versionFor } = await rollout();
+  expect(await versionFor()).toBe(2);
+});
+
+it('finds the serving version after a restart, even if its deployment was superseded', async () => {
+  const { deploy, restart, versionFor } = await rollout();
+  await deploy(2, 3);
+  restart();
+  expect([await versionFor(1), await versionFor(2)]).toEqual([1, 2]);
+});
+
+it('counts the instances of a revert as the previous version', async () => {
+  const { fabric, deploy, versionFor } = await rollout();
+  await fabric.endDeployment('hello', 2, 'reverted', {
+    code: 'MESH_ERR_TEST',
+    message: 'It crashed.',
+  });
+  expect(await versionFor(3)).toBe(1);
+  await deploy(3);
+  expect([await versionFor(3), await versionFor(4)]).toEqual([1, 3]);
+});
+
+it('uses the new settings if the previous package is lost', async () => {
+  const { versionFor } = await rollout({ lost: '1' });
+  expect(await versionFor(1)).toBe(2);
+});
