@@ -6,6 +6,7 @@
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
 import type { WorkloadPorts } from '../../../actors/workload/ports/instance.ts';
 import type { Repo } from '../../../actors/workload/ports/spore.ts';
+import type { InstanceRecord } from '../../../machines/workload/instance-record.ts';
 import type { Assignment } from '../../../machines/workload/plan.ts';
 import { manifestFor } from '../../../machines/workload/ties.ts';
 import type { LeaseStatus } from '../../system/etcd/standing.ts';
@@ -49,17 +50,31 @@ export function fenceWorkers(
     return own?.type === 'worker' && own.withoutMajority !== 'run';
   };
 
+  /**
+   * Returns the assignment's processes that must be fenced. Their packages are on this server,
+   * whereas a newly assigned package may still be downloading.
+   */
+  const runningWorkers = async (one: Assignment, records: readonly InstanceRecord[]) => {
+    const own = records.filter(
+      ({ app, node, process }) => app === one.app && node === one.node && process !== null,
+    );
+    const ends = await Promise.all(
+      own.map(({ digest, restart }) => mustEnd({ ...one, digest, restart })),
+    );
+    return own.filter((_, at) => ends[at]);
+  };
+
   /** The assignments by agent. */
   const assigned = new Map<string, readonly Assignment[]>();
   let hasFailed = false;
   let isClosed = false;
 
   const feed = async (): Promise<void> => {
-    const apps = new Set<string>();
-    for (const one of [...assigned.values()].flat()) if (await mustEnd(one)) apps.add(one.app);
-    const records = apps.size === 0 ? [] : await fabric.instances();
+    const records = await fabric.instances();
+    const all = [...assigned.values()].flat();
+    const workers = await Promise.all(all.map((one) => runningWorkers(one, records)));
     if (isClosed || !standing.isGood) return;
-    const pids = records.flatMap(({ app, process }) => (apps.has(app) && process?.pid) || []);
+    const pids = [...new Set(workers.flat())].flatMap(({ process }) => process?.pid ?? []);
     feedWatchdog(pipe, pids, standing.leftMs + KILL_AFTER_MS);
     hasFailed = false;
   };
@@ -82,7 +97,10 @@ export function fenceWorkers(
     let turn = 0;
     let killing: NodeJS.Timeout | undefined;
     const fence = async (mine: number): Promise<void> => {
-      const ends = await Promise.all(all.map(mustEnd));
+      const records = await fabric.instances({ node });
+      const ends = await Promise.all(
+        all.map(async (one) => (await runningWorkers(one, records)).length > 0 || mustEnd(one)),
+      );
       if (mine !== turn) return;
       const apps = new Set(all.filter((_, at) => ends[at]).map(({ app }) => app));
       listener(all.filter(({ app }) => !apps.has(app)));

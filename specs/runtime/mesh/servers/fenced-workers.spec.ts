@@ -1,7 +1,9 @@
+import { readFileSync, writeFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { fenceWorkers } from '../../../../runtime/mesh/servers/fenced-workers.ts';
 import { LeaseStatus } from '../../../../runtime/system/etcd/standing.ts';
 import { inMemory, planRequest } from '../../../support/fabric-world.ts';
+import { scratch } from '../../../support/scratch.ts';
 import { until } from '../../../support/until.ts';
 
 const APPS = {
@@ -38,3 +40,36 @@ it('takes from a machine without a majority the workers that others would start'
   unwatch();
   fence.close(true);
 });
+
+it(
+  'watches and fences a worker while its next package is downloading',
+  { tags: ['slow'] },
+  async () => {
+    await using world = inMemory();
+    using folder = scratch();
+    const { fabric } = world;
+    await fabric.registerNode({ node: 'a', cpuMilli: 0, memoryMb: 0 });
+    const { app } = await fabric.publishPlan(planRequest({ min: 1, max: 1 }));
+    const instances = async () => [
+      { app, node: 'a', digest: 'old', restart: 0, process: { pid: 4711 } },
+      { app, node: 'a', digest: 'new', restart: 0, process: null },
+    ];
+    const manifest = async (digest) =>
+      digest === 'old' ? { type: 'worker' } : new Promise(() => {});
+    // A regular file records what the watchdog would receive.
+    const pipe = folder.file('watchdog');
+    writeFileSync(pipe, '');
+    const standing = new LeaseStatus();
+    standing.renew(performance.now() + 600_000);
+    const ports = { fabric: { ...fabric, instances }, warn: () => undefined };
+    const fence = fenceWorkers(ports, { manifest }, standing, pipe);
+    let assigned;
+    const unwatch = fence.ports.fabric.watchAssignments('a', (all) => (assigned = all));
+    await until(() => readFileSync(pipe, 'utf8').includes(' 4711\n'));
+    expect(assigned).toHaveLength(1);
+    standing.renew(performance.now() + 1);
+    await until(() => assigned.length === 0);
+    unwatch();
+    fence.close(true);
+  },
+);
