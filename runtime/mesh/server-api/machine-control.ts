@@ -74,7 +74,10 @@ export async function serveMachines(
         records.find(({ role }) => role === 'active');
       if (!found?.port) return undefined;
       const { socket } = await parts.files.settings(found.digest, found.instance);
-      const host = found.process && (await parts.ports.ownPorts?.hostOf(found.process, found.port));
+      // Prefer the routing table, because asking the kernel blocks each tunnel for milliseconds.
+      const host =
+        parts.routes.targetOf(found.instance)?.host ??
+        (found.process && (await parts.ports.ownPorts?.hostOf(found.process, found.port)));
       const place = { instance: found.instance, host: host ?? '127.0.0.1', port: found.port };
       if (socket !== undefined) return { ...place, socket };
       return { ...place, isListening: () => check({ app, ...place }) };
