@@ -1,21 +1,30 @@
 import { availableParallelism, loadavg } from 'node:os';
 
 const PATIENCE_MS = 60_000;
-/** A longer pause between two looks was one of the whole machine, or of this process. */
-const LOOK_MS_MAX = 1_000;
+const TICK_MS = 500;
+/** A longer gap between two ticks means that this process, or the whole computer, was paused. */
+const TICK_MS_MAX = 1_000;
+
+let availableMs = 0;
+let tickedMs = performance.now();
 
 /**
- * Tells, each time it is asked, whether nothing more is to be expected. It counts the time that the
- * machine had for one program: with eight that want to run on two cores, a quarter of each second.
+ * Returns the time during which this process could run. With eight runnable processes on two cores,
+ * a quarter of each second counts.
  */
+function tick(): number {
+  const nowMs = performance.now();
+  const share = Math.min(1, availableParallelism() / (loadavg()[0] ?? 0));
+  availableMs += Math.min(nowMs - tickedMs, TICK_MS_MAX) * share;
+  tickedMs = nowMs;
+  return availableMs;
+}
+
+// Time must also count while a caller waits for a slow check.
+setInterval(tick, TICK_MS).unref();
+
+/** Returns a function that tells whether `ms` of available time have passed. */
 export function patience(ms = PATIENCE_MS): () => boolean {
-  let leftMs = ms;
-  let lookedMs = performance.now();
-  return () => {
-    const nowMs = performance.now();
-    const share = Math.min(1, availableParallelism() / (loadavg()[0] ?? 0));
-    leftMs -= Math.min(nowMs - lookedMs, LOOK_MS_MAX) * share;
-    lookedMs = nowMs;
-    return leftMs < 0;
-  };
+  const endMs = tick() + ms;
+  return () => tick() > endMs;
 }
