@@ -1,4 +1,4 @@
-import { errorsOf } from '../kernel/coded-error.ts';
+import { codeOf, errorsOf } from '../kernel/coded-error.ts';
 
 /** Errors of spores, signing keys, the trust store and the spore repository. */
 export const SPORE_ERRORS = {
@@ -174,3 +174,10 @@ export const SPORE_ERRORS = {
 export type SporeErrorCode = keyof typeof SPORE_ERRORS;
 
 export const sporeError = errorsOf(SPORE_ERRORS);
+
+/**
+ * Whether a repository failed because it lacks the package. It also lacks a package that it refuses
+ * to fetch from another server, because the signer is no longer trusted.
+ */
+export const isPackageMissing = (error: unknown): boolean =>
+  codeOf(error) === 'MESH_ERR_REPO_UNKNOWN' || codeOf(error) === 'MESH_ERR_SPORE_UNTRUSTED';

@@ -3,9 +3,10 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, it, vi } from 'vitest';
+import { MESH_MAIN } from '../support/bundled.ts';
 import { openLab } from '../support/mesh/lab.ts';
 import { needs } from '../support/needs.ts';
-import { scratch } from '../support/scratch.ts';
+import { put, scratch } from '../support/scratch.ts';
 import { eventually } from '../support/until.ts';
 
 afterEach(() => void vi.unstubAllEnvs());
@@ -47,3 +48,34 @@ it('shares people among machines', needs('root', 'ip', 'etcd'), async () => {
   await bothHave('bob deploy', 'cem deploy');
   await eventually(() => expect(beta.mesh('tree')).toMatch(/─ trust .*last error/));
 });
+
+it(
+  "deploys and backs up on a server that joined after an app's signer was removed",
+  needs('root', 'ip', 'etcd', 'restic'),
+  async () => {
+    using folder = scratch();
+    await using lab = openLab(2);
+    const [alpha, beta] = lab.machines;
+    await alpha.up('up', '--address', alpha.address, '--name', 'alpha');
+    const [site, key, spore] = ['site', 'alice', 'old.spore'].map(folder.file);
+    const writeSite = (text) =>
+      put(site, { 'index.html': text, 'mesh.json': '{ "health": { "stableMs": 0 } }' });
+    execFileSync(process.execPath, [MESH_MAIN, 'keygen', 'alice'], {
+      cwd: folder.path,
+      stdio: 'pipe',
+    });
+    alpha.mesh('trust', 'add', `${key}.pub`);
+    writeSite('old');
+    alpha.mesh('build', site, '--key', `${key}.key`, '-o', spore);
+    alpha.mesh('run', 'site', spore);
+    alpha.mesh('trust', 'rm', 'alice');
+    const [, ...command] = alpha.mesh('invite').trim().split(' ');
+    await beta.up(...command, '--name', 'beta');
+    writeSite('new');
+    await beta.start('run', 'site', site);
+    expect(beta.get('/site/')).toBe('new');
+    await beta.feed('four words of mine', 'backup', folder.file('vault'));
+    const backups = JSON.parse(beta.mesh('backup', 'ls', '--json'));
+    expect(backups.map(({ isPartial }) => isPartial)).toEqual([undefined]);
+  },
+);

@@ -6,7 +6,6 @@ import compare from 'semver/functions/compare.js';
 import { attemptAll } from '../../../machines/kernel/attempt-all.ts';
 import type { AppView } from '../../../actors/workload/ports/fabric.ts';
 import { pause } from '../../../machines/kernel/clock.ts';
-import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { isDigest, isName, type Digest } from '../../../machines/kernel/ids.ts';
 import { certificateError } from '../../../machines/workload/certificate-errors.ts';
 import { goodDeployments, isDeployedWith } from '../../../machines/workload/changes.ts';
@@ -20,6 +19,7 @@ import type {
   Plan,
   PlanRequest,
 } from '../../../machines/workload/plan.ts';
+import { isPackageMissing } from '../../../machines/workload/spore-errors.ts';
 import { manifestFor } from '../../../machines/workload/ties.ts';
 import { dataNameIn, usersOf } from '../../workload/data/names.ts';
 import { removeData } from '../../workload/data/records.ts';
@@ -341,8 +341,8 @@ async function refuseOlder(
   if (order > 0) return;
   if (order === 0) {
     const before = await repo.manifest(last.digest).catch((error: unknown) => {
-      // The previous spore was removed, so there is nothing to compare with.
-      if (codeOf(error) === 'MESH_ERR_REPO_UNKNOWN') return undefined;
+      // Without the previous package, there is nothing to compare with.
+      if (isPackageMissing(error)) return undefined;
       throw error;
     });
     const packedAt = before?.integrity.created_at ?? '';

@@ -14,6 +14,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
 import { ONLY_MACHINE } from '../../../machines/workload/plan.ts';
+import { isPackageMissing } from '../../../machines/workload/spore-errors.ts';
 import type { HomePaths } from '../../system/home.ts';
 import { SQLITE_COMPANION, copyDatabase } from '../../workload/data/copy.worker.ts';
 import { dataError } from '../../workload/data/errors.ts';
@@ -88,7 +89,8 @@ export async function saveState(
       const copy = join(to, 'repo', basename(path));
       if (!existsSync(copy)) await copyFile(path, copy, constants.COPYFILE_FICLONE);
     } catch (error) {
-      if (earlier === null || codeOf(error) !== 'MESH_ERR_REPO_UNKNOWN') onSkipped(app, error);
+      // A rollback to a missing package is already impossible, so the backup is complete without it.
+      if (earlier === null || !isPackageMissing(error)) onSkipped(app, error);
     }
 }
 

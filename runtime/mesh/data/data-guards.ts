@@ -7,6 +7,7 @@ import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import type { Digest } from '../../../machines/kernel/ids.ts';
 import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import { REMOVED_MACHINE } from '../../../machines/workload/plan.ts';
+import { isPackageMissing } from '../../../machines/workload/spore-errors.ts';
 import { dataNameOf, manifestFor } from '../../../machines/workload/ties.ts';
 import { instanceFolder } from '../../system/home.ts';
 import { rightsOn } from '../../workload/data/app-rights.ts';
@@ -38,7 +39,7 @@ export const manifestOf = (
 ): Promise<SporeManifest | undefined> =>
   repo.manifest(digest).catch((error: unknown) => {
     // A missing or damaged package must not block the next deployment.
-    if (codeOf(error)?.startsWith('MESH_ERR_REPO_')) return undefined;
+    if (isPackageMissing(error) || codeOf(error)?.startsWith('MESH_ERR_REPO_')) return undefined;
     throw error;
   });
 
