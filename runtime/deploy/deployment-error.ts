@@ -106,7 +106,7 @@ const NOT_PACKED =
 const ENDED =
   'Fix the error above. Put program arguments in a Procfile (web: PROGRAM ARGUMENTS), and set environment variables with `mesh secret set APP NAME`.';
 const NOT_SERVING =
-  'The program exited instead of serving. Put the command that starts the server in a Procfile: web: PROGRAM ARGUMENTS';
+  'The program exited instead of serving. The start command must keep the server running in the foreground. Check it, or set it in a Procfile: web: PROGRAM ARGUMENTS';
 
 /**
  * Node reports ENOENT for a folder that it may not create. PostgreSQL's "permission denied for" is
