@@ -56,8 +56,10 @@ export async function whyNoImages(): Promise<Obstacle | null> {
   const missing = missingPart();
   if (missing !== null || hasNamespaces) return missing;
   const [file, ...args] = [...asImageRoot(), 'unshare', '--mount', '--pid', '--fork', 'true'];
+  // Like a container, the trial runs as another user and without the mesh's environment.
+  const env = { PATH: process.env['PATH'] ?? '' };
   try {
-    await promisify(execFile)(file, args, { cwd: '/', timeout: TRIAL_TIMEOUT_MS });
+    await promisify(execFile)(file, args, { cwd: '/', env, timeout: TRIAL_TIMEOUT_MS });
     hasNamespaces = true;
     return null;
   } catch (error) {
