@@ -8,12 +8,14 @@ import { LIBRARY } from '../apps/office.ts';
 import { copyTicketShop, install } from '../cluster/shop-folder.ts';
 import { buildImage } from '../images.ts';
 import { put } from '../scratch.ts';
+import { REAL_FILE_TIMES } from '../shifted-clock.ts';
 
 /** Lets a program see the clock of `/etc/faketimerc`. Its timers stay as they are. */
 export const MOVED_CLOCK = {
   LD_PRELOAD: '/usr/$LIB/faketime/libfaketimeMT.so.1',
   FAKETIME_CACHE_DURATION: '1',
   FAKETIME_DONT_FAKE_MONOTONIC: '1',
+  ...REAL_FILE_TIMES,
 };
 
 /** The states of an order that a release of the ticket shop renames. */
