@@ -160,7 +160,8 @@ export function createPortSearch(ports: WorkloadPorts, watch: HealthWatch) {
   const { owner, process, settings, toldPort } = watch;
   const seenAtMs = new Map<number, number>();
   let seen: readonly number[] = [];
-  let nextAtMs = 0;
+  // An image declares its port, and usually opens it before the first scan is due.
+  let nextAtMs = settings.isImage ? clock.monotonicNow() + SCAN.everyMs : 0;
 
   const adoptionDelayOf = (port: number, readsPort: boolean): number => {
     if (readsPort || SIDE_PORTS.has(port)) return ADOPT_PORT_AFTER_MS.doubtful;

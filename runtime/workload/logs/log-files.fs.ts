@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { statSync } from 'node:fs';
-import { mkdir, readdir, rm, stat } from 'node:fs/promises';
+import { mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Unsubscribe } from '../../../actors/workload/ports/fabric.ts';
 import type { LogFiles } from '../../../actors/workload/ports/process.ts';
@@ -138,21 +138,13 @@ async function pruneLogs(folder: string, keep: ReadonlySet<string>): Promise<voi
     if (instance !== undefined && !keep.has(instance))
       files.set(instance, [...(files.get(instance) ?? []), name]);
   }
-  const dated: { readonly instance: string; readonly atMs: number }[] = [];
-  for (const [instance, [first = '']] of files)
-    dated.push({ instance, atMs: await changedAtMs(join(folder, first)) });
+  const dated = Array.from(files, ([instance, [first = '']]) => ({
+    instance,
+    // The file may have been removed in the meantime.
+    atMs: statSync(join(folder, first), { throwIfNoEntry: false })?.mtimeMs ?? 0,
+  }));
   for (const { instance } of dated.toSorted((a, b) => b.atMs - a.atMs).slice(LOGS_KEPT))
     for (const name of files.get(instance) ?? []) await rm(join(folder, name), { force: true });
-}
-
-/** Returns 0 if the file has been removed in the meantime. */
-async function changedAtMs(path: string): Promise<number> {
-  try {
-    return (await stat(path)).mtimeMs;
-  } catch (error) {
-    if (codeOf(error) === 'ENOENT') return 0;
-    throw error;
-  }
 }
 
 function noneIfMissing(error: unknown): string[] {

@@ -69,12 +69,15 @@ const failure = (why: string): Error =>
     `Creating a network namespace for an instance failed: ${why}`,
   );
 
+/** Found once, because that reads every descriptor, including those of client connections. */
+let masked: readonly number[] | undefined;
+
 /** Starts a tool without the runtime's file descriptors or environment, except for PATH. */
 function startTool([file = '', ...args]: readonly string[], input: number | 'pipe'): ChildProcess {
   using opened = new DisposableStack();
   const nothing = opened.adopt(openSync('/dev/null', 'r+'), closeSync);
   const stdio: ('ignore' | 'pipe' | number)[] = [input, 'pipe', 'pipe'];
-  for (const fd of inheritedFds()) {
+  for (const fd of (masked ??= inheritedFds())) {
     while (stdio.length < fd) stdio.push('ignore');
     stdio[fd] = nothing;
   }
