@@ -35,7 +35,9 @@ export default class RunReporter implements Reporter {
     setInterval(() => {
       if (!this.#isOver()) return;
       const names = [...this.#running.values()].map(nameOf);
-      console.error(['Nothing ends any more. What runs:', ...names].join('\n  '));
+      console.error(
+        ['No spec has finished for five minutes. Still running:', ...names].join('\n  '),
+      );
       process.exit(1);
     }, POLL_MS).unref();
   }

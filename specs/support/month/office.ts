@@ -98,7 +98,7 @@ export function openOffice(debian: string, actors: string, note: (line: string) 
     /** The last lines of each machine that is on. */
     async logs() {
       const line = 'journalctl -u mesh -n 40 --no-pager | grep -v \'"level":"info"\' | cut -c -500';
-      const on = [...members.values()].filter(({ isOn }) => isOn);
+      const on = [...new Set([...members.values(), office.spare])].filter(({ isOn }) => isOn);
       return (await Promise.all(on.map((one) => one.sh(line))))
         .map(({ stdout }) => stdout)
         .join('\n');
