@@ -1,8 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import {
+  chmodSync,
   existsSync,
   mkdirSync,
+  readFileSync,
   readdirSync,
   rmSync,
   statSync,
@@ -10,7 +12,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { createServer } from 'node:net';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { Restic } from '../../runtime/mesh/data/restic.ts';
 import { findBackup, restoreMesh } from '../../runtime/mesh/data/restore.ts';
 import { startMesh } from '../../runtime/mesh/mesh.ts';
@@ -18,9 +20,10 @@ import {
   readBackupSettings,
   writeBackupSettings,
 } from '../../runtime/mesh/data/backup-settings.ts';
+import { programOnPath } from '../../runtime/workload/process/program.ts';
 import { deploy, meshWorld } from '../support/mesh/world.ts';
 import { needs } from '../support/needs.ts';
-import { scratch } from '../support/scratch.ts';
+import { put, scratch } from '../support/scratch.ts';
 import '../support/temporary-apps.ts';
 import { errorWith } from '../support/thrown-code.ts';
 import { tmpfs } from '../support/tmpfs.ts';
@@ -78,6 +81,31 @@ describe('a backup', needs('restic'), () => {
     await restoreMesh({ home, access, backup }, {});
     const { size, blocks } = statSync(`${home}/data/hello/${name}`);
     expect([size, blocks > 0 && blocks < 1_000]).toEqual([2 ** 42, true]);
+  });
+
+  it('is listed and restored while the mesh that made it removes old backups', async () => {
+    using dir = scratch();
+    const vault = dir.file('vault');
+    // The first attempt of each command meets files that are being replaced.
+    const flaky = `#!/bin/sh
+if mkdir "${dir.path}/$2.done" 2>/dev/null; then case $2 in
+  snapshots) echo > ${vault}/snapshots/${'0'.repeat(64)}; trap 'rm ${vault}/snapshots/0000000000*' EXIT;;
+  restore) mv ${vault}/data ${vault}/moved; mkdir ${vault}/data;;
+esac
+elif [ -d ${vault}/moved ]; then rmdir ${vault}/data; mv ${vault}/moved ${vault}/data; fi
+[ $2 = restore ] && exec ${programOnPath('restic')} "$@"
+${programOnPath('restic')} "$@"`;
+    put(dir.path, { 'data/file': 'kept', 'bin/restic': flaky });
+    chmodSync(dir.file('bin/restic'), 0o755);
+    const writer = new Restic(vault, variables);
+    await writer.list(true);
+    const { id } = await writer.save(dir.file('data'), {});
+    using _ = { [Symbol.dispose]: () => void vi.unstubAllEnvs() };
+    vi.stubEnv('PATH', `${dir.file('bin')}:${process.env.PATH}`);
+    const reader = new Restic(vault, variables);
+    expect(await reader.list()).toMatchObject([{ id }]);
+    await reader.restore(id, dir.file('back'));
+    expect(readFileSync(dir.file('back/file'), 'utf8')).toBe('kept');
   });
 
   it('reports progress while it waits, and gives up on a target that stops responding', async () => {

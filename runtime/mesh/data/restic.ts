@@ -3,6 +3,7 @@
  * https://restic.readthedocs.io
  */
 import { readFileSync } from 'node:fs';
+import { mkdir, rm } from 'node:fs/promises';
 import { pause } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { systemClock } from '../../system/clock.system.ts';
@@ -27,6 +28,21 @@ const TAG = 'mycelium-mesh';
 const PARTIAL_TAG = 'mycelium-mesh-partial';
 const KEPT = ['--keep-last=10', '--keep-daily=7', '--keep-weekly=4', '--keep-monthly=12'];
 const UNREADABLE = /Load\(<(?:data|index).*retrying.*(?:EOF|no such file)/;
+
+const VANISHED = /A backup in .* is damaged|Load\(<(?:data|index).*(?:not exist|no such file)/;
+
+/**
+ * Reads take no lock, so the removal of old backups can delete a file that restic is about to read.
+ * A second attempt sees the files that replace it.
+ */
+async function againIfVanished<Result>(read: () => Promise<Result>): Promise<Result> {
+  try {
+    return await read();
+  } catch (error) {
+    if (!VANISHED.test(String(error))) throw error;
+    return read();
+  }
+}
 
 export interface Backup {
   readonly id: string;
@@ -92,7 +108,11 @@ export class Restic {
   /**
    * Lists the backups, newest first. With `mayCreate`, initializes the repository if there is none.
    */
-  async list(mayCreate = false): Promise<readonly Backup[]> {
+  list(mayCreate = false): Promise<readonly Backup[]> {
+    return againIfVanished(() => this.#list(mayCreate));
+  }
+
+  async #list(mayCreate: boolean): Promise<readonly Backup[]> {
     const quick = { timeout: ANSWER_TIMEOUT_MS };
     const args = ['snapshots', '--json', '--no-lock', `--tag=${TAG}`, `--tag=${PARTIAL_TAG}`];
     const { stdout, stderr } = await this.#run('Opening', args, quick).catch(
@@ -193,7 +213,7 @@ export class Restic {
     ]);
   }
 
-  /** Restores the whole backup, or only the given paths, and verifies each file. */
+  /** Replaces `folder` with the whole backup, or only the given paths, and verifies each file. */
   async restore(
     id: string,
     folder: string,
@@ -201,11 +221,15 @@ export class Restic {
     onWritten?: OnWritten,
   ): Promise<void> {
     const args = ['restore', id, '--no-lock', '--verify', `--target=${folder}`];
-    await this.#run(
-      `Reading the backup ${id} from`,
-      [...args, ...only.map((path) => `--include=${path}`)],
-      { onWritten },
-    );
+    await againIfVanished(async () => {
+      await rm(folder, { recursive: true, force: true });
+      await mkdir(folder, { mode: 0o700 });
+      await this.#run(
+        `Reading the backup ${id} from`,
+        [...args, ...only.map((path) => `--include=${path}`)],
+        { onWritten },
+      );
+    });
   }
 
   async #run(

@@ -1,6 +1,6 @@
 /** Restores a whole mesh, or the data of one app, from a backup. It runs in the caller's process, with or without a running mesh. */
 import { existsSync, readdirSync } from 'node:fs';
-import { mkdir, rename, rm } from 'node:fs/promises';
+import { rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { execa } from 'execa';
 import { pause } from '../../../machines/kernel/clock.ts';
@@ -145,7 +145,7 @@ export const restoreMesh = (
   });
 
 /**
- * Runs `work` with an empty staging directory next to the volumes, and locks out other restores
+ * Runs `work` with the path of a staging directory next to the volumes, and locks out other restores
  * until it settles.
  */
 async function withStaging<Result>(
@@ -159,8 +159,6 @@ async function withStaging<Result>(
   const folder = stagingIn(paths);
   try {
     renewDataFolder(paths);
-    await rm(folder, { recursive: true, force: true });
-    await mkdir(folder, { mode: 0o700 });
     return await work(folder, new Restic(access.target, access.variables, signal));
   } finally {
     await rm(folder, { recursive: true, force: true }).finally(() => lock.release());
