@@ -39,13 +39,14 @@ interface Ports {
   readonly tls: number;
 }
 
-/** Resolves to the status or the error code of a request on a new TLS connection. */
+/** Resolves to the status or the error of a request on a new TLS connection. */
 const visit = ({ tls }: Ports): Promise<unknown> =>
   new Promise((resolve) => {
+    const beganMs = Date.now();
     const to = { host: '127.0.0.1', port: tls, servername: HOST, headers: { host: HOST } };
     get({ ...to, agent: false, rejectUnauthorized: false }, (response) =>
       resolve(response.resume().statusCode),
-    ).on('error', ({ code }: NodeJS.ErrnoException) => resolve(code));
+    ).on('error', ({ message }) => resolve(`${message}, after ${Date.now() - beganMs} ms`));
   });
 
 /** Every request needs a handshake, and therefore the certificate. */
