@@ -115,12 +115,17 @@ export class Notices implements NoticeControl {
   async close(): Promise<void> {
     const { clock, paths, machines } = this.#parts;
     this.#observer.stop();
-    await withTimeout(clock, STOP_MS, Promise.all(this.#sending.values()));
+    await withTimeout(clock, STOP_MS, this.settled());
     this.#closing.abort();
-    await Promise.all(this.#sending.values());
+    await this.settled();
     await this.#save();
     // The addresses were encrypted with the key of the mesh that this server has left.
     if (machines?.hasLeft === true) await rm(noticesPath(paths), { force: true });
+  }
+
+  /** Resolves when the deliveries in flight have succeeded or failed. */
+  settled(): Promise<unknown> {
+    return Promise.all(this.#sending.values());
   }
 
   /** Checks the mesh for problems, and starts to send the alerts that are due. */

@@ -9,11 +9,10 @@ import { InstanceEvents } from '../../../../runtime/workload/instance-events.ts'
 import { createSecrets } from '../../../../runtime/workload/secrets.fs.ts';
 import { inMemory, join, planRequest, slotReport } from '../../../support/fabric-world.ts';
 import { startHook } from '../../../support/notices/receivers.ts';
-import { repeatedly } from '../../../support/repeatedly.ts';
 import { scratch } from '../../../support/scratch.ts';
-import { until } from '../../../support/until.ts';
 
 const POLL_MS = 5_000;
+const POLLS_MAX = 200;
 const CRASHED = { code: 'MESH_ERR_INSTANCE_EXITED', message: 'The process exited with code 1.' };
 
 /** Notices of an app `hello` on one node, which end and begin again as a runtime does. */
@@ -43,12 +42,7 @@ async function world(machines?: object, elsewhere = new Map()) {
   await join(control, 'node-1');
   await fabric.publishPlan(planRequest({ min: 1, max: 1 }));
   await fabric.endDeployment('hello', 1, 'succeeded', null);
-  let stopPolling;
-  const start = (): Notices => {
-    const notices = new Notices(parts, () => elsewhere);
-    stopPolling = repeatedly(clock, POLL_MS, (signal) => notices.poll(signal));
-    return notices;
-  };
+  const start = (): Notices => new Notices(parts, () => elsewhere);
   const at = {
     notices: start(),
     hook,
@@ -59,18 +53,19 @@ async function world(machines?: object, elsewhere = new Map()) {
     file: dir.file('notices.json'),
     report: (state: SlotReport['state']) =>
       fabric.reportSlot(slotReport({ state, reason: state === 'serving' ? null : CRASHED })),
-    /** Lets time pass, look after look, until it `holds`. */
-    passUntil: (holds: () => boolean | Promise<boolean>): Promise<void> =>
-      until(async () => {
+    /** Polls until `holds`. The clock stands still during I/O, so a slow disk changes no result. */
+    async passUntil(holds: () => boolean | Promise<boolean>): Promise<void> {
+      for (let polls = 0; polls < POLLS_MAX; polls++) {
         await clock.advance(POLL_MS);
-        return holds();
-      }, holds.toString()),
+        await at.notices.poll(new AbortController().signal);
+        await at.notices.settled();
+        if (await holds()) return;
+      }
+      throw new Error(`Still false after ${POLLS_MAX} polls: ${holds.toString()}`);
+    },
     /** What has arrived, without first messages. */
     texts: () => hook.posted.flatMap(({ body }) => (body.test === true ? [] : [body.text])),
-    stop(): Promise<void> {
-      stopPolling();
-      return at.notices.close();
-    },
+    stop: (): Promise<void> => at.notices.close(),
     async restart(): Promise<void> {
       await at.stop();
       at.notices = start();
