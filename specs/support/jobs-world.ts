@@ -1,5 +1,5 @@
 /** Servers that run cron jobs: a real tree, fabric and history, with fake processes and virtual time. */
-import { expect } from 'vitest';
+import { expect, vi } from 'vitest';
 import { JobRuns } from '../../runtime/mesh/jobs/job-runs.ts';
 import { Jobs } from '../../runtime/mesh/jobs/jobs.ts';
 import { JobClaims } from '../../runtime/mesh/servers/job-claims.ts';
@@ -35,7 +35,7 @@ export async function jobsWorld({
     files: playedFiles({}, () => ({ SAMPLE_MODE: mode })),
     logs: { prepare: async () => '/log', limit: () => () => {} },
     variables: { of: async () => ({}) },
-    warn: (_, error) => expect.fail(error),
+    warn: vi.fn((about, error) => expect.fail(`${about}: ${String(error)}`)),
   };
   const repo = { manifest: async (_digest) => ({ schedule: '* * * * *', ...manifest }) };
   const etcd = etcdKey();
@@ -107,6 +107,7 @@ export async function jobsWorld({
     servers,
     silent,
     host,
+    ports,
     processes: ports.processes,
     repo,
     folder,

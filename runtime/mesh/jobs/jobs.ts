@@ -185,7 +185,11 @@ export class Jobs {
       { ...request, missed },
       async (isOverlapping) => !isLate && (await this.#allowsRun(job, isOverlapping)),
     );
-    run?.ended.catch((error: unknown) => ports.warn(`running ${app}`, error));
+    run?.ended.catch((error: unknown) => {
+      // The history records a run that was stopped before its process started as interrupted.
+      const wasStopped = error instanceof Error && error.name === 'AbortError';
+      if (!wasStopped) ports.warn(`running ${app}`, error);
+    });
   }
 
   async *#runHere(app: string, signal?: AbortSignal): AsyncGenerator<ExecStep> {

@@ -118,6 +118,20 @@ describe('a job run', () => {
     expect(world.history()).toMatchObject([{ isInterrupted: true }]);
   });
 
+  it('logs no warning if it is stopped before its process starts', async () => {
+    await using world = await jobsWorld();
+    const log = Promise.withResolvers();
+    const prepare = vi.spyOn(world.ports.logs, 'prepare').mockReturnValue(log.promise);
+    await world.toNextMinute();
+    await until(() => prepare.mock.calls.length > 0);
+    const ended = world.runs.end('hello');
+    log.resolve('/log');
+    await ended;
+    await settle();
+    expect(world.history()).toMatchObject([{ isInterrupted: true, exitCode: null }]);
+    expect(world.ports.warn).not.toHaveBeenCalled();
+  });
+
   it('is killed before its app is forgotten, if it ignores SIGTERM', async () => {
     await using world = await jobsWorld({ mode: 'no_listen,ignore_sigterm' });
     await world.nextMinute();
