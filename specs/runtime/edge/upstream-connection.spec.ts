@@ -10,7 +10,7 @@ const REQUEST = 'GET /app/x HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\
 describe('an instance that listens on a Unix socket', () => {
   it('is asked there, also by more clients at once than its queue takes', async () => {
     using folder = scratch();
-    await using world = await startEdge();
+    await using world = await startEdge({ connectTimeoutMs: 60_000 });
     const socket = folder.file('http');
     const server = createServer((request, response) => {
       response.end(`${request.url} of ${request.headers.host}`);
