@@ -5,7 +5,7 @@ import { createEdge } from '../../../runtime/edge/edge.ts';
 import { RoutingTable } from '../../../runtime/edge/routing-table.ts';
 import { systemClock } from '../../../runtime/system/clock.system.ts';
 import { listeningPorts } from '../../../runtime/workload/process/tcp-listeners.ts';
-import { until } from '../../support/until.ts';
+import { eventually, until } from '../../support/until.ts';
 
 it('leaves no port open if the edge is closed while it begins to listen', async () => {
   const edge = createEdge({
@@ -19,7 +19,10 @@ it('leaves no port open if the edge is closed while it begins to listen', async 
   await new Promise((resolve) => void process.nextTick(resolve));
   await edge.close(1_000);
   const { port, ports } = await listening;
-  expect([port, ...ports].filter((one) => listeningPorts().has(one))).toEqual([]);
+  // The duplicate of a listening socket closes a few turns of the event loop later.
+  await eventually(() => {
+    expect([port, ...ports].filter((one) => listeningPorts().has(one))).toEqual([]);
+  });
 });
 
 it('gives a new connection its whole grace period if the process stalled before the close', async () => {
