@@ -102,12 +102,18 @@ export class Copy {
       .reduce((sum, stat) => sum + Number(isSparse(stat) ? stat.blocks * 512n : stat.size), 0);
   }
 
-  /** Lists the files for `update`, and waits until a further write would get a new timestamp. */
-  async scan(): Promise<void> {
+  /**
+   * Lists the files for `update`, and waits until a further write would get a new timestamp.
+   * Resolves to the inodes of the empty files, except SQLite's own.
+   */
+  async scan(): Promise<number[]> {
     const now = (this.#scanned = list(this.#from));
     const isCoarse =
       now.size > 0 && now.values().every(({ ctimeNs }) => ctimeNs % 1_000_000_000n === 0n);
     await pause(isCoarse ? TICK_MS.coarse : TICK_MS.fine);
+    return [...now]
+      .filter(([path, stat]) => stat.size === 0n && !SQLITE_COMPANION.test(path))
+      .map(([, { ino }]) => Number(ino));
   }
 
   /**

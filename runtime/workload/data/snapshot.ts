@@ -60,7 +60,12 @@ async function copyConsistently(
     await copier.call('scan');
     return copier.call('update', phase, mappedInodes(await writers()));
   };
-  if ((await update('running')).length === 0) return 0;
+  const empty = new Set(await copier.call('scan'));
+  const pids = await writers();
+  // A file looks unchanged for as long as a slow writer leaves it empty.
+  const isIncomplete = pids.flatMap(rewrittenInodes).some((inode) => empty.has(inode));
+  const changedAtFirst = await copier.call('update', 'running', mappedInodes(pids));
+  if (changedAtFirst.length === 0 && !isIncomplete) return 0;
   let pausedMs = 0;
   let changed: readonly string[] = [];
   for (let attempt = 0; attempt < PAUSES_MAX; attempt++) {
@@ -72,7 +77,8 @@ async function copyConsistently(
     onPause?.(true);
     try {
       const work = async (): Promise<readonly string[] | null> =>
-        performance.now() - beganMs < REWRITE_MS && (await writers()).some(isRewriting)
+        performance.now() - beganMs < REWRITE_MS &&
+        (await writers()).flatMap(rewrittenInodes).length > 0
           ? null
           : update('paused');
       let done = null;
@@ -121,15 +127,15 @@ function mappedInodes(pids: readonly number[]): readonly string[] {
 }
 
 /**
- * Whether the process has a recently truncated file open for writing. Lock files are also empty,
- * but they are old.
+ * Returns the recently truncated files that the process has open for writing. Lock files are also
+ * empty, but they are old.
  */
-const isRewriting = (pid: number): boolean =>
-  (orGone(() => readdirSync(`/proc/${pid}/fd`)) ?? []).some((fd) => {
+const rewrittenInodes = (pid: number): number[] =>
+  (orGone(() => readdirSync(`/proc/${pid}/fd`)) ?? []).flatMap((fd) => {
     const link = `/proc/${pid}/fd/${fd}`;
     const file = orGone(() => statSync(link));
-    if (!file?.isFile() || file.size > 0 || Date.now() - file.ctimeMs > REWRITE_MS) return false;
-    return ((orGone(() => lstatSync(link).mode) ?? 0) & constants.S_IWUSR) !== 0;
+    if (!file?.isFile() || file.size > 0 || Date.now() - file.ctimeMs > REWRITE_MS) return [];
+    return (orGone(() => lstatSync(link).mode) ?? 0) & constants.S_IWUSR ? [file.ino] : [];
   });
 
 /**

@@ -93,6 +93,22 @@ describe('snapshot', () => {
     expect(readdirSync(dir.file('copy'), 'latin1')).toEqual(['caf\u00E9']);
   });
 
+  it('waits for a slow program that has emptied a file and not yet written to it', async () => {
+    using dir = scratch();
+    mkdirSync(dir.file('data'));
+    using writer = spawn('sh', ['-c', 'exec 3>state.json; echo; read end'], {
+      cwd: dir.file('data'),
+    });
+    await once(writer.stdout, 'data');
+    // A file counts as being rewritten only for 3 s, which a busy machine could exceed.
+    using _ = vi.spyOn(Date, 'now').mockReturnValue(Date.now());
+    await snapshot(dir.file('data'), dir.file('copy'), {
+      writers: async () => [writer.pid],
+      onPause: (isPaused) => void (isPaused && writeFileSync(dir.file('data/state.json'), 'whole')),
+    });
+    expect(readFileSync(dir.file('copy/state.json'), 'utf8')).toBe('whole');
+  });
+
   it('does not copy a file that a program has emptied in order to write it anew', async () => {
     using dir = scratch();
     mkdirSync(dir.file('data'));
