@@ -4,6 +4,7 @@ import { processesIn } from '../support/docs/processes-in.ts';
 import { end, mesh, startMeshCommand } from '../support/mesh/command.ts';
 import { bannerOf } from '../support/mesh/dev-banner.ts';
 import { scratch } from '../support/scratch.ts';
+import { eventually } from '../support/until.ts';
 
 describe('mesh dev', () => {
   it('serves the second version of its sample, and leaves no process after Ctrl-C', async () => {
@@ -18,9 +19,12 @@ describe('mesh dev', () => {
     const response = await fetch(`${appUrl}version`);
     expect(response.status).toBe(200);
     expect(await response.text()).toContain('2.0.0');
-    const rows = JSON.parse((await mesh(['ps', '--json'], options)).stdout) as unknown[];
-    expect(rows).toHaveLength(3);
-    expect(rows).toContainEqual(expect.objectContaining({ app: 'hello', role: 'active' }));
+    // The instances of the first version may still be stopping.
+    await eventually(async () => {
+      const rows = JSON.parse((await mesh(['ps', '--json'], options)).stdout);
+      const active = { app: 'hello', role: 'active' };
+      expect(rows).toMatchObject([active, active, active]);
+    });
     expect(await end(child, 'SIGINT')).toBe(130);
     expect(processesIn(folder.path)).toEqual([]);
   });

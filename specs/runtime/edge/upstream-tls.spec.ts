@@ -43,7 +43,9 @@ async function world(
   made: Partial<EdgeOptions> = tls ? { tls } : {},
 ) {
   const routes = new RoutingTable();
-  const edge = createEdge({ routes, clock: systemClock, port: 0, ...made });
+  // Both ends of the handshake are in this process, so a stall would count against the instance.
+  const limits = { connectTimeoutMs: 60_000 };
+  const edge = createEdge({ routes, clock: systemClock, port: 0, limits, ...made });
   const { port } = await edge.listen();
   const target = { instance: 'hello-1', app: 'hello', host: '127.0.0.1', port: served.port };
   routes.publish('hello', [{ ...target, tls: 'mesh' }]);
