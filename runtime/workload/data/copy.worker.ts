@@ -102,18 +102,12 @@ export class Copy {
       .reduce((sum, stat) => sum + Number(isSparse(stat) ? stat.blocks * 512n : stat.size), 0);
   }
 
-  /**
-   * Lists the files for `update`, and waits until a further write would get a new timestamp.
-   * Resolves to the inodes of the empty files, except SQLite's own.
-   */
-  async scan(): Promise<number[]> {
+  /** Lists the files for `update`, and waits until a further write would get a new timestamp. */
+  async scan(): Promise<void> {
     const now = (this.#scanned = list(this.#from));
     const isCoarse =
       now.size > 0 && now.values().every(({ ctimeNs }) => ctimeNs % 1_000_000_000n === 0n);
     await pause(isCoarse ? TICK_MS.coarse : TICK_MS.fine);
-    return [...now]
-      .filter(([path, stat]) => stat.size === 0n && !SQLITE_COMPANION.test(path))
-      .map(([, { ino }]) => Number(ino));
   }
 
   /**
@@ -153,6 +147,14 @@ export class Copy {
     return phase === 'paused'
       ? changed
       : [...changed, ...this.#stale].filter((path) => !isOfDatabase(path));
+  }
+
+  /** Whether the copy has an empty file that changed after `sinceMs`. SQLite's own do not count. */
+  hasNewEmptyFile(sinceMs: number): boolean {
+    return [...this.#listing].some(
+      ([path, stat]) =>
+        stat.isFile() && stat.size === 0n && stat.ctimeMs > sinceMs && !SQLITE_COMPANION.test(path),
+    );
   }
 
   /** Writes OWNERS into the original, for a move, which makes no copy. */

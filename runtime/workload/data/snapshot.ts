@@ -60,12 +60,11 @@ async function copyConsistently(
     await copier.call('scan');
     return copier.call('update', phase, mappedInodes(await writers()));
   };
-  const empty = new Set(await copier.call('scan'));
-  const pids = await writers();
-  // A file looks unchanged for as long as a slow writer leaves it empty.
-  const isIncomplete = pids.flatMap(rewrittenInodes).some((inode) => empty.has(inode));
-  const changedAtFirst = await copier.call('update', 'running', mappedInodes(pids));
-  if (changedAtFirst.length === 0 && !isIncomplete) return 0;
+  // A file looks unchanged while a slow writer, or a slow disk, leaves it truncated.
+  const sinceMs = Date.now() - REWRITE_MS;
+  const mayBeRewriting = async (): Promise<boolean> =>
+    (await copier.call('hasNewEmptyFile', sinceMs)) && (await writers()).length > 0;
+  if ((await update('running')).length === 0 && !(await mayBeRewriting())) return 0;
   let pausedMs = 0;
   let changed: readonly string[] = [];
   for (let attempt = 0; attempt < PAUSES_MAX; attempt++) {
@@ -77,8 +76,7 @@ async function copyConsistently(
     onPause?.(true);
     try {
       const work = async (): Promise<readonly string[] | null> =>
-        performance.now() - beganMs < REWRITE_MS &&
-        (await writers()).flatMap(rewrittenInodes).length > 0
+        performance.now() - beganMs < REWRITE_MS && (await writers()).some(isRewriting)
           ? null
           : update('paused');
       let done = null;
@@ -127,15 +125,15 @@ function mappedInodes(pids: readonly number[]): readonly string[] {
 }
 
 /**
- * Returns the recently truncated files that the process has open for writing. Lock files are also
- * empty, but they are old.
+ * Whether the process has a recently truncated file open for writing. Lock files are also empty,
+ * but they are old.
  */
-const rewrittenInodes = (pid: number): number[] =>
-  (orGone(() => readdirSync(`/proc/${pid}/fd`)) ?? []).flatMap((fd) => {
+const isRewriting = (pid: number): boolean =>
+  (orGone(() => readdirSync(`/proc/${pid}/fd`)) ?? []).some((fd) => {
     const link = `/proc/${pid}/fd/${fd}`;
     const file = orGone(() => statSync(link));
-    if (!file?.isFile() || file.size > 0 || Date.now() - file.ctimeMs > REWRITE_MS) return [];
-    return (orGone(() => lstatSync(link).mode) ?? 0) & constants.S_IWUSR ? [file.ino] : [];
+    if (!file?.isFile() || file.size > 0 || Date.now() - file.ctimeMs > REWRITE_MS) return false;
+    return ((orGone(() => lstatSync(link).mode) ?? 0) & constants.S_IWUSR) !== 0;
   });
 
 /**
