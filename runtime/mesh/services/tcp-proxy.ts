@@ -12,6 +12,15 @@ const CONNECT_TIMEOUT_MS = 3_000;
 const POLL_MS = 50;
 /** A response counts as complete after this much silence. */
 const QUIET_MS = 250;
+/** How long a drain waits for the first request of a new connection. */
+const FIRST_REQUEST_MS = 5_000;
+/** The first byte of a TLS connection (RFC 8446 §5.1). */
+const TLS_HANDSHAKE = 0x16;
+/**
+ * A TLS client needs up to this many turns to send its first request. Until then, the server's
+ * reply may be a handshake message or a session ticket, which looks like a response.
+ */
+const TLS_SETUP_TURNS = 3;
 
 export interface RelayOptions {
   readonly clock: Clock;
@@ -27,6 +36,20 @@ interface Relay {
   /** Whether the client sent the most recent bytes. */
   isAsking: boolean;
   lastMs: number;
+  joinedMs: number;
+  /** How often the client has started to send. A reply from the server ends a turn. */
+  turns: number;
+  isTls: boolean;
+}
+
+/** Whether the traffic so far suggests that the client is not waiting for anything. */
+function isIdle(
+  { client, isAsking, lastMs, joinedMs, turns, isTls }: Relay,
+  nowMs: number,
+): boolean {
+  if (turns === 0 && nowMs - joinedMs < FIRST_REQUEST_MS) return false;
+  if (isTls && turns <= TLS_SETUP_TURNS) return false;
+  return !isAsking && client.writableLength === 0 && nowMs - lastMs >= QUIET_MS;
 }
 
 export class Relays {
@@ -44,8 +67,8 @@ export class Relays {
    */
   async pass(client: Socket, app: string): Promise<void> {
     const { clock, endpointsOf } = this.#options;
-    const relay: Relay = { client, isAsking: true, lastMs: clock.monotonicNow() };
-    const deadlineMs = relay.lastMs + WAIT_MS;
+    const relay: Relay = { client, isAsking: true, lastMs: 0, joinedMs: 0, turns: 0, isTls: false };
+    const deadlineMs = clock.monotonicNow() + WAIT_MS;
     this.#all.add(relay);
     client.once('close', () => this.#all.delete(relay));
     for (; clock.monotonicNow() < deadlineMs; await pause(clock, POLL_MS)) {
@@ -103,13 +126,15 @@ export class Relays {
     const { client } = relay;
     if (client.destroyed) return void upstream.destroy();
     relay.isAsking = false;
-    relay.lastMs = this.#options.clock.monotonicNow();
+    relay.lastMs = relay.joinedMs = this.#options.clock.monotonicNow();
+    client.once('data', (first: Buffer) => (relay.isTls = first[0] === TLS_HANDSHAKE));
     for (const [from, to] of [
       [client, upstream],
       [upstream, client],
     ] as const) {
       from.pipe(to);
       from.on('data', () => {
+        if (from === client && !relay.isAsking) relay.turns++;
         relay.isAsking = from === client;
         relay.lastMs = this.#options.clock.monotonicNow();
       });
@@ -130,9 +155,7 @@ export class Relays {
       const left = [...this.#all].filter(
         (one) => !one.client.destroyed && (instance === undefined || one.instance === instance),
       );
-      const isOver = ({ client, isAsking, lastMs }: Relay): boolean =>
-        nowMs >= endMs || (!isAsking && client.writableLength === 0 && nowMs - lastMs >= QUIET_MS);
-      for (const { client } of left.filter(isOver)) client.destroy();
+      for (const one of left) if (nowMs >= endMs || isIdle(one, nowMs)) one.client.destroy();
       if (left.every(({ client }) => client.destroyed)) return;
     }
   }
