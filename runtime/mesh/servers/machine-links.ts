@@ -1,5 +1,6 @@
 /** Outgoing connections from this server to the others in its mesh. */
 import { X509Certificate, randomInt } from 'node:crypto';
+import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { Agent, request as httpsRequest } from 'node:https';
 import { Socket, isIP, type OnReadOpts } from 'node:net';
@@ -10,6 +11,7 @@ import {
   type ConnectionOptions,
   type PeerCertificate,
   type SecureContext,
+  type TLSSocket,
 } from 'node:tls';
 import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import type { Target } from '../../edge/routing-table.ts';
@@ -27,6 +29,11 @@ export const TUNNEL_PROTOCOL = 'mesh-tunnel/1';
  * Like `TUNNEL_PROTOCOL`, but `NOBODY_LISTENS` tells the caller that the instance received nothing.
  */
 export const TOLD_TUNNEL_PROTOCOL = 'mesh-tunnel/2';
+/**
+ * Like `TUNNEL_PROTOCOL`, but the server sends one byte once it has reached the instance. This
+ * suits protocols whose first byte could be `NOBODY_LISTENS`.
+ */
+export const CONFIRMED_TUNNEL_PROTOCOL = 'mesh-tunnel/3';
 const REACH_INTERVAL_MS = 1_000;
 /** An error response is only a sentence and a hint. */
 const REASON_CHARACTERS_MAX = 10_000;
@@ -201,15 +208,39 @@ export class MachineLinks {
     return this.open(machine, instance, onread);
   }
 
+  /**
+   * Opens a tunnel, and resolves once it has reached the instance. If this rejects, nothing was
+   * sent. A server that runs release 0.2.0 does not confirm that it has reached the instance.
+   */
+  async reach(machine: string, instance: string, signal: AbortSignal): Promise<Socket> {
+    const socket = this.#open(machine, instance, [CONFIRMED_TUNNEL_PROTOCOL]);
+    // `close` follows.
+    socket.on('error', () => undefined);
+    try {
+      await once(socket, 'secureConnect', { signal });
+      if ((socket as TLSSocket).alpnProtocol !== CONFIRMED_TUNNEL_PROTOCOL) return socket;
+      await once(socket, 'readable', { signal });
+      if (socket.read(1) !== null) return socket;
+      throw machineError('MESH_ERR_MACHINE_REFUSED', `${machine} could not reach ${instance}.`);
+    } catch (error) {
+      socket.destroy();
+      throw error;
+    }
+  }
+
   open(machine: string, instance: string, onread?: OnReadOpts): Socket {
+    // Only the edge reads with `onread`.
+    return this.#open(machine, instance, onread ? [TOLD_TUNNEL_PROTOCOL] : [], onread);
+  }
+
+  #open(machine: string, instance: string, preferred: string[], onread?: OnReadOpts): Socket {
     if (this.#addressOf(machine) === undefined)
       return new Socket().destroy(
         machineError('MESH_ERR_MACHINE_SILENT', `The address of ${machine} is not known.`),
       );
     // Node's types omit `onread` for TLS.
     const options = {
-      // Only the edge reads with `onread`.
-      ALPNProtocols: onread ? [TOLD_TUNNEL_PROTOCOL, TUNNEL_PROTOCOL] : [TUNNEL_PROTOCOL],
+      ALPNProtocols: [...preferred, TUNNEL_PROTOCOL],
       ...(onread ? { onread } : { allowHalfOpen: true }),
     };
     const via = this.#relays.get(machine);

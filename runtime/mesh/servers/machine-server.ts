@@ -22,7 +22,11 @@ import { machineError } from './errors.ts';
 import { RELAY_TO } from './link-relay.ts';
 import { offerMachineSocket, openMachineSocket } from './machine-socket.ts';
 import { MACHINE_PORT, type MachineIdentity } from './machine-identity.ts';
-import { TOLD_TUNNEL_PROTOCOL, TUNNEL_PROTOCOL } from './machine-links.ts';
+import {
+  CONFIRMED_TUNNEL_PROTOCOL,
+  TOLD_TUNNEL_PROTOCOL,
+  TUNNEL_PROTOCOL,
+} from './machine-links.ts';
 import { KEEPALIVE_MS } from './reachability.ts';
 
 /** The body size limits. A member's request may include an app's variables. */
@@ -38,6 +42,8 @@ const INSTANCE_BYTES_MAX = 201;
 const PROPAGATION_MS = 500;
 const DRAIN_POLL_MS = 20;
 const SWITCHED = 'HTTP/1.1 101';
+/** In order of preference. */
+const TUNNEL_PROTOCOLS = [CONFIRMED_TUNNEL_PROTOCOL, TOLD_TUNNEL_PROTOCOL, TUNNEL_PROTOCOL];
 
 /**
  * A request from another server. `machine` is undefined only on routes that do not require
@@ -115,7 +121,7 @@ export class MachineServer {
       // A joining server has no certificate yet. Membership is checked per route.
       rejectUnauthorized: false,
       handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
-      ALPNProtocols: ['http/1.1', TOLD_TUNNEL_PROTOCOL, TUNNEL_PROTOCOL],
+      ALPNProtocols: ['http/1.1', ...TUNNEL_PROTOCOLS],
     });
     this.#tls.on('connection', (socket: Socket) => {
       this.#sockets.add(socket.setKeepAlive(true, KEEPALIVE_MS));
@@ -167,7 +173,7 @@ export class MachineServer {
       certificate && socket.authorized ? this.#options.memberWith(certificate) : undefined;
     const machine = member();
     if (machine !== undefined) this.#dead.watch(machine, socket);
-    if (socket.alpnProtocol === TUNNEL_PROTOCOL || socket.alpnProtocol === TOLD_TUNNEL_PROTOCOL) {
+    if (TUNNEL_PROTOCOLS.includes(socket.alpnProtocol || '')) {
       if (machine === undefined) socket.destroy();
       else this.#readInstance(socket);
       return;
@@ -269,6 +275,7 @@ export class MachineServer {
     const join = (isOwn: boolean): void => {
       if (!isOwn || local.destroyed) return void local.destroy();
       isReached = true;
+      if (socket.alpnProtocol === CONFIRMED_TUNNEL_PROTOCOL) socket.write(Buffer.of(0));
       if (first.length > 0) local.write(first);
       socket.pipe(local).pipe(socket);
     };

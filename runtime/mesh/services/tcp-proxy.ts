@@ -95,6 +95,7 @@ export class Relays {
     );
   }
 
+  /** Resolves to undefined if the instance cannot be reached. Nothing has been sent to it then. */
   async #connect({ app, node, instance, url }: Endpoint): Promise<Socket | undefined> {
     const { machines, isListening } = this.#options;
     const machine = machines?.machineOf(node);
@@ -103,18 +104,16 @@ export class Relays {
     // An endpoint without a port belongs to an earlier version of the app that was not a TCP
     // service.
     if (!(port > 0)) return undefined;
-    const socket =
-      machines && machine !== undefined
-        ? machines.links.open(machine, instance)
-        : connect({ host, port, noDelay: true, allowHalfOpen: true });
+    const signal = AbortSignal.timeout(CONNECT_TIMEOUT_MS);
+    if (machines && machine !== undefined)
+      return machines.links.reach(machine, instance, signal).catch(() => undefined);
+    const socket = connect({ host, port, noDelay: true, allowHalfOpen: true });
     // `close` follows and notifies the other end.
     socket.on('error', () => undefined);
     try {
-      const signal = AbortSignal.timeout(CONNECT_TIMEOUT_MS);
-      await once(socket, machine === undefined ? 'connect' : 'secureConnect', { signal });
+      await once(socket, 'connect', { signal });
       // Another process may have taken the port of an instance that has just exited.
-      if (machine !== undefined || (await isListening({ app, instance, host, port })))
-        return socket;
+      if (await isListening({ app, instance, host, port })) return socket;
     } catch {
       // Nothing was sent, so it is safe to try the next endpoint.
     }

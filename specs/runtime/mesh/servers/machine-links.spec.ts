@@ -1,7 +1,7 @@
 import { createPublicKey, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
-import { buffer } from 'node:stream/consumers';
+import { buffer, text } from 'node:stream/consumers';
 import { describe, expect, it } from 'vitest';
 import { certifyMachine, machineIn } from '../../../../runtime/mesh/servers/ca.ts';
 import { DeadConnections } from '../../../../runtime/mesh/servers/dead-connections.ts';
@@ -13,6 +13,8 @@ import {
 } from '../../../../runtime/mesh/servers/machine-identity.ts';
 import { MachineLinks } from '../../../../runtime/mesh/servers/machine-links.ts';
 import { MachineServer } from '../../../../runtime/mesh/servers/machine-server.ts';
+import { Relays } from '../../../../runtime/mesh/services/tcp-proxy.ts';
+import { systemClock } from '../../../../runtime/system/clock.system.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { expectRefusal } from '../../../support/thrown-code.ts';
 import { until } from '../../../support/until.ts';
@@ -38,6 +40,11 @@ async function threeServers(stack, { canRelay = true } = {}) {
   const first = { home: folder.file('first'), name: 'first', secrets: '', nodesOf: () => [] };
   const { authority, settings, tls } = await foundMesh(first, '127.0.0.1');
   const app = await echoServer(stack);
+  const foundAs = (instance) => ({
+    instance,
+    port: app.port,
+    isListening: () => instance === 'echo',
+  });
   const link = { isBroken: true };
   const started = NAMES.map(async (name, at) => {
     const key = createMachineKey();
@@ -55,7 +62,7 @@ async function threeServers(stack, { canRelay = true } = {}) {
       open: [],
       routes: { caller: async ({ machine }) => `${machine} to ${name}` },
       memberWith: (shown) => machineIn(shown, settings.mesh),
-      find: async (instance) => (instance === 'echo' ? { instance, port: app.port } : undefined),
+      find: async (instance) => (instance === 'gone' ? undefined : foundAs(instance)),
       ...(canRelay && { relay: (tunnel, to) => links.relay(tunnel, to) }),
     });
     await server.listen();
@@ -118,6 +125,28 @@ describe('a broken link', () => {
     expect(await buffer(tunnel).catch(() => '')).toHaveLength(0);
     await expectRefusal(links.json('b', '/caller'), 'MESH_ERR_MACHINE_SILENT');
     expect(links.relayOf('b')).toBeUndefined();
+  });
+});
+
+describe('a connection to a service on another server', () => {
+  it.each([
+    ['is gone', 'gone', 'c'],
+    ['no longer holds its port', 'crashed', 'c'],
+    ['is gone, behind a broken link', 'gone', 'b'],
+  ])('goes to the next instance if the first one %s', async (_, instance, node) => {
+    await using stack = new AsyncDisposableStack();
+    const { links } = await threeServers(stack);
+    await until(() => links.relayOf('b') === 'c');
+    const relays = new Relays({
+      clock: systemClock,
+      machines: { links, machineOf: (name) => name },
+      endpointsOf: () =>
+        [instance, 'echo'].map((one) => ({ instance: one, node, url: 'tcp://db:1' })),
+    });
+    const options = { pauseOnConnect: true, allowHalfOpen: true };
+    const address = stack.use(createServer(options, (client) => void relays.pass(client, 'db')));
+    await once(address.listen(0, '127.0.0.1'), 'listening');
+    expect(await text(connect(address.address().port, '127.0.0.1').end('hello'))).toBe('hello');
   });
 });
 
