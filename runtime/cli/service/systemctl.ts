@@ -30,6 +30,12 @@ export async function removeUnits(folder: string): Promise<void> {
   await systemctl('daemon-reload');
 }
 
+/** Returns the message of the last error in a journal, followed by that of its root cause. */
+export function lastErrorIn(journal: string): string | null {
+  const last = [...journal.matchAll(/^error: (.*)(?:\n {2}cause: (.*))*/gm)].at(-1);
+  return last?.slice(1).join(' ').trim() ?? null;
+}
+
 /**
  * Returns the last error that the service logged, or null if there is none or the journal is
  * unreadable.
@@ -37,7 +43,7 @@ export async function removeUnits(folder: string): Promise<void> {
 async function lastError(): Promise<string | null> {
   const args = [...(isSystem() ? [] : ['--user']), '-u', SERVICE_UNIT, '-n', '50', '-o', 'cat'];
   const { stdout } = await promisify(execFile)('journalctl', args).catch(() => ({ stdout: '' }));
-  return stdout.split('\n').findLast((line) => line.startsWith('error: ')) ?? null;
+  return lastErrorIn(stdout);
 }
 
 /** A command for the service's first start only, for example with an invitation to join a mesh. */
@@ -79,7 +85,7 @@ async function starting(
     const why = await lastError();
     await undo();
     if (why === null) throw cause;
-    throw cliError('MESH_ERR_CLI_SERVICE_MANAGER', `The mesh did not start: ${why.slice(7)}`, {
+    throw cliError('MESH_ERR_CLI_SERVICE_MANAGER', `The mesh did not start: ${why}`, {
       cause,
     });
   }

@@ -7,7 +7,7 @@ import {
   withProgram,
   type ServiceSettings,
 } from '../../../../runtime/cli/service/units.ts';
-import { systemctl } from '../../../../runtime/cli/service/systemctl.ts';
+import { lastErrorIn, systemctl } from '../../../../runtime/cli/service/systemctl.ts';
 import { needs } from '../../../support/needs.ts';
 import { scratch } from '../../../support/scratch.ts';
 
@@ -94,6 +94,14 @@ describe('units of the service', () => {
 });
 
 describe('systemctl', () => {
+  it("reads the last error and its root cause from the service's journal", () => {
+    const earlier = 'error: First.\n  cause: Old.\n';
+    const last = 'error: Second.\n  cause: Middle.\n  cause: Root.\n  hint: Look.\nStopped.\n';
+    expect(lastErrorIn(earlier + last)).toBe('Second. Root.');
+    expect(lastErrorIn(`${earlier}error: Second.\n  code: X\n`)).toBe('Second.');
+    expect(lastErrorIn('Stopped.\n')).toBeNull();
+  });
+
   it('rejects where systemd does not run, or refuses', async () => {
     await expect(systemctl('dance')).rejects.toMatchObject({
       code: 'MESH_ERR_CLI_SERVICE_MANAGER',
