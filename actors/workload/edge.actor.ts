@@ -33,10 +33,7 @@ export interface EdgeActorPorts {
   readonly machineOf?: (node: string) => string | undefined;
 }
 
-/**
- * How long the edge delays listening for packages that must come from another server. It is half of
- * the machine's timeout for opening.
- */
+/** How long the edge delays listening for packages that must come from another server. */
 const SETTINGS_WAIT_MS = 5_000;
 /** The retry interval for a package that no server could provide. */
 const SETTINGS_RETRY_MS = 10_000;

@@ -18,8 +18,11 @@ export type EdgeEvent =
   | ({ type: 'routes.failed' } & ErrorCause)
   | { type: 'mesh.stop' };
 
-/** Binding a port is normally immediate. */
-const OPEN_TIMEOUT_MS = 10_000;
+/**
+ * A server that has just joined first waits up to 7 s for packages, and then stores an address for
+ * each app while those packages keep its disk busy. The supervisor waits 30 s.
+ */
+const OPEN_TIMEOUT_MS = 25_000;
 /** Time allowed for in-flight requests to finish on shutdown. */
 export const CLOSE_DEADLINE_MS = 5_000;
 const CLOSE_TIMEOUT_MS = CLOSE_DEADLINE_MS + 2_000;

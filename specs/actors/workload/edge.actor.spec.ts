@@ -154,7 +154,7 @@ it('keeps routing the other apps if one exceeds a limit of the table', async () 
 });
 
 describe('a package that must come from another server', () => {
-  function openEdge() {
+  function openEdge(listening) {
     const [clock, routes, reads, warnings, listened] = [
       new VirtualClock(),
       new RoutingTable(),
@@ -175,7 +175,7 @@ describe('a package that must come from another server', () => {
       warn: (_, error) => warnings.push(error),
       settingsOf: () => new Promise((resolve, reject) => void reads.push({ resolve, reject })),
       openListener: () => ({
-        listen: async () => (listened.push(keepsPath()), { port: 80 }),
+        listen: async () => (listened.push(keepsPath()), await listening, { port: 80 }),
         close: async () => {},
       }),
     });
@@ -195,6 +195,16 @@ describe('a package that must come from another server', () => {
     const { clock, listened } = openEdge();
     await clock.advance(5_000);
     expect(listened).toEqual([false]);
+  });
+
+  it('leaves a busy server time to listen after that delay', async () => {
+    const listening = Promise.withResolvers();
+    const { edge, clock } = openEdge(listening.promise);
+    edge.subscribe({ error: () => {} });
+    await clock.advance(20_000);
+    listening.resolve();
+    await clock.advance(0);
+    expect(edge.getSnapshot().value).toBe('listening');
   });
 
   it('opens no port if the edge is stopped meanwhile', async () => {
