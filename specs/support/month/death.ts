@@ -2,6 +2,7 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
+import { MESSAGES_AN_HOUR } from '../../../runtime/mesh/notices/delivery-pace.ts';
 import { eventually, until } from '../until.ts';
 import { calmly } from './calmly.ts';
 import type { Tools } from './month.ts';
@@ -14,6 +15,13 @@ const LOCKS = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'";
 
 const usersOn = async (machine: Computer): Promise<string[]> =>
   JSON.parse(await machine.ok('mesh access ls --json')).map(({ name }) => name);
+
+/** The recovery messages that a server keeps for its next summary, because it has reached its hourly limit. */
+async function heldBackOn(machine: Computer): Promise<string[]> {
+  const { paces, episodes } = JSON.parse(await machine.ok('cat /var/lib/mesh/notices.json'));
+  const isLimited = Object.values(paces).some(({ sentMs }) => sentMs.length >= MESSAGES_AN_HOUR);
+  return isLimited ? episodes.flatMap(({ end }) => end ?? []) : [];
+}
 
 /** `isReplaced`: the successor gets its name, after the alerts. Otherwise it is removed at once. */
 export async function serverDies(tools: Tools, isReplaced: boolean): Promise<void> {
@@ -121,9 +129,13 @@ export async function serverDies(tools: Tools, isReplaced: boolean): Promise<voi
   books.keeper = keeper === null ? other : members.get(keeper);
   await tools.backUp();
   await calmly(async () => vaultLocks().length === 0, 'no lock is left in the vault');
-  if (isReplaced) await isTold('machine', new RegExp(`^${name} was removed`), notices.length);
-  const since = (await office.tell()).notices.slice(notices.length);
-  expect(since.filter(({ text }) => text.startsWith(`${name} is reachable`))).toEqual([]);
+  await eventually(async () => {
+    const held = await Promise.all(office.serving().map(heldBackOn));
+    const sent = (await office.tell()).notices.slice(notices.length).map(({ text }) => text);
+    const texts = [...sent, ...held.flat()];
+    if (isReplaced) expect(texts).toContain(`${name} was removed from the mesh`);
+    expect(texts.filter((text) => text.startsWith(`${name} is reachable`))).toEqual([]);
+  });
 
   await office.letIn(successor);
   await tools.release('prices', successor);
