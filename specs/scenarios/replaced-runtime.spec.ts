@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { get } from 'node:https';
-import { createServer } from 'node:net';
+import { connect, createServer } from 'node:net';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
@@ -20,7 +20,7 @@ import { http2Load, socketLoad, steadyLoad } from '../support/mesh/steady-load.t
 import { deploymentOf, meshWorld, type MeshWorld } from '../support/mesh/world.ts';
 import { needs } from '../support/needs.ts';
 import { repetitions } from '../support/repetitions.ts';
-import { eventually } from '../support/until.ts';
+import { eventually, until } from '../support/until.ts';
 
 const SERVICE = fileURLToPath(
   new URL('../support/sample-services/echo-service.mjs', import.meta.url),
@@ -213,6 +213,34 @@ describe('mesh upgrade', () => {
     await eventually(async () => expect(await instancesOf(control)).toEqual(before));
     const answer = await fetch(`http://127.0.0.1:${ports.own}/hello/`);
     expect(await answer.text()).toBe('1.0.0\n');
+    expect(await end(child, 'SIGTERM')).toBe(0);
+  });
+
+  it('fails no new connection to a service address', async () => {
+    await using world = await meshWorld();
+    const at = { cwd: world.file('.') };
+    await configure(world);
+    const child = await up(at);
+    await switchVersion(world, connectControl(world.home), '1.0.0');
+    const port = Number(readFileSync(`${world.home}/services/hello`, 'utf8'));
+    const call = async () => {
+      const socket = connect(port, '127.0.0.1');
+      // Some connections have been accepted but are still silent when the old runtime closes.
+      setTimeout(() => socket.write('GET / HTTP/1.0\r\n\r\n'), 50);
+      return (await text(socket).catch(String)).split('\r\n')[0];
+    };
+    const calls = [];
+    const timer = setInterval(() => calls.push(call()), 10);
+    try {
+      for (let turn = 0; turn < 2; turn++) {
+        expect(await mesh(['upgrade'], at)).toMatchObject({ exitCode: 0 });
+        const enough = calls.length + 50;
+        await until(() => calls.length > enough);
+      }
+    } finally {
+      clearInterval(timer);
+    }
+    expect(new Set(await Promise.all(calls))).toEqual(new Set(['HTTP/1.1 200 OK']));
     expect(await end(child, 'SIGTERM')).toBe(0);
   });
 

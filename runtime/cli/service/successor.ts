@@ -15,7 +15,8 @@
  * the next, tells the first process where to forward signals and which exit code to use.
  */
 import { spawn } from 'node:child_process';
-import { writeSync } from 'node:fs';
+import { readFileSync, realpathSync, writeSync } from 'node:fs';
+import { findPackageJSON } from 'node:module';
 import { Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 import type { ListenAddress } from '../../edge/listen-address.ts';
@@ -183,6 +184,21 @@ export interface Successor {
 }
 
 /**
+ * Releases before 0.3.0 ignore inherited service sockets, so the connections that the kernel
+ * assigned to those sockets would hang.
+ */
+export function inheritsServices([, script]: Program): boolean {
+  try {
+    const path = realpathSync(script);
+    const manifest = readFileSync(findPackageJSON(path, path) ?? '', 'utf8');
+    return !/^0\.[0-2]\./.test((JSON.parse(manifest) as { version: string }).version);
+  } catch {
+    // Every earlier release has a package.json. A missing script is reported when it is started.
+    return true;
+  }
+}
+
+/**
  * Starts `program` with this process's arguments and the sockets that listen on `addresses`.
  * Resolves once it has read its settings, and throws MESH_ERR_CLI_UPGRADE if it fails before that.
  */
@@ -193,7 +209,7 @@ export async function startSuccessor(
   const stays = isFirst && !isManaged();
   const sockets = ownListenersAt(addresses);
   const ofMachines = ownListenersAt([machineSocketAddress() ?? []].flat());
-  const ofServices = ownListenersAt(serviceSocketAddresses());
+  const ofServices = ownListenersAt(inheritsServices(program) ? serviceSocketAddresses() : []);
   const servicesFd = SOCKETS_FD + sockets.length + ofMachines.length;
   const [node, ...args] = [program[0], ...process.execArgv, program[1], ...process.argv.slice(2)];
   // A service manager only notices the exit of its own children. The shell exits immediately, which

@@ -19,7 +19,7 @@ import {
 } from 'node:tls';
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
 import type { Warn } from '../../../actors/workload/ports/instance.ts';
-import type { Clock } from '../../../machines/kernel/clock.ts';
+import { pause, type Clock } from '../../../machines/kernel/clock.ts';
 import { certificateError } from '../../../machines/workload/certificate-errors.ts';
 import {
   OBTAIN_TIMEOUT_MS,
@@ -58,6 +58,7 @@ interface StandIn {
 const HANDSHAKE = 0x16;
 const FIRST_BYTE_TIMEOUT_MS = 60_000;
 const HANDSHAKE_TIMEOUT_MS = 10_000;
+const POLL_MS = 50;
 /** Longer than the 30 s that the app's address waits for an instance. */
 const CONNECT_TIMEOUT_MS = 40_000;
 /** How often a certificate in use is checked for age and changed roots. */
@@ -104,10 +105,12 @@ export class AddressTls {
   }
 
   /**
-   * Closes connections that have sent nothing. The others close together with their upstream
-   * connections.
+   * Closes the connections that send nothing within `idleMs`. The others close together with their
+   * upstream connections.
    */
-  close(): void {
+  async close(idleMs: number): Promise<void> {
+    for (let waitedMs = 0; waitedMs < idleMs && this.#idleClients.size > 0; waitedMs += POLL_MS)
+      await pause(this.#options.clock, POLL_MS);
     for (const client of this.#idleClients) client.destroy();
   }
 

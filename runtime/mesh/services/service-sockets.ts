@@ -1,7 +1,8 @@
 /**
  * Opens the listening sockets of service addresses, and passes them from one runtime to the next.
- * Any process of the same user can share a socket that has SO_REUSEPORT, so the mesh sets that
- * option only if apps run as other users. Otherwise the next runtime inherits the socket.
+ * The next runtime inherits them, because closing a socket resets its queued connections. Release
+ * 0.2.0 cannot, and needs SO_REUSEPORT instead. Any process of the same user can share a socket that
+ * has this option, so the mesh sets it only if apps run as other users.
  */
 import { once } from 'node:events';
 import { closeSync } from 'node:fs';
@@ -13,7 +14,7 @@ const HOST = '127.0.0.1';
 
 /** The descriptors inherited from the previous runtime, by port. */
 const inherited = new Map<number, number>();
-const exclusive = new Map<Server, number>();
+const listening = new Map<Server, number>();
 
 export function offerServiceSocket(port: number, fd: number): void {
   inherited.set(port, fd);
@@ -21,7 +22,7 @@ export function offerServiceSocket(port: number, fd: number): void {
 
 /** The addresses whose sockets the next runtime must inherit. */
 export const serviceSocketAddresses = (): { host: string; port: number }[] =>
-  [...exclusive.values(), ...inherited.keys()].map((port) => ({ host: HOST, port }));
+  [...new Set([...listening.values(), ...inherited.keys()])].map((port) => ({ host: HOST, port }));
 
 /** Closes the inherited sockets whose ports are no longer needed. */
 export function dropServiceSockets(isNeeded: (port: number) => boolean): void {
@@ -48,13 +49,14 @@ export async function listenAsService(
   const fd = inherited.get(port);
   inherited.delete(port);
   const share = (): Promise<boolean> => listen({ host: HOST, port, reusePort: true });
-  if (fd === undefined && appUser('', '') !== null) return share();
   const isListening =
-    (await listen(fd === undefined ? { host: HOST, port } : { fd })) ||
-    (hasPredecessor && (await share()));
+    fd === undefined && appUser('', '') !== null
+      ? await share()
+      : (await listen(fd === undefined ? { host: HOST, port } : { fd })) ||
+        (hasPredecessor && (await share()));
   if (isListening)
-    exclusive.set(
-      server.once('close', () => exclusive.delete(server)),
+    listening.set(
+      server.once('close', () => listening.delete(server)),
       port,
     );
   return isListening;

@@ -90,6 +90,7 @@ export class Services implements PortPicker, Routes {
   readonly #ports: KeptPorts;
   readonly #relays: Relays;
   readonly #listeners = new Map<string, Server>();
+  readonly #accepted = new Set<Socket>();
   /** The manifests of the current plans, by digest. */
   readonly #manifests = new Map<string, SporeManifest>();
   readonly #reading = new Map<string, Promise<void>>();
@@ -173,17 +174,24 @@ export class Services implements PortPicker, Routes {
 
   /**
    * Called when the edge closes. Resolves when all connections have closed; the edge closes those
-   * that it adopted.
+   * that it adopted. A new connection has `idleMs` to send its first byte.
    */
-  async close(deadlineMs: number): Promise<void> {
+  async close(deadlineMs: number, idleMs = 0): Promise<void> {
+    const { clock, tls } = this.#options;
     this.#adopt = undefined;
     for (const end of this.#cleanups.splice(0)) end();
-    this.#options.clock.clearTimeout(this.#retry);
+    clock.clearTimeout(this.#retry);
     await this.#inTurn.idle();
     const closed = [...this.#listeners.values()].map((listener) => once(listener.close(), 'close'));
     this.#listeners.clear();
-    this.#options.tls?.close();
-    await Promise.all([...closed, this.#relays.drain(deadlineMs)]);
+    // A TLS bridge that is connected to the next runtime would stay open indefinitely.
+    const timer = clock.setTimeout(() => {
+      for (const socket of this.#accepted) socket.destroy();
+    }, deadlineMs);
+    const drain = (): Promise<void> => this.#relays.drain(deadlineMs);
+    // The second drain is for the connections that were still silent during the first.
+    await Promise.all([...closed, drain(), tls?.close(idleMs).then(drain)]);
+    clock.clearTimeout(timer);
   }
 
   /** The MESH_SERVICE_NAME variables, with values such as `127.0.0.1:10300`. */
@@ -478,8 +486,11 @@ export class Services implements PortPicker, Routes {
     const listener = createServer({ pauseOnConnect: true, noDelay: true }, (socket) => {
       // `close` follows.
       socket.on('error', () => undefined);
+      this.#accepted.add(socket.once('close', () => this.#accepted.delete(socket)));
+      // A closing edge still serves the connections that were accepted for it.
+      const adopt = this.#adopt;
       const pass = (): void => {
-        if (this.#modes.get(name)?.way === 'edge' && this.#adopt) return this.#adopt(socket, name);
+        if (this.#modes.get(name)?.way === 'edge' && adopt) return adopt(socket, name);
         socket.allowHalfOpen = true;
         return void this.#relays.pass(socket, name);
       };

@@ -1,11 +1,13 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { afterEach, describe, expect, it, vi } from 'vitest';
+import { inheritsServices } from '../../../runtime/cli/service/successor.ts';
 import {
   listenAsService,
   serviceSocketAddresses,
 } from '../../../runtime/mesh/services/service-sockets.ts';
 import { freePort } from '../../support/mesh/free-port.ts';
+import { put, scratch } from '../../support/scratch.ts';
 
 afterEach(() => vi.restoreAllMocks());
 
@@ -20,5 +22,25 @@ describe('a service address of a mesh that runs as an ordinary user', () => {
       code: 'EADDRINUSE',
     });
     expect(serviceSocketAddresses()).toEqual([place]);
+  });
+});
+
+describe('a service address of a mesh that runs as root', () => {
+  it('is passed to the next runtime too, because closing it would reset its queued connections', async () => {
+    vi.spyOn(process, 'getuid').mockReturnValue(0);
+    const place = { host: '127.0.0.1', port: await freePort() };
+    await using service = createServer();
+    expect(await listenAsService(service, place.port, false)).toBe(true);
+    expect(serviceSocketAddresses()).toEqual([place]);
+  });
+
+  it.each([
+    ['0.2.0', false],
+    ['0.3.0', true],
+    ['0.10.0', true],
+  ])('is inherited by release %s: %s', (version, isInherited) => {
+    using folder = scratch();
+    put(folder.path, { 'package.json': JSON.stringify({ version }), 'runtime/cli/main.js': '' });
+    expect(inheritsServices(['node', folder.file('runtime/cli/main.js')])).toBe(isInherited);
   });
 });
