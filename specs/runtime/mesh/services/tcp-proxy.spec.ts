@@ -104,9 +104,9 @@ describe.each(['TLSv1.2', 'TLSv1.3'])('draining a %s connection', (maxVersion) =
     const app = await tlsApp({ maxVersion });
     using one = await connectedTo(app);
     const client = connectTls({ socket: one.client, rejectUnauthorized: false });
-    const [[served]] = await Promise.all([once(app, 'secureConnection'), once(client, 'session')]);
+    const [served] = await once(app, 'secureConnection');
     for (const socket of [client, served]) socket.on('error', () => {});
-    for (let request = 0; request < 2; request++) {
+    for (let request = 0; request < 3; request++) {
       await send(client, served);
       await send(served, client);
     }
