@@ -111,11 +111,22 @@ const titleOf = ({ episode, what }: News): string => {
   return (text.split(': ')[0] ?? text).replace(/\.$/, '');
 };
 
+/** A delayed recovery message must not contradict the alert that the same problem is back. */
+function withoutStaleRecovery(one: News, all: readonly News[]): News {
+  const { key, endedMs } = one.episode;
+  const isBack = all.some((other) => !isGood(other) && other.episode.key === key);
+  if (one.what !== 'ended' || endedMs === null || !isBack) return one;
+  const end = `An earlier incident (${titleOf({ ...one, what: 'begun' })}) ended at ${clockTime(endedMs)}`;
+  return { ...one, episode: { ...one.episode, end } };
+}
+
 /** Combines alerts into one message, the worst open incident first. `news` must not be empty. */
 export function messageOf(news: readonly News[], machine: string, nowMs: number): Message {
-  const sorted = news.toSorted(
-    (a, b) => Number(isGood(a)) - Number(isGood(b)) || rankOf(a.episode) - rankOf(b.episode),
-  );
+  const sorted = news
+    .map((one) => withoutStaleRecovery(one, news))
+    .toSorted(
+      (a, b) => Number(isGood(a)) - Number(isGood(b)) || rankOf(a.episode) - rankOf(b.episode),
+    );
   const [first] = sorted;
   const title = first === undefined ? '' : titleOf(first);
   const rest = sorted.length - 1;

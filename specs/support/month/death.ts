@@ -17,10 +17,10 @@ const usersOn = async (machine: Computer): Promise<string[]> =>
   JSON.parse(await machine.ok('mesh access ls --json')).map(({ name }) => name);
 
 /** The recovery messages that a server keeps for its next summary, because it has reached its hourly limit. */
-async function heldBackOn(machine: Computer): Promise<string[]> {
+async function heldBackOn(machine: Computer) {
   const { paces, episodes } = JSON.parse(await machine.ok('cat /var/lib/mesh/notices.json'));
   const isLimited = Object.values(paces).some(({ sentMs }) => sentMs.length >= MESSAGES_AN_HOUR);
-  return isLimited ? episodes.flatMap(({ end }) => end ?? []) : [];
+  return isLimited ? episodes.map(({ end, endedMs }) => ({ text: end, ended: endedMs })) : [];
 }
 
 /** `isReplaced`: the successor gets its name, after the alerts. Otherwise it is removed at once. */
@@ -70,6 +70,7 @@ export async function serverDies(tools: Tools, isReplaced: boolean): Promise<voi
   await until(() => vaultLocks().length > 0, 'a backup holds its lock');
 
   const { notices } = await office.tell();
+  const diedMs = Date.now();
   await outage([old], await tools.appsOn(old), async () => {
     await tools.powerOff(old);
     books.losses.push({ apps: lost, fromMs: backedUpMs, toMs: Date.now() });
@@ -131,8 +132,10 @@ export async function serverDies(tools: Tools, isReplaced: boolean): Promise<voi
   await calmly(async () => vaultLocks().length === 0, 'no lock is left in the vault');
   await eventually(async () => {
     const held = await Promise.all(office.serving().map(heldBackOn));
-    const sent = (await office.tell()).notices.slice(notices.length).map(({ text }) => text);
-    const texts = [...sent, ...held.flat()];
+    // The recovery from an earlier power cut may still have been pending.
+    const texts = [...(await office.tell()).notices, ...held.flat()]
+      .filter(({ text, ended }) => text !== null && new Date(ended).getTime() > diedMs)
+      .map(({ text }) => text);
     if (isReplaced) expect(texts).toContain(`${name} was removed from the mesh`);
     expect(texts.filter((text) => text.startsWith(`${name} is reachable`))).toEqual([]);
   });

@@ -42,6 +42,16 @@ describe('messageOf', () => {
     expect(messageOf([newsOf(what)], 'web-1', beganMs + laterMs).lines).toEqual([line]);
   });
 
+  it('does not announce a recovery in the message that reports the same problem again', () => {
+    const again = newsOf('begun', { id: 'crash shop@2', sinceMs: beganMs + 15 * MINUTE_MS });
+    const { lines, items } = messageOf([newsOf('ended'), again], 'web-1', beganMs + 16 * MINUTE_MS);
+    expect(lines).toEqual([
+      'shop fails: its process exited with code 1. See: mesh logs shop',
+      'An earlier incident (shop fails) ended at 2026-01-02 14:17 UTC, after 14 minutes.',
+    ]);
+    expect(items.at(-1)).toMatchObject({ id: 'crash shop@1', state: 'ended' });
+  });
+
   it('begins with the worst open incident, and counts the rest in its title', () => {
     const disk = { key: 'disk /', kind: 'disk', app: null } as const;
     const server = {
