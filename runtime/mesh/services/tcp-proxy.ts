@@ -95,7 +95,7 @@ export class Relays {
     );
   }
 
-  /** Resolves to undefined if the instance cannot be reached. Nothing has been sent to it then. */
+  /** Resolves to undefined if the instance cannot be reached. */
   async #connect({ app, node, instance, url }: Endpoint): Promise<Socket | undefined> {
     const { machines, isListening } = this.#options;
     const machine = machines?.machineOf(node);
@@ -106,7 +106,10 @@ export class Relays {
     if (!(port > 0)) return undefined;
     const signal = AbortSignal.timeout(CONNECT_TIMEOUT_MS);
     if (machines && machine !== undefined)
-      return machines.links.reach(machine, instance, signal).catch(() => undefined);
+      return machines.links.reach(machine, instance, signal).catch(() => {
+        // Nothing was sent, so it is safe to try the next endpoint.
+        return undefined;
+      });
     const socket = connect({ host, port, noDelay: true, allowHalfOpen: true });
     // `close` follows and notifies the other end.
     socket.on('error', () => undefined);
