@@ -3,11 +3,11 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
 import { connect } from 'node:tls';
-import { chromium } from 'playwright-core';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { changePeople } from '../../runtime/mesh/access/people.ts';
 import { theAuthority } from '../runtime/edge/edge-certificates.ts';
 import { startPebble } from '../runtime/edge/pebble.ts';
+import { launchBrowser } from '../support/browser.ts';
 import { faultsOf } from '../support/inspector/page-world.ts';
 import { freePort } from '../support/mesh/free-port.ts';
 import { deploymentOf, meshWorld } from '../support/mesh/world.ts';
@@ -88,9 +88,8 @@ describe('the page of a team in Chromium', needs('chromium', 'openssl'), () => {
   let browser;
 
   beforeAll(async () => {
-    const args = [`--host-resolver-rules=MAP ${HOST} 127.0.0.1`, '--ignore-certificate-errors'];
-    if (process.getuid?.() === 0) args.push('--no-sandbox');
-    browser = await chromium.launch({ executablePath: '/usr/bin/chromium', args });
+    const resolve = `--host-resolver-rules=MAP ${HOST} 127.0.0.1`;
+    browser = await launchBrowser(resolve, '--ignore-certificate-errors');
     return () => browser.close();
   });
 

@@ -2,9 +2,9 @@
 import { existsSync } from 'node:fs';
 import { chromium, type Browser, type BrowserContextOptions, type Page } from 'playwright-core';
 
-const CHROMIUM = '/usr/bin/chromium';
+/** The full browser also renders its own toolbars in headless mode, which doubles the CPU time. */
+const CHROMIUM = '/usr/bin/chromium-headless-shell';
 
-/** `apt-get install chromium` brings it. */
 export const hasChromium = existsSync(CHROMIUM);
 
 export interface OpenPage extends AsyncDisposable {
@@ -14,11 +14,11 @@ export interface OpenPage extends AsyncDisposable {
 }
 
 /** One process of it; each page opened in it has a profile of its own. */
-export const launchBrowser = (): Promise<Browser> =>
+export const launchBrowser = (...flags: string[]): Promise<Browser> =>
   chromium.launch({
     executablePath: CHROMIUM,
     // Its own sandbox does not work for root, as which continuous integration runs.
-    args: process.getuid?.() === 0 ? ['--no-sandbox'] : [],
+    args: process.getuid?.() === 0 ? ['--no-sandbox', ...flags] : flags,
   });
 
 /** A fresh profile at that address, in a browser of its own unless one is given. */

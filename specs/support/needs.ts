@@ -71,7 +71,7 @@ const NEEDS = {
     missing:
       'the cgroup v2 controllers cpu, memory and pids are not available (run as root on a cgroup v2 system)',
   },
-  chromium: program('chromium'),
+  chromium: program('chromium-headless-shell'),
   curl: program('curl'),
   debootstrap: program('debootstrap'),
   'systemd-nspawn': program('systemd-nspawn'),
