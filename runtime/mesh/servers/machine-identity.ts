@@ -76,6 +76,8 @@ export class MachineIdentity {
   #settings: MachineSettings;
   #store: GivenStore | undefined;
   #tls: { readonly ca: string; readonly cert: string; readonly key: string };
+  /** Parsed once, because several periodic tasks read it. */
+  #certificate: X509Certificate | undefined;
 
   private constructor(folder: string, settings: MachineSettings) {
     this.folder = folder;
@@ -151,7 +153,7 @@ export class MachineIdentity {
   }
 
   get certificate(): X509Certificate {
-    return new X509Certificate(this.#tls.cert);
+    return (this.#certificate ??= new X509Certificate(this.#tls.cert));
   }
 
   /** The CA, or undefined if this server does not issue certificates. */
@@ -188,6 +190,7 @@ export class MachineIdentity {
   async keepCertificate(cert: string): Promise<void> {
     await write(this.folder, 'machine.crt', cert);
     this.#tls = { ...this.#tls, cert: cert + this.#tls.ca };
+    this.#certificate = undefined;
   }
 
   async change(change: Partial<MachineSettings>): Promise<void> {
