@@ -11,9 +11,10 @@ import { summarize, type StepResult } from './summary.ts';
 
 const suite = process.argv.slice(2).join(' ');
 
-// These specs spend half of their time waiting for processes, leases and timeouts. The extra worker
-// runs the `month` project.
-const PROOF = `vitest run --maxWorkers=${2 * availableParallelism() + 1}`;
+// These specs spend half of their time waiting for processes, leases and timeouts. More workers
+// would only add CPU time, because traffic and heartbeats run for as long as a spec does.
+const PROOF = `vitest run --maxWorkers=${2 * availableParallelism()}`;
+const SCENARIOS = `${PROOF} --project proof --tagsFilter=!nightly`;
 const CHECKS = {
   // With several checkers, each one checks the same library types again.
   types: 'tsc --checkers 1 --incremental --tsBuildInfoFile node_modules/.cache/types.json',
@@ -42,7 +43,9 @@ const SUITES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     specs: `vitest run --maxWorkers=${availableParallelism() + 1} --project core --project readme`,
   },
   proof: { specs: `${PROOF} --project proof --project month --tagsFilter=!nightly` },
-  'proof scenarios': { specs: `${PROOF} --project proof --tagsFilter=!nightly` },
+  'proof scenarios': { specs: SCENARIOS },
+  'proof scenarios 1/2': { specs: `${SCENARIOS} --shard=1/2` },
+  'proof scenarios 2/2': { specs: `${SCENARIOS} --shard=2/2` },
   'proof month': { specs: `${PROOF} --project month` },
   'proof nightly': { specs: `${PROOF} --project proof --project month` },
   'proof bundle': { specs: `${PROOF} --project proof ${ON_BUNDLE}` },
