@@ -23,7 +23,7 @@ export const keyOf = (chart: Chart): string =>
 
 let known: ReadonlyMap<string, Layout> | undefined;
 
-/** The precomputed layouts, keyed by `keyOf`. `golden.spec.ts` regenerates them. */
+/** The precomputed layouts, keyed by `keyOf`. `specs/deep/charts/golden.spec.ts` regenerates them. */
 function knownLayouts(): ReadonlyMap<string, Layout> {
   if (known !== undefined) return known;
   try {

@@ -1,16 +1,13 @@
-/**
- * What people do with messages: answer, share with a group, mute, block, keep.
- * @module-tag slow
- */
+/** What people do with messages: answer, share with a group, mute, block, keep. */
 import { describe, expect, it } from 'vitest';
-import { AUTHOR_MESSAGES_MAX, TTL_SECONDS_MAX } from '../../../../../machines/gossip/limits.ts';
-import { progressOf } from '../../../../../runtime/gossip/message-view.ts';
-import { openPeerStore } from '../../../../../runtime/gossip/store/peer-store.sqlite.ts';
-import { systemClock } from '../../../../../runtime/system/clock.system.ts';
-import { item, settlement } from '../../../../compliance/peer-store-world.ts';
-import { NOW_MS, publicMessage, samplePeer } from '../../../../support/gossip/letters.ts';
-import { people } from '../../../../support/gossip/people-world.ts';
-import { until } from '../../../../support/until.ts';
+import { AUTHOR_MESSAGES_MAX, TTL_SECONDS_MAX } from '../../../machines/gossip/limits.ts';
+import { progressOf } from '../../../runtime/gossip/message-view.ts';
+import { openPeerStore } from '../../../runtime/gossip/store/peer-store.sqlite.ts';
+import { systemClock } from '../../../runtime/system/clock.system.ts';
+import { item, settlement } from '../../compliance/peer-store-world.ts';
+import { NOW_MS, publicMessage, samplePeer } from '../../support/gossip/letters.ts';
+import { people } from '../../support/gossip/people-world.ts';
+import { until } from '../../support/until.ts';
 
 const code = (name: string) => expect.objectContaining({ code: name }) as Error;
 

@@ -1,14 +1,9 @@
-/**
- * It starts a mesh.
- *
- * @module-tag slow
- */
 import { execa } from 'execa';
 import { describe, expect, it } from 'vitest';
-import { mesh, MESH_MAIN } from '../../../../support/mesh/command.ts';
-import { startMeshProcess } from '../../../../support/mesh/process.ts';
-import { meshWorld } from '../../../../support/mesh/world.ts';
-import { scratch } from '../../../../support/scratch.ts';
+import { mesh, MESH_MAIN } from '../../support/mesh/command.ts';
+import { startMeshProcess } from '../../support/mesh/process.ts';
+import { meshWorld } from '../../support/mesh/world.ts';
+import { scratch } from '../../support/scratch.ts';
 
 const complete = async (words, home) => {
   using dir = scratch();

@@ -1,4 +1,3 @@
-/** @module-tag slow */
 import { describe, expect, it } from 'vitest';
 import { COMMANDS, TOPICS } from '../../../runtime/cli/command-table.ts';
 import { ALIASES } from '../../../runtime/cli/other-words.ts';
