@@ -109,12 +109,12 @@ export class Configurations {
     let options = byType.get(type);
     if (options !== undefined) return options;
     if (byType.size >= EVENT_TYPES_MAX) return null;
-    // XState selects by the state value, which can imply more nodes than a history state entered.
-    const { _nodes } = this.#machine.resolveState({ value, context: {} });
+    // XState selects by the state value, which can differ from `_nodes` after a history transition.
+    const nodes = nodesNamedBy(value, this.#machine.root);
     // The host hides `*` transitions from some of these events, which only XState's selection sees.
     const isSpecial = isXstateOwn(type) || COMMAND_TYPES.has(type);
-    const isHidden = isSpecial && _nodes.some(({ transitions }) => transitions.has('*'));
-    const chain = isHidden ? undefined : chainFor(_nodes, type);
+    const isHidden = isSpecial && nodes.some(({ transitions }) => transitions.has('*'));
+    const chain = isHidden ? undefined : chainFor(nodes, type);
     options =
       chain === undefined
         ? null
@@ -154,6 +154,15 @@ function branchOf(tree: PlanTree, key: Transition | string): PlanTree {
   let branch = tree.next?.get(key);
   if (!branch) (tree.next ??= new Map()).set(key, (branch = {}));
   return branch;
+}
+
+/** Unlike `resolveState`, this does not add the regions that the value leaves out. */
+function nodesNamedBy(value: unknown, node: StateNode): readonly StateNode[] {
+  const children = typeof value === 'string' ? { [value]: {} } : (value as object);
+  const below = Object.entries(children).flatMap(([key, inner]) =>
+    nodesNamedBy(inner, node.states[key] as StateNode),
+  );
+  return [node, ...below];
 }
 
 /**

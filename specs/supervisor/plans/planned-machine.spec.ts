@@ -228,6 +228,23 @@ const CHARTS: readonly (readonly [string, object, readonly Step[]])[] = [
     },
     events('go go on go go on go go'),
   ],
+  [
+    'ignores a region that has exited while a history transition kept its sibling active',
+    {
+      initial: 'a',
+      states: {
+        a: { id: 'a', initial: 'z', states: { z: {} }, on: { go: 'b' } },
+        b: {
+          type: 'parallel',
+          states: {
+            left: { initial: 'x', states: { x: { on: { go: '#a', add: { actions: count } } } } },
+            right: { initial: 'y', states: { y: { on: { go: 'h' } }, h: { type: 'history' } } },
+          },
+        },
+      },
+    },
+    events('go go add'),
+  ],
 ];
 
 const build = (config: object): AnyStateMachine =>
