@@ -11,6 +11,7 @@ import { startEtcd, type EtcdCluster } from '../support/etcd.ts';
 import { openEtcdFabric } from '../support/etcd-fabric.ts';
 import { planRequest } from '../support/fabric-world.ts';
 import { needs } from '../support/needs.ts';
+import { RUN_SEED } from '../support/run-seed.ts';
 import { seededRandom } from '../support/supervised.ts';
 import { eventually } from '../support/until.ts';
 
@@ -75,9 +76,8 @@ function disturbanceOf(cluster: EtcdCluster, random: Random): () => Promise<void
 
 describe('machines that share a control plane', needs('etcd'), () => {
   it('keep one history within all limits, whatever they decide and whoever fails', async () => {
-    const seed = Number(process.env['MESH_SEED'] ?? Date.now() % 2 ** 31);
-    const random = seededRandom(seed);
-    const note = `seed ${seed}`;
+    const random = seededRandom(RUN_SEED);
+    const note = `seed ${RUN_SEED}`;
     await using cluster = await startEtcd(MACHINES.length);
     const prefix = `/mesh/${randomUUID()}`;
     const fabrics = await Promise.all(

@@ -1,21 +1,21 @@
 import * as fc from 'fast-check';
 import { describe, it } from 'vitest';
+import { RUN_SEED } from '../support/run-seed.ts';
 import { commands, expectReference, trees } from '../support/trees/random-trees.ts';
 
 const RUNS = 3000;
 
 describe('random trees', () => {
   it('do and report what the reference does, thousands of them', async () => {
-    const seed = Number(process.env['MESH_SEED'] ?? Date.now() % 2 ** 31);
     const compared = { commands: 0, reports: 0 };
     try {
       await fc.assert(
         fc.asyncProperty(trees, commands, (tree, list) => expectReference(tree, list, compared)),
-        { numRuns: RUNS, seed },
+        { numRuns: RUNS, seed: RUN_SEED },
       );
     } finally {
       console.log(
-        `seed ${seed}: ${RUNS} trees, ${compared.commands} commands, ${compared.reports} reports alike`,
+        `seed ${RUN_SEED}: ${RUNS} trees, ${compared.commands} commands, ${compared.reports} reports alike`,
       );
     }
   });

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { homeIdOf } from '../../runtime/system/home.ts';
 import { processesOf } from '../support/mesh/processes-of.ts';
 import { deploy, meshWorld } from '../support/mesh/world.ts';
+import { RUN_SEED } from '../support/run-seed.ts';
 import { seeded } from '../support/seeded.ts';
 import { until } from '../support/until.ts';
 
@@ -17,9 +18,8 @@ describe('instances that are killed', () => {
     const mesh = await world.start({ nodes: INSTANCES });
     await deploy(mesh, await world.spore({ version: '1.0.0' }), { min: INSTANCES, max: INSTANCES });
     const homeId = homeIdOf(world.home);
-    const seed = Date.now() % 2 ** 31;
-    console.log(`seed ${seed}`);
-    const random = seeded(seed);
+    console.log(`seed ${RUN_SEED}`);
+    const random = seeded(RUN_SEED);
     for (let killed = 0; killed < KILLS;) {
       const before = (await mesh.ps()).filter(({ role }) => role === 'active');
       const victims = before.filter(() => random() < 0.5).slice(0, KILLS - killed);
