@@ -11,8 +11,8 @@ import { summarize, type StepResult } from './summary.ts';
 
 const suite = process.argv.slice(2).join(' ');
 
-// These specs spend half of their time waiting for processes, leases and timeouts. More workers
-// would only add CPU time, because traffic and heartbeats run for as long as a spec does.
+// These specs spend half of their time waiting for processes, leases and timeouts, so two workers
+// per core keep all cores busy.
 const PROOF = `vitest run --maxWorkers=${2 * availableParallelism()}`;
 const SCENARIOS = `${PROOF} --project proof --tagsFilter=!nightly`;
 const CHECKS = {
