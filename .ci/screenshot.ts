@@ -77,7 +77,7 @@ function upAt(running: ChildProcessByStdio<null, null, Readable>) {
     said += piece;
     const [, url = ''] = /page\s+(http:\S+)/.exec(said) ?? [];
     const [, edge = ''] = /app\s+(http:\S+)\/hello\//.exec(said) ?? [];
-    const [, home] = /mesh --home (\S+) status/.exec(said) ?? [];
+    const [, home] = /--home (\S+) status/.exec(said) ?? [];
     if (home !== undefined) resolve({ url, edge, home });
   });
   running.once('exit', () => reject(new Error(`The mesh exited:\n${said}`)));
