@@ -56,6 +56,13 @@ export const SUPERVISOR_ERRORS = {
       'An actor threw or rejected with an error that has no Mesh error code. The cause is the original ' +
       "error. The supervisor applies the child's restart type.",
   },
+  MESH_ERR_SUPERVISOR_STEP_UNSETTLED: {
+    hint: "Fix the cycle of `always` transitions or raised events, or set the machine's `options.maxIterations`.",
+    explain:
+      'A machine took more than 100,000 eventless transitions and raised events in one step, which ' +
+      'would have blocked every actor in the process. The actor crashed, as it does on any other ' +
+      "error. A machine's own `options.maxIterations` replaces this limit.",
+  },
   MESH_ERR_SUPERVISOR_EVENT_INVALID: {
     hint: 'Send an object whose type is a string that does not begin with "xstate.".',
     explain:

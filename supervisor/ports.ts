@@ -189,7 +189,12 @@ export type ThreadFact =
   /** The actor emitted an event. */
   | { readonly type: 'event.emitted'; readonly event: EventObject }
   /** An event inside the thread could not be delivered. */
-  | { readonly type: 'mail.lost'; readonly path: string; readonly event: EventObject }
+  | {
+      readonly type: 'mail.lost';
+      readonly path: string;
+      readonly event: EventObject;
+      readonly reason?: 'ended' | 'unhandled';
+    }
   /** An error in the thread that did not crash any actor. */
   | { readonly type: 'error.stray'; readonly path: string; readonly error: unknown }
   | { readonly type: 'line.logged'; readonly line: LogLine };

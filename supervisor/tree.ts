@@ -107,7 +107,11 @@ export class RootedTree implements Tree {
       logger,
       hasPlans: options.plans ?? true,
       listener: {
-        undeliverable: letter,
+        undeliverable: (path, event, reason) => {
+          // Whoever awaits the commit of this event receives the crash, and decides what to do.
+          if (reason !== 'unhandled' || !ledger?.acknowledgements.get(event))
+            letter(path, event, reason);
+        },
         misdirected: (...args) => warnings.misdirected(...args),
         emitted: (cell, event) => refs.emitted(cell, event),
         stray,
@@ -116,7 +120,8 @@ export class RootedTree implements Tree {
       root: this.path,
     });
     if (inspect) (host.system as AnyActor['system']).inspect(inspect);
-    const ledger = journal && this.createLedger(options, journal, host, reports);
+    const ledger: Ledger | undefined =
+      journal && this.createLedger(options, journal, host, reports);
     this.deadLetters.onLetter = (lost) => {
       ledger?.acknowledgements.refuse(lost.event, lost.reason);
       if (options.warnsOfDeadLetters && !this.#root.isEnding) warnings.lost(lost);

@@ -123,7 +123,7 @@ export class ThreadActor {
         scope.mail(fact.path, fact.event, self);
         return;
       case 'mail.lost':
-        scope.letter(fact.path, fact.event, 'ended');
+        scope.letter(fact.path, fact.event, fact.reason ?? 'ended');
         return;
       case 'error.stray':
         scope.stray(fact.path, this.#incarnation, fact.error);

@@ -25,6 +25,7 @@ import {
   type ParentPort,
   type SystemInternals,
 } from '../xstate/xstate-shape.ts';
+import { MICROSTEPS } from '../xstate/microstep-limit.ts';
 import type { Cell } from '../delivery/cell.ts';
 import { Fifo } from '../delivery/fifo.ts';
 
@@ -88,6 +89,8 @@ class LeanActor {
   _processingStatus = 0;
   [CELL]: Cell | undefined = undefined;
   used: Used | undefined = undefined;
+  /** Present only once the actor has reported a microstep. */
+  declare [MICROSTEPS]?: number;
   #mailbox: LeanMailbox | undefined = undefined;
   #sessionId: string | undefined = undefined;
 
@@ -185,6 +188,7 @@ class LeanActor {
   /** Runs the deferred tasks. Delegates to XState if the actor has observers or has finished. */
   update(snapshot: Snapshot<unknown>, event: EventObject): void {
     this._snapshot = snapshot;
+    if (this[MICROSTEPS]) this[MICROSTEPS] = 0;
     try {
       const tasks = this.used?.tasks;
       if (tasks) for (let task = tasks.shift(); task; task = tasks.shift()) task();

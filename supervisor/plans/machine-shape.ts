@@ -132,7 +132,7 @@ export interface StateNode {
 export interface Machine {
   readonly id: string;
   readonly root: StateNode;
-  readonly config: { readonly context?: unknown };
+  readonly config: { readonly context?: unknown; readonly options?: Machine['options'] };
   readonly idMap: ReadonlyMap<string, StateNode>;
   readonly options: { readonly maxIterations?: number };
   readonly implementations: {

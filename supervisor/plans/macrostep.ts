@@ -3,6 +3,7 @@
  * events until the machine is stable. Each microstep follows a cached plan.
  */
 import type { EventObject } from 'xstate';
+import { MICROSTEPS_MAX, assertOwnLimit } from '../xstate/microstep-limit.ts';
 import { stopChild } from '../xstate/xstate-five.ts';
 import {
   readsHistory,
@@ -36,11 +37,12 @@ export class Macrostep {
     if (transitions.length === 0 && event.type.startsWith('xstate.error.actor'))
       return this.#end(event, 'error', event as { error?: unknown });
     this.#report(event, transitions);
-    return this.settle(event);
+    return this.settle(event, 1);
   }
 
-  /** Takes eventless transitions and raised events until none is left. */
-  settle(cause: EventObject): MachineSnapshot {
+  /** Takes eventless transitions and raised events until none is left. `taken` counts the microsteps so far. */
+  settle(cause: EventObject, taken = 0): MachineSnapshot {
+    let count = taken;
     let event = cause;
     let hasChanged = true;
     while (this.snapshot.status === 'active') {
@@ -55,6 +57,7 @@ export class Macrostep {
         transitions = this.#takeEvent(event);
       }
       this.#report(event, transitions);
+      if (++count > MICROSTEPS_MAX) assertOwnLimit(this.snapshot, event);
     }
     this.#stopChildren(event);
     return this.snapshot;

@@ -47,7 +47,13 @@ const host = new ActorHost({
   logger,
   root: path.split('/', 1)[0] ?? path,
   listener: {
-    undeliverable: (to, event) => notify({ type: 'mail.lost', path: to, event }),
+    undeliverable: (to, event, reason) =>
+      notify({
+        type: 'mail.lost',
+        path: to,
+        event,
+        reason: reason === 'unhandled' ? reason : 'ended',
+      }),
     mail: (to, event) => {
       assertClonable('An event for', to, event);
       notify({ type: 'mail.sent', path: to, event });

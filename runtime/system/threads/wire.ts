@@ -49,7 +49,12 @@ export type WireFact =
       readonly snapshot?: ThreadSnapshot | undefined;
     }
   | { readonly type: 'mail.sent'; readonly path: string; readonly event: EventObject }
-  | { readonly type: 'mail.lost'; readonly path: string; readonly event: EventObject }
+  | {
+      readonly type: 'mail.lost';
+      readonly path: string;
+      readonly event: EventObject;
+      readonly reason: 'ended' | 'unhandled';
+    }
   | { readonly type: 'event.emitted'; readonly event: EventObject }
   | { readonly type: 'error.stray'; readonly path: string; readonly error: WireError }
   | { readonly type: 'line.logged'; readonly line: LogLine };

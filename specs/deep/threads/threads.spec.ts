@@ -42,6 +42,14 @@ describe('a child in a thread', () => {
     expect(world.tree.whichChildren('r')).toMatchObject([{ status: 'stopped' }]);
   });
 
+  it('crashes on a step that never settles, and the event becomes a dead letter', async () => {
+    await using world = await World.of([placed({}, { export: 'endlessMachine' })]);
+    world.send({ type: 'spin' });
+    await until(() => world.incarnation === 2);
+    expect(world.crash.code).toBe('MESH_ERR_SUPERVISOR_STEP_UNSETTLED');
+    expect(world.tree.deadLetters.recent()).toMatchObject([{ path: 'r/a', reason: 'unhandled' }]);
+  });
+
   it('may be any logic, such as a promise', async () => {
     const options = { export: 'doublePromise' };
     await using world = await World.of([placed({ input: 21, restart: 'transient' }, options)]);

@@ -1,5 +1,5 @@
 /** Machines that threads load in specs: one that counts and misbehaves on request, and other logic. */
-import { assign, emit, fromPromise, sendTo, setup } from 'xstate';
+import { assign, createMachine, emit, fromPromise, raise, sendTo, setup } from 'xstate';
 import { reply } from '../../../supervisor/index.ts';
 
 export interface ProbeInput {
@@ -102,3 +102,5 @@ export const plainMachine = setup({}).createMachine({
 export const doublePromise = fromPromise<number, number>(({ input }) => Promise.resolve(input * 2));
 
 export const notLogic = 42;
+
+export const endlessMachine = createMachine({ on: { spin: { actions: raise({ type: 'spin' }) } } });
