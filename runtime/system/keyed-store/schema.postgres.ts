@@ -2,9 +2,11 @@
  * The PostgreSQL tables for keyed actors, and their migrations. `@.` is a placeholder for the
  * schema.
  */
+import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { clusterError } from '../../../supervisor/cluster/errors.ts';
 import { ANSWER_SLOT } from '../../../supervisor/cluster/store.ts';
 import { journalError } from '../../../supervisor/index.ts';
+import { copyGrants } from './privileges.postgres.ts';
 
 export interface Migration {
   readonly sql: string;
@@ -113,6 +115,12 @@ export const MIGRATIONS: readonly Migration[] = [
   },
 ];
 
+/** The names of the tables that these steps create. */
+export const tablesOf = (migrations: readonly Migration[]): string[] =>
+  migrations.flatMap(({ sql }) => sql.match(/(?<=CREATE TABLE @\.)\w+/g) ?? []);
+
+const INSUFFICIENT_PRIVILEGE = '42501';
+
 export type Query = <Row>(sql: string, ...values: unknown[]) => Promise<Row[]>;
 
 /**
@@ -157,8 +165,22 @@ export async function migrate(
   if (!found.hasSchema) await query(`CREATE SCHEMA "${schema}"`);
   for (const [at, step] of migrations.entries()) {
     if (at < version) continue;
-    await query(step.sql);
+    await query(step.sql).catch((cause: unknown) => {
+      if (codeOf(cause) !== INSUFFICIENT_PRIVILEGE) throw cause;
+      throw clusterError(
+        'MESH_ERR_CLUSTER_UNAVAILABLE',
+        `Migrating the tables in schema ${schema} from version ${version} to ${migrations.length} failed: ${errorMessage(cause)}.`,
+        {
+          cause,
+          hint: 'Start the program once with the role that owns the schema. Other roles keep their grants.',
+        },
+      );
+    });
     await query('INSERT INTO @.mesh_schema (version, oldest) VALUES ($1, $2)', at + 1, step.oldest);
   }
+  await copyGrants(query, schema, {
+    added: tablesOf(migrations.slice(1)),
+    created: tablesOf(migrations.slice(version)),
+  });
   return Math.max(version, migrations.length);
 }

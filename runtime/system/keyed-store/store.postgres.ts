@@ -35,7 +35,8 @@ import { QUARANTINED_MAX } from '../../../supervisor/index.ts';
 import { connectTo, type Connections } from './connections.postgres.ts';
 import { postgresOperations } from './operations.postgres.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
-import { MIGRATIONS, migrate } from './schema.postgres.ts';
+import { assertPrivileges } from './privileges.postgres.ts';
+import { MIGRATIONS, migrate, tablesOf } from './schema.postgres.ts';
 
 /**
  * Vacuum after deleting this many messages. Autovacuum runs at most once a minute, and each poll
@@ -160,14 +161,18 @@ function addOperations(parts: string[], values: unknown[], changes: Changes): vo
  * MESH_ERR_CLUSTER_UNAVAILABLE or MESH_ERR_JOURNAL_SCHEMA_NEWER.
  */
 export async function openPostgresStore(
-  { url, schema }: Pick<PostgresJournal, 'url' | 'schema'>,
+  { url, schema, owns }: Pick<PostgresJournal, 'url' | 'schema'> & { readonly owns?: boolean },
   { creates = true, migrations = MIGRATIONS } = {},
 ): Promise<ClusterStore> {
   const connections = await connectTo(url, schema, { acceptsStandby: !creates });
   try {
-    const version = await once('Opening the journal in PostgreSQL', () =>
-      connections.exclusively((query) => migrate(query, schema, migrations, creates)),
-    );
+    const version = await once('Opening the journal in PostgreSQL', async () => {
+      const found = await connections.exclusively((query) =>
+        migrate(query, schema, migrations, creates),
+      );
+      if (creates && owns) await assertPrivileges(connections.query, schema, tablesOf(migrations));
+      return found;
+    });
     return storeOn(connections, schema, version);
   } catch (error) {
     await connections.close();

@@ -330,6 +330,57 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     expect(await itemsOf(await as('worker'), ORDER)).toEqual([]);
   });
 
+  describe('with a role that does not own the tables', () => {
+    const GRANT = 'GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA';
+    const as = (role, options) =>
+      start({ url: server.url.replace('mesh@', `${role}@`), ...options });
+    /** Creates the tables of version 1, a role that may write all of them, and one that may read one. */
+    async function grantVersionOne() {
+      const [app, reader] = [`app_${schema}`, `reader_${schema}`];
+      await (await open({ migrations: MIGRATIONS.slice(0, 1) })).close();
+      await sql(`CREATE ROLE ${app} LOGIN; CREATE ROLE ${reader}; GRANT USAGE ON SCHEMA ${schema} TO ${app};
+        ${GRANT} ${schema} TO ${app}; GRANT SELECT ON @.mesh_actor TO ${reader}`);
+      return { app, reader };
+    }
+
+    it("keep working after the owner's migration, which grants nothing to a narrower role", async () => {
+      const { app, reader } = await grantVersionOne();
+      await expect(as(app)).rejects.toMatchObject({
+        code: 'MESH_ERR_CLUSTER_UNAVAILABLE',
+        cause: { code: '42501' },
+      });
+      await sql(`ALTER DEFAULT PRIVILEGES IN SCHEMA ${schema} GRANT TRIGGER ON TABLES TO ${app}`);
+      await (await open()).close();
+      expect(await itemsOf(await as(app), ORDER)).toEqual([]);
+      expect(
+        await sql(
+          `SELECT table_name FROM information_schema.table_privileges WHERE grantee = '${reader}'`,
+        ),
+      ).toEqual([{ table_name: 'mesh_actor' }]);
+    });
+
+    it('do not join tables that 0.3.0 left without grants, until the owner has started once', async () => {
+      const { app } = await grantVersionOne();
+      for (const version of [2, 3])
+        await sql(
+          `${MIGRATIONS[version - 1].sql}; INSERT INTO @.mesh_schema VALUES (${version}, 1)`,
+        );
+      await expect(as(app)).rejects.toMatchObject({ code: 'MESH_ERR_CLUSTER_SETUP' });
+      expect(await sql('TABLE @.mesh_node')).toEqual([]);
+      await (await open()).close();
+      expect(await itemsOf(await as(app), ORDER)).toEqual([]);
+    });
+
+    it('respect a revoked privilege, which only a process that runs actors needs', async () => {
+      const { app } = await grantVersionOne();
+      await (await open()).close();
+      await sql(`REVOKE DELETE ON @.mesh_attempt, @.mesh_survey FROM ${app}`);
+      await start();
+      await expect(as(app)).rejects.toMatchObject({ details: { tables: ['mesh_attempt'] } });
+      expect(await itemsOf(await as(app, { owns: false }), ORDER)).toEqual([]);
+    });
+  });
+
   it('work through pgbouncer in transaction mode', needs('pgbouncer'), async () => {
     using folder = scratch();
     const port = await freePort();
