@@ -34,6 +34,7 @@ import type { Mesh } from './mesh/mesh.ts';
 import { inspected, type InspectOption, type WithInspector } from './start-inspected.ts';
 import type { Inspected } from './start-tree.ts';
 import { systemClock } from './system/clock.system.ts';
+import { withSafeLogger } from './system/process-logger.ts';
 
 export * from './actors.ts';
 export * from './coordinator-calls.ts';
@@ -103,7 +104,8 @@ export type { Relay, RelayOptions } from './gossip/relay/relay.ts';
  */
 export function startMesh(options: MeshOptions & WithInspector): Promise<Mesh & Inspected>;
 export function startMesh(options: MeshOptions & InspectOption): Promise<Mesh>;
-export async function startMesh(options: MeshOptions & InspectOption): Promise<Mesh> {
+export async function startMesh(given: MeshOptions & InspectOption): Promise<Mesh> {
+  const options = withSafeLogger(given, 'the mesh');
   let open: OpenInspector | undefined;
   const module = await import('./mesh/mesh.ts');
   const mesh = await module.startMesh(options, (own) => (open = own));
@@ -175,7 +177,8 @@ export const applyProject = async (
  */
 export function startPeer(options: PeerOptions & WithInspector): Promise<Peer & Inspected>;
 export function startPeer(options: PeerOptions & InspectOption): Promise<Peer>;
-export async function startPeer(options: PeerOptions & InspectOption): Promise<Peer> {
+export async function startPeer(given: PeerOptions & InspectOption): Promise<Peer> {
+  const options = withSafeLogger(given, 'the peer');
   const [peer, { createFeed }] = await Promise.all([
     import('./gossip/peer/start-peer.ts'),
     import('./inspector/feed/feed.ts'),
@@ -196,7 +199,8 @@ export async function startPeer(options: PeerOptions & InspectOption): Promise<P
  */
 export function startRelay(options: RelayOptions & WithInspector): Promise<Relay & Inspected>;
 export function startRelay(options: RelayOptions & InspectOption): Promise<Relay>;
-export async function startRelay(options: RelayOptions & InspectOption): Promise<Relay> {
+export async function startRelay(given: RelayOptions & InspectOption): Promise<Relay> {
+  const options = withSafeLogger(given, 'the relay');
   const module = await import('./gossip/relay/relay.ts');
   return inspected(await module.startRelay(options), options);
 }
@@ -222,8 +226,9 @@ export function startCoordinator(
 ): Promise<Coordinator & Inspected>;
 export function startCoordinator(options: CoordinatorOptions & InspectOption): Promise<Coordinator>;
 export async function startCoordinator(
-  options: CoordinatorOptions & InspectOption,
+  given: CoordinatorOptions & InspectOption,
 ): Promise<Coordinator> {
+  const options = withSafeLogger(given, 'the Coordinator');
   const module = await import('./coordinator/start-coordinator.ts');
   return inspected(await module.startCoordinator(options), options);
 }

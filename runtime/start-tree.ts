@@ -1,4 +1,5 @@
 import type { CodedError } from '../machines/kernel/coded-error.ts';
+import type { LevelLogger } from '../supervisor/callbacks.ts';
 import { checkSupervisorSpec } from '../supervisor/check-spec.ts';
 import type {
   AnyChildSpec,
@@ -11,23 +12,29 @@ import type {
   TreeOf,
   TreeOptions,
 } from '../supervisor/index.ts';
+import { OPTION_FIELDS, UnknownFields, type FieldsOf } from '../supervisor/unknown-fields.ts';
 import { inspectError } from './inspector/errors.ts';
 import type { InspectorOptions } from './inspector/inspector.types.ts';
 import { systemClock } from './system/clock.system.ts';
 import { openJournal } from './system/journal/journal.sqlite.ts';
 import { postgresJournal, type PostgresJournal } from './system/keyed-store/postgres-journal.ts';
 import { stayAliveUntil, stopAtSignals } from './system/process-lifetime.ts';
+import { processLogger, withFallback } from './system/process-logger.ts';
 import { startSystemTree } from './system/system-tree.ts';
 import { BUNDLE_HINT } from './system/threads/threads.node.ts';
 import { openTelemetryTracer } from './system/open-telemetry.ts';
 
 /** Options for `startTree`. Every option has a default. */
-export interface StartTreeOptions extends Omit<Partial<TreeOptions>, 'journal' | 'inspect'> {
+export interface StartTreeOptions extends Omit<
+  Partial<TreeOptions>,
+  'journal' | 'inspect' | 'logger'
+> {
   /**
-   * Receives the tree's log lines. By default, `log` actions of machines go to standard output, as
+   * Receives the tree's log lines. It can also be `console`, or another object with `info`, `warn` and
+   * `error` methods. By default, `log` actions of machines go to standard output, as
    * with `createActor`, and warnings and errors become process warnings.
    */
-  readonly logger?: Logger;
+  readonly logger?: Logger | LevelLogger;
   /**
    * Storage for children with `resume: 'snapshot'`, whose state then survives restarts and `kill
    * -9`. One of:
@@ -102,14 +109,16 @@ export async function startTree<const Spec extends SupervisorSpec>(
   spec: Spec & CheckedSpec<Spec>,
   {
     inspect = false,
-    logger = consoleLogger,
+    logger: given = processLogger,
     stopOnSignals = false,
     tracing = false,
     ...options
   }: StartTreeOptions = {},
 ): Promise<TreeOf<Spec>> {
+  const logger = given ? withFallback(given, spec.id) : () => {};
   const own = isObserver(inspect) ? { inspect } : {};
   const page = inspect === true ? {} : !isObserver(inspect) && inspect;
+  new UnknownFields(logger).inOptions({ ...options, inspect: page }, START_FIELDS);
   // In a bundle, this module has a different file name or no URL at all.
   if (page && !/\/start-tree\.[jt]s/.test(import.meta.url))
     throw inspectError(
@@ -133,17 +142,24 @@ export async function startTree<const Spec extends SupervisorSpec>(
   return tree as TreeOf<Spec>;
 }
 
+const START_FIELDS = {
+  ...OPTION_FIELDS,
+  stopOnSignals: true,
+  tracing: true,
+  inspect: {
+    port: true,
+    allowSend: true,
+    title: true,
+    flows: true,
+    allowedHosts: true,
+    pageDir: true,
+  } satisfies FieldsOf<InspectorOptions>,
+} satisfies FieldsOf<StartTreeOptions>;
+
 const isObserver = (
   inspect: StartTreeOptions['inspect'],
 ): inspect is NonNullable<TreeOptions['inspect']> =>
   typeof inspect === 'function' || (typeof inspect === 'object' && 'next' in inspect);
-
-const consoleLogger: Logger = ({ level, message, details }) => {
-  const { stack } = (details ?? {}) as { readonly stack?: string };
-  const type = 'SupervisorWarning';
-  if (level !== 'info') process.emitWarning(message, stack ? { type, detail: stack } : { type });
-  else console.log(...(Array.isArray(details) ? (details as unknown[]) : [message]));
-};
 
 /** Starts the inspector, and stops the tree if that fails. */
 async function show(tree: Tree, options: InspectorOptions, logger: Logger): Promise<void> {
@@ -179,7 +195,8 @@ async function startWithJournal(
   {
     journal,
     ...options
-  }: Omit<StartTreeOptions, 'inspect'> & Pick<TreeOptions, 'inspect'> & { readonly logger: Logger },
+  }: Omit<StartTreeOptions, 'inspect' | 'logger'> &
+    Pick<TreeOptions, 'inspect'> & { readonly logger: Logger },
 ): Promise<Tree> {
   if (journal === undefined) {
     const tree = await startSystemTree(spec, options);

@@ -4,6 +4,7 @@
  */
 import type { AnyActorRef, EventObject, Snapshot, Subscription } from 'xstate';
 import type { TimerId } from '../machines/kernel/clock.ts';
+import { catchingRejection } from './callbacks.ts';
 import {
   SHUTDOWN_MS_DEFAULT,
   START_TIMEOUT_MS_DEFAULT,
@@ -250,11 +251,12 @@ export class Child implements CellOwner {
 
   #awaitReady(cell: Cell, { ready, startTimeoutMs = START_TIMEOUT_MS_DEFAULT }: ChildSpec): void {
     const { host, queue } = this.supervisor.scope;
+    const fail = (error: unknown): void => queue.post({ run: () => (host.fail(cell, error), 1) });
     const isReady = (snapshot: Snapshot<unknown>): boolean => {
       try {
-        return snapshot !== NOT_YET && ready?.(snapshot) !== false;
+        return snapshot !== NOT_YET && catchingRejection(ready?.(snapshot), fail) !== false;
       } catch (error) {
-        queue.post({ run: () => (host.fail(cell, error), 1) });
+        fail(error);
         return false;
       }
     };

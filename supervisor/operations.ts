@@ -242,6 +242,7 @@ export const changeFlags = (at: Supervisor | undefined, flags: ChangedFlags) =>
     const children = isSimple ? spec.children : [...table.values()].map((child) => child.spec);
     const above = path.slice(0, Math.max(0, path.lastIndexOf('/')));
     checkSupervisorSpec({ ...changed, children: children ?? [] }, above);
+    supervisor.scope.unknownFields.inSpec({ ...changed, children: [] }, above);
     supervisor.become(changed);
     answer({ ok: true });
   });
@@ -283,6 +284,7 @@ function changedSpec(
     throw invalidSpec(`${path}/${spec.id}`, foreign, 'a change', 'left unchanged for a supervisor');
   const changed = { ...spec, ...fields } as AnyChildSpec;
   checkChildSpec(changed, path, flags.autoShutdown ?? 'never');
+  supervisor.scope.unknownFields.inSpec(changed, path);
   return changed;
 }
 
@@ -379,17 +381,19 @@ const aborted = (path: string): Error =>
  * it.
  */
 function checkedSpec(
-  { path, isSimple, spec: { children, autoShutdown = 'never' } }: Supervisor,
+  { path, isSimple, scope, spec: { children, autoShutdown = 'never' } }: Supervisor,
   given: AnyChildSpec | TemplateChild,
 ): AnyChildSpec {
   if (!isSimple) {
     checkChildSpec(given as AnyChildSpec, path, autoShutdown);
     checkNotKeyed(given as AnyChildSpec, `${path}/${given.id}`);
+    scope.unknownFields.inSpec(given as AnyChildSpec, path);
     return given as AnyChildSpec;
   }
   const template = children?.[0] as AnyChildSpec;
   const { id, input } = given as TemplateChild;
   const childPath = id === undefined ? path : checkId(id, path);
+  scope.unknownFields.inTemplateChild(given, path);
   if (isSupervisorSpec(template) || input === undefined) return template;
   const spec: ChildSpec = { ...template, input };
   checkPlacement(childPath, spec);

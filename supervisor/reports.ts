@@ -4,6 +4,7 @@
  */
 import type { Clock } from '../machines/kernel/clock.ts';
 import { causeOf, type ErrorCause, type ErrorJson } from '../machines/kernel/coded-error.ts';
+import { guarded, listenerFailed } from './callbacks.ts';
 import type { ExitReasonJson } from './exit-reason.ts';
 
 /** A structured log entry. Formatting is up to the logger. */
@@ -102,7 +103,7 @@ export const stackOf = (cause: unknown): { readonly stack?: string } =>
     : {};
 
 /**
- * Passes events to listeners. A listener that throws affects neither the others nor the supervisor.
+ * Passes events to listeners. A listener that throws or rejects affects neither the others nor the supervisor.
  */
 export class Listeners<Event> {
   readonly #listeners = new Set<(event: Event) => void>();
@@ -118,8 +119,8 @@ export class Listeners<Event> {
   }
 
   add(listener: (event: Event) => void): () => void {
-    // Wrap the listener, so that a function added twice must also be removed twice.
-    const own = (event: Event): void => listener(event);
+    // Each call has its own wrapper, so a function added twice must also be removed twice.
+    const own = guarded(listener, listenerFailed(this.#logger));
     this.#listeners.add(own);
     return () => {
       this.#listeners.delete(own);
@@ -127,13 +128,7 @@ export class Listeners<Event> {
   }
 
   emit(event: Event): void {
-    for (const listener of this.#listeners) {
-      try {
-        listener(event);
-      } catch (error) {
-        this.#logger?.({ level: 'error', message: 'A listener threw an error.', details: error });
-      }
-    }
+    for (const listener of this.#listeners) listener(event);
   }
 }
 

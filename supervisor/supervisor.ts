@@ -45,6 +45,7 @@ import {
 import type { Inspection } from './inspection/inspection.ts';
 import type { Logger, Threads } from './ports.ts';
 import { stackOf, type Reports } from './reports.ts';
+import type { UnknownFields } from './unknown-fields.ts';
 import type { Watchers } from './watchers.ts';
 import type { Refs } from './xstate/tree-actor.ts';
 import type { ActorHost } from './xstate/xstate-adapter.ts';
@@ -65,6 +66,7 @@ export interface TreeScope {
   readonly ledger: Ledger | undefined;
   readonly threads: Threads | undefined;
   readonly logger: Logger | undefined;
+  readonly unknownFields: UnknownFields;
   readonly legacyStopAndResume: boolean;
   /** Sends an event to a path. `source` is the sender, if that is an actor in this tree. */
   mail(path: string, event: EventObject, source: AnyActorRef | undefined): boolean;

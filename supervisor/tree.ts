@@ -1,4 +1,5 @@
 import type { AnyActor, AnyActorRef, EventObject, Snapshot } from 'xstate';
+import { safeLogger } from './callbacks.ts';
 import type { Child } from './child.ts';
 import { checkNotKeyed, checkSupervisorSpec } from './check-spec.ts';
 import type { AnyChildSpec, SupervisorSpec, TemplateChild } from './child-spec.ts';
@@ -25,6 +26,7 @@ import { Supervisor, type TreeScope } from './supervisor.ts';
 import * as operations from './operations.ts';
 import type { DynamicPath } from './typed-tree.types.ts';
 import type { SupervisorHandle, Tree } from './tree.types.ts';
+import { UnknownFields } from './unknown-fields.ts';
 import { NOT_YET } from './placement/thread-actor.ts';
 import { Refs } from './xstate/tree-actor.ts';
 import { ActorHost } from './xstate/xstate-adapter.ts';
@@ -72,6 +74,7 @@ export class RootedTree implements Tree {
       ended: (reason: ExitReason) => this.#ended(reason),
     };
     this.#root = new Supervisor(this.#scope, spec, spec.id, 1, owner, new Map());
+    this.#scope.unknownFields.inSpec(spec, '');
   }
 
   protected get scope(): TreeScope {
@@ -79,8 +82,16 @@ export class RootedTree implements Tree {
   }
 
   #createScope(options: TreeOptions): TreeScope {
-    const { clock, random, defer, attribute, logger, journal, threads, inspect, onReport } =
-      options;
+    const { clock, random, defer, attribute, journal, threads, inspect, onReport } = options;
+    let hasLoggerFailed = false;
+    const logger =
+      options.logger &&
+      safeLogger(options.logger, this.path, (error) => {
+        // Report it only once, because the report is logged too.
+        if (hasLoggerFailed) return;
+        hasLoggerFailed = true;
+        stray(this.path, 1, error);
+      });
     const queue = new RunQueue(defer, clock, attribute);
     const letter = (path: string, event: EventObject, reason: DeadLetterReason): void =>
       this.deadLetters.add({ path, event, reason, atMs: clock.now() });
@@ -140,6 +151,7 @@ export class RootedTree implements Tree {
       ledger,
       threads,
       logger,
+      unknownFields: new UnknownFields(logger),
       legacyStopAndResume: options.legacyStopAndResume ?? false,
       mail: (...args) => this.mail(...args),
       letter,

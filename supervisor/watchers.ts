@@ -56,13 +56,14 @@ export class Watchers {
     path: string,
     isAlive: boolean,
     queue: RunQueue,
-    listener: (event: DownEvent) => void,
+    listener: (event: DownEvent) => unknown,
   ): () => void {
     if (isAlive) {
       const remove = this.add(path, ({ type, incarnation, reason }) => {
-        if (type !== 'down' || !reason) return;
+        if (type !== 'down' || !reason) return undefined;
         remove();
-        listener({ path, incarnation, reason });
+        // The result may be a promise that rejects.
+        return listener({ path, incarnation, reason });
       });
       return remove;
     }

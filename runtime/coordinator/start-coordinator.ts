@@ -1,5 +1,6 @@
 import type { PublishedStatus } from '../../actors/coordinator/state-cell.ts';
 import { withTimeout } from '../../machines/kernel/clock.ts';
+import { guarded, listenerFailed } from '../../supervisor/callbacks.ts';
 import { createTree, type ExitReason, type Tree } from '../../supervisor/index.ts';
 import { nodeAttribution } from '../system/attribution.node.ts';
 import { systemClock } from '../system/clock.system.ts';
@@ -92,7 +93,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     tree,
     ended: tree.ended,
     view,
-    onStatus: (listener) => parts.ports.cell.onStatus(listener),
+    onStatus: (listener) => parts.ports.cell.onStatus(guarded(listener, listenerFailed(logger))),
     stop: () => (stopping ??= stop()),
     [Symbol.asyncDispose]: () => (stopping ??= stop()),
   };

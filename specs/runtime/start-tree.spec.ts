@@ -13,7 +13,7 @@ import { runScript } from '../support/script.ts';
  */
 async function program(body: string) {
   const { code, stdout, stderr } = await runScript(`
-    import { fromCallback, fromPromise, setup } from 'xstate';
+    import { emit, fromCallback, fromPromise, setup } from 'xstate';
     import { startTree } from 'mycelium-mesh';
     const until = async (holds) => {
       for (let turn = 0; turn < 2000 && !holds(); turn++) await new Promise((r) => setTimeout(r, 1));
@@ -133,20 +133,102 @@ describe('startTree', () => {
     expect(out).toEqual([['root/a'], []]);
   });
 
-  it('leaves the errors of listeners to the process, as XState does', async () => {
-    const { out } = await program(`
-      ${supervised('setup({}).createMachine({ on: { go: {} }, initial: "up", states: { up: {} } })')}
-      const uncaught = [];
-      process.on('uncaughtException', (error) => uncaught.push(error.message));
-      process.on('unhandledRejection', (error) => uncaught.push(error.message));
-      tree.subscribe('root/a', () => { throw new Error('at once'); });
-      tree.subscribe('root/a', async () => { await null; throw new Error('later'); });
-      tree.send('root/a', { type: 'go' });
-      await until(() => uncaught.length > 1);
-      print([uncaught.toSorted(), crashes, tree.whichChildren('root')[0].status]);
-      await tree.stop();
+  it('logs what each kind of listener throws or rejects with, and keeps the actor', async () => {
+    const { out, code } = await program(`
+      const logged = new Set();
+      const logger = ({ details }) => logged.add(details?.message ?? details?.cause?.cause?.message);
+      const failing = (name) => [
+        () => { throw new Error(name + ' throws'); },
+        async () => { await null; throw new Error(name + ' rejects'); },
+      ];
+      const logic = setup({}).createMachine({
+        initial: 'a', states: { a: { on: { go: { target: 'b', actions: emit({ type: 'went' }) } } }, b: {} },
+      });
+      const spec = { id: 'root', type: 'supervisor', children: [{ id: 'a', logic }] };
+      const statuses = [];
+      for (const at of [0, 1]) {
+        const bad = (name) => failing(name)[at];
+        const tree = await startTree(spec, { logger, inspect: bad('option'), onReport: bad('onReport') });
+        tree.subscribe('root/a', bad('subscribe'));
+        tree.on('root/a', 'went', bad('on'));
+        tree.actor('root/a').on('went', bad('ref.on'));
+        tree.actor('root/a').subscribe({ complete: bad('complete') });
+        tree.actor('root/a').select(({ value }) => value).subscribe(bad('select'));
+        tree.watch('root/a', bad('watch'));
+        tree.monitor('root/a', bad('monitor'));
+        tree.inspect(bad('inspect'));
+        tree.send('root/a', { type: 'go' });
+        await until(() => logged.has('inspect ' + ['throws', 'rejects'][at]));
+        statuses.push(tree.snapshotOf('root/a').value);
+        await tree.stop();
+      }
+      await until(() => logged.size === 20);
+      print([[...logged].toSorted(), statuses]);
     `);
-    expect(out).toEqual([['at once', 'later'], [], 'running']);
+    const names = 'complete inspect monitor on onReport option ref.on select subscribe watch';
+    const errors = names.split(' ').flatMap((name) => [`${name} rejects`, `${name} throws`]);
+    expect({ out, code }).toEqual({ out: [errors, ['b', 'b']], code: 0 });
+  });
+
+  it('restarts an actor although the logger fails, and prints the lost warnings', async () => {
+    const { out, code, err } = await program(`
+      const logic = setup({}).createMachine({ on: { go: { actions: () => { throw new Error('hinge'); } } } });
+      const restarts = [];
+      const closed = () => { throw new Error('log closed'); };
+      for (const logger of [closed, async () => closed(), console]) {
+        const tree = await startTree({ id: 'root', type: 'supervisor', children: [{ id: 'a', logic }] }, { logger });
+        tree.send('root/a', { type: 'go' });
+        await until(() => tree.whichChildren('root')[0].restarts === 1);
+        restarts.push(tree.whichChildren('root')[0].restarts);
+        await tree.stop();
+      }
+      print(restarts);
+    `);
+    expect({ out, code }).toEqual({ out: [1, 1, 1], code: 0 });
+    expect(err.match(/logger of root failed: log closed/g)).toHaveLength(2);
+    expect(err.match(/root\/a crashed and will be restarted/g)).toHaveLength(3);
+  });
+
+  it('crashes an actor whose `ready` rejects', async () => {
+    const { out, code } = await program(`
+      const ready = async () => { throw new Error('no'); };
+      const children = [{ id: 'a', logic: setup({}).createMachine({}), ready }];
+      const tree = await startTree({ id: 'root', type: 'supervisor', children });
+      print((await tree.ended).cause.code);
+    `);
+    expect({ out, code }).toEqual({ out: 'MESH_ERR_SUPERVISOR_INTENSITY_REACHED', code: 0 });
+  });
+
+  it('refuses a logger that it cannot call', async () => {
+    await expect(startTree(spec, { logger: {} })).rejects.toMatchObject({
+      code: 'MESH_ERR_SUPERVISOR_SPEC_INVALID',
+      details: { field: 'logger' },
+    });
+  });
+
+  it('warns once about each unknown option and field, with the closest name', async () => {
+    const warnings: string[][] = [];
+    const logger = ({ message }) => warnings.push(message.match(/(?<=`)[\w.]+(?=`)/g));
+    const { logic } = spec.children[0];
+    const worker = (id: string) => ({ id, logic, restrat: 'permanent', mailbox: { capcity: 1 } });
+    const pool = { id: 'pool', type: 'supervisor', strategy: 'simple_one_for_one' };
+    const children = [worker('a'), { ...pool, children: [worker('b')] }];
+    const tree = await startTree({ ...spec, intensty: 5, children }, { logger, jornal: 'x' });
+    await tree.startChild('house', { id: 'c', logic, colour: 'red' });
+    await tree.startChild('house/pool', { inptu: 1 });
+    await tree.changeFlags('house', { periodMS: 1 });
+    await tree.changeChild('house', 'a', { shutdwn: 1 });
+    await tree.stop();
+    expect(warnings).toEqual([
+      ['jornal', 'journal'],
+      ['intensty', 'intensity'],
+      ['restrat', 'restart'],
+      ['mailbox.capcity', 'mailbox.capacity'],
+      ['colour'],
+      ['inptu', 'input'],
+      ['periodMS', 'periodMs'],
+      ['shutdwn', 'shutdown'],
+    ]);
   });
 
   it('never throws globally when the root gives up, and hooks nothing afterwards', async () => {

@@ -1,5 +1,6 @@
 /** Starts the next incarnation of a durable child, either from its record or from scratch. */
 import { errorMessage, type CodedError } from '../../machines/kernel/coded-error.ts';
+import { catchingRejection } from '../callbacks.ts';
 import type { Cell, CellDurability } from '../delivery/cell.ts';
 import type { Child } from '../child.ts';
 import { isSupervisorSpec, resumeOf, type ChildSpec } from '../child-spec.ts';
@@ -88,7 +89,10 @@ function resume(
   const input = (): unknown => child.inputOf(spec);
   let fitted: Fitted;
   try {
-    fitted = fitRecord(path, stored, { logic: spec.logic, resume: options, input });
+    // No actor exists yet that a rejection could crash.
+    const early = (): unknown =>
+      catchingRejection(input(), (error) => ledger.host.stray(path, error));
+    fitted = fitRecord(path, stored, { logic: spec.logic, resume: options, input: early });
   } catch (error) {
     return ledger.misfit(actor, error as CodedError);
   }

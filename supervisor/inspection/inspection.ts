@@ -4,6 +4,7 @@
  */
 import type { EventObject, Snapshot } from 'xstate';
 import type { Clock } from '../../machines/kernel/clock.ts';
+import { guarded } from '../callbacks.ts';
 import type { DeadLetter } from '../delivery/dead-letters.ts';
 import { stateText, type TreeNode } from '../describe.ts';
 import type { Defer } from '../ports.ts';
@@ -96,13 +97,15 @@ export class Inspection {
           lost,
           lostInAll,
         });
-      try {
-        for (const entry of entries) if (this.#observations.has(add)) observer(entry);
-      } catch (error) {
-        end();
-        failed(error);
-      }
+      for (const entry of entries) if (this.#observations.has(add)) show(entry);
     };
+    let hasFailed = false;
+    const show = guarded(observer, (error) => {
+      end();
+      // An asynchronous observer may fail on many entries before it is removed.
+      if (!hasFailed) failed(error);
+      hasFailed = true;
+    });
     const end = (): void => {
       if (this.#observations.delete(add) && this.isEmpty) switched(false);
     };

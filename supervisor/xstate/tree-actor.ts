@@ -9,6 +9,7 @@ import {
   type Snapshot,
   type Subscription,
 } from 'xstate';
+import { guarded, listenerFailed } from '../callbacks.ts';
 import type { Child } from '../child.ts';
 import type { Cell } from '../delivery/cell.ts';
 import { Fifo } from '../delivery/fifo.ts';
@@ -129,17 +130,25 @@ export class Refs {
     return supervisor.status !== 'starting' && !supervisor.isEnding;
   }
 
-  /** Wraps a listener so that its errors, synchronous or not, are not attributed to the actor. */
-  asFromHere<Args extends unknown[]>(listener: (...args: Args) => void): (...args: Args) => void {
-    return this.port.bind((...args: Args) => {
-      try {
-        listener(...args);
-      } catch (error) {
-        queueMicrotask(() => {
-          throw error;
-        });
-      }
-    });
+  /**
+   * Wraps a listener so that its errors are logged, and are not attributed to the actor. Without a
+   * logger, they are thrown globally as in XState, so that they are not lost.
+   */
+  asFromHere<Args extends unknown[]>(
+    listener: (...args: Args) => unknown,
+  ): (...args: Args) => void {
+    const { logger } = this.port.root().scope;
+    return this.port.bind(guarded(listener, logger ? listenerFailed(logger) : throwGlobally));
+  }
+
+  /** Like XState's `select`, which would ignore the promise that a subscriber returns. */
+  select(ref: object, selector: never, equality?: never): unknown {
+    const selected = Actor.prototype.select.call(ref as never, selector, equality);
+    const subscribe = (to: Observer<unknown> | ((value: unknown) => void)): Subscription =>
+      selected.subscribe(
+        this.asFromHere((value) => (typeof to === 'function' ? to(value) : to.next?.(value))),
+      );
+    return { ...selected, subscribe };
   }
 
   /** Filters events by type. `*` matches all types. */
@@ -166,6 +175,11 @@ export class Refs {
       this.lastListeners.get(cell.owner)?.forEach((listener) => listener(event));
   }
 }
+
+const throwGlobally = (error: unknown): void =>
+  queueMicrotask(() => {
+    throw error;
+  });
 
 const parentOf = (path: string): string => path.slice(0, Math.max(0, path.lastIndexOf('/')));
 
@@ -277,9 +291,7 @@ class TreeActor extends PathRef {
   on(type: string, handler: EmitListener): Subscription {
     const refs = this.#refs;
     let isWanted = true;
-    const listener = refs.listenerFor(type, (event) => {
-      if (isWanted) handler(event);
-    });
+    const listener = refs.listenerFor(type, (event) => (isWanted ? handler(event) : undefined));
     const unlisten = refs.listen(this.id, listener);
     const unwatch = this.#watch(undefined, (child) => {
       // `restartChild` may still restart the child.
@@ -329,8 +341,7 @@ class TreeActor extends PathRef {
     const end = this.#refs.asFromHere(() => {
       unsubscribe();
       const last = this.getSnapshot();
-      if (last.status === 'error') observer.error?.(last.error);
-      else observer.complete?.();
+      return last.status === 'error' ? observer.error?.(last.error) : observer.complete?.();
     });
     const unwatch = this.#watch(() => {
       if (follow()) next(this.getSnapshot());
@@ -344,7 +355,7 @@ class TreeActor extends PathRef {
   }
 
   select(selector: never, equality?: never): unknown {
-    return Actor.prototype.select.call(this as never, selector, equality);
+    return this.#refs.select(this, selector, equality);
   }
 
   toJSON(): unknown {

@@ -10,6 +10,7 @@ import {
   type AnyActorRef,
   type AnyStateMachine,
   type EventObject,
+  type Observer,
   type Snapshot,
 } from 'xstate';
 import {
@@ -70,7 +71,7 @@ export interface SystemInternals {
   _register(this: void, sessionId: string, actor: ActorInternals): string;
   _unregister(this: void, actor: ActorInternals): void;
   _sendInspectionEvent(this: void, seen: InspectionSeen): void;
-  inspect(this: void, observer: unknown): unknown;
+  inspect(this: void, observer: Observer<unknown> | ((seen: unknown) => void)): unknown;
   /** False while inspection events have no observer. Undefined on an unmodified XState system. */
   _isInspected?: boolean;
   scheduler: {

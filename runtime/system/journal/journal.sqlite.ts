@@ -6,6 +6,7 @@
 import { crc32 } from 'node:zlib';
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import type { CodedError } from '../../../machines/kernel/coded-error.ts';
+import { catchingRejection } from '../../../supervisor/callbacks.ts';
 import {
   EVENT_IDS_MAX,
   QUARANTINED_MAX,
@@ -40,7 +41,10 @@ export interface SqliteJournalOptions {
  */
 export function openJournal(options: SqliteJournalOptions): Journal {
   const { path, clock, bytesMax = BYTES_MAX_DEFAULT } = options;
-  const onCorrupt = options.onCorrupt ?? ((error: CodedError) => process.emitWarning(error));
+  const warn = (error: unknown): void =>
+    process.emitWarning(error instanceof Error ? error : String(error));
+  const onCorrupt = (error: CodedError): void =>
+    catchingRejection((options.onCorrupt ?? warn)(error), warn);
   const db = new Database({
     path,
     applicationId: APPLICATION_ID,
