@@ -200,6 +200,21 @@ export interface KeyedOptions {
    * Default: 30 days.
    */
   readonly keepFinishedMs?: number;
+  /**
+   * Deletes an unfinished child that has no timer, no work in progress and no suspension, after this
+   * many milliseconds without a message. Its key then starts a new actor. Default: never.
+   */
+  readonly keepIdleMs?: number;
+  /**
+   * How long a dead letter is kept, in milliseconds. Default: 30 days, but the newest 10,000 are kept
+   * at any age.
+   */
+  readonly keepDeadLettersMs?: number;
+  /**
+   * The maximum number of dead letters. Those for finished or deleted actors are counted separately,
+   * so they never displace the others. Default: 100,000.
+   */
+  readonly deadLettersMax?: number;
 }
 
 export type AnyChildSpec = ChildSpec | SupervisorSpec;

@@ -82,7 +82,13 @@ const SUPERVISOR_FIELDS = {
   children: true,
   templates: true,
   maxChildren: true,
-  keyed: { sleepAfterMs: true, keepFinishedMs: true } satisfies FieldsOf<KeyedOptions>,
+  keyed: {
+    sleepAfterMs: true,
+    keepFinishedMs: true,
+    keepIdleMs: true,
+    keepDeadLettersMs: true,
+    deadLettersMax: true,
+  } satisfies FieldsOf<KeyedOptions>,
 } satisfies FieldsOf<SupervisorSpec>;
 
 const TEMPLATE_CHILD_FIELDS = { id: true, input: true } satisfies FieldsOf<TemplateChild>;
