@@ -4,14 +4,15 @@
  */
 import type { AnyActorLogic } from 'xstate';
 import { errorMessage, type CodedError } from '../../machines/kernel/coded-error.ts';
+import { catchingRejection } from '../callbacks.ts';
 import { tagOf } from '../xstate/xstate-durable.ts';
 import { fit, type Fitted } from '../xstate/xstate-fit.ts';
-import { releaseOf } from '../xstate/xstate-release.ts';
+import { matchesEarlierFormat, releaseOf } from '../xstate/xstate-release.ts';
 import { isMachine } from '../xstate/xstate-shape.ts';
 import { journalError } from './errors.ts';
 import { fromPlainJson } from './plain-json.ts';
 import { isNewer, type DurableRecord } from './record.ts';
-import type { ResumeOptions } from './resume-options.ts';
+import { isLenient, type ResumeOptions } from './resume-options.ts';
 
 /**
  * A record to resume from. The text is kept because XState and `migrate` mutate the snapshot they
@@ -25,7 +26,7 @@ export interface Resumable {
 /** The logic and options that will resume from a record. */
 export interface Successor {
   readonly logic: AnyActorLogic;
-  readonly resume: Pick<ResumeOptions, 'version' | 'migrate' | 'beginAnew'>;
+  readonly resume: Omit<ResumeOptions, 'from'>;
   /** The input for a fresh start, which provides the values of new context fields. */
   readonly input: () => unknown;
 }
@@ -45,8 +46,12 @@ export function fitRecord(
   if (isCurrent) return { record, changes: [] };
   if (!isMachine(logic) || resume.beginAnew)
     return { record: { ...record, snapshot }, changes: [] };
+  const isUpgrade =
+    snapshot === record.snapshot &&
+    record.version === tagOf(logic, resume.version).version &&
+    matchesEarlierFormat(logic, record.release);
   try {
-    return fit(logic, record, snapshot, input);
+    return fit(logic, record, snapshot, input, { isUpgrade, isLenient: isLenient(resume) });
   } catch (error) {
     throw refused(path, errorMessage(error));
   }
@@ -71,9 +76,15 @@ export function fitRepair(
 }
 
 /** Fits a bare snapshot, without its record's `waits`. Throws the same errors as `fitRecord`. */
-export function fitSnapshot(path: string, logic: AnyActorLogic, snapshot: unknown): unknown {
+export function fitSnapshot(
+  path: string,
+  logic: AnyActorLogic,
+  snapshot: unknown,
+  isLenientFit = false,
+): unknown {
+  const resume = { remember: !isLenientFit };
   const stored = { record: { snapshot } as DurableRecord, text: '' };
-  return fitRecord(path, stored, { logic, resume: {}, input: () => undefined }).record.snapshot;
+  return fitRecord(path, stored, { logic, resume, input: () => undefined }).record.snapshot;
 }
 
 function migrated(
@@ -88,7 +99,9 @@ function migrated(
   if (record.version === version || isNewer(record.version, version)) return record.snapshot;
   let snapshot: unknown;
   try {
-    snapshot = migrate((fromPlainJson(text) as DurableRecord).snapshot, record.version);
+    const saved = (fromPlainJson(text) as DurableRecord).snapshot;
+    // A promise is refused below, and its rejection must not end the process.
+    snapshot = catchingRejection(migrate(saved, record.version), () => {});
   } catch (cause) {
     throw refused(path, `\`migrate\` threw: ${errorMessage(cause)}`, cause);
   }

@@ -53,7 +53,8 @@ export interface ResumeOptions {
   /**
    * The action to take if the saved state is incompatible with this release of the machine. `hold`
    * suspends the actor and keeps its state and messages. `fresh` quarantines the state and starts
-   * from scratch. Default: `hold`, or `fresh` with `beginAnew` or `remember: false`.
+   * from scratch. Default: `hold`, or `fresh` with `beginAnew`. With `remember: false`, the default
+   * is to keep any state that the machine can start from, and to start from scratch otherwise.
    */
   readonly onMisfit?: 'hold' | 'fresh';
   /**
@@ -77,6 +78,10 @@ export interface ResumeOptions {
 
 export const onMisfitOf = ({ onMisfit, beginAnew, remember }: ResumeOptions): 'hold' | 'fresh' =>
   onMisfit ?? (beginAnew || remember === false ? 'fresh' : 'hold');
+
+/** Whether the actor keeps its state after an ambiguous change, because the default would reset it. */
+export const isLenient = ({ onMisfit, remember }: Partial<ResumeOptions>): boolean =>
+  onMisfit === undefined && remember === false;
 
 export const HISTORY_MAX = 1000;
 /** The default number of consecutive crashes right after resuming before a snapshot is given up. */

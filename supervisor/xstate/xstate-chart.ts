@@ -92,6 +92,21 @@ export const waitsIn = (node: StateNode): Wait[] => [
   ),
 ];
 
+export const isBelow = ({ parent }: StateNode, above: StateNode | undefined): boolean =>
+  parent !== undefined && (parent === above || isBelow(parent, above));
+
+/** Whether the wait always ends by leaving its state, so that it cannot have ended for an actor in that state. */
+export function leavesState({ id, node, invocation }: Wait): boolean {
+  const on = (type: string) => node.transitions.get(type) ?? [];
+  const ends = on(invocation ? `xstate.done.actor.${id}` : id);
+  return (
+    ends.some(({ guard }) => !guard) &&
+    [...ends, ...on(`xstate.error.actor.${id}`)].every(({ target }) =>
+      target?.some((one) => one !== node && !isBelow(one, node)),
+    )
+  );
+}
+
 /**
  * Returns the part of a generated ID before the state ID: a timer's delay or an invocation's index.
  */

@@ -11,8 +11,10 @@ import {
   INLINE,
   TIMER_PREFIX,
   configurationOf,
+  isBelow,
   isFinished,
   leavesOf,
+  leavesState,
   localName,
   logicOf,
   nodeAt,
@@ -23,6 +25,7 @@ import {
   type StateNode,
   type Wait,
 } from './xstate-chart.ts';
+import { INIT, needsEvent } from './xstate-eventless.ts';
 import { releaseOf } from './xstate-release.ts';
 import { entryOf, renamedOf, type Renamed } from './xstate-renamed.ts';
 import { isMachine } from './xstate-shape.ts';
@@ -46,6 +49,19 @@ export interface Fitted {
    * nothing was fitted.
    */
   readonly addresses?: ReadonlyMap<string, readonly string[]>;
+}
+
+interface FitOptions {
+  /**
+   * The record is from an earlier version of this library, and does not show that the machine has
+   * changed. No `always` is evaluated, as after a plain restart.
+   */
+  readonly isUpgrade?: boolean;
+  /**
+   * Keeps the state even if the change is ambiguous. The waits, children and history that cannot be
+   * matched are dropped, and the new waits start.
+   */
+  readonly isLenient?: boolean;
 }
 
 type History = Readonly<Record<string, readonly { readonly id: string }[]>>;
@@ -79,10 +95,11 @@ interface OldWait {
 }
 
 /** The results collected from all machines in one record. */
-interface Result {
+interface Result extends FitOptions {
   readonly stored: DurableRecord;
   readonly changes: FitChange[];
-  readonly waits: string[];
+  /** The waits that are running or completed. All others start. */
+  readonly waits: Set<string>;
   /** The new form of each surviving deadline. */
   readonly deadlines: Map<SavedDeadline, SavedDeadline>;
   readonly mail: SavedLetter[];
@@ -102,8 +119,6 @@ interface Place {
   readonly input: () => unknown;
 }
 
-/** XState evaluates only eventless transitions for this event; not even `*` matches it. */
-const INIT = { type: 'xstate.init' };
 const CHILD_EVENT = /^(xstate\.(?:done\.actor|error\.actor|snapshot)\.)(.*)/s;
 /**
  * A placeholder for `self` and for children when an input or delay is computed without an actor.
@@ -119,12 +134,14 @@ export function fit(
   stored: DurableRecord,
   migrated: unknown,
   input: () => unknown,
+  options: FitOptions = {},
 ): Fitted {
   const addresses = new Map<string, readonly string[]>();
   const result: Result = {
+    ...options,
     stored,
     changes: [],
-    waits: [],
+    waits: new Set(),
     deadlines: new Map(),
     mail: [],
     addresses,
@@ -139,7 +156,8 @@ export function fit(
     const to = typeof deadline.to === 'string' ? deadline.to : addresses.get(deadline.to.join('/'));
     return to === undefined ? [] : [{ ...deadline, to }];
   });
-  const { changes, waits, mail } = result;
+  const { changes, mail } = result;
+  const waits = [...result.waits];
   const release = releaseOf(machine) as string;
   return { record: { ...stored, snapshot, release, waits, deadlines, mail }, changes, addresses };
 }
@@ -155,6 +173,8 @@ class MachineFit {
   readonly #ids: Map<string, string | null>;
   /** New waits, keyed by the ID of the old wait that they continue. */
   readonly #pairs = new Map<string, { readonly old?: OldWait; readonly wait: Wait }>();
+  /** The old IDs of the children that the context refers to. */
+  readonly #referenced = new Set<string>();
   readonly #deadlines: readonly SavedDeadline[];
   readonly #mail: readonly SavedLetter[];
 
@@ -179,16 +199,18 @@ class MachineFit {
     const historyValue = this.#history();
     this.#followMigratedChildren();
     const fresh = isActive ? this.#pairWaits(nodes) : [];
-    const context = {
-      ...this.#defaults(),
-      ...(withRefs(saved.context, (ref) => ({ ...ref, id: this.#idOf(ref.id) })) as object),
-    };
+    const kept = withRefs(saved.context, (ref) => {
+      this.#referenced.add(ref.id);
+      return { ...ref, id: this.#idOf(ref.id) };
+    });
+    const context = { ...this.#defaults(), ...(kept as object) };
     for (const wait of fresh) this.#begin(wait, context);
     this.#moveDeadlines();
     this.#moveMail();
     const eventless = isActive && nodes.find(({ always }) => always?.length);
-    if (eventless) {
-      this.#result.mail.push({ to, event: INIT });
+    if (eventless && !this.#result.isUpgrade) {
+      const shown = withRefs(context, () => NO_ACTOR);
+      if (!needsEvent(this.#machine, value, shown)) this.#result.mail.push({ to, event: INIT });
       this.#note('evaluates', `always in ${eventless.id}`);
     }
     return { ...saved, value, context, historyValue, children: this.#fitChildren(context) };
@@ -196,6 +218,11 @@ class MachineFit {
 
   #refuse(reason: string): never {
     throw new Error(`machine ${this.#machine.id}: ${reason}`);
+  }
+
+  /** Refuses the record, unless the fit is lenient. */
+  #doubt(reason: string): void {
+    if (!this.#result.isLenient) this.#refuse(reason);
   }
 
   #note(type: FitChange['type'], what: string): void {
@@ -226,19 +253,25 @@ class MachineFit {
     return nodeWithId(this.#machine, id) ?? byPath;
   }
 
-  #states(isActive: boolean): { value: StateValue; nodes: StateNode[] } {
-    const leaves = leavesOf(this.#place.saved.value).map((path) => {
+  #leaves(): StateNode[] {
+    return leavesOf(this.#place.saved.value).map((path) => {
       const node = this.#nodeAt(path);
       return node && node.type !== 'history' ? node : this.#refuse(`state ${path} does not exist`);
     });
+  }
+
+  #states(isActive: boolean, leaves = this.#leaves()): { value: StateValue; nodes: StateNode[] } {
     const configuration = configurationOf(this.#machine, leaves);
     const { value, nodes } = configuration;
     const lost = leaves.find((leaf) => !nodes.includes(leaf));
     const activeIn = (node: StateNode) => nodes.filter(({ parent }) => parent === node);
     const torn = lost?.parent ?? nodes.find((one) => one.type === 'compound' && activeIn(one)[1]);
-    if (torn) this.#refuse(`${torn.id} would be in two states at once`);
+    if (torn) {
+      this.#doubt(`${torn.id} would be in two states at once`);
+      return this.#states(isActive, leaves.slice(0, -1));
+    }
     if (isActive && isFinished(configuration))
-      this.#refuse(`state ${leavesOf(value).join(', ')} has become final`);
+      this.#doubt(`state ${leavesOf(value).join(', ')} has become final`);
     return { value, nodes };
   }
 
@@ -251,11 +284,10 @@ class MachineFit {
     const history: Record<string, { id: string }[]> = {};
     for (const { id, node, kept } of saved) {
       if (node?.type === 'history') {
-        history[node.id] = kept.map((one) =>
-          one.node && isBelow(one.node, node.parent)
-            ? { id: one.node.id }
-            : this.#refuse(`history ${id} remembers state ${one.id}, which does not exist there`),
-        );
+        for (const one of kept)
+          if (one.node && isBelow(one.node, node.parent))
+            (history[node.id] ??= []).push({ id: one.node.id });
+          else this.#doubt(`history ${id} remembers state ${one.id}, which does not exist there`);
         continue;
       }
       const rival = nodesOf(this.#machine).find(
@@ -264,7 +296,7 @@ class MachineFit {
           !saved.some((other) => other.node === one) &&
           kept.every((state) => !state.node || isBelow(state.node, one.parent)),
       );
-      if (rival) this.#refuse(`history ${id} is gone, and ${rival.id} may be the same one`);
+      if (rival) this.#doubt(`history ${id} is gone, and ${rival.id} may be the same one`);
     }
     return history;
   }
@@ -347,12 +379,48 @@ class MachineFit {
       // The invocation was reordered, or moved to another state.
       (old, { invocation }) =>
         old.src !== undefined && old.src === invocation?.src && (old.isLive || !isLeft(old, nodes)),
-      // The state now invokes different logic. The running call finishes on its original logic.
-      (old, wait) => samePlace(old, wait) && logicOf(this.#machine, old.src ?? '') !== undefined,
+      // The state now invokes different logic. A running call finishes on its original logic, and a
+      // completed one is not repeated.
+      (old, wait) =>
+        samePlace(old, wait) &&
+        (!old.isLive || logicOf(this.#machine, old.src ?? '') !== undefined),
       // `migrate` renamed the wait's state.
       (old, wait) => old.isGenerated && !old.node && sameName(old, wait) && sameLogic(old, wait),
-      (old, wait) => old.node === wait.node && !Number.isNaN(shiftMsOf(old, wait)),
+      // A numeric delay was changed.
+      (old, wait) =>
+        old.kind === 'timer' &&
+        old.node === wait.node &&
+        !Number.isNaN(Number(localName(wait.id, wait.node.id)) - Number(old.local)) &&
+        mayBeSame(old, wait),
+      // The timer was moved to the state's parent or substate.
+      (old, wait) =>
+        old.kind === 'timer' && sameName(old, wait) && !isLeft(old, nodes) && mayBeSame(old, wait),
     ];
+  }
+
+  /** The delay of a timer, or NaN if it is computed. */
+  #delayMsOf({ id, node }: Wait): number {
+    const name = localName(id, node.id);
+    return Number(Number.isNaN(Number(name)) ? this.#machine.implementations.delays[name] : name);
+  }
+
+  /**
+   * Pairs the numeric timers that a state has lost with those that it has gained, from the longest
+   * down. They all count from entering the state, so the order matters only if some have fired.
+   */
+  #changedDelays(old: readonly OldWait[], fresh: readonly Wait[]): [OldWait, Wait][] {
+    const lost = old
+      .filter(({ local }) => !Number.isNaN(Number(local)))
+      .sort((a, b) => Number(b.local) - Number(a.local));
+    const gained = fresh.toSorted((a, b) => this.#delayMsOf(b) - this.#delayMsOf(a));
+    const isComputed = gained.some((wait) => Number.isNaN(this.#delayMsOf(wait)));
+    if (lost.length < old.length || (isComputed && lost.length * gained.length > 1)) return [];
+    // If timers were also added or removed, it is not known which of the new ones has fired.
+    const candidates = lost.length === gained.length ? lost : lost.filter(({ isLive }) => isLive);
+    return candidates.flatMap((one, at): [OldWait, Wait][] => {
+      const wait = gained[at];
+      return wait && mayBeSame(one, wait) ? [[one, wait]] : [];
+    });
   }
 
   /**
@@ -363,16 +431,26 @@ class MachineFit {
     const all = this.#oldWaits();
     const old = new Set(all.filter(({ id }) => this.#ids.get(id) !== null));
     const fresh = new Set(nodes.flatMap(waitsIn));
+    const pair = (one: OldWait, wait: Wait): void => {
+      this.#pairs.set(one.id, { old: one, wait });
+      old.delete(one);
+      fresh.delete(wait);
+    };
     for (const rule of this.#rules(nodes))
       for (const one of old) {
         const matches = (a: OldWait, b: Wait): boolean => a.kind === b.kind && rule(a, b);
         const [wait, second] = [...fresh].filter((candidate) => matches(one, candidate));
-        if (!wait || second || [...old].some((other) => other !== one && matches(other, wait)))
-          continue;
-        this.#pairs.set(one.id, { old: one, wait });
-        old.delete(one);
-        fresh.delete(wait);
+        if (wait && !second && ![...old].some((other) => other !== one && matches(other, wait)))
+          pair(one, wait);
       }
+    for (const node of nodes) {
+      const isOwn = (one: OldWait | Wait): boolean => one.kind === 'timer' && one.node === node;
+      for (const [one, wait] of this.#changedDelays(
+        [...old].filter(isOwn),
+        [...fresh].filter(isOwn),
+      ))
+        pair(one, wait);
+    }
     // A child that was spawned, or added by `migrate`, can take the place of the invocation with
     // the same ID.
     const listsWaits = this.#result.stored.release !== undefined;
@@ -380,65 +458,60 @@ class MachineFit {
       const wait = [...fresh].find((one) => one.id === this.#idOf(id));
       if (!wait || all.some((one) => one.id === id)) continue;
       if (listsWaits && this.#srcOf(child) !== wait.invocation?.src)
-        this.#refuse(`the new ${describe(wait)} has the id of a spawned actor ${child.src}`);
+        this.#doubt(`the new ${describe(wait)} has the id of a spawned actor ${child.src}`);
       this.#pairs.set(id, { wait });
       fresh.delete(wait);
     }
     for (const one of old) {
-      const rival = [...fresh].find(({ kind }) => kind === one.kind);
-      if (rival && !isLeft(one, nodes))
-        this.#refuse(
+      if (isLeft(one, nodes)) continue;
+      // If the old actor still has its name, an invocation of another actor is not a rename.
+      const isKept = Object.hasOwn(this.#machine.implementations.actors, one.src ?? '');
+      const rival = [...fresh].find(
+        (wait) => mayBeSame(one, wait) && (!isKept || wait.invocation?.src === one.src),
+      );
+      if (rival)
+        this.#doubt(
           `${describe(one, one.src)} is gone and ${describe(rival, rival.invocation?.src)} is new, ` +
             'and `meta.renamed` does not say whether they are the same',
         );
     }
-    const ended = all.filter(({ id }) => !this.#pairs.has(id));
-    for (const one of ended) {
+    for (const one of all.filter(({ id }) => !this.#pairs.has(id))) {
       this.#ids.set(one.id, null);
       if (one.isLive) this.#note('ends', describe(one, one.src));
     }
-    const pairs = [...this.#pairs.values()];
-    const isWaiting = fresh.size > 0 || pairs.some((pair) => pair.old?.isLive !== false);
-    const lastWay = ended.find(({ isLive }) => isLive);
-    if (lastWay && !isWaiting && !this.#hasWayOut(nodes))
-      this.#refuse(
-        `${describe(lastWay, lastWay.src)} is gone, and was the only way out of its state`,
-      );
     // Without a list of waits, a new wait cannot be distinguished from a completed one, so none is
     // started.
     const spent = listsWaits ? [] : [...fresh];
-    for (const { id } of [...pairs.map(({ wait }) => wait), ...spent])
-      this.#result.waits.push([...this.#place.to, id].join('/'));
+    for (const wait of [...this.#pairs.values().map((one) => one.wait), ...spent])
+      this.#result.waits.add(this.#addressOf(wait));
     return listsWaits ? [...fresh] : [];
   }
 
-  /** Whether an event can lead to another state. A machine that has no other state needs no way out. */
-  #hasWayOut(nodes: readonly StateNode[]): boolean {
-    const leaves = ({ always, transitions }: StateNode): boolean =>
-      Boolean(always?.length) ||
-      [...transitions].some(
-        ([type, all]) => !type.startsWith('xstate.') && all.some(({ target }) => target),
-      );
-    return nodes.some(leaves) || nodes.length === nodesOf(this.#machine).length;
+  #addressOf({ id }: Wait): string {
+    return [...this.#place.to, id].join('/');
   }
 
   /** Checks that `beginNewWaits` can start the wait without the event that entered its state. */
   #begin(wait: Wait, context: object): void {
     const { id, node, invocation } = wait;
     const what = describe(wait, invocation?.src);
-    if (invocation && !logicOf(this.#machine, invocation.src))
-      this.#refuse(`actor ${invocation.src} does not exist`);
     try {
+      if (invocation && !logicOf(this.#machine, invocation.src))
+        throw new Error(`actor ${invocation.src} does not exist`);
       const { delays } = this.#machine.implementations;
       evaluate(invocation ? invocation.input : delays[localName(id, node.id)], context);
+      this.#note('begins', what);
     } catch (error) {
-      this.#refuse(`the new ${what} cannot begin: ${errorMessage(error)}`);
+      this.#doubt(`the new ${what} cannot begin: ${errorMessage(error)}`);
+      this.#result.waits.add(this.#addressOf(wait));
     }
-    this.#note('begins', what);
   }
 
   /** Returns the initial values for new context fields. */
   #defaults(): object {
+    const { isUpgrade, stored } = this.#result;
+    // Every fingerprint covers the context fields of the top machine.
+    if (isUpgrade && stored.release !== undefined && this.#place.to.length === 0) return {};
     const { context } = this.#machine.config as { readonly context?: unknown };
     // A child's input is not stored, but an empty input still yields the fields that do not depend
     // on it.
@@ -468,7 +541,9 @@ class MachineFit {
         if (this.#idOf(id) !== null) this.#result.deadlines.set(deadline, { ...deadline, of: to });
         continue;
       }
-      const shiftMs = shiftMsOf(old, wait) || 0;
+      const name = localName(wait.id, wait.node.id);
+      const isRenamed = entryOf(this.#renamed.delays, old.local) === name || this.#ids.has(id);
+      const shiftMs = (isRenamed ? Number(name) : this.#delayMsOf(wait)) - Number(old.local) || 0;
       if (shiftMs !== 0) this.#note('shifts', `${describe(old)} by ${shiftMs} ms`);
       this.#result.deadlines.set(deadline, {
         ...deadline,
@@ -496,38 +571,54 @@ class MachineFit {
   }
 
   #fitChildren(context: object): Record<string, SavedChild> {
-    const { before, from, to } = this.#place;
+    const { from, to } = this.#place;
+    const { addresses, waits, isLenient } = this.#result;
     const children: Record<string, SavedChild> = {};
-    this.#result.addresses.set(from.join('/'), to);
+    addresses.set(from.join('/'), to);
     for (const [old, child] of this.#children) {
       const id = this.#idOf(old);
-      const { old: wait, wait: { invocation } = {} } = this.#pairs.get(old) ?? {};
       if (id === null) continue;
       if (Object.hasOwn(children, id)) this.#refuse(`two actors would have the id ${id}`);
-      const named = this.#srcOf(child);
-      const takesOver = wait && (INLINE.test(named) || !logicOf(this.#machine, named));
-      const src = takesOver && invocation ? invocation.src : named;
-      const logic = logicOf(this.#machine, src) ?? this.#refuse(`actor ${src} does not exist`);
-      if (isMachine(logic) !== 'value' in child.snapshot)
-        this.#refuse(`actor ${src} has become another kind of logic`);
-      const address = { from: [...from, old], to: [...to, id] };
-      this.#result.addresses.set(address.from.join('/'), address.to);
-      const snapshot = isMachine(logic)
-        ? new MachineFit(this.#result, {
-            ...address,
-            machine: logic,
-            before: before.children?.[old]?.snapshot ?? child.snapshot,
-            saved: child.snapshot,
-            input: () => evaluate(invocation?.input, context),
-          }).run()
-        : child.snapshot;
-      const options = invocation && {
-        systemId: invocation.systemId,
-        syncSnapshot: invocation.onSnapshot !== undefined,
-      };
-      children[id] = { ...child, ...options, src, snapshot };
+      try {
+        children[id] = this.#fitChild(old, id, child, context);
+        addresses.set([...from, old].join('/'), [...to, id]);
+      } catch (error) {
+        // A finished child that nothing refers to is not needed any more.
+        const isRunning = child.snapshot.status === 'active';
+        if (!isLenient && (isRunning || this.#referenced.has(old))) throw error;
+        if (!isRunning) continue;
+        this.#note('ends', `actor ${old}`);
+        const wait = this.#pairs.get(old)?.wait;
+        if (wait && waits.delete(this.#addressOf(wait))) this.#begin(wait, context);
+      }
     }
     return children;
+  }
+
+  #fitChild(old: string, id: string, child: SavedChild, context: object): SavedChild {
+    const { before, from, to } = this.#place;
+    const { old: wait, wait: { invocation } = {} } = this.#pairs.get(old) ?? {};
+    const named = this.#srcOf(child);
+    const takesOver = wait && (INLINE.test(named) || !logicOf(this.#machine, named));
+    const src = takesOver && invocation ? invocation.src : named;
+    const logic = logicOf(this.#machine, src) ?? this.#refuse(`actor ${src} does not exist`);
+    if (isMachine(logic) !== 'value' in child.snapshot)
+      this.#refuse(`actor ${src} has become another kind of logic`);
+    const snapshot = isMachine(logic)
+      ? new MachineFit(this.#result, {
+          from: [...from, old],
+          to: [...to, id],
+          machine: logic,
+          before: before.children?.[old]?.snapshot ?? child.snapshot,
+          saved: child.snapshot,
+          input: () => evaluate(invocation?.input, context),
+        }).run()
+      : child.snapshot;
+    const options = invocation && {
+      systemId: invocation.systemId,
+      syncSnapshot: invocation.onSnapshot !== undefined,
+    };
+    return { ...child, ...options, src, snapshot };
   }
 }
 
@@ -537,12 +628,17 @@ const isGenerated = (id: string): boolean => id.startsWith(TIMER_PREFIX) || /^\d
 const isLeft = ({ node }: OldWait, nodes: readonly StateNode[]): boolean =>
   node !== undefined && !nodes.includes(node);
 
-const isBelow = ({ parent }: StateNode, above: StateNode | undefined): boolean =>
-  parent !== undefined && (parent === above || isBelow(parent, above));
-
-/** NaN unless both are timers with a numeric delay. */
-const shiftMsOf = ({ kind, local }: OldWait, { id, node }: Wait): number =>
-  kind === 'timer' ? Number(localName(id, node.id)) - Number(local) : Number.NaN;
+/** False for timers in different regions, and for a completed wait that would have left its state. */
+function mayBeSame({ kind, node, isLive }: OldWait, wait: Wait): boolean {
+  if (kind !== wait.kind || (!isLive && leavesState(wait))) return false;
+  return (
+    kind !== 'timer' ||
+    !node ||
+    node === wait.node ||
+    isBelow(node, wait.node) ||
+    isBelow(wait.node, node)
+  );
+}
 
 const describe = ({ kind, id }: Pick<Wait, 'kind' | 'id'>, src?: string): string =>
   `${kind} ${id}${src === undefined || INLINE.test(src) ? '' : ` (${src})`}`;

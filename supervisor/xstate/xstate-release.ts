@@ -82,7 +82,8 @@ const releases = new WeakMap<object, string>();
 
 /**
  * Returns a fingerprint of everything that `fit` examines, including child machines. Undefined for
- * non-machine logic.
+ * non-machine logic. Records store it, so it is a storage format: if you change it, add the old
+ * formula to `matchesEarlierFormat`.
  */
 export function releaseOf(logic: AnyActorLogic): string | undefined {
   let release = releases.get(logic);
@@ -91,10 +92,30 @@ export function releaseOf(logic: AnyActorLogic): string | undefined {
   return release;
 }
 
-function outlineOf(machine: AnyStateMachine): unknown {
+const earlierReleases = new WeakMap<object, string>();
+
+/**
+ * Whether an earlier version of this library gave the machine this fingerprint. The first versions
+ * stored none. Until 0.2.0, it covered only the context fields, states and waits of the machine
+ * itself, so a match says nothing about its child machines or the names of its actors.
+ */
+export function matchesEarlierFormat(machine: AnyStateMachine, stored?: string): boolean {
+  let release = earlierReleases.get(machine);
+  if (release === undefined) {
+    const waits = (nodesOf(machine) as unknown as Node[]).map((one) => [one.id, ...namesOf(one)]);
+    earlierReleases.set(machine, (release = checksum(JSON.stringify([fieldsOf(machine), waits]))));
+  }
+  return stored === undefined || stored === release;
+}
+
+function fieldsOf(machine: AnyStateMachine): unknown {
   const { context } = machine.config as { readonly context?: unknown };
+  return typeof context === 'function' ? String(context) : Object.keys(context ?? {});
+}
+
+function outlineOf(machine: AnyStateMachine): unknown {
   return [
-    typeof context === 'function' ? String(context) : Object.keys(context ?? {}),
+    fieldsOf(machine),
     renamedOf(machine),
     actorNamesOf(machine).map((name) => {
       const logic = logicOf(machine, name);

@@ -58,7 +58,11 @@ describe('checkRelease', () => {
     ['a state of a child machine is renamed', { waiting: 'pausing' }, ['held pastDue']],
     ['a timer is removed', { states: { trial: { on: { cancel: 'ended' } } } }, ['ends trial']],
     ['a delay is shortened', shortTrial, ['shifts trial']],
-    ['the only invocation is removed', { states: { pastDue: {} } }, ['held pastDue']],
+    [
+      'the only invocation is removed',
+      { states: { pastDue: {} } },
+      ['stranded pastDue', 'ends pastDue'],
+    ],
     [
       'the way to the end is removed',
       { states: { suspended: {} } },

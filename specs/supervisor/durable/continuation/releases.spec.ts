@@ -135,12 +135,12 @@ describe('a stored actor whose waits or children change', () => {
   });
 
   it('is held if a timer is replaced, unless the old one is declared as ended', async () => {
-    const before = order({ after: { 1000: 'checked' } });
+    const before = order({ after: { check: 'checked' } }).provide({ delays: { check: 1000 } });
     const after = order({ after: { grace: 'expired' } }).provide({ delays: { grace: 5000 } });
     await using undeclared = await upgraded(before, after);
     await using ended = await upgraded(
       before,
-      withRenames(after, { ids: { 'xstate.after.1000.order.waiting': null } }),
+      withRenames(after, { ids: { 'xstate.after.check.order.waiting': null } }),
     );
     await ended.world.clock.advance(4999);
     expect([isHeld(undeclared), ended.state()]).toEqual([true, 'waiting']);
@@ -182,6 +182,16 @@ describe('a stored actor whose waits or children change', () => {
       durable(logic, { from: 'snapshot', version: '2', migrate }),
     ]);
     expect(world.tree.snapshotOf('root/a')).toMatchObject({ value: 'checked' });
+  });
+
+  it('is held if `migrate` is asynchronous and rejects', async () => {
+    const journal = new MemoryJournal();
+    await program(journal, [durable(order({}))]);
+    const migrate = () => Promise.reject(new Error('too old'));
+    await using world = await program(afterCrash(journal), [
+      durable(order({}), { from: 'snapshot', version: '2', migrate }),
+    ]);
+    expect(world.told('set_aside')).toEqual(['set_aside a']);
   });
 
   it('follows the new id of a spawned machine in the context, and gives that machine its new fields', async () => {
