@@ -149,6 +149,8 @@ export interface ThreadOrder {
    * adapt it.
    */
   readonly onMisfit?: 'hold' | 'fresh' | undefined;
+  /** Whether a snapshot is resumed even after an ambiguous edit of the machine. */
+  readonly isLenient?: boolean | undefined;
 }
 
 /** A connection to one thread. */

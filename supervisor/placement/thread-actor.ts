@@ -16,7 +16,7 @@ import type { Child } from '../child.ts';
 import { isStopCommand } from '../delivery/commands.ts';
 import type { Cell } from '../delivery/cell.ts';
 import { Fifo } from '../delivery/fifo.ts';
-import { onMisfitOf } from '../durable/resume-options.ts';
+import { isLenient, onMisfitOf } from '../durable/resume-options.ts';
 import { supervisorError } from '../errors.ts';
 import type { ThreadFact, ThreadLink, ThreadSnapshot } from '../ports.ts';
 import { STOP_SIGNAL } from '../xstate/xstate-shape.ts';
@@ -107,6 +107,7 @@ export class ThreadActor {
       input: this.#input,
       snapshot: this.#snapshot,
       onMisfit: durable?.isResumed ? onMisfitOf(durable.options) : undefined,
+      isLenient: durable && isLenient(durable.options),
     };
     this.#link = threads.open(order, (fact) => this.#onMessage(fact, self));
   }

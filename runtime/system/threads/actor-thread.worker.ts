@@ -176,7 +176,7 @@ async function fitted(logic: AnyActorLogic): Promise<unknown> {
   const { checkRenamed } = await import('../../../supervisor/xstate/xstate-renamed.ts');
   try {
     checkRenamed(path, logic);
-    return fitSnapshot(path, logic, snapshot);
+    return fitSnapshot(path, logic, snapshot, order.isLenient);
   } catch (error) {
     throw onMisfit === 'hold' ? held(path, error as CodedError) : error;
   }
