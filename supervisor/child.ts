@@ -239,6 +239,7 @@ export class Child implements CellOwner {
         origin.input ?? (typeof input === 'function' ? this.inputOf.bind(this, spec) : undefined),
       snapshot: snapshot as Snapshot<unknown> | undefined,
       durability: origin.durability,
+      hasPlaceholders: origin.hasPlaceholders,
     });
   }
 

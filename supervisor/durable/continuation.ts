@@ -11,12 +11,15 @@ import { resumeCommandOf } from '../xstate/xstate-shape.ts';
 import type { DurableActor } from './durable-actor.ts';
 import { fitRecord, fitSnapshot, refused, type Resumable } from './fit-record.ts';
 import type { Ledger } from './ledger.ts';
+import { MARK_PREFIX, unescaped } from './placeholders.ts';
 import type { DurableRecord } from './record.ts';
 import { onMisfitOf, type Past } from './resume-options.ts';
 
 /** The data that an incarnation is created from. */
 export interface Origin {
   readonly snapshot?: unknown;
+  /** Whether `snapshot` may have placeholders. */
+  readonly hasPlaceholders?: boolean;
   /** Overrides the spec's input. If it throws, the start fails. */
   readonly input?: () => unknown;
   readonly durability?: CellDurability;
@@ -103,7 +106,7 @@ function resume(
   const cell = child.spawn(spec, {
     ...(beginAnew
       ? { input: () => beginAnew(pastOf(record, input(), clock.now())) }
-      : { snapshot: record.snapshot }),
+      : { snapshot: record.snapshot, hasPlaceholders: stored.text.includes(MARK_PREFIX) }),
     durability: actor,
   });
   if (!beginAnew && cell.exit?.type !== 'error')
@@ -134,7 +137,7 @@ const pastOf = (
   input: unknown,
   nowMs: number,
 ): Past => ({
-  snapshot,
+  snapshot: unescaped(snapshot),
   input,
   leftMs: (type) => {
     const found = deadlines.find(({ of, event }) => of.length === 0 && event.type.startsWith(type));

@@ -1,11 +1,10 @@
 import { journalError } from './errors.ts';
+import { MARK_PREFIX, PATH_MARK, XSTATE_MARK, escaped, unescaped } from './placeholders.ts';
 
 /** Deeper nesting is treated as a cycle, before it can overflow the stack. */
 const DEPTH_MAX = 200;
 /** How deep to search an event for refs. It also stops the search in a cycle. */
 const REF_DEPTH_MAX = 6;
-/** The field that marks an actor in XState's persisted snapshots. */
-const ACTOR_MARK = 'xstate$$type';
 /**
  * Values that JSON cannot represent become objects with this field: `{ "$type": "Date", "value": …
  * }`.
@@ -27,8 +26,8 @@ interface Fault {
 
 /** The state of one validation pass. */
 interface Scan {
-  /** The IDs of the actors that the value may refer to. */
-  readonly actorIds: ReadonlySet<string>;
+  /** The IDs of the actors that a snapshot may refer to. Undefined if XState does not read the value. */
+  readonly actorIds: ReadonlySet<string> | undefined;
   /** Whether any part of the value needs a `$type` mark. */
   hasMarks: boolean;
 }
@@ -39,25 +38,23 @@ interface Scan {
  * MESH_ERR_JOURNAL_SNAPSHOT_UNSERIALISABLE with the location and kind of the value. `undefined` is
  * preserved in a context and omitted elsewhere, where that makes no difference.
  */
-export function toPlainJson(owner: string, value: unknown, actorIds: ReadonlySet<string>): string {
+export function toPlainJson(owner: string, value: unknown, actorIds?: ReadonlySet<string>): string {
   const scan: Scan = { actorIds, hasMarks: false };
   const fault = faultOf(value, 0, scan);
   if (fault) throw unserialisable(owner, fault.at, fault.found);
   return JSON.stringify(scan.hasMarks ? marked(value) : value);
 }
 
-const NO_ACTORS: ReadonlySet<string> = new Set();
-
 /** Like `toPlainJson` for a value without actor refs, but returns undefined instead of throwing. */
 export function plainJsonOf(value: unknown): string | undefined {
-  const scan: Scan = { actorIds: NO_ACTORS, hasMarks: false };
+  const scan: Scan = { actorIds: undefined, hasMarks: false };
   return faultOf(value, 0, scan)
     ? undefined
     : JSON.stringify(scan.hasMarks ? marked(value) : value);
 }
 
-/** In a stored event, an object with this field is a placeholder for the actor at a path. */
-const PATH_MARK = 'mesh$$path';
+/** The same string in JSON. A reader, old or new, that searches the text for placeholders skips it. */
+const HIDDEN_PREFIX = String.raw`mesh\u0024\u0024`;
 
 /**
  * Like `toPlainJson`, for an event that may hold refs such as `self`. `pathOf` returns a ref's
@@ -68,7 +65,10 @@ export function eventJsonOf(
   event: object,
   pathOf: (value: object) => string | undefined,
 ): string {
-  return plainJsonOf(event) ?? toPlainJson(owner, refsToPaths(event, pathOf), NO_ACTORS);
+  return (
+    plainJsonOf(event)?.replaceAll(MARK_PREFIX, HIDDEN_PREFIX) ??
+    toPlainJson(owner, refsToPaths(escaped(event, 'event'), pathOf))
+  );
 }
 
 /** Copies an event, with a placeholder for each ref that has a path. */
@@ -84,7 +84,9 @@ export const refsToPaths = <Event>(
 /** Reverses `refsToPaths`. */
 export const pathsToRefs = <Event>(event: Event, refAt: (path: string) => unknown): Event =>
   replaced(event, (value) =>
-    PATH_MARK in value ? refAt(String(value[PATH_MARK])) : undefined,
+    PATH_MARK in value && Object.keys(value).length === 1
+      ? refAt(String(value[PATH_MARK]))
+      : undefined,
   ) as Event;
 
 /**
@@ -92,7 +94,7 @@ export const pathsToRefs = <Event>(event: Event, refAt: (path: string) => unknow
  */
 export function fromEventJson(text: string, refAt: (path: string) => unknown): unknown {
   const event = fromPlainJson(text);
-  return text.includes(PATH_MARK) ? pathsToRefs(event, refAt) : event;
+  return text.includes(MARK_PREFIX) ? unescaped(pathsToRefs(event, refAt)) : event;
 }
 
 /**
@@ -146,8 +148,8 @@ function faultInObject(
   depth: number,
   scan: Scan,
 ): Fault | undefined {
-  if (ACTOR_MARK in object && !scan.actorIds.has(String(object['id'])))
-    return { at: '', found: 'an actor that is not its own child' };
+  if (XSTATE_MARK in object && scan.actorIds?.has(String(object['id'])) === false)
+    return { at: '', found: 'an actor outside its tree' };
   if (MARK in object || hasUndefined(object['context'])) scan.hasMarks = true;
   for (const key in object) {
     const inner = object[key];

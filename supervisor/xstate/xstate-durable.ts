@@ -1,41 +1,49 @@
 /**
  * The XState internals that durable actors need, in addition to `xstate-shape.ts`: saving an actor
- * and its descendants, restoring them, and intercepting their effects. XState's own persistence
+ * and its descendants, and restoring them. XState's own persistence
  * omits timers and in-flight events, and turns errors into `{}`.
  */
-import { createActor, type AnyActorLogic, type EventObject, type Snapshot } from 'xstate';
+import {
+  createActor,
+  type AnyActorLogic,
+  type AnyActorRef,
+  type EventObject,
+  type Observer,
+  type Snapshot,
+} from 'xstate';
 import { CodedError } from '../../machines/kernel/coded-error.ts';
 import type { Cell, CellHost } from '../delivery/cell.ts';
 import { isInternal } from '../delivery/commands.ts';
 import type { Deadlines } from '../durable/deadlines.ts';
-import type { DurableActor } from '../durable/durable-actor.ts';
-import { ANSWERS } from '../reply.ts';
+import { escaped, unescaped } from '../durable/placeholders.ts';
 import { pathsToRefs, refsToPaths, unserialisable } from '../durable/plain-json.ts';
 import type { DurableRecord, MachineTag, SavedDeadline, SavedLetter } from '../durable/record.ts';
 import { isThreadLogic } from '../placement/thread-logic.ts';
 import { codedCause } from '../exit-reason.ts';
+import { startsWork } from './held-effects.ts';
 import { fromPromise } from './xstate-five.ts';
+import {
+  Restoring,
+  Storing,
+  actorAt,
+  addressOf,
+  childrenOf,
+  pathOfRef,
+  restoreRefs,
+} from './xstate-refs.ts';
 import { releaseOf, waitsOf } from './xstate-release.ts';
 import {
   CELL,
   PathRef,
-  STOPPED,
   beforeCrash,
   cellOf,
   internals,
   isMachine,
   isOwn,
-  perform,
   type ActorInternals,
-  type CustomAction,
   type SystemInternals,
   type Target,
 } from './xstate-shape.ts';
-
-interface ScopeInternals {
-  actionExecutor: (action: CustomAction) => void;
-  emit: (event: EventObject) => void;
-}
 
 /** Identifies logic in a record: a machine by its ID and version, and other logic by its kind. */
 export function tagOf(logic: unknown, version: string | undefined): MachineTag {
@@ -43,51 +51,6 @@ export function tagOf(logic: unknown, version: string | undefined): MachineTag {
   if (!isMachine(logic)) return { machine: 'logic', version };
   const own: unknown = logic.version;
   return { machine: logic.id, version: version ?? (typeof own === 'string' ? own : undefined) };
-}
-
-/**
- * Makes a new durable actor defer its effects, if its durability requires that. The effects are
- * custom actions, emitted events and the start of non-machine actors. Starting a machine is a state
- * change, and that machine's effects are intercepted too.
- */
-export function holdEffects(cell: Cell, actor: ActorInternals): void {
-  const { durability } = cell;
-  if (!durability?.holdsEffects) return;
-  const scope = actor._actorScope as ScopeInternals;
-  const { actionExecutor, emit } = scope;
-  const hold = (effect: () => void): void => {
-    const context = cell.host.capture();
-    durability.hold(cell, context ? () => context.runInAsyncScope(effect) : effect);
-  };
-  scope.emit = (event) => hold(() => emit(event));
-  scope.actionExecutor = (action) => {
-    const isBuiltIn = action.type.startsWith('xstate.');
-    if (isBuiltIn || !action.exec) actionExecutor(action);
-    else if (!isAnswerMailed(cell, action)) hold(() => perform(action));
-  };
-  if (isMachine(actor.logic) || cell.owner) return;
-  const start = actor.start.bind(actor);
-  actor.start = () => {
-    hold(() => {
-      if (actor._processingStatus !== STOPPED) start();
-    });
-    return actor;
-  };
-}
-
-/**
- * A reply to another process is committed as a message, together with the state that produced it.
- */
-function isAnswerMailed(cell: Cell, { exec, info }: CustomAction): boolean {
-  const actor = cell.durability as DurableActor;
-  const answer = exec && ANSWERS.get(exec);
-  if (!answer) return false;
-  const { replyTo } = (info as { event: { replyTo?: string } }).event;
-  return (
-    replyTo !== undefined &&
-    actor.commitsMailTo(replyTo) &&
-    actor.mail(cell, replyTo, answer(info as never))
-  );
 }
 
 /**
@@ -114,15 +77,7 @@ export function hasRunningPromise({ actor, exit, size, owned, host }: Cell): boo
   );
 }
 
-/**
- * Returns the path of a ref to one of this host's supervised children, and undefined for any other
- * value.
- */
-export function pathOfRef(value: unknown, host: CellHost): string | undefined {
-  if (value instanceof PathRef) return value.id;
-  const cell = (value as ActorInternals | null | undefined)?.[CELL];
-  return cell?.host === host ? cell.owner?.path : undefined;
-}
+export { pathOfRef };
 
 /** The part of an actor's state that is saved. */
 export interface DurableState extends Pick<
@@ -146,7 +101,7 @@ export function stateOf(
   const actorIds = new Set<string>();
   collectIds(snapshot, actorIds, path);
   const mail = unreadMail(root, path);
-  if (unhandled) mail.unshift({ to: [], event: writtenError(unhandled, path) });
+  if (unhandled) mail.unshift({ to: [], event: storedLetter(unhandled, root, root, path) });
   const saved: SavedDeadline[] = [];
   for (const [at, { id, event, target, dueAtMs, delayMs }] of deadlines.all()) {
     const of = addressOf(internals(at.actor), root);
@@ -157,7 +112,9 @@ export function stateOf(
     const leftMs = Math.max(0, Math.min(delayMs, dueAtMs - nowMs));
     const stored = isInternal(event.type)
       ? event
-      : refsToPaths(event, (one) => pathOfRef(one, cell.host));
+      : refsToPaths(escaped(event, 'event', new Storing(root, root)), (one) =>
+          pathOfRef(one, cell.host),
+        );
     saved.push({ of, to, ...(id === undefined ? {} : { id }), event: stored, dueAtMs, leftMs });
   }
   const release = releaseOf(root.logic);
@@ -174,11 +131,8 @@ export function stateOf(
 
 /** For a crashed actor, returns the state before the crash. */
 function persistedOf(actor: ActorInternals, path: string): unknown {
-  const { _snapshot: last, logic } = actor;
   try {
-    // Without this option, only XState's development build would reject inline logic, and with a
-    // different error.
-    return logic.getPersistedSnapshot(beforeCrash(last), { __unsafeAllowInlineActors: true });
+    return new Storing(actor, actor).persisted(beforeCrash(actor._snapshot) as Snapshot<unknown>);
   } catch (cause) {
     const found =
       cause instanceof RangeError ? 'part of a cycle' : 'a value that XState cannot persist';
@@ -193,7 +147,9 @@ function persistedOf(actor: ActorInternals, path: string): unknown {
  */
 export function finishedFrom(logic: AnyActorLogic, saved: unknown): Snapshot<unknown> | undefined {
   if (isThreadLogic(logic)) return undefined;
-  const snapshot = createActor(logic, { snapshot: saved as Snapshot<unknown> }).getSnapshot();
+  const actor = createActor(logic, { snapshot: saved as Snapshot<unknown> });
+  restoreRefs(actor);
+  const snapshot = actor.getSnapshot();
   return snapshot.status === 'done' ? snapshot : undefined;
 }
 
@@ -230,25 +186,6 @@ function collectIds(snapshot: unknown, ids: Set<string>, path: string): void {
   }
 }
 
-/** Returns the IDs from `root` down to `actor`, or undefined if `actor` is not a descendant. */
-function addressOf(actor: unknown, root: ActorInternals): string[] | undefined {
-  const address: string[] = [];
-  for (let at = actor; at; at = internals(at)._parent) {
-    if (at === root) return address.toReversed();
-    address.push(internals(at).id);
-  }
-  return undefined;
-}
-
-const childrenOf = (actor: ActorInternals): Readonly<Record<string, unknown>> =>
-  (actor._snapshot as { children?: Readonly<Record<string, unknown>> }).children ?? {};
-
-const actorAt = (root: ActorInternals, address: readonly string[]): ActorInternals | undefined =>
-  address.reduce<ActorInternals | undefined>(
-    (at, id) => at && (childrenOf(at)[id] as ActorInternals | undefined),
-    root,
-  );
-
 /**
  * Collects the unread events between the actor and its descendants. A promise's internal result is
  * omitted, because the promise runs again.
@@ -257,7 +194,7 @@ function unreadMail(root: ActorInternals, path: string): SavedLetter[] {
   const mail: SavedLetter[] = [];
   const collect = (actor: ActorInternals, to: readonly string[]): void => {
     for (const { source, event } of actor[CELL]?.unread() ?? [])
-      if (isOwn(source, root)) mail.push({ to, event: writtenError(event, path) });
+      if (isOwn(source, root)) mail.push({ to, event: storedLetter(event, root, actor, path) });
     const children = childrenOf(actor);
     for (const id in children) {
       const child = internals(children[id]);
@@ -267,6 +204,9 @@ function unreadMail(root: ActorInternals, path: string): SavedLetter[] {
   if (isMachine(root.logic)) collect(root, []);
   return mail;
 }
+
+const storedLetter = (event: EventObject, root: ActorInternals, to: ActorInternals, path: string) =>
+  escaped(writtenError(event, path), 'other', new Storing(root, to));
 
 interface ErrorEvent extends EventObject {
   readonly error: unknown;
@@ -296,6 +236,28 @@ export const waitMsOf = (
   nowMs: number,
 ): number => Math.max(0, Math.min(leftMs, dueAtMs - nowMs));
 
+/** Hides from the machine of a durable actor that its children may have been restored. */
+export function continueAsBefore(child: ActorInternals): void {
+  const { options, system, _parent: parent } = child;
+  if (options.id === undefined && internals(parent)._snapshot) {
+    // Each process generates the same IDs, so a restored sibling may have this one.
+    const siblings = childrenOf(internals(parent));
+    while (child.id in siblings) Object.assign(child, { id: system._bookId() });
+  }
+  if (!options.snapshot || !child._syncSnapshot || startsWork(child)) return;
+  // XState would send the restored snapshot to `onSnapshot` again. Its own observer subscribes first.
+  const actor = child as unknown as AnyActorRef;
+  actor.subscribe = ((observer: Observer<unknown>) => {
+    Reflect.deleteProperty(actor, 'subscribe');
+    let isFirst = true;
+    const next = (snapshot: unknown): void => {
+      if (!isFirst) observer.next?.(snapshot);
+      isFirst = false;
+    };
+    return actor.subscribe({ ...observer, next });
+  }) as AnyActorRef['subscribe'];
+}
+
 /**
  * Restores a record's timers and unread events. An overdue timer keeps its due time. Setting the
  * wall clock back never makes a wait longer than it was.
@@ -310,7 +272,8 @@ export function restoreFamily(
   const system = host.system as SystemInternals;
   for (const deadline of deadlines) {
     const { of, to, id } = deadline;
-    const event = pathsToRefs(deadline.event, (path) => system.get(path));
+    const withPaths = pathsToRefs(deadline.event, (path) => system.get(path));
+    const event = unescaped(withPaths, new Restoring(root, root));
     const source = actorAt(root, of);
     const target =
       typeof to === 'string' ? (system.get(to) as Target | undefined) : actorAt(root, to);
@@ -319,6 +282,10 @@ export function restoreFamily(
   }
   for (const { to, event } of mail) {
     const target = actorAt(root, to);
-    if (target) cellOf(host, target).post(cell.actor, readError(event));
+    if (target)
+      cellOf(host, target).post(
+        cell.actor,
+        readError(unescaped(event, new Restoring(root, target))),
+      );
   }
 }

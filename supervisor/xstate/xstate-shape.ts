@@ -37,6 +37,11 @@ export const STOPPED = 2;
 /** The internal fields of an XState actor. */
 export interface ActorInternals {
   readonly id: string;
+  readonly systemId?: string | undefined;
+  /** Whether the actor sends each new snapshot to its parent. */
+  readonly _syncSnapshot?: boolean | undefined;
+  /** `snapshot` is set if the actor was restored. */
+  readonly options: { readonly id?: string; readonly snapshot?: unknown };
   /** The name of the actor's logic, or the logic itself. */
   readonly src: unknown;
   logic: AnyActorLogic;
@@ -68,6 +73,7 @@ export interface InspectionSeen {
 export interface SystemInternals {
   get(this: void, id: string): unknown;
   _relay(this: void, source: ActorInternals | undefined, target: Target, event: EventObject): void;
+  _bookId(this: void): string;
   _register(this: void, sessionId: string, actor: ActorInternals): string;
   _unregister(this: void, actor: ActorInternals): void;
   _sendInspectionEvent(this: void, seen: InspectionSeen): void;
@@ -167,7 +173,6 @@ export class PathRef {
   }
 }
 
-type Registered = ActorInternals & { readonly systemId?: string };
 type SystemClass = new () => SystemInternals;
 
 /** One class per tree, so that a system costs only one object until an ID is registered. */
@@ -185,7 +190,7 @@ export function createOwnSystem(tree: SystemInternals): SystemInternals {
 
 function classFor(tree: SystemInternals): SystemClass {
   class OwnSystem {
-    #actors: Map<string, Registered> | undefined = undefined;
+    #actors: Map<string, ActorInternals> | undefined = undefined;
 
     get get() {
       return (id: string): unknown => this.#actors?.get(id) ?? tree.get(id);
@@ -195,7 +200,7 @@ function classFor(tree: SystemInternals): SystemClass {
       return (): Record<string, unknown> => Object.fromEntries(this.#actors ?? []);
     }
 
-    _set(id: string, actor: Registered): void {
+    _set(id: string, actor: ActorInternals): void {
       this.#actors ??= new Map();
       const existing = this.#actors.get(id);
       if (existing && existing !== actor)
@@ -203,7 +208,7 @@ function classFor(tree: SystemInternals): SystemClass {
       this.#actors.set(id, actor);
     }
 
-    _unregister(actor: Registered): void {
+    _unregister(actor: ActorInternals): void {
       const { systemId } = actor;
       if (systemId !== undefined && this.#actors?.get(systemId) === actor)
         this.#actors.delete(systemId);

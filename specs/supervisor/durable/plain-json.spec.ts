@@ -1,4 +1,4 @@
-import { assign, createMachine, fromPromise, setup } from 'xstate';
+import { assign, createActor, createMachine, fromPromise, setup } from 'xstate';
 import { describe, expect, it } from 'vitest';
 import { afterCrash, contextOf, durable, outcomeOf, program } from '../../support/durable-world.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
@@ -75,10 +75,10 @@ describe('a snapshot that JSON would not bring back', () => {
     expect(started).toMatchObject({ reason: 'start_error', cause: { code: CODE, hint } });
   });
 
-  it('is one with an actor that is not its own child', async () => {
+  it('is one with an actor outside its tree', async () => {
     const foreign = createMachine({
       id: 'foreign',
-      context: ({ self }) => ({ friend: self }),
+      context: () => ({ friend: createActor(createMachine({})) }),
     });
     await using world = await program(new MemoryJournal(), []);
     const started = await world.tree.startChild('root', durable(foreign));

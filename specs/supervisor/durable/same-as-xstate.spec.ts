@@ -1,0 +1,185 @@
+/** @module-tag slow */
+import fc from 'fast-check';
+import {
+  assign,
+  createMachine,
+  fromCallback,
+  fromPromise,
+  sendParent,
+  sendTo,
+  setup,
+} from 'xstate';
+import { describe, expect, it, vi } from 'vitest';
+import { startTestTree } from '../../../runtime/charts/testing/index.ts';
+import { fromEventJson } from '../../../supervisor/durable/plain-json.ts';
+import { reply } from '../../../supervisor/index.ts';
+import { afterCrash, contextOf, durable, poolOf, program } from '../../support/durable-world.ts';
+import { MemoryJournal } from '../../support/memory-journal.ts';
+import { LOOKALIKES, families, familyOf, familyWalks } from '../../support/plans/random-family.ts';
+import { MODES, runIn } from '../../support/plans/tree-run.ts';
+import { repetitions } from '../../support/repetitions.ts';
+import { settle } from '../../support/virtual-clock.ts';
+
+describe('a machine with children', () => {
+  it.each(MODES.filter((mode) => !mode.startsWith('keyed')))(
+    'behaves as with createActor: %s',
+    async (mode) => {
+      // XState warns about events for stopped children.
+      vi.spyOn(console, 'warn').mockImplementation(() => {});
+      await fc.assert(
+        fc.asyncProperty(families, familyWalks, async (sketch, steps) => {
+          const logic = familyOf(sketch);
+          expect(await runIn(mode, logic, steps)).toEqual(await runIn('createActor', logic, steps));
+        }),
+        { numRuns: repetitions(25, 500) },
+      );
+    },
+  );
+});
+
+describe('a durable machine', () => {
+  it('starts an invocation that the next event of the same commit stops', async () => {
+    const seen: string[] = [];
+    const work = fromCallback(({ receive, sendBack }) => {
+      seen.push('started');
+      receive(({ type }) => seen.push(type));
+      sendBack({ type: 'late' });
+      return () => seen.push('stopped');
+    });
+    const busy = {
+      invoke: { id: 'work', src: 'work' },
+      on: { poke: { actions: sendTo('work', { type: 'poked' }) }, leave: 'idle' },
+    };
+    const logic = setup({ actors: { work } }).createMachine({
+      initial: 'idle',
+      states: { idle: { on: { go: 'busy', late: 'confused' } }, busy, confused: {} },
+    });
+    await using world = await program(new MemoryJournal(), [durable(logic)]);
+    for (const type of ['go', 'poke', 'leave']) world.tree.send('root/a', { type });
+    await settle();
+    expect(seen).toEqual(['started', 'poked', 'stopped']);
+    expect(world.tree.snapshotOf('root/a').value).toBe('idle');
+  });
+
+  it('receives after a crash the snapshot and the ref that a child had sent', async () => {
+    const inner = createMachine({
+      entry: sendParent(({ self }) => ({ type: 'hello', from: self })),
+      initial: 'young',
+      states: { young: {} },
+    });
+    const logic = setup({ actors: { inner } }).createMachine({
+      context: { seen: [] },
+      invoke: {
+        id: 'inner',
+        src: 'inner',
+        onSnapshot: {
+          actions: assign({
+            seen: ({ context, event }) => [...context.seen, event.snapshot.matches('young')],
+          }),
+        },
+      },
+      on: { hello: { actions: assign({ from: ({ event }) => event.from }) } },
+    });
+    const journal = new MemoryJournal();
+    const commit = journal.commit.bind(journal);
+    let disk: MemoryJournal | undefined;
+    journal.commit = (writes) => {
+      commit(writes);
+      disk ??= afterCrash(journal);
+    };
+    // The first commit happens before the parent has read either event.
+    await using _ = await program(journal, [durable(logic)], { defer: (slice) => slice() });
+    expect(disk.load('root/a').record).toContain('xstate.snapshot.inner');
+    await using world = await program(disk, [durable(logic)]);
+    const { context, children } = world.tree.snapshotOf('root/a');
+    expect(context.seen).toEqual([true]);
+    expect(context.from).toBe(children.inner);
+  });
+
+  it('keeps a ref to another child of the tree', async () => {
+    const logic = createMachine({
+      context: ({ self }) => ({ friends: new Map([['b', self.system.get('root/b')]]), count: 0 }),
+      on: {
+        call: { actions: sendTo(({ context }) => context.friends.get('b'), { type: 'count' }) },
+        count: { actions: assign({ count: ({ context }) => context.count + 1 }) },
+      },
+    });
+    const children = [durable(logic), durable(logic, 'snapshot', { id: 'b' })];
+    const journal = new MemoryJournal();
+    await using _ = await program(journal, children);
+    await using world = await program(afterCrash(journal), children);
+    await world.notify('a', 'call');
+    expect(contextOf(world, 'b')).toMatchObject({ count: 1 });
+  });
+
+  it('gives a new child an ID that no restored child has', async () => {
+    const logic = setup({ actors: { job: createMachine({}) } }).createMachine({
+      on: { add: { actions: assign(({ spawn }) => (spawn('job'), {})) } },
+    });
+    const journal = new MemoryJournal();
+    await using first = await program(journal, [durable(logic)]);
+    await first.notify('a', 'add');
+    // Another process would have generated the IDs that this one is about to generate.
+    const record = JSON.parse(journal.load('root/a').record);
+    const [[id, job]] = Object.entries(record.snapshot.children);
+    const next = Number(id.slice(2)) + 1;
+    record.snapshot.children = Object.fromEntries(
+      Array.from({ length: 20 }, (_, at) => [`x:${next + at}`, job]),
+    );
+    const disk = afterCrash(journal);
+    disk.commit([{ path: 'root/a', record: JSON.stringify(record), ids: [] }]);
+    await using world = await program(disk, [durable(logic)]);
+    await world.notify('a', 'add');
+    expect(Object.keys(world.tree.snapshotOf('root/a').children)).toHaveLength(21);
+  });
+});
+
+describe('plain data that looks like a mark of the stored form', () => {
+  const data = { list: LOOKALIKES, map: new Map([['all', LOOKALIKES]]) };
+
+  it('stays plain in the events and replies of a keyed actor, also beside a ref', async () => {
+    const logic = createMachine({
+      on: {
+        echo: {
+          actions: reply(({ event }) => ({
+            type: 'echo',
+            data: event.data,
+            to: event.to?.id ?? null,
+          })),
+        },
+      },
+    });
+    await using tree = await startTestTree({ ...poolOf(durable(logic)), keyed: {} });
+    const echo = (more = {}) => tree.ask('pool/1', { type: 'echo', data, ...more });
+    expect(await echo()).toStrictEqual({ type: 'echo', data, to: null });
+    expect(await echo({ to: tree.actor('pool/2') })).toStrictEqual({
+      type: 'echo',
+      data,
+      to: 'pool/2',
+    });
+  });
+
+  it("stays plain in a stored input, a promise's input and a context", async () => {
+    const inputs: unknown[] = [];
+    const work = fromPromise(({ input }) => new Promise(() => inputs.push(input)));
+    const logic = setup({ actors: { work } }).createMachine({
+      context: ({ input }) => input,
+      invoke: { id: 'named', src: 'work', input: ({ context }) => context },
+    });
+    const journal = new MemoryJournal();
+    await using first = await program(journal, [poolOf(durable(logic))]);
+    for (const id of ['resumed', 'fresh'])
+      await first.tree.startChild('root/pool', { id, input: data });
+    const disk = afterCrash(journal);
+    disk.forget('root/pool/fresh');
+    await using world = await program(disk, [poolOf(durable(logic))]);
+    expect(contextOf(world, 'pool/resumed')).toStrictEqual(data);
+    expect(contextOf(world, 'pool/fresh')).toStrictEqual(data);
+    expect(inputs).toStrictEqual([data, data, data, data]);
+  });
+
+  it('does not change the meaning of a ref in an event that 0.3.0 stored', () => {
+    const event = fromEventJson('{"type":"a","from":{"mesh$$path":"shop/b"}}', (path) => [path]);
+    expect(event).toEqual({ type: 'a', from: ['shop/b'] });
+  });
+});

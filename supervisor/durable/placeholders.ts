@@ -1,0 +1,112 @@
+/**
+ * Replaces live objects, such as actor refs, with placeholders that can be stored. Plain data that
+ * looks like a placeholder has its keys escaped, so that it comes back unchanged.
+ */
+
+/** The field that marks a placeholder. */
+export const PLACEHOLDER = 'mesh$$type';
+/** The field that marks a child in the context of XState's persisted snapshots. */
+export const XSTATE_MARK = 'xstate$$type';
+/** In a stored event, an object with only this field is a placeholder for the actor at a path. */
+export const PATH_MARK = 'mesh$$path';
+/** Text without this string has no placeholders of ours and no escaped keys. */
+export const MARK_PREFIX = 'mesh$$';
+const ESCAPE = 'mesh$$:';
+
+/**
+ * Where a value is stored. A key is escaped only where it would be misread, so that older releases
+ * can read everything else.
+ */
+export type Place = 'context' | 'event' | 'other';
+
+type Fields = Readonly<Record<string, unknown>>;
+
+/** `replace` is offered each object, and returns its replacement or undefined. */
+export interface Replacer {
+  replace(value: object, place: Place): unknown;
+}
+
+const NOTHING: Replacer = { replace: () => undefined };
+
+/** Returns the value with placeholders and escaped keys. Only the parts that change are copied. */
+export function escaped<Value>(value: Value, place: Place, replacer = NOTHING): Value {
+  try {
+    return rewritten(value, place, replacer, escapedKey, true) as Value;
+  } catch (error) {
+    // The stack overflowed in a cycle, which the serializer reports with its location.
+    if (error instanceof RangeError) return value;
+    throw error;
+  }
+}
+
+/** Reverses `escaped`. */
+export const unescaped = <Value>(value: Value, replacer = NOTHING): Value =>
+  rewritten(value, 'other', replacer, unescapedKey, true) as Value;
+
+function escapedKey(key: string, object: Fields, place: Place, isTop: boolean): string {
+  const isReserved = key.includes('$$')
+    ? key === PLACEHOLDER ||
+      key === XSTATE_MARK ||
+      key.startsWith(ESCAPE) ||
+      (key === PATH_MARK && place === 'event')
+    : // XState takes any object in a context for an actor if it has these three fields.
+      key === 'sessionId' && place === 'context' && !isTop && 'send' in object && 'ref' in object;
+  return isReserved ? ESCAPE + key : key;
+}
+
+const unescapedKey = (key: string): string =>
+  key.startsWith(ESCAPE) ? key.slice(ESCAPE.length) : key;
+
+function rewritten(
+  value: unknown,
+  place: Place,
+  replacer: Replacer,
+  keyOf: typeof escapedKey,
+  isTop = false,
+): unknown {
+  if (typeof value !== 'object' || value === null) return value;
+  if (Array.isArray(value)) return rewrittenArray(value, place, replacer, keyOf);
+  const replacement = replacer.replace(value, place);
+  if (replacement !== undefined) return replacement;
+  const prototype: unknown = Object.getPrototypeOf(value);
+  if (prototype === Object.prototype || prototype === null)
+    return rewrittenObject(value as Fields, place, replacer, keyOf, isTop);
+  if (prototype !== Map.prototype && prototype !== Set.prototype) return value;
+  const items = [...(value as Set<never>)];
+  const changed = rewrittenArray(items, 'other', replacer, keyOf) as never[];
+  if (changed === items) return value;
+  return prototype === Map.prototype ? new Map(changed) : new Set(changed);
+}
+
+function rewrittenArray(
+  array: readonly unknown[],
+  place: Place,
+  replacer: Replacer,
+  keyOf: typeof escapedKey,
+): readonly unknown[] {
+  let copy: unknown[] | undefined;
+  for (let index = 0; index < array.length; index++) {
+    const item = rewritten(array[index], place, replacer, keyOf);
+    if (!Object.is(item, array[index])) (copy ??= [...array])[index] = item;
+  }
+  return copy ?? array;
+}
+
+function rewrittenObject(
+  object: Fields,
+  place: Place,
+  replacer: Replacer,
+  keyOf: typeof escapedKey,
+  isTop: boolean,
+): Fields {
+  let entries: [string, unknown][] | undefined;
+  let index = 0;
+  for (const key in object) {
+    const name = keyOf(key, object, place, isTop);
+    const field = rewritten(object[key], place, replacer, keyOf);
+    if (name !== key || !Object.is(field, object[key]))
+      (entries ??= Object.entries(object))[index] = [name, field];
+    index++;
+  }
+  return entries ? Object.fromEntries(entries) : object;
+}
