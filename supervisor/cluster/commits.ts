@@ -11,6 +11,9 @@ import { BATCH_CHARS_MAX, type Changes } from './store.ts';
  */
 const UNCOMMITTED_MAX = 1_000_000;
 
+/** Why a process must drop its actors. See `CommitResult` and `Loop`. */
+export type Loss = 'evicted' | 'stale' | 'crashed';
+
 interface Group {
   readonly changes: Changes;
   readonly done: PromiseWithResolvers<void>;
@@ -55,12 +58,12 @@ export class Commits {
     scope: ClusterScope,
     node: number,
     onCommitted: (changes: Changes) => void,
-    onLost: (isStale: boolean) => void,
+    onLost: (loss: Loss) => void,
   ) {
     const { store, clock, defer } = scope;
     let number = 0;
-    this.#onLost = () => defer(() => onLost(false));
-    this.#loop = new Loop(scope, async () => {
+    this.#onLost = () => defer(() => onLost('evicted'));
+    const turn = async (): Promise<number> => {
       const group = this.#waiting.shift();
       if (!group) return Infinity;
       const startedMs = clock.monotonicNow();
@@ -75,9 +78,10 @@ export class Commits {
         this.#uncommitted -= group.steps;
         onCommitted(group.changes);
         group.done.resolve();
-      } else onLost(result === 'stale');
+      } else onLost(result);
       return this.#waiting.length > 0 ? 0 : Infinity;
-    });
+    };
+    this.#loop = new Loop(scope, 'commit', turn, () => onLost('crashed'));
   }
 
   /** Returns the batch to which to add one actor step of about `chars` characters. */

@@ -30,6 +30,14 @@ export const CLUSTER_ERRORS = {
       'was already consumed. The process has read from a replica or a former primary, or the ' +
       'database was restored. Nothing was written. The process reconnects and loads its actors again.',
   },
+  MESH_ERR_CLUSTER_LOOP_CRASHED: {
+    retryable: true,
+    hint: 'If this repeats, report it as a bug, together with the cause.',
+    explain:
+      'A background task of the keyed actors threw an unexpected exception. It is restarted with a ' +
+      'backoff of up to ten seconds. If the task runs or commits actors, the process first hands ' +
+      'them over, and they continue from their last commit. No stored event is lost.',
+  },
   MESH_ERR_CLUSTER_VERSION_OLDER: {
     hint: 'Start a process with the newer version, or give this machine a higher version.',
     explain:

@@ -32,7 +32,7 @@ export class Snapshots {
 
   constructor(scope: ClusterScope) {
     this.#scope = scope;
-    this.#loop = new Loop(scope, () => this.#poll());
+    this.#loop = new Loop(scope, 'subscription', () => this.#poll());
   }
 
   /** Caches a row that was committed or read, and notifies its observers. */

@@ -222,7 +222,9 @@ class KeyedTree extends RootedTree {
       throw error;
     }
     if (this.scope.ledger && !this.#hasEnded)
-      this.#forwarder ??= new Loop(this.#cluster, () => this.#forward(this.#forwarder as Loop));
+      this.#forwarder ??= new Loop(this.#cluster, 'forwarding', () =>
+        this.#forward(this.#forwarder as Loop),
+      );
   }
 
   async #leave(): Promise<void> {

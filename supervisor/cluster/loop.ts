@@ -1,6 +1,6 @@
 /**
  * The loop on which each cluster component runs. It runs one turn at a time and retries statements
- * until they succeed.
+ * until they succeed. A turn that throws is reported, and the loop continues after a backoff.
  */
 import type { Clock, TimerId } from '../../machines/kernel/clock.ts';
 import { CodedError, errorMessage } from '../../machines/kernel/coded-error.ts';
@@ -15,6 +15,8 @@ const RETRY_MS_MIN = 50;
  * another.
  */
 const RETRY_MS_MAX = 250;
+/** The longest delay after repeated crashes. */
+const RESTART_MS_MAX = 10_000;
 /** A persistent problem is reported again at this interval. */
 export const REMIND_MS = 60_000;
 
@@ -36,6 +38,19 @@ export interface ClusterScope {
   posted(letters: readonly Letter[]): void;
 }
 
+/** The delays before restarts. They double, and start over after a minute without a crash. */
+export class Restarts {
+  #crashes = 0;
+  #lastMs = -Infinity;
+
+  /** Counts a crash at this monotonic time, and returns the delay. */
+  delayMsAt(nowMs: number): number {
+    if (nowMs - this.#lastMs >= REMIND_MS) this.#crashes = 0;
+    this.#lastMs = nowMs;
+    return Math.min(RESTART_MS_MAX, RETRY_MS_MIN * 2 ** this.#crashes++);
+  }
+}
+
 export class Loop {
   /** The error for which the current statement is being retried. */
   failure: CodedError | undefined;
@@ -45,10 +60,18 @@ export class Loop {
   #wake: (() => void) | undefined;
   #timer: TimerId;
 
-  /** `turn` returns the delay until the next turn, in milliseconds. */
-  constructor(scope: ClusterScope, turn: () => Promise<number>) {
+  /**
+   * `turn` returns the delay until the next turn, in milliseconds. `onCrash` repairs or discards the
+   * state that a failed turn has left behind.
+   */
+  constructor(
+    scope: ClusterScope,
+    name: string,
+    turn: () => Promise<number>,
+    onCrash?: () => void,
+  ) {
     this.#scope = scope;
-    void this.#run(turn);
+    void this.#supervise(name, turn, onCrash);
   }
 
   /** Requests a turn, either now or after the current one. */
@@ -89,6 +112,24 @@ export class Loop {
       await new Promise<void>((resolve) => (this.#timer = clock.setTimeout(resolve, delayMs)));
     }
     return new Promise(() => {});
+  }
+
+  async #supervise(name: string, turn: () => Promise<number>, onCrash?: () => void): Promise<void> {
+    const { clock, report } = this.#scope;
+    const restarts = new Restarts();
+    while (!this.#isStopped)
+      try {
+        await this.#run(turn);
+      } catch (cause) {
+        const message = `The ${name} loop of the keyed actors crashed and is restarted: ${errorMessage(cause)}`;
+        report(
+          clusterError('MESH_ERR_CLUSTER_LOOP_CRASHED', message, { cause, details: { name } }),
+        );
+        onCrash?.();
+        if (this.#isStopped) return;
+        const delayMs = restarts.delayMsAt(clock.monotonicNow());
+        await new Promise<void>((resolve) => (this.#timer = clock.setTimeout(resolve, delayMs)));
+      }
   }
 
   async #run(turn: () => Promise<number>): Promise<void> {

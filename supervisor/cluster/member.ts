@@ -2,8 +2,9 @@
  * Cluster membership. A process renews its lease, evicts processes whose leases have expired, and
  * rejoins if it is evicted.
  */
+import type { Loss } from './commits.ts';
 import { clusterError } from './errors.ts';
-import { Loop, type ClusterScope } from './loop.ts';
+import { Loop, Restarts, type ClusterScope } from './loop.ts';
 import { TAKES_COMMANDS } from './operations-store.ts';
 import { Owner, type OwnerHost } from './owner.ts';
 import { EVERYBODY, type Joining } from './store.ts';
@@ -20,6 +21,9 @@ export class Member {
   readonly #joining: Joining;
   readonly #heart: Loop;
   readonly #cleaner: Loop;
+  readonly #restarts = new Restarts();
+  /** After a crash of the owner, the process does not rejoin before this monotonic time. */
+  #rejoinMs = -Infinity;
   #node: number;
   #beatenMs: number;
   /** The time since which all heartbeats have been on schedule. */
@@ -36,8 +40,8 @@ export class Member {
     this.#joining = { ...joining, replaces: false };
     this.#node = scope.inbox;
     this.#steadySinceMs = this.#beatenMs = scope.clock.monotonicNow();
-    this.#heart = new Loop(scope, () => this.#beat());
-    this.#cleaner = new Loop(scope, async () => {
+    this.#heart = new Loop(scope, 'heartbeat', () => this.#beat());
+    this.#cleaner = new Loop(scope, 'cleanup', async () => {
       const cleanUp = () => scope.store.cleanUp(scope.clock.now());
       return (await this.#cleaner.retry('Cleaning up', cleanUp)) ? 0 : Infinity;
     });
@@ -75,19 +79,22 @@ export class Member {
   }
 
   #own(): Owner {
-    const owner: Owner = new Owner(this.#scope, this.#host, this.#node, (isStale) =>
-      this.#lose(owner, isStale),
+    const owner: Owner = new Owner(this.#scope, this.#host, this.#node, (loss) =>
+      this.#lose(owner, loss),
     );
     this.#announced = '{}';
     return (this.owner = owner);
   }
 
-  #lose(owner: Owner, isStale = false): void {
+  #lose(owner: Owner, loss: Loss): void {
     if (this.owner !== owner) return;
     this.owner = undefined;
     owner.stop();
     const { name } = this.#joining;
-    if (isStale) {
+    if (loss === 'crashed') {
+      const nowMs = this.#scope.clock.monotonicNow();
+      this.#rejoinMs = nowMs + this.#restarts.delayMsAt(nowMs);
+    } else if (loss === 'stale') {
       const message = `A commit by process ${name} was rejected because it was based on outdated rows. The process drops its actors and rejoins.`;
       this.#scope.report(
         clusterError('MESH_ERR_CLUSTER_COMMIT_STALE', message, { details: { name } }),
@@ -96,9 +103,11 @@ export class Member {
     this.#heart.wake();
   }
 
-  async #joinAgain(): Promise<Owner> {
-    const { store } = this.#scope;
+  /** Returns undefined during a backoff, in which other processes can take the slots. */
+  async #joinAgain(): Promise<Owner | undefined> {
+    const { store, clock } = this.#scope;
     await this.#heart.retry('Joining', () => store.leave(this.#node));
+    if (clock.monotonicNow() < this.#rejoinMs) return undefined;
     this.#node = await this.#heart.retry('Joining', () => store.join(this.#joining));
     return this.#own();
   }
@@ -107,6 +116,7 @@ export class Member {
     const { store, clock, kinds, inbox } = this.#scope;
     const { leaseMs } = this.#joining;
     const owner = this.owner ?? (await this.#joinAgain());
+    if (!owner) return this.#rejoinMs - clock.monotonicNow();
     const running = kinds.filter((kind) => this.#host.supervisorOf(kind));
     const versions = Object.fromEntries(running.map(({ path, tag }) => [path, tag.version ?? '']));
     if (running.length > 0) versions[TAKES_COMMANDS] = '';
@@ -115,7 +125,7 @@ export class Member {
       store.beat({ node, inbox, leaseMs, versions, awake, commitMs }),
     );
     if (!processes.some((one) => one.node === node)) {
-      this.#lose(owner);
+      this.#lose(owner, 'evicted');
       return 0;
     }
     const announced = JSON.stringify(versions);

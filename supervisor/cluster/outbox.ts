@@ -49,7 +49,7 @@ export class Outbox {
 
   constructor(scope: ClusterScope) {
     this.#scope = scope;
-    this.#loop = new Loop(scope, () => this.#turn());
+    this.#loop = new Loop(scope, 'outbox', () => this.#turn());
   }
 
   /** Returns false if the message was rejected immediately. */

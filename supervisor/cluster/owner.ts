@@ -19,7 +19,7 @@ import { traceIn } from '../durable/stored-trace.ts';
 import { backoffDelayMs, type Supervisor, type TreeScope } from '../supervisor.ts';
 import { hasRunningPromise } from '../xstate/xstate-durable.ts';
 import { APPLIED, decide, type Command } from './command.ts';
-import { Commits } from './commits.ts';
+import { Commits, type Loss } from './commits.ts';
 import { clusterError } from './errors.ts';
 import { Indexer } from './indexer.ts';
 import { keyOf, kindAt, placement, slotOf, type Kind } from './kind.ts';
@@ -164,12 +164,7 @@ export class Owner {
   #isCrowded = false;
   #isStopped = false;
 
-  constructor(
-    scope: ClusterScope,
-    host: OwnerHost,
-    node: number,
-    onLost: (isStale: boolean) => void,
-  ) {
+  constructor(scope: ClusterScope, host: OwnerHost, node: number, onLost: (loss: Loss) => void) {
     this.node = node;
     this.#scope = scope;
     this.#host = host;
@@ -192,7 +187,12 @@ export class Owner {
       this.#overdue.add(this.#actors.get(path) as Loaded);
       this.wake();
     });
-    this.#loop = new Loop(scope, () => this.#turn());
+    this.#loop = new Loop(
+      scope,
+      'delivery',
+      () => this.#turn(),
+      () => onLost('crashed'),
+    );
   }
 
   get awake(): number {

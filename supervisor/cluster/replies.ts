@@ -27,7 +27,12 @@ export class Replies {
     this.#scope = scope;
     this.#tree = tree;
     this.#prefix = prefix;
-    this.#loop = new Loop(scope, () => this.#turn());
+    this.#loop = new Loop(
+      scope,
+      'reply',
+      () => this.#turn(),
+      () => this.wake(),
+    );
   }
 
   /** Called for each request, so that its reply is found even if the hint is lost. */
