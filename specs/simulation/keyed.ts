@@ -1,22 +1,28 @@
 /** Keyed actors under operators' commands, deaths, pauses, delays, switchovers, and releases that run side by side and hold each other's actors, all chosen by a seed. */
 import { pause } from '../../machines/kernel/clock.ts';
-import { audit, auditedOf, numbering } from '../support/cluster/audit.ts';
-import { faultyShopOf, ordersOf, shopOf } from '../support/cluster/shop.ts';
+import { auditedOf } from '../support/cluster/audit.ts';
+import { faultyShopOf, shopOf } from '../support/cluster/shop.ts';
 import { LEASE_MS, clusterWorld } from '../support/cluster/world.ts';
+import { ACTORS, keyedTraffic } from './keyed-traffic.ts';
 
-const ACTORS = 12;
 const STEPS = 60;
 /** Leases after the last fault within which everything must be done. */
 const LEASES_MAX = 30;
 
 /** `plant` changes the store. Resolves with the number of acknowledged events, and with broken promises in words. */
 export async function runKeyedSeed(seed, plant) {
-  await using world = clusterWorld({ seed, faults: 0.04, delayMs: 80, plant });
+  await using world = clusterWorld({
+    seed,
+    faults: 0.04,
+    delayMs: 80,
+    seesDisconnects: seed % 4 === 1,
+    plant,
+  });
   const { clock, random, store } = world;
   const below = (count) => Math.floor(random() * count);
   const pick = (...choices) => choices[below(choices.length)];
-  const [acknowledged, effects, violations] = [[], [], []];
-  const questions = new Set();
+  const traffic = keyedTraffic(world, (process) => processes.includes(process));
+  const { effect, violations } = traffic;
   const keyed = { sleepAfterMs: pick(0, 300, 60_000) };
   const maxChildren = pick(3, 100);
   let started = 0;
@@ -27,7 +33,6 @@ export async function runKeyedSeed(seed, plant) {
     release = pick('old', 'old', 'renamed', 'renamed', 'faulty'),
   ) {
     const specOf = (own) => {
-      const effect = (line) => effects.push(line);
       const logic = auditedOf({
         actors: ACTORS,
         version,
@@ -37,40 +42,10 @@ export async function runKeyedSeed(seed, plant) {
       });
       return (release === 'faulty' ? faultyShopOf : shopOf)({ logic, keyed, maxChildren });
     };
-    const next = numbering(`s${started++}`);
+    started++;
     return Object.assign(await world.start(name, specOf, { skewMs: below(400) - 200 }), {
-      next,
       release,
     });
-  }
-
-  function send(process) {
-    const { tree } = process;
-    const key = below(ACTORS);
-    const path = `shop/order/${key}`;
-    const event = process.next(key);
-    const line = `${key} ${event.from} ${event.n}`;
-    const options = { id: pick(line, undefined), timeoutMs: 600_000 };
-    for (const isRepeat of options.id && random() < 0.2 ? [false, true] : [false])
-      tree.sendDurably(path, event, options).then(
-        ({ isDuplicate }) => {
-          acknowledged.push(line);
-          if (isDuplicate !== isRepeat) violations.push(`${line} was told a wrong isDuplicate`);
-        },
-        (error) => processes.includes(process) && violations.push(error.message),
-      );
-    if (random() < 0.15) tree.send(path, { type: pick('remind', 'crash') });
-    if (random() > 0.2) return;
-    const question = { process };
-    questions.add(question);
-    tree.ask(path, { type: 'get' }, options).then(
-      ({ last }) => {
-        questions.delete(question);
-        if (last[event.from] !== event.n) violations.push(`${line} is not what the answer saw`);
-      },
-      // It stays open, which counts if its process is alive at the end.
-      () => {},
-    );
   }
 
   const processes = [
@@ -80,7 +55,7 @@ export async function runKeyedSeed(seed, plant) {
   ];
   const isAwake = ({ pausedUntil }) => pausedUntil <= clock.now();
   for (let step = 0; step < STEPS; step++) {
-    for (const process of processes.filter(isAwake)) send(process);
+    for (const process of processes.filter(isAwake)) traffic.send(process);
     await world.run(below(200));
     const at = below(processes.length);
     const victim = processes[at];
@@ -109,19 +84,9 @@ export async function runKeyedSeed(seed, plant) {
     if (process.release === 'renamed') processes.push(process);
     else process.kill();
   processes.push(await start('last', '2', 'renamed'));
-  for (const process of processes) {
-    const question = { process };
-    questions.add(question);
-    // It is stored after all that the process has sent.
-    const stored = process.tree.sendDurably(
-      'shop/order/0',
-      { type: 'end' },
-      { timeoutMs: 600_000 },
-    );
-    void stored.then(() => questions.delete(question));
-  }
+  for (const process of processes) traffic.finish(process);
   const isDone = async () =>
-    !questions.values().some(({ process }) => processes.includes(process)) &&
+    traffic.waiting().length === 0 &&
     (await store.find('', ACTORS)).every(({ wakeAtMs }) => wakeAtMs === null) &&
     (await store.overview()).waiting === 0;
   for (let lease = 0; lease < LEASES_MAX && !(await isDone()); lease++) {
@@ -134,30 +99,26 @@ export async function runKeyedSeed(seed, plant) {
   }
   if (!(await isDone())) violations.push('mail, timers or questions still wait');
 
-  const snapshots = [];
-  for (const path of ordersOf(ACTORS)) {
-    const [row] = await store.load([{ path, rev: 0 }]);
-    snapshots.push(row && JSON.parse(row.record).snapshot);
-  }
   const indexed = await store.list('shop/order', { untilMs: Infinity, after: '', limit: ACTORS });
   if ((await store.unindexed()).length === 0)
     for (const { path, state } of indexed)
       if (state !== 'idle') violations.push(`${path} is indexed as ${state}`);
-  violations.push(...audit({ snapshots, acknowledged, effects }));
   for (const { type, cause } of processes.flatMap(({ reports }) => reports))
     if (type === 'stray_error' || type === 'quarantine') violations.push(cause.message);
-  return { events: acknowledged.length, violations };
+  await traffic.audit();
+  return { events: traffic.acknowledged.length, violations };
 }
 
-/** `npm run sim -- --keyed`; resolves with the exit code. */
+/** `npm run sim -- --keyed`. Resolves with the exit code. */
 export async function runKeyedSeeds({ firstSeed, seeds, seconds }) {
   const endMs = performance.now() + seconds * 1000;
   let [runs, sum] = [0, 0];
   for (; runs < seeds && performance.now() < endMs; runs++) {
-    const { events, violations } = await runKeyedSeed(firstSeed + runs);
+    const seed = firstSeed + runs;
+    const { events, violations } = await runKeyedSeed(seed);
     sum += events;
     if (violations.length === 0) continue;
-    const again = `npm run sim -- --keyed --first-seed ${firstSeed + runs} --seeds 1`;
+    const again = `npm run sim -- --keyed --first-seed ${seed} --seeds 1`;
     process.stdout.write(`${violations.join('\n')}\nRun it again: ${again}\n`);
     return 1;
   }

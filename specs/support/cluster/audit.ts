@@ -6,6 +6,7 @@ import { reply } from '../../../supervisor/index.ts';
  * Each sender numbers what it sends to an actor. Every third `add` makes the actor send a `note` to the next one. A
  * `remind` starts a timer, and after that a promise. The release with `isRenamed` has another name for the state with the timer, so
  * the other release holds the actors that it finds in that state, unless it has the reverse entry (`isReversed`).
+ * `more` adds context fields, transitions and states.
  */
 export const auditedOf = ({
   actors,
@@ -14,6 +15,7 @@ export const auditedOf = ({
   version,
   isRenamed = false,
   isReversed = false,
+  more = {},
 }) => {
   const waiting = isRenamed ? 'snoozing' : 'waiting';
   const count = assign(({ context: { last, wrong }, event: { from, n } }) => ({
@@ -27,27 +29,35 @@ export const auditedOf = ({
     const next = system.get(`shop/order/${(Number(self.id) + 1) % actors}`);
     enqueue.sendTo(next, { type: 'note', from: 'neighbour', n });
   });
+  const answer = reply(({ context: { last, seal } }) => ({ type: 'seen', last, seal }));
   return setup({ actors: { work: fromPromise(work) } }).createMachine({
     id: 'audited',
     version,
     meta: {
       renamed: { states: isRenamed ? { waiting } : isReversed ? { snoozing: waiting } : {} },
     },
-    context: { last: {}, wrong: 0, notes: 0, timers: 0 },
+    context: { last: {}, wrong: 0, notes: 0, timers: 0, ...more.context },
     initial: 'idle',
     on: {
       add: {
-        actions: [count, note, ({ self, event }) => effect(`${self.id} ${event.from} ${event.n}`)],
+        actions: [
+          count,
+          note,
+          ({ self, event }) => effect(`${self.id} ${event.from} ${event.n}`),
+          answer,
+        ],
       },
       note: { actions: count },
-      get: { actions: reply(({ context }) => ({ type: 'seen', ...context })) },
+      get: { actions: answer },
       crash: {
         actions: assign(() => {
           throw new Error('a bad event');
         }),
       },
+      ...more.on,
     },
     states: {
+      ...more.states,
       idle: { on: { remind: waiting } },
       [waiting]: {
         entry: assign({ timers: ({ context }) => context.timers + 1 }),

@@ -8,16 +8,37 @@ import { VirtualClock } from '../virtual-clock.ts';
 
 export const LEASE_MS = 1000;
 
-/** `faults` is the share of calls that fail: before they arrive, after it, or with the call arriving much later. */
-export function clusterWorld({ seed = 1, faults = 0, delayMs = 0, plant = (store) => store } = {}) {
+/**
+ * `faults` is the share of calls that fail: before they arrive, after it, or with the call arriving much later. With
+ * `seesDisconnects`, the store knows which processes have no connection, as PostgreSQL does.
+ */
+export function clusterWorld({
+  seed = 1,
+  faults = 0,
+  delayMs = 0,
+  seesDisconnects = false,
+  plant = (store) => store,
+} = {}) {
   const clock = new VirtualClock();
   const random = seeded(seed);
   const journal = openJournal({ path: ':memory:', clock });
   const store = plant(openSqliteStore(clock, journal));
   const sql = (text) => databaseOf(journal).exec(text);
+  const rows = (text) => databaseOf(journal).statement(text).all();
   const close = async () => journal.close();
   const listeners = new Map();
-  const world = { clock, random, store, faults, start, run, sql, [Symbol.asyncDispose]: close };
+  const processOfNode = new Map();
+  const world = {
+    clock,
+    random,
+    store,
+    faults,
+    start,
+    run,
+    sql,
+    rows,
+    [Symbol.asyncDispose]: close,
+  };
 
   /** Lets time pass. */
   async function run(ms) {
@@ -25,6 +46,15 @@ export function clusterWorld({ seed = 1, faults = 0, delayMs = 0, plant = (store
     clock.setTimeout(() => (isOver = true), ms);
     await new Promise(setImmediate);
     while (!isOver) await clock.step();
+  }
+
+  /** A process that is only cut off has no connection either, and is evicted while it still runs. */
+  async function evictDisconnected() {
+    const nodes = [...processOfNode]
+      .filter(([, one]) => one.pausedUntil === Infinity || one.cutUntil > clock.now())
+      .map(([node]) => node);
+    const evict = `DELETE FROM mesh_node WHERE node IN (${nodes.join()}) RETURNING name`;
+    return rows(evict).map(({ name }) => name);
   }
 
   /** `specOf` gets the clock of the process. */
@@ -35,13 +65,20 @@ export function clusterWorld({ seed = 1, faults = 0, delayMs = 0, plant = (store
     process.cut = (ms) => (process.cutUntil = clock.now() + ms);
     /** For this time, it loads actors as they are now, and gets the last mail that it has read once more. */
     process.lag = async (ms) => {
-      const paths = await store.paths('shop/order', '');
-      const rows = await store.load(paths.map((path) => ({ path, rev: 0 })));
-      lag = { rows, untilMs: clock.now() + ms };
+      const all = rows(
+        'SELECT path, -1 AS rev FROM mesh_actor UNION SELECT path, -1 FROM mesh_hold',
+      );
+      lag = { rows: await store.load(all), untilMs: clock.now() + ms };
     };
     let lag;
     let lastMail;
-    const lagging = {
+    const overrides = {
+      async join(joining) {
+        const node = await store.join(joining);
+        processOfNode.set(node, process);
+        return node;
+      },
+      ...(seesDisconnects && { evictDisconnected }),
       load: async (known) =>
         lag?.untilMs > clock.now()
           ? lag.rows.filter((row) =>
@@ -78,20 +115,21 @@ export function clusterWorld({ seed = 1, faults = 0, delayMs = 0, plant = (store
       (...args) => {
         if (!process.isStarted) return call(...args);
         return new Promise((resolve, reject) => {
+          // An actor may have killed the process in the middle of a turn.
+          if (process.pausedUntil === Infinity) return;
           const fault =
             process.cutUntil > clock.now() ? 0 : Math.floor((3 * random()) / world.faults);
           if (fault < 3) own.setTimeout(() => reject(new Error('connection lost')), delayMs);
-          const arrive = async () => {
-            const result = await call(...args);
-            if (fault >= 3) own.setTimeout(() => resolve(result), delay());
-          };
+          const answer = (settle) => (outcome) =>
+            fault >= 3 && own.setTimeout(() => settle(outcome), delay());
+          const arrive = () => call(...args).then(answer(resolve), answer(reject));
           if (fault > 0)
             clock.setTimeout(() => void arrive(), fault === 2 ? 2 * LEASE_MS * random() : delay());
         });
       };
     const connection = {
       ...Object.fromEntries(
-        Object.entries({ ...store, ...lagging }).map(([method, call]) => [method, over(call)]),
+        Object.entries({ ...store, ...overrides }).map(([method, call]) => [method, over(call)]),
       ),
       listen: (inbox, onHint) =>
         listeners.set(inbox, (hint) => own.setTimeout(() => onHint(hint), delay())),

@@ -1,0 +1,97 @@
+/** The events and requests that simulated processes send to healthy keyed actors, and the rules for the answers. */
+import { audit, numbering } from '../support/cluster/audit.ts';
+import { ordersOf } from '../support/cluster/shop.ts';
+
+export const ACTORS = 12;
+export const PATIENT = { timeoutMs: 600_000 };
+
+/** A call may fail, or stay unanswered, only if its process is no longer `isAlive`. */
+export function keyedTraffic({ random, store }, isAlive) {
+  const below = (count) => Math.floor(random() * count);
+  const [acknowledged, effects, violations] = [[], [], []];
+  const open = new Set();
+  const senders = new Map();
+  /** For each key and sender, the highest number that a receipt or an answer has shown to be stored. */
+  const stored = Array.from({ length: ACTORS }, () => ({}));
+
+  function confirm(key, from, n) {
+    if (n <= (stored[key][from] ?? 0)) return;
+    stored[key][from] = n;
+    acknowledged.push(`${key} ${from} ${n}`);
+  }
+
+  /** Waits for a call that must succeed. */
+  function expect(process, what, promise, onResult = () => {}) {
+    const call = { process, what };
+    open.add(call);
+    promise
+      .then(onResult, (error) => isAlive(process) && violations.push(`${what}: ${error.message}`))
+      .then(
+        () => open.delete(call),
+        (error) => violations.push(error.stack),
+      );
+  }
+
+  function nextOf(process, key) {
+    if (!senders.has(process)) senders.set(process, numbering(`s${senders.size}`));
+    return senders.get(process)(key);
+  }
+
+  /** `sent` is the last event that the process has sent to this actor. It may be the request itself. */
+  function ask(process, key, request, sent, onAnswer) {
+    const before = { ...stored[key] };
+    const what = `request ${request.type} to ${key} after ${sent.from} ${sent.n}`;
+    expect(process, what, process.tree.ask(`shop/order/${key}`, request, PATIENT), ({ last }) => {
+      if (last[sent.from] !== sent.n) violations.push(`${what} saw ${last[sent.from]}`);
+      for (const [from, n] of Object.entries(before))
+        if ((last[from] ?? 0) < n) violations.push(`${what} overtook ${from} ${n}`);
+      for (const [from, n] of Object.entries(last)) confirm(key, from, n);
+      onAnswer?.();
+    });
+  }
+
+  /** A caller that waits for each reply. Its requests change the actor, so the audit sees one that is applied twice. */
+  function call(process, key, times) {
+    const event = nextOf(process, key);
+    ask(process, key, event, event, () => times > 1 && call(process, key, times - 1));
+  }
+
+  function send(process) {
+    const { tree } = process;
+    // Half of the traffic goes to two actors, so that processes compete for them.
+    const key = below(random() < 0.5 ? 2 : ACTORS);
+    if (random() < 0.3) return call(process, key, 1 + below(3));
+    const path = `shop/order/${key}`;
+    const event = nextOf(process, key);
+    const line = `${key} ${event.from} ${event.n}`;
+    const options = { ...PATIENT, id: random() < 0.5 ? line : undefined };
+    for (const isRepeat of options.id && random() < 0.2 ? [false, true] : [false])
+      expect(process, line, tree.sendDurably(path, event, options), ({ isDuplicate }) => {
+        confirm(key, event.from, event.n);
+        if (isDuplicate !== isRepeat) violations.push(`${line} was told a wrong isDuplicate`);
+      });
+    if (random() < 0.15) tree.send(path, { type: random() < 0.5 ? 'remind' : 'crash' });
+    if (random() < 0.2) ask(process, key, { type: 'get' }, event);
+  }
+
+  return {
+    acknowledged,
+    violations,
+    effect: (line) => effects.push(line),
+    expect,
+    send,
+    /** Sends an event that is stored after everything else that the process has sent. */
+    finish: (process) =>
+      expect(process, 'end', process.tree.sendDurably('shop/order/0', { type: 'end' }, PATIENT)),
+    /** Describes the calls that living processes still wait for. */
+    waiting: () => [...open].filter(({ process }) => isAlive(process)).map(({ what }) => what),
+    async audit() {
+      const snapshots = [];
+      for (const path of ordersOf(ACTORS)) {
+        const [row] = await store.load([{ path, rev: 0 }]);
+        snapshots.push(row && JSON.parse(row.record).snapshot);
+      }
+      violations.push(...audit({ snapshots, acknowledged, effects }));
+    },
+  };
+}
