@@ -295,6 +295,8 @@ export class RootedTree implements Tree {
     } catch (error) {
       return Promise.reject(error);
     }
+    if (options.client !== undefined)
+      return Promise.reject(eventRefused(path, 'client_needs_a_keyed_actor_in_postgres'));
     const found = this.#find(path);
     if (found instanceof Supervisor) return Promise.reject(eventRefused(path, 'supervisor'));
     return (

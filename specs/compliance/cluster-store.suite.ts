@@ -60,6 +60,34 @@ export function clusterStoreSuite(open) {
     expect(await slot()).toEqual({ slot: SLOT, owner: null, version: '2' });
   });
 
+  it("refuses a conditional commit behind the actor's own message or a long backlog", async () => {
+    const commit = (number, key) =>
+      store.commit(
+        node,
+        number,
+        changesOf({ rows: [row(key)], condition: { path: `a/${key}`, sender: 7, batch: number } }),
+      );
+    await store.post(8, 1, [letter(1), letter(20)]);
+    expect([await commit(1, 1), await commit(1, 1), await recordOf('a/1')]).toEqual([
+      'refused',
+      'refused',
+      undefined,
+    ]);
+    expect([await commit(2, 2), await commit(2, 2), await recordOf('a/2')]).toEqual([
+      'committed',
+      'committed',
+      '{}',
+    ]);
+    await store.post(
+      8,
+      2,
+      Array.from({ length: 100 }, () => letter(1)),
+    );
+    expect(await commit(3, 3)).toBe('refused');
+    await store.leave(node);
+    expect([await commit(2, 2), await commit(4, 4)]).toEqual(['committed', 'evicted']);
+  });
+
   it('stores a repeated batch once, and names the same duplicates', async () => {
     for (const _ of [1, 2]) await store.post(7, 1, [letter(0)]);
     await store.post(7, 2, [letter(1, 'x')]);

@@ -2,6 +2,7 @@
  * Group commit for one process. One commit runs at a time, and changes made meanwhile are batched
  * into the next.
  */
+import type { DirectRequest } from './direct-request.ts';
 import { Loop, type ClusterScope } from './loop.ts';
 import { BATCH_CHARS_MAX, type Changes } from './store.ts';
 
@@ -17,6 +18,8 @@ export type Loss = 'evicted' | 'stale' | 'crashed';
 interface Group {
   readonly changes: Changes;
   readonly done: PromiseWithResolvers<void>;
+  /** The request that this group consumes. The store may refuse it, so it holds no other changes. */
+  readonly request: DirectRequest | undefined;
   chars: number;
   steps: number;
 }
@@ -68,15 +71,16 @@ export class Commits {
       if (!group) return Infinity;
       const startedMs = clock.monotonicNow();
       number++;
-      group.changes.answered = this.#answered;
-      this.#answered = [];
+      const { changes, request } = group;
+      if (!request) changes.answered = this.#answered.splice(0);
+      const send = (all: Changes) => store.commit(node, number, all);
       const result = await this.#loop.retry('Committing', () =>
-        store.commit(node, number, group.changes),
+        request ? request.commit(changes, send) : send(changes),
       );
-      if (result === 'committed') {
+      if (result === 'committed' || result === 'refused') {
         this.lastMs = clock.monotonicNow() - startedMs;
         this.#uncommitted -= group.steps;
-        onCommitted(group.changes);
+        if (result === 'committed') onCommitted(changes);
         group.done.resolve();
       } else onLost(result);
       return this.#waiting.length > 0 ? 0 : Infinity;
@@ -84,11 +88,14 @@ export class Commits {
     this.#loop = new Loop(scope, 'commit', turn, () => onLost('crashed'));
   }
 
-  /** Returns the batch to which to add one actor step of about `chars` characters. */
-  next(chars: number): Changes {
+  /**
+   * Returns the batch to which to add one actor step of about `chars` characters. Pass `request` if the
+   * step consumes it.
+   */
+  next(chars: number, request?: DirectRequest): Changes {
     let group = this.#waiting.at(-1);
-    if (!group || group.chars >= BATCH_CHARS_MAX) {
-      group = { changes: noChanges(), done: Promise.withResolvers(), chars: 0, steps: 0 };
+    if (!group || group.request !== request || group.chars >= BATCH_CHARS_MAX) {
+      group = { changes: noChanges(), done: Promise.withResolvers(), request, chars: 0, steps: 0 };
       this.#waiting.push(group);
       this.settled = group.done.promise;
       this.#loop.wake();

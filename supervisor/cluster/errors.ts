@@ -6,7 +6,8 @@ export const CLUSTER_ERRORS = {
     hint: 'See docs/durable-actors.md for the requirements of the journal.',
     explain:
       'The journal cannot be used for keyed actors: the package `pg` is not installed, an option ' +
-      'is invalid, the database is not in UTF-8, or the target of an import is in use.',
+      'is invalid, the database is not in UTF-8, the role lacks privileges, a client is connected to ' +
+      'another database, or the target of an import is in use.',
   },
   MESH_ERR_CLUSTER_UNAVAILABLE: {
     retryable: true,

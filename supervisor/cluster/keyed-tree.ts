@@ -13,7 +13,7 @@ import {
   type SupervisorSpec,
   type TemplateChild,
 } from '../child-spec.ts';
-import { Asks, type AskOptions } from '../delivery/asks.ts';
+import { Asks, type Asked, type AskOptions } from '../delivery/asks.ts';
 import { assertEvent } from '../delivery/mail.ts';
 import { microtask } from '../delivery/run-queue.ts';
 import {
@@ -170,7 +170,10 @@ class KeyedTree extends RootedTree {
     this.#member = member;
     this.#metrics = new ClusterMetrics(cluster);
     this.#tracer = options.tracer;
-    this.#outbox = new Outbox(cluster);
+    this.#outbox = new Outbox(cluster, {
+      offer: (request) => (member.owner ? member.owner.offer(request) : request.done.resolve()),
+      deliver: (reply) => this.#answers.deliver(reply),
+    });
     this.#snapshots = new Snapshots(cluster);
     this.#answers = new Replies(cluster, scope, `${path}//@${inbox}//`);
     this.cluster = {
@@ -300,7 +303,10 @@ class KeyedTree extends RootedTree {
       reject(undefined);
       return false;
     }
+    const { replyTo } = event as Asked<EventObject>;
+    const isAsked = kind && typeof replyTo === 'string' && this.#inboxAt(replyTo) === inbox;
     return this.#outbox.add({
+      replyTo: isAsked ? replyTo : undefined,
       slot: kind ? slotOf(kind, path) : ANSWER_SLOT,
       path,
       event: this.#textOf(path, event),
@@ -318,13 +324,14 @@ class KeyedTree extends RootedTree {
     options: SendDurably = {},
   ): Promise<DurableReceipt> {
     const kind = this.#kindAt(path);
-    if (!kind) return super.sendDurably(path, event, options);
+    const { id, client, timeoutMs = SEND_TIMEOUT_MS_DEFAULT } = options;
+    if (!kind || (client !== undefined && !this.#cluster.store.postWith))
+      return super.sendDurably(path, event, options);
     return new Promise((resolve, reject) => {
       assertEvent(path, event);
       if (this.#hasEnded) throw eventRefused(path, 'ended');
-      const { id, timeoutMs = SEND_TIMEOUT_MS_DEFAULT } = options;
       const storedId = idText(path, id);
-      this.#outbox.add({
+      const letter = {
         slot: slotOf(kind, path),
         path,
         event: withId(this.#textOf(path, event), storedId),
@@ -333,7 +340,9 @@ class KeyedTree extends RootedTree {
         deadlineMs: this.scope.clock.monotonicNow() + timeoutMs,
         resolve,
         reject,
-      });
+      };
+      if (client === undefined) this.#outbox.add(letter);
+      else this.#outbox.addWith(client, letter).catch(reject);
     });
   }
 

@@ -59,6 +59,7 @@ export class Loop {
   #isWoken = false;
   #wake: (() => void) | undefined;
   #timer: TimerId;
+  #interjected: (() => Promise<void>) | undefined;
 
   /**
    * `turn` returns the delay until the next turn, in milliseconds. `onCrash` repairs or discards the
@@ -78,6 +79,17 @@ export class Loop {
   wake(): void {
     this.#isWoken = true;
     this.#wake?.();
+  }
+
+  /**
+   * Runs `work` between two turns, without changing when the next turn is due. Returns false, and does
+   * not run it, unless the loop is idle.
+   */
+  interject(work: () => Promise<void>): boolean {
+    if (!this.#wake || this.#isWoken || this.#isStopped || this.#interjected) return false;
+    this.#interjected = work;
+    this.#wake();
+    return true;
   }
 
   /** Stops the loop. A turn that is waiting for a statement never resumes. */
@@ -141,11 +153,13 @@ export class Loop {
       this.#isWoken = false;
       const delayMs = await turn();
       if (this.#isStopped || this.#isWoken || delayMs <= 0) continue;
-      await new Promise<void>((resolve) => {
-        this.#wake = resolve;
-        if (delayMs < Infinity) this.#timer = clock.setTimeout(resolve, Math.ceil(delayMs));
-      });
-      this.#wake = undefined;
+      if (delayMs < Infinity) this.#timer = clock.setTimeout(() => this.wake(), Math.ceil(delayMs));
+      while (!this.#isWoken) {
+        await new Promise<void>((resolve) => (this.#wake = resolve));
+        const work = this.#interjected;
+        this.#wake = this.#interjected = undefined;
+        if (work && !this.#isStopped) await work();
+      }
       clock.clearTimeout(this.#timer);
     }
   }

@@ -31,6 +31,7 @@ export class Member {
   #cleanedMs = -Infinity;
   #announced = '{}';
   #seen = '';
+  #hasStarted = false;
 
   /** The process has already joined, with the node number `scope.inbox`. */
   constructor(scope: ClusterScope, host: OwnerHost, joining: Joining) {
@@ -142,15 +143,25 @@ export class Member {
     const nowMs = clock.monotonicNow();
     if (nowMs - this.#beatenMs > leaseMs * 0.75) this.#steadySinceMs = nowMs;
     this.#beatenMs = nowMs;
-    if (nowMs - this.#steadySinceMs >= leaseMs && (await this.#evict())) return 0;
+    if (nowMs - this.#steadySinceMs >= leaseMs && (await this.#evict(() => store.evict())))
+      return 0;
+    // Only a starting process evicts a disconnected one, which is probably its own predecessor.
+    // Otherwise each restart of a proxy in front of the database would evict healthy processes.
+    if (running.length > 0 && !this.#hasStarted) {
+      this.#hasStarted = true;
+      if (await this.#evict(() => store.evictDisconnected?.())) return 0;
+    }
     return Math.min(leaseMs / 4, BEAT_MS_MAX);
   }
 
-  async #evict(): Promise<boolean> {
+  async #evict(evict: () => Promise<readonly string[]> | undefined): Promise<boolean> {
     const { store, clock } = this.#scope;
     // For the same reason, an eviction must not be retried after an outage.
     const isFresh = () => clock.monotonicNow() - this.#beatenMs < this.#joining.leaseMs / 4;
-    const names = await this.#heart.retry('Evicting', async () => (isFresh() ? store.evict() : []));
+    const names = await this.#heart.retry(
+      'Evicting',
+      async () => (isFresh() && (await evict())) || [],
+    );
     for (const name of names) this.#reportLoss(name, 'Other processes take over its actors');
     if (names.length > 0) store.notify?.(EVERYBODY, 'layout');
     return names.length > 0;

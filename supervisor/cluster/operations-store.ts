@@ -93,7 +93,7 @@ export interface Replayed extends Target {
   readonly id: string | undefined;
 }
 
-/** The key in a process's `versions` by which it announces that it takes commands. */
+/** The key in a process's `versions` by which it announces that it takes commands. The store may use its value. */
 export const TAKES_COMMANDS = '//commands';
 /** The owner of a slot that was released in good order. No process has this number. */
 export const RELEASED = 0;

@@ -3,14 +3,15 @@
  * at a time, which preserves their order.
  */
 import type { EventObject } from 'xstate';
-import type { TimerId } from '../../machines/kernel/clock.ts';
+import { withTimeout, type TimerId } from '../../machines/kernel/clock.ts';
 import { CodedError } from '../../machines/kernel/coded-error.ts';
-import type { DurableReceipt } from '../durable/acknowledgements.ts';
+import type { DurableReceipt, SqlClient } from '../durable/acknowledgements.ts';
 import { journalError } from '../durable/errors.ts';
 import { eventJsonOf } from '../durable/plain-json.ts';
+import { DirectRequest } from './direct-request.ts';
 import { clusterError } from './errors.ts';
 import { Loop, type ClusterScope } from './loop.ts';
-import { BATCH_CHARS_MAX, BATCH_MAX, type Posted } from './store.ts';
+import { BATCH_CHARS_MAX, BATCH_MAX, type Letter, type Posted } from './store.ts';
 
 export const LETTER_CHARS_MAX = 1024 * 1024;
 /** The ID and the path together must fit in a database index. */
@@ -30,12 +31,21 @@ export interface Outgoing extends Posted {
   readonly capacity: number;
   /** A monotonic time. After it the sender stops waiting, but the message stays queued. */
   deadlineMs: number;
+  /** Set for a request whose caller waits in this process. */
+  readonly replyTo?: string | undefined;
   resolve(receipt: DurableReceipt): void;
   reject(error: CodedError): void;
 }
 
+/** How the outbox hands a request to this process's owner, and returns its reply. */
+export interface DirectPath {
+  offer(request: DirectRequest): void;
+  deliver(reply: Letter): void;
+}
+
 export class Outbox {
   readonly #scope: ClusterScope;
+  readonly #direct: DirectPath;
   readonly #loop: Loop;
   /** The queued messages, including the batch in flight. */
   readonly #letters: Outgoing[] = [];
@@ -47,8 +57,9 @@ export class Outbox {
   #sweep: TimerId;
   #onEmpty: (() => void) | undefined;
 
-  constructor(scope: ClusterScope) {
+  constructor(scope: ClusterScope, direct: DirectPath) {
     this.#scope = scope;
+    this.#direct = direct;
     this.#loop = new Loop(scope, 'outbox', () => this.#turn());
   }
 
@@ -64,6 +75,19 @@ export class Outbox {
     if (letter.deadlineMs < Infinity) this.#arm();
     if (this.#letters.length === 1) this.#loop.wake();
     return true;
+  }
+
+  /** Stores a message in the application's transaction. It does not wait behind the queued messages. */
+  async addWith(client: SqlClient, letter: Outgoing): Promise<void> {
+    const { store, clock } = this.#scope;
+    const inTime = <Result>(work: Promise<Result>) =>
+      withTimeout(clock, letter.deadlineMs - clock.monotonicNow(), work);
+    // After a timeout, the application may have passed the client on, so it must not be used any more.
+    const admitted = await inTime(this.#admit([letter]));
+    if (admitted?.length === 0) return;
+    const isDuplicate = admitted && (await inTime(store.postWith!(client, letter)));
+    if (isDuplicate === undefined) this.#timeOut(letter);
+    else letter.resolve({ isDuplicate });
   }
 
   async drained(): Promise<void> {
@@ -83,6 +107,7 @@ export class Outbox {
       this.#onEmpty?.();
       return Infinity;
     }
+    if (batch.length === 1 && (await this.#applyDirectly(batch[0] as Outgoing))) return 0;
     const admitted = await this.#admit(batch);
     const [unique, repeated] = splitRepeated(admitted);
     const number = ++this.#batch;
@@ -94,6 +119,18 @@ export class Outbox {
     for (const letter of repeated) letter.resolve({ isDuplicate: true });
     posted(unique);
     return 0;
+  }
+
+  /** Later messages wait meanwhile, so that they cannot overtake a request that must be stored after all. */
+  async #applyDirectly({ path, event, replyTo }: Outgoing): Promise<boolean> {
+    if (replyTo === undefined) return false;
+    const condition = { path, sender: this.#scope.inbox, batch: ++this.#batch };
+    const request = new DirectRequest(event, replyTo, condition);
+    this.#direct.offer(request);
+    if (!(await request.isApplied(this.#loop))) return false;
+    if (this.#letters.shift()) this.#chars -= event.length;
+    for (const reply of request.replies) this.#direct.deliver(reply);
+    return true;
   }
 
   #nextBatch(): Outgoing[] {

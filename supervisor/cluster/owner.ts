@@ -20,6 +20,7 @@ import { backoffDelayMs, type Supervisor, type TreeScope } from '../supervisor.t
 import { hasRunningPromise } from '../xstate/xstate-durable.ts';
 import { APPLIED, decide, type Command } from './command.ts';
 import { Commits, type Loss } from './commits.ts';
+import { UNSTORED, type DirectRequest } from './direct-request.ts';
 import { clusterError } from './errors.ts';
 import { Indexer } from './indexer.ts';
 import { keyOf, kindAt, placement, slotOf, type Kind } from './kind.ts';
@@ -62,6 +63,8 @@ const RESULT_FAILURES_MAX = 3;
 const BUSY_MS = 1000;
 /** The polling interval for commands, in case a hint is lost. */
 const COMMANDS_MS = 1000;
+/** After a direct request was refused, others are likely to be too, so they are stored for this long. */
+const REFUSED_MS = 5000;
 const RECORD_CHARS_WARNED = 64 * 1024;
 const REASON_CHARS_MAX = 1000;
 const FINISHED = 'The actor has finished.';
@@ -161,6 +164,9 @@ export class Owner {
   #dueMs = Infinity;
   /** When to read commands next, as a monotonic time. */
   #commandsMs = 0;
+  #request: DirectRequest | undefined;
+  /** Requests are not applied directly before this monotonic time. */
+  #directFromMs = -Infinity;
   #isCrowded = false;
   #isStopped = false;
 
@@ -228,10 +234,49 @@ export class Owner {
   /** Stops immediately. Uncommitted work is discarded, and none of its effects run. */
   stop(): void {
     this.#isStopped = true;
+    this.#request?.done.resolve();
     this.#loop.stop();
     this.#commits.stop();
     for (const actor of this.#actors.values()) this.#end(actor);
     this.#ledger.close();
+  }
+
+  /** Tries to apply a request without storing it, and resolves `request.done` either way. */
+  offer(request: DirectRequest): void {
+    if (this.#loop.interject(() => this.#applyDirectly(request))) this.#request = request;
+    else request.done.resolve();
+  }
+
+  async #applyDirectly(request: DirectRequest): Promise<void> {
+    const { clock } = this.#scope;
+    this.#ledger.flush();
+    const actor = this.#actors.get(request.letter.path);
+    const durable = actor?.child?.durable;
+    // A refusal puts the actor to sleep, which must not interrupt its work.
+    const isIdle = actor && this.#canSleep(actor) && !this.#leaving.has(actor);
+    const isCurrent = actor && this.#owned.get(actor.slot) === (actor.pool.kind.tag.version ?? '');
+    if (durable && isIdle && isCurrent && clock.monotonicNow() >= this.#directFromMs) {
+      request.onRefused = () => (durable.isDiscarded = true);
+      this.#keepAwake(actor, clock.monotonicNow() + actor.pool.kind.sleepAfterMs);
+      await this.#deliver([request.letter], () => -Infinity);
+      if (durable.isDiscarded) {
+        this.#directFromMs = clock.monotonicNow() + REFUSED_MS;
+        await this.#sleep([actor]);
+        // The discarded step may have moved the actor's timers.
+        this.#dueMs = 0;
+        this.wake();
+      }
+    }
+    this.#request = undefined;
+    request.done.resolve();
+  }
+
+  /** Returns the batch for a step that consumes these messages. */
+  #consume(seqs: readonly number[], chars: number): Changes {
+    if (seqs[0] === UNSTORED) return this.#commits.next(chars, this.#request);
+    const changes = this.#commits.next(chars);
+    for (const seq of seqs) changes.consumed.push(seq);
+    return changes;
   }
 
   async #turn(): Promise<number> {
@@ -750,8 +795,7 @@ export class Owner {
 
   #deadLetter(letter: StoredLetter, why: string): void {
     const { seq, path, event } = letter;
-    const changes = this.#commits.next(event.length);
-    changes.consumed.push(seq);
+    const changes = this.#consume([seq], event.length);
     changes.dead.push({ path, event, reason: storedReason(why) });
     const parsed: Asked<EventObject> = eventOf(letter, this.#host.tree) ?? { type: '?' };
     this.#host.tree.letter(path, parsed, 'unhandled');
@@ -869,7 +913,10 @@ export class Owner {
     const expires = isFinished && kind.keepFinishedMs < Infinity;
     const expiresAtMs = expires ? this.#scope.clock.now() + kind.keepFinishedMs : null;
 
-    const changes = this.#commits.next(letters.reduce((sum, one) => sum + one.event.length, chars));
+    const changes = this.#consume(
+      ids.map(Number),
+      letters.reduce((sum, one) => sum + one.event.length, chars),
+    );
     if (!changes.actors.has(path)) actor.rev++;
     changes.actors.set(path, { path, slot, record, rev: actor.rev, wakeAtMs, expiresAtMs });
     if (state !== before || expiresAtMs !== actor.expiresAtMs) {
@@ -877,7 +924,6 @@ export class Owner {
       changes.states.set(path, { path, state: storedLabel(state), sinceMs, expiresAtMs });
     }
     actor.expiresAtMs = expiresAtMs;
-    for (const id of ids) changes.consumed.push(Number(id));
     // A consumed message is never redelivered.
     for (const id of ids) actor.child?.durable?.ids.delete(id);
     for (const { path: to, event } of letters)

@@ -1,5 +1,5 @@
 /**
- * Receives the replies to this process's requests. Every reply is stored with the step that sent it,
+ * Receives the replies to this process's requests. Except for that of a `DirectRequest`, a reply is stored with the step that sent it,
  * so it survives a commit whose outcome the process never learns. A reply from this process's own
  * commit is delivered without reading it back, and a later commit deletes it.
  */
@@ -90,13 +90,13 @@ export class Replies {
     const fresh = letters.filter(({ path }) => !this.#delivered.delete(path));
     this.#deletedMeanwhile = undefined;
     for (const path of deleted) this.#delivered.delete(path);
-    for (const letter of fresh) this.#deliver(letter);
+    for (const letter of fresh) this.deliver(letter);
     const seqs = letters.map(({ seq }) => seq);
     if (seqs.length > 0) await this.#loop.retry('Deleting messages', () => store.remove(seqs));
     return fresh.length > 0 || letters.length === MAIL_MAX;
   }
 
-  #deliver(letter: Omit<Letter, 'slot'>): void {
+  deliver(letter: Omit<Letter, 'slot'>): void {
     const { asks } = this.#tree;
     const { path } = letter;
     const event = this.#eventOf(letter);

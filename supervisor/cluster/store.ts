@@ -3,6 +3,7 @@
  * effect, even later, so every call is safe to repeat. The adapters are in
  * `runtime/system/keyed-store/`.
  */
+import type { SqlClient } from '../durable/acknowledgements.ts';
 import type {
   ClusterOverview,
   HeldActorView,
@@ -25,6 +26,11 @@ export interface ClusterStore extends OperationsStore {
   beat(beat: Beat): Promise<readonly Process[]>;
   /** Deletes the processes whose lease has expired, and returns their names. */
   evict(): Promise<readonly string[]>;
+  /**
+   * Deletes the processes whose connection has closed and that do not reconnect at once, and returns
+   * their names. It misses processes behind a pooler and those of earlier releases.
+   */
+  evictDisconnected?(): Promise<readonly string[]>;
   /** Deletes a process. Unless it was evicted, its slots become RELEASED and their suspects are cleared. */
   leave(node: number): Promise<void>;
 
@@ -43,6 +49,8 @@ export interface ClusterStore extends OperationsStore {
    * returns their indexes.
    */
   post(sender: number, batch: number, letters: readonly Posted[]): Promise<readonly number[]>;
+  /** Stores a message in the client's transaction. Returns true if its ID was already known. */
+  postWith?(client: SqlClient, letter: Posted): Promise<boolean>;
   /** Returns the BATCH_MAX actors with the most queued messages. */
   backlog(): Promise<readonly { readonly path: string; readonly waiting: number }[]>;
   /**
@@ -104,9 +112,21 @@ export interface ClusterStore extends OperationsStore {
 /**
  * `evicted`: the process was declared dead. `stale`: an actor's stored `rev` does not immediately
  * precede the new `rev`, or a consumed message is already gone. That means the process read from a
- * different server than it writes to.
+ * different server than it writes to. `refused`: the commit's `condition` does not hold.
  */
-export type CommitResult = 'committed' | 'evicted' | 'stale';
+export type CommitResult = 'committed' | 'evicted' | 'stale' | 'refused';
+
+/**
+ * Makes a commit depend on `path` having no stored message. The commit counts as the sender's batch,
+ * which outlives the process's row. So `evicted` means that no attempt of this commit was written.
+ */
+export interface Condition {
+  readonly path: string;
+  readonly sender: number;
+  readonly batch: number;
+}
+/** A condition reads at most this many messages. It does not hold if there are that many. */
+export const CONDITION_ROWS_MAX = 100;
 
 export type Hint = 'mail' | 'answer' | 'layout' | 'command';
 export const EVERYBODY = 0;
@@ -244,6 +264,7 @@ interface ActorWrite extends ActorRow {
 
 /** The changes that one commit writes. */
 export interface Changes {
+  readonly condition?: Condition;
   readonly actors: Map<string, ActorWrite>;
   readonly consumed: number[];
   /** The addresses of delivered replies, which are deleted if they are still stored. */

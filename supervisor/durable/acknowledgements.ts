@@ -9,7 +9,18 @@ export interface SendDurably {
   readonly id?: string;
   /** How long to wait for the commit, in milliseconds. Default: 5000. */
   readonly timeoutMs?: number;
+  /**
+   * A `pg` client that is connected to the journal's database. The event is stored in the client's
+   * transaction, so it is delivered only if that transaction commits. The recipient must be a keyed
+   * actor in PostgreSQL.
+   */
+  readonly client?:
+    | { query(text: string, values: unknown[]): Promise<{ readonly rows: readonly unknown[] }> }
+    | undefined;
 }
+
+/** The part of a `pg` client that `sendDurably` uses. */
+export type SqlClient = NonNullable<SendDurably['client']>;
 
 /** A commit takes milliseconds, but a restarting child may take seconds. */
 export const SEND_TIMEOUT_MS_DEFAULT = 5000;

@@ -1,6 +1,6 @@
 /**
- * Manages a process's PostgreSQL connections: at most 12, all to the primary. Only the connection
- * that listens for notifications keeps session state.
+ * Manages a process's PostgreSQL connections: at most 12, all to the primary. A connection keeps
+ * session state only if no pooler is in between.
  */
 import { Socket } from 'node:net';
 import tls from 'node:tls';
@@ -9,7 +9,6 @@ import { pause, withTimeout } from '../../../machines/kernel/clock.ts';
 import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { clusterError } from '../../../supervisor/cluster/errors.ts';
 import { systemClock } from '../clock.system.ts';
-import type { Query } from './schema.postgres.ts';
 import { parseConnectionUrl } from './url.postgres.ts';
 
 /**
@@ -18,6 +17,8 @@ import { parseConnectionUrl } from './url.postgres.ts';
  */
 const OWN_MAX = 7;
 const READERS_MAX = 3;
+/** The number of statement texts that are prepared. Each takes memory in every backend. */
+const PREPARED_MAX = 32;
 const CONNECT_MS = 10_000;
 /** A statement fails if the server has not answered it within this time. */
 const STATEMENT_MS = 30_000;
@@ -31,8 +32,23 @@ const CLOSE_MS = 1000;
 /** SQLSTATEs after which the primary may be another server: read-only, shutting down, connection failure. */
 const SERVER_CHANGED = /^(25006|57P|08)/;
 
+export type Query = <Row>(sql: string, ...values: unknown[]) => Promise<Row[]>;
+
+interface Listener {
+  readonly channels: readonly string[];
+  /** The name of an advisory lock. The connection holds it, so the server releases it when the process dies. */
+  readonly lock: string;
+  onPayload(payload: string): void;
+  onLock(isHeld: boolean): void;
+}
+
 export interface Connections {
   readonly query: Query;
+  /**
+   * Like `query`, but the server keeps the statement's plan unless a pooler is in between. Use it only
+   * if the best plan does not depend on the parameters or on the size of the tables.
+   */
+  readonly prepared: Query;
   /**
    * Runs queries for the application, which may issue any number concurrently. A query is repeated
    * if its connection fails, as it does when a proxy in front of the server restarts.
@@ -42,7 +58,7 @@ export interface Connections {
   readonly writeSlowly: Query;
   /** Runs a transaction that excludes all other `exclusively` transactions. */
   exclusively<Result>(work: (query: Query) => Promise<Result>): Promise<Result>;
-  listen(channels: readonly string[], onPayload: (payload: string) => void): void;
+  listen(listener: Listener): void;
   /** Notifies outside any commit, because PostgreSQL serializes transactions that notify. */
   notify(channel: string, payload: string): void;
   /** Replaces each connection before its next use, because it may point to a former primary. */
@@ -111,6 +127,8 @@ export async function connectTo(
   /** Only connections that were checked in the current generation are used. */
   let generation = 0;
   const generations = new WeakMap<PoolClient, number>();
+  /** The connections without a pooler in between. */
+  const direct = new WeakSet<PoolClient>();
 
   async function answerOf<Result>(statement: Promise<Result>): Promise<Result> {
     const result = await withTimeout(systemClock, statementMs, statement);
@@ -128,9 +146,11 @@ export async function connectTo(
     }
     generations.set(client, generation);
     try {
-      const { rows } = await answerOf(client.query('SHOW transaction_read_only'));
-      if (rows[0].transaction_read_only === 'off' || (acceptsStandby && servers.length === 1))
-        return client;
+      const sql = `SELECT current_setting('transaction_read_only') AS "readOnly", pg_backend_pid() AS pid`;
+      const [{ readOnly, pid }] = (await answerOf(client.query(sql))).rows;
+      // A connection pooler reports a fake process ID to its clients.
+      if (pid === backendPidOf(client)) direct.add(client);
+      if (readOnly === 'off' || (acceptsStandby && servers.length === 1)) return client;
       throw new Error('the server is read-only, and keyed actors need the primary');
     } catch (error) {
       client.release(true);
@@ -162,11 +182,16 @@ export async function connectTo(
   async function withConnection<Result>(
     pool: Pool,
     work: (query: Query, client: PoolClient) => Promise<Result>,
+    name?: string,
   ): Promise<Result> {
     const client = await acquire(pool);
     let unanswered: Promise<unknown> | undefined;
     const query: Query = async (sql, ...values) => {
-      const statement = client.query(sql.replaceAll('@.', `"${schema}".`), values);
+      const text = sql.replaceAll('@.', `"${schema}".`);
+      const statement =
+        name && direct.has(client)
+          ? client.query({ name, text, values })
+          : client.query(text, values);
       unanswered = statement;
       return (await answerOf(statement.finally(() => (unanswered = undefined)))).rows;
     };
@@ -204,6 +229,12 @@ export async function connectTo(
       withConnection(pool, (query) => query(sql, ...values));
   const query = queryOn(own);
 
+  const names = new Map<string, string>();
+  const prepared: Query = (sql, ...values) => {
+    if (!names.has(sql) && names.size < PREPARED_MAX) names.set(sql, `mesh${names.size}`);
+    return withConnection(own, (query) => query(sql, ...values), names.get(sql));
+  };
+
   const read: Query = async (sql, ...values) => {
     // This ends before a statement times out, so a server that stalls gets no additional work.
     const untilMs = systemClock.monotonicNow() + Math.min(REREAD_MS, statementMs / 2);
@@ -218,17 +249,22 @@ export async function connectTo(
     }
   };
 
-  async function listen(channels: readonly string[], onPayload: (payload: string) => void) {
+  async function listen({ channels, lock, onPayload, onLock }: Listener) {
     const { signal } = closing;
     const listenOn = async (query: Query, client: PoolClient): Promise<'pooler' | 'outdated'> => {
-      const [backend] = await query<{ pid: number }>('SELECT pg_backend_pid() AS pid');
-      // A connection pooler reports a fake process ID to its clients, and cannot forward
-      // notifications.
-      if (backend?.pid !== backendPidOf(client)) return 'pooler';
+      // A connection pooler cannot forward notifications.
+      if (!direct.has(client)) return 'pooler';
       client.on('notification', ({ payload = '' }) => onPayload(payload));
       await query(channels.map((channel) => `LISTEN "${channel}"`).join(';'));
+      // The lock of an earlier connection remains until the server notices that it was lost.
+      const take = 'SELECT WHERE pg_try_advisory_lock(hashtextextended($1, 0))';
+      let isHeld = false;
       while (!signal.aborted && generations.get(client) === generation) {
-        await query('');
+        if (isHeld) await query('');
+        else if ((isHeld = (await query(take, lock)).length > 0)) {
+          client.once('end', () => onLock(false));
+          onLock(true);
+        }
         await pause(systemClock, LISTEN_CHECK_MS, signal);
       }
       return 'outdated';
@@ -258,6 +294,7 @@ export async function connectTo(
 
   return {
     query,
+    prepared,
     read,
     writeSlowly: queryOn(readers),
 
@@ -272,7 +309,7 @@ export async function connectTo(
         return result;
       }),
 
-    listen: (channels, onPayload) => void listen(channels, onPayload),
+    listen: (listener) => void listen(listener),
 
     notify(channel, payload) {
       hints.add(`${channel} ${payload}`);

@@ -6,9 +6,9 @@ import { clusterError } from '../../../supervisor/cluster/errors.ts';
 import { once } from '../../../supervisor/cluster/loop.ts';
 import { BATCH_CHARS_MAX, BATCH_MAX, SLOTS } from '../../../supervisor/cluster/store.ts';
 import type { Database } from '../sqlite/database.ts';
-import { connectTo } from './connections.postgres.ts';
+import { connectTo, type Query } from './connections.postgres.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
-import { MIGRATIONS, migrate, type Query } from './schema.postgres.ts';
+import { MIGRATIONS, migrate } from './schema.postgres.ts';
 
 const AT = `strftime('%Y-%m-%dT%H:%M:%fZ', at / 1000, 'unixepoch') AS at`;
 

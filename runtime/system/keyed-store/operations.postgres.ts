@@ -3,8 +3,7 @@ import { clusterError } from '../../../supervisor/cluster/errors.ts';
 import type { OperationsStore } from '../../../supervisor/cluster/operations-store.ts';
 import { BATCH_MAX, SLOTS } from '../../../supervisor/cluster/store.ts';
 import { UNKNOWN_STATE } from '../../../supervisor/durable/state-label.ts';
-import type { Connections } from './connections.postgres.ts';
-import type { Query } from './schema.postgres.ts';
+import type { Connections, Query } from './connections.postgres.ts';
 
 /** Selects the actors of the supervisor in the first parameter. */
 const BELOW = `path > $1 || '/' AND path < $1 || '0'`;

@@ -6,6 +6,7 @@ import { codeOf, errorMessage } from '../../../machines/kernel/coded-error.ts';
 import { clusterError } from '../../../supervisor/cluster/errors.ts';
 import { ANSWER_SLOT } from '../../../supervisor/cluster/store.ts';
 import { journalError } from '../../../supervisor/index.ts';
+import type { Query } from './connections.postgres.ts';
 import { copyGrants } from './privileges.postgres.ts';
 
 export interface Migration {
@@ -120,8 +121,6 @@ export const tablesOf = (migrations: readonly Migration[]): string[] =>
   migrations.flatMap(({ sql }) => sql.match(/(?<=CREATE TABLE @\.)\w+/g) ?? []);
 
 const INSUFFICIENT_PRIVILEGE = '42501';
-
-export type Query = <Row>(sql: string, ...values: unknown[]) => Promise<Row[]>;
 
 /**
  * Migrates the tables and returns their version. Must run in a transaction that holds the schema

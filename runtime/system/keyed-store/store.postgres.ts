@@ -1,8 +1,9 @@
 /**
- * The PostgreSQL store for keyed actors. Every write by a running process is a single unnamed
+ * The PostgreSQL store for keyed actors. Every write by a running process is a single
  * statement, so it takes one round trip, holds no lock while waiting for the client, and works
  * through a pooler. Leases use the database server's clock.
  */
+import { pause } from '../../../machines/kernel/clock.ts';
 import { codeOf } from '../../../machines/kernel/coded-error.ts';
 import { once } from '../../../supervisor/cluster/loop.ts';
 import {
@@ -10,6 +11,7 @@ import {
   ID_PREFIX,
   LASTING_HOLDS,
   RELEASED,
+  TAKES_COMMANDS,
 } from '../../../supervisor/cluster/operations-store.ts';
 import {
   ANSWER_KEPT_MS,
@@ -17,6 +19,7 @@ import {
   BATCH_CHARS_MAX,
   BATCH_MAX,
   CLEANED_MAX,
+  CONDITION_ROWS_MAX,
   DEAD_LETTERS_MAX,
   EVERYBODY,
   ID_KEPT_MS,
@@ -32,11 +35,13 @@ import {
   type StoredOverview,
 } from '../../../supervisor/cluster/store.ts';
 import { QUARANTINED_MAX } from '../../../supervisor/index.ts';
+import { systemClock } from '../clock.system.ts';
 import { connectTo, type Connections } from './connections.postgres.ts';
 import { postgresOperations } from './operations.postgres.ts';
 import type { PostgresJournal } from './postgres-journal.ts';
 import { assertPrivileges } from './privileges.postgres.ts';
 import { MIGRATIONS, migrate, tablesOf } from './schema.postgres.ts';
+import { postWith } from './transaction.postgres.ts';
 
 /**
  * Vacuum after deleting this many messages. Autovacuum runs at most once a minute, and each poll
@@ -48,6 +53,17 @@ const VACUUM_LETTERS = 50_000;
  * The SQLSTATEs with which a stale commit deliberately fails: a null `rev`, or a division by zero.
  */
 const STALE = new Set<unknown>(['23502', '22012']);
+
+/**
+ * A live process renews its lease as soon as its connection closes. It has this long to do so before a
+ * starting process evicts it.
+ */
+const RECONNECT_MS = 250;
+/**
+ * A process that holds its advisory lock stores this as the value of TAKES_COMMANDS, which earlier
+ * releases ignore. It changes with a restart or failover of the server, which releases all locks.
+ */
+const SERVER_RUN = `extract(epoch FROM pg_postmaster_start_time())::text`;
 
 const MS = `interval '1 millisecond'`;
 const PROCESSES = `SELECT node, name, coalesce(inbox, node) AS inbox, versions, moves FROM @.mesh_node ORDER BY node`;
@@ -89,6 +105,13 @@ function tableOf<Row>(
   });
   return `unnest(${columns.join(', ')}) WITH ORDINALITY AS r (${Object.keys(types).join(', ')}, n)`;
 }
+
+const FENCE = 'UPDATE @.mesh_node SET commits = $2 WHERE node = $1 AND commits < $2 RETURNING node';
+/** Follows the fence of a conditional commit. The limit is a subquery, as in `lettersWhere`. */
+const CONDITION = `INSERT INTO @.mesh_sender (sender, batch) SELECT $3, $4 FROM fence
+  WHERE (SELECT count(*) < ${CONDITION_ROWS_MAX} AND bool_or(path = $5) IS NOT TRUE FROM (
+    SELECT path FROM @.mesh_mail WHERE seq > 0 ORDER BY seq LIMIT (SELECT ${CONDITION_ROWS_MAX})) AS m)
+  ON CONFLICT (sender) DO UPDATE SET batch = $4, at = now() RETURNING 1`;
 
 /** Every part of a commit depends on its first part, the fence. */
 const isAlive = 'EXISTS (SELECT FROM part0)';
@@ -186,6 +209,9 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
   const { query, read, writeSlowly, exclusively } = connections;
   const one = async <Row>(sql: string, ...values: unknown[]) =>
     (await query<Row>(sql, ...values))[0] as Row;
+  const lockPrefix = `mycelium ${schema} `;
+  let holdsLock = false;
+  let database = '';
   let deleted = 0;
   const vacuumAfter = (letters: number): void => {
     if ((deleted += letters) < VACUUM_LETTERS) return;
@@ -217,22 +243,45 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
 
     async join({ name, leaseMs, replaces }) {
       const sql = `WITH replaced AS (DELETE FROM @.mesh_node WHERE name = $1 AND $3)
-        INSERT INTO @.mesh_node (name, lease_until) VALUES ($1, clock_timestamp() + $2 * ${MS}) RETURNING node`;
-      return (await one<{ node: number }>(sql, name, leaseMs, replaces)).node;
+        INSERT INTO @.mesh_node (name, lease_until) VALUES ($1, clock_timestamp() + $2 * ${MS})
+        RETURNING node, current_database() AS database`;
+      const joined = await one<{ node: number; database: string }>(sql, name, leaseMs, replaces);
+      database = joined.database;
+      return joined.node;
     },
 
     async beat({ node, inbox, leaseMs, versions, awake, commitMs }) {
       const sql = `WITH renewed AS (
-          UPDATE @.mesh_node SET lease_until = clock_timestamp() + $2 * ${MS}, inbox = $3, versions = $4,
+          UPDATE @.mesh_node SET lease_until = clock_timestamp() + $2 * ${MS}, inbox = $3,
+            versions = CASE WHEN $7 THEN jsonb_set($4::jsonb, '{${TAKES_COMMANDS}}', to_jsonb(${SERVER_RUN}), false) ELSE $4 END,
             awake = $5, commit_ms = $6 WHERE node = $1 RETURNING node, name, inbox, versions, moves)
         SELECT * FROM renewed UNION ALL SELECT * FROM (${PROCESSES}) AS p WHERE node <> $1 ORDER BY node`;
-      return query(sql, node, leaseMs, inbox, JSON.stringify(versions), awake, commitMs);
+      return query(sql, node, leaseMs, inbox, JSON.stringify(versions), awake, commitMs, holdsLock);
     },
 
     async evict() {
       // A locked row is in the middle of a commit, so leave it for the next heartbeat.
       const rows = await query<{ name: string }>(`DELETE FROM @.mesh_node WHERE node IN (
         SELECT node FROM @.mesh_node WHERE lease_until < now() FOR UPDATE SKIP LOCKED) RETURNING name`);
+      return rows.map(({ name }) => name);
+    },
+
+    async evictDisconnected() {
+      const isGone = `CASE WHEN versions ->> '${TAKES_COMMANDS}' = ${SERVER_RUN}
+        THEN pg_try_advisory_xact_lock_shared(hashtextextended($1 || inbox, 0)) END`;
+      const lease = `node || ' ' || extract(epoch FROM lease_until)`;
+      const found = await query<{ lease: string }>(
+        `SELECT ${lease} AS lease FROM @.mesh_node WHERE ${isGone}`,
+        lockPrefix,
+      );
+      if (found.length === 0) return [];
+      await pause(systemClock, RECONNECT_MS);
+      const rows = await query<{ name: string }>(
+        `DELETE FROM @.mesh_node WHERE node IN (SELECT node FROM @.mesh_node
+          WHERE ${lease} = ANY ($2::text[]) AND ${isGone} FOR UPDATE SKIP LOCKED) RETURNING name`,
+        lockPrefix,
+        found.map((one) => one.lease),
+      );
       return rows.map(({ name }) => name);
     },
 
@@ -306,6 +355,8 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       return (await query<{ n: number }>(again, ...values)).map(({ n }) => n - 1);
     },
 
+    postWith: (client, letter) => postWith(client, { schema, database }, letter),
+
     backlog: () =>
       query(
         `SELECT path, count(*) AS waiting FROM @.mesh_mail GROUP BY 1 ORDER BY 2 DESC LIMIT ${BATCH_MAX}`,
@@ -366,9 +417,9 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       const { actors, consumed, letters, results, quarantined, versions, parked, woken, surveys } =
         changes;
       const values: unknown[] = [node, number];
-      const parts = [
-        'UPDATE @.mesh_node SET commits = $2 WHERE node = $1 AND commits < $2 RETURNING node',
-      ];
+      const { condition } = changes;
+      if (condition) values.push(condition.sender, condition.batch, condition.path);
+      const parts = [condition ? CONDITION : FENCE];
       const json = (rows: readonly object[]) =>
         `json_to_recordset($${values.push(JSON.stringify(rows))})`;
       if (actors.size > 0) {
@@ -432,9 +483,10 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
         parts.push(`INSERT INTO @.mesh_survey (slot, release)
           SELECT * FROM ${json(Array.from(surveys, ([slot, release]) => ({ slot, release })))} AS r (slot int, release text)
           WHERE ${isAlive} ON CONFLICT (slot) DO UPDATE SET release = excluded.release`);
-      const sql = `WITH ${parts.map((part, at) => `part${at} AS (${part})`).join(', ')} SELECT ${checks.join()} FROM part0`;
+      const sql = `WITH ${condition ? `fence AS (${FENCE}),` : ''} ${parts.map((part, at) => `part${at} AS (${part})`).join(', ')} SELECT ${checks.join()} FROM part0`;
       try {
-        const isWritten = (await query(sql, ...values)).length > 0;
+        const isWritten =
+          (await (condition ? connections.prepared : query)(sql, ...values)).length > 0;
         vacuumAfter(consumed.length + parked.length + changes.answered.length);
         if (isWritten) return 'committed';
       } catch (error) {
@@ -446,7 +498,11 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       // happened in the meantime. It writes, so that it returns only once a synchronous standby
       // also has the earlier attempt.
       const touch = 'UPDATE @.mesh_node SET commits = commits WHERE node = $1 RETURNING node';
-      return (await query(touch, node)).length > 0 ? 'committed' : 'evicted';
+      const isMember = (await query(touch, node)).length > 0;
+      if (!condition) return isMember ? 'committed' : 'evicted';
+      const sent = 'UPDATE @.mesh_sender SET at = at WHERE sender = $1 AND batch = $2 RETURNING 1';
+      if ((await query(sent, condition.sender, condition.batch)).length > 0) return 'committed';
+      return isMember ? 'refused' : 'evicted';
     },
 
     async cleanUp(nowMs) {
@@ -534,9 +590,16 @@ function storeOn(connections: Connections, schema: string, version: number): Clu
       }),
 
     listen: (inbox, onHint) =>
-      connections.listen([`${schema}_${inbox}`, `${schema}_${EVERYBODY}`], (payload) =>
-        onHint(payload as Hint),
-      ),
+      connections.listen({
+        channels: [`${schema}_${inbox}`, `${schema}_${EVERYBODY}`],
+        lock: lockPrefix + inbox,
+        onPayload: (payload) => onHint(payload as Hint),
+        onLock(isHeld) {
+          holdsLock = isHeld;
+          // The heartbeat that follows tells the other processes.
+          onHint('layout');
+        },
+      }),
     notify: (inbox, hint) => connections.notify(`${schema}_${inbox}`, hint),
     close: connections.close,
   };

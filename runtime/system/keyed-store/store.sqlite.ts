@@ -18,6 +18,7 @@ import {
   BATCH_CHARS_MAX,
   BATCH_MAX,
   CLEANED_MAX,
+  CONDITION_ROWS_MAX,
   DEAD_LETTERS_MAX,
   ID_KEPT_MS,
   MAIL_MAX,
@@ -125,6 +126,12 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
     );
   const addLetter = ({ slot, path, event }: Letter) =>
     run('INSERT INTO mesh_mail VALUES (NULL, ?, ?, ?, ?)', slot, path, clock.now(), event);
+  /** Returns false if this batch or a later one was already counted. */
+  const countBatch = (sender: number, batch: number): boolean => {
+    const sql = `INSERT INTO mesh_sender VALUES (?1, ?2, ?3)
+      ON CONFLICT DO UPDATE SET batch = ?2, at = ?3 WHERE batch < ?2`;
+    return run(sql, sender, batch, clock.now()) > 0;
+  };
   const remove = (seqs: readonly number[]): number =>
     run(`DELETE FROM mesh_mail WHERE seq IN ${LIST}`, JSON.stringify(seqs));
   const setAside = (path: string, record: string | null, code: string) =>
@@ -305,9 +312,7 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
 
     post: (sender, batch, posted) =>
       atomic(() => {
-        const turn = `INSERT INTO mesh_sender VALUES (?1, ?2, ?3)
-          ON CONFLICT DO UPDATE SET batch = ?2, at = ?3 WHERE batch < ?2`;
-        const isNew = run(turn, sender, batch, clock.now()) > 0;
+        const isNew = countBatch(sender, batch);
         const add = 'INSERT OR IGNORE INTO mesh_id VALUES (?, ?, ?, ?, ?)';
         const added = 'SELECT 1 FROM mesh_id WHERE (path, id, sender, batch) = (?, ?, ?, ?)';
         return posted.flatMap((letter, at) => {
@@ -367,12 +372,21 @@ export function openSqliteStore(clock: Clock, journal?: Journal): ClusterStore {
 
     commit: (node, number, changes) =>
       atomic((): CommitResult => {
+        const { condition } = changes;
         if (
           !run('UPDATE mesh_node SET commits = ?2 WHERE node = ?1 AND commits < ?2', node, number)
-        )
-          return value('SELECT count(*) FROM mesh_node WHERE node = ?', node) > 0
-            ? 'committed'
-            : 'evicted';
+        ) {
+          const sent = 'SELECT 1 FROM mesh_sender WHERE sender = ? AND batch = ?';
+          if (condition && value(sent, condition.sender, condition.batch)) return 'committed';
+          if (!value('SELECT 1 FROM mesh_node WHERE node = ?', node)) return 'evicted';
+          return condition ? 'refused' : 'committed';
+        }
+        if (condition) {
+          const holds = `SELECT count(*) < ${CONDITION_ROWS_MAX} AND NOT total(path = ?)
+            FROM (SELECT path FROM mesh_mail WHERE seq > 0 LIMIT ${CONDITION_ROWS_MAX})`;
+          if (!value(holds, condition.path)) return 'refused';
+          countBatch(condition.sender, condition.batch);
+        }
         const write = `INSERT INTO mesh_actor VALUES (?1, ?2, ?3, ?4, ?5, ?6)
           ON CONFLICT DO UPDATE SET rev = ?3, wake_at = ?4, expires_at = ?5, record = ?6 WHERE rev + 1 = ?3`;
         for (const { path, slot, rev, wakeAtMs, expiresAtMs, record } of changes.actors.values())

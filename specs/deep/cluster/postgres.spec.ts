@@ -114,6 +114,135 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
     expect(await everywhere(client)).toEqual(ORDERS.map(() => [1]));
   });
 
+  describe('after a process has lost its connections', () => {
+    const holdsLock = (count) =>
+      until(
+        async () =>
+          (await sql(`SELECT FROM @.mesh_node WHERE versions ->> '//commands' <> ''`)).length ===
+          count,
+      );
+    const names = async () =>
+      (await sql('SELECT name FROM @.mesh_node ORDER BY 1')).map(({ name }) => name);
+    /** Adds the row of a process that has no connection. `mark` is what it has announced. */
+    const addDead = (name, mark) =>
+      sql(`INSERT INTO @.mesh_node (name, lease_until, inbox, versions)
+        VALUES ('${name}', now() + interval '1 hour', 99, json_build_object('//commands', ${mark}))`);
+
+    it('move to a restarted process without waiting for the lease', async () => {
+      const program = `
+        import { postgresJournal, startTree } from '${new URL('../../../runtime/actors.ts', import.meta.url)}';
+        import { shopOf } from '${new URL('../../support/cluster/shop.ts', import.meta.url)}';
+        await startTree(shopOf(), { journal: postgresJournal(${JSON.stringify({ url: server.url, schema, leaseMs: HOUR })}) });`;
+      const client = await start({ owns: false });
+      const owner = execa(process.execPath, ['--input-type=module', '-e', program], {
+        reject: false,
+      });
+      onTestFinished(() => void owner.kill('SIGKILL'));
+      await sendAll(client, add(1));
+      await everywhere(client);
+      await holdsLock(1);
+      owner.kill('SIGKILL');
+      await owner;
+      expect(await everywhere(await start())).toEqual(ORDERS.map(() => [1]));
+    });
+
+    it('stay with a process that is connected, older, or from before a restart of the server', async () => {
+      await start({ name: 'live' });
+      await holdsLock(1);
+      await addDead('dead', 'extract(epoch FROM pg_postmaster_start_time())::text');
+      await addDead('older', `''`);
+      await addDead('restarted', `'1'`);
+      const store = await open();
+      onTestFinished(() => store.close());
+      expect(await store.evictDisconnected()).toEqual(['dead']);
+      expect(await names()).toEqual(['live', 'older', 'restarted']);
+    });
+
+    it('stay with a live process, which withdraws its mark until it has reconnected', async () => {
+      await start({ name: 'live' });
+      await holdsLock(1);
+      await sql(
+        `SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND mode = 'ExclusiveLock'`,
+      );
+      await holdsLock(0);
+      await start({ name: 'new' });
+      await holdsLock(2);
+      expect(await names()).toEqual(['live', 'new']);
+    });
+  });
+
+  describe('sendDurably with a client', () => {
+    async function connected(url = server.url) {
+      const client = new pg.Client({
+        connectionString: url,
+        types: { getTypeParser: () => String },
+      });
+      await client.connect();
+      onTestFinished(() => client.end());
+      return client;
+    }
+
+    it('stores the event and its id only if the transaction commits', async () => {
+      const tree = await start();
+      await sql(`CREATE ROLE sender LOGIN; GRANT USAGE ON SCHEMA ${schema} TO sender;
+        GRANT INSERT ON @.mesh_mail, @.mesh_id TO sender`);
+      const client = await connected(server.url.replace('mesh@', 'sender@'));
+      const send = (item, id) =>
+        tree.sendDurably(ORDER, add(item), { id, client, timeoutMs: HOUR });
+      await client.query('BEGIN');
+      await send(1, 'a');
+      expect(await itemsOf(tree, ORDER)).toEqual([]);
+      await client.query('ROLLBACK; BEGIN');
+      const receipts = [await send(2, 'a'), await send(3, 'a'), await send(4)];
+      expect(receipts.map(({ isDuplicate }) => isDuplicate)).toEqual([false, true, false]);
+      // A later message is delivered first, and the owner must still find the earlier ones.
+      await tree.sendDurably(ORDER, add(0), { timeoutMs: HOUR });
+      expect(await itemsOf(tree, ORDER)).toEqual([0]);
+      await client.query('COMMIT');
+      expect(await itemsOf(tree, ORDER)).toEqual([0, 2, 4]);
+      expect(await tree.sendDurably(ORDER, add(5), { id: 'a', timeoutMs: HOUR })).toEqual({
+        isDuplicate: true,
+      });
+    });
+
+    it("passes on the client's error, and times out behind another transaction with the same id", async () => {
+      const [tree, first, second] = [await start(), await connected(), await connected()];
+      const send = (client, timeoutMs) =>
+        tree.sendDurably(ORDER, add(1), { id: 'a', client, timeoutMs });
+      await first.query('BEGIN READ ONLY');
+      await expect(send(first, HOUR)).rejects.toMatchObject({ code: '25006' });
+      await first.query('ROLLBACK; BEGIN');
+      await send(first, HOUR);
+      await expect(send(second, 50)).rejects.toMatchObject({
+        code: 'MESH_ERR_JOURNAL_EVENT_TIMED_OUT',
+      });
+      await first.query('COMMIT');
+      expect(await itemsOf(tree, ORDER)).toEqual([1]);
+    });
+
+    it('refuses another database, a full mailbox, SQLite and an actor that is not keyed', async () => {
+      const [tree, client] = [
+        await start({ owns: false }, shopOf({ child: { mailbox: { capacity: 1 } } })),
+        await connected(),
+      ];
+      const send = (to, path, client) =>
+        to.sendDurably(path, add(1), { client, timeoutMs: HOUR }).catch(({ code }) => code);
+      await sql('CREATE DATABASE other');
+      const url = server.url.replace(/postgres$/, 'other');
+      await (await openPostgresStore({ url, schema })).close();
+      const other = await connected(url);
+      expect(await send(tree, 'shop/order/7', other)).toBe('MESH_ERR_CLUSTER_SETUP');
+      expect((await other.query(`TABLE ${schema}.mesh_mail`)).rows).toEqual([]);
+      await send(tree, ORDER, client);
+      expect(await send(tree, ORDER, client)).toBe('MESH_ERR_CLUSTER_MAILBOX_FULL');
+      const others = [{ id: 'one', logic: orderOf(), resume: 'snapshot' }];
+      const local = await startTree(shopOf({ others }), { journal: ':memory:' });
+      trees.push(local);
+      for (const path of [ORDER, 'shop/one'])
+        expect(await send(local, path, client)).toBe('MESH_ERR_JOURNAL_EVENT_REFUSED');
+    });
+  });
+
   it('write nothing in a commit that waited for the eviction of its process', async () => {
     const store = await open();
     const node = await store.join({ name: 'a', leaseMs: HOUR, replaces: false });
@@ -405,6 +534,8 @@ describe('keyed actors in PostgreSQL', needs('postgres'), () => {
       await sendAll(a, add(1));
       await a.stop();
       expect(await everywhere(b)).toEqual(ORDERS.map(() => [1]));
+      for (const path of ORDERS) expect(await itemsOf(b, path)).toEqual([1]);
+      expect(troublesOf(b.reports)).toEqual([]);
       await b.stop();
       expect(log).not.toContain('when not linked');
     } finally {

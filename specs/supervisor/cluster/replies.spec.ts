@@ -4,7 +4,7 @@ import { LEASE_MS, clusterWorld } from '../../support/cluster/world.ts';
 
 const ORDER = 'shop/order/42';
 
-it('answers a request to an own actor with three statements, and deletes the reply later', async () => {
+it('answers concurrent requests to an own actor after three statements, and deletes the replies later', async () => {
   const calls = [];
   const logged = ([name, call]) => [name, (...args) => (calls.push(name), call(...args))];
   const plant = (store) => Object.fromEntries(Object.entries(store).map(logged));
@@ -13,10 +13,10 @@ it('answers a request to an own actor with three statements, and deletes the rep
   await world.run(110);
   for (let round = 0; round < 3; round++) {
     calls.length = 0;
-    await Promise.all([itemsOf(tree, ORDER), world.run(5)]);
+    await Promise.all([itemsOf(tree, ORDER), itemsOf(tree, ORDER), world.run(5)]);
   }
-  expect(calls).toEqual(['post', 'mail', 'commit']);
-  expect(await world.store.answers('shop//')).toHaveLength(1);
+  expect(calls.slice(0, 3)).toEqual(['post', 'mail', 'commit']);
+  expect(await world.store.answers('shop//')).toHaveLength(2);
 
   // A request that another process must answer makes this one read the stored replies.
   await world.start('b', () => shopOf());
