@@ -56,10 +56,10 @@ describe('faulty', () => {
       results.push(
         await counted.port.apps().then(
           () => 'ok',
-          () => 'refused',
+          ({ code }) => code,
         ),
       );
-    expect(results).toEqual(['ok', 'ok', 'refused', 'refused', 'ok', 'ok']);
+    expect(results).toEqual(['ok', 'ok', UNAVAILABLE.code, UNAVAILABLE.code, 'ok', 'ok']);
     const endless = faulty(world.fabric, plan({ apps: { before: 1 } }));
     endless.heal();
     expect(await endless.port.apps()).toEqual([]);
@@ -105,8 +105,9 @@ describe('a fabric with faults', () => {
         try {
           await call();
           return;
-        } catch {
+        } catch (error) {
           // It is repeated, whether it was done or not: that is what this spec is about.
+          expect(error).toMatchObject(UNAVAILABLE);
         }
       throw new Error('A hundred attempts failed.');
     };

@@ -39,7 +39,9 @@ async function expectInspector(service) {
   expect((await redeem(url)).ok).toBe(true);
   expect(invite()).not.toBe(url);
   await service.stop();
-  await expect(fetch(`http://127.0.0.1:${port}/`)).rejects.toThrow();
+  await expect(fetch(`http://127.0.0.1:${port}/`)).rejects.toMatchObject({
+    cause: { code: 'ECONNREFUSED' },
+  });
 }
 
 describe('keys, spores and the repo', () => {

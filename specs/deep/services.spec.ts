@@ -105,7 +105,9 @@ describe('MESH_SERVICE_NAME', { tags: ['slow'] }, () => {
     ]);
 
     await world.mesh().stopApp('db-fixed');
-    await eventually(() => expect(tcp(env.MESH_SERVICE_DB_FIXED)).rejects.toThrow());
+    await eventually(() =>
+      expect(tcp(env.MESH_SERVICE_DB_FIXED)).rejects.toThrow(/ECONNRE(?:SET|FUSED)|EPIPE/),
+    );
   });
 
   it('stays with a TCP service between two of its instances', async () => {

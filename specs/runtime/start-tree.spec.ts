@@ -268,7 +268,9 @@ describe('startTree with inspect', () => {
     const other = startTree(spec, { inspect: { pageDir: page.folder, port } });
     await expect(other).rejects.toMatchObject({ code: 'MESH_ERR_INSPECT_PORT' });
     await tree.stop();
-    await eventually(() => expect(fetch(url)).rejects.toThrow());
+    await eventually(() =>
+      expect(fetch(url)).rejects.toMatchObject({ cause: { code: 'ECONNREFUSED' } }),
+    );
   });
 
   it('has no inspector unless one is asked for', async () => {

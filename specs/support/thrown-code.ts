@@ -11,6 +11,17 @@ export function codeThrownBy(act: () => unknown): string | undefined {
   return 'nothing';
 }
 
+/** Whether `act` returns. It may fail only with `code`, and any other error is rethrown. */
+export function isAccepted(act: () => unknown, code: string): boolean {
+  try {
+    act();
+    return true;
+  } catch (error) {
+    if (codeOf(error) === code) return false;
+    throw error;
+  }
+}
+
 /** What `act` throws, if anything. */
 export function thrownBy(act: () => unknown): unknown {
   try {

@@ -85,7 +85,7 @@ describe('deployment flows', () => {
     const { digest } = (await mesh.history('hello')).find(({ outcome }) => outcome === 'succeeded');
     await expect(
       mesh.run({ app: 'hello', digest, min: 2, budget: { maxInstances: 1 } }),
-    ).rejects.toThrow();
+    ).rejects.toMatchObject({ code: 'MESH_ERR_FABRIC_BUDGET_EXCEEDED' });
     await mesh.stopApp('hello');
     expect(deployments().map(({ title, outcome, code }) => [title, outcome, code])).toEqual([
       ['Deploy hello 1.0.0', 'succeeded', undefined],
@@ -140,7 +140,9 @@ describe('Coordinator flows', () => {
     await using allowed = await meshApiOf(one, nodeKeys);
     await allowed.meshApi.newMeshCert({});
     await using stranger = await meshApiOf(one, nodeKeys, { spore: 'cd'.repeat(32) });
-    await expect(stranger.meshApi.newMeshCert({})).rejects.toThrow();
+    await expect(stranger.meshApi.newMeshCert({})).rejects.toMatchObject({
+      code: 'MESH_ERR_COORDINATOR_NOT_AUTHORISED',
+    });
     const [granted, refused] = listFlows({ tree: one.tree, kind: 'certificate' });
     expect(arrowsOf(granted)).toEqual([
       'initializer → stateguard: start aTLS handshake',

@@ -4,7 +4,7 @@ import {
   policyFor,
 } from '../../../machines/coordinator/mesh-manifest.schema.ts';
 import { hexList, itChecksFields } from '../../support/field-cases.ts';
-import { codeThrownBy } from '../../support/thrown-code.ts';
+import { isAccepted } from '../../support/thrown-code.ts';
 
 const [APP, KEY, OTHER] = hexList(3);
 const [SHA384] = hexList(1, 96);
@@ -36,7 +36,7 @@ describe('parseMeshManifest', () => {
   const policies = (count: number) => Object.fromEntries(hexList(count).map((id) => [id, policy]));
   const ended = { id: 'a', trustedUntil: '2026-01-01T00:00:00Z' };
   const isValid = (one) =>
-    codeThrownBy(() => parseMeshManifest(one)) !== 'MESH_ERR_COORDINATOR_MANIFEST_INVALID';
+    isAccepted(() => parseMeshManifest(one), 'MESH_ERR_COORDINATOR_MANIFEST_INVALID');
 
   itChecksFields(isValid, manifest, {
     trustDomain: [

@@ -7,7 +7,7 @@ import {
 import { limitsOf } from '../../../machines/workload/nutrients.schema.ts';
 import { itChecksFields, recordOf } from '../../support/field-cases.ts';
 import { BINARY, keyOf, manifestFor } from '../../support/spore-kit.ts';
-import { codeThrownBy, thrownBy } from '../../support/thrown-code.ts';
+import { isAccepted, thrownBy } from '../../support/thrown-code.ts';
 
 const built = manifestFor(BINARY, keyOf(1));
 
@@ -150,7 +150,8 @@ describe('parseManifestSource', () => {
     expect(refusedFields(() => parseManifestSource(source, 'folder'))).toEqual(['runtime']);
   });
 
-  const isValid = (source) => codeThrownBy(() => parseManifestSource(source)) === 'nothing';
+  const isValid = (source) =>
+    isAccepted(() => parseManifestSource(source), 'MESH_ERR_SPORE_MANIFEST');
   const worker = { command: 'node', args: [], env: {} };
 
   itChecksFields(

@@ -213,8 +213,9 @@ describe('the platform, by Wycheproof,', needs('vectors'), () => {
       try {
         const derived = Buffer.from(hkdfSync('sha256', bytes(ikm), bytes(salt), bytes(info), size));
         return (result === 'valid') !== (derived.toString('hex') === okm);
-      } catch {
+      } catch (error) {
         // A refusal is right where the case is invalid.
+        expect(error).toMatchObject({ code: 'ERR_CRYPTO_INVALID_KEYLEN' });
         return result === 'valid';
       }
     });

@@ -58,7 +58,7 @@ describe('checkHistory', () => {
   ])('refuses a history of which %s', (_, tamper) => {
     const answer = answerOf(['a', 'b', 'c']);
     tamper(answer);
-    expect(() => checkHistory(answer)).toThrow();
+    expect(() => checkHistory(answer)).toThrow(/different numbers|does not match/);
   });
 });
 

@@ -153,13 +153,17 @@ describe('ask', () => {
 
   it('rejects all who wait when the tree stops', async () => {
     await using world = await SupervisedWorld.up([child('a', { logic: deafMachine })]);
-    const answers = [1, 2, 3].map(() => world.tree.ask('root/a', { type: 'count' }));
+    const answers = [1, 2, 3].map(() =>
+      world.tree.ask('root/a', { type: 'count' }, { timeoutMs: 60_000 }),
+    );
     const rejected = Promise.allSettled(answers);
     const stopped = world.tree.stop();
     await world.clock.advance(4999);
     await world.clock.advance(1);
     await stopped;
-    expect((await rejected).map(({ status }) => status)).toEqual(Array(3).fill('rejected'));
+    expect(await rejected).toMatchObject(
+      answers.map(() => ({ reason: { code: 'MESH_ERR_SUPERVISOR_ASK_UNANSWERED' } })),
+    );
     expect(world.clock.pending).toBe(0);
   });
 

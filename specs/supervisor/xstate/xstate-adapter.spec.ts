@@ -182,7 +182,7 @@ describe('the end of an actor', () => {
     ]);
     const { started } = await world.begin();
     await world.clock.advance(10);
-    await expect(started).rejects.toBeDefined();
+    await expect(started).rejects.toMatchObject({ code: 'MESH_ERR_SUPERVISOR_START_FAILED' });
     expect(aborted).toBe(1);
   });
 

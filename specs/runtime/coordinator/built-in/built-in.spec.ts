@@ -17,6 +17,7 @@ import { createTreeReference } from '../../../../runtime/system/tree-reference.t
 import { createTree } from '../../../../supervisor/index.ts';
 import { scratch } from '../../../support/scratch.ts';
 import { until } from '../../../support/until.ts';
+import { isAccepted } from '../../../support/thrown-code.ts';
 
 const going = new AbortController().signal;
 const DAY_MS = 86_400_000;
@@ -50,13 +51,12 @@ function builtIn(home: string, more = {}) {
   };
   /** Whether who was given `by` accepts that chain. */
   const accepts = (by, chain): boolean =>
-    [by.root, ...by.otherRoots].some((certificate) => {
-      try {
-        return Boolean(verifyLeaf(chain, { certificate, kind: 'root' }, clock.now()));
-      } catch {
-        return false;
-      }
-    });
+    [by.root, ...by.otherRoots].some((certificate) =>
+      isAccepted(
+        () => verifyLeaf(chain, { certificate, kind: 'root' }, clock.now()),
+        'MESH_ERR_COORDINATOR_CERTIFICATE_REFUSED',
+      ),
+    );
   return {
     coordinator,
     tree: tree(),

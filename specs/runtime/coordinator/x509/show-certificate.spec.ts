@@ -63,8 +63,12 @@ describe('showCertificates', () => {
 
   it('reads one in DER, and refuses what is none', () => {
     expect(show(leaf.certificate)).toHaveLength(1);
-    expect(() => show('-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----')).toThrow();
-    expect(() => show('')).toThrow();
+    expect(() => show('-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----')).toThrow(
+      expect.objectContaining({ code: expect.stringMatching(/^ERR_OSSL_/) }),
+    );
+    expect(() => show('')).toThrow(
+      expect.objectContaining({ code: expect.stringMatching(/^ERR_OSSL_/) }),
+    );
   });
 
   it('shows one of another program', needs('openssl'), () => {

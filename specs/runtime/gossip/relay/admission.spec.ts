@@ -195,7 +195,7 @@ describe('a connection', () => {
     await Promise.all(
       open.map((socket) => new Promise((resolve) => socket.once('connect', resolve))),
     );
-    await expect(world.ask(bob, inbox)).rejects.toThrow();
+    await expect(world.ask(bob, inbox)).rejects.toThrow(/ECONNRESET|EPIPE|socket hang up/);
     for (const socket of open) socket.destroy();
     await until(() => open.every(({ closed }) => closed));
   });

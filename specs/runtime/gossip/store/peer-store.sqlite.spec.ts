@@ -109,7 +109,11 @@ describe('a store in SQLite', () => {
       store.settle(settlement({ verified: [item(publicMessage(ann)), item(meta)] })),
       store.nextSeq(),
     ]);
-    expect(results.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
+    expect(results).toMatchObject([
+      { value: 1 },
+      { reason: { message: expect.stringContaining('never stored') } },
+      { value: 2 },
+    ]);
     expect((await store.counts()).messages).toBe(0);
     expect(await store.nextSeq()).toBe(3);
     await store.close();

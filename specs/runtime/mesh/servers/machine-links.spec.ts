@@ -122,7 +122,7 @@ describe('a broken link', () => {
     await using stack = new AsyncDisposableStack();
     const { links } = await threeServers(stack, { canRelay: false });
     const tunnel = links.open('c', 'relay to b').on('error', () => {});
-    expect(await buffer(tunnel).catch(() => '')).toHaveLength(0);
+    expect(await buffer(tunnel)).toHaveLength(0);
     await expectRefusal(links.json('b', '/caller'), 'MESH_ERR_MACHINE_SILENT');
     expect(links.relayOf('b')).toBeUndefined();
   });

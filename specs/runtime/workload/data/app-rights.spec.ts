@@ -76,7 +76,10 @@ describe.each([
     put(dir.file('data'), { file: '', 'folder/file': '', 'other/file': 'elsewhere' });
     fs.symlinkSync(dir.file('state'), dir.file('data/state'));
     await using copier = await openCopier(await dir.places());
-    expect(await copier.call('writtenDatabases', ['state/own.db']).catch(() => [])).toEqual([]);
+    const found = copier.call('writtenDatabases', ['state/own.db']);
+    // A sandbox hides the file. Without one, the app's user lacks the permission to open it.
+    if (brokenTools.length === 0) expect(await found).toEqual([]);
+    else await expect(found).rejects.toThrow(errorWith('MESH_ERR_DATA_COPY', 'EACCES'));
     await copier.call('scan');
     for (const [name, target] of Object.entries({ file: 'other/file', folder: 'other' })) {
       fs.renameSync(dir.file(`data/${name}`), dir.file(`data/old-${name}`));

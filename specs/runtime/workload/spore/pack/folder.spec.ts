@@ -205,7 +205,7 @@ describe('a spore of a folder', () => {
       unpackSpore(pool, path, options),
       unpackSpore(pool, path, options),
     ]);
-    expect(cancelled.status).toBe('rejected');
+    expect(cancelled).toMatchObject({ reason: { code: 'MESH_ERR_POOL_CANCELLED' } });
     expect(others.map(({ status }) => status)).toEqual(['fulfilled', 'fulfilled']);
     expect(readdirSync(folder.file('unpacked'))).toEqual(['it']);
     await removeTree(folder.path);
