@@ -42,6 +42,8 @@ export async function jobsWorld({
   const routes = new Map();
   /** The servers that do not respond. */
   const silent = new Set();
+  /** The servers whose disk is full. */
+  const full = new Set();
   const json = (server, path) =>
     routes.get(`${server} ${path.split('/')[1]}`)({ url: new URL(path, 'https://server') });
   const servers = [];
@@ -64,7 +66,7 @@ export async function jobsWorld({
       store: { etcd, prefix: '/mesh' },
       agreement: { isAway: false },
       view: () => names.map((name) => ({ name })),
-      hasFullDisk: () => false,
+      hasFullDisk: (other) => full.has(other),
       links: { json },
     };
     const runs = new JobRuns(ports, folder.file(machine));
@@ -106,6 +108,7 @@ export async function jobsWorld({
     ...servers[0],
     servers,
     silent,
+    full,
     host,
     ports,
     processes: ports.processes,

@@ -118,3 +118,55 @@ it('treats a host name as removed only if no member has used it', async () => {
   await c.announceHost();
   expect(b.removedHosts()).toEqual([]);
 });
+
+describe('the results of a server and of its stand-in', () => {
+  const failed = (day) => ({ at: good(day).at, message: `day ${day}` });
+  const OTHER = { ...NIGHTLY, target: `${NIGHTLY.target}-2` };
+
+  it.each([
+    [{ lastGood: good(2) }, { lastGood: good(3) }, { lastGood: good(3), failure: null }],
+    [{ failure: failed(2) }, { lastGood: good(3) }, { lastGood: good(3), failure: null }],
+    [{ failure: failed(3) }, { lastGood: good(2) }, { lastGood: good(2), failure: failed(3) }],
+    [{ failure: failed(2) }, { failure: failed(3) }, { lastGood: good(1), failure: failed(3) }],
+  ])('are merged by time, whoever has %j and %j', async (one, other, merged) => {
+    const { a, b } = await threeServers();
+    const [{ owner }] = b.elsewhere();
+    for (const [own, standIn] of [
+      [one, other],
+      [other, one],
+    ]) {
+      await a.save(NIGHTLY, true);
+      await b.saveFor(owner, { ...NIGHTLY, ...standIn }, false);
+      await a.save({ ...NIGHTLY, ...own }, false);
+      expect(a.own()).toEqual({ ...NIGHTLY, ...merged });
+    }
+  });
+
+  it('do not count for a target that was changed during the backup', async () => {
+    const { a, b } = await threeServers();
+    const [{ owner }] = b.elsewhere();
+    await a.save(OTHER, true);
+    await b.saveFor(owner, { ...NIGHTLY, lastGood: good(2) }, true);
+    expect(b.elsewhere()[0].settings).toEqual(OTHER);
+
+    await b.saveFor(owner, OTHER, false);
+    await a.save({ ...NIGHTLY, lastGood: good(3) }, false);
+    expect(a.own()).toEqual(OTHER);
+  });
+
+  it('do not bring back a schedule that was turned off during the backup', async () => {
+    const { a, b } = await threeServers();
+    await a.save({ ...NIGHTLY, schedule: null }, true);
+    await b.saveFor(b.elsewhere()[0].owner, { ...NIGHTLY, lastGood: good(2) }, false);
+    await a.sync();
+    expect(a.own()).toEqual({ ...NIGHTLY, schedule: null, lastGood: good(2) });
+  });
+});
+
+it("drops a removed server's settings if another server backs up to the same target", async () => {
+  const { b, c, members } = await threeServers();
+  await b.save(NIGHTLY, true);
+  members.delete('a');
+  await c.sync(0);
+  expect([c.own(), c.elsewhere()]).toMatchObject([undefined, [{ machine: 'b' }]]);
+});

@@ -57,3 +57,11 @@ it('discards the running test of a link that it forgets', async () => {
   expect(await found).toBe('cleared');
   expect(signals.map(({ aborted }) => aborted)).toEqual([true]);
 });
+
+it('keeps a new suspicion when the test of an earlier one ends', async () => {
+  const { links, test } = suspectLink();
+  const found = test(WORKS);
+  links.forget('b');
+  links.suspect('b');
+  expect(await found).toBe('suspect');
+});

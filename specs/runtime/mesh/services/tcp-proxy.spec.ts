@@ -33,7 +33,7 @@ async function connectedTo(app) {
   return {
     client,
     served: served.on('error', () => {}),
-    drain: () => void relays.drain(DEADLINE_MS, 'db-1'),
+    drain: (instance = 'db-1') => void relays.drain(DEADLINE_MS, instance),
     isOpenAfter: async (ms) => (await clock.advance(ms), !accepted.destroyed),
     [Symbol.dispose]() {
       client.destroy();
@@ -61,6 +61,12 @@ describe('draining a TCP connection', () => {
     await send(one.client, one.served);
     one.drain();
     expect(await one.isOpenAfter(DEADLINE_MS)).toBe(false);
+  });
+
+  it('leaves it open if it leads to another instance', async () => {
+    using one = await connectedTo(createServer());
+    for (const instance of ['db', 'db-10']) one.drain(instance);
+    expect(await one.isOpenAfter(DEADLINE_MS)).toBe(true);
   });
 
   it('gives a new client five seconds to send its first request', async () => {

@@ -120,6 +120,11 @@ describe('lookAtFolder', () => {
     expect(listed('', { only: 'dist' })).toEqual(['dist/a.js']);
   });
 
+  it('packs nothing whose name only resembles that of a folder target', () => {
+    put(folder.path, empty('we', 'web/dis', 'web/dist/a.js', 'web/dist2/b.js', 'web/dist.js'));
+    expect(listed('', { only: 'web/dist' })).toEqual(['web/dist/a.js']);
+  });
+
   it('names what is left out, and what Git has not fetched', () => {
     put(folder.path, {
       '.gitignore': '*.log\ncache\n',

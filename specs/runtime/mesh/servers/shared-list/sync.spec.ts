@@ -86,7 +86,22 @@ describe('SharedList', () => {
     await publish('a', [BOB]);
     await sync('b');
     await etcd.transact({ unchanged: {}, write });
-    await expect(sync('b')).rejects.toThrow();
+    await expect(sync('b')).rejects.toThrow('latest version');
     expect(lists.b).toEqual([BOB]);
   });
+});
+
+it('publishes no copy whose parts another server has removed in the meantime', async () => {
+  const etcd = etcdKey();
+  const secrets = createSecrets(folder.file('key'));
+  const other = new ListCopy(etcd, '/copies/', secrets);
+  const always = { unchanged: {}, write: [] };
+  const transact = async (transaction) => {
+    if (transaction.write.some(({ key }) => key === '/copies/index'))
+      await other.write('theirs', [BOB], always);
+    return etcd.transact(transaction);
+  };
+  const copy = new ListCopy({ ...etcd, transact }, '/copies/', secrets);
+  expect(await copy.write('mine', [ALICE], always)).toBe(false);
+  expect([await copy.read('mine'), await copy.read('theirs')]).toEqual([undefined, [BOB]]);
 });

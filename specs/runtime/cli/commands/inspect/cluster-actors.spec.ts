@@ -1,0 +1,59 @@
+/** `mesh cluster` on the journal of a stopped program. */
+import { writeFileSync } from 'node:fs';
+import { beforeAll, expect, it, vi } from 'vitest';
+import { runCli } from '../../../../../runtime/cli/program.ts';
+import { startTree } from '../../../../../runtime/index.ts';
+import { itemsOf, shopOf } from '../../../../support/cluster/shop.ts';
+import { scratch } from '../../../../support/scratch.ts';
+
+const PATHS = ['shop/order-eu/1', 'shop/order/1', 'shop/order/10'];
+let folder;
+
+beforeAll(async () => {
+  folder = scratch();
+  const spec = shopOf({ others: shopOf({ id: 'order-eu' }).children });
+  const tree = await startTree(spec, { journal: folder.file('journal'), logger: () => {} });
+  await Promise.all(PATHS.map((path) => itemsOf(tree, path)));
+  await tree.cluster.pause(PATHS[1]);
+  await tree.stop();
+  return () => folder[Symbol.dispose]();
+});
+
+async function cluster(line) {
+  let printed = '';
+  using _ = vi
+    .spyOn(process.stdout, 'write')
+    .mockImplementation((text) => Boolean((printed += text)));
+  using __ = vi.spyOn(process.stderr, 'write').mockReturnValue(true);
+  await runCli(['cluster', ...line.split(' '), folder.file('journal'), '--json']);
+  return JSON.parse(printed);
+}
+
+it('pages through the actors of supervisors with similar names', async () => {
+  const paths = [];
+  for (let after = 'a'; after; after = paths.at(-1))
+    paths.push((await cluster(`ls --state open --limit 1 --after ${after}`))[0]?.path);
+  expect(paths).toEqual([...PATHS, undefined]);
+});
+
+it.each([
+  ['delete shop/order --state open', '2 actors'],
+  ['delete shop/order --suspended', '1 actor'],
+  ['resume shop/order --state open', '1 actor'],
+  ['replay shop/order --all', '0 dead letters'],
+  ['delete shop/order --older-than 1s --yes', '--state'],
+])('refuses %s, and mentions %s', async (line, term) => {
+  expect(await cluster(line)).toMatchObject({
+    error: { code: 'MESH_ERR_CLI_USAGE', message: expect.stringContaining(term) },
+  });
+});
+
+it.each([
+  ['shop/order/1', 'MESH_ERR_CLUSTER_NOT_HOSTED'],
+  ['shop/order/10', 'MESH_ERR_CLI_INPUT'],
+])('tries the snapshot of shop/order/1 as a repair of %s', async (path, code) => {
+  writeFileSync(folder.file('edited'), JSON.stringify(await cluster('show shop/order/1')));
+  expect(await cluster(`repair ${path} ${folder.file('edited')}`)).toMatchObject({
+    error: { code },
+  });
+});

@@ -1,0 +1,35 @@
+/** What a failed apply restores depends on what has happened to each app in the meantime. */
+import { expect, it } from 'vitest';
+import { rollOut } from '../../../../runtime/deploy/apply.ts';
+
+/** The deployment of generation 2 fails. `newest` is what the mesh reports afterwards. */
+it.each([
+  ['run', { generation: 2, outcome: 'reverted' }, [], 0],
+  ['run', { generation: 2, outcome: 'pending' }, ['run old'], 0],
+  ['stop', { generation: 2, outcome: 'reverted' }, ['run old', 'stop'], 0],
+  ['run', { generation: 3, outcome: 'succeeded' }, [], 1],
+  [undefined, { generation: 2, outcome: 'reverted' }, ['remove'], 0],
+  [undefined, { generation: 3, outcome: 'pending' }, [], 1],
+])('with the earlier intent %s and %j, calls %j', async (intent, newest, expected, left) => {
+  const calls = [];
+  const control = {
+    run: async ({ app, digest }) => ({ app, generation: 1 + calls.push(`run ${digest}`) }),
+    async *follow(_, generation) {
+      if (generation === 2) throw new Error('It failed.');
+      yield { deployment: { outcome: 'succeeded' } };
+    },
+    status: async () => ({ plan: {}, deployments: [newest] }),
+    stopApp: async () => calls.push('stop'),
+    remove: async () => calls.push('remove'),
+    settings: async () => ({ env: {} }),
+    configure: async () => undefined,
+  };
+  const plans = new Map(intent ? [['db', { app: 'db', digest: 'old', intent }]] : []);
+  const before = { plans, settings: new Map(), manifests: new Map() };
+  const steps = [{ app: 'db', request: { app: 'db', digest: 'new' } }];
+  await expect(rollOut({ control, before }, steps)).rejects.toMatchObject({
+    code: 'MESH_ERR_CLI_PROJECT_FAILED',
+    details: { left: { length: left } },
+  });
+  expect(calls).toEqual(['run new', ...expected]);
+});

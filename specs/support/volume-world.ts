@@ -1,0 +1,29 @@
+/** Server `a` of a mesh with the servers `a`, `b` and `c`, as far as volumes are concerned. */
+import { REMOVED_MACHINE } from '../../machines/workload/plan.ts';
+import { inMemory, planRequest } from './fabric-world.ts';
+
+/** Records where the volume of `app` is, and where it is moving. */
+export async function placeVolume(fabric, app, machine, next = null) {
+  const homes = await fabric.dataHomes();
+  const from = homes.find((one) => one.app === app) ?? {
+    app,
+    machine: REMOVED_MACHINE,
+    next: null,
+  };
+  await fabric.putDataHome(from, { app, machine, next });
+}
+
+/** `hello` is deployed. The servers in `silent` do not respond, and those in `gone` have no node. */
+export async function volumeWorld({ silent = [], gone = [], drained = [], plan = {} } = {}) {
+  const world = inMemory({ machine: 'a' });
+  const nodes = ['a', 'b', 'c'].filter((name) => !gone.includes(name));
+  // A fabric in memory registers the nodes of one server only.
+  const fabric = {
+    ...world.fabric,
+    nodes: async () => nodes.map((machine) => ({ node: `${machine}-1`, machine })),
+  };
+  for (const machine of drained) await fabric.drainMachine(machine, true);
+  await fabric.publishPlan(planRequest({ min: 0, ...plan }));
+  const machines = { isSilent: (name) => silent.includes(name) };
+  return { ...world, fabric, machines, machine: 'a' };
+}
