@@ -1,0 +1,74 @@
+/**
+ * A recording has one line of JSON for each result, `[label, value]`. In a value, `<number>` and the like stand for any
+ * value of that type, and a list that starts with `<more>` may have further items, in any order.
+ */
+import { existsSync, readFileSync } from 'node:fs';
+import { isDeepStrictEqual } from 'node:util';
+import { RELEASES, frozen } from './releases.ts';
+
+export type Results = Map<string, unknown>;
+
+export const MORE = '<more>';
+const ANY = '<any>';
+
+/** Fields with prose, a time or a measurement. Only their type is frozen. */
+const VARYING =
+  /^(message|hint|explain|summary|stack|mermaid|what|rev|pid|port|chars)$|(At|atMs|AtMs|geMs|inceMs|ntilMs|Bytes)$/;
+
+const typeOf = (value: unknown): string =>
+  `<${value === null ? 'null' : Array.isArray(value) ? 'array' : typeof value}>`;
+const isObject = (value: unknown) => typeOf(value) === '<object>';
+
+export function parseResults(text: string): Results {
+  const lines = text.split('\n').filter(Boolean);
+  const results = new Map(lines.map((line) => JSON.parse(line)));
+  if (results.size < lines.length) throw new Error(`Two results have the same label:\n${text}`);
+  return results;
+}
+
+/** Returns what two runs of one release have in common. */
+export function common(one, other, key = ''): unknown {
+  if (typeOf(one) !== typeOf(other)) return ANY;
+  if (Array.isArray(one)) {
+    if (one.length === other.length) return one.map((item, at) => common(item, other[at], key));
+    const isShared = (item) => item !== MORE && other.some((it) => isDeepStrictEqual(item, it));
+    return [MORE, ...one.filter(isShared)];
+  }
+  if (!isObject(one))
+    return one === null || (one === other && !VARYING.test(key)) ? one : typeOf(one);
+  const shared = Object.keys(one).filter((name) => name in other);
+  return Object.fromEntries(shared.map((name) => [name, common(one[name], other[name], name)]));
+}
+
+/** Lists where today's value differs from a recorded one. Objects may have more fields. */
+export function differences(recorded, today, path = ''): string[] {
+  const differs = [`${path}: was ${JSON.stringify(recorded)}, is ${JSON.stringify(today)}`];
+  if (today === undefined) return differs;
+  if (recorded === ANY || recorded === typeOf(today) || recorded === today) return [];
+  if (typeOf(recorded) !== typeOf(today)) return differs;
+  if (Array.isArray(recorded) && recorded[0] === MORE)
+    return recorded
+      .slice(1)
+      .filter((item) => !today.some((it) => differences(item, it).length === 0))
+      .map((item) => `${path}: has lost ${JSON.stringify(item)}`);
+  if (Array.isArray(recorded) ? recorded.length !== today.length : !isObject(recorded))
+    return differs;
+  return Object.keys(recorded).flatMap((key) =>
+    differences(recorded[key], today[key], `${path}.${key}`),
+  );
+}
+
+/** Returns each release's recording with this path, oldest first. A release omits the lines that it did not change. */
+export const recordingsOf = (path: string): (readonly [release: string, Results])[] =>
+  RELEASES.filter((release) => existsSync(frozen(release, path))).map((release) => [
+    release,
+    parseResults(readFileSync(frozen(release, path), 'utf8')),
+  ]);
+
+/** Lists where today's results differ from those of any release, as `RELEASE LABEL.FIELD: …`. */
+export const changesSince = (path: string, today: Results): string[] =>
+  recordingsOf(path).flatMap(([release, results]) =>
+    [...results].flatMap(([label, value]) =>
+      differences(value, today.get(label), `${release} ${label}`),
+    ),
+  );
