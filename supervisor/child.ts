@@ -219,7 +219,7 @@ export class Child implements CellOwner {
     this.cell = cell;
     if (this.member) ledger?.outbox?.deliver(this.path);
     if (!this.mailbox?.isStash) deliverHeld(this);
-    this.durable?.finishCatchingUp();
+    if (this.durable && !ledger?.outbox?.isBehind(this.path)) this.durable.finishCatchingUp();
     if (cell.exit?.type === 'error') return;
     if (spec.ready || this.placed) this.#awaitReady(cell, spec);
     else this.markReady(this.sinceMs);

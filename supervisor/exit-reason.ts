@@ -1,5 +1,10 @@
 /** Exit reasons, named as in OTP. */
-import { CodedError, codeOf, type ErrorJson } from '../machines/kernel/coded-error.ts';
+import {
+  CodedError,
+  codeOf,
+  errorMessage,
+  type ErrorJson,
+} from '../machines/kernel/coded-error.ts';
 import { supervisorError } from './errors.ts';
 
 /** The reason why an incarnation exited. */
@@ -41,7 +46,8 @@ export const causeOf = (reason: ExitReason): unknown =>
 /** Wraps a thrown value in a coded error. */
 export function codedCause(path: string, thrown: unknown): CodedError {
   if (thrown instanceof CodedError) return thrown;
-  const found = thrown instanceof Error ? `${thrown.name}: ${thrown.message}` : String(thrown);
+  const found =
+    thrown instanceof Error ? `${thrown.name}: ${thrown.message}` : errorMessage(thrown);
   const sentence = `${path} crashed with ${found.replace(/\.$/, '')}.`;
   return supervisorError('MESH_ERR_SUPERVISOR_CHILD_CRASHED', sentence, {
     cause: thrown,

@@ -163,5 +163,11 @@ export const KERNEL_ERRORS = {
 
 /** The message of an error, or the text of any other thrown value. */
 export function errorMessage(thrown: unknown): string {
-  return thrown instanceof Error ? thrown.message : String(thrown);
+  if (thrown instanceof Error) return thrown.message;
+  try {
+    return String(thrown);
+  } catch {
+    // The object has no prototype, or its own `toString` is data.
+    return Object.prototype.toString.call(thrown);
+  }
 }

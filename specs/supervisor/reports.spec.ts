@@ -155,3 +155,15 @@ describe('the option onReport', () => {
     expect(told).toEqual(['start root/a']);
   });
 });
+
+describe('a thrown value that cannot be converted to a string', () => {
+  it('crashes only its actor', async () => {
+    const logic = fromPromise(() => Promise.reject(JSON.parse('{"toString":1}')));
+    await using world = new SupervisedWorld([
+      child('a', { logic, restart: 'temporary' }),
+      child('b'),
+    ]);
+    await world.begin();
+    expect([world.told('crash'), world.children()]).toEqual([['crash a'], ['b:1']]);
+  });
+});

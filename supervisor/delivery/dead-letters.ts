@@ -39,7 +39,10 @@ export const DEAD_LETTERS_KEPT_MAX = 256;
 export interface DeadLettersView {
   /** The number of dead letters since the tree was created. */
   readonly count: number;
-  /** Returns the most recent dead letters (up to 256), oldest first. */
+  /**
+   * Returns the most recent dead letters (up to 256), oldest first. They are preceded by up to 256
+   * older ones that were stored messages, so that harmless dead letters never displace those.
+   */
   recent(): readonly DeadLetter[];
 }
 
@@ -47,6 +50,7 @@ export interface DeadLettersView {
 export class DeadLetters implements DeadLettersView {
   #count = 0;
   readonly #kept: DeadLetter[] = [];
+  readonly #losses: DeadLetter[] = [];
   /** Called for each dead letter. */
   onLetter: ((letter: DeadLetter) => void) | undefined = undefined;
   /** Also called for each dead letter, but set only while the tree is being inspected. */
@@ -56,7 +60,9 @@ export class DeadLetters implements DeadLettersView {
     return this.#count;
   }
 
-  add(letter: DeadLetter): void {
+  /** `isLoss` marks a message whose sender was told that it is stored. */
+  add(letter: DeadLetter, isLoss = false): void {
+    if (isLoss && this.#losses.push(letter) > DEAD_LETTERS_KEPT_MAX) this.#losses.shift();
     this.#kept[this.#count % DEAD_LETTERS_KEPT_MAX] = letter;
     this.#count++;
     this.onLetter?.(letter);
@@ -66,6 +72,7 @@ export class DeadLetters implements DeadLettersView {
   recent(): readonly DeadLetter[] {
     const from = this.#count % DEAD_LETTERS_KEPT_MAX;
     if (this.#count <= DEAD_LETTERS_KEPT_MAX) return this.#kept.slice();
-    return [...this.#kept.slice(from), ...this.#kept.slice(0, from)];
+    const older = this.#losses.filter((letter) => !this.#kept.includes(letter));
+    return [...older, ...this.#kept.slice(from), ...this.#kept.slice(0, from)];
   }
 }

@@ -24,10 +24,14 @@ import { plainJsonOf } from './plain-json.ts';
  * mailbox.
  */
 const WAITING_MAX = 100_000;
-/** The delay before resending a message that the keyed actors' store did not accept. */
+/** The characters of a backlog that are loaded for one child at a time. The rest stays in the journal. */
+export const LOADED_CHARS_MAX = 16 * 1024 * 1024;
+/** The delay before resending a message that could not be read, or that the keyed actors' store did not accept. */
 const RETRY_MS = 1000;
 /** The maximum number of event types to warn about, once each. */
 const WARNINGS_MAX = 100;
+/** The minimum time between two log lines about lost messages. */
+const LOSS_LOG_MS = 1000;
 
 /** Keyed actors commit separately, so their messages are deduplicated by ID. */
 export type SendKeyed = (
@@ -53,7 +57,10 @@ interface MailNote {
 interface Letter {
   readonly id: string;
   readonly to: string;
-  readonly event: EventObject;
+  /** Undefined while the message waits, so that a backlog needs little memory. */
+  event: EventObject | undefined;
+  /** The length of the stored message. */
+  readonly chars: number;
   readonly atMs: number;
   readonly trace: string | undefined;
   readonly source?: AnyActorRef | undefined;
@@ -73,7 +80,11 @@ export class Outbox {
   readonly #sendKeyed: SendKeyed;
   /** Committed but unapplied messages, by recipient, oldest first. */
   readonly #waiting = new Map<string, Set<Letter>>();
+  /** The recipients whose backlog continues once they have handled the loaded part. */
+  readonly #paused = new Set<string>();
   readonly #warned = new Set<string>();
+  #lost = 0;
+  #lossLoggedAtMs = -Infinity;
   /** Message IDs have the form `NUMBER-RUN` and are never reused. */
   #number = 0;
   #run: string | undefined;
@@ -83,16 +94,24 @@ export class Outbox {
     this.#ledger = ledger;
     this.#root = root;
     this.#sendKeyed = sendKeyed;
-    const system = root.scope.host.system as AnyActor['system'];
     for (const id of ledger.notes('mail')) {
       this.#number = Math.max(this.#number, Number.parseInt(id) || 0);
-      const note = ledger.readNote('mail', id) as MailNote | undefined;
+      const note = ledger.readNote('mail', id, isMailNote);
       if (!note) continue;
-      const { to, event, atMs = 0, refs = {}, trace } = note;
-      for (const [field, path] of Object.entries(refs))
-        Object.assign(event, { [field]: system.get(path) });
-      this.#waitingFor(to).add({ id, to, event, atMs, trace, isSent: false });
+      const { to, atMs = 0, trace } = note;
+      const chars = ledger.charsOfNote('mail', id);
+      this.#waitingFor(to).add({ id, to, event: undefined, chars, atMs, trace, isSent: false });
     }
+  }
+
+  /** Returns undefined for a message that is damaged. Throws the same errors as `Journal.load`. */
+  #load({ id }: Letter): EventObject | undefined {
+    const note = this.#ledger.readNote('mail', id, isMailNote);
+    if (!note) return undefined;
+    const system = this.#root.scope.host.system as AnyActor['system'];
+    for (const [field, path] of Object.entries(note.refs ?? {}))
+      Object.assign(note.event, { [field]: system.get(path) });
+    return note.event;
   }
 
   /**
@@ -113,10 +132,11 @@ export class Outbox {
     const id = `${++this.#number}-${(this.#run ??= this.#root.scope.random.hex(8))}`;
     // An event from the actor to itself would also be saved in its record, and so arrive twice.
     const source = cell.top.path === to ? undefined : cell.actor;
+    const chars = record.length;
     return {
       cell,
       write: { path: this.#ledger.notePath('mail', id), record, ids: [] },
-      run: () => this.#committed({ id, to, event, atMs, trace, source, isSent: false }),
+      run: () => this.#committed({ id, to, event, chars, atMs, trace, source, isSent: false }),
     };
   }
 
@@ -134,7 +154,8 @@ export class Outbox {
     const { size } = this.#waitingFor(letter.to).add(letter);
     const isUnbounded = typeof receiver === 'object' && receiver.cell && !receiver.mailbox;
     if (size > WAITING_MAX && !isUnbounded) this.#giveUp(letter, 'mailbox_full');
-    else this.#send(letter, receiver);
+    else if (!this.#paused.has(letter.to) && this.#isOpen(receiver)) this.#send(letter, receiver);
+    else letter.event = undefined;
   }
 
   #waitingFor(path: string): Set<Letter> {
@@ -148,7 +169,56 @@ export class Outbox {
     const letters = this.#waiting.get(path);
     if (!letters) return;
     const receiver = this.#receiverAt(path);
-    for (const letter of letters) if (!letter.isSent) this.#send(letter, receiver);
+    if (!this.#isOpen(receiver)) return;
+    this.#paused.delete(path);
+    let chars = 0;
+    for (const letter of letters) {
+      if (!letter.isSent && (chars >= LOADED_CHARS_MAX || !this.#sendStored(letter, receiver))) {
+        this.#paused.add(path);
+        return;
+      }
+      if (letter.isSent) chars += letter.chars;
+    }
+    if (typeof receiver === 'object' && receiver.status === 'running')
+      receiver.durable?.finishCatchingUp();
+  }
+
+  /** Whether a part of the child's backlog is still in the journal. */
+  isBehind(path: string): boolean {
+    return this.#paused.has(path);
+  }
+
+  /** Returns false if the journal is unavailable. */
+  #sendStored(letter: Letter, receiver: Receiver): boolean {
+    try {
+      letter.event ??= this.#load(letter);
+    } catch (error) {
+      this.#ledger.host.stray(letter.to, error);
+      this.#retryLater();
+      return false;
+    }
+    if (letter.event) this.#send(letter, receiver);
+    else this.#remove(letter);
+    return true;
+  }
+
+  #retryLater(): void {
+    this.#retry ??= this.#root.scope.clock.setTimeout(() => {
+      this.#retry = undefined;
+      this.deliverAll();
+    }, RETRY_MS);
+  }
+
+  /** Whether a message can be sent to the receiver now, or else be given up. */
+  #isOpen(receiver: Receiver): boolean {
+    const root = this.#root;
+    if (receiver === 'keyed')
+      return root.status !== 'starting' && !root.isEnding && this.#retry === undefined;
+    if (typeof receiver !== 'object') return receiver !== 'later';
+    const { cell, status, mailbox, member } = receiver;
+    if (member?.isFinished) return true;
+    if (!cell || cell.exit || status === 'stopping') return false;
+    return status !== 'starting' || !mailbox?.isStash;
   }
 
   deliverAll(): void {
@@ -162,7 +232,7 @@ export class Outbox {
   }
 
   #route(letter: Letter, receiver: Receiver): void {
-    if (receiver === 'later') return;
+    if (receiver === 'later' || !this.#isOpen(receiver)) return;
     if (receiver === 'keyed') void this.#sendToKeyed(letter);
     else if (receiver === 'nobody' || !receiver) this.#giveUp(letter, 'not_found');
     else if (receiver.member?.isFinished) this.#giveUp(letter, 'not_running');
@@ -170,12 +240,10 @@ export class Outbox {
   }
 
   #sendToChild(letter: Letter, child: Child): void {
-    const { cell, status, mailbox } = child;
-    if (!cell || cell.exit || status === 'stopping' || (status === 'starting' && mailbox?.isStash))
-      return;
+    const { cell, mailbox } = child;
     child.durable?.fireOverdue(letter.atMs);
     // Copy the event, because it is tracked by object identity.
-    const event = { ...letter.event };
+    const event = { ...(letter.event as EventObject) };
     const again = (): void => void (letter.isSent = false);
     letter.isSent = true;
     this.#ledger.acknowledgements.add(event, {
@@ -194,24 +262,20 @@ export class Outbox {
     // A full mailbox may drop the message if its spec says so. It cannot refuse it, because the
     // sender has already committed.
     if (mailbox && mailbox.overflow !== 'refuse') sendToChild(child, event, letter.source);
-    else cell.post(letter.source, event);
+    else cell?.post(letter.source, event);
   }
 
   async #sendToKeyed(letter: Letter): Promise<void> {
     const root = this.#root;
-    if (root.status === 'starting' || root.isEnding || this.#retry !== undefined) return;
     letter.isSent = true;
     try {
-      await this.#sendKeyed(letter.to, letter.event, { id: `mail-${letter.id}` });
+      await this.#sendKeyed(letter.to, letter.event as EventObject, { id: `mail-${letter.id}` });
       this.#delete(letter);
     } catch (error) {
       letter.isSent = false;
       if (root.isEnding) return;
       if (error instanceof CodedError && (error.retryable || refusalOf(error) === 'too_many'))
-        this.#retry ??= root.scope.clock.setTimeout(() => {
-          this.#retry = undefined;
-          this.deliverAll();
-        }, RETRY_MS);
+        this.#retryLater();
       else {
         this.#ledger.host.stray(letter.to, error);
         this.#giveUp(letter, 'unhandled');
@@ -221,9 +285,24 @@ export class Outbox {
 
   #giveUp(letter: Letter, reason: DeadLetterReason): void {
     const { scope } = this.#root;
+    const { to: path } = letter;
+    const event = letter.event as EventObject;
     this.#delete(letter);
-    scope.asks.lost(letter.event);
-    scope.letter(letter.to, letter.event, reason);
+    scope.asks.lost(event);
+    // A receiver that has finished or does not exist is not waiting for the message.
+    const isLoss = reason === 'unhandled' || reason === 'mailbox_full';
+    scope.deadLetters.add({ path, event, reason, atMs: scope.clock.now() }, isLoss);
+    if (!isLoss) return;
+    this.#lost++;
+    const nowMs = scope.clock.monotonicNow();
+    if (nowMs - this.#lossLoggedAtMs < LOSS_LOG_MS) return;
+    this.#lossLoggedAtMs = nowMs;
+    const why =
+      reason === 'unhandled' ? 'handling it failed' : `${WAITING_MAX} messages are waiting`;
+    scope.logger?.({
+      level: 'error',
+      message: `The stored event ${event.type} for ${path} was deleted, because ${why}. See \`tree.deadLetters\`. Stored events lost so far: ${this.#lost}.`,
+    });
   }
 
   #delete(letter: Letter): void {
@@ -235,6 +314,8 @@ export class Outbox {
     const letters = this.#waiting.get(letter.to);
     letters?.delete(letter);
     if (letters?.size === 0) this.#waiting.delete(letter.to);
+    if (!this.#paused.has(letter.to) || letters?.values().next().value?.isSent) return;
+    this.#root.scope.queue.post({ run: () => (this.deliver(letter.to), 1) });
   }
 
   /**
@@ -270,6 +351,15 @@ export class Outbox {
   close(): void {
     if (this.#retry !== undefined) this.#root.scope.clock.clearTimeout(this.#retry);
   }
+}
+
+function isMailNote(note: object): note is MailNote {
+  const { to, event, refs = {} } = note as Partial<MailNote>;
+  return (
+    typeof to === 'string' &&
+    typeof event?.type === 'string' &&
+    Object.values(refs).every((path) => typeof path === 'string')
+  );
 }
 
 const refusalOf = (error: unknown): unknown =>

@@ -87,13 +87,15 @@ export function readRecord(
 
 function isRecord(value: unknown): value is DurableRecord {
   if (typeof value !== 'object' || value === null) return false;
-  const { format, machine, snapshot, savedAtMs } = value as Partial<DurableRecord>;
+  const { format, machine, snapshot, savedAtMs, history } = value as Partial<DurableRecord>;
   return (
     typeof format === 'number' &&
     typeof machine === 'string' &&
     typeof savedAtMs === 'number' &&
     typeof snapshot === 'object' &&
-    snapshot !== null
+    snapshot !== null &&
+    // A newer format may store it differently.
+    (format > RECORD_FORMAT || history === undefined || Array.isArray(history))
   );
 }
 

@@ -58,6 +58,11 @@ interface EndedNote {
   readonly isFinished: boolean;
 }
 
+const isChildNote = (note: ChildNote): note is ChildNote => typeof (note.fields ?? {}) === 'object';
+
+const isEndedNote = (note: Partial<EndedNote>): note is EndedNote =>
+  typeof note.atMs === 'number' && Array.isArray(note.ids);
+
 /** A durable child, or an added supervisor with a durable descendant. */
 export interface Member {
   /** For an added child, its spec in memory and its note in the journal. */
@@ -104,7 +109,7 @@ export class Roster {
   constructor(ledger: Ledger, recorded: readonly string[]) {
     this.#ledger = ledger;
     for (const path of ledger.notes('child'))
-      this.#memberAt(path).note = ledger.readNote('child', path) as ChildNote | undefined;
+      this.#memberAt(path).note = ledger.readNote('child', path, isChildNote);
     for (const path of recorded) this.#memberAt(path);
     this.#ended = new Set(ledger.notes('ended'));
     this.#expire();
@@ -275,7 +280,7 @@ export class Roster {
   /** Returns the note for a removed child. Throws the same errors as `Journal.load`. */
   endOf(path: string): EndedNote | undefined {
     if (!this.#ended.has(path)) return undefined;
-    const note = this.#ledger.readNote('ended', path) as EndedNote | undefined;
+    const note = this.#ledger.readNote('ended', path, isEndedNote);
     return note && note.atMs + ENDED_KEPT_MS > this.#ledger.clock.now() ? note : undefined;
   }
 

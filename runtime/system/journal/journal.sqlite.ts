@@ -234,7 +234,7 @@ class SqliteJournal implements Journal {
   }
 
   /** Writes the rows and runs `also` in one transaction. */
-  #write(rows: readonly Row[], also?: () => void): void {
+  #write(rows: Iterable<Row>, also?: () => void): void {
     this.db.transaction(() => {
       const insert = this.db.statement('INSERT INTO journal VALUES (?, ?, ?, ?, ?, ?)');
       let seq = this.#seq;
@@ -259,17 +259,26 @@ class SqliteJournal implements Journal {
 
   /** Compacts the file: appends one row for each live path, then deletes all older rows. */
   #compact(): void {
-    const rows: Row[] = [];
+    const index = new JournalIndex();
+    const old = this.#seq;
+    this.#write(this.#liveRows(index), () =>
+      this.db.statement('DELETE FROM journal WHERE seq <= ?').run(old),
+    );
+    this.#index = index;
+    this.#seq += index.live.size;
+  }
+
+  /** Loads one entry at a time, because all of them may not fit in memory. Adds each row to `index`. */
+  *#liveRows(index: JournalIndex): Generator<Row> {
+    let seq = this.#seq;
     for (const path of this.#index.live.keys()) {
       const entry = this.load(path);
       if (!entry) continue;
       const row = writeRow({ path, ...entry });
+      index.add(++seq, row, entry.isSound);
       // Keep a corrupt entry marked as corrupt, so that its reader still detects it.
-      rows.push(entry.isSound ? row : { ...row, crc: row.crc === 0 ? 1 : 0 });
+      yield entry.isSound ? row : { ...row, crc: row.crc === 0 ? 1 : 0 };
     }
-    this.#write(rows, () => this.db.statement('DELETE FROM journal WHERE seq <= ?').run(this.#seq));
-    this.#index = new JournalIndex();
-    for (const row of rows) this.#index.add(++this.#seq, row, isWhole(row));
   }
 }
 

@@ -1,6 +1,6 @@
 /** The messages between a tree and an actor's worker thread. All of them are structured-cloned. */
 import type { EventObject } from 'xstate';
-import { CodedError, type ErrorJson } from '../../../machines/kernel/coded-error.ts';
+import { CodedError, errorMessage, type ErrorJson } from '../../../machines/kernel/coded-error.ts';
 import type {
   ExitReason,
   LogLine,
@@ -78,7 +78,7 @@ export function packError(thrown: unknown): WireError {
   if (thrown instanceof CodedError) return { coded: thrown.toJSON(), stack: thrown.stack };
   if (thrown instanceof Error)
     return { name: thrown.name, message: thrown.message, stack: thrown.stack };
-  return { text: String(thrown) };
+  return { text: errorMessage(thrown) };
 }
 
 export function unpackError(wire: WireError): unknown {

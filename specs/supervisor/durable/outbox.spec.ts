@@ -2,7 +2,8 @@ import { describe, expect, it } from 'vitest';
 import { assign, createMachine, enqueueActions, sendTo } from 'xstate';
 import { startTestTree } from '../../../runtime/charts/testing/index.ts';
 import { openJournal } from '../../../runtime/system/journal/journal.sqlite.ts';
-import { afterCrash, contextOf, poolOf, program } from '../../support/durable-world.ts';
+import { LOADED_CHARS_MAX } from '../../../supervisor/durable/outbox.ts';
+import { afterCrash, contextOf, outcomeOf, poolOf, program } from '../../support/durable-world.ts';
 import { MemoryJournal } from '../../support/memory-journal.ts';
 import { SupervisedWorld } from '../../support/supervised.ts';
 import { VirtualClock, settle } from '../../support/virtual-clock.ts';
@@ -190,5 +191,57 @@ describe('mail between durable actors', () => {
       1,
       1,
     ]);
+  });
+});
+
+describe('one bad message', () => {
+  it('is logged when it crashes its receiver, and harmless dead letters do not displace it', async () => {
+    const errors = [];
+    const logger = ({ level, message }) => level === 'error' && errors.push(message);
+    const { world, send, dead } = await opened({}, { logger });
+    await send([{ type: 'fail' }]);
+    for (let count = 0; count < 300; count++) world.tree.send('root/nobody', { type: 'note' });
+    expect(errors).toEqual([expect.stringContaining('fail for root/s/b')]);
+    expect(dead()[0]).toBe('fail unhandled');
+  });
+
+  it.each(['{', '{"to":"root/s/b"}', '{"event":{"type":"note"}}'])(
+    'is quarantined if it reads %s, and the others arrive',
+    async (text) => {
+      const { journal, world, send, again } = await opened();
+      await world.tree.terminateChild('root/s', 'b');
+      await send(notes(1, 2));
+      const disk = afterCrash(journal);
+      const [path] = disk.paths('root//mail/');
+      disk.forge(path, text);
+      await using next = await again(disk);
+      expect([gotBy(next), disk.quarantined()]).toMatchObject([[2], [{ path }]]);
+      expect(next.told('stray_error')).toHaveLength(1);
+    },
+  );
+
+  it('does not fail the commit of others with an ID that cannot be stored', async () => {
+    const { world } = await opened();
+    const bad = outcomeOf(world.tree.sendDurably('root/pool/x', notes(1)[0], { id: 1n }));
+    const good = outcomeOf(world.tree.sendDurably('root/s/b', notes(2)[0]));
+    expect([await bad, await good]).toEqual(['MESH_ERR_JOURNAL_EVENT_REFUSED', 'resolved']);
+  });
+});
+
+describe('a backlog of large messages', () => {
+  it('is loaded in parts, in order, and before a newer message', async () => {
+    const { journal, world, send } = await opened();
+    await world.tree.terminateChild('root/s', 'b');
+    const padding = 'x'.repeat(LOADED_CHARS_MAX / 4);
+    await send(notes(1, 2, 3, 4, 5, 6).map((note) => ({ ...note, padding })));
+    const handled = [];
+    journal.onCommit = (moment, writes) => {
+      const count = writes.filter(({ isForgotten }) => isForgotten).length;
+      if (moment === 'after' && count > 0) handled.push(count);
+    };
+    void world.tree.restartChild('root/s', 'b');
+    await send(notes(7));
+    expect(gotBy(world)).toEqual([1, 2, 3, 4, 5, 6, 7]);
+    expect(handled[0]).toBe(4);
   });
 });
