@@ -44,8 +44,9 @@ export function holdEffects(cell: Cell, actor: ActorInternals): void {
   scope.emit = (event) => hold(() => emit(event));
   scope.actionExecutor = (action) => {
     if (action.type.startsWith('xstate.') || !action.exec) actionExecutor(action);
-    // As in XState, the initial actions wait for the start, which may never come.
-    else if (actor._processingStatus === NOT_STARTED)
+    // A child's initial actions wait for its start, which may never come. The supervised actor
+    // always starts, and its initial actions run before its invocations.
+    else if (actor._processingStatus === NOT_STARTED && !cell.owner)
       scope.defer(holdAction.bind(undefined, action));
     else holdAction(action);
   };
