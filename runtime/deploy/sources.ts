@@ -173,7 +173,7 @@ function startOfFolder(
     return withProcesses(folder, found, ofOthers, schedule !== undefined);
   }
   const { processes: _processes, ...own } = readManifest(folder) ?? {};
-  const runtime = withPortVariables(runtimeOf(folder, command));
+  const runtime = withPortVariables(folder, runtimeOf(folder, command));
   const manifest = patched({ name: app, version: versionOf(folder), health: { path: '/' } }, own);
   const env = { ...runtime.env, ...own.runtime?.env };
   return { from: `the command of ${app}`, manifest: { ...manifest, runtime: { ...runtime, env } } };

@@ -74,7 +74,7 @@ export function findStart(folder: string, app: string, process?: string): FoundS
     return { from: FOLDER_MANIFEST, manifest: { ...manifest, runtime }, ...more };
   }
   const { from, runtime, only, notes = [], needed = [], ...rest } = foundIn(folder, app, process);
-  const manifest = { ...manifestOf(app, runtime), ...said, ...rest };
+  const manifest = { ...manifestOf(folder, app, runtime), ...said, ...rest };
   const unrun =
     own === undefined && !from.startsWith('Procfile') ? migrationsOf(folder, runtime) : [];
   if (own?.release !== undefined && rest.release !== undefined)
@@ -269,7 +269,7 @@ export function findStartOfFile(path: string, app: string): FoundStart | undefin
   if (wanted === undefined) return undefined;
   const { runtime, notes } = withScript(dirname(path), wanted);
   const from = [wanted.command, ...(wanted.args ?? [])].join(' ').replaceAll(`${DIR}/`, '');
-  return { from, manifest: manifestOf(app, runtime), ...listed({ notes }) };
+  return { from, manifest: manifestOf(dirname(path), app, runtime), ...listed({ notes }) };
 }
 
 function withScript(folder: string, runtime: Runtime): { runtime: Runtime; notes: string[] } {
@@ -280,10 +280,10 @@ function withScript(folder: string, runtime: Runtime): { runtime: Runtime; notes
   return { runtime: found === words ? runtime : { ...runtime, command, args }, notes };
 }
 
-const manifestOf = (app: string, runtime: Runtime): SporeManifestSource => ({
+const manifestOf = (folder: string, app: string, runtime: Runtime): SporeManifestSource => ({
   name: app,
   version: NO_VERSION,
-  runtime: withPortVariables(runtime),
+  runtime: withPortVariables(folder, runtime),
   // Any response to `/` shows that the app is serving. mesh.json can set a dedicated health path.
   health: { path: '/' },
 });

@@ -10,7 +10,7 @@ import {
   PORT_PLACEHOLDER as PORT,
 } from '../../machines/workload/manifest.schema.ts';
 import { PATH_DEFAULT } from './process/program.ts';
-import { has, matches, type Found, type Runtime } from './start/found.ts';
+import { has, matches, textIn, type Found, type Runtime } from './start/found.ts';
 import { loopbackOptions, onLoopback } from './start/loopback.ts';
 import { GEMS, languagesOf, plugAndPlayOf, sitePackagesOf } from './start/packages.ts';
 import { isBinary, runnable, type Note } from './start/script.ts';
@@ -28,10 +28,6 @@ const PORT_VARIABLES: readonly (readonly [RegExp, Readonly<Record<string, string
     // Spring Boot, Quarkus, Micronaut.
     { SERVER_PORT: PORT, QUARKUS_HTTP_PORT: PORT, MICRONAUT_SERVER_PORT: PORT },
   ],
-  [
-    /\bjava\b/,
-    { SERVER_ADDRESS: LOOPBACK, QUARKUS_HTTP_HOST: LOOPBACK, MICRONAUT_SERVER_HOST: LOOPBACK },
-  ],
   // The standalone server of Next.js.
   [/\.next\/standalone\//, { HOSTNAME: LOOPBACK }],
   // Nuxt, Astro, Remix and React Router.
@@ -46,9 +42,23 @@ const PORT_VARIABLES: readonly (readonly [RegExp, Readonly<Record<string, string
   [/\bdotnet\b/, { ASPNETCORE_URLS: `http://127.0.0.1:${PORT}` }],
 ];
 
-export function withPortVariables(runtime: Runtime): Runtime {
+const JAVA_CONFIGS = ['.', 'config', 'src/main/resources'].flatMap((folder) =>
+  ['properties', 'yml', 'yaml'].map((type) => `${folder}/application.${type}`),
+);
+/** In YAML, the key is alone on its line, below `server:` or `http:`. */
+const JAVA_ADDRESS =
+  /^[ \t]*(?:server\.address|quarkus\.http\.host|micronaut\.server\.host)\b|^([ \t]*)(?:server|http):.*(?:\r?\n\1[ \t].*){0,50}?\r?\n\1[ \t]{1,4}(?:address|host):/m;
+
+/** These variables would override an address in the app's own configuration. */
+const javaAddress = (folder: string): Readonly<Record<string, string>> =>
+  JAVA_CONFIGS.some((file) => JAVA_ADDRESS.test(textIn(folder, file)))
+    ? {}
+    : { SERVER_ADDRESS: LOOPBACK, QUARKUS_HTTP_HOST: LOOPBACK, MICRONAUT_SERVER_HOST: LOOPBACK };
+
+export function withPortVariables(folder: string, runtime: Runtime): Runtime {
   const line = [runtime.command, ...(runtime.args ?? [])].join(' ');
   const found = PORT_VARIABLES.filter(([program]) => program.test(line)).map(([, env]) => env);
+  if (/\bjava\b/.test(line)) found.push(javaAddress(folder));
   if (found.length === 0) return runtime;
   const env = Object.fromEntries(found.flatMap((variables) => Object.entries(variables)));
   return { ...runtime, env: { ...env, ...runtime.env } };
@@ -126,7 +136,7 @@ export function runtimeOf(folder: string, written: string, note: Note = () => un
   const wanted = withoutLocalSetup(inlined, packages);
   const line = wanted.replaceAll(/[^;&|\s][^;&|]*/g, (one) => {
     const [before = ''] = BEFORE_PROGRAM.exec(one) ?? [];
-    const bound = boundToLoopback(folder, about, one.slice(before.length));
+    const bound = boundToLoopback(folder, about, one.slice(before.length), before);
     const own = withOwnProgram(folder, withOwnBin(folder, about, bound), note);
     const served = own.replace(
       /^php(?= +-S )(?!.*session\.save_path)/,
@@ -143,15 +153,15 @@ export function runtimeOf(folder: string, written: string, note: Note = () => un
 }
 
 /** Also handles a server behind `npm start`, which passes extra options on to its script. */
-function boundToLoopback(folder: string, about: Package, command: string): string {
+function boundToLoopback(folder: string, about: Package, command: string, before: string): string {
   const [, name] = /^npm (?:run )?([\w:-]+) *$/.exec(command) ?? [];
   const last = scriptOf(about, name ?? '')
     ?.split(/&&|;/)
     .at(-1)
     ?.trim();
   const options =
-    last === undefined || /[|<>#]/.test(last) ? undefined : loopbackOptions(folder, last);
-  if (options === undefined) return onLoopback(folder, command);
+    last === undefined || /[|<>#]/.test(last) ? undefined : loopbackOptions(folder, last, before);
+  if (options === undefined) return onLoopback(folder, command, before);
   return command.replace(/^npm (?:run )?\S+/, (call) => `${call} -- ${options}`);
 }
 

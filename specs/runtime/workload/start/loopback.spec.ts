@@ -17,21 +17,20 @@ describe('a server that would listen on all addresses', () => {
   it.each([
     ['next start', 'next start --hostname 127.0.0.1'],
     ['npx next start -p $PORT', 'npx next start --hostname 127.0.0.1 -p $PORT'],
-    ['next start -H 0.0.0.0', 'next start -H 127.0.0.1'],
     ['true && gunicorn a:b 2>&1', 'true && gunicorn --bind 127.0.0.1:${PORT:-8000} a:b 2>&1'],
-    ['gunicorn -b :$PORT a:b', 'gunicorn -b 127.0.0.1:$PORT a:b'],
+    ['uv run gunicorn a:b', 'uv run gunicorn --bind 127.0.0.1:${PORT:-8000} a:b'],
+    ['python3 -u -m gunicorn a', 'python3 -u -m gunicorn --bind 127.0.0.1:${PORT:-8000} a'],
     [
-      'python -m gunicorn --bind="[::]:${PORT}" a',
-      'python3 -m gunicorn --bind="127.0.0.1:${PORT}" a',
+      'env GUNICORN_CMD_ARGS="-w 2" gunicorn a',
+      'env GUNICORN_CMD_ARGS="-w 2" gunicorn --bind 127.0.0.1:${PORT:-8000} a',
     ],
-    ['uvicorn a:b --host 0.0.0.0 --port $PORT', 'uvicorn a:b --host 127.0.0.1 --port $PORT'],
-    ['python manage.py runserver 0.0.0.0:$PORT', 'python3 manage.py runserver 127.0.0.1:$PORT'],
-    ['uv run gunicorn -b 0.0.0.0:$PORT a:b', 'uv run gunicorn -b 127.0.0.1:$PORT a:b'],
-    ['python3 -u -m gunicorn -b :$PORT a', 'python3 -u -m gunicorn -b 127.0.0.1:$PORT a'],
     ['pnpm exec next start', 'pnpm exec next start --hostname 127.0.0.1'],
     ['npx --yes next start', 'npx --yes next start --hostname 127.0.0.1'],
-    ['streamlit run a.py', 'streamlit run --server.address 127.0.0.1 a.py'],
-    ['bundle exec rails s -p $PORT', 'bundle exec rails s -b 127.0.0.1 -p $PORT'],
+    [
+      'streamlit run a.py',
+      'streamlit run --server.address ${STREAMLIT_SERVER_ADDRESS:-127.0.0.1} a.py',
+    ],
+    ['bundle exec rails s -p $PORT', 'bundle exec rails s -b ${BINDING:-127.0.0.1} -p $PORT'],
     ['bundle exec puma -p ${PORT:-3000}', 'bundle exec puma -b tcp://127.0.0.1:${PORT:-3000}'],
   ])('is bound to loopback: %s', (line, bound) => expect(lineOf(line)).toBe(bound));
 
@@ -48,6 +47,15 @@ describe('a server that would listen on all addresses', () => {
 
   it.each([
     'next start --hostname 10.0.0.0',
+    'next start -H 0.0.0.0',
+    'gunicorn -b 0.0.0.0:$PORT a:b',
+    'gunicorn -b :$PORT a:b',
+    'gunicorn --bind="[::]:${PORT}" a',
+    'uvicorn a:b --host 0.0.0.0 --port $PORT',
+    'python3 manage.py runserver 0.0.0.0:$PORT',
+    'puma -b tcp://0.0.0.0:9000 -p $PORT',
+    'env GUNICORN_CMD_ARGS="-w 2 --bind 0.0.0.0:$PORT" gunicorn a:b',
+    'env BINDING=0.0.0.0 rails s',
     'gunicorn --bind 0.0.0.0:9000 a:b',
     'gunicorn --bind unix:a.sock a:b',
     'gunicorn -c own.py a:b',
@@ -55,6 +63,24 @@ describe('a server that would listen on all addresses', () => {
     'node server.js --peer 0.0.0.0:$PORT',
   ])('keeps an address that was chosen, and other programs: %s', (line) => {
     expect(lineOf(line, { 'own.py': 'bind = "10.1.1.1:80"' })).toBe(line);
+  });
+
+  it.each([
+    ['gunicorn a:b', 'gunicorn.conf.py', 'bind = "0.0.0.0:" + os.environ["PORT"]'],
+    ['gunicorn a:b', 'mesh.json', '{ "runtime": { "env": { "GUNICORN_CMD_ARGS": "-b :80" } } }'],
+    ['puma -p $PORT', 'config/puma.rb', 'bind "tcp://0.0.0.0:#{ENV["PORT"]}"'],
+    ['streamlit run a.py', '.streamlit/config.toml', '[server]\naddress = "0.0.0.0"'],
+  ])('keeps %s if %s has an address', (line, file, text) => {
+    expect(lineOf(line, { [file]: text })).toBe(line);
+  });
+
+  it.each([
+    ['application.properties', 'server.address=0.0.0.0', undefined],
+    ['src/main/resources/application.yml', 'server:\n  port: 1\n  address: 0.0.0.0', undefined],
+    ['application.yml', 'server:\n  port: 1\nredis:\n  host: cache', '127.0.0.1'],
+  ])('lets the address in %s win over the variable: %j', (file, text, address) => {
+    const { env } = runtimeOf({ Procfile: 'web: java -jar a.jar', [file]: text });
+    expect(env.SERVER_ADDRESS).toBe(address);
   });
 
   it('keeps the command of mesh.json', () => {
