@@ -375,6 +375,8 @@ const USES_FOLDER = {
   path: ['runtime'],
 };
 
+const DRAIN_TIMEOUT_MS = 10_000;
+
 /** The source form. All defaults are defined here. */
 const sourceSchema = z
   .strictObject({
@@ -408,7 +410,7 @@ const sourceSchema = z
         ...one,
         intervalMs: intervalMs ?? (one.command ? 10_000 : 1_000),
       })),
-    drainTimeoutMs: milliseconds(0).default(10_000),
+    drainTimeoutMs: milliseconds(0).default(DRAIN_TIMEOUT_MS),
     provides: provides.default([]),
     nutrients: writtenNutrients,
     ...optional,
@@ -463,6 +465,8 @@ const sporeManifestSchema = z
     runtime: z.strictObject({ command, args, env }),
     health: z.strictObject(health),
     drainTimeoutMs: milliseconds(0),
+    /** See `drainsStreams`. */
+    isDrainExplicit: z.literal(true).exactOptional(),
     provides,
     nutrients,
     ...optional,
@@ -500,12 +504,23 @@ export type UnsignedSporeManifest = Omit<SporeManifest, 'integrity'> & {
 export function parseManifestSource(
   value: unknown,
   packed: 'program' | 'folder' = 'program',
-): z.output<typeof sporeManifestSourceSchema> {
+): z.output<typeof sporeManifestSourceSchema> & Pick<SporeManifest, 'isDrainExplicit'> {
   const schema = packed === 'folder' ? folderManifestSourceSchema : sporeManifestSourceSchema;
   const parsed = schema.safeParse(withUnits(value));
   if (!parsed.success) throw manifestError('manifest', parsed.error);
-  return parsed.data;
+  const { drainTimeoutMs, type = 'web', schedule } = parsed.data;
+  // Earlier releases refuse the field, so it is added only where the value cannot tell.
+  const isDrainExplicit =
+    drainTimeoutMs === DRAIN_TIMEOUT_MS &&
+    type === 'web' &&
+    schedule === undefined &&
+    (value as SporeManifestSource).drainTimeoutMs !== undefined;
+  return { ...parsed.data, ...(isDrainExplicit && { isDrainExplicit }) };
 }
+
+/** Open streams get the whole drain time if the user has set it, even if other requests must wait. */
+export const drainsStreams = ({ drainTimeoutMs, isDrainExplicit }: SporeManifest): boolean =>
+  isDrainExplicit ?? drainTimeoutMs !== DRAIN_TIMEOUT_MS;
 
 /** Validates a built manifest. Throws MESH_ERR_SPORE_MANIFEST, listing the violations. */
 export function parseSporeManifest(value: unknown): SporeManifest {

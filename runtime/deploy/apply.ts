@@ -7,6 +7,7 @@ import type { Origin, Plan } from '../../machines/workload/plan.ts';
 import type { MeshControl } from '../mesh/control/mesh-control.ts';
 import { homePaths } from '../system/home.ts';
 import { recordDependencies } from '../workload/dependencies.fs.ts';
+import { earlierRelease } from '../workload/earlier-release.fs.ts';
 import { APPS_FILE, parseProject, readText } from './apps-file.ts';
 import { addressTimes, addressTimesOfMesh, stepsWithDependencies } from './dependencies.ts';
 import { deployCall } from './deploy-call.ts';
@@ -76,7 +77,17 @@ export function applyProject(
     const { services, machine } = homePaths(context.home);
     const own = addressTimes(services);
     const assignedAtMs = existsSync(machine) ? addressTimesOfMesh(own, statuses, before) : own;
-    const { steps, dependencies } = stepsWithDependencies(project, before, statuses, assignedAtMs);
+    const earlier = earlierRelease(context.home, (about, error) =>
+      warn(context, `Error while ${about}: ${asCoded(error).message}`),
+    );
+    const { steps, dependencies, warnings } = stepsWithDependencies(
+      project,
+      before,
+      statuses,
+      assignedAtMs,
+      earlier,
+    );
+    for (const text of warnings) warn(context, text);
     const apps = steps.map(({ app, changes }) => ({ app, changes }));
     const others = [...before.plans.values()]
       .filter(({ app, ties }) => !project.has(app) && ties?.partOf === undefined)

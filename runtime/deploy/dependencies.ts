@@ -1,15 +1,14 @@
 /** Makes sure that each app of a project gets the current addresses of the apps that it needs. */
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
+import { processApp } from '../../machines/workload/ties.ts';
 import { portService } from '../mesh/services/services.ts';
 import type { Dependencies } from '../workload/dependencies.fs.ts';
+import type { EarlierRelease } from '../workload/earlier-release.fs.ts';
 import type { AppStatus } from '../workload/mesh-status.ts';
-import { SERVICE_REFERENCE, withAppAddresses, serviceVariable } from '../workload/services.fs.ts';
+import { referencesIn, serviceVariable } from '../workload/services.fs.ts';
 import { projectError, type Project } from './apps-file.ts';
 import { stepsOf, type MeshState, type Step } from './steps.ts';
-
-/** Matches the start of every reference, including those that the mesh cannot expand. */
-const ANY_REFERENCE = /\$\{?MESH_SERVICE_/;
 
 /** When each service got its current address on this server. `folder` is `HomePaths.services`. */
 export const addressTimes = (folder: string): ReadonlyMap<string, number> =>
@@ -57,14 +56,19 @@ function servicesOf(app: string, project: Project, { plans, manifests }: MeshSta
 /**
  * Like `stepsOf`, but a `${MESH_SERVICE_NAME}` in `env` counts as a dependency, and an app is
  * restarted if one of its instances is older than an address that it needs. Throws
- * MESH_ERR_CLI_PROJECT_INVALID for a reference that the mesh cannot expand.
+ * MESH_ERR_CLI_PROJECT_INVALID for a reference to an address that no app has.
  */
 export function stepsWithDependencies(
   project: Project,
   mesh: MeshState,
   statuses: readonly Pick<AppStatus, 'app' | 'plan' | 'instances'>[],
   assignedAtMs: ReadonlyMap<string, number>,
-): { readonly steps: readonly Step[]; readonly dependencies: Dependencies } {
+  earlier?: Pick<EarlierRelease, 'expansionOf'>,
+): {
+  readonly steps: readonly Step[];
+  readonly dependencies: Dependencies;
+  readonly warnings: readonly string[];
+} {
   const known = new Map<string, { readonly name: string; readonly owner: string }>();
   for (const name of assignedAtMs.keys())
     if (!project.has(name)) known.set(serviceVariable(name), { name, owner: name });
@@ -72,21 +76,29 @@ export function stepsWithDependencies(
     for (const name of servicesOf(owner, project, mesh))
       known.set(serviceVariable(name), { name, owner });
   const faults: string[] = [];
+  const warnings: string[] = [];
   const ordered = new Map(project);
   const dependencies = new Map<string, readonly string[]>();
   const needs = new Map<string, readonly string[]>();
-  const references = Object.fromEntries([...known.keys()].map((name) => [name, `\${${name}}`]));
   for (const [app, said] of project) {
-    const tables = Object.values(said.processes ?? {}).filter((one) => typeof one !== 'number');
-    const variables = [said, ...tables].flatMap(({ env }) => Object.entries(env));
-    const used = variables.flatMap(([variable, written]) => {
-      const value = withAppAddresses(written, references);
-      if (ANY_REFERENCE.test(value.replaceAll(SERVICE_REFERENCE, '')))
-        faults.push(`${variable} of ${app} must write an address as \${MESH_SERVICE_NAME}`);
-      return [...value.matchAll(SERVICE_REFERENCE)].flatMap(([, braced, plain = '']) => {
-        const service = known.get(braced ?? plain);
-        if (service === undefined)
-          faults.push(`${variable} of ${app} uses ${braced ?? plain}, but no app has that address`);
+    const tables = Object.entries(said.processes ?? {}).flatMap(([name, one]) =>
+      typeof one === 'number' ? [] : [{ apps: [processApp(app, name), app], env: one.env }],
+    );
+    const variables = [{ apps: [app], env: said.env }, ...tables].flatMap(({ apps, env }) =>
+      Object.entries(env).filter((entry) => earlier?.expansionOf(apps, ...entry) !== 'none'),
+    );
+    const used = variables.flatMap(([name, value]) => {
+      const { references, hasShellSyntax } = referencesIn(value);
+      if (hasShellSyntax)
+        warnings.push(
+          `${name} of ${app} has shell syntax for an address, which the mesh does not expand. Write \${MESH_SERVICE_NAME} to get the address, or start with $$ to keep the text.`,
+        );
+      return references.flatMap(({ variable, isOptional }) => {
+        const service = known.get(variable);
+        if (service === undefined && !isOptional)
+          faults.push(
+            `${name} of ${app} uses ${variable}, but no app has that address (write $$ for a literal $ before it)`,
+          );
         return service === undefined || service.owner === app ? [] : [service];
       });
     });
@@ -110,5 +122,5 @@ export function stepsWithDependencies(
     const request = { ...step.request, restart: true };
     return { ...step, changes: [...step.changes, ...changes], request };
   });
-  return { steps, dependencies };
+  return { steps, dependencies, warnings };
 }

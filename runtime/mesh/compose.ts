@@ -45,11 +45,17 @@ import { inspectError } from '../inspector/errors.ts';
 import { nodeAttribution } from '../system/attribution.node.ts';
 import { systemClock } from '../system/clock.system.ts';
 import { ensureHome, homeIdOf, instanceFolder, type HomePaths } from '../system/home.ts';
+import { lastRelease } from '../system/home-place.ts';
 import { openJournal } from '../system/journal/journal.sqlite.ts';
 import { createSupervisedWorkerPool } from '../system/pool/worker-pool.piscina.ts';
 import { systemRandom } from '../system/random.system.ts';
 import { createTreeReference } from '../system/tree-reference.ts';
 import { withEarlierDefaults } from '../workload/earlier-defaults.ts';
+import {
+  earlierRelease,
+  recordEarlierRelease,
+  type EarlierRelease,
+} from '../workload/earlier-release.fs.ts';
 import { createFabric } from '../workload/fabric/fabric.sqlite.ts';
 import { InstanceEvents } from '../workload/instance-events.ts';
 import type { AccessFiles } from '../workload/logs/access-files.fs.ts';
@@ -163,6 +169,7 @@ export interface MeshParts {
   readonly journal: Journal;
   readonly repo: Repo;
   readonly packages: Packages;
+  readonly earlier: EarlierRelease;
   readonly jobRuns: JobRuns;
   readonly trust: TrustStore;
   readonly pool: WorkerPool;
@@ -265,12 +272,14 @@ async function createPorts(
     tiesOf: (...of) => fabric.ties(...of),
   });
   const files = stack.use(holdable(onDisk));
+  const earlier = earlierRelease(paths.home, warn);
   const ports: WorkloadPorts = {
     tree,
     fabric,
     files: withEarlierDefaults(files, {
       fabric,
       repo,
+      earlier,
       isCoordinatorBuiltIn: identities?.builtIn !== undefined,
     }),
     clock,
@@ -288,7 +297,7 @@ async function createPorts(
     }),
     health: createHealthProbe({ clock, tls: identities?.tls }),
     ...(identities && { certificates: identities.certificates }),
-    variables: createVariables(fabric, secrets, { files: secretFiles, services }),
+    variables: createVariables(fabric, secrets, { files: secretFiles, services, earlier }),
     logs: createLogFiles({ folder: paths.logs, clock }),
     requests: {
       drain: async (instance, rest) => {
@@ -309,7 +318,7 @@ async function createPorts(
     onInstance: (record, news) => instanceEvents.note(record, news, clock.now()),
     onRuntimeDeath: options.onRuntimeDeath ?? 'keep',
   };
-  const kept = { files, secrets, services, instanceEvents, pool, trust, repo, routes };
+  const kept = { files, secrets, services, instanceEvents, pool, trust, repo, routes, earlier };
   return { ports, kept, threads, identities, manifests };
 }
 
@@ -403,6 +412,7 @@ export async function composeMesh(
   stack: MeshResources,
 ): Promise<ComposedMesh> {
   const paths = ensureHome(options.home);
+  await recordEarlierRelease(paths, lastRelease(paths.home), options.clock ?? systemClock);
   const https = httpsOf(options, paths);
   const { fill, supervision, tree } = createTreeReference();
   const machines = await findMachines({ ...options, paths, warn: warnOf(options) });
@@ -435,7 +445,7 @@ export async function composeMesh(
   );
   const edgeParts = { ports, routes, services, identities, manifests, paths, machines, https };
   const { edgeLogic, ...edgeOfMesh } = composeEdge(
-    { ...edgeParts, settings: options.edge ?? {}, onRoutes: flows.onRoutes },
+    { ...edgeParts, earlier: kept.earlier, settings: options.edge ?? {}, onRoutes: flows.onRoutes },
     options.port ?? EDGE_PORT_DEFAULT,
     stack,
   );

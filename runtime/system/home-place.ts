@@ -56,6 +56,9 @@ export function formerPlace({ home }: Pick<HomePaths, 'home'>): string | undefin
   return written === undefined || written.path === realpathSync(home) ? undefined : written.path;
 }
 
+/** The release that last used this directory, or undefined if none has recorded itself. */
+export const lastRelease = (home: string): string | undefined => readPlace(home)?.release;
+
 /** Records the current path and release in `home.json`. */
 export function takePlace({ home }: Pick<HomePaths, 'home'>): void {
   const written = {

@@ -18,10 +18,12 @@ import type { Fabric } from '../../actors/workload/ports/fabric.ts';
 import type { Variables } from '../../actors/workload/ports/instance.ts';
 import { fabricError } from '../../machines/workload/fabric-errors.ts';
 import type { InstanceRecord } from '../../machines/workload/instance-record.ts';
+import type { Configuration } from '../../machines/workload/plan.ts';
 import { createFileAtomic } from '../system/durable.ts';
 import type { HomePaths } from '../system/home.ts';
+import type { EarlierRelease } from './earlier-release.fs.ts';
 import { appUser } from './process/app-user.ts';
-import { withAddresses, withAppAddresses } from './services.fs.ts';
+import { withAddresses } from './services.fs.ts';
 
 const { keyLength, nonceLength } = nacl.secretbox;
 
@@ -124,25 +126,37 @@ export const createVariables = (
   {
     files,
     services,
+    earlier,
   }: {
     readonly files?: Pick<SecretFiles, 'write'>;
     readonly services?: { environment(): Promise<Record<string, string>> | Record<string, string> };
+    readonly earlier?: Pick<EarlierRelease, 'expansionOf'>;
   } = {},
 ): Variables => ({
   async of(record, configuration) {
     const found = configuration ?? (await fabric.configuration(record.app, record.restart));
     const addresses = (await services?.environment()) ?? {};
+    // A Procfile process inherits the values of its app.
+    const { partOf = record.app } = await fabric.ties(record.app, record.restart);
+    const expanded = (name: string, stored: string, text: string, kind?: 'file'): string =>
+      withAddresses(
+        text,
+        addresses,
+        earlier?.expansionOf([record.app, partOf], name, stored),
+        kind,
+      );
+    const variables = (values: Configuration['env'] = {}) =>
+      Object.entries(values).map(([name, value]) => [name, expanded(name, value, value)]);
     const opened = Object.entries(found?.secrets ?? {}).map(([name, sealed]) => {
       const value = secrets.open(sealed);
-      if (!files || !isFile(sealed)) return [name, value];
-      return [name, files.write(record, name, withAppAddresses(value, addresses))];
+      if (!files || !isFile(sealed)) return [name, expanded(name, sealed, value)];
+      return [name, files.write(record, name, expanded(name, sealed, value, 'file'))];
     });
-    const own: Record<string, string> = {
-      ...found?.env,
-      ...Object.fromEntries(opened),
-      ...found?.once,
-    };
-    for (const [name, value] of Object.entries(own)) own[name] = withAddresses(value, addresses);
+    const own = Object.fromEntries([
+      ...variables(found?.env),
+      ...opened,
+      ...variables(found?.once),
+    ]);
     return { ...addresses, ...own };
   },
 });

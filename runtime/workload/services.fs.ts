@@ -14,28 +14,66 @@ export const inCapitals = (name: string): string => name.toUpperCase().replaceAl
 /** The variable that contains a service's address. */
 export const serviceVariable = (name: string): string => `MESH_SERVICE_${inCapitals(name)}`;
 
-/** Matches `${MESH_SERVICE_DB}` (group 1) and `$MESH_SERVICE_DB` (group 2). */
-export const SERVICE_REFERENCE = /\$\{(MESH_SERVICE_\w+)\}|\$(MESH_SERVICE_\w+)/g;
+/** Values that 0.2.0 stored are not expanded, and those that 0.3.0 stored have no escapes. */
+export type Expansion = 'full' | 'withoutEscapes' | 'none';
 
-/** Replaces `{address:APP}`. An unknown app is left as it is, because the text may be a template. */
-export const withAppAddresses = (
+const OF_APP = String.raw`\{address:(?<app>[a-z0-9-]+)\}`;
+const OF_VARIABLE = String.raw`\$\{(?<braced>MESH_SERVICE_\w+)\}|\$(?<plain>MESH_SERVICE_\w+)`;
+const ESCAPED_APP = String.raw`\{(?<kept>\{address:[a-z0-9-]+\})\}`;
+const ESCAPED_VARIABLE = String.raw`\$(?<kept>\$\{?MESH_SERVICE_)`;
+
+const anyOf = (...patterns: string[]): RegExp => new RegExp(patterns.join('|'), 'g');
+const PATTERNS = {
+  variable: {
+    full: anyOf(ESCAPED_APP, ESCAPED_VARIABLE, OF_APP, OF_VARIABLE),
+    withoutEscapes: anyOf(OF_APP, OF_VARIABLE),
+  },
+  // A file may be a shell script, which reads the variable itself.
+  file: { full: anyOf(ESCAPED_APP, OF_APP), withoutEscapes: anyOf(OF_APP) },
+};
+
+type Groups = Partial<Record<'kept' | 'app' | 'braced' | 'plain', string>>;
+
+const variableIn = ({ app, braced, plain }: Groups): string | undefined =>
+  app === undefined ? (braced ?? plain) : serviceVariable(app);
+
+/**
+ * Replaces `{address:db}`, `${MESH_SERVICE_DB}` and `$MESH_SERVICE_DB`, and removes the extra braces or
+ * dollar sign that escape them. An unknown service is left as it is, because the text may be a template.
+ */
+export const withAddresses = (
   value: string,
   addresses: Readonly<Record<string, string>>,
+  expansion: Expansion = 'full',
+  kind: keyof typeof PATTERNS = 'variable',
 ): string =>
-  value.replaceAll(
-    /\{address:([a-z0-9-]+)\}/g,
-    (all, app: string) => addresses[serviceVariable(app)] ?? all,
-  );
+  expansion === 'none'
+    ? value
+    : value.replaceAll(PATTERNS[kind][expansion], (all, ...rest) => {
+        const groups = rest.at(-1) as Groups;
+        return groups.kept ?? addresses[variableIn(groups) ?? ''] ?? all;
+      });
 
-/** Replaces references to service addresses. An unknown service is left as it is. */
-export const withAddresses = (value: string, addresses: Readonly<Record<string, string>>): string =>
-  withAppAddresses(value, addresses).replaceAll(
-    SERVICE_REFERENCE,
-    (all, braced: string | undefined, plain: string) => addresses[braced ?? plain] ?? all,
-  );
+/**
+ * The service variables that a value refers to, and whether it has shell syntax for one that the mesh
+ * does not expand, such as `${MESH_SERVICE_DB%:*}`. A reference of the form `{address:db}` is optional.
+ */
+export function referencesIn(value: string): {
+  readonly references: readonly { readonly variable: string; readonly isOptional: boolean }[];
+  readonly hasShellSyntax: boolean;
+} {
+  const { full } = PATTERNS.variable;
+  return {
+    references: [...value.matchAll(full)].flatMap(({ groups = {} }) => {
+      const variable = variableIn(groups);
+      return variable === undefined ? [] : [{ variable, isOptional: groups['app'] !== undefined }];
+    }),
+    hasShellSyntax: /\$\{?MESH_SERVICE_/.test(value.replaceAll(full, '')),
+  };
+}
 
 /** The prefix of a marker file. Earlier releases ignore names that start with a dot. */
-const RECENT = '.proxied-';
+export const PROXIED_MARK = '.proxied-';
 
 /** Stores each name's port in its own file in a folder. */
 export class KeptPorts {
@@ -50,7 +88,7 @@ export class KeptPorts {
     for (const name of existsSync(folder) ? readdirSync(folder) : []) {
       const port = name.startsWith('.') ? 0 : Number(readFileSync(join(folder, name), 'utf8'));
       if (port > 0) this.#ports.set(name, port);
-      if (name.startsWith(RECENT)) this.#recent.add(name.slice(RECENT.length));
+      if (name.startsWith(PROXIED_MARK)) this.#recent.add(name.slice(PROXIED_MARK.length));
     }
   }
 
@@ -86,7 +124,7 @@ export class KeptPorts {
   async assignFirst(name: string): Promise<number> {
     this.#recent.add(name);
     const port = await this.assign(name);
-    await writeFileAtomic(join(this.#folder, `${RECENT}${name}`), '');
+    await writeFileAtomic(join(this.#folder, `${PROXIED_MARK}${name}`), '');
     return port;
   }
 
@@ -98,6 +136,7 @@ export class KeptPorts {
   /** Idempotent. */
   forget(name: string): void {
     if (this.#ports.delete(name)) rmSync(join(this.#folder, name), { force: true });
-    if (this.#recent.delete(name)) rmSync(join(this.#folder, `${RECENT}${name}`), { force: true });
+    if (this.#recent.delete(name))
+      rmSync(join(this.#folder, `${PROXIED_MARK}${name}`), { force: true });
   }
 }

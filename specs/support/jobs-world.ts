@@ -21,6 +21,7 @@ export async function jobsWorld({
   names = ['a'],
   isReplicated = true,
   mode = 'no_listen',
+  isFrom020 = false,
 } = {}) {
   const folder = scratch();
   const store = inMemory({ machine: 'a' });
@@ -71,6 +72,7 @@ export async function jobsWorld({
     };
     const runs = new JobRuns(ports, folder.file(machine));
     const parts = { fabric, clock, ports, repo, machine, jobRuns: runs, nodes: [machine] };
+    parts.earlier = { isFrom020: () => isFrom020 };
     if (names.length > 1) parts.machines = machines;
     const jobs = new Jobs(parts);
     const background = { id: 'background', type: 'supervisor', children: [jobs.spec()] };

@@ -36,6 +36,8 @@ export interface EdgeAppSettings {
   readonly redirectToFirstHost?: boolean;
   /** How long requests wait while the app has no instance. 0 means that no instance is expected. */
   readonly waitMs?: number;
+  /** Whether open streams get the whole drain time while requests wait. Default: false. */
+  readonly drainsStreams?: boolean;
   /** The generation of the app's plan. */
   readonly generation?: number;
 }

@@ -22,6 +22,7 @@ import { createInterface } from 'node:readline';
 import type { ListenAddress } from '../../edge/listen-address.ts';
 import { machineSocketAddress, offerMachineSocket } from '../../mesh/servers/machine-socket.ts';
 import { offerServiceSocket, serviceSocketAddresses } from '../../mesh/services/service-sockets.ts';
+import { isBefore030 } from '../../workload/earlier-release.fs.ts';
 import { ownListenersAt } from '../../workload/process/tcp-listeners.ts';
 import { cliError } from '../errors.ts';
 import { EXIT } from '../exit-code.ts';
@@ -191,7 +192,7 @@ export function inheritsServices([, script]: Program): boolean {
   try {
     const path = realpathSync(script);
     const manifest = readFileSync(findPackageJSON(path, path) ?? '', 'utf8');
-    return !/^0\.[0-2]\./.test((JSON.parse(manifest) as { version: string }).version);
+    return !isBefore030((JSON.parse(manifest) as { version: string }).version);
   } catch {
     // Every earlier release has a package.json. A missing script is reported when it is started.
     return true;

@@ -14,6 +14,7 @@ import { isLiving } from '../../system/socket/living.ts';
 import { tryLock } from '../../system/sqlite/file-lock.sqlite.ts';
 import { renewDataFolder } from '../../workload/data-folder.fs.ts';
 import { dataError } from '../../workload/data/errors.ts';
+import { recordEarlierRelease } from '../../workload/earlier-release.fs.ts';
 import { lonelyState } from '../../workload/fabric/own-nodes.ts';
 import type { AppStatus } from '../../workload/mesh-status.ts';
 import { createSecrets } from '../../workload/secrets.fs.ts';
@@ -166,7 +167,7 @@ async function withStaging<Result>(
 }
 
 async function installBackup(
-  { home, access, backup: { id, at }, onStarting }: RestoreSource,
+  { home, access, backup: { id, at, release }, onStarting }: RestoreSource,
   folder: string,
   upgrade: UpgradeRequest,
 ): Promise<RestoredMesh> {
@@ -175,6 +176,7 @@ async function installBackup(
   if (settings === undefined || !existsSync(saved.fabric) || !existsSync(join(folder, 'data')))
     throw dataError('MESH_ERR_BACKUP_REFUSED', `The backup ${id} is incomplete.`);
   const { apps } = lonelyState(saved.fabric, systemClock);
+  await recordEarlierRelease(saved, release, systemClock);
   // An unreadable list grants no access, and must not prevent the restore.
   const users = (await readPeople(saved.home).catch(() => [])).map(({ name }) => name);
   // Sessions may have been revoked after the backup was made. Passkeys are restored like SSH keys.

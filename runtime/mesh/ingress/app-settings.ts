@@ -2,8 +2,9 @@
 import type { EdgeAppSettings, SettingsFor } from '../../../actors/workload/ports/edge.ts';
 import type { Fabric } from '../../../actors/workload/ports/fabric.ts';
 import type { Repo } from '../../../actors/workload/ports/spore.ts';
-import type { SporeManifest } from '../../../machines/workload/manifest.schema.ts';
+import { drainsStreams, type SporeManifest } from '../../../machines/workload/manifest.schema.ts';
 import type { Endpoint, Plan } from '../../../machines/workload/plan.ts';
+import type { EarlierRelease } from '../../workload/earlier-release.fs.ts';
 
 /**
  * Extra time that requests wait on top of one start: for the old instance to exit, or to restart
@@ -15,13 +16,8 @@ export const unlimited = <Limits extends { readonly bodyBytesMax?: number }>(
   limits: Limits,
 ): Limits => (limits.bodyBytesMax === 0 ? { ...limits, bodyBytesMax: Infinity } : limits);
 
-function settingsIn({
-  edge,
-  serve,
-  type = 'web',
-  schedule,
-  health,
-}: SporeManifest): EdgeAppSettings {
+function settingsIn(manifest: SporeManifest, isFrom020: boolean): EdgeAppSettings {
+  const { edge, serve, type = 'web', schedule, health } = manifest;
   const { requests, requestsPerSecond, sessions, compress, waitMs, ...rest } = edge ?? {};
   const { keepPath, redirectToFirstHost, ...limits } = rest;
   const isWeb = type === 'web' && schedule === undefined;
@@ -32,6 +28,7 @@ function settingsIn({
     // A gRPC call may be a bidirectional stream.
     streamsRequests: requests === 'stream' || (requests === undefined && isHttp2),
     ...(requestsPerSecond !== undefined && { requestsPerSecond }),
+    ...((isFrom020 || drainsStreams(manifest)) && { drainsStreams: true }),
     ...(sessions && { sessions }),
     ...(keepPath && { keepPath }),
     ...(redirectToFirstHost && { redirectToFirstHost }),
@@ -47,18 +44,21 @@ export async function readAppSettings(
   fabric: Pick<Fabric, 'history'>,
   repo: Pick<Repo, 'manifest'>,
   plan: Plan,
+  earlier?: Pick<EarlierRelease, 'isFrom020'>,
 ): Promise<SettingsFor> {
+  const settingsOf = async (version: Pick<Plan, 'app' | 'digest'>): Promise<EdgeAppSettings> =>
+    settingsIn(await repo.manifest(version.digest), earlier?.isFrom020(version) ?? false);
   const history = await fabric.history(plan.app);
-  const planned = settingsIn(await repo.manifest(plan.digest));
+  const planned = await settingsOf(plan);
   const last = history.find(({ outcome }) => outcome === 'succeeded');
   if (last === undefined || last.digest === plan.digest) return () => planned;
   // A deployment must be able to replace a version whose package is lost.
-  const previous = await repo.manifest(last.digest).then(settingsIn, () => planned);
+  const previous = await settingsOf(last).catch(() => planned);
   // Instances of the planned package may come from an earlier, superseded deployment.
-  const earlier = history
+  const ofPlanned = history
     .filter(({ digest }) => digest === plan.digest)
     .map((one) => one.generation);
   const isOld = ({ generation }: Endpoint): boolean =>
-    generation < plan.generation && !earlier.includes(generation);
+    generation < plan.generation && !ofPlanned.includes(generation);
   return (endpoints) => (endpoints.length > 0 && endpoints.every(isOld) ? previous : planned);
 }

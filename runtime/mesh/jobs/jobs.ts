@@ -193,11 +193,12 @@ export class Jobs {
   }
 
   async *#runHere(app: string, signal?: AbortSignal): AsyncGenerator<ExecStep> {
-    const { fabric, jobRuns, machine, tree } = this.#mesh;
+    const { fabric, jobRuns, machine, tree, earlier } = this.#mesh;
     const job = await this.#requireJob(app);
     const request = this.#requestOf(job, null);
     const run = await jobRuns.start({ ...request, signal }, async (isOverlapping) => {
-      if (!(await this.#allowsRun(job, isOverlapping)))
+      // In 0.2.0, `overlap` applied only to scheduled runs.
+      if (!earlier.isFrom020(job.plan) && !(await this.#allowsRun(job, isOverlapping)))
         throw fabricError('MESH_ERR_FABRIC_JOB_RUNNING', `${app} is already running.`, {
           details: { app },
         });

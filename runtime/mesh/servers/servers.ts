@@ -24,6 +24,7 @@ import { VERSION, commit } from '../../system/version.ts';
 import { EtcdControlPlane, unavailable } from '../../workload/fabric/agreement.etcd.ts';
 import { createSecrets } from '../../workload/secrets.fs.ts';
 import { sharedDependencies, type DependencyEntry } from '../../workload/dependencies.fs.ts';
+import { sharedEarlierRelease } from '../../workload/earlier-release.fs.ts';
 import { changeTrust, trustEntriesIn } from '../../workload/spore/trust.fs.ts';
 import { changePeople, peopleIn, readPeople, type PersonRecord } from '../access/people.ts';
 import { LEAVING, edgeWith } from '../ingress/last-edge.ts';
@@ -145,6 +146,7 @@ export class Servers {
   #fence: Fence | undefined;
   readonly #roots: SharedList<KeptRoots>;
   readonly #dependencies: SharedList<DependencyEntry>;
+  readonly #earlier: Pick<SharedList<unknown>, 'sync'>;
   #server: MachineServer | undefined;
   /**
    * True while the edge outlives this runtime during a handover, and still needs its connections to
@@ -236,6 +238,13 @@ export class Servers {
       copy: copyOf('dependencies'),
       ...sharedDependencies(home),
     });
+    this.#earlier = new SharedList({
+      ...shared,
+      prefix: `${prefix}.upgrade`,
+      name: 'earlier',
+      copy: copyOf('earlier'),
+      ...sharedEarlierRelease(home),
+    });
     this.#people = new SharedList({
       ...shared,
       name: 'people',
@@ -311,6 +320,8 @@ export class Servers {
       void this.#once('machine-certificate', () => this.#renew()).catch(leaveToChildren);
     }
     await this.#membership.enter().catch(leaveToChildren);
+    // The first instances on a server that has just joined need the list.
+    if (this.#hasMajority) await this.#earlier.sync().catch(leaveToChildren);
   }
 
   /** Wraps a repo so that missing packages are fetched from other servers. */
@@ -411,6 +422,7 @@ export class Servers {
         people: () => readPeople(dirname(this.#options.trustFile)),
         roots: () => sharedRoots(dirname(this.#options.trustFile)).read(),
         dependencies: () => sharedDependencies(dirname(this.#options.trustFile)).read(),
+        earlier: () => sharedEarlierRelease(dirname(this.#options.trustFile)).read(),
         spores: async ({ url, response }) => {
           const digest = url.pathname.split('/')[2] ?? '';
           if (!isDigest(digest) || this.#repo === undefined)
@@ -590,7 +602,7 @@ export class Servers {
       trust: inContact(() => this.#trust.sync()),
       people: inContact(() => this.#people.sync()),
       roots: inContact(() => this.#roots.sync()),
-      dependencies: inContact(() => this.#dependencies.sync()),
+      dependencies: inContact(() => Promise.all([this.#dependencies.sync(), this.#earlier.sync()])),
       configuration: inContact(() =>
         this.#configuration.publish(
           keyHashOf(this.identity.certificate),

@@ -122,3 +122,17 @@ export class Database extends SqliteDatabase {
     return this.get<{ data_version: number }>('PRAGMA data_version')?.data_version ?? 0;
   }
 }
+
+/** Opens the database for the duration of `work`. */
+export function withDatabase<Result>(
+  path: string,
+  clock: Clock,
+  work: (db: Database) => Result,
+): Result {
+  const db = new Database(path, clock);
+  try {
+    return work(db);
+  } finally {
+    db.close();
+  }
+}

@@ -3,18 +3,9 @@
  */
 import type { Clock } from '../../../machines/kernel/clock.ts';
 import { ONLY_MACHINE } from '../../../machines/workload/plan.ts';
-import { Database } from './database.ts';
+import { withDatabase, type Database } from './database.ts';
 
 const TABLES = ['nodes', 'slots', 'slotReports', 'endpoints', 'instances'] as const;
-
-function withDatabase<Result>(path: string, clock: Clock, work: (db: Database) => Result): Result {
-  const db = new Database(path, clock);
-  try {
-    return work(db);
-  } finally {
-    db.close();
-  }
-}
 
 const nodesOf = (db: Database): string[] =>
   db

@@ -29,20 +29,32 @@ const withRealPaths = (paths: readonly string[]): string[] => [
   ...new Set(paths.flatMap((path) => [path, orGone(() => realpathSync(path)) ?? path])),
 ];
 
+type Sight = Omit<Confinement, 'temp' | 'passwd'>;
+
+/** The directories in which the administrator has installed programs for the mesh. */
+export const pathOfMesh = (node = process.execPath, path = process.env['PATH'] ?? ''): string =>
+  [dirname(node), PATH_DEFAULT, path].join(':');
+
 /** If `file` is a symlink in a directory that the sandbox does not show, its target is used. */
 export function visiblePrograms(
   file: string,
   path: string,
-  confinement: Confinement,
+  confinement: Sight,
+  ofMesh = pathOfMesh(),
 ): VisiblePrograms {
-  const programs = programsFor(file, path, confinement);
+  const programs = programsFor(file, path, confinement, ofMesh);
   return programs.refused.program === undefined
     ? programs
-    : programsFor(realpathSync(file), path, confinement);
+    : programsFor(realpathSync(file), path, confinement, ofMesh);
 }
 
-function programsFor(file: string, path: string, confinement: Confinement): VisiblePrograms {
-  const { user, hidden, readable, writable, data, visible = [] } = confinement;
+function programsFor(
+  file: string,
+  path: string,
+  confinement: Sight,
+  ofMesh: string,
+): VisiblePrograms {
+  const { user, hidden, readable, writable, data, visible = [], programs = [] } = confinement;
   const hasMore = (folder: string) => [...TEMPORARY, ...hidden].some((one) => isIn(folder, one));
   const closedOf = (folder: string) => (user === null ? null : closedFolder(folder));
   const own = [...readable, ...writable, ...(data ? [data.from] : [])];
@@ -52,10 +64,13 @@ function programsFor(file: string, path: string, confinement: Confinement): Visi
   const canShow = (folder: string) =>
     isCovered(folder) && !isInAny(hidden, folder) && !hasMore(folder);
 
-  const searched = [dirname(process.execPath), PATH_DEFAULT, process.env['PATH'] ?? '']
-    .flatMap((one) => one.split(':'))
-    .filter(isFolder)
-    .map((folder) => join(folder, '.'));
+  // A symlink in a directory of the app's own could point anywhere.
+  const isOutside = (folder: string) =>
+    !withRealPaths([folder]).some((one) => isInAny(hidden, one));
+  const searched = [
+    ...ofMesh.split(':').filter(isFolder),
+    ...programs.filter(isFolder).filter(isOutside),
+  ].map((folder) => join(folder, '.'));
   const real = realpathSync(file);
   // The administrator has installed a program there, possibly as a symlink to another directory.
   const isInstalled = searched.includes(dirname(file));
@@ -85,9 +100,13 @@ function programsFor(file: string, path: string, confinement: Confinement): Visi
   };
 }
 
+/** The entry of `visible_dirs` that shows a directory of programs. */
+export const visibleDirFor = (folder: string): string =>
+  basename(folder) === 'bin' ? dirname(folder) : folder;
+
 /** Tells an app's deployer how to get access to a refused directory. */
 export const howToShow = (folder: string): string =>
-  `Ask the administrator to add ${basename(folder) === 'bin' ? dirname(folder) : folder} to ` +
+  `Ask the administrator to add ${visibleDirFor(folder)} to ` +
   'visible_dirs in mesh.toml and to restart the mesh, or install the program for all users.';
 
 /**

@@ -17,10 +17,15 @@ const MESH = {
   ]),
 };
 
-function apply(shop: string, assignedAtMs = {}, running = { app: 'shop', plan, instances }) {
+function apply(
+  shop: string,
+  assignedAtMs = {},
+  running = { app: 'shop', plan, instances },
+  earlier = undefined,
+) {
   const text = `[apps]\nshop = { source = "shop", ${shop} }\ndb.source = "db"\nmail.source = "mail"`;
   const times = new Map(Object.entries(assignedAtMs));
-  return stepsWithDependencies(parseProject(text, ''), MESH, [running], times);
+  return stepsWithDependencies(parseProject(text, ''), MESH, [running], times, earlier);
 }
 const restarted = ({ steps }) => steps.filter((one) => one.request.restart).map(({ app }) => app);
 const OLD = { db: STARTED_MS - 1, 'db-admin': STARTED_MS - 1 };
@@ -60,12 +65,24 @@ describe('stepsWithDependencies', () => {
     expect(dependencies.get('shop')).toEqual(['db']);
   });
 
-  it.each(['${MESH_SERVICE_DBB}', '$MESH_SERVICE_MAIL', '${MESH_SERVICE_DB:-localhost}'])(
-    'refuses %s',
-    (value) => {
-      expect(() => apply(`env.URL = "${value}"`)).toThrow(
-        errorWith('MESH_ERR_CLI_PROJECT_INVALID', /URL.*shop/),
-      );
-    },
-  );
+  it.each([
+    ['${MESH_SERVICE_DB%:*}', 1],
+    ['$${MESH_SERVICE_DB%:*} $$MESH_SERVICE_DBB {{address:db}} {address:city}', 0],
+  ])('accepts %s as text, with %i warnings', (value, count) => {
+    const { warnings, dependencies } = apply(`env.URL = "${value}"`);
+    expect([warnings.length, dependencies.get('shop')]).toEqual([count, []]);
+  });
+
+  it('does not look for addresses in a value that 0.2.0 stored', () => {
+    const earlier = { expansionOf: (_apps, name) => (name === 'OLD' ? 'none' : 'full') };
+    const applied = (name) => apply(`env.${name} = "$MESH_SERVICE_DBB"`, {}, undefined, earlier);
+    expect(applied('OLD').warnings).toEqual([]);
+    expect(() => applied('NEW')).toThrow(errorWith('MESH_ERR_CLI_PROJECT_INVALID', /NEW/));
+  });
+
+  it.each(['${MESH_SERVICE_DBB}', '$MESH_SERVICE_MAIL'])('refuses %s', (value) => {
+    expect(() => apply(`env.URL = "${value}"`)).toThrow(
+      errorWith('MESH_ERR_CLI_PROJECT_INVALID', /URL.*shop/),
+    );
+  });
 });

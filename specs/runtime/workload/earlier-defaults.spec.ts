@@ -9,6 +9,7 @@ import { scratch } from '../../support/scratch.ts';
 const [OLD, NEW] = ['a'.repeat(64), 'b'.repeat(64)];
 const SITE = { runtime: { args: ['{static_site}', '{dir}'] } };
 const TODAY = { args: [], settings: { identity: 'optional' } };
+const earlier = { isFrom020: () => false };
 
 describe('an app that an earlier release deployed', () => {
   it('keeps its defaults through any number of restarts, until it gets a new package', async () => {
@@ -26,7 +27,7 @@ describe('an app that an earlier release deployed', () => {
     const prepare = (digest, manifest = SITE, isCoordinatorBuiltIn = true) =>
       withEarlierDefaults(
         { prepare: async () => TODAY },
-        { fabric, repo: { manifest: async () => manifest }, isCoordinatorBuiltIn },
+        { fabric, repo: { manifest: async () => manifest }, earlier, isCoordinatorBuiltIn },
       ).prepare({ app: 'shop', digest });
     await deploy(OLD);
     expect(await prepare(OLD)).toEqual(TODAY);

@@ -210,7 +210,7 @@ describe('streaming', () => {
 });
 
 describe('an instance that is being replaced', () => {
-  it('loses its open streams early, but only while the app has no other instance', async () => {
+  it('loses its open streams early, but only while the app has no other instance and no drain time of its own', async () => {
     const serve: RequestListener = ({ url = '', headers }, response) => {
       if (headers.upgrade) response.writeHead(101, { Connection: 'Upgrade', Upgrade: 'websocket' });
       else response.writeHead(200, { 'Content-Type': url.slice(1) });
@@ -218,20 +218,31 @@ describe('an instance that is being replaced', () => {
     };
     await using alone = await startEdgeFor(serve, { closeGraceMs: 10 }, { waitMs: 30_000 });
     await using paired = await startEdgeFor(serve, {}, { waitMs: 30_000 });
+    await using patient = await startEdgeFor(
+      serve,
+      { closeGraceMs: 10 },
+      { waitMs: 30_000, drainsStreams: true },
+    );
     const open = async (world, type, fields = '') => {
       const client = world.client().send(`GET /app/${type} HTTP/1.1\r\nHost: a\r\n${fields}\r\n`);
       await client.receives('\r\n\r\n');
       return client;
     };
-    const kept = [await open(paired, 'text/event-stream'), await open(alone, 'text/csv')];
+    const kept = [
+      await open(paired, 'text/event-stream'),
+      await open(alone, 'text/csv'),
+      await open(patient, 'text/event-stream'),
+    ];
     const streams = [
       await open(alone, 'text/event-stream'),
       await open(alone, 'multipart/x-mixed-replace'),
       await open(alone, 'ws', 'Connection: Upgrade\r\nUpgrade: websocket\r\n'),
     ];
     paired.routes.publish('app', [(await paired.http(serve)).target]);
+    // These are the settings of the next version.
+    patient.routes.publish('app', [], { waitMs: 30_000 });
     alone.routes.publish('app', []);
     for (const client of streams) await client.closed();
-    expect(kept.map(({ isClosed }) => isClosed)).toEqual([false, false]);
+    expect(kept.map(({ isClosed }) => isClosed)).toEqual([false, false, false]);
   });
 });

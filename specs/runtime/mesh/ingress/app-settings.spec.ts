@@ -1,6 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest';
 import { createActor } from 'xstate';
 import { createEdgeLogic } from '../../../../actors/workload/edge.actor.ts';
+import { parseManifestSource } from '../../../../machines/workload/manifest.schema.ts';
 import { RoutingTable } from '../../../../runtime/edge/routing-table.ts';
 import { readAppSettings } from '../../../../runtime/mesh/ingress/app-settings.ts';
 import { inMemory, join, planRequest } from '../../../support/fabric-world.ts';
@@ -82,4 +83,21 @@ it('counts the instances of a revert as the previous version', async () => {
 it('uses the new settings if the previous package is lost', async () => {
   const { versionFor } = await rollout({ lost: '1' });
   expect(await versionFor(1)).toBe(2);
+});
+
+it.each([
+  [{}, false, undefined],
+  [{}, true, true],
+  [{ drainTimeoutMs: 60_000 }, false, true],
+  [{ drainTimeoutMs: '10s' }, false, true],
+])('with %j, and from 0.2.0: %s, drains streams: %s', async (fields, isFrom020, drains) => {
+  const manifest = async () => parseManifestSource({ name: 'a', version: '1.0.0', ...fields });
+  const fabric = { history: async () => [] };
+  const settingsFor = await readAppSettings(
+    fabric,
+    { manifest },
+    {},
+    { isFrom020: () => isFrom020 },
+  );
+  expect(settingsFor([]).drainsStreams).toBe(drains);
 });

@@ -166,8 +166,11 @@ describe('a job run', () => {
     expect(world.history()).toHaveLength(1);
   });
 
-  it('is started by hand beside another run if the manifest allows overlap', async () => {
-    await using world = await jobsWorld({ manifest: { overlap: true } });
+  it.each([
+    ['the manifest allows overlap', { manifest: { overlap: true } }],
+    ['0.2.0 deployed it', { isFrom020: true }],
+  ])('is started by hand beside another run if %s', async (_, options) => {
+    await using world = await jobsWorld(options);
     await world.nextMinute();
     await world.runByHand();
     expect(world.host.running).toHaveLength(2);
