@@ -18,7 +18,8 @@ import { LOCAL_CRC_OFFSET, MANIFEST_OFFSET } from './layout.ts';
 
 const CACHED_MAX = 1_024;
 
-function peekManifest(path: string): SporeManifest | undefined {
+/** Returns undefined if the package is missing or damaged. */
+export function peekManifest(path: string): SporeManifest | undefined {
   try {
     const header = readStart(path, MANIFEST_OFFSET);
     const bytes = Math.min(header.readUInt32LE(LOCAL_CRC_OFFSET + 4), MANIFEST_BYTES_MAX);

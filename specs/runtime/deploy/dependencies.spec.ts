@@ -21,7 +21,7 @@ function apply(
   shop: string,
   assignedAtMs = {},
   running = { app: 'shop', plan, instances },
-  earlier = undefined,
+  earlier?,
 ) {
   const text = `[apps]\nshop = { source = "shop", ${shop} }\ndb.source = "db"\nmail.source = "mail"`;
   const times = new Map(Object.entries(assignedAtMs));

@@ -42,7 +42,12 @@ async function state() {
   await fabric.publishPlan(planRequest({ digest: OLD }));
   await fabric.endDeployment('hello', 1, 'succeeded', null);
   return {
-    ...{ dir, fabric, earlier, warnings, set, seal },
+    dir,
+    fabric,
+    earlier,
+    warnings,
+    set,
+    seal,
     upgradeFrom: (release) => recordEarlierRelease(paths, release, systemClock),
     valuesOf: async (app = 'hello') =>
       variables.of((await fabric.plan(app)) ?? { app, restart: 0 }),

@@ -8,7 +8,12 @@ export const serviceCommands = (options: readonly OptionSpec[]): readonly Comman
   {
     name: 'upgrade',
     summary: 'upgrade the running mesh to this version of `mesh` with zero downtime',
-    options: [{ flags: '--plan', summary: 'only print the order in which to upgrade the servers' }],
+    options: [
+      {
+        flags: '--plan',
+        summary: 'only print the servers to upgrade, in order, and the apps that need a step',
+      },
+    ],
     examples: ['npm install -g ./mycelium-mesh-VERSION.tgz && mesh upgrade'],
     load: async () => (await import('./upgrade.ts')).run,
   },

@@ -1,31 +1,28 @@
+import { hostname } from 'node:os';
 import { shellWord } from '../../../../machines/kernel/shell-word.ts';
 import { codeOf } from '../../../../machines/kernel/coded-error.ts';
 import { connectControl } from '../../../mesh/control/client.ts';
+import type { MachineView } from '../../../mesh/servers/servers.ts';
 import { VERSION } from '../../../system/version.ts';
 import type { MeshInfo } from '../../../workload/mesh-status.ts';
 import type { Run } from '../../command.ts';
 import { cliError } from '../../errors.ts';
+import type { Output } from '../../output/output.ts';
 import { renewService } from '../../service/systemctl.ts';
 import { upgradeOrder } from '../node/upgrade-order.ts';
+import { upgradeSteps } from './upgrade-steps.ts';
 
 /** Time allowed for the new runtime to open its databases and adopt the instances. */
 const SERVING_MS = 90_000;
 const POLL_MS = 50;
 
-/** Replaces the running runtime with this version of the program. */
+/** Names the apps that need a step, and replaces the running runtime with this version of the program. */
 export const run: Run = async ({ home, out, options }) => {
   const client = connectControl(home);
-  if (options['plan'] === true) {
-    const order = upgradeOrder(await client.machines(), VERSION);
-    out.data(order, (names) => names.join('\n'));
-    out.note(
-      order.length === 0
-        ? `No server runs a version other than ${VERSION}.`
-        : 'Run `mesh upgrade` on one server at a time, in this order.',
-    );
-    return;
-  }
   const before = await client.info();
+  const steps = await upgradeSteps(client, before, (text) => out.warn(text));
+  for (const { app, step } of steps) out.warn(`${app}: ${step}`);
+  if (options['plan'] === true) return printOrder(out, before, await client.machines());
   const [node = process.execPath, script = ''] = process.argv;
   const program = [node, script] as const;
   const { pid } = await client.upgrade({ program }).catch((cause: unknown) => {
@@ -45,7 +42,7 @@ export const run: Run = async ({ home, out, options }) => {
       'MESH_ERR_CLI_UPGRADE',
       `The new runtime (process ${pid}) failed to start serving. Process ${after.pid} keeps running.`,
     );
-  out.data(after, ({ version }) =>
+  out.data({ ...after, steps }, ({ version }) =>
     version === before.version
       ? `Version ${version} is now running as process ${pid}.`
       : `Version ${version} is now running as process ${pid}, replacing ${before.version}.`,
@@ -55,6 +52,21 @@ export const run: Run = async ({ home, out, options }) => {
       'The systemd service still points to the previous program. To update it: sudo mesh upgrade',
     );
 };
+
+function printOrder(out: Output, { version }: MeshInfo, machines: readonly MachineView[]): void {
+  // A mesh on a single server lists no servers.
+  const alone = version === VERSION ? [] : [hostname()];
+  const order = machines.length === 0 ? alone : upgradeOrder(machines, VERSION);
+  const unknown = machines.filter((one) => one.version === null).map(({ name }) => name);
+  out.data(order, (names) => names.join('\n'));
+  if (version !== VERSION)
+    out.note(`This server runs version ${version}. \`mesh upgrade\` replaces it with ${VERSION}.`);
+  if (unknown.length > 0)
+    out.note(`These servers are unreachable, so their version is unknown: ${unknown.join(', ')}.`);
+  else if (order.length === 0) out.note(`No server runs a version other than ${VERSION}.`);
+  if (machines.length > 0 && order.length > 0)
+    out.note('Run `mesh upgrade` on one server at a time, in this order.');
+}
 
 /** Waits for the mesh to restart, and returns its new info. */
 async function nextInfo(info: () => Promise<MeshInfo>, before: MeshInfo): Promise<MeshInfo> {
