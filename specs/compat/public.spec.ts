@@ -82,7 +82,9 @@ const saysOtherwise = (today, line) => {
     return true;
   // An object has got members that may be left out.
   const withoutNew = (one) =>
-    one.replaceAll(/ readonly \w+\?: [^;{}]+;/g, (found) => (line.includes(found) ? found : ''));
+    one.replaceAll(/(?: readonly \w+\?: [^;{}]+| \w+: z\.ZodExactOptional<[^;{}]+>);/g, (found) =>
+      line.includes(found) ? found : '',
+    );
   return some((one) => withoutNew(one) === line);
 };
 
