@@ -169,8 +169,8 @@ export class Outbox {
     const letters = this.#waiting.get(path);
     if (!letters) return;
     const receiver = this.#receiverAt(path);
+    const wasBehind = this.#paused.delete(path);
     if (!this.#isOpen(receiver)) return;
-    this.#paused.delete(path);
     let chars = 0;
     for (const letter of letters) {
       if (!letter.isSent && (chars >= LOADED_CHARS_MAX || !this.#sendStored(letter, receiver))) {
@@ -179,7 +179,7 @@ export class Outbox {
       }
       if (letter.isSent) chars += letter.chars;
     }
-    if (typeof receiver === 'object' && receiver.status === 'running')
+    if (wasBehind && typeof receiver === 'object')
       receiver.durable?.finishCatchingUp();
   }
 
