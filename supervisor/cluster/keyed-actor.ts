@@ -5,7 +5,7 @@
 import { Actor, type EventObject, type Observer, type Snapshot, type Subscription } from 'xstate';
 import type { CodedError } from '../../machines/kernel/coded-error.ts';
 import { assertEvent } from '../delivery/mail.ts';
-import type { ActorHost } from '../xstate/xstate-adapter.ts';
+import type { TreeScope } from '../supervisor.ts';
 import { PathRef } from '../xstate/xstate-shape.ts';
 import { clusterError } from './errors.ts';
 import { kindAt, type Kind } from './kind.ts';
@@ -94,7 +94,7 @@ export class Snapshots {
     this.#isStopped = true;
     this.#loop.stop();
     for (const observers of this.#observers.values())
-      for (const observer of observers.keys()) guarded(() => observer.complete?.());
+      for (const observer of observers.keys()) observer.complete?.();
     this.#observers.clear();
   }
 
@@ -118,11 +118,11 @@ export class Snapshots {
       observers?.set(observer, row.rev);
       try {
         const snapshot = this.#restore(row);
-        guarded(() => observer.next?.(snapshot));
+        observer.next?.(snapshot);
         if (snapshot.status !== 'done' || !observers?.has(observer)) continue;
         if (this.#kindOf(row).template.restart === 'permanent') continue;
         this.#remove(row.path, observer);
-        guarded(() => observer.complete?.());
+        observer.complete?.();
       } catch (error) {
         // A later commit may be readable again.
         this.#scope.report(error as CodedError);
@@ -154,19 +154,6 @@ export class Snapshots {
 const sizeOf = (row: ActorRow | undefined): number =>
   row ? row.path.length + (row.record?.length ?? 0) : 0;
 
-/**
- * As in XState, a listener's exception becomes an uncaught error. It does not interrupt the commit.
- */
-function guarded(listener: () => void): void {
-  try {
-    listener();
-  } catch (error) {
-    queueMicrotask(() => {
-      throw error;
-    });
-  }
-}
-
 const observable = (Symbol as { observable?: symbol }).observable ?? '@@observable';
 
 /** What `tree.actor` returns for a keyed actor. */
@@ -175,13 +162,15 @@ export class KeyedActor extends PathRef {
   readonly system: unknown;
   readonly #kind: Kind;
   readonly #snapshots: Snapshots;
+  readonly #refs: TreeScope['refs'];
   #last: Snapshot<unknown> | undefined;
 
-  constructor(path: string, kind: Kind, snapshots: Snapshots, host: ActorHost) {
+  constructor(path: string, kind: Kind, snapshots: Snapshots, { host, refs }: TreeScope) {
     super(path, host);
     this.system = host.system;
     this.#kind = kind;
     this.#snapshots = snapshots;
+    this.#refs = refs;
     this.send = this.send.bind(this);
   }
 
@@ -210,16 +199,16 @@ export class KeyedActor extends PathRef {
   subscribe(to: Observer<Snapshot<unknown>> | Next, _?: unknown, complete?: () => void) {
     const observer = typeof to === 'function' ? { next: to, complete } : to;
     return this.#snapshots.subscribe(this.id, {
-      next: (snapshot) => {
+      next: this.#refs.asFromHere((snapshot) => {
         this.#last = snapshot;
-        observer.next?.(snapshot);
-      },
-      complete: () => observer.complete?.(),
+        return observer.next?.(snapshot);
+      }),
+      complete: this.#refs.asFromHere(() => observer.complete?.()),
     });
   }
 
   select(selector: never, equality?: never): unknown {
-    return Actor.prototype.select.call(this as never, selector, equality);
+    return this.#refs.select(this, selector, equality);
   }
 
   start(): this {

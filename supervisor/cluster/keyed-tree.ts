@@ -410,7 +410,7 @@ class KeyedTree extends RootedTree {
   override actor(path: string): AnyActor {
     const kind = this.#kindAt(path);
     if (!kind) return super.actor(path);
-    return new KeyedActor(path, kind, this.#snapshots, this.scope.host) as unknown as AnyActor;
+    return new KeyedActor(path, kind, this.#snapshots, this.scope) as unknown as AnyActor;
   }
 
   override on(path: string, type: string, listener: (emitted: EventObject) => void): () => void {

@@ -3,12 +3,15 @@
  */
 import { createActor, type Snapshot } from 'xstate';
 import { CodedError } from '../../machines/kernel/coded-error.ts';
+import { catchingRejection } from '../callbacks.ts';
 import type { InputScope } from '../child-spec.ts';
 import { stateText } from '../describe.ts';
 import { journalError } from '../durable/errors.ts';
 import { fitRecord } from '../durable/fit-record.ts';
 import { readRecord, type DurableRecord } from '../durable/record.ts';
 import { UNKNOWN_STATE, stateLabel, storedLabel } from '../durable/state-label.ts';
+import { limitMicrosteps } from '../xstate/microstep-limit.ts';
+import { restoreRefs } from '../xstate/xstate-refs.ts';
 import type { ClusterOverview, KeyedActorView, LetterView } from './cluster.types.ts';
 import { keyOf, type Kind } from './kind.ts';
 import { once } from './loop.ts';
@@ -81,7 +84,7 @@ export function entryOf(text: string | null | undefined): { state: string; saved
 /** Returns the input for the actor's first start. */
 export const inputOf = ({ template: { input } }: Kind, path: string): unknown =>
   typeof input === 'function'
-    ? (input as (scope: InputScope) => unknown)({ path, incarnation: 1 })
+    ? catchingRejection((input as (scope: InputScope) => unknown)({ path, incarnation: 1 }), () => {})
     : input;
 
 /**
@@ -92,7 +95,7 @@ export function snapshotFrom(kind: Kind, path: string, text?: string | null): Sn
   const { logic, resume } = kind.template;
   const id = keyOf(kind, path);
   const input = (): unknown => inputOf(kind, path);
-  if (text === undefined) return createActor(logic, { id, input: input() }).getSnapshot();
+  if (text === undefined) return createActor(logic, { id, input: input(), inspect: limitMicrosteps }).getSnapshot();
   if (text === null) return { status: 'done', output: undefined, error: undefined };
   // During a rollout, an old process can show a record from a new one if it recognizes the state.
   const { version } = parsed(text);
@@ -101,7 +104,9 @@ export function snapshotFrom(kind: Kind, path: string, text?: string | null): Sn
   try {
     const fitted = fitRecord(path, { record, text }, { logic, resume, input });
     const snapshot = fitted.record.snapshot as Snapshot<unknown>;
-    const shown: Snapshot<unknown> = createActor(logic, { id, snapshot }).getSnapshot();
+    const actor = createActor(logic, { id, snapshot });
+    restoreRefs(actor);
+    const shown: Snapshot<unknown> = actor.getSnapshot();
     if (shown.status === 'error') throw shown.error;
     return shown;
   } catch (cause) {
